@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use flin_settings::{Kind, LOG_LEVELS, Setting, field_name, in_spec, least_in_spec};
+use flin_settings::{Kind, LOG_LEVELS, Setting, field_name, in_spec, min_in_spec};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -115,7 +115,7 @@ fn field_schema(setting: &Setting) -> Value {
         | Kind::OptionalHostPort => json!({"type": "string"}),
     };
 
-    if let (Some(min), Some((_, max))) = (least_in_spec(setting), setting.kind.bounds()) {
+    if let (Some(min), Some((_, max))) = (min_in_spec(setting), setting.kind.bounds()) {
         schema["minimum"] = min.into();
         schema["maximum"] = max.into();
     }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 /// The number of decimal places that are parsed. Further digits contribute less than one thousandth
 /// of a unit, whatever the suffix.
-const PART_DIGITS_MAX: usize = 15;
+const FRACTION_DIGITS_MAX: usize = 15;
 
 /// A quantity such as `100m` or `1Gi`. As elsewhere in Kubernetes, it may be written as an integer,
 /// but it is stored as a string.
@@ -45,7 +45,7 @@ impl Quantity {
         };
 
         let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-        let fraction = &fraction[..fraction.len().min(PART_DIGITS_MAX)];
+        let fraction = &fraction[..fraction.len().min(FRACTION_DIGITS_MAX)];
         let scale = 10_u128.pow(u32::try_from(fraction.len()).ok()?);
         let fraction: u128 = if fraction.is_empty() { 0 } else { fraction.parse().ok()? };
         let whole: u128 = whole.parse().ok()?;

@@ -168,7 +168,7 @@ impl Administration for AdminHandler {
     }
 
     async fn step_down(&self, undo: bool) -> AdminResult<u32> {
-        if !self.groups.tell(Input::StepDown { undo }) {
+        if !self.groups.send(Input::StepDown { undo }) {
             return Err(AdminError::TryLater("the node is overloaded or stopping".into()));
         }
         Ok(u32::try_from(self.cluster_view.leaderships()).unwrap_or(u32::MAX))

@@ -3,4 +3,4 @@
 use tonic::{Response, Status};
 
 /// A response containing the message `T`, or an error status.
-pub(crate) type Answer<T> = Result<Response<T>, Status>;
+pub(crate) type GrpcResult<T> = Result<Response<T>, Status>;

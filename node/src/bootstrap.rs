@@ -86,7 +86,7 @@ impl Bootstrap {
     }
 
     /// Returns the initial member that has this node's name.
-    pub(crate) fn namesake(&self) -> Option<&GenesisMember> {
+    pub(crate) fn own_genesis_member(&self) -> Option<&GenesisMember> {
         self.genesis.members.iter().find(|member| Some(member.node_id) == self.node_id)
     }
 
@@ -178,7 +178,7 @@ mod tests {
     fn later_node_gets_the_addresses_of_the_first_members() {
         let bootstrap = read(GOOD, "demo-2").unwrap();
         assert_eq!(bootstrap.node_id, None);
-        assert_eq!(bootstrap.namesake(), None);
+        assert_eq!(bootstrap.own_genesis_member(), None);
         assert_eq!(bootstrap.other_addresses().len(), 2);
         assert_eq!(bootstrap.member_names(), "demo-0, demo-1");
     }

@@ -139,7 +139,7 @@ impl From<ServerError> for Failure {
         };
 
         let failure = Failure::new(code, &error);
-        if !tells_of_full_disk(&failure.words) {
+        if !indicates_full_disk(&failure.words) {
             return failure;
         }
         let words =
@@ -150,7 +150,7 @@ impl From<ServerError> for Failure {
 
 /// Returns whether an error message indicates a full disk. RocksDB reports the cause of an error
 /// only in its text.
-fn tells_of_full_disk(words: &str) -> bool {
+fn indicates_full_disk(words: &str) -> bool {
     ["No space left on device", "Disk quota exceeded"].iter().any(|cause| words.contains(cause))
 }
 

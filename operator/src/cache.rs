@@ -108,7 +108,7 @@ impl Responses {
 
         let (head, body) = response.into_parts();
         let body = body.collect_bytes().await?;
-        if let Some(json) = watched(cluster, &uri, &body) {
+        if let Some(json) = cacheable_json(cluster, &uri, &body) {
             lock(&self.0).insert(uri, json);
         }
         Ok(Response::from_parts(head, body.into()))
@@ -117,7 +117,7 @@ impl Responses {
 
 /// Returns the response without `managedFields` if it can be cached, which requires that the
 /// watches attribute every change to its objects to this cluster.
-fn watched(cluster: &str, uri: &Uri, body: &[u8]) -> Option<Bytes> {
+fn cacheable_json(cluster: &str, uri: &Uri, body: &[u8]) -> Option<Bytes> {
     let mut json: Value = serde_json::from_slice(body).ok()?;
     let kind = json["kind"].as_str()?;
     if !WATCHED.contains(&kind.trim_end_matches("List")) {

@@ -62,7 +62,7 @@ pub struct PodConfig {
 impl PodConfig {
     /// Adopts the units in which `set` records its resources if the amounts are equal, so that
     /// writing `1024Mi` instead of `1Gi` does not create a new revision.
-    pub fn keep_units_of(&mut self, set: &StatefulSet) {
+    pub fn adopt_resource_units(&mut self, set: &StatefulSet) {
         let amounts = |resources: &Resources| {
             [&resources.requests, &resources.limits].map(|all| -> Vec<_> {
                 all.iter().map(|(name, amount)| (name.clone(), amount.thousandths())).collect()
@@ -79,7 +79,7 @@ impl PodConfig {
     /// Picks up a restart that a user has requested on `set` since its `origin`. The annotation is
     /// ignored if it comes from `spec.podTemplate`, because then it is already part of the
     /// revision.
-    pub fn take_restart_of(&mut self, set: &StatefulSet, origin: &Origin) {
+    pub fn adopt_restart_request(&mut self, set: &StatefulSet, origin: &Origin) {
         let is_own = json!(self.pod_template)["metadata"]["annotations"]
             .get(ANNOTATION_RESTARTED_AT)
             .is_some();

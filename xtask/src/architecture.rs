@@ -37,7 +37,7 @@ impl Architecture {
     }
 
     /// Returns the name that compilers use.
-    fn processor(self) -> &'static str {
+    fn cpu(self) -> &'static str {
         match self {
             Self::Amd64 => "x86_64",
             Self::Arm64 => "aarch64",
@@ -46,12 +46,12 @@ impl Architecture {
 
     /// Returns Debian's multiarch name, which appears in library paths and compiler names.
     pub(crate) fn multiarch(self) -> String {
-        format!("{}-linux-gnu", self.processor())
+        format!("{}-linux-gnu", self.cpu())
     }
 
     /// Returns the rustc target, or `None` for the host's architecture.
     pub(crate) fn cross_target(self) -> Option<String> {
-        (self != Self::HOST).then(|| format!("{}-unknown-linux-gnu", self.processor()))
+        (self != Self::HOST).then(|| format!("{}-unknown-linux-gnu", self.cpu()))
     }
 
     /// Returns the name of a GCC or binutils tool for this architecture, such as `strip`.
@@ -103,7 +103,7 @@ impl Architecture {
     }
 
     fn emulator(self) -> String {
-        format!("qemu-{}", self.processor())
+        format!("qemu-{}", self.cpu())
     }
 }
 

@@ -103,7 +103,7 @@ impl Profile {
     }
 
     /// Returns the directory that contains the binaries built with this profile.
-    pub(crate) fn folder(self, workspace: &Workspace) -> PathBuf {
+    pub(crate) fn dir(self, workspace: &Workspace) -> PathBuf {
         let profile = if self == Self::Tested { workspace.mode.profile() } else { OPTIMIZED };
         workspace.target().join(profile)
     }

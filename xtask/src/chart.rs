@@ -103,9 +103,9 @@ pub(crate) fn lint(workspace: &Workspace, step: &Step) -> Result<()> {
 /// Renders the chart with its default values and with each values file in the snapshot directory,
 /// and generates its README. Returns the path and contents of each file.
 fn renderings(workspace: &Workspace) -> Result<Vec<(PathBuf, String)>> {
-    let folder = workspace.root.join(SNAPSHOTS);
+    let dir = workspace.root.join(SNAPSHOTS);
     let mut cases = vec![("default".to_owned(), None)];
-    for file in crate::workspace::files_below(&folder).unwrap_or_default() {
+    for file in crate::workspace::files_below(&dir).unwrap_or_default() {
         let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
         if let Some(case) = name.strip_suffix(".values.yaml") {
             cases.push((case.to_owned(), Some(file)));
@@ -119,7 +119,7 @@ fn renderings(workspace: &Workspace) -> Result<Vec<(PathBuf, String)>> {
         if let Some(values) = values {
             helm = helm.arg("--values").arg(values);
         }
-        Ok((folder.join(format!("{case}.yaml")), helm.output()? + "\n"))
+        Ok((dir.join(format!("{case}.yaml")), helm.output()? + "\n"))
     };
 
     let chart = workspace.root.join(CHART);
@@ -151,8 +151,8 @@ pub(crate) fn compare_snapshots(workspace: &Workspace) -> Result<()> {
 /// Renders the chart and writes the snapshots.
 pub(crate) fn write_snapshots(workspace: &Workspace) -> Result<()> {
     for (file, rendered) in renderings(workspace)? {
-        if let Some(folder) = file.parent() {
-            std::fs::create_dir_all(folder)?;
+        if let Some(dir) = file.parent() {
+            std::fs::create_dir_all(dir)?;
         }
         std::fs::write(&file, rendered).with_context(|| format!("write {}", file.display()))?;
     }

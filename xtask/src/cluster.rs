@@ -145,7 +145,7 @@ fn create_or_keep(workspace: &Workspace, step: &Step, source: &NodeImageSource) 
             note = "recreated: its configuration changed";
         } else if recorded != mark_now() {
             note = "recreated: its nodes were restarted";
-        } else if is_whole(workspace) {
+        } else if is_healthy(workspace) {
             step.note("running");
             return Ok(());
         } else {
@@ -195,7 +195,7 @@ fn control_plane_started() -> String {
 }
 
 /// Returns whether the API server responds and every node is ready.
-fn is_whole(workspace: &Workspace) -> bool {
+fn is_healthy(workspace: &Workspace) -> bool {
     let answers =
         || kubectl(workspace).args(["get", "--raw", "/readyz"]).timeout(READY_TIMEOUT).succeeds();
     // The context may be missing from the user's kubeconfig even though the cluster is healthy.

@@ -43,7 +43,7 @@ pub(crate) fn programs(workspace: &Workspace) -> Option<PathBuf> {
 /// Tells `tests` where the servers are, if they are installed.
 pub(crate) fn with_servers(workspace: &Workspace, tests: Run) -> Run {
     match programs(workspace) {
-        Some(folder) => tests.env(SERVERS_VARIABLE, folder),
+        Some(dir) => tests.env(SERVERS_VARIABLE, dir),
         None => tests,
     }
 }
@@ -67,7 +67,7 @@ pub(crate) fn ensure(workspace: &Workspace, step: &Step) -> Result<()> {
 }
 
 /// Returns the directory of a prebuilt package, whether or not it is installed.
-pub(crate) fn prebuilt_folder(workspace: &Workspace, name: &str, version: &str) -> PathBuf {
+pub(crate) fn prebuilt_dir(workspace: &Workspace, name: &str, version: &str) -> PathBuf {
     workspace.cache.join("prebuilt").join(format!("{name}-{version}"))
 }
 

@@ -45,7 +45,7 @@ fn outdated(workspace: &Workspace, step: &Step) -> Result<Vec<(PathBuf, Vec<u8>)
     for name in BUNDLE {
         let content =
             std::fs::read(built.join(name)).with_context(|| format!("read the new {name}"))?;
-        let path = folder(workspace).join("dist").join(name);
+        let path = dir(workspace).join("dist").join(name);
         if std::fs::read(&path).ok().as_ref() != Some(&content) {
             outdated.push((path, content));
         }
@@ -104,19 +104,19 @@ fn with_cluster(
 /// Installs the locked npm packages if necessary, and prepares a command that runs a script from
 /// `package.json`.
 fn script(workspace: &Workspace, step: &Step, name: &str) -> Result<Run> {
-    let folder = folder(workspace);
-    let lock = std::fs::read(folder.join("package-lock.json")).context("read package-lock.json")?;
+    let dir = dir(workspace);
+    let lock = std::fs::read(dir.join("package-lock.json")).context("read package-lock.json")?;
     // `npm ci` empties `node_modules`, which also removes the marker of any previous lock file.
-    let marker = folder.join("node_modules").join(format!(".{}", Key::default().add(lock).short()));
+    let marker = dir.join("node_modules").join(format!(".{}", Key::default().add(lock).short()));
     fill_once(&marker, || {
         let install = ["ci", "--no-audit", "--no-fund", "--ignore-scripts"];
-        run("npm").dir(&folder).args(install).logged(step.log())?;
+        run("npm").dir(&dir).args(install).logged(step.log())?;
         std::fs::create_dir_all(&marker).with_context(|| format!("make {}", marker.display()))
     })?;
-    Ok(run("npm").dir(&folder).args(["run", "--silent", name]))
+    Ok(run("npm").dir(&dir).args(["run", "--silent", name]))
 }
 
-fn folder(workspace: &Workspace) -> PathBuf {
+fn dir(workspace: &Workspace) -> PathBuf {
     workspace.root.join("console")
 }
 

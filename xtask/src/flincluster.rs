@@ -30,12 +30,12 @@ fn operator(workspace: &Workspace) -> Run {
 }
 
 fn operator_log(workspace: &Workspace) -> String {
-    ask(operator(workspace).args(["logs", "deployment/flin-operator", "--tail=20"]))
+    output_or_error(operator(workspace).args(["logs", "deployment/flin-operator", "--tail=20"]))
 }
 
 /// Returns the output of a command, or its error message if it fails. Used to add diagnostics to
 /// another error.
-fn ask(question: Run) -> String {
+fn output_or_error(question: Run) -> String {
     question.output().unwrap_or_else(|error| error.to_string())
 }
 
@@ -56,15 +56,15 @@ pub(crate) fn wait_available(workspace: &Workspace, step: &Step) -> Result<()> {
         .logged(step.log());
     let Err(error) = waited else { return Ok(()) };
 
-    let pods = ask(flin(workspace).args([
+    let pods = output_or_error(flin(workspace).args([
         "get",
         "flinclusters,pods,persistentvolumeclaims",
         "-o",
         "wide",
     ]));
-    let described = ask(flin(workspace).args(["describe", &resource]));
+    let described = output_or_error(flin(workspace).args(["describe", &resource]));
     let operator = operator_log(workspace);
-    let node = ask(flin(workspace).args(["logs", &format!("{NAME}-0"), "--tail=20"]));
+    let node = output_or_error(flin(workspace).args(["logs", &format!("{NAME}-0"), "--tail=20"]));
     bail!("{error}\n\n{pods}\n\n{described}\n\noperator:\n{operator}\n\n{NAME}-0:\n{node}")
 }
 
@@ -89,7 +89,7 @@ pub(crate) fn restart_operator(workspace: &Workspace, step: &Step) -> Result<()>
         .args(["rollout", "status", "deployment/flin-operator", "--timeout=120s"])
         .logged(step.log());
     let Err(error) = rolled_out else { return Ok(()) };
-    let pods = ask(operator(workspace).args(["describe", "pods"]));
+    let pods = output_or_error(operator(workspace).args(["describe", "pods"]));
     bail!("{error}\n\n{pods}\n\n{}", operator_log(workspace))
 }
 

@@ -64,7 +64,7 @@ pub(crate) fn try_helm_without_compiling(workspace: &Workspace, step: &Step) -> 
     }
 
     let version = Versions::read(workspace)?.prebuilt.helm;
-    let prefix = conda::prebuilt_folder(workspace, "helm", &version);
+    let prefix = conda::prebuilt_dir(workspace, "helm", &version);
     let install = || conda::install(&prefix, &[format!("kubernetes-helm={version}")], step);
     if !conda::try_prebuilt("Helm", &prefix, step, install) {
         return Ok(false);

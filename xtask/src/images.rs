@@ -75,7 +75,7 @@ impl Program {
     }
 }
 
-/// Builds the image for `program` from the binaries in `folder` and loads it into Docker, unless
+/// Builds the image for `program` from the binaries in `dir` and loads it into Docker, unless
 /// Docker already has an identical image.
 ///
 /// Returns the key of the image's inputs.
@@ -83,10 +83,10 @@ pub(crate) fn ensure(
     workspace: &Workspace,
     step: &Step,
     program: Program,
-    folder: &Path,
+    dir: &Path,
     image: &str,
 ) -> Result<String> {
-    let binaries: Vec<_> = program.programs().map(|name| folder.join(name)).collect();
+    let binaries: Vec<_> = program.programs().map(|name| dir.join(name)).collect();
     build(workspace, step, &binaries, image, program.config())
 }
 
@@ -135,7 +135,7 @@ pub(crate) fn build(
     run("tar").arg("-C").arg(&parts).arg("-cf").arg(&file).arg(".").quiet()?;
 
     docker().args(["load", "--input"]).arg(&file).logged(step.log())?;
-    remove_nameless();
+    remove_dangling();
     step.note(format!("{name} is new, {} MB", file.metadata()?.len() / 1_000_000));
     std::fs::remove_dir_all(&work)?;
     Ok(key)
@@ -149,7 +149,7 @@ pub(crate) fn layer(
     architecture: Architecture,
 ) -> Result<PathBuf> {
     let root = work.join("root");
-    furnish(&root)?;
+    create_base_files(&root)?;
     for binary in binaries {
         put(&root, binary, architecture)?;
     }
@@ -160,11 +160,11 @@ pub(crate) fn layer(
 
 /// Creates the files that every image contains: a temporary directory, the trusted CA certificates,
 /// and the files that the C library reads.
-fn furnish(root: &Path) -> Result<()> {
+fn create_base_files(root: &Path) -> Result<()> {
     let etc = root.join("etc");
     let tmp = root.join("tmp");
-    for folder in [&etc.join("ssl/certs"), &tmp, &inside(root, PROGRAMS_DIR)] {
-        std::fs::create_dir_all(folder)?;
+    for dir in [&etc.join("ssl/certs"), &tmp, &inside(root, PROGRAMS_DIR)] {
+        std::fs::create_dir_all(dir)?;
     }
     std::fs::set_permissions(tmp, std::fs::Permissions::from_mode(0o1777))?;
     std::fs::write(etc.join("passwd"), "root:x:0:0::/:/none\nflin:x:65532:65532::/:/none\n")?;
@@ -195,7 +195,7 @@ fn put(root: &Path, binary: &Path, architecture: Architecture) -> Result<()> {
         let is_beside_rocksdb =
             rocksdb.as_ref().is_some_and(|rocksdb| rocksdb.parent() == library.file.parent());
         let copy = match (relocated, library.file.file_name()) {
-            (Some(folder), Some(name)) if is_beside_rocksdb => inside(root, folder).join(name),
+            (Some(dir), Some(name)) if is_beside_rocksdb => inside(root, dir).join(name),
             _ => inside(root, &library.path),
         };
         std::fs::create_dir_all(copy.parent().context("the library has no parent directory")?)?;
@@ -227,7 +227,7 @@ pub(crate) fn remove(names: &[String]) {
 }
 
 /// Removes our dangling images, whose names have been taken over by newer builds.
-pub(crate) fn remove_nameless() {
+pub(crate) fn remove_dangling() {
     let ours = format!("label={LABEL}");
     docker().args(["image", "prune", "--force", "--filter", &ours]).succeeds();
 }
@@ -253,13 +253,13 @@ mod tests {
             .into_iter()
             .find_map(|variable| variable.strip_prefix("PATH=").map(str::to_owned));
         let path = path.unwrap();
-        assert!(path.split(':').any(|folder| folder == PROGRAMS_DIR), "{path}");
+        assert!(path.split(':').any(|dir| dir == PROGRAMS_DIR), "{path}");
     }
 
     #[test]
     fn every_program_of_an_image_is_executable_and_finds_its_libraries() {
         let root = std::env::temp_dir().join(format!("flin-images-{}", std::process::id()));
-        furnish(&root).unwrap();
+        create_base_files(&root).unwrap();
         // Every host has `/bin/sh`, and it is linked the same way as our binaries.
         put(&root, Path::new("/bin/sh"), Architecture::HOST).unwrap();
         let mode = root.join("usr/local/bin/sh").metadata().unwrap().permissions().mode();

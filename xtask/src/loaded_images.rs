@@ -38,7 +38,7 @@ pub(crate) fn is_outdated(workspace: &Workspace, name: &str) -> bool {
 }
 
 /// Records that no pod is still running an older version of the image `name`.
-pub(crate) fn is_current_now(workspace: &Workspace, name: &str) -> Result<()> {
+pub(crate) fn mark_current(workspace: &Workspace, name: &str) -> Result<()> {
     let mut record = read(workspace);
     record.outdated.remove(name);
     write(workspace, &record)

@@ -324,9 +324,9 @@ fn has_libclang() -> bool {
     if std::env::var_os("LIBCLANG_PATH").is_some() {
         return true;
     }
-    let folders = |parent: &str| std::fs::read_dir(parent).into_iter().flatten().flatten();
-    let llvm = folders("/usr/lib")
-        .filter(|entry| entry.file_name().to_string_lossy().starts_with("llvm-"));
+    let dirs = |parent: &str| std::fs::read_dir(parent).into_iter().flatten().flatten();
+    let llvm =
+        dirs("/usr/lib").filter(|entry| entry.file_name().to_string_lossy().starts_with("llvm-"));
     llvm.map(|entry| entry.path().join("lib"))
         .chain(
             [

@@ -37,8 +37,8 @@ pub(crate) fn ensure_postgres(workspace: &Workspace, step: &Step) -> Result<Path
 /// Returns the cache directory for PostgreSQL's binaries and data. PostgreSQL cannot run as root,
 /// and the user that runs it instead cannot access root's home directory.
 pub(crate) fn postgres_cache(workspace: &Workspace) -> PathBuf {
-    let others_may_enter = |folder: &Path| {
-        folder.metadata().is_ok_and(|metadata| metadata.permissions().mode() & 0o001 != 0)
+    let others_may_enter = |dir: &Path| {
+        dir.metadata().is_ok_and(|metadata| metadata.permissions().mode() & 0o001 != 0)
     };
     if is_root() && !workspace.cache.ancestors().all(others_may_enter) {
         return PathBuf::from(SYSTEM_CACHE);
@@ -57,69 +57,69 @@ fn ensure_conda(cache: &Path, step: &Step, package: &str, version: &str) -> Resu
 
 /// Ensures that RabbitMQ is unpacked, and returns its directory.
 pub(crate) fn ensure_rabbitmq(workspace: &Workspace, step: &Step) -> Result<PathBuf> {
-    let folder = workspace.cache.join("peers/rabbitmq");
-    unpack_debian_package(step, "rabbitmq-server", &folder)?;
-    Ok(folder.join("usr/lib/rabbitmq/lib"))
+    let dir = workspace.cache.join("peers/rabbitmq");
+    unpack_debian_package(step, "rabbitmq-server", &dir)?;
+    Ok(dir.join("usr/lib/rabbitmq/lib"))
 }
 
 /// Ensures that `prometheus` and `promtool` are unpacked, and returns their directory.
 pub(crate) fn ensure_prometheus(workspace: &Workspace, step: &Step) -> Result<PathBuf> {
-    let folder = workspace.cache.join("peers/prometheus");
-    unpack_debian_package(step, "prometheus", &folder)?;
-    Ok(folder.join("usr/bin"))
+    let dir = workspace.cache.join("peers/prometheus");
+    unpack_debian_package(step, "prometheus", &dir)?;
+    Ok(dir.join("usr/bin"))
 }
 
-fn unpack_debian_package(step: &Step, name: &str, folder: &Path) -> Result<()> {
-    once(step, folder, || {
-        let download = || run("apt-get").dir(folder).args(["download", name]);
+fn unpack_debian_package(step: &Step, name: &str, dir: &Path) -> Result<()> {
+    once(step, dir, || {
+        let download = || run("apt-get").dir(dir).args(["download", name]);
         // The package lists may be missing or stale.
         if download().logged(step.log()).is_err() {
             run("apt-get").arg("update").logged(step.log())?;
             download().logged(step.log())?;
         }
 
-        let packages = std::fs::read_dir(folder)?.flatten().map(|entry| entry.path());
+        let packages = std::fs::read_dir(dir)?.flatten().map(|entry| entry.path());
         let package = packages
             .into_iter()
             .find(|path| path.extension().is_some_and(|extension| extension == "deb"));
         let package =
             package.with_context(|| format!("apt-get did not download the package {name}"))?;
-        run("dpkg-deb").arg("--extract").arg(package).arg(folder).logged(step.log())
+        run("dpkg-deb").arg("--extract").arg(package).arg(dir).logged(step.log())
     })
 }
 
 /// Ensures that the pinned version of Kafka is downloaded, and returns the directory of its jars.
 pub(crate) fn ensure_kafka(workspace: &Workspace, step: &Step) -> Result<PathBuf> {
     let source = workspace.root.join("e2e/peers/kafka");
-    let folder = place(workspace, "kafka-", &source)?;
-    once(step, &folder, || fetch_jars(&source, &folder, step))?;
-    Ok(folder)
+    let dir = cache_dir_for(workspace, "kafka-", &source)?;
+    once(step, &dir, || fetch_jars(&source, &dir, step))?;
+    Ok(dir)
 }
 
 /// Ensures that the load generator for RabbitMQ and Kafka is built, and returns its path.
 pub(crate) fn ensure_load(workspace: &Workspace, step: &Step) -> Result<PathBuf> {
     let source = workspace.root.join("e2e/peers/load");
-    let folder = place(workspace, "load-", &source)?;
-    let program = folder.join("load");
-    once(step, &folder, || build(workspace, &source, &program, step))?;
+    let dir = cache_dir_for(workspace, "load-", &source)?;
+    let program = dir.join("load");
+    once(step, &dir, || build(workspace, &source, &program, step))?;
     Ok(program)
 }
 
 /// Returns the cache directory for artifacts built from the files in `source`, and removes the
 /// directories of older versions.
-fn place(workspace: &Workspace, prefix: &str, source: &Path) -> Result<PathBuf> {
+fn cache_dir_for(workspace: &Workspace, prefix: &str, source: &Path) -> Result<PathBuf> {
     let peers = workspace.cache.join("peers");
     let key = Key::default().add_files(source)?.short();
-    let folder = peers.join(format!("{prefix}{key}"));
-    std::fs::create_dir_all(&folder).with_context(|| format!("make {}", folder.display()))?;
-    remove_older(&peers, prefix, &folder)?;
-    Ok(folder)
+    let dir = peers.join(format!("{prefix}{key}"));
+    std::fs::create_dir_all(&dir).with_context(|| format!("make {}", dir.display()))?;
+    remove_older(&peers, prefix, &dir)?;
+    Ok(dir)
 }
 
 /// Populates a directory with `fill`. If it is already populated, only notes that the step was
 /// cached.
-fn once(step: &Step, folder: &Path, fill: impl FnOnce() -> Result<()>) -> Result<()> {
-    if !fill_once(folder, fill)? {
+fn once(step: &Step, dir: &Path, fill: impl FnOnce() -> Result<()>) -> Result<()> {
+    if !fill_once(dir, fill)? {
         step.note("cached");
     }
     Ok(())

@@ -24,7 +24,7 @@ pub(crate) enum Language {
 }
 
 impl Language {
-    fn folder(self) -> &'static str {
+    fn dir(self) -> &'static str {
         match self {
             Self::Go => "go",
             Self::Java => "java",
@@ -51,7 +51,7 @@ pub(crate) struct Programs<'a> {
 
 impl<'a> Programs<'a> {
     pub(crate) fn new(workspace: &'a Workspace, group: &str, language: Language) -> Result<Self> {
-        let source = workspace.root.join("e2e").join(group).join(language.folder());
+        let source = workspace.root.join("e2e").join(group).join(language.dir());
         let read = |name| std::fs::read(source.join(name)).with_context(|| format!("read {name}"));
         let key = match language {
             Language::Node => Key::default().add(read("package-lock.json")?),
@@ -59,7 +59,7 @@ impl<'a> Programs<'a> {
             _ => Key::default().add(group).add_files(&source)?,
         };
         let cache = workspace.cache.join(group);
-        let installed = cache.join(format!("{}-{}", language.folder(), key.short()));
+        let installed = cache.join(format!("{}-{}", language.dir(), key.short()));
         Ok(Self { workspace, language, source, cache, installed })
     }
 
@@ -76,7 +76,7 @@ impl<'a> Programs<'a> {
             Language::Php | Language::Ruby => Ok(()),
         });
         let is_new = is_new.with_context(|| format!("install {}", self.source.display()))?;
-        remove_older(&self.cache, &format!("{}-", self.language.folder()), &self.installed)?;
+        remove_older(&self.cache, &format!("{}-", self.language.dir()), &self.installed)?;
         Ok(is_new)
     }
 

@@ -144,7 +144,7 @@ impl Record {
     /// Records a unit's result. If a unit that passed earlier fails, both the unit and its stage
     /// must be run again.
     fn update(&self, unit: &str, result: &Result<Tests>) {
-        if !self.tests_the_commit() {
+        if !self.tree_matches_commit() {
             return;
         }
 
@@ -163,7 +163,7 @@ impl Record {
     }
 
     /// Returns whether the working tree has matched the commit ever since the run started.
-    fn tests_the_commit(&self) -> bool {
+    fn tree_matches_commit(&self) -> bool {
         let Ok(sources) = &self.sources else { return false };
 
         let is_same = Sources::read(&self.workspace.root).is_ok_and(|now| now == *sources);
@@ -290,9 +290,9 @@ mod tests {
 
     impl Checkout {
         fn new(name: &str) -> Self {
-            let folder = std::env::temp_dir().join(format!("xtask-{name}-{}", std::process::id()));
-            let root = folder.join("root");
-            let cache = folder.join("cache");
+            let dir = std::env::temp_dir().join(format!("xtask-{name}-{}", std::process::id()));
+            let root = dir.join("root");
+            let cache = dir.join("cache");
             fs::create_dir_all(&root).unwrap();
             let checkout = Self(Workspace { root, cache, ..Workspace::open().unwrap() });
 

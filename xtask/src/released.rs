@@ -51,13 +51,13 @@ struct ReleaseList {
 
 impl Release {
     /// Returns the directory of the release's binaries, whether or not they have been built.
-    fn folder(&self, workspace: &Workspace) -> PathBuf {
-        folder(workspace).join(&self.version)
+    fn dir(&self, workspace: &Workspace) -> PathBuf {
+        dir(workspace).join(&self.version)
     }
 }
 
 /// Returns the directory where tests and scenarios find the binaries and charts of releases.
-pub(crate) fn folder(workspace: &Workspace) -> PathBuf {
+pub(crate) fn dir(workspace: &Workspace) -> PathBuf {
     workspace.cache.join("released")
 }
 
@@ -95,14 +95,14 @@ pub(crate) fn ensure_last(workspace: &Workspace, step: &Step) -> Result<()> {
 /// cached. Returns the binary's directory.
 pub(crate) fn ensure_last_optimized(workspace: &Workspace, step: &Step) -> Result<PathBuf> {
     let last = list(workspace)?.pop().context("there is no release")?;
-    let folder = last.folder(workspace).join(OPTIMIZED);
-    if !folder.join(NODE.name).is_file() {
+    let dir = last.dir(workspace).join(OPTIMIZED);
+    if !dir.join(NODE.name).is_file() {
         let checkout = Checkout::extract(workspace, step, &last)?;
         checkout.cargo.clone().args(optimized_selection(&[NODE.name])).logged(step.log())?;
-        checkout.keep(OPTIMIZED, &[NODE.name], &folder)?;
+        checkout.keep(OPTIMIZED, &[NODE.name], &dir)?;
         checkout.remove()?;
     }
-    Ok(folder)
+    Ok(dir)
 }
 
 /// Extracts each release's chart, and loads node and operator images into the cluster.
@@ -112,7 +112,7 @@ pub(crate) fn ensure_last_optimized(workspace: &Workspace, step: &Step) -> Resul
 pub(crate) fn load_images(workspace: &Workspace, step: &Step, all: bool) -> Result<()> {
     let mut releases = list(workspace)?;
     for release in &releases {
-        extract_source(workspace, step, release, &release.folder(workspace).join("source"))?;
+        extract_source(workspace, step, release, &release.dir(workspace).join("source"))?;
     }
 
     releases.retain(|release| all || release.upgrades_through.is_none());
@@ -122,10 +122,10 @@ pub(crate) fn load_images(workspace: &Workspace, step: &Step, all: bool) -> Resu
 
     let mut loaded = Vec::new();
     for release in &releases {
-        let folder = release.folder(workspace);
+        let dir = release.dir(workspace);
         for program in programs {
             let image = program.image_of(&release.version);
-            let key = images::ensure(workspace, step, program, &folder, &image)?;
+            let key = images::ensure(workspace, step, program, &dir, &image)?;
             loaded.push((image, key));
         }
     }
@@ -140,10 +140,10 @@ fn ensure_programs(
 ) -> Result<()> {
     let mut built = Vec::new();
     for release in releases {
-        let folder = release.folder(workspace);
+        let dir = release.dir(workspace);
 
         // A binary also counts as missing if the shared library that it links has been deleted.
-        let starts = |name: &str| run(folder.join(name)).arg("--help").succeeds();
+        let starts = |name: &str| run(dir.join(name)).arg("--help").succeeds();
         let missing: Vec<_> = programs.iter().copied().filter(|name| !starts(name)).collect();
         if !missing.is_empty() {
             let checkout = Checkout::extract(workspace, step, release)?;
@@ -170,7 +170,7 @@ pub(crate) struct Checkout {
 impl Checkout {
     /// Extracts a release's sources, replacing any earlier checkout.
     pub(crate) fn extract(workspace: &Workspace, step: &Step, release: &Release) -> Result<Self> {
-        let work = folder(workspace).join("build");
+        let work = dir(workspace).join("build");
         std::fs::remove_dir_all(&work).ok();
         let source = work.join("source");
         extract_source(workspace, step, release, &source)?;
@@ -193,7 +193,7 @@ impl Checkout {
         if rocksdb::is_locked_in(workspace, &lock)? {
             cargo = Library::chosen(workspace)?.link(cargo);
         }
-        Ok(Self { work, source, programs: release.folder(workspace), cargo })
+        Ok(Self { work, source, programs: release.dir(workspace), cargo })
     }
 
     /// Builds the given binaries, and caches them for tests.
@@ -203,15 +203,15 @@ impl Checkout {
         self.keep(PROFILE, programs, &self.programs)
     }
 
-    /// Copies binaries that were built with `profile` to `folder`.
-    fn keep(&self, profile: &str, programs: &[&str], folder: &Path) -> Result<()> {
-        std::fs::create_dir_all(folder).with_context(|| format!("make {}", folder.display()))?;
+    /// Copies binaries that were built with `profile` to `dir`.
+    fn keep(&self, profile: &str, programs: &[&str], dir: &Path) -> Result<()> {
+        std::fs::create_dir_all(dir).with_context(|| format!("make {}", dir.display()))?;
         for program in programs {
-            let unfinished = folder.join("unfinished");
+            let unfinished = dir.join("unfinished");
             let built = self.work.join("target").join(profile).join(program);
             std::fs::copy(&built, &unfinished)
                 .with_context(|| format!("copy {}", built.display()))?;
-            std::fs::rename(&unfinished, folder.join(program))?;
+            std::fs::rename(&unfinished, dir.join(program))?;
         }
         Ok(())
     }

@@ -22,7 +22,7 @@ const CAUSE_CHARS_MAX: usize = 1_500;
 
 /// The outcome of a stage.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Outcome {
+enum StageOutcome {
     Passed,
     /// The stage was skipped, because it has already passed on this commit.
     PassedEarlier,
@@ -33,7 +33,7 @@ enum Outcome {
     NotRun(String),
 }
 
-impl Outcome {
+impl StageOutcome {
     fn has_passed(&self) -> bool {
         matches!(self, Self::Passed | Self::PassedEarlier)
     }
@@ -45,7 +45,7 @@ struct Row {
     name: String,
     took: Duration,
     tests: Option<Tests>,
-    outcome: Outcome,
+    outcome: StageOutcome,
 }
 
 /// The results of all stages so far. Stages may run in parallel.
@@ -80,7 +80,7 @@ impl<'a> Stages<'a> {
         let result = self.progress.step(name, |step| {
             let tests = counted.insert(act(step)?);
             step.note(tests.to_string());
-            self.judge(tests)
+            self.check_results(tests)
         });
         self.record(name, started, counted, result)
     }
@@ -101,19 +101,19 @@ impl<'a> Stages<'a> {
     /// Records a stage that cannot run because another one failed.
     pub(crate) fn not_run(&self, name: &str, why: &str) {
         println!("          -- {name}: not run, {why}");
-        self.leave_out(name, None, Outcome::NotRun(why.to_owned()));
+        self.leave_out(name, None, StageOutcome::NotRun(why.to_owned()));
     }
 
     /// Records a stage that passed in an earlier run, with its number of tests.
     pub(crate) fn passed_earlier(&self, name: &str, passed_earlier: usize) {
         println!("          -- {name}: passed earlier");
         let tests = (passed_earlier > 0).then(|| Tests { passed_earlier, ..Tests::default() });
-        self.leave_out(name, tests, Outcome::PassedEarlier);
+        self.leave_out(name, tests, StageOutcome::PassedEarlier);
     }
 
     /// Records a stage that is not started because the time limit was reached.
     pub(crate) fn stopped(&self, name: &str) {
-        self.leave_out(name, None, Outcome::Stopped);
+        self.leave_out(name, None, StageOutcome::Stopped);
     }
 
     /// Prints the summary, and returns success if every stage passed.
@@ -122,11 +122,11 @@ impl<'a> Stages<'a> {
         if self.passed() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
     }
 
-    fn leave_out(&self, name: &str, tests: Option<Tests>, outcome: Outcome) {
+    fn leave_out(&self, name: &str, tests: Option<Tests>, outcome: StageOutcome) {
         self.rows().push(Row { name: name.to_owned(), took: Duration::ZERO, tests, outcome });
     }
 
-    fn judge(&self, tests: &Tests) -> Result<()> {
+    fn check_results(&self, tests: &Tests) -> Result<()> {
         let Tests { failed, failures, skipped, programs, not_begun, .. } = tests;
         let names: Vec<_> = failures.iter().map(|failure| failure.name.as_str()).collect();
         ensure!(*failed == 0, "{failed} tests failed:\n  {}", names.join("\n  "));
@@ -156,9 +156,9 @@ impl<'a> Stages<'a> {
         }
 
         let outcome = match &tests {
-            _ if !passed => Outcome::Failed,
-            Some(tests) if !tests.not_begun.is_empty() => Outcome::Stopped,
-            _ => Outcome::Passed,
+            _ if !passed => StageOutcome::Failed,
+            Some(tests) if !tests.not_begun.is_empty() => StageOutcome::Stopped,
+            _ => StageOutcome::Passed,
         };
         self.rows().push(Row { name: name.to_owned(), took: started.elapsed(), tests, outcome });
         passed
@@ -194,7 +194,7 @@ impl<'a> Stages<'a> {
             }
         }
 
-        let stopped = rows.iter().filter(|row| row.outcome == Outcome::Stopped).count();
+        let stopped = rows.iter().filter(|row| row.outcome == StageOutcome::Stopped).count();
         let failed = rows.iter().filter(|row| !row.outcome.has_passed()).count() - stopped;
         let verdict = match (failed, stopped) {
             (0, 0) => "all ok".to_owned(),
@@ -214,11 +214,11 @@ fn table(rows: &[Row]) -> String {
         let count = tests.as_ref().map(|tests| tests.passed + tests.passed_earlier + tests.failed);
         let count = count.map_or("-".to_owned(), |count| count.to_string());
         let result = match outcome {
-            Outcome::Passed => "ok".to_owned(),
-            Outcome::PassedEarlier => "passed earlier".to_owned(),
-            Outcome::Failed => "FAILED".to_owned(),
-            Outcome::Stopped => "unfinished: the time is up".to_owned(),
-            Outcome::NotRun(why) => format!("not run: {why}"),
+            StageOutcome::Passed => "ok".to_owned(),
+            StageOutcome::PassedEarlier => "passed earlier".to_owned(),
+            StageOutcome::Failed => "FAILED".to_owned(),
+            StageOutcome::Stopped => "unfinished: the time is up".to_owned(),
+            StageOutcome::NotRun(why) => format!("not run: {why}"),
         };
         let skipped = match tests.as_ref().map_or(0, |tests| tests.skipped.len()) {
             0 => String::new(),
@@ -338,7 +338,7 @@ mod tests {
     fn stage_of_tests_without_any_fails() {
         let progress = progress();
         let stages = Stages::new(&progress);
-        assert!(stages.judge(&Tests::default()).is_err());
-        assert!(stages.judge(&Tests { programs: 1, ..Tests::default() }).is_ok());
+        assert!(stages.check_results(&Tests::default()).is_err());
+        assert!(stages.check_results(&Tests { programs: 1, ..Tests::default() }).is_ok());
     }
 }

@@ -137,15 +137,14 @@ impl Workspace {
 /// by npm.
 pub(crate) fn files_below(dir: &Path) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
-    let mut folders = vec![dir.to_owned()];
-    while let Some(folder) = folders.pop() {
-        let entries =
-            std::fs::read_dir(&folder).with_context(|| format!("list {}", folder.display()))?;
+    let mut dirs = vec![dir.to_owned()];
+    while let Some(dir) = dirs.pop() {
+        let entries = std::fs::read_dir(&dir).with_context(|| format!("list {}", dir.display()))?;
         for entry in entries {
             let entry = entry?;
             let kind = entry.file_type()?;
             if kind.is_dir() && entry.file_name() != "node_modules" {
-                folders.push(entry.path());
+                dirs.push(entry.path());
             } else if kind.is_file() {
                 files.push(entry.path());
             }
@@ -188,22 +187,22 @@ impl Key {
 
 /// Populates a directory by calling `fill`, unless it is already complete. An incomplete directory
 /// is emptied first. Returns whether `fill` was called.
-pub(crate) fn fill_once(folder: &Path, fill: impl FnOnce() -> Result<()>) -> Result<bool> {
-    if is_filled(folder) {
+pub(crate) fn fill_once(dir: &Path, fill: impl FnOnce() -> Result<()>) -> Result<bool> {
+    if is_filled(dir) {
         return Ok(false);
     }
-    std::fs::remove_dir_all(folder).ok();
-    std::fs::create_dir_all(folder).with_context(|| format!("make {}", folder.display()))?;
+    std::fs::remove_dir_all(dir).ok();
+    std::fs::create_dir_all(dir).with_context(|| format!("make {}", dir.display()))?;
     fill()?;
 
-    let complete = folder.join(COMPLETE);
+    let complete = dir.join(COMPLETE);
     std::fs::write(&complete, "").with_context(|| format!("write {}", complete.display()))?;
     Ok(true)
 }
 
 /// Returns whether [`fill_once`] has finished populating a directory.
-pub(crate) fn is_filled(folder: &Path) -> bool {
-    folder.join(COMPLETE).is_file()
+pub(crate) fn is_filled(dir: &Path) -> bool {
+    dir.join(COMPLETE).is_file()
 }
 
 /// Removes stale cache entries: all entries of `dir` whose names start with `prefix`, except for

@@ -101,13 +101,13 @@ fn uses(command: &CommandInfo, request: &[Bytes]) -> (KeyUse, KeyUse) {
         "pfmerge" => (READ_INSERT, READ),
         "rename" => (READ_DELETE, OVERWRITE),
         "renamenx" => (READ_DELETE, CREATE),
-        _ => [use_of_all(command, request); 2].into(),
+        _ => [uniform_key_use(command, request); 2].into(),
     }
 }
 
 /// Returns the key use of a command that treats all its keys alike. An unlisted write requires both
 /// read and write permission, so that a new command is never granted too much by default.
-fn use_of_all(command: &CommandInfo, request: &[Bytes]) -> KeyUse {
+fn uniform_key_use(command: &CommandInfo, request: &[Bytes]) -> KeyUse {
     let has_option =
         |first, names| request.iter().skip(first).any(|word| one_of(names, word).is_some());
     match command.name.as_str() {

@@ -107,11 +107,11 @@ impl User {
     pub fn rules(&self) -> Vec<String> {
         let flags = self.flags().into_iter().map(str::to_owned);
         let passwords = self.passwords().iter().map(|hash| format!("#{hash}"));
-        flags.chain(passwords).chain(self.rights()).collect()
+        flags.chain(passwords).chain(self.permissions()).collect()
     }
 
     /// Returns the user's command, key and channel rules.
-    pub fn rights(&self) -> Vec<String> {
+    pub fn permissions(&self) -> Vec<String> {
         let selectors =
             self.selectors.iter().map(|selector| format!("({})", selector.rules().join(" ")));
         self.root.rules().into_iter().chain(selectors).collect()

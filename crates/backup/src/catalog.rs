@@ -107,7 +107,7 @@ impl Repository {
 
         check_one_cluster(backups.iter().map(|backup| &backup.cluster_id))?;
         if !matches!(until, Until::Time(_)) {
-            check_order(&backups)?;
+            reject_future_dated_newest(&backups)?;
         }
 
         let found = match until {
@@ -199,7 +199,7 @@ pub(crate) fn now_ms() -> u64 {
 }
 
 /// Fails if the last backup only appears to be the newest because it is dated in the future.
-fn check_order(backups: &[Manifest]) -> Result<()> {
+fn reject_future_dated_newest(backups: &[Manifest]) -> Result<()> {
     let Some(last) = backups.last().filter(|last| last.is_from_future(now_ms())) else {
         return Ok(());
     };

@@ -12,7 +12,7 @@ use flin_data::keys::PartitionState;
 use flin_data::operation::Refusal;
 use flin_data::restore::read_pages;
 use flin_data::standby::Role;
-use flin_engine::table::exact_state;
+use flin_engine::row_cache::exact_state;
 use flin_storage::engine::Reader;
 use flin_storage::ids::{FeatureLevel, PartitionId};
 
@@ -20,7 +20,7 @@ use crate::cluster::{Layout, Positions, Source};
 use crate::error::{Error, Result};
 use crate::format::key::random;
 use crate::format::manifest::{EMBEDDED, Manifest, Snapshot};
-use crate::format::payload::{PAYLOAD_BYTES, Part, Position};
+use crate::format::payload::{PAYLOAD_BYTES, Position, SnapshotPart};
 use crate::log_writer::LogWriter;
 use crate::objects::{Objects, part_path};
 use crate::parallel;
@@ -215,8 +215,8 @@ impl Repository {
         read: impl FnOnce(&mut dyn FnMut(Bytes) -> Result<()>) -> Result<()>,
     ) -> Result<Snapshot> {
         let mut snapshot = Snapshot::default();
-        let mut part = Part::default();
-        let put = |snapshot: &mut Snapshot, part: &mut Part| {
+        let mut part = SnapshotPart::default();
+        let put = |snapshot: &mut Snapshot, part: &mut SnapshotPart| {
             snapshot.parts += 1;
             objects.put(&part_path(snapshot, snapshot.parts - 1), mem::take(part))
         };

@@ -36,7 +36,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
 type Connection<I> = InterceptedService<Channel, I>;
-type Answer<T> = std::result::Result<T, Status>;
+type GrpcResult<T> = std::result::Result<T, Status>;
 
 /// A cluster that serves as a backup source or restore target. Its methods block, so they must not
 /// be called on the threads of an async runtime.
@@ -67,8 +67,8 @@ impl<I: Interceptor + Clone> GrpcCluster<I> {
     fn call<T>(
         &self,
         retry_time: Duration,
-        call: impl AsyncFn(Connection<I>) -> Answer<Response<T>>,
-    ) -> Answer<T> {
+        call: impl AsyncFn(Connection<I>) -> GrpcResult<Response<T>>,
+    ) -> GrpcResult<T> {
         let deadline = Instant::now() + retry_time;
         loop {
             let channel = lock(&self.channel).clone();
@@ -237,7 +237,7 @@ fn client<I: Interceptor>(channel: Connection<I>) -> BackupClient<Connection<I>>
 
 /// Treats an unimplemented call as a success, because nodes before 0.5.0 have neither key families
 /// nor ties.
-fn unless_unimplemented<T>(answer: Answer<T>) -> Result<()> {
+fn unless_unimplemented<T>(answer: GrpcResult<T>) -> Result<()> {
     match answer {
         Err(status) if status.code() != Code::Unimplemented => Err(status.into()),
         _ => Ok(()),

@@ -47,6 +47,6 @@ pub use restore::{Restored, RestoredUsers};
 pub use retention::Retention;
 pub use standby::{Follower, Moment, Round};
 pub use store::Store;
-pub use store::folder::Folder;
+pub use store::directory::DirectoryStore;
 #[cfg(feature = "remote")]
 pub use store::s3::S3;

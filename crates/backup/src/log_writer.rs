@@ -11,7 +11,7 @@ use crate::error::{Error, Result};
 use crate::format::key::random;
 use crate::format::manifest::Manifest;
 use crate::format::payload::{Checkpoint, Chunk, PAYLOAD_BYTES, Position, Run, User, Users};
-use crate::objects::{ChunkName, Objects, USERS_FOLDER};
+use crate::objects::{ChunkName, Objects, USERS_DIR};
 use crate::parallel::{self, WORKERS};
 
 /// Appends to a backup's log. After an error, it resumes with the first entries that have not been
@@ -113,7 +113,7 @@ impl LogWriter {
             None => self.users = None,
             Some(users) if self.users.as_ref().is_some_and(|(stored, _)| *stored == users) => {}
             Some(users) => {
-                let path = format!("{USERS_FOLDER}/{}", hex::encode(random::<16>()));
+                let path = format!("{USERS_DIR}/{}", hex::encode(random::<16>()));
                 objects.put(&path, Users { users: users.clone() })?;
                 self.users = Some((users, path));
             }

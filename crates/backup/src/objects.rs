@@ -15,12 +15,12 @@ use crate::history::HistoryCheck;
 use crate::parallel::{self, WORKERS};
 use crate::store::Store;
 
-pub(crate) const USERS_FOLDER: &str = "users";
+pub(crate) const USERS_DIR: &str = "users";
 
 /// The directory that contains a backup's rows, log and users.
 pub(crate) struct Objects<'a> {
     store: &'a dyn Store,
-    folder: String,
+    dir: String,
     pub key: Option<Key>,
     /// The number of bytes written, before compression.
     pub data_bytes: AtomicU64,
@@ -88,11 +88,11 @@ pub(crate) fn part_path(snapshot: &Snapshot, number: u32) -> String {
 impl<'a> Objects<'a> {
     pub fn new(store: &'a dyn Store, cluster_id: &str, id: &str, key: Option<Key>) -> Self {
         let (data_bytes, stored_bytes) = Default::default();
-        Objects { store, folder: format!("{cluster_id}/data/{id}"), key, data_bytes, stored_bytes }
+        Objects { store, dir: format!("{cluster_id}/data/{id}"), key, data_bytes, stored_bytes }
     }
 
     pub fn put(&self, path: &str, payload: impl Message) -> Result<()> {
-        let name = format!("{}/{path}", self.folder);
+        let name = format!("{}/{path}", self.dir);
         let object = object::encode(&name, self.key.as_ref(), &payload.encode_to_vec())?;
         self.data_bytes.fetch_add(payload.encoded_len() as u64, Relaxed);
         self.stored_bytes.fetch_add(object.len() as u64, Relaxed);
@@ -101,15 +101,15 @@ impl<'a> Objects<'a> {
     }
 
     pub fn get<M: Message + Default>(&self, path: &str) -> Result<M> {
-        let name = format!("{}/{path}", self.folder);
+        let name = format!("{}/{path}", self.dir);
         M::decode(object::decode(&name, self.key.as_ref(), self.read(&name)?)?)
             .map_err(|error| Error::damaged(&name, error))
     }
 
     /// Checks that an object exists and has a valid checksum. This does not require the key.
     pub fn check(&self, path: &str) -> Result<()> {
-        let name = format!("{}/{path}", self.folder);
-        object::checked(&name, &mut Vec::from(self.read(&name)?)).map(drop)
+        let name = format!("{}/{path}", self.dir);
+        object::verify_checksum(&name, &mut Vec::from(self.read(&name)?)).map(drop)
     }
 
     fn read(&self, name: &str) -> Result<Bytes> {
@@ -117,7 +117,7 @@ impl<'a> Objects<'a> {
     }
 
     pub fn delete_all(&self) -> Result<()> {
-        self.store.delete_folder(&self.folder)
+        self.store.delete_dir(&self.dir)
     }
 
     /// Lists the chunks of the log, in order.
@@ -127,7 +127,7 @@ impl<'a> Objects<'a> {
 
     /// Lists the chunks of the log from the given `sequence` onwards.
     pub fn chunks_from(&self, sequence: u64) -> Result<Vec<ChunkName>> {
-        let directory = format!("{}/log", self.folder);
+        let directory = format!("{}/log", self.dir);
         let after = format!("{sequence:010}");
         let names = self.store.list_after(&directory, &after)?;
         let mut chunks: Vec<_> = names.iter().filter_map(|name| ChunkName::parse(name)).collect();
@@ -137,9 +137,9 @@ impl<'a> Objects<'a> {
 
     /// Returns the paths of all objects that contain users.
     pub fn user_paths(&self) -> Result<Vec<String>> {
-        let names = self.store.list(&format!("{}/{USERS_FOLDER}", self.folder))?;
+        let names = self.store.list(&format!("{}/{USERS_DIR}", self.dir))?;
         let names = names.iter().filter(|name| hex::decode(name).is_ok());
-        Ok(names.map(|name| format!("{USERS_FOLDER}/{name}")).collect())
+        Ok(names.map(|name| format!("{USERS_DIR}/{name}")).collect())
     }
 
     /// Returns the users of the last checkpoint at or before `time_ms`, or `None` if that
@@ -154,7 +154,7 @@ impl<'a> Objects<'a> {
     }
 
     pub fn incomplete(&self) -> Error {
-        Error::damaged(format!("{}/log", self.folder), "a chunk is missing")
+        Error::damaged(format!("{}/log", self.dir), "a chunk is missing")
     }
 
     /// Returns the span of the log from the snapshots to the first checkpoint at or after
@@ -185,7 +185,7 @@ impl<'a> Objects<'a> {
                 checkpoint = chunk.checkpoint.inspect(|checkpoint| visit(name, checkpoint));
                 for run in chunk.runs {
                     let reached = reached.get_mut(run.partition as usize).ok_or_else(incomplete)?;
-                    history.check(&run).map_err(|fork| fork.into_error(&self.folder))?;
+                    history.check(&run).map_err(|fork| fork.into_error(&self.dir))?;
 
                     // Skip a run that starts after a gap. Another writer's chunks may fill the gap,
                     // and if they do not, the check at the end fails.

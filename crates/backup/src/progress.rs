@@ -44,7 +44,7 @@ impl Progress {
     }
 
     /// Returns a separate tracker with the same rate limit, which is never observed or cancelled.
-    pub(crate) fn unseen(&self) -> Progress {
+    pub(crate) fn detached(&self) -> Progress {
         Progress::with_rate(self.bytes_per_second)
     }
 

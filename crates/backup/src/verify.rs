@@ -7,7 +7,7 @@ use flin_data::restore::Row;
 use crate::catalog::{Selection, Until};
 use crate::error::{Error, Result};
 use crate::format::manifest::{Manifest, Snapshot};
-use crate::format::payload::{Part, Users};
+use crate::format::payload::{SnapshotPart, Users};
 use crate::objects::{ChunkName, Objects, part_path};
 use crate::parallel;
 use crate::progress::Progress;
@@ -66,7 +66,7 @@ impl Repository {
 
         parallel::map(&backup.snapshots, |snapshot| {
             for path in part_paths(snapshot) {
-                for page in objects.get::<Part>(&path)?.pages {
+                for page in objects.get::<SnapshotPart>(&path)?.pages {
                     progress.add_bytes(page.len())?;
                     Row::decode_page(page).map_err(|error| Error::damaged(&path, error))?;
                 }

@@ -19,7 +19,7 @@ use crate::request::Request;
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(2);
 /// The timeout for a reply, on top of the wait time of a blocking request. A node spends up to 5 s
 /// looking for a leader and up to 10 s waiting for a quorum.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(20);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long to avoid an unreachable node while other nodes are available.
 const UNREACHABLE_TIME: Duration = Duration::from_secs(30);
 /// The maximum number of idle connections that are kept for blocking requests.
@@ -88,7 +88,7 @@ impl Node {
         let connection = if waits { self.own().await } else { self.shared().await };
         let mut connection = connection.map_err(Failure::NotSent)?;
 
-        connection.requests.set_response_timeout(ANSWER_TIME_MAX + request.wait);
+        connection.requests.set_response_timeout(REPLY_TIMEOUT + request.wait);
         match connection.requests.send_packed_command(&request.command).await {
             Ok(answer) => {
                 let mut idle = self.idle.lock().expect(POISON);

@@ -32,7 +32,7 @@ struct Streams {
 
 /// How long a topic's shard list is cached. The list changes only if the topic is deleted and
 /// recreated.
-const KNOWN_TIME: Duration = Duration::from_secs(10);
+const SHARD_CACHE_TTL: Duration = Duration::from_secs(10);
 
 /// Approximate limits on how much data a topic retains in each shard. Without limits, the topic
 /// retains everything.
@@ -169,7 +169,7 @@ impl Topic {
 
         let shards = self.client.ask(self.request("T.SHARDS", Effect::ReadOnly)).await;
         let shards: Arc<[Bytes]> = shards.unwrap_or_else(|_| Vec::new()).into();
-        let known = Some((shards.clone(), Instant::now() + KNOWN_TIME));
+        let known = Some((shards.clone(), Instant::now() + SHARD_CACHE_TTL));
         *self.streams.known.lock().expect(POISON) = known;
         shards
     }

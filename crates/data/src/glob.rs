@@ -40,7 +40,7 @@ fn match_end(pattern: &[u8], text: &[u8]) -> Option<End> {
             return (at == pattern.len()).then_some(if is_star { End::Star } else { End::Other });
         };
 
-        if let Some(next) = one(pattern, at, *byte) {
+        if let Some(next) = match_item(pattern, at, *byte) {
             at = next;
             read += 1;
             continue;
@@ -54,10 +54,10 @@ fn match_end(pattern: &[u8], text: &[u8]) -> Option<End> {
 }
 
 /// Returns the next position in the pattern if the item at `at` matches `byte`.
-fn one(pattern: &[u8], at: usize, byte: u8) -> Option<usize> {
+fn match_item(pattern: &[u8], at: usize, byte: u8) -> Option<usize> {
     match *pattern.get(at)? {
         b'?' => Some(at + 1),
-        b'[' => class(pattern, at + 1, byte),
+        b'[' => match_class(pattern, at + 1, byte),
         b'\\' if at + 1 < pattern.len() => (pattern[at + 1] == byte).then_some(at + 2),
         literal => (literal == byte).then_some(at + 1),
     }
@@ -65,7 +65,7 @@ fn one(pattern: &[u8], at: usize, byte: u8) -> Option<usize> {
 
 /// Returns the next position in the pattern if the class whose contents start at `at` matches
 /// `byte`.
-fn class(pattern: &[u8], mut at: usize, byte: u8) -> Option<usize> {
+fn match_class(pattern: &[u8], mut at: usize, byte: u8) -> Option<usize> {
     let negated = pattern.get(at) == Some(&b'^');
     at += usize::from(negated);
 

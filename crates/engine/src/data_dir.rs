@@ -66,7 +66,7 @@ const TITLE: &str = "flin data directory";
 
 /// The directories that file systems create in an otherwise empty volume. In order, they come from
 /// ext4, NetApp and Isilon, Btrfs and GPFS, and ZFS.
-const OF_FILE_SYSTEMS: [&str; 4] = ["lost+found", ".snapshot", ".snapshots", ".zfs"];
+const FILE_SYSTEM_DIRS: [&str; 4] = ["lost+found", ".snapshot", ".snapshots", ".zfs"];
 
 type Result<T> = std::result::Result<T, DataDirError>;
 
@@ -193,7 +193,7 @@ impl DataDir {
     /// # Errors
     /// Returns the reason why the directory is still rejected.
     pub fn check_identity(&self) -> Result<()> {
-        refuse_foreign(&self.path)?;
+        reject_foreign(&self.path)?;
         read_owner(&self.path).map(drop)
     }
 
@@ -320,10 +320,10 @@ impl DataDir {
 /// files.
 fn create_and_lock(path: &Path) -> Result<LockedDir> {
     fs::create_dir_all(path).map_err(failed("create the data directory", path))?;
-    refuse_foreign(path)?;
+    reject_foreign(path)?;
     let dir = take_lock(path)?;
     // Check again, because another process may have used the directory before the lock was taken.
-    refuse_foreign(&dir.path)?;
+    reject_foreign(&dir.path)?;
     Ok(dir)
 }
 
@@ -390,7 +390,7 @@ fn remove(file: &Path) -> Result<()> {
 }
 
 /// Rejects a directory that contains files but has no Flin identity.
-fn refuse_foreign(path: &Path) -> Result<()> {
+fn reject_foreign(path: &Path) -> Result<()> {
     if has_file(path, IDENTITY)? || has_file(path, RETIRED)? {
         return Ok(());
     }
@@ -409,7 +409,7 @@ fn refuse_foreign(path: &Path) -> Result<()> {
                 true
             }
             LOG | STATE => is_empty_dir(&path.join(&name))?,
-            other => OF_FILE_SYSTEMS.contains(&other),
+            other => FILE_SYSTEM_DIRS.contains(&other),
         };
         if !is_allowed {
             return Err(DataDirError::Foreign { path: path.to_path_buf(), found: name });

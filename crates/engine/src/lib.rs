@@ -4,8 +4,8 @@
 //! - [`log::SharedLog`] implements [`flin_storage::log::Log`] on top of segment files.
 //! - `rocks::RocksEngine` implements [`flin_storage::engine::Engine`]. It requires the `rocksdb`
 //!   feature.
-//! - [`table::Table`] is the row cache. It sits in front of an engine and keeps recent writes and
-//!   hot records in memory.
+//! - [`row_cache::RowCache`] sits in front of an engine and keeps recent writes and hot records in
+//!   memory.
 //! - [`data_dir::DataDir`] ensures that the directory belongs to this node and that no other
 //!   process is using it.
 //! - [`space`] decides when a disk is low on space.
@@ -21,5 +21,5 @@ pub mod mapping;
 pub mod priority;
 #[cfg(feature = "rocksdb")]
 pub mod rocks;
+pub mod row_cache;
 pub mod space;
-pub mod table;

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::OnceLock;
 
-use flin_backup::{Folder, Passphrase, Repository, Selection, Target, Until};
+use flin_backup::{DirectoryStore, Passphrase, Repository, Selection, Target, Until};
 use flin_data::operation::{Reply, Write};
 use flin_data::restore::RestoreWrite;
 use flin_storage::ids::FeatureLevel;
@@ -25,7 +25,7 @@ impl Backups {
         // it makes a backup.
         let path = path.as_ref();
         let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-        Backups(Repository::new(Folder::new(&path)))
+        Backups(Repository::new(DirectoryStore::new(&path)))
     }
 
     /// Encrypts new backups with this passphrase, and only restores backups that are encrypted with
@@ -115,7 +115,7 @@ impl Target for DatabaseTarget<'_> {
 
 fn failure(error: flin_backup::Error) -> Error {
     match error {
-        flin_backup::Error::Engine(error) => Error::of_read(error),
+        flin_backup::Error::Engine(error) => Error::from_read_error(error),
         error if error.is_transient() => Error::try_later(error),
         error => Error::unusable(error),
     }

@@ -58,7 +58,7 @@ impl Error {
     }
 
     /// Converts an error that prevented the database from opening.
-    pub(crate) fn of_opening(error: impl std::error::Error + Send + Sync + 'static) -> Error {
+    pub(crate) fn from_open_error(error: impl std::error::Error + Send + Sync + 'static) -> Error {
         let is_any = |codes: &[Errno]| codes.iter().any(|code| is_caused_by(&error, *code));
 
         if is_any(&[Errno::NOSPC, Errno::DQUOT]) {
@@ -76,12 +76,16 @@ impl Error {
     }
 
     /// Converts an engine error that occurred while opening the database.
-    pub(crate) fn of_opened_engine(error: EngineError) -> Error {
-        if is_damage(&error) { Error::unusable(Damaged(error)) } else { Error::of_opening(error) }
+    pub(crate) fn from_engine_open_error(error: EngineError) -> Error {
+        if is_damage(&error) {
+            Error::unusable(Damaged(error))
+        } else {
+            Error::from_open_error(error)
+        }
     }
 
     /// Converts an error from a read.
-    pub(crate) fn of_read(error: EngineError) -> Error {
+    pub(crate) fn from_read_error(error: EngineError) -> Error {
         if is_damage(&error) { Error::unusable(DamagedValue(error)) } else { error.into() }
     }
 }
@@ -153,7 +157,7 @@ impl From<DataDirError> for Error {
                  or close it first",
                 path.display()
             )),
-            error @ DataDirError::Disk { .. } => Error::of_opening(error),
+            error @ DataDirError::Disk { .. } => Error::from_open_error(error),
             error => Error::unusable(error),
         }
     }

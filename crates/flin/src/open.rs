@@ -8,7 +8,7 @@ use flin_engine::data_dir::EmbeddedDir;
 use flin_engine::disk::RealDisk;
 use flin_engine::log::LogOptions;
 use flin_engine::rocks::{RocksEngine, RocksOptions};
-use flin_engine::table::{Table, TableOptions};
+use flin_engine::row_cache::{RowCache, RowCacheOptions};
 use rustix::process::{Resource, getrlimit};
 
 use crate::batch::PARTITION;
@@ -81,7 +81,7 @@ fn open_files(path: &Path, options: &Options, clock: Clock) -> Result<Dependenci
         prefill: options.durability == Durability::Fsync,
     };
     let values = ValueLog::open(RealDisk, &directory.log_dir(), log_options);
-    let values = values.map_err(Error::of_opening)?;
+    let values = values.map_err(Error::from_open_error)?;
     if options.durability == Durability::Relaxed {
         values.log.expect_unsynced_writes();
     }
@@ -93,7 +93,7 @@ fn open_files(path: &Path, options: &Options, clock: Clock) -> Result<Dependenci
             let path = directory.path().display();
             return Err(Error::unusable(format!("the log in {path} was removed; restore it")));
         }
-        database::create(&*values.log).map_err(Error::of_opening)?;
+        database::create(&*values.log).map_err(Error::from_open_error)?;
     }
 
     // Cached records, RocksDB blocks and the key filter get slightly more than half of the budget.
@@ -114,14 +114,15 @@ fn open_files(path: &Path, options: &Options, clock: Clock) -> Result<Dependenci
         free_bytes: values.free_bytes(),
         ..RocksOptions::default()
     };
-    let engine =
-        RocksEngine::open(directory.state_dir(), rocks_options).map_err(Error::of_opened_engine)?;
+    let engine = RocksEngine::open(directory.state_dir(), rocks_options)
+        .map_err(Error::from_engine_open_error)?;
 
-    let table = Table::with_flusher(engine, TableOptions { dirty_bytes: DIRTY_BYTES, cache_bytes })
-        .map_err(Error::try_later)?;
-    let table = table.with_key_filter(PARTITION, filter_bytes);
+    let row_cache =
+        RowCache::with_flusher(engine, RowCacheOptions { dirty_bytes: DIRTY_BYTES, cache_bytes })
+            .map_err(Error::try_later)?;
+    let row_cache = row_cache.with_key_filter(PARTITION, filter_bytes);
     let cached_keys_max = (cache_bytes / CACHED_KEY_BYTES) as u64;
-    Ok(Dependencies { table, values, clock, cached_keys_max, directory: Some(directory) })
+    Ok(Dependencies { row_cache, values, clock, cached_keys_max, directory: Some(directory) })
 }
 
 fn open_directory(path: &Path) -> Result<EmbeddedDir> {

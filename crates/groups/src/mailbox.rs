@@ -172,9 +172,9 @@ impl Groups {
             Operations::Writes(writes) => {
                 self.execute(Request::Writes { partition, writes, answer })
             }
-            Operations::Reads(reads) => self.ask(Input::Read { partition, reads, answer })?,
+            Operations::Reads(reads) => self.try_send(Input::Read { partition, reads, answer })?,
         }
-        result.await.unwrap_or_else(|_| Err(stopped(are_writes)))
+        result.await.unwrap_or_else(|_| Err(dropped_request_error(are_writes)))
     }
 
     /// Serves a batch of linearizable reads if this node leads the partition. The reads are served
@@ -201,7 +201,7 @@ impl Groups {
         let read_applied = async || {
             let reply = self.read_as_leader(partition, vec![Read::Changes(request)]).await?.pop();
             let applied = reply.and_then(Changes::from_reply).map(|changes| changes.applied);
-            applied.ok_or_else(|| stopped(false))
+            applied.ok_or_else(|| dropped_request_error(false))
         };
 
         let mut applied = read_applied().await?;
@@ -237,15 +237,15 @@ impl Groups {
         reads: Vec<Read>,
     ) -> Option<BatchResult> {
         let (answer, result) = oneshot::channel();
-        self.ask(Input::ReadReplica { partition, reads, answer }).ok()?;
+        self.try_send(Input::ReadReplica { partition, reads, answer }).ok()?;
         result.await.ok().filter(|result| !matches!(result, Err(RequestError::NotLeader { .. })))
     }
 
     /// Proposes a change to the meta state if this node leads the meta group.
     pub async fn change(&self, change: Change) -> Result<(), RequestError> {
         let (answer, outcome) = oneshot::channel();
-        self.ask(Input::Change { change, answer })?;
-        outcome.await.unwrap_or_else(|_| Err(stopped(true)))
+        self.try_send(Input::Change { change, answer })?;
+        outcome.await.unwrap_or_else(|_| Err(dropped_request_error(true)))
     }
 
     /// Returns whether this node leads `group` and has intact data, and a majority that excludes
@@ -255,22 +255,22 @@ impl Groups {
     /// most three.
     pub async fn prove_quorum(&self, group: GroupId, without: BTreeSet<NodeId>) -> bool {
         let (proven, outcome) = oneshot::channel();
-        self.tell(Input::ProveQuorum { group, without, proven }) && outcome.await.is_ok()
+        self.send(Input::ProveQuorum { group, without, proven }) && outcome.await.is_ok()
     }
 
     /// Sends an input that needs no reply, and returns whether it was queued. If the mailbox is
     /// full, the input is lost, which both Raft and the callers tolerate.
-    pub fn tell(&self, input: Input) -> bool {
-        self.ask(input).is_ok()
+    pub fn send(&self, input: Input) -> bool {
+        self.try_send(input).is_ok()
     }
 
     /// Sends an input that must not be lost, blocking while the mailbox is full. Must not be called
     /// from an event loop. Returns false if the worker has stopped.
-    pub fn tell_blocking(&self, input: Input) -> bool {
+    pub fn send_blocking(&self, input: Input) -> bool {
         self.inputs.send(input).inspect(|()| self.has_inputs.notify_one()).is_ok()
     }
 
-    fn ask(&self, input: Input) -> Result<(), RequestError> {
+    fn try_send(&self, input: Input) -> Result<(), RequestError> {
         self.inputs.try_send(input).map(|()| self.has_inputs.notify_one()).map_err(|error| {
             RequestError::TryLater(match error {
                 TrySendError::Full(_) => {
@@ -283,7 +283,7 @@ impl Groups {
 }
 
 /// Returns the error for a request that was dropped without a result.
-pub(crate) fn stopped(is_write: bool) -> RequestError {
+pub(crate) fn dropped_request_error(is_write: bool) -> RequestError {
     if is_write {
         RequestError::Unknown("the node stopped before it knew the outcome".into())
     } else {

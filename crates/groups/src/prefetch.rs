@@ -42,7 +42,7 @@ impl Prefetch {
 
     /// Returns whether enough keys have been collected, so that further requests belong in the next
     /// prefetch.
-    pub(crate) fn has_enough(&self) -> bool {
+    pub(crate) fn is_large_enough(&self) -> bool {
         self.ends.len() >= RECORDS_GOAL
     }
 

@@ -21,7 +21,7 @@ use crate::executor::progress::ExecutorProgress;
 use crate::installer::Installer;
 use crate::mailbox::{Groups, Input, Mailbox};
 use crate::membership::hosting;
-use crate::raft::group::Group;
+use crate::raft::group::RaftGroup;
 use crate::raft::worker::Worker;
 use crate::read::disk::Disk;
 use crate::read::local::LocalReader;
@@ -47,7 +47,7 @@ pub struct RaftStore {
     deps: Dependencies,
     groups: Groups,
     inputs: Receiver<Input>,
-    replicas: BTreeMap<GroupId, Group>,
+    replicas: BTreeMap<GroupId, RaftGroup>,
     executors: Vec<Executor>,
     progress: Arc<ExecutorProgress>,
 }
@@ -68,7 +68,7 @@ impl RaftStore {
         let cluster = ClusterState::load(&*deps.engine)?;
         let progress = Arc::new(ExecutorProgress::new(deps.apply_bytes_max));
         let mut executors = executors(&deps, &groups, &progress);
-        executors[groups.executors.number_of(GroupId::META)].cluster = cluster;
+        executors[groups.executors.index_of(GroupId::META)].cluster = cluster;
 
         let mut replicas = BTreeMap::new();
         for (group, record) in deps.log.groups() {
@@ -77,7 +77,7 @@ impl RaftStore {
                 continue;
             };
             let hosted = hosting::start_replica(&deps, group, replica, &state)?;
-            let executor = &mut executors[groups.executors.number_of(group)];
+            let executor = &mut executors[groups.executors.index_of(group)];
             executor.add_group(group, state, hosted.lease.clone())?;
             replicas.insert(group, hosted);
         }
@@ -87,7 +87,7 @@ impl RaftStore {
 
     /// Returns the meta group's state, if this node has a replica of that group.
     pub fn cluster(&self) -> Option<&ClusterState> {
-        self.executors[self.groups.executors.number_of(GroupId::META)].cluster.as_ref()
+        self.executors[self.groups.executors.index_of(GroupId::META)].cluster.as_ref()
     }
 
     /// Converts the store into the workers that the caller must run.
@@ -114,7 +114,7 @@ impl RaftStore {
             engine: deps.engine.clone(),
             ownership: groups.ownership.clone(),
             queue: groups.installer.clone(),
-            wake_worker: Box::new(move || _ = handle.tell(Input::Progress)),
+            wake_worker: Box::new(move || _ = handle.send(Input::Progress)),
         };
         let worker = Worker::new(deps, progress, groups, replicas);
         // Report first, so that peers learn the maximum lease length before they receive a response
@@ -271,7 +271,7 @@ impl Stepper {
     /// Returns the group, id and term of every replica on the node, and whether the replica is the
     /// leader.
     pub fn replicas(&self) -> impl Iterator<Item = (GroupId, ReplicaId, Term, bool)> {
-        let summary = |(group, hosted): (&GroupId, &Group)| {
+        let summary = |(group, hosted): (&GroupId, &RaftGroup)| {
             (*group, hosted.id, hosted.replica.term(), hosted.is_leader())
         };
         self.raft.worker.replicas().map(summary)

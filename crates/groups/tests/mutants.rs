@@ -18,7 +18,7 @@ use flin_mutant::{Bug, activate};
 #[should_panic(expected = "was read")]
 fn read_of_a_frozen_partition_is_detected() {
     activate(Some(Bug::ReadFrozenPartitions));
-    rare_faults::hand_over_without_one_node_is_called_off_and_the_source_serves_again();
+    rare_faults::handover_without_one_node_is_called_off_and_the_source_serves_again();
 }
 
 #[test]
@@ -39,7 +39,7 @@ fn removal_of_a_replica_before_the_flush_is_detected() {
 #[should_panic(expected = "two owners")]
 fn snapshot_over_the_partition_of_another_group_is_detected() {
     activate(Some(Bug::InstallOverOtherGroup));
-    rare_faults::snapshot_waits_until_a_replica_that_has_missed_the_hand_over_is_removed();
+    rare_faults::snapshot_waits_until_a_replica_that_has_missed_the_handover_is_removed();
 }
 
 #[test]

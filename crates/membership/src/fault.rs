@@ -17,7 +17,7 @@ const MISSING_FILE: [&str; 2] = ["While open a file for random read", "No such f
 
 /// The messages of I/O errors that persist until an administrator intervenes. The node reports
 /// these errors and exits.
-const LASTING: [&str; 7] = [
+const PERSISTENT_ERRORS: [&str; 7] = [
     "No space left on device",
     "Disk quota exceeded",
     "Permission denied",
@@ -45,7 +45,7 @@ impl Fault {
         if is_active(Bug::TakeErrorsForCorruption) {
             return Some(Fault::Corruption);
         }
-        if LASTING.iter().any(|message| text.contains(message)) {
+        if PERSISTENT_ERRORS.iter().any(|message| text.contains(message)) {
             return None;
         }
 

@@ -52,7 +52,7 @@ const INTERVAL: Duration = Duration::from_millis(500);
 ///
 /// # Errors
 /// Returns the reason why the cluster cannot do without the node.
-pub async fn prove_spare(network: &impl Network, name: &str) -> Result<(), String> {
+pub async fn prove_redundant(network: &impl Network, name: &str) -> Result<(), String> {
     let seeds = network.seeds().await.addresses;
     let states = join_all(seeds.iter().map(|address| state_at(network, address))).await;
     let known = newest(states.into_iter().flatten()).ok_or("no other node is responding")?;
@@ -105,7 +105,7 @@ pub async fn until_due(network: &impl Network, cluster_view: &ClusterView, clock
 
         // Try the proof before stopping, since a node that stopped and then failed to get a proof
         // would restart in a loop.
-        if prove_spare(network, &cluster_view.name_of(cluster_view.node())).await.is_ok() {
+        if prove_redundant(network, &cluster_view.name_of(cluster_view.node())).await.is_ok() {
             return;
         }
     }
@@ -181,16 +181,16 @@ mod tests {
     fn proofs_of_all_members_together_must_cover_every_group() {
         let mut network = TestNetwork::of_three();
         network.proofs = [("n1:1", proof(&[0])), ("n3:1", proof(&[1, 2]))].into();
-        assert_eq!(now(prove_spare(&network, "n2")), Ok(()));
+        assert_eq!(now(prove_redundant(&network, "n2")), Ok(()));
 
         network.down.insert("n3:1");
-        let lacking = now(prove_spare(&network, "n2")).unwrap_err();
+        let lacking = now(prove_redundant(&network, "n2")).unwrap_err();
         assert!(lacking.starts_with("Raft group 1 has no intact leader"), "{lacking}");
     }
 
     #[test]
     fn answer_of_0_4_0_is_no_proof() {
-        let lacking = now(prove_spare(&TestNetwork::of_three(), "n2")).unwrap_err();
+        let lacking = now(prove_redundant(&TestNetwork::of_three(), "n2")).unwrap_err();
         assert!(lacking.contains("0.4.0"), "{lacking}");
     }
 
@@ -199,6 +199,6 @@ mod tests {
         let mut network = TestNetwork::of_three();
         network.proofs = [("n1:1", proof(&[0, 1, 2]))].into();
         network.state.rebalance.paused = true;
-        assert_eq!(now(prove_spare(&network, "n2")).unwrap_err(), "rebalancing is paused");
+        assert_eq!(now(prove_redundant(&network, "n2")).unwrap_err(), "rebalancing is paused");
     }
 }

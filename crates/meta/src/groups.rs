@@ -25,14 +25,14 @@ pub(super) const NO_GROUP: GroupId = GroupId(u16::MAX);
 /// level 3 can alter the set of groups, and from then on the JSON is a map of groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DataGroups {
-    by_id: BTreeMap<GroupId, Group>,
+    by_id: BTreeMap<GroupId, DataGroup>,
     /// The group that owns each partition. This is a reverse index of `by_id`.
     owners: Vec<GroupId>,
 }
 
 /// A Raft group that stores data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Group {
+pub(super) struct DataGroup {
     /// The group's replicas, with the preferred leader first.
     pub(super) replicas: Vec<Placement>,
     /// The partitions that the group owns. Only the target of a running split has none.
@@ -71,7 +71,7 @@ pub struct Placement {
     pub node: NodeId,
 }
 
-impl Group {
+impl DataGroup {
     pub(super) fn partitions(&self) -> &BTreeSet<PartitionId> {
         &self.partitions
     }
@@ -84,7 +84,7 @@ impl DataGroups {
             let partitions = [PartitionId(id - 1)].into();
             let taken = HandoverId(0);
             let origin = Origin::Genesis;
-            (GroupId(id), Group { replicas, partitions, taken, origin })
+            (GroupId(id), DataGroup { replicas, partitions, taken, origin })
         };
         let by_id: BTreeMap<_, _> =
             placement.into_iter().zip(1..=PARTITIONS_MAX).map(group).collect();
@@ -93,7 +93,7 @@ impl DataGroups {
 
     /// Builds the groups from a map. Returns `None` unless the partitions are numbered
     /// consecutively from 0 and each has exactly one owner.
-    fn of_map(by_id: BTreeMap<GroupId, Group>) -> Option<DataGroups> {
+    fn of_map(by_id: BTreeMap<GroupId, DataGroup>) -> Option<DataGroups> {
         let count = by_id.values().map(|group| group.partitions.len()).sum();
         let mut owners = vec![None; count];
         for (id, group) in &by_id {
@@ -108,11 +108,11 @@ impl DataGroups {
         self.by_id.keys().copied()
     }
 
-    pub(super) fn get(&self, id: GroupId) -> Option<&Group> {
+    pub(super) fn get(&self, id: GroupId) -> Option<&DataGroup> {
         self.by_id.get(&id)
     }
 
-    pub(super) fn get_mut(&mut self, id: GroupId) -> Option<&mut Group> {
+    pub(super) fn get_mut(&mut self, id: GroupId) -> Option<&mut DataGroup> {
         self.by_id.get_mut(&id)
     }
 
@@ -129,7 +129,8 @@ impl DataGroups {
     ) {
         let first = replicas.iter().map(|placed| placed.replica).collect();
         let origin = Origin::Created { replicas: first, partitions: partitions.clone() };
-        let group = Group { replicas, partitions: BTreeSet::new(), taken: HandoverId(0), origin };
+        let group =
+            DataGroup { replicas, partitions: BTreeSet::new(), taken: HandoverId(0), origin };
         self.by_id.insert(id, group);
         self.transfer(partitions, id);
     }

@@ -37,7 +37,7 @@ pub use lookup::{Birth, RemovalReason};
 pub use recovery::{Sighting, Verdict, judge};
 pub use rejected::Rejected;
 pub use state::{
-    ClusterState, Handover, Job, MOVES_MAX, Member, MemberState, Moved, Position,
+    ClusterState, Handover, MOVES_MAX, Member, MemberState, MoveJob, Moved, Position,
     RebalanceSettings, RebalanceUpdate, Regrouped, StoredUser, USERS_BYTES_MAX,
 };
 pub use workload::{Peak, ScaleUp, Separation, Tie, TiePeriod, Workload};

@@ -5,9 +5,9 @@ use std::iter;
 
 use flin_mutant::{Bug, is_active};
 
-use crate::groups::{FIRST_LATER_GROUP, Group, NO_GROUP, Origin};
+use crate::groups::{DataGroup, FIRST_LATER_GROUP, NO_GROUP, Origin};
 use crate::workload::Peak;
-use crate::{ClusterState, Handover, Job, MemberState, Placement, Position};
+use crate::{ClusterState, Handover, MemberState, MoveJob, Placement, Position};
 use flin_data::partitioner::Partitioner;
 use flin_storage::ids::{FeatureLevel, GroupId, HandoverId, NodeId, PartitionId, ReplicaId};
 use flin_storage::membership::Configuration;
@@ -103,7 +103,7 @@ impl ClusterState {
     /// group and for a group that does not exist.
     pub fn partitions_of(&self, group: GroupId) -> &BTreeSet<PartitionId> {
         static NONE: BTreeSet<PartitionId> = BTreeSet::new();
-        self.placement.get(group).map_or(&NONE, Group::partitions)
+        self.placement.get(group).map_or(&NONE, DataGroup::partitions)
     }
 
     /// Returns whether a group existed at some point up to this revision but has been dissolved.
@@ -256,7 +256,9 @@ impl ClusterState {
     /// Returns the node that hosts a replica, if the replica is in its group's placement or running
     /// job.
     pub fn node_of(&self, group: GroupId, replica: ReplicaId) -> Option<NodeId> {
-        self.named(group).find(|placement| placement.replica == replica).map(|p| p.node)
+        self.placed_and_added_replicas(group)
+            .find(|placement| placement.replica == replica)
+            .map(|p| p.node)
     }
 
     /// Returns whether the replica is in the group's placement or running job.
@@ -276,13 +278,14 @@ impl ClusterState {
     /// group. This includes replicas that a running job is adding or removing.
     pub fn groups_on(&self, node: NodeId) -> impl Iterator<Item = (GroupId, ReplicaId)> + '_ {
         self.groups().filter_map(move |group| {
-            let here = self.named(group).find(|placement| placement.node == node)?;
+            let here =
+                self.placed_and_added_replicas(group).find(|placement| placement.node == node)?;
             Some((group, here.replica))
         })
     }
 
     /// Returns the replicas in a group's placement, plus the replica that its running job adds.
-    fn named(&self, group: GroupId) -> impl Iterator<Item = Placement> + '_ {
+    fn placed_and_added_replicas(&self, group: GroupId) -> impl Iterator<Item = Placement> + '_ {
         let added = self.jobs.get(&group).and_then(|job| job.add);
         self.replicas_of(group).iter().copied().chain(added)
     }
@@ -290,7 +293,7 @@ impl ClusterState {
     /// Returns whether a majority of a group's replicas are on members that are neither lost nor
     /// replaced. Without a majority, the group cannot commit anything, not even a move of its own
     /// replicas.
-    pub(super) fn can_decide(&self, group: GroupId) -> bool {
+    pub(super) fn has_quorum(&self, group: GroupId) -> bool {
         let gone = |placement: &&Placement| self.is_gone(placement.node);
         let replicas = self.replicas_of(group);
         replicas.iter().filter(gone).count() * 2 < replicas.len()
@@ -298,8 +301,8 @@ impl ClusterState {
 
     /// Returns the jobs that count towards the limits on moves. Jobs of groups without a majority
     /// are excluded, because they may never finish and must not block the repair of other groups.
-    pub(super) fn running_jobs(&self) -> impl Iterator<Item = &Job> {
-        self.jobs.iter().filter(|(group, _)| self.can_decide(**group)).map(|(_, job)| job)
+    pub(super) fn running_jobs(&self) -> impl Iterator<Item = &MoveJob> {
+        self.jobs.iter().filter(|(group, _)| self.has_quorum(**group)).map(|(_, job)| job)
     }
 
     /// Returns whether `node` is lost, replaced or removed.
@@ -312,7 +315,7 @@ impl ClusterState {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Job;
+    use crate::MoveJob;
     use crate::genesis::tests::genesis;
 
     fn moving() -> ClusterState {
@@ -321,7 +324,8 @@ mod tests {
             state.replicas_of(GroupId(1)).iter().map(|p| (p.replica.0, p.node.0)).collect();
         assert_eq!(placed, [(4, 1), (5, 2), (6, 3)]);
         let add = Some(Placement { replica: ReplicaId(10), node: NodeId(4) });
-        let job = Job { id: 1, add, remove: Some(state.replicas_of(GroupId(1))[0]), undo: false };
+        let job =
+            MoveJob { id: 1, add, remove: Some(state.replicas_of(GroupId(1))[0]), undo: false };
         state.jobs.insert(GroupId(1), job);
         state
     }
@@ -405,11 +409,11 @@ mod tests {
         let mut state = moving();
         for (node, decides) in [(1, true), (2, false)] {
             state.members.get_mut(&NodeId(node)).expect("a member").state = MemberState::Lost;
-            assert_eq!(state.can_decide(GroupId::META), decides);
+            assert_eq!(state.has_quorum(GroupId::META), decides);
         }
         for node in [1, 2] {
             state.members.get_mut(&NodeId(node)).expect("a member").state = MemberState::Draining;
         }
-        assert!(state.can_decide(GroupId::META));
+        assert!(state.has_quorum(GroupId::META));
     }
 }

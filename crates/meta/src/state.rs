@@ -55,7 +55,7 @@ pub struct ClusterState {
     #[serde(default)]
     pub known: BTreeMap<GroupId, Position>,
     /// The running moves, at most one per group. `placement` and `meta` do not reflect them yet.
-    pub jobs: BTreeMap<GroupId, Job>,
+    pub jobs: BTreeMap<GroupId, MoveJob>,
     /// The id of the next job.
     pub next_job_id: u64,
     /// The settings for replica moves.
@@ -205,7 +205,7 @@ pub enum MemberState {
 /// that the move is complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Job {
+pub struct MoveJob {
     /// The job's id, which is never reused.
     pub id: u64,
     /// The replica to add, or `None` if the group has too many replicas.
@@ -389,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recovery_skips_ids_of_groups_and_hand_overs() {
+    fn a_recovery_skips_ids_of_groups_and_handovers() {
         let mut state = at_level_3(64, 3);
         state.skip_group_ids();
         assert_eq!((state.next_group_id.0, state.next_handover_id.0), (1126, 1_000_001));

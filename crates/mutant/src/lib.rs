@@ -36,9 +36,9 @@ pub enum Bug {
     /// A write is acknowledged while row cache snapshots are still missing the end of its batch.
     PublishPartOfBatch,
     /// The row cache is flushed without the applied indexes.
-    DrainWithoutAppliedIndex,
+    FlushWithoutAppliedIndex,
     /// The row cache flushes an old value of a key that has since been overwritten.
-    DrainOldValue,
+    FlushOldValue,
     /// A leader serves reads without confirming that it is still the leader.
     ReadWithoutQuorum,
     /// A leader serves reads from its own state after its lease has expired.

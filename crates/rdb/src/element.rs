@@ -60,7 +60,7 @@ pub enum Element {
     /// A stream's counters.
     StreamState(StreamState),
     /// One of a stream's consumer groups.
-    Group(Group),
+    Group(ConsumerGroup),
 }
 
 impl Element {
@@ -120,7 +120,7 @@ pub struct StreamState {
 
 /// A consumer group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Group {
+pub struct ConsumerGroup {
     /// The group's name.
     pub name: Bytes,
     /// The id of the last entry that was delivered to the group.

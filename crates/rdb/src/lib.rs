@@ -24,7 +24,9 @@ mod format;
 mod sparse;
 
 pub use decode::{read_file, read_payload, read_string_payload};
-pub use element::{Consumer, Element, EntryId, Event, Group, Key, PendingEntry, StreamState};
+pub use element::{
+    Consumer, ConsumerGroup, Element, EntryId, Event, Key, PendingEntry, StreamState,
+};
 pub use encode::{FileWriter, Flavor, Loss, ValueEncoder};
 pub use error::Error;
 pub use format::parse_number;

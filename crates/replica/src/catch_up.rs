@@ -80,10 +80,10 @@ impl CatchUpMessages {
         self.idle_ticks = 0;
         // A smaller remainder would only be enough for a tiny message.
         let has_credit = self.credit_bytes >= SMALL_MESSAGE_BYTES;
-        Some(self.room_bytes().filter(|_| has_credit)?.min(self.credit_bytes))
+        Some(self.available_bytes().filter(|_| has_credit)?.min(self.credit_bytes))
     }
 
-    fn room_bytes(&self) -> Option<u64> {
+    fn available_bytes(&self) -> Option<u64> {
         let used = self.window.bytes.load(Relaxed);
         let max = self.window.bytes_max;
         if used < max {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use flin_meta::{Job, Placement};
+use flin_meta::{MoveJob, Placement};
 use flin_storage::ids::ReplicaId;
 use flin_storage::membership::{Configuration, ConfigurationChange};
 
@@ -37,7 +37,7 @@ pub fn next_move_step(
     status: &Status,
     configuration: &Configuration,
     own: ReplicaId,
-    job: Option<&Job>,
+    job: Option<&MoveJob>,
 ) -> MoveStep {
     if !keeps_leading(status) {
         return MoveStep::Wait;
@@ -95,7 +95,7 @@ struct Reconfiguration<'a> {
 }
 
 impl Reconfiguration<'_> {
-    fn next_step(&self, job: &Job) -> MoveStep {
+    fn next_step(&self, job: &MoveJob) -> MoveStep {
         let Configuration { voters, learners, .. } = self.configuration;
         let removed: BTreeSet<ReplicaId> =
             job.remove.iter().map(|gone| gone.replica).filter(|id| voters.contains(id)).collect();
@@ -210,14 +210,14 @@ mod tests {
         }
     }
 
-    fn job(add: u64, remove: u64) -> Job {
+    fn job(add: u64, remove: u64) -> MoveJob {
         let place =
             |id: u64| (id > 0).then_some(Placement { replica: ReplicaId(id), node: NodeId(id) });
-        Job { id: 1, add: place(add), remove: place(remove), undo: false }
+        MoveJob { id: 1, add: place(add), remove: place(remove), undo: false }
     }
 
-    fn undo(job: Job) -> Job {
-        Job { undo: true, ..job }
+    fn undo(job: MoveJob) -> MoveJob {
+        MoveJob { undo: true, ..job }
     }
 
     fn add(id: u64) -> MoveStep {
@@ -242,7 +242,7 @@ mod tests {
 
     #[test]
     fn job_leads_to_one_step_at_a_time() {
-        type Case<'a> = (&'a [u64], &'a [u64], &'a [u64], &'a [u64], Option<Job>, MoveStep);
+        type Case<'a> = (&'a [u64], &'a [u64], &'a [u64], &'a [u64], Option<MoveJob>, MoveStep);
         let three: &[u64] = &[1, 2, 3];
         let table: &[Case<'_>] = &[
             // voters, outgoing, learners, down, job, step

@@ -44,7 +44,7 @@ impl GroupLog {
     /// Returns as many of the entries `low..high` as fit into `bytes_max`, but at least one.
     fn page(&self, low: u64, high: u64, bytes_max: u64) -> Page {
         let entries = self.log.entries(self.group, LogIndex(low), LogIndex(high), bytes_max)?;
-        Ok(fitting(entries, bytes_max))
+        Ok(entries_that_fit(entries, bytes_max))
     }
 
     /// Works like `page`, but for a follower that is catching up. Returns no entries if the
@@ -56,8 +56,10 @@ impl GroupLog {
         let from = LogIndex(low);
         let to = LogIndex(high);
         let bytes_max = bytes_max.min(allowed);
-        let page =
-            fitting(self.log.prefetched_entries(self.group, from, to, bytes_max)?, bytes_max);
+        let page = entries_that_fit(
+            self.log.prefetched_entries(self.group, from, to, bytes_max)?,
+            bytes_max,
+        );
         catch_up.sent(&page);
         Ok(page)
     }
@@ -84,7 +86,7 @@ impl GroupLog {
 
 /// Converts as many entries as fit into `bytes_max`, but at least one. The log may return one entry
 /// beyond the limit, but messages have a maximum size.
-fn fitting(entries: Vec<Entry>, bytes_max: u64) -> Vec<eraftpb::Entry> {
+fn entries_that_fit(entries: Vec<Entry>, bytes_max: u64) -> Vec<eraftpb::Entry> {
     let mut bytes = 0;
     let fits = entries.into_iter().enumerate().take_while(|(position, entry)| {
         bytes += entry.data.len() as u64;

@@ -10,7 +10,7 @@ use crate::limits::{Limit, Limits};
 const HEADER_BYTES_MAX: usize = 32;
 
 /// The maximum number of arguments for which memory is reserved before they arrive.
-const ARGUMENTS_TRUSTED: usize = 64;
+const PREALLOCATED_ARGUMENTS_MAX: usize = 64;
 
 /// An error for input that is not valid RESP or that exceeds a limit. The connection must be
 /// closed.
@@ -105,7 +105,7 @@ impl RequestDecoder {
     /// Returns the number of bytes that are still missing from the current argument, given that
     /// `buffered` bytes have arrived. This is a hint for the size of the next read. It never
     /// exceeds the maximum argument size plus CRLF.
-    pub fn lacking_bytes(&self, buffered: usize) -> usize {
+    pub fn missing_bytes(&self, buffered: usize) -> usize {
         match &self.state {
             State::Bulk(_, len) => (len + 2).saturating_sub(buffered),
             _ => 0,
@@ -218,7 +218,7 @@ impl RequestDecoder {
         (self.charged_bytes, self.payload_bytes) = (0, 0);
         self.charge(header.bytes)?;
 
-        let done = Vec::with_capacity(expected.min(ARGUMENTS_TRUSTED));
+        let done = Vec::with_capacity(expected.min(PREALLOCATED_ARGUMENTS_MAX));
         self.state = State::Header(Arguments { expected, done });
         Ok(())
     }

@@ -13,7 +13,7 @@ use crate::limits::{Meter, Stopped};
 use crate::lua::{Lua, State, Value};
 use crate::program::{Digest, Function, Library, Script};
 use crate::stdlib::calls::{self, Request};
-use crate::stdlib::{self, Part, catch, registration};
+use crate::stdlib::{self, SandboxSlot, catch, registration};
 use crate::{convert, shebang};
 
 #[cfg(test)]
@@ -26,10 +26,10 @@ const LOAD_TIME_MAX: Duration = Duration::from_millis(500);
 
 pub(crate) struct Interpreter {
     state: State,
-    /// The index of each script's function in [`Part::Compiled`].
+    /// The index of each script's function in [`SandboxSlot::Compiled`].
     scripts: HashMap<Digest, usize>,
-    /// The index of each library's callback table in `Part::Compiled`. The callbacks are keyed by
-    /// their lowercase names.
+    /// The index of each library's callback table in `SandboxSlot::Compiled`. The callbacks are
+    /// keyed by their lowercase names.
     libraries: HashMap<Digest, usize>,
     request: Request,
 }
@@ -58,7 +58,7 @@ impl Interpreter {
 
         let index = self.free_index();
         let compiled = self.state.enter(|lua| {
-            lua.push(Part::Compiled.of(lua))?;
+            lua.push(SandboxSlot::Compiled.of(lua))?;
             compile(lua, "@user_script", &script.source)?;
             lua.set_item(index)
         });
@@ -73,13 +73,14 @@ impl Interpreter {
     pub(crate) fn load(&mut self, digest: Digest, source: &[u8]) -> Result<Vec<Function>, String> {
         let index = self.libraries.get(&digest).copied().unwrap_or(self.free_index());
         let functions = self.state.enter(|lua| {
-            lua.push(Part::Load.of(lua))
+            lua.push(SandboxSlot::Load.of(lua))
                 .and_then(|()| compile(lua, "@user_function", source))
                 .map_err(|error| format!("ERR Error compiling function: {error}"))?;
 
             let deadline = Instant::now() + LOAD_TIME_MAX;
             let is_late = Box::new(move || Instant::now() > deadline);
-            let register = || registration::collect(lua, Part::Compiled.table(lua), index, load);
+            let register =
+                || registration::collect(lua, SandboxSlot::Compiled.table(lua), index, load);
             let failed = |text: &str| format!("ERR Error registering functions: {text}");
             match lua.limits().watch(is_late, register) {
                 Ok(Ok(functions)) if functions.is_empty() => {
@@ -108,8 +109,8 @@ impl Interpreter {
             Err(text) => return Ok(Reply::error(text)),
         };
         self.run(host, |lua| {
-            lua.push(Part::RunScript.of(lua))?;
-            lua.push(Part::Compiled.table(lua).get(index)?.value())?;
+            lua.push(SandboxSlot::RunScript.of(lua))?;
+            lua.push(SandboxSlot::Compiled.table(lua).get(index)?.value())?;
             run(lua, &script.digest, keys, arguments)
         })
     }
@@ -130,8 +131,8 @@ impl Interpreter {
 
         let index = self.libraries[&library.digest];
         self.run(host, |lua| {
-            lua.push(Part::RunFunction.of(lua))?;
-            if let Value::Table(callbacks) = Part::Compiled.table(lua).get(index)?.value() {
+            lua.push(SandboxSlot::RunFunction.of(lua))?;
+            if let Value::Table(callbacks) = SandboxSlot::Compiled.table(lua).get(index)?.value() {
                 lua.push(callbacks.get(name.to_ascii_lowercase().as_str())?.value())?;
             }
             run(lua, &name, keys, arguments)
@@ -159,7 +160,7 @@ impl Interpreter {
 
 /// Compiles a user's `source` and pushes the resulting function.
 fn compile(lua: &Lua, name: &str, source: &[u8]) -> Result<()> {
-    lua.compile(name, shebang::code(source), Some(Part::Environment.table(lua)))
+    lua.compile(name, shebang::code(source), Some(SandboxSlot::Environment.table(lua)))
 }
 
 /// Runs a library's code. The caller must have pushed the runner, followed by the code.

@@ -102,23 +102,23 @@ impl Limits {
     }
 
     /// Stops the script if `bytes` more bytes would exceed the memory limit.
-    pub(crate) fn ensure_room(&self, bytes: usize) -> Result<()> {
+    pub(crate) fn ensure_memory_available(&self, bytes: usize) -> Result<()> {
         if bytes.saturating_add(self.lua_bytes.get()) > MEMORY_BYTES_MAX {
             return Err(self.stop(Stopped::OutOfMemory));
         }
         Ok(())
     }
 
-    /// Works like [`Limits::ensure_room`], but for Lua's own allocations.
+    /// Works like [`Limits::ensure_memory_available`], but for Lua's own allocations.
     pub(crate) fn admit(&self, bytes: usize) -> Result<()> {
         #[cfg(test)]
         if let Some(left) = self.allocations_left.get() {
             self.allocations_left.set(left.checked_sub(1));
             if left == 0 {
-                return self.ensure_room(usize::MAX);
+                return self.ensure_memory_available(usize::MAX);
             }
         }
-        self.ensure_room(bytes)
+        self.ensure_memory_available(bytes)
     }
 }
 
@@ -155,7 +155,7 @@ impl<'a> Meter<'a> {
         self.steps = 0;
         let total = &self.limits.reserved_bytes;
         let bytes = total.get().saturating_add(self.used_bytes - self.reserved_bytes);
-        self.limits.ensure_room(bytes)?;
+        self.limits.ensure_memory_available(bytes)?;
 
         total.set(bytes);
         self.reserved_bytes = self.used_bytes;

@@ -18,6 +18,6 @@ mod value;
 pub use flin_families::KeyFamilies;
 pub use kind::{Kind, LOG_LEVELS, Size};
 pub use markdown::markdown;
-pub use spec::{Refused, check_spec, field_name, in_spec, least_in_spec};
+pub use spec::{Refused, check_spec, field_name, in_spec, min_in_spec};
 pub use table::{SETTINGS, Setting, Settings, find, flag_name, variable_name};
 pub use value::Value;

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use crate::{Kind, LOG_LEVELS, SETTINGS, Setting, Size, field_name, in_spec, least_in_spec};
+use crate::{Kind, LOG_LEVELS, SETTINGS, Setting, Size, field_name, in_spec, min_in_spec};
 
 const INTRODUCTION: &str = "\
 # Configuration
@@ -92,7 +92,7 @@ fn allowed_in_spec(setting: &Setting) -> String {
         true => format!("{number} ({})", Size(number)),
         false => number.to_string(),
     };
-    match (least_in_spec(setting).zip(setting.kind.bounds()), setting.kind) {
+    match (min_in_spec(setting).zip(setting.kind.bounds()), setting.kind) {
         (Some((least, (_, max))), _) => format!("{} to {}", number(least), number(max)),
         (None, Kind::LogFilter) => LOG_LEVELS.join(", "),
         (None, kind) => kind.to_string(),

@@ -20,7 +20,7 @@ pub fn field_name(key: &str) -> String {
 
 /// Returns the minimum value of a number or size in `spec.config`. This takes into account that
 /// settings without a field keep their defaults.
-pub fn least_in_spec(setting: &Setting) -> Option<u64> {
+pub fn min_in_spec(setting: &Setting) -> Option<u64> {
     let (min, _) = setting.kind.bounds()?;
     let least = match setting.key {
         "log_budget_bytes" => LOG_SEGMENTS_MIN * default_number("log_segment_bytes"),
@@ -85,7 +85,7 @@ mod tests {
     fn least_and_highest_value_of_every_field_are_allowed_and_those_beyond_are_not() {
         for setting in in_spec().filter(|setting| setting.kind.bounds().is_some()) {
             let key = setting.key;
-            let least = least_in_spec(setting).unwrap();
+            let least = min_in_spec(setting).unwrap();
             let (_, most) = setting.kind.bounds().unwrap();
             assert_eq!((check(key, least), check(key, most)), (Ok(()), Ok(())), "{key}");
             assert!(least == 0 || check(key, least - 1).is_err(), "{key}");

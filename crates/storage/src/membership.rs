@@ -242,14 +242,14 @@ mod tests {
 
     /// Returns whether the replicas in `set` form a quorum: a majority of the voters and, in a
     /// joint configuration, also a majority of the outgoing voters.
-    fn decides(set: usize, now: &Configuration) -> bool {
+    fn is_quorum(set: usize, now: &Configuration) -> bool {
         majority(set, &now.voters) && (!now.is_joint() || majority(set, &now.voters_outgoing))
     }
 
     /// Finds a set of replicas that is a quorum in `one` while its complement is a quorum in
     /// `other`.
     fn disjoint_majorities(one: &Configuration, other: &Configuration) -> Option<usize> {
-        (0..1_usize << 9).find(|set| decides(*set, one) && decides(!set, other))
+        (0..1_usize << 9).find(|set| is_quorum(*set, one) && is_quorum(!set, other))
     }
 
     fn any_change() -> impl Strategy<Value = ConfigurationChange> {

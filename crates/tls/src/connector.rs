@@ -107,7 +107,7 @@ impl Connector {
     /// # Errors
     /// Returns network errors unchanged, and TLS errors as described by [`explain`].
     pub async fn connect(&self, address: &str) -> io::Result<Stream> {
-        self.connect_for(address, None).await
+        self.connect_with_alpn(address, None).await
     }
 
     /// Starts TLS on a connection to `address` that the caller has already opened. Does nothing if
@@ -153,12 +153,16 @@ impl Connector {
             let connector = self.clone();
             async move {
                 let address = uri.authority().map_or("", |authority| authority.as_str());
-                connector.connect_for(address, Some(HTTP2)).await.map(TokioIo::new)
+                connector.connect_with_alpn(address, Some(HTTP2)).await.map(TokioIo::new)
             }
         })
     }
 
-    async fn connect_for(&self, address: &str, protocol: Option<&[u8]>) -> io::Result<Stream> {
+    async fn connect_with_alpn(
+        &self,
+        address: &str,
+        protocol: Option<&[u8]>,
+    ) -> io::Result<Stream> {
         let tcp = connect_tcp(address).await?;
         let Some(trust) = &self.trust else { return Ok(Stream::Plain(tcp)) };
         match trust.handshake(tcp, self.identity.as_ref(), self.name_of(address)?, protocol).await {

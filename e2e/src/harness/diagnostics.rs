@@ -111,7 +111,7 @@ async fn pods(namespace: &TestNamespace) -> Result<String> {
         write!(text, "\n  pod {name}: {phase}")?;
         let containers = status.and_then(|status| status.container_statuses.as_deref());
         for container in containers.unwrap_or_default() {
-            write!(text, ", {}", container_words(container))?;
+            write!(text, ", {}", describe_container(container))?;
         }
 
         text.push_str(&logs(&api, &pod, false).await);
@@ -123,7 +123,7 @@ async fn pods(namespace: &TestNamespace) -> Result<String> {
     Ok(text)
 }
 
-fn container_words(container: &ContainerStatus) -> String {
+fn describe_container(container: &ContainerStatus) -> String {
     let mut text = format!("ready={} restarts={}", container.ready, container.restart_count);
     if let Some(waiting) = container.state.as_ref().and_then(|state| state.waiting.as_ref()) {
         let message = waiting.message.as_deref().unwrap_or_default();

@@ -60,7 +60,7 @@ pub(crate) async fn with_failpoints<T>(
     let api = kubernetes.api::<Deployment>(OPERATOR_NAMESPACE);
     let original = api.get(OPERATOR).await.context("read the operator's Deployment")?.spec;
     let kubernetes = kubernetes.clone();
-    let failpoints = Failpoints { kubernetes, api, original: plain(original) };
+    let failpoints = Failpoints { kubernetes, api, original: without_failpoints(original) };
 
     let result = timeout(time_limit, body(&failpoints)).await;
     let result =
@@ -116,7 +116,7 @@ impl Failpoints {
         await_condition(&what, ENDED_TIMEOUT, async || {
             let pod = pods.get(name).await?;
             let mut seen = seen.borrow_mut();
-            seen.extend(failpoints.iter().copied().filter(|failpoint| ended_at(&pod, failpoint)));
+            seen.extend(failpoints.iter().copied().filter(|failpoint| exited_at(&pod, failpoint)));
             let missing = failpoints.iter().copied().filter(|failpoint| !seen.contains(failpoint));
             let missing: Vec<_> = missing.collect();
             Ok(Poll::when(
@@ -182,7 +182,7 @@ fn armed(at: &str) -> Value {
 }
 
 /// Removes from a Deployment spec anything that [`armed`] added in an earlier, interrupted run.
-fn plain(mut spec: DeploymentSpec) -> DeploymentSpec {
+fn without_failpoints(mut spec: DeploymentSpec) -> DeploymentSpec {
     let Some(pod) = &mut spec.template.spec else { return spec };
     let count = pod.volumes.as_ref().map(Vec::len);
     pod.volumes.iter_mut().for_each(|volumes| volumes.retain(|volume| volume.name != VOLUME));
@@ -211,7 +211,7 @@ fn failpoints_of(pod: &Pod) -> Option<&str> {
 
 /// Returns whether the pod's operator exited at this failpoint, according to the container's
 /// current or previous state.
-fn ended_at(pod: &Pod, failpoint: &str) -> bool {
+fn exited_at(pod: &Pod, failpoint: &str) -> bool {
     let states = containers(pod).flat_map(|container| [&container.state, &container.last_state]);
     let mut exits = states.flatten().filter_map(|state| state.terminated.as_ref());
     exits.any(|end| {
@@ -248,10 +248,10 @@ mod tests {
             let pod = json!({"metadata": {}, "status": {"containerStatuses": [status]}});
             serde_json::from_value(pod).expect("a pod")
         };
-        assert!(ended_at(&pod(json!([end(86), {}])), "after-grow"));
-        assert!(ended_at(&pod(json!([{"running": {}}, end(86)])), "after-grow"));
-        assert!(!ended_at(&pod(json!([end(86), {}])), "after-shrink"));
-        assert!(!ended_at(&pod(json!([end(1), {}])), "after-grow"));
+        assert!(exited_at(&pod(json!([end(86), {}])), "after-grow"));
+        assert!(exited_at(&pod(json!([{"running": {}}, end(86)])), "after-grow"));
+        assert!(!exited_at(&pod(json!([end(86), {}])), "after-shrink"));
+        assert!(!exited_at(&pod(json!([end(1), {}])), "after-grow"));
     }
 
     #[test]
@@ -273,7 +273,7 @@ mod tests {
             serde_json::from_value(spec).expect("the spec of a Deployment")
         };
         let original = spec(json!({}));
-        assert_eq!(plain(spec(armed("after-grow"))), original);
-        assert_eq!(plain(original.clone()), original);
+        assert_eq!(without_failpoints(spec(armed("after-grow"))), original);
+        assert_eq!(without_failpoints(original.clone()), original);
     }
 }

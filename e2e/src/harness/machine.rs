@@ -204,12 +204,12 @@ impl Machine {
         self.run(&script).await.with_context(remedy)
     }
 
-    /// Copies a file into the directory `folder` on the Kubernetes node.
+    /// Copies a file into the directory `dir` on the Kubernetes node.
     ///
     /// # Errors
     /// Fails if the Docker command fails.
-    pub(super) async fn upload(&self, file: &Path, folder: &str) -> Result<()> {
-        let target = format!("{}:{folder}/", self.name);
+    pub(super) async fn upload(&self, file: &Path, dir: &str) -> Result<()> {
+        let target = format!("{}:{dir}/", self.name);
         docker(&["cp", "--follow-link", &file.to_string_lossy(), &target]).await
     }
 

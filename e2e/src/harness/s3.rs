@@ -14,7 +14,7 @@ use super::machine::Machine;
 const BUCKET: &str = "backups";
 const PORT: u16 = 9_333;
 const SERVICE: &str = "e2e-s3";
-const FOLDER: &str = "/var/e2e-s3";
+const DIRECTORY: &str = "/var/e2e-s3";
 /// The server's maximum lifetime, which ensures that it stops even if its scenario is interrupted.
 const LIFETIME_SECONDS: u32 = 1_800;
 
@@ -35,8 +35,8 @@ impl S3Server {
         let machine = Machine::control_plane(kubernetes).await?;
         let server = Self { address: SocketAddr::new(machine.address().await?, PORT), machine };
         server.remove().await?;
-        server.machine.run(&format!("mkdir -p {FOLDER}/data/{BUCKET}")).await?;
-        server.machine.upload(&Path::new(&programs).join("rclone"), FOLDER).await?;
+        server.machine.run(&format!("mkdir -p {DIRECTORY}/data/{BUCKET}")).await?;
+        server.machine.upload(&Path::new(&programs).join("rclone"), DIRECTORY).await?;
         Ok(server)
     }
 
@@ -57,7 +57,7 @@ impl S3Server {
         let script = format!(
             "systemctl stop {SERVICE} || true
             systemd-run --collect --unit {SERVICE} --property RuntimeMaxSec={LIFETIME_SECONDS} \
-                {FOLDER}/rclone serve s3 --config '' --addr {address} --auth-key {id},{secret} {FOLDER}/data
+                {DIRECTORY}/rclone serve s3 --config '' --addr {address} --auth-key {id},{secret} {DIRECTORY}/data
             curl --silent --show-error --globoff --retry 20 --retry-delay 1 --retry-connrefused http://{address}"
         );
         self.machine.run(&script).await.context("start the S3 server")?;
@@ -69,6 +69,6 @@ impl S3Server {
     /// # Errors
     /// Fails if the commands fail on the control plane node.
     pub(crate) async fn remove(&self) -> Result<()> {
-        self.machine.run(&format!("systemctl stop {SERVICE} || true; rm -rf {FOLDER}")).await
+        self.machine.run(&format!("systemctl stop {SERVICE} || true; rm -rf {DIRECTORY}")).await
     }
 }

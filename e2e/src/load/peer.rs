@@ -116,7 +116,7 @@ async fn fill(options: &Options, connections: Vec<Connection>) -> Result<()> {
     }
     let write_share = async |(mut connection, first): (Connection, u32)| {
         for key in (first..options.keys).step_by(options.connections as usize) {
-            connection.insist(key).await?;
+            connection.write_with_retries(key).await?;
         }
         anyhow::Ok(())
     };
@@ -146,7 +146,7 @@ impl Connection {
     }
 
     /// Writes a key, retrying until the write is acknowledged.
-    async fn insist(&mut self, key: u32) -> Result<()> {
+    async fn write_with_retries(&mut self, key: u32) -> Result<()> {
         let mut last_error = String::new();
         for _ in 0..ATTEMPTS_MAX {
             match self.write(key).await {

@@ -44,10 +44,10 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
 
         let refused = refused();
         for (spec, words) in &refused {
-            expect_refusal(spec, cluster.change(spec.clone()).await, words)?;
+            expect_rejection(spec, cluster.change(spec.clone()).await, words)?;
         }
         let scaled = cluster.scale(2).await;
-        expect_refusal(
+        expect_rejection(
             &json!("scale to 2"),
             scaled,
             "replicas must be at least replicationFactor",
@@ -63,7 +63,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     .await
 }
 
-fn expect_refusal(what: &Value, result: Result<()>, words: &str) -> Result<()> {
+fn expect_rejection(what: &Value, result: Result<()>, words: &str) -> Result<()> {
     let Err(error) = result else { bail!("{what} was accepted") };
     let message = format!("{error:#}");
     ensure!(message.contains(words), "{what} was rejected without mentioning {words:?}: {message}");

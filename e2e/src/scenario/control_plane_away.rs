@@ -34,8 +34,9 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         }));
         let cluster = FlinCluster::create_available(namespace, "alone", spec).await?;
         let options = LoadOptions::modest(KEYS, PARTITIONS);
-        let outcome =
-            with_load(&cluster, &options, async |loaded| alone(loaded, &control_plane).await);
+        let outcome = with_load(&cluster, &options, async |loaded| {
+            freeze_during_moves(loaded, &control_plane).await
+        });
         let outcome = outcome.await;
         if outcome.is_err() {
             // The control plane may still be frozen, and the next scenario needs it.
@@ -47,7 +48,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     .await
 }
 
-async fn alone(loaded: &LoadedCluster, control_plane: &Machine) -> Result<String> {
+async fn freeze_during_moves(loaded: &LoadedCluster, control_plane: &Machine) -> Result<String> {
     loaded.settled(3, TIMEOUT).await?;
     loaded.cluster.scale(4).await?;
     let moving = |observation: &Observation| {

@@ -96,7 +96,7 @@ async fn examples(kubernetes: &Kubernetes) -> Result<usize> {
             if object["apiVersion"] == "keda.sh/v1alpha1" {
                 continue;
             }
-            take(kubernetes, &object).await.with_context(|| format!("apply {file}"))?;
+            apply_dry_run(kubernetes, &object).await.with_context(|| format!("apply {file}"))?;
             count += 1;
         }
     }
@@ -104,7 +104,7 @@ async fn examples(kubernetes: &Kubernetes) -> Result<usize> {
 }
 
 /// Applies an object of any kind, like `kubectl apply --server-side --dry-run=server`.
-async fn take(kubernetes: &Kubernetes, object: &Value) -> Result<()> {
+async fn apply_dry_run(kubernetes: &Kubernetes, object: &Value) -> Result<()> {
     let word = |pointer: &str| object.pointer(pointer).and_then(Value::as_str);
     let (version, kind) =
         word("/apiVersion").zip(word("/kind")).context("the object has no kind")?;
@@ -177,8 +177,8 @@ mod tests {
     fn every_example_is_tried() {
         let package =
             std::env::var("CARGO_MANIFEST_DIR").expect("cargo sets the package directory");
-        let folder = std::path::Path::new(&package).join("../examples");
-        let files = std::fs::read_dir(folder).expect("there are examples");
+        let dir = std::path::Path::new(&package).join("../examples");
+        let files = std::fs::read_dir(dir).expect("there are examples");
         let files = files.map(|file| file.expect("it can be read"));
         // The subdirectories contain examples that do not use Kubernetes.
         let names = files.filter(|file| file.path().is_file()).map(|file| file.file_name());

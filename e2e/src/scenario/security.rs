@@ -33,7 +33,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     with_namespace(kubernetes, "e2e-security", async |namespace| {
         let cluster = FlinCluster::create_available(namespace, NAME, small_spec()).await?;
         refusals(&cluster).await.context("refusals")?;
-        rights(&cluster).await.context("rights")?;
+        permissions(&cluster).await.context("rights")?;
         let load = unnoticed(cluster, rotate).await?;
         Ok(format!("CA and all passwords replaced without a client error; {load}"))
     })
@@ -150,7 +150,7 @@ async fn refusals(cluster: &FlinCluster) -> Result<()> {
 }
 
 /// Checks that a user has the permissions in its spec until the user is deleted.
-async fn rights(cluster: &FlinCluster) -> Result<()> {
+async fn permissions(cluster: &FlinCluster) -> Result<()> {
     let user = FlinUser::named(&cluster.namespace, "reader");
     user.apply(json!({"cluster": NAME, "access": "read", "keys": ["shop:*"]})).await?;
     let credentials = user.credentials().await?;

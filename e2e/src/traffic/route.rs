@@ -71,7 +71,7 @@ async fn with_redis_cluster_client(options: &Options) -> Result<()> {
             connection.get(&name).await.with_context(|| format!("GET {name}"))?;
         ensure!(seen.as_deref() == Some(value.as_str()), "{name} holds {seen:?}, not {value:?}");
     }
-    say(format!("a Redis Cluster client wrote and read {} keys", options.keys.keys));
+    report(format!("a Redis Cluster client wrote and read {} keys", options.keys.keys));
     Ok(())
 }
 
@@ -87,7 +87,7 @@ async fn without_redirections(options: &Options) -> Result<()> {
         }
     }
     ensure!(client.redirections == 0, "{} redirections though nothing moved", client.redirections);
-    say(format!("{} reads went straight to their owners", options.keys.keys));
+    report(format!("{} reads went straight to their owners", options.keys.keys));
     Ok(())
 }
 
@@ -135,13 +135,13 @@ async fn check_ports(options: &Options, owners: &[(u16, u16, String)]) -> Result
         }
     }
 
-    say(format!(
+    report(format!(
         "{} nodes: port 6384 redirected {moved} requests, port 6380 answered {answered}",
         nodes.len()
     ));
     Ok(())
 }
 
-fn say(text: String) {
+fn report(text: String) {
     note::print(&Note::Routed { text });
 }

@@ -63,7 +63,7 @@ pub(super) async fn run(options: &Options) -> Result<()> {
     let mut admin = AdminConnection::new(options)?;
     let mut last = ProbeResult::default();
     loop {
-        let cluster = admin.ask().await.or_else(|| last.cluster.clone());
+        let cluster = admin.query().await.or_else(|| last.cluster.clone());
         let now_us = unix_us();
         let is_silent =
             |last: &&AtomicU64| now_us.saturating_sub(last.load(Ordering::Relaxed)) > SILENCE_US;
@@ -112,7 +112,7 @@ impl AdminConnection {
 
     /// Returns a node's report, or `None` if the node does not respond or its report is older than
     /// a previous one.
-    async fn ask(&mut self) -> Option<ClusterInfo> {
+    async fn query(&mut self) -> Option<ClusterInfo> {
         let credentials = self.login.read();
         let mut admin = match self.connection.take() {
             Some(admin) => admin,

@@ -44,12 +44,12 @@ impl Overview<'_> {
             partitions: u32::from(state.partitions),
             replication_factor: u32::from(state.replication_factor),
             revision: state.revision,
-            under_replicated: self.count_partitions(|group| !self.is_full(group)),
+            under_replicated: self.count_partitions(|group| !self.is_fully_replicated(group)),
             leaderless: self.leaderless(),
             members: state.members.iter().map(|(node, known)| self.member(*node, known)).collect(),
             meta_leader: meta.leader.map_or(0, |node| node.0),
             rebalance: Some(self.rebalance(metrics, &plan)),
-            meta_led: self.is_led(&meta),
+            meta_led: self.has_live_leader(&meta),
             feature_level: state.feature_level.0,
             oldest_version: state.feature_level.version().unwrap_or_default().to_owned(),
             raft_groups: state.data_groups().map(|group| self.raft_group(group)).collect(),
@@ -83,14 +83,14 @@ impl Overview<'_> {
 
     /// Returns the number of partitions that have no leader with a recent report.
     pub(super) fn leaderless(&self) -> u32 {
-        self.count_partitions(|group| !self.is_led(&self.cluster_view.leadership(group)))
+        self.count_partitions(|group| !self.has_live_leader(&self.cluster_view.leadership(group)))
     }
 
     fn member(&self, node: NodeId, member: &flin_meta::Member) -> Member {
         let holds = |group| self.state.replicas_of(group).iter().any(|p| p.node == node);
         let leads = |group| {
             let known = self.cluster_view.leadership(group);
-            self.is_led(&known) && known.leader == Some(node)
+            self.has_live_leader(&known) && known.leader == Some(node)
         };
         let held = self.state.groups().filter(|group| holds(*group));
         let disk = self.cluster_view.disk(node);
@@ -132,7 +132,7 @@ impl Overview<'_> {
         let group = self.state.group_of(partition);
         let known = self.cluster_view.partition_leadership(partition);
         let slots = slots_of(partition, self.state.partitions);
-        let led = self.is_led(&known);
+        let led = self.has_live_leader(&known);
         let job = self.state.jobs.get(&group);
         let node = |end: Option<flin_meta::Placement>| end.map_or(0, |placement| placement.node.0);
 
@@ -155,7 +155,7 @@ impl Overview<'_> {
 
     fn raft_group(&self, group: GroupId) -> RaftGroup {
         let known = self.cluster_view.leadership(group);
-        let led = self.is_led(&known);
+        let led = self.has_live_leader(&known);
         RaftGroup {
             id: group.0.into(),
             partitions: self
@@ -215,16 +215,16 @@ impl Overview<'_> {
         count(groups.flat_map(|group| self.state.partitions_of(group)))
     }
 
-    fn is_led(&self, known: &Leadership) -> bool {
+    fn has_live_leader(&self, known: &Leadership) -> bool {
         has_leader(known, self.now_ms)
     }
 
     /// Returns whether a Raft group has at least as many live, caught-up voters as the replication
     /// factor.
-    fn is_full(&self, group: GroupId) -> bool {
+    fn is_fully_replicated(&self, group: GroupId) -> bool {
         let known = self.cluster_view.leadership(group);
         let wanted = u32::from(self.state.replication_factor);
-        self.is_led(&known) && known.replicas.min(known.healthy) >= wanted
+        self.has_live_leader(&known) && known.replicas.min(known.healthy) >= wanted
     }
 }
 
@@ -237,7 +237,7 @@ mod tests {
     use std::sync::Arc;
 
     use flin_groups::routing::cluster_view::LIVENESS_TIMEOUT_MS;
-    use flin_meta::{Genesis, GenesisMember, Job, Placement};
+    use flin_meta::{Genesis, GenesisMember, MoveJob, Placement};
     use flin_proto::peer::{LeaderReport, LedGroup};
     use flin_storage::ids::{ClusterId, ReplicaId};
 
@@ -330,7 +330,7 @@ mod tests {
         let before = cluster(&cluster_view(&state, |_| {}), &state, NOW_MS);
 
         let add = Some(Placement { replica: ReplicaId(999), node: free });
-        state.jobs.insert(group, Job { id: 1, add, remove: Some(placements[0]), undo: false });
+        state.jobs.insert(group, MoveJob { id: 1, add, remove: Some(placements[0]), undo: false });
         let cluster_view = cluster_view(&state, |_| {});
         let after = cluster(&cluster_view, &state, NOW_MS);
 

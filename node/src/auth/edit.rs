@@ -137,8 +137,8 @@ impl Login {
             return self.record(Kind::UserChanged, &format!("delete {name}{remark}"), "");
         };
         let flags = user.flags().join(" ");
-        let rights = user.rights().join(" ");
-        let detail = format!("{flags} passwords={} {rights}", user.passwords().len());
+        let permissions = user.permissions().join(" ");
+        let detail = format!("{flags} passwords={} {permissions}", user.passwords().len());
         self.record(Kind::UserChanged, &format!("set {name}{remark}"), &detail);
     }
 }

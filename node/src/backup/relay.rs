@@ -18,7 +18,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Status};
 
 use super::replica::{LocalReplicas, unavailable};
-use crate::answer::Answer;
+use crate::answer::GrpcResult;
 use crate::transport::MESSAGE_BYTES_MAX;
 use crate::transport::peers::Peers;
 
@@ -46,7 +46,7 @@ impl Relay {
         &self,
         node: NodeId,
         request: GetPositionRequest,
-    ) -> Answer<LogPosition> {
+    ) -> GrpcResult<LogPosition> {
         if node == self.peers.credentials.node {
             return self.local.get_position(Request::new(request)).await;
         }
@@ -62,7 +62,7 @@ impl Relay {
         &self,
         node: NodeId,
         request: ReadSnapshotRequest,
-    ) -> Answer<ReadSnapshotResponse> {
+    ) -> GrpcResult<ReadSnapshotResponse> {
         if node == self.peers.credentials.node {
             return self.local.read_snapshot(Request::new(request)).await;
         }
@@ -72,7 +72,11 @@ impl Relay {
         .await
     }
 
-    pub async fn read_log(&self, node: NodeId, request: ReadLogRequest) -> Answer<ReadLogResponse> {
+    pub async fn read_log(
+        &self,
+        node: NodeId,
+        request: ReadLogRequest,
+    ) -> GrpcResult<ReadLogResponse> {
         if node == self.peers.credentials.node {
             return self.local.read_log(Request::new(request)).await;
         }
@@ -86,12 +90,12 @@ impl Relay {
 
     /// Calls `node`. After an error, the next call reconnects, because the node's address may have
     /// changed.
-    async fn call<Q, T, F: Future<Output = Answer<T>>>(
+    async fn call<Q, T, F: Future<Output = GrpcResult<T>>>(
         &self,
         node: NodeId,
         request: Q,
         call: impl FnOnce(Client, Request<Q>) -> F,
-    ) -> Answer<T> {
+    ) -> GrpcResult<T> {
         let connection = lock(&self.connections).entry(node).or_default().clone();
         let calling = async {
             let client = connection.get_or_try_init(|| self.connect(node)).await?;

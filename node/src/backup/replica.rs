@@ -30,7 +30,7 @@ use tonic::{Request, Response, Status};
 
 use super::cursors::{Cursors, closed};
 use super::sections::SectionIndex;
-use crate::answer::Answer;
+use crate::answer::GrpcResult;
 use crate::transport::handshake::Credentials;
 
 /// The target size of a response that contains entries from before feature level 3.
@@ -203,7 +203,7 @@ impl LocalReplicas {
 
 #[tonic::async_trait]
 impl BackupReplica for LocalReplicas {
-    async fn get_position(&self, request: Request<GetPositionRequest>) -> Answer<LogPosition> {
+    async fn get_position(&self, request: Request<GetPositionRequest>) -> GrpcResult<LogPosition> {
         let partition = partition_id(request.get_ref().partition)?;
         self.read_barrier(partition).await?;
         block_in_place(|| self.position(partition)).map(Response::new)
@@ -212,7 +212,7 @@ impl BackupReplica for LocalReplicas {
     async fn read_snapshot(
         &self,
         request: Request<ReadSnapshotRequest>,
-    ) -> Answer<ReadSnapshotResponse> {
+    ) -> GrpcResult<ReadSnapshotResponse> {
         let partition = partition_id(request.get_ref().partition)?;
         let mut pages = match request.get_ref().cursor {
             Some(cursor) => self.cursors.take(cursor.id)?,
@@ -229,7 +229,7 @@ impl BackupReplica for LocalReplicas {
         Ok(Response::new(ReadSnapshotResponse { page: page.unwrap_or_default(), cursor }))
     }
 
-    async fn read_log(&self, request: Request<ReadLogRequest>) -> Answer<ReadLogResponse> {
+    async fn read_log(&self, request: Request<ReadLogRequest>) -> GrpcResult<ReadLogResponse> {
         let ReadLogRequest { partition, after, until } = request.into_inner();
         let partition = partition_id(partition)?;
         block_in_place(|| self.entries(partition, after.unwrap_or_default(), until))

@@ -28,12 +28,12 @@ use tonic::{Code, Request, Response, Status};
 use super::layout::Layout;
 use super::relay::Relay;
 use super::replica::{LocalReplicas, partition_id, unavailable};
-use crate::answer::Answer;
+use crate::answer::GrpcResult;
 use crate::auth::Auth;
 use crate::transport::peers::Peers;
 
 /// The maximum number of concurrent position requests.
-const POSITIONS_AT_ONCE: usize = 64;
+const POSITION_CONCURRENCY: usize = 64;
 /// The maximum request size. It leaves space for a page that ends with a field and a value of the
 /// maximum length.
 const REQUEST_BYTES_MAX: usize = 64 << 20;
@@ -146,7 +146,10 @@ impl BackupService {
 
 #[tonic::async_trait]
 impl Backup for BackupService {
-    async fn get_positions(&self, _: Request<GetPositionsRequest>) -> Answer<GetPositionsResponse> {
+    async fn get_positions(
+        &self,
+        _: Request<GetPositionsRequest>,
+    ) -> GrpcResult<GetPositionsResponse> {
         let cluster = self.cluster()?;
         let time_ms = self.clock.now().0;
         let position = |partition| async move {
@@ -156,7 +159,7 @@ impl Backup for BackupService {
         };
         let positions = stream::iter(0..u32::from(cluster.partitions))
             .map(position)
-            .buffered(POSITIONS_AT_ONCE);
+            .buffered(POSITION_CONCURRENCY);
 
         // Older tools reject a feature level that they do not know, even if they could read the
         // data. That is intentional when there are key families, which those tools would omit.
@@ -178,7 +181,7 @@ impl Backup for BackupService {
     async fn read_snapshot(
         &self,
         request: Request<ReadSnapshotRequest>,
-    ) -> Answer<ReadSnapshotResponse> {
+    ) -> GrpcResult<ReadSnapshotResponse> {
         let request = request.into_inner();
         let node = match request.cursor {
             Some(cursor) => NodeId(cursor.node_id),
@@ -187,7 +190,7 @@ impl Backup for BackupService {
         self.relay.read_snapshot(node, request).await
     }
 
-    async fn read_log(&self, request: Request<ReadLogRequest>) -> Answer<ReadLogResponse> {
+    async fn read_log(&self, request: Request<ReadLogRequest>) -> GrpcResult<ReadLogResponse> {
         let request = request.into_inner();
         let leader = self.leader(request.partition)?;
         let gone = match self.relay.read_log(leader, request).await {
@@ -208,7 +211,7 @@ impl Backup for BackupService {
         Err(gone)
     }
 
-    async fn read_users(&self, _: Request<ReadUsersRequest>) -> Answer<ReadUsersResponse> {
+    async fn read_users(&self, _: Request<ReadUsersRequest>) -> GrpcResult<ReadUsersResponse> {
         if self.auth.is_stale() {
             return Err(unavailable("the node may not know the latest users"));
         }
@@ -221,7 +224,7 @@ impl Backup for BackupService {
         Ok(Response::new(ReadUsersResponse { users: users.collect() }))
     }
 
-    async fn restore(&self, request: Request<RestoreRequest>) -> Answer<RestoreResponse> {
+    async fn restore(&self, request: Request<RestoreRequest>) -> GrpcResult<RestoreResponse> {
         let RestoreRequest { write, partition, checks_key_families } = request.into_inner();
         let writes = Write::decode_all(write).unwrap_or_default();
         let Ok([Write::Restore { id: id @ 1.., write }]) = <[Write; 1]>::try_from(writes) else {
@@ -241,7 +244,10 @@ impl Backup for BackupService {
         Ok(Response::new(RestoreResponse { replies }))
     }
 
-    async fn set_demoted(&self, request: Request<SetDemotedRequest>) -> Answer<SetDemotedResponse> {
+    async fn set_demoted(
+        &self,
+        request: Request<SetDemotedRequest>,
+    ) -> GrpcResult<SetDemotedResponse> {
         let is_demoted = request.into_inner().demoted;
         let step = if is_demoted { StandbyWrite::Demote } else { StandbyWrite::Resume };
         let id = rand::random::<u64>().max(1);
@@ -260,7 +266,7 @@ impl Backup for BackupService {
     async fn adopt_key_families(
         &self,
         request: Request<AdoptKeyFamiliesRequest>,
-    ) -> Answer<AdoptKeyFamiliesResponse> {
+    ) -> GrpcResult<AdoptKeyFamiliesResponse> {
         let families = KeyFamilies::new(&request.get_ref().key_families)
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
 
@@ -280,7 +286,10 @@ impl Backup for BackupService {
         Ok(Response::new(AdoptKeyFamiliesResponse {}))
     }
 
-    async fn adopt_ties(&self, request: Request<AdoptTiesRequest>) -> Answer<AdoptTiesResponse> {
+    async fn adopt_ties(
+        &self,
+        request: Request<AdoptTiesRequest>,
+    ) -> GrpcResult<AdoptTiesResponse> {
         let now_s = self.clock.now().0 / 1_000;
         self.layout.adopt_ties(&*self.cluster()?, request.get_ref(), now_s).await?;
         Ok(Response::new(AdoptTiesResponse {}))

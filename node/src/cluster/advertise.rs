@@ -200,8 +200,8 @@ mod tests {
 
     #[tokio::test]
     async fn file_replaces_the_client_address_and_supplies_a_missing_zone() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("advertise.json");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("advertise.json");
         let read = async |zone: Option<&str>| {
             let settings = AdvertisedMember {
                 backup_id: None,

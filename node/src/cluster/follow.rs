@@ -21,7 +21,7 @@ use tonic::Status;
 use tracing::debug;
 
 use super::meta_nodes;
-use super::network::{PeerNetwork, all_at};
+use super::network::{PeerNetwork, resolve_all};
 use crate::transport::RECONNECT_DELAY;
 use crate::transport::opening::open;
 use crate::transport::peers::Peers;
@@ -89,7 +89,7 @@ async fn poll(genesis: &Genesis, network: &PeerNetwork, view: &ClusterView) {
     let lists = 1 + usize::from(join_address.is_some());
     for turn in 0_usize.. {
         let addresses = match join_address {
-            Some(name) if turn % lists == 1 => found_at(name).await,
+            Some(name) if turn % lists == 1 => resolve_or_empty(name).await,
             _ => addresses(genesis, view.topology().cluster.as_deref(), view.node()),
         };
         if !addresses.is_empty() {
@@ -103,8 +103,8 @@ async fn poll(genesis: &Genesis, network: &PeerNetwork, view: &ClusterView) {
     }
 }
 
-async fn found_at(name: &str) -> Vec<String> {
-    all_at(name).await.unwrap_or_else(|error| {
+async fn resolve_or_empty(name: &str) -> Vec<String> {
+    resolve_all(name).await.unwrap_or_else(|error| {
         debug!(name, %error, "cannot resolve the join address");
         Vec::new()
     })

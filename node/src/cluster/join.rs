@@ -35,7 +35,7 @@ pub(crate) fn applicant(
     network: &PeerNetwork,
 ) -> Result<Applicant, JoinError> {
     let name = settings.node_name.clone();
-    let listed = bootstrap.namesake();
+    let listed = bootstrap.own_genesis_member();
     let peer_address = settings.advertised_peer_address.clone();
     let peer_address = peer_address.or_else(|| listed.map(|member| member.peer_address.clone()));
     let client_address = settings.advertised_client_address.clone();

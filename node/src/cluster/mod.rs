@@ -87,7 +87,7 @@ pub(crate) async fn distribute(
                     );
                 }
             }
-            groups.tell_blocking(Input::Cluster(state))
+            groups.send_blocking(Input::Cluster(state))
         });
         if !delivered.await.unwrap_or(false) {
             return;

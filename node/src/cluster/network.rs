@@ -47,7 +47,7 @@ pub(crate) struct PeerNetwork {
 
 impl PeerNetwork {
     pub(crate) fn new(settings: &Settings, bootstrap: &Bootstrap, book: AddressBook) -> Self {
-        let listed = bootstrap.namesake().map(|member| &member.peer_address);
+        let listed = bootstrap.own_genesis_member().map(|member| &member.peer_address);
         let own = settings.advertised_peer_address.as_ref().or(listed);
         let is_other = |address: &String| Some(address) != own;
 
@@ -100,7 +100,7 @@ impl Network for PeerNetwork {
         let mut seeds = Seeds { addresses: self.first_members.clone(), lookup_error: None };
         let mut others = self.cached_members().await;
         if let Some(name) = &self.join_address {
-            match all_at(name).await {
+            match resolve_all(name).await {
                 Ok(addresses) => others.extend(addresses),
                 Err(error) => seeds.lookup_error = Some(format!("{name}: {error}")),
             }
@@ -144,7 +144,7 @@ impl Network for PeerNetwork {
 ///
 /// # Errors
 /// See [`resolve`].
-pub(super) async fn all_at(name: &str) -> io::Result<Vec<String>> {
+pub(super) async fn resolve_all(name: &str) -> io::Result<Vec<String>> {
     Ok(in_order(resolve(name).await?))
 }
 

@@ -16,7 +16,7 @@ use tonic::Status;
 use super::Dependencies;
 use super::call::Call;
 use super::error::ApiResult;
-use super::reader::few_at_a_time;
+use super::reader::run_buffered;
 use super::text::text;
 use crate::resp;
 
@@ -103,7 +103,7 @@ pub(super) fn users(call: &Call) -> ApiResult {
             "name": account.name,
             "isEnabled": account.user.is_enabled(),
             "passwords": account.user.needs_password().then(|| account.user.passwords().len()),
-            "rights": account.user.rights().join(" "),
+            "rights": account.user.permissions().join(" "),
             "managedBy": account.managed_by(),
         })
     });
@@ -140,7 +140,7 @@ async fn ask_all(
 
     let _turn = call.console.scans.acquire().await;
     let replies =
-        few_at_a_time(members.iter().map(|(id, _)| ask(node, **id, &request)).collect()).await;
+        run_buffered(members.iter().map(|(id, _)| ask(node, **id, &request)).collect()).await;
 
     let mut answered = Vec::new();
     let mut silent = Vec::new();

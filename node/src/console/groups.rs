@@ -6,10 +6,10 @@ use flin_data::operation::{
 };
 use flin_groups::routing::requests::Operations;
 
-use super::reader::{Gaps, ReadResult, Reader, few_at_a_time};
+use super::reader::{Gaps, ReadResult, Reader, run_buffered};
 
 /// A consumer group of a topic or a stream.
-pub(super) struct Group {
+pub(super) struct ConsumerGroup {
     pub(super) name: Bytes,
     pub(super) members: u64,
     /// For a stream, the number of entries that have been delivered but not acknowledged.
@@ -26,7 +26,7 @@ pub(super) struct Lag {
     pub(super) ms: u64,
 }
 
-impl Group {
+impl ConsumerGroup {
     /// Returns the combined lag of all shards that could be read.
     pub(super) fn lag(&self) -> Lag {
         let add =
@@ -51,7 +51,7 @@ pub(super) async fn read(
     key: &Bytes,
     is_topic: bool,
     gaps: &mut Gaps,
-) -> ReadResult<Vec<Group>> {
+) -> ReadResult<Vec<ConsumerGroup>> {
     let mut groups =
         if is_topic { of_topic(reader, key).await? } else { of_stream(reader, key).await? };
 
@@ -60,7 +60,7 @@ pub(super) async fn read(
         let stream = if is_topic { shard_key(key, shard as u32) } else { key.clone() };
         lags(reader, stream, groups.iter().map(|group| group.shards[shard].position).collect())
     });
-    for of_shard in few_at_a_time(lags.collect()).await {
+    for of_shard in run_buffered(lags.collect()).await {
         let mut of_shard = gaps.note(of_shard).unwrap_or_default().into_iter();
         for group in &mut groups {
             group.lags.push(of_shard.next());
@@ -69,23 +69,29 @@ pub(super) async fn read(
     Ok(groups)
 }
 
-async fn of_topic(reader: &Reader, key: &Bytes) -> ReadResult<Vec<Group>> {
+async fn of_topic(reader: &Reader, key: &Bytes) -> ReadResult<Vec<ConsumerGroup>> {
     let topics = reader.keyspace()?.topics();
     let mut groups = Vec::new();
     for group in reader.limited(key, topics.positions(key, None)).await? {
         let members = group.members.len() as u64;
         let shards = group.shards;
-        groups.push(Group { name: group.name, members, pending: None, shards, lags: Vec::new() });
+        groups.push(ConsumerGroup {
+            name: group.name,
+            members,
+            pending: None,
+            shards,
+            lags: Vec::new(),
+        });
     }
     Ok(groups)
 }
 
 /// Reads a stream's consumer groups, up to the maximum number that a topic can have.
-async fn of_stream(reader: &Reader, key: &Bytes) -> ReadResult<Vec<Group>> {
+async fn of_stream(reader: &Reader, key: &Bytes) -> ReadResult<Vec<ConsumerGroup>> {
     let groups = reader.read(Read::Stream { key: key.clone(), read: StreamRead::Groups }).await?;
     let group = |StreamGroup { name, consumers, pending, last_id, .. }| {
         let shards = vec![ShardDescription { shard: 0, owner: None, position: last_id }];
-        Group { name, members: consumers, pending: Some(pending), shards, lags: Vec::new() }
+        ConsumerGroup { name, members: consumers, pending: Some(pending), shards, lags: Vec::new() }
     };
     let groups: Vec<StreamGroup> = groups.parse()?;
     Ok(groups.into_iter().take(GROUPS_MAX as usize).map(group).collect())

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use super::call::Call;
 use super::error::{ApiError, ApiResult};
 use super::merge::{Page, merge};
-use super::reader::{Gaps, ReadResult, Reader, few_at_a_time};
+use super::reader::{Gaps, ReadResult, Reader, run_buffered};
 use super::text::{Text, excerpt, text};
 use crate::auth::RequestContext;
 
@@ -107,7 +107,7 @@ async fn visible_page(call: &Call, partitions: u16, mut browse: Browse) -> (KeyP
     for _ in 0..SKIPPED_PAGES_MAX {
         let _turn = call.console.scans.acquire().await;
         let pages = (0..partitions).map(|number| read_page(reader, PartitionId(number), &browse));
-        let pages = few_at_a_time(pages.collect()).await;
+        let pages = run_buffered(pages.collect()).await;
         let mut page =
             merge(pages.into_iter().filter_map(|result| gaps.note(result)).collect(), PAGE_ROWS);
         page.items.retain(|(name, row)| match row.kind {

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use super::call::{Call, Listing, Target};
 use super::error::{ApiError, ApiResult};
-use super::reader::{Gaps, ReadResult, Reader, few_at_a_time};
+use super::reader::{Gaps, ReadResult, Reader, run_buffered};
 use super::text::{Text, excerpt, text};
 
 /// The maximum number of messages on a page.
@@ -81,7 +81,7 @@ pub(super) async fn describe(call: &Call, queue: Target) -> ApiResult {
     let lengths = (0..settings.shards()).map(|shard| read(reader, &key, shard, QueueRead::Lengths));
     let mut sum = QueueLengths::default();
     let mut gaps = Gaps::default();
-    for lengths in few_at_a_time(lengths.collect()).await {
+    for lengths in run_buffered(lengths.collect()).await {
         sum.add_shard(gaps.note(lengths.and_then(parse)).unwrap_or_default());
     }
 
@@ -147,7 +147,7 @@ pub(super) async fn reasons(call: &Call, request: ReasonsRequest) -> ApiResult {
     let mut matching = 0;
     let mut is_complete = true;
     let mut counts = BTreeMap::<_, u64>::new();
-    for reply in few_at_a_time(replies.collect()).await {
+    for reply in run_buffered(replies.collect()).await {
         let Ok(Ok([complete, count, reasons])) = reply.map(Reply::into_parts) else {
             is_complete = false;
             continue;

@@ -81,7 +81,7 @@ impl Reader {
 }
 
 /// Runs reads of several partitions with limited concurrency, and returns the results in order.
-pub(super) async fn few_at_a_time<F: Future>(reads: Vec<F>) -> Vec<F::Output> {
+pub(super) async fn run_buffered<F: Future>(reads: Vec<F>) -> Vec<F::Output> {
     stream::iter(reads).buffered(CONCURRENCY).collect().await
 }
 

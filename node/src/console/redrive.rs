@@ -52,7 +52,7 @@ pub(super) struct StartRequest {
 /// A job's record. It is persisted for several minutes, so any new field must have a default.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Job {
+struct RedriveJob {
     id: u32,
     user: String,
     reason: String,
@@ -87,8 +87,11 @@ pub(super) async fn status(call: &Call, queue: Target) -> ApiResult {
 
 pub(super) async fn cancel(call: &Call, queue: Target) -> ApiResult {
     let record = Record::of(call, &call.key_for("q.redrive", &queue)?);
-    let cancel = |job: Option<Job>| {
-        Some(Job { state: State::Cancelled, ..job.filter(|job| job.state == State::Running)? })
+    let cancel = |job: Option<RedriveJob>| {
+        Some(RedriveJob {
+            state: State::Cancelled,
+            ..job.filter(|job| job.state == State::Running)?
+        })
     };
     Ok(json!(record.update(cancel).await?))
 }
@@ -110,7 +113,7 @@ pub(super) async fn start(call: &Call, request: StartRequest) -> ApiResult {
         ))
     };
     let permit = call.console.redrives.clone().try_acquire_owned().map_err(busy)?;
-    let job = Job {
+    let job = RedriveJob {
         id: rand::random(),
         user: call.login.name().to_owned(),
         reason: text(&reason.0),
@@ -123,7 +126,7 @@ pub(super) async fn start(call: &Call, request: StartRequest) -> ApiResult {
     };
 
     let record = Record::of(call, &key);
-    let is_free = |last: Option<Job>| last.is_none_or(|last| last.state != State::Running);
+    let is_free = |last: Option<RedriveJob>| last.is_none_or(|last| last.state != State::Running);
     let job = record.update(|last| is_free(last).then(|| job.clone())).await?.ok_or_else(|| {
         ApiError::new(
             StatusCode::CONFLICT,
@@ -147,21 +150,21 @@ struct Runner {
     queue: Target,
     reason: Bytes,
     record: Record,
-    job: Job,
+    job: RedriveJob,
 }
 
 impl Runner {
     async fn run(mut self) {
         let error = self.redrive().await.err().map(|error| error.to_string());
-        let Job { id, done, .. } = self.job;
-        let end = |job: Option<Job>| {
+        let RedriveJob { id, done, .. } = self.job;
+        let end = |job: Option<RedriveJob>| {
             let job = job.filter(|job| job.id == id)?;
             let state = match job.state {
                 State::Cancelled => State::Cancelled,
                 _ if error.is_some() => State::Failed,
                 _ => State::Finished,
             };
-            Some(Job { done, state, error: error.clone(), ..job })
+            Some(RedriveJob { done, state, error: error.clone(), ..job })
         };
         if let Err(error) = self.record.update(end).await {
             info!(error = error.reason(), done, "cannot record the end of a redrive");
@@ -201,10 +204,10 @@ impl Runner {
         key: &Bytes,
         from: DeadMessageCursor,
     ) -> ReadResult<Option<DeadMessageCursor>> {
-        let Job { id, done, rate, limit, .. } = self.job;
-        let progress = |job: Option<Job>| {
+        let RedriveJob { id, done, rate, limit, .. } = self.job;
+        let progress = |job: Option<RedriveJob>| {
             let job = job.filter(|job| job.id == id && job.state != State::Cancelled)?;
-            Some(Job { done, state: State::Running, error: None, ..job })
+            Some(RedriveJob { done, state: State::Running, error: None, ..job })
         };
         if self.record.update(progress).await?.is_none() {
             return Ok(None);
@@ -226,10 +229,10 @@ impl Record {
 
     /// Returns the stored bytes and the job that they encode. A running job whose node has gone
     /// silent is reported as failed.
-    async fn load(&self) -> ReadResult<(Option<Bytes>, Option<Job>)> {
+    async fn load(&self) -> ReadResult<(Option<Bytes>, Option<RedriveJob>)> {
         let reply = self.reader.read(Read::Get { key: self.key.clone() }).await?;
         let Reply::Bytes(stored) = reply else { return Ok((None, None)) };
-        let mut job = serde_json::from_slice::<Job>(&stored).ok();
+        let mut job = serde_json::from_slice::<RedriveJob>(&stored).ok();
         if let Some(job) = job.as_mut().filter(|job| job.state == State::Running)
             && job.updated_ms + SILENCE_MS < self.reader.now_ms()
         {
@@ -240,11 +243,14 @@ impl Record {
 
     /// Applies `change` to the job, then stores and returns the result. Stores nothing if `change`
     /// returns `None`.
-    async fn update(&self, change: impl Fn(Option<Job>) -> Option<Job>) -> ReadResult<Option<Job>> {
+    async fn update(
+        &self,
+        change: impl Fn(Option<RedriveJob>) -> Option<RedriveJob>,
+    ) -> ReadResult<Option<RedriveJob>> {
         loop {
             let (expected, job) = self.load().await?;
             let Some(job) = change(job) else { return Ok(None) };
-            let job = Job { updated_ms: self.reader.now_ms(), ..job };
+            let job = RedriveJob { updated_ms: self.reader.now_ms(), ..job };
 
             let key = self.key.clone();
             let value = Some(json!(job).to_string().into());

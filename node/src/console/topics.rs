@@ -10,9 +10,9 @@ use serde_json::{Value, json};
 
 use super::call::{Call, Listing, Target};
 use super::error::{ApiError, ApiResult};
-use super::groups::{self, Group};
+use super::groups::{self, ConsumerGroup};
 use super::merge::{Page, merge};
-use super::reader::{Gaps, ReadResult, Reader, few_at_a_time};
+use super::reader::{Gaps, ReadResult, Reader, run_buffered};
 use super::text::{excerpt, text};
 
 /// The maximum number of entries on a page.
@@ -63,7 +63,7 @@ pub(super) async fn describe(call: &Call, topic: Target) -> ApiResult {
     let key = call.key_for("t.info", &topic)?;
     let (streams, is_topic) = streams(reader, &key).await?;
     let summaries =
-        few_at_a_time(streams.iter().map(|stream| summary(reader, stream)).collect()).await;
+        run_buffered(streams.iter().map(|stream| summary(reader, stream)).collect()).await;
     match &summaries[..] {
         [Ok(None)] if !is_topic => {
             return Err(ApiError::not_found("there is no such topic or stream"));
@@ -115,7 +115,7 @@ pub(super) async fn entries(call: &Call, request: EntriesRequest) -> ApiResult {
     let pages = streams.iter().zip(0..).map(|(stream, shard)| {
         read_shard(reader, stream, shard, from.ordered(oldest_first), oldest_first, count)
     });
-    let pages = few_at_a_time(pages.collect()).await;
+    let pages = run_buffered(pages.collect()).await;
 
     let mut gaps = Gaps::default();
     let page = merge(pages.into_iter().filter_map(|page| gaps.note(page)).collect(), PAGE_ENTRIES);
@@ -213,7 +213,7 @@ async fn summary(reader: &Reader, stream: &Bytes) -> ReadResult<Option<StreamSum
     Ok(reader.read(read).await?.parse()?)
 }
 
-fn group_json(group: &Group) -> Value {
+fn group_json(group: &ConsumerGroup) -> Value {
     let shards = group.shards.iter().zip(&group.lags).map(|(shard, lag)| {
         json!({
             "owner": shard.owner.as_deref().map(text),

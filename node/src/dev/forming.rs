@@ -26,7 +26,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// cluster.
 pub(super) async fn form_cluster(plan: &Plan) -> Result<(), DevError> {
     if plan.phase == Phase::Forming {
-        while !all_led(plan).await {
+        while !all_partitions_have_leaders(plan).await {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
 
@@ -59,7 +59,7 @@ pub(super) async fn not_ready_reasons(plan: &Plan) -> String {
     if missing.is_empty() { "the last step of forming".to_owned() } else { missing.join("; ") }
 }
 
-async fn all_led(plan: &Plan) -> bool {
+async fn all_partitions_have_leaders(plan: &Plan) -> bool {
     let partitions = async {
         let response =
             client(plan, &plan.nodes[0])?.list_partitions(ListPartitionsRequest {}).await?;

@@ -19,7 +19,7 @@ use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{BadClusterId, ClusterId, NodeId};
 use tonic::{Request, Response, Status};
 
-use crate::answer::Answer;
+use crate::answer::GrpcResult;
 
 /// The result of an administrative request.
 pub type AdminResult<T> = Result<T, AdminError>;
@@ -122,7 +122,11 @@ pub(crate) struct AdminService(pub(crate) Arc<dyn Administration>);
 
 impl AdminService {
     /// Commits `changes` and responds with an empty message.
-    async fn apply<T: Default>(&self, cluster_id: ClusterId, changes: Vec<Change>) -> Answer<T> {
+    async fn apply<T: Default>(
+        &self,
+        cluster_id: ClusterId,
+        changes: Vec<Change>,
+    ) -> GrpcResult<T> {
         self.0.apply(cluster_id, changes).await?;
         Ok(Response::new(T::default()))
     }
@@ -139,31 +143,31 @@ impl From<AdminError> for Status {
 
 #[tonic::async_trait]
 impl Admin for AdminService {
-    async fn get_cluster(&self, _: Request<GetClusterRequest>) -> Answer<Cluster> {
+    async fn get_cluster(&self, _: Request<GetClusterRequest>) -> GrpcResult<Cluster> {
         Ok(Response::new(self.0.get_cluster().await?))
     }
 
     async fn list_partitions(
         &self,
         _: Request<ListPartitionsRequest>,
-    ) -> Answer<ListPartitionsResponse> {
+    ) -> GrpcResult<ListPartitionsResponse> {
         Ok(Response::new(self.0.list_partitions().await?))
     }
 
-    async fn get_node(&self, _: Request<GetNodeRequest>) -> Answer<Node> {
+    async fn get_node(&self, _: Request<GetNodeRequest>) -> GrpcResult<Node> {
         Ok(Response::new(self.0.get_node().await?))
     }
 
     async fn confirm_formed(
         &self,
         request: Request<ConfirmFormedRequest>,
-    ) -> Answer<ConfirmFormedResponse> {
+    ) -> GrpcResult<ConfirmFormedResponse> {
         let cluster_id = parse_cluster_id(&request.get_ref().cluster_id)?;
         self.0.confirm_formed(cluster_id).await?;
         Ok(Response::new(ConfirmFormedResponse {}))
     }
 
-    async fn step_down(&self, request: Request<StepDownRequest>) -> Answer<StepDownResponse> {
+    async fn step_down(&self, request: Request<StepDownRequest>) -> GrpcResult<StepDownResponse> {
         let remaining = self.0.step_down(request.get_ref().undo).await?;
         Ok(Response::new(StepDownResponse { remaining }))
     }
@@ -171,7 +175,7 @@ impl Admin for AdminService {
     async fn set_draining(
         &self,
         request: Request<SetDrainingRequest>,
-    ) -> Answer<SetDrainingResponse> {
+    ) -> GrpcResult<SetDrainingResponse> {
         let request = request.into_inner();
         let cluster_id = parse_cluster_id(&request.cluster_id)?;
         let nodes = parse_node_ids(request.node_ids)?;
@@ -181,7 +185,7 @@ impl Admin for AdminService {
     async fn update_draining(
         &self,
         request: Request<UpdateDrainingRequest>,
-    ) -> Answer<UpdateDrainingResponse> {
+    ) -> GrpcResult<UpdateDrainingResponse> {
         let request = request.into_inner();
         let cluster_id = parse_cluster_id(&request.cluster_id)?;
         let drain = parse_node_ids(request.drain_node_ids)?;
@@ -195,14 +199,14 @@ impl Admin for AdminService {
     async fn remove_member(
         &self,
         request: Request<RemoveMemberRequest>,
-    ) -> Answer<RemoveMemberResponse> {
+    ) -> GrpcResult<RemoveMemberResponse> {
         let request = request.into_inner();
         let cluster_id = parse_cluster_id(&request.cluster_id)?;
         let node = parse_node_id(request.node_id)?;
         self.apply(cluster_id, vec![Change::RemoveMember { node }]).await
     }
 
-    async fn configure(&self, request: Request<ConfigureRequest>) -> Answer<ConfigureResponse> {
+    async fn configure(&self, request: Request<ConfigureRequest>) -> GrpcResult<ConfigureResponse> {
         let request = request.into_inner();
         self.apply(parse_cluster_id(&request.cluster_id)?, parse_changes(&request)?).await
     }
@@ -210,7 +214,7 @@ impl Admin for AdminService {
     async fn update_rebalance(
         &self,
         request: Request<UpdateRebalanceRequest>,
-    ) -> Answer<UpdateRebalanceResponse> {
+    ) -> GrpcResult<UpdateRebalanceResponse> {
         let request = request.into_inner();
         let cluster_id = parse_cluster_id(&request.cluster_id)?;
         request.max_moves.map(check_max_moves).transpose()?;
@@ -226,7 +230,7 @@ impl Admin for AdminService {
     async fn set_raft_groups(
         &self,
         request: Request<SetRaftGroupsRequest>,
-    ) -> Answer<SetRaftGroupsResponse> {
+    ) -> GrpcResult<SetRaftGroupsResponse> {
         let SetRaftGroupsRequest { cluster_id, count } = request.into_inner();
         let too_many = |_| {
             Status::invalid_argument(format!("{count} Raft groups are more than the partitions"))
@@ -238,7 +242,7 @@ impl Admin for AdminService {
         self.apply(parse_cluster_id(&cluster_id)?, vec![change]).await
     }
 
-    async fn recover(&self, request: Request<RecoverRequest>) -> Answer<RecoverResponse> {
+    async fn recover(&self, request: Request<RecoverRequest>) -> GrpcResult<RecoverResponse> {
         let request = request.into_inner();
         let cluster_id = parse_cluster_id(&request.cluster_id)?;
         let lost = parse_node_ids(request.lost_node_ids)?;
@@ -248,13 +252,16 @@ impl Admin for AdminService {
     async fn finalize_upgrade(
         &self,
         request: Request<FinalizeUpgradeRequest>,
-    ) -> Answer<FinalizeUpgradeResponse> {
+    ) -> GrpcResult<FinalizeUpgradeResponse> {
         let cluster_id = parse_cluster_id(&request.get_ref().cluster_id)?;
         let FeatureLevel(feature_level) = self.0.finalize_upgrade(cluster_id).await?;
         Ok(Response::new(FinalizeUpgradeResponse { feature_level }))
     }
 
-    async fn reset_time(&self, request: Request<ResetTimeRequest>) -> Answer<ResetTimeResponse> {
+    async fn reset_time(
+        &self,
+        request: Request<ResetTimeRequest>,
+    ) -> GrpcResult<ResetTimeResponse> {
         let cluster_id = parse_cluster_id(&request.get_ref().cluster_id)?;
         Ok(Response::new(self.0.reset_time(cluster_id).await?))
     }

@@ -48,7 +48,7 @@ pub(super) fn accept(
 }
 
 /// Rejects a call on a plaintext connection while TLS is required.
-pub(super) fn refuse_plain(request: Request<()>) -> Result<Request<()>, Status> {
+pub(super) fn reject_plaintext(request: Request<()>) -> Result<Request<()>, Status> {
     let connection = request.extensions().get::<ConnectionInfo>();
     connection.map_or(Ok(()), |connection| connection.origin.check_call()).map(|()| request)
 }

@@ -12,7 +12,7 @@ use tonic::{Request, Response, Status};
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse, health_server};
 
-use crate::answer::Answer;
+use crate::answer::GrpcResult;
 use crate::http::Health;
 
 /// How often the status is checked for changes on behalf of watchers.
@@ -37,7 +37,7 @@ fn status(health: &dyn Health, service: &str) -> ServingStatus {
 
 #[tonic::async_trait]
 impl health_server::Health for StandardHealth {
-    async fn check(&self, request: Request<HealthCheckRequest>) -> Answer<HealthCheckResponse> {
+    async fn check(&self, request: Request<HealthCheckRequest>) -> GrpcResult<HealthCheckResponse> {
         let service = request.into_inner().service;
         match status(&*self.0, &service) {
             ServingStatus::ServiceUnknown => {
@@ -49,7 +49,7 @@ impl health_server::Health for StandardHealth {
 
     type WatchStream = BoxStream<'static, Result<HealthCheckResponse, Status>>;
 
-    async fn watch(&self, request: Request<HealthCheckRequest>) -> Answer<Self::WatchStream> {
+    async fn watch(&self, request: Request<HealthCheckRequest>) -> GrpcResult<Self::WatchStream> {
         let health = self.0.clone();
         let service = request.into_inner().service;
         let mut interval = tokio::time::interval(WATCH_INTERVAL);

@@ -24,7 +24,7 @@ use tower::Service;
 
 use super::connections::ConnectionInfo;
 use super::unsent_bytes::UnsentBytes;
-use crate::answer::Answer;
+use crate::answer::GrpcResult;
 
 /// The size of the frames in which replies are passed to HTTP/2, which makes a client's partial
 /// progress observable.
@@ -46,7 +46,7 @@ pub(super) fn reserve(reservation: Option<&MemoryReservation>, bytes: usize) -> 
 pub(super) fn respond<T: Message>(
     reservation: Option<&MemoryReservation>,
     message: T,
-) -> Answer<T> {
+) -> GrpcResult<T> {
     reserve(reservation, message.encoded_len()).map(|()| Response::new(message))
 }
 

@@ -116,7 +116,7 @@ pub async fn serve(
         .max_frame_size(flin_tls::FRAME_BYTES_MAX)
         .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
-        .layer(InterceptorLayer::new(connections::refuse_plain))
+        .layer(InterceptorLayer::new(connections::reject_plaintext))
         .layer(layer_fn(|inner| Guarded { inner, auth: auth.clone() }))
         .layer(layer_fn(|inner| MemoryLimit { inner, memory: memory.clone(), stall }))
         .add_routes(routes)

@@ -27,7 +27,7 @@ use tonic::{Request, Response, Status};
 use super::caller::{Caller, authorized};
 use super::keys::{convert, keyspace};
 use super::memory_limit::{reservation_of, reserve, respond};
-use crate::answer::Answer;
+use crate::answer::GrpcResult;
 
 /// The `flin.v1.Queues` service.
 pub(super) struct QueuesService(pub(super) Arc<Services>);
@@ -44,7 +44,7 @@ impl QueuesService {
         queue: &Bytes,
         receipts: &[String],
         write: impl Fn(Vec<Receipt>) -> QueueWrite,
-    ) -> Answer<ReceiptsResponse> {
+    ) -> GrpcResult<ReceiptsResponse> {
         let receipts = receipts.iter().map(String::as_str);
         let writes = receipts_by_shard(receipts, write).map_err(convert::refusal)?;
         let settled = self.queues()?.settle(queue, writes).await?;
@@ -112,7 +112,7 @@ fn settings(given: QueueSettings) -> Result<Vec<(QueueSetting, u64)>, Status> {
 
 #[tonic::async_trait]
 impl Queues for QueuesService {
-    async fn push(&self, request: Request<PushRequest>) -> Answer<PushResponse> {
+    async fn push(&self, request: Request<PushRequest>) -> GrpcResult<PushResponse> {
         let PushRequest { queue, messages, priority, delay_ms, ttl_ms } =
             authorized(request, "q.push", |body| &body.queue)?;
         let messages = messages.into_iter().map(|message| Message {
@@ -133,7 +133,7 @@ impl Queues for QueuesService {
         Ok(Response::new(PushResponse { ids }))
     }
 
-    async fn take(&self, request: Request<TakeRequest>) -> Answer<MessagesResponse> {
+    async fn take(&self, request: Request<TakeRequest>) -> GrpcResult<MessagesResponse> {
         let reservation = reservation_of(&request);
         let mut caller = Caller::of(&request)?;
         let TakeRequest { queue, count, visible_ms, wait_ms } = request.into_inner();
@@ -152,13 +152,16 @@ impl Queues for QueuesService {
         respond(reservation.as_deref(), taken)
     }
 
-    async fn acknowledge(&self, request: Request<AcknowledgeRequest>) -> Answer<ReceiptsResponse> {
+    async fn acknowledge(
+        &self,
+        request: Request<AcknowledgeRequest>,
+    ) -> GrpcResult<ReceiptsResponse> {
         let AcknowledgeRequest { queue, receipts } =
             authorized(request, "q.ack", |body| &body.queue)?;
         self.settle(&queue, &receipts, |receipts| QueueWrite::Acknowledge { receipts }).await
     }
 
-    async fn r#return(&self, request: Request<ReturnRequest>) -> Answer<ReceiptsResponse> {
+    async fn r#return(&self, request: Request<ReturnRequest>) -> GrpcResult<ReceiptsResponse> {
         let ReturnRequest { queue, receipts, delay_ms, reason } =
             authorized(request, "q.nack", |body| &body.queue)?;
         let reason = Bytes::from(reason);
@@ -167,13 +170,13 @@ impl Queues for QueuesService {
         self.settle(&queue, &receipts, give_back).await
     }
 
-    async fn extend(&self, request: Request<ExtendRequest>) -> Answer<ReceiptsResponse> {
+    async fn extend(&self, request: Request<ExtendRequest>) -> GrpcResult<ReceiptsResponse> {
         let ExtendRequest { queue, receipts, visible_ms } =
             authorized(request, "q.extend", |body| &body.queue)?;
         self.settle(&queue, &receipts, |receipts| QueueWrite::Extend { receipts, visible_ms }).await
     }
 
-    async fn peek(&self, request: Request<PeekRequest>) -> Answer<MessagesResponse> {
+    async fn peek(&self, request: Request<PeekRequest>) -> GrpcResult<MessagesResponse> {
         let reservation = reservation_of(&request);
         let command = if request.get_ref().dead { "q.dead" } else { "q.peek" };
         let PeekRequest { queue, count, dead } = authorized(request, command, |body| &body.queue)?;
@@ -183,7 +186,7 @@ impl Queues for QueuesService {
         respond(reservation.as_deref(), found)
     }
 
-    async fn redrive(&self, request: Request<RedriveRequest>) -> Answer<RedriveResponse> {
+    async fn redrive(&self, request: Request<RedriveRequest>) -> GrpcResult<RedriveResponse> {
         let RedriveRequest { queue, count, reason, after, shard } =
             authorized(request, "q.redrive", |body| &body.queue)?;
         let count = if count == 0 { u32::MAX } else { count };
@@ -193,37 +196,40 @@ impl Queues for QueuesService {
         Ok(Response::new(RedriveResponse { count, next, shard }))
     }
 
-    async fn remove(&self, request: Request<RemoveRequest>) -> Answer<CountResponse> {
+    async fn remove(&self, request: Request<RemoveRequest>) -> GrpcResult<CountResponse> {
         let RemoveRequest { queue, ids } = authorized(request, "q.remove", |body| &body.queue)?;
         let removed = self.queues()?.write(&queue, QueueWrite::Remove { ids }).await?;
         Ok(Response::new(CountResponse { count: parse(removed)? }))
     }
 
-    async fn list(&self, request: Request<ListQueuesRequest>) -> Answer<ListQueuesResponse> {
+    async fn list(&self, request: Request<ListQueuesRequest>) -> GrpcResult<ListQueuesResponse> {
         let names = names(&self.0, request, "q.list", Kind::Queue).await?;
         Ok(Response::new(ListQueuesResponse { names }))
     }
 
-    async fn purge(&self, request: Request<QueueRequest>) -> Answer<CountResponse> {
+    async fn purge(&self, request: Request<QueueRequest>) -> GrpcResult<CountResponse> {
         let queue = authorized(request, "q.purge", |body| &body.queue)?.queue;
         let purged = self.queues()?.write(&queue, QueueWrite::Purge).await?;
         Ok(Response::new(CountResponse { count: parse(purged)? }))
     }
 
-    async fn delete(&self, request: Request<QueueRequest>) -> Answer<CountResponse> {
+    async fn delete(&self, request: Request<QueueRequest>) -> GrpcResult<CountResponse> {
         let queue = authorized(request, "q.delete", |body| &body.queue)?.queue;
         let count = u64::from(self.queues()?.delete(&queue).await?);
         Ok(Response::new(CountResponse { count }))
     }
 
-    async fn get_lengths(&self, request: Request<QueueRequest>) -> Answer<Lengths> {
+    async fn get_lengths(&self, request: Request<QueueRequest>) -> GrpcResult<Lengths> {
         let queue = authorized(request, "q.len", |body| &body.queue)?.queue;
         let reply = self.queues()?.read(&queue, QueueRead::Lengths).await?;
         let QueueLengths { ready, leased, delayed, dead } = parse(reply)?;
         Ok(Response::new(Lengths { ready, leased, delayed, dead }))
     }
 
-    async fn configure(&self, request: Request<ConfigureQueueRequest>) -> Answer<QueueSettings> {
+    async fn configure(
+        &self,
+        request: Request<ConfigureQueueRequest>,
+    ) -> GrpcResult<QueueSettings> {
         let mut caller = Caller::of(&request)?;
         let ConfigureQueueRequest { queue, settings } = request.into_inner();
         let settings = self::settings(settings.unwrap_or_default())?;

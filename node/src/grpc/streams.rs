@@ -32,7 +32,7 @@ use super::caller::{Caller, authorized};
 use super::keys::{convert, keyspace};
 use super::memory_limit::{reservation_of, respond};
 use super::queues::{names, text};
-use crate::answer::Answer;
+use crate::answer::GrpcResult;
 
 /// The maximum number of entries in one call.
 const ENTRIES_MAX: usize = 10_000;
@@ -50,7 +50,7 @@ impl StreamsService {
         name: &Bytes,
         batch: Bytes,
         producer: Option<Producer>,
-    ) -> Answer<PublishResponse> {
+    ) -> GrpcResult<PublishResponse> {
         let batch = Batch::open(batch);
         let batch = batch.map_err(|error| Status::invalid_argument(error.to_string()))?;
         let place = self.topics()?.publish_batch(name, batch, producer).await?;
@@ -60,7 +60,7 @@ impl StreamsService {
 }
 
 /// Builds the response that describes a topic or a stream.
-fn topic(name: Bytes, topic: Option<topics::Topic>) -> Answer<Topic> {
+fn topic(name: Bytes, topic: Option<topics::Topic>) -> GrpcResult<Topic> {
     let topic = topic.ok_or_else(|| Status::not_found("there is neither a topic nor a stream"))?;
     let [max_length, retention_ms, max_bytes, compact] = topic.limits.map(Some);
     let compact = compact.map(|compact| compact > 0);
@@ -132,7 +132,7 @@ fn group(Group { description: group, lags }: Group) -> TopicGroup {
 
 #[tonic::async_trait]
 impl Streams for StreamsService {
-    async fn publish(&self, request: Request<PublishRequest>) -> Answer<PublishResponse> {
+    async fn publish(&self, request: Request<PublishRequest>) -> GrpcResult<PublishResponse> {
         let command = if request.get_ref().batch.is_empty() { "t.publish" } else { "t.batch" };
         let PublishRequest { name, entries, producer, batch } =
             authorized(request, command, |body| &body.name)?;
@@ -160,7 +160,7 @@ impl Streams for StreamsService {
         Ok(Response::new(PublishResponse { places: places.collect() }))
     }
 
-    async fn fetch(&self, request: Request<FetchRequest>) -> Answer<FetchResponse> {
+    async fn fetch(&self, request: Request<FetchRequest>) -> GrpcResult<FetchResponse> {
         let reservation = reservation_of(&request);
         let mut caller = Caller::of(&request)?;
         let FetchRequest { stream, after, count, wait_ms, batches } = request.into_inner();
@@ -195,7 +195,7 @@ impl Streams for StreamsService {
         respond(reservation.as_deref(), found)
     }
 
-    async fn create_topic(&self, request: Request<CreateTopicRequest>) -> Answer<Topic> {
+    async fn create_topic(&self, request: Request<CreateTopicRequest>) -> GrpcResult<Topic> {
         let CreateTopicRequest { name, shards, settings } =
             authorized(request, "t.create", |body| &body.name)?;
         let topics = self.topics()?;
@@ -204,7 +204,7 @@ impl Streams for StreamsService {
         topic(name, described?)
     }
 
-    async fn configure(&self, request: Request<ConfigureStreamRequest>) -> Answer<Topic> {
+    async fn configure(&self, request: Request<ConfigureStreamRequest>) -> GrpcResult<Topic> {
         let ConfigureStreamRequest { name, settings } =
             authorized(request, "t.config", |body| &body.name)?;
         let topics = self.topics()?;
@@ -213,18 +213,24 @@ impl Streams for StreamsService {
         topic(name, described?)
     }
 
-    async fn get_topic(&self, request: Request<TopicRequest>) -> Answer<Topic> {
+    async fn get_topic(&self, request: Request<TopicRequest>) -> GrpcResult<Topic> {
         let name = authorized(request, "t.info", |body| &body.name)?.name;
         let described = self.topics()?.describe(&name).await?;
         topic(name, described)
     }
 
-    async fn list_topics(&self, request: Request<ListTopicsRequest>) -> Answer<ListTopicsResponse> {
+    async fn list_topics(
+        &self,
+        request: Request<ListTopicsRequest>,
+    ) -> GrpcResult<ListTopicsResponse> {
         let names = names(&self.0, request, "t.list", Kind::Topic).await?;
         Ok(Response::new(ListTopicsResponse { names }))
     }
 
-    async fn delete_topic(&self, request: Request<TopicRequest>) -> Answer<DeleteTopicResponse> {
+    async fn delete_topic(
+        &self,
+        request: Request<TopicRequest>,
+    ) -> GrpcResult<DeleteTopicResponse> {
         let deleted = self
             .topics()?
             .delete(&authorized(request, "t.delete", |body| &body.name)?.name)
@@ -232,7 +238,7 @@ impl Streams for StreamsService {
         Ok(Response::new(DeleteTopicResponse { deleted }))
     }
 
-    async fn join(&self, request: Request<JoinRequest>) -> Answer<JoinResponse> {
+    async fn join(&self, request: Request<JoinRequest>) -> GrpcResult<JoinResponse> {
         let JoinRequest { topic, group, member, session_ms, start } =
             authorized(request, "t.join", |body| &body.topic)?;
         let session_ms = if session_ms == 0 { SESSION_MS } else { session_ms };
@@ -244,7 +250,7 @@ impl Streams for StreamsService {
         Ok(Response::new(JoinResponse { shares: shares.into_iter().map(share).collect() }))
     }
 
-    async fn commit(&self, request: Request<CommitRequest>) -> Answer<CommitResponse> {
+    async fn commit(&self, request: Request<CommitRequest>) -> GrpcResult<CommitResponse> {
         let releases = request.get_ref().positions.iter().any(|position| position.release);
         let command = if releases { "t.release" } else { "t.commit" };
         let CommitRequest { topic, group, positions } =
@@ -262,7 +268,7 @@ impl Streams for StreamsService {
         Ok(Response::new(CommitResponse { good }))
     }
 
-    async fn leave(&self, request: Request<LeaveRequest>) -> Answer<LeaveResponse> {
+    async fn leave(&self, request: Request<LeaveRequest>) -> GrpcResult<LeaveResponse> {
         let LeaveRequest { topic, group, member } =
             authorized(request, "t.leave", |body| &body.topic)?;
         let write = TopicGroupWrite::Leave { member: member.into() };
@@ -270,13 +276,13 @@ impl Streams for StreamsService {
         Ok(Response::new(LeaveResponse { left }))
     }
 
-    async fn list_groups(&self, request: Request<TopicRequest>) -> Answer<ListGroupsResponse> {
+    async fn list_groups(&self, request: Request<TopicRequest>) -> GrpcResult<ListGroupsResponse> {
         let name = authorized(request, "t.groups", |body| &body.name)?.name;
         let groups = self.topics()?.groups(&name, None).await?.into_iter().map(group).collect();
         Ok(Response::new(ListGroupsResponse { groups }))
     }
 
-    async fn seek_group(&self, request: Request<SeekGroupRequest>) -> Answer<TopicGroup> {
+    async fn seek_group(&self, request: Request<SeekGroupRequest>) -> GrpcResult<TopicGroup> {
         let SeekGroupRequest { topic, group, start } =
             authorized(request, "t.seek", |body| &body.topic)?;
         let topics = self.topics()?;
@@ -290,7 +296,7 @@ impl Streams for StreamsService {
     async fn delete_group(
         &self,
         request: Request<DeleteGroupRequest>,
-    ) -> Answer<DeleteGroupResponse> {
+    ) -> GrpcResult<DeleteGroupResponse> {
         let DeleteGroupRequest { topic, group } =
             authorized(request, "t.forget", |body| &body.topic)?;
         let deleted = self.topics()?.change(&topic, &group.into(), TopicGroupWrite::Delete).await?;

@@ -13,7 +13,7 @@ use tonic::{Request, Response, Status};
 
 use super::admin::AdminError;
 use super::caller::Caller;
-use crate::answer::Answer;
+use crate::answer::GrpcResult;
 use crate::auth::{Account, Auth, Edit, EditError};
 
 const MANAGER_BYTES_MAX: usize = 512;
@@ -23,12 +23,12 @@ pub(super) struct UsersService(pub(super) Arc<Auth>);
 
 #[tonic::async_trait]
 impl Users for UsersService {
-    async fn list_users(&self, _: Request<ListUsersRequest>) -> Answer<ListUsersResponse> {
+    async fn list_users(&self, _: Request<ListUsersRequest>) -> GrpcResult<ListUsersResponse> {
         let users = self.0.list().iter().map(|account| describe(account)).collect();
         Ok(Response::new(ListUsersResponse { users }))
     }
 
-    async fn put_user(&self, request: Request<PutUserRequest>) -> Answer<User> {
+    async fn put_user(&self, request: Request<PutUserRequest>) -> GrpcResult<User> {
         let Caller(login) = Caller::of(&request)?;
         let request = request.into_inner();
         let edit = edit_of(&request)?;
@@ -36,7 +36,10 @@ impl Users for UsersService {
         Ok(Response::new(edited.account.as_ref().map(describe).unwrap_or_default()))
     }
 
-    async fn delete_user(&self, request: Request<DeleteUserRequest>) -> Answer<DeleteUserResponse> {
+    async fn delete_user(
+        &self,
+        request: Request<DeleteUserRequest>,
+    ) -> GrpcResult<DeleteUserResponse> {
         let Caller(login) = Caller::of(&request)?;
         let DeleteUserRequest { name, managed_by } = request.into_inner();
         let edited = login.edit_user(name.as_bytes(), &managed_by, &Edit::Delete).await?;
@@ -79,7 +82,7 @@ fn describe(account: &Account) -> User {
     User {
         name: account.name.clone(),
         enabled: user.is_enabled(),
-        rules: format!("{nopass}{}", user.rights().join(" ")),
+        rules: format!("{nopass}{}", user.permissions().join(" ")),
         passwords: u32::try_from(user.passwords().len()).unwrap_or(u32::MAX),
         managed_by: account.managed_by().to_owned(),
     }

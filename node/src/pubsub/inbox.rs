@@ -33,7 +33,7 @@ pub(crate) enum Subject<'a> {
 }
 
 /// A callback that checks whether the receiver is currently allowed to see a subject.
-pub(crate) type RightsCheck = Box<dyn FnMut(Subject<'_>) -> bool + Send>;
+pub(crate) type PermissionCheck = Box<dyn FnMut(Subject<'_>) -> bool + Send>;
 
 /// A buffer of encoded messages that a connection sends in a single write.
 pub(crate) struct Inbox {
@@ -51,7 +51,7 @@ struct State {
     shared_messages: usize,
     gathers_until: Option<Instant>,
     /// The receiver's permission check. If it is `None`, every subject is denied.
-    rights: Option<RightsCheck>,
+    permissions: Option<PermissionCheck>,
 }
 
 impl Inbox {
@@ -68,14 +68,15 @@ impl Inbox {
         self.is_resp3.store(protocol == Protocol::Resp3, Relaxed);
     }
 
-    pub(crate) fn set_rights(&self, rights: Option<RightsCheck>) {
-        self.state().rights = rights;
+    pub(crate) fn set_permissions(&self, permissions: Option<PermissionCheck>) {
+        self.state().permissions = permissions;
     }
 
     /// Returns whether the receiver may see a message about `subject`. Messages without a subject
     /// are always allowed.
     pub(super) fn admits(&self, subject: Option<Subject<'_>>) -> bool {
-        subject.is_none_or(|subject| self.state().rights.as_mut().is_some_and(|may| may(subject)))
+        subject
+            .is_none_or(|subject| self.state().permissions.as_mut().is_some_and(|may| may(subject)))
     }
 
     /// Adds an encoded message that is being delivered to `subscribers` subscribers. `message`

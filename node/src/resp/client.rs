@@ -21,7 +21,7 @@ use crate::auth::Login;
 
 /// How often to poll whether the client has closed the connection. Waiting for the stream to become
 /// readable would not work, because pending requests make it readable too.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const CLOSE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The client that sent a pipeline.
 pub(super) struct ConnectedClient<'a> {
@@ -55,7 +55,7 @@ impl Client for ConnectedClient<'_> {
 pub(super) async fn closed(stream: &TcpStream) {
     while !stream.ready(Interest::READABLE).await.is_ok_and(|readiness| readiness.is_read_closed())
     {
-        sleep(LOOK_INTERVAL).await;
+        sleep(CLOSE_POLL_INTERVAL).await;
     }
 }
 

@@ -61,7 +61,7 @@ const REPLIES_BYTES_GOAL: usize = 1 << 20;
 /// Encoded replies are flushed when they reach this size, and at the end of the pipeline.
 const OUTPUT_BYTES: usize = 256 << 10;
 /// How long a client that is being disconnected may keep sending.
-const PARTING_TIME: Duration = Duration::from_secs(1);
+const LINGER_TIME: Duration = Duration::from_secs(1);
 /// How long a stopping node waits for a client's next request. A busy client has already sent that
 /// request, and is disconnected together with the reply.
 const LAST_REQUEST_TIME: Duration = Duration::from_millis(200);
@@ -223,10 +223,10 @@ impl Connection<'_> {
                 }
                 self.send().await?;
                 if has_requests {
-                    self.port.options.stats.took(began.elapsed());
+                    self.port.options.stats.record_pipeline_latency(began.elapsed());
                 }
                 if is_last {
-                    return self.part().await;
+                    return self.close_gracefully().await;
                 }
 
                 if mem::take(&mut self.is_paused) {
@@ -242,7 +242,7 @@ impl Connection<'_> {
                 coop::consume_budget().await;
             }
 
-            self.make_room().await?;
+            self.reserve_request_memory().await?;
             self.release_input();
         }
     }
@@ -387,8 +387,8 @@ impl Connection<'_> {
     /// Closes the connection after the last reply. Further input is read and discarded for a short
     /// time, because closing a socket with unread input resets the connection and the client would
     /// never see the reply.
-    async fn part(&mut self) -> io::Result<()> {
-        timeout(PARTING_TIME, self.stream.shutdown()).await??;
+    async fn close_gracefully(&mut self) -> io::Result<()> {
+        timeout(LINGER_TIME, self.stream.shutdown()).await??;
         let discard = async {
             loop {
                 self.input.clear();
@@ -398,7 +398,7 @@ impl Connection<'_> {
                 }
             }
         };
-        let _ = timeout(PARTING_TIME, discard).await;
+        let _ = timeout(LINGER_TIME, discard).await;
         Ok(())
     }
 

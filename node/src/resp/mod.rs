@@ -202,7 +202,7 @@ async fn accept(listener: Listener, port: Arc<Port>) {
         } else {
             port.options.stats.connections_refused.inc();
             if refusals.len() < REFUSALS_MAX {
-                let refusal = tokio::time::timeout(REFUSAL_TIME, turn_away(incoming));
+                let refusal = tokio::time::timeout(REFUSAL_TIME, reject_connection(incoming));
                 refusals.spawn_on(refusal, &port.options.handshakes);
             }
         }
@@ -217,7 +217,7 @@ async fn accept(listener: Listener, port: Arc<Port>) {
 /// Serves a client. A plaintext connection is closed when `close_plain` is cancelled.
 async fn serve_client(port: Arc<Port>, incoming: Incoming, close_plain: CancellationToken) {
     let peer = incoming.address;
-    prepare(&incoming.tcp);
+    enable_keepalive(&incoming.tcp);
 
     let handshake = AbortOnDropHandle::new(port.options.handshakes.spawn(incoming.establish()));
     let established = tokio::select! {
@@ -234,7 +234,7 @@ async fn serve_client(port: Arc<Port>, incoming: Incoming, close_plain: Cancella
 
 /// Enables TCP keep-alive so that the kernel detects peers that vanish silently. An idle client may
 /// stay connected indefinitely, but a dead client must not keep its connection slot.
-fn prepare(stream: &TcpStream) {
+fn enable_keepalive(stream: &TcpStream) {
     let prepared = sockopt::set_socket_keepalive(stream, true).and_then(|()| {
         sockopt::set_tcp_keepidle(stream, KEEPALIVE_IDLE)?;
         sockopt::set_tcp_keepintvl(stream, KEEPALIVE_INTERVAL)?;
@@ -253,7 +253,7 @@ fn report_panic(ended: Result<(), tokio::task::JoinError>) {
     }
 }
 
-async fn turn_away(incoming: Incoming) -> io::Result<()> {
+async fn reject_connection(incoming: Incoming) -> io::Result<()> {
     let Some(mut socket) = incoming.establish().await else { return Ok(()) };
     socket.write_all(b"-ERR max number of clients reached\r\n").await?;
     socket.shutdown().await

@@ -17,7 +17,7 @@ use super::tracking::registration::Registration;
 use super::transaction::Transaction;
 use super::{INPUT_BYTES_MIN, RespOptions};
 use crate::auth::{Client, DEFAULT_USER, Login, LoginError};
-use crate::pubsub::inbox::{Inbox, RightsCheck, Subject};
+use crate::pubsub::inbox::{Inbox, PermissionCheck, Subject};
 
 /// The Redis version that Flin's commands and replies are compatible with. It is reported to
 /// clients that use it to detect features.
@@ -178,7 +178,7 @@ impl Session {
     /// Makes the inboxes filter out messages that the user may not see. Each message is checked
     /// against the user's permissions at that time.
     pub(super) fn guard_inboxes(&self) {
-        let check = |mut login: Login| -> RightsCheck {
+        let check = |mut login: Login| -> PermissionCheck {
             Box::new(move |subject| {
                 login.renew().is_ok()
                     && match subject {
@@ -188,7 +188,7 @@ impl Session {
             })
         };
         for inbox in self.inboxes().into_iter().flatten() {
-            inbox.set_rights(self.login.clone().map(check));
+            inbox.set_permissions(self.login.clone().map(check));
         }
     }
 
@@ -248,13 +248,13 @@ impl Session {
         if let Some(name) = name {
             self.info.labels().name = name;
         }
-        self.speak(protocol);
+        self.set_protocol(protocol);
         greeting(self.info.id, protocol, options)
     }
 
     /// Executes `RESET`.
     pub(super) fn reset(&mut self, options: &RespOptions) -> Value {
-        self.speak(Protocol::Resp2);
+        self.set_protocol(Protocol::Resp2);
         self.stale_reads.is_allowed = false;
         self.transaction.end();
         self.subscriber = None;
@@ -267,7 +267,7 @@ impl Session {
         Value::Simple("RESET".into())
     }
 
-    fn speak(&mut self, protocol: Protocol) {
+    fn set_protocol(&mut self, protocol: Protocol) {
         self.protocol = protocol;
         if let Some(subscriber) = &self.subscriber {
             subscriber.inbox.set_protocol(protocol);

@@ -217,7 +217,7 @@ impl Stats {
         lock(&self.error_codes).clone()
     }
 
-    pub(super) fn took(&self, time: Duration) {
+    pub(super) fn record_pipeline_latency(&self, time: Duration) {
         self.latency.observe(Latency::new(time));
     }
 }

@@ -37,7 +37,7 @@ pub(super) fn fence(
     context: &NodeContext,
 ) -> Option<String> {
     let NodeContext { settings, bootstrap, .. } = context;
-    let listed = bootstrap.namesake().map(|member| member.peer_address.as_str());
+    let listed = bootstrap.own_genesis_member().map(|member| member.peer_address.as_str());
     let own = settings.advertised_peer_address.as_deref().or(listed);
 
     // A copy that has become independent has already recorded its new address.

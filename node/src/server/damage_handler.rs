@@ -8,7 +8,7 @@ use flin_groups::Fatal;
 use flin_groups::clock::Clock;
 use flin_groups::routing::cluster_view::ClusterView;
 use flin_membership::fault::Fault;
-use flin_membership::repair::{prove_spare, until_due};
+use flin_membership::repair::{prove_redundant, until_due};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, warn};
 
@@ -217,7 +217,7 @@ impl DamageHandler {
         if let Err(lacking) = self.check_repair_is_possible() {
             return Ok(lacking);
         }
-        if let Err(lacking) = prove_spare(&*self.network, &self.name).await {
+        if let Err(lacking) = prove_redundant(&*self.network, &self.name).await {
             return Ok(lacking);
         }
 

@@ -17,7 +17,7 @@ use flin_engine::disk::{RealDisk, if_exists, sync_dir};
 use flin_engine::log::{LogOptions, SharedLog};
 use flin_engine::priority::{lower_rocksdb_priority, with_low_priority};
 use flin_engine::rocks::{RocksEngine, RocksOptions};
-use flin_engine::table::{Table, TableOptions};
+use flin_engine::row_cache::{RowCache, RowCacheOptions};
 use flin_groups::HostError;
 use flin_groups::membership::hosting::{NewReplica, create_replicas};
 use flin_membership::join::Joined;
@@ -142,7 +142,7 @@ impl LockedDataDir {
             try_load_cached(&cache).map_err(|source| DataError::Read { path: cache, source })?;
 
         let mut locked = LockedDataDir { directory, nonce, has_lost_identity, cached_state };
-        locked.refuse_other_owner(&settings.node_name, bootstrap)?;
+        locked.check_owner(&settings.node_name, bootstrap)?;
         if locked.nonce.is_some() && locked.node().is_some() {
             locked.directory.clear_nonce()?;
             locked.nonce = None;
@@ -155,7 +155,7 @@ impl LockedDataDir {
         self.directory.identity().map(|identity| identity.node_id)
     }
 
-    fn refuse_other_owner(&self, name: &str, bootstrap: &Bootstrap) -> Result<()> {
+    fn check_owner(&self, name: &str, bootstrap: &Bootstrap) -> Result<()> {
         let Some(identity) = self.directory.identity() else { return Ok(()) };
         let path = self.directory.path().to_owned();
         let found = identity.node_id;
@@ -253,26 +253,27 @@ impl OpenData {
         let log = Arc::new(SharedLog::open(RealDisk, &log_dir, options)?);
 
         let options = RocksOptions {
-            block_cache_bytes: in_memory(memory.block_cache_bytes),
-            write_buffer_bytes: in_memory(memory.write_buffer_bytes),
+            block_cache_bytes: to_usize(memory.block_cache_bytes),
+            write_buffer_bytes: to_usize(memory.write_buffer_bytes),
             background_bytes_per_second: Some(BACKGROUND_BYTES_PER_SECOND),
-            open_files_max: open_files::of_engine(settings),
+            open_files_max: open_files::engine_limit(settings),
             free_bytes: disk_space::measure(&log_dir).map_or(u64::MAX, |disk| disk.free),
             ..RocksOptions::default()
         };
         lower_rocksdb_priority(&options);
         let engine = RocksEngine::open(directory.state_dir(), options)?;
 
-        let options = TableOptions::beside_rocksdb(
-            in_memory(memory.write_buffer_bytes),
-            in_memory(memory.hot_record_bytes),
+        let options = RowCacheOptions::beside_rocksdb(
+            to_usize(memory.write_buffer_bytes),
+            to_usize(memory.hot_record_bytes),
         );
-        let table = with_low_priority(|| Table::with_flusher(engine, options)).flatten().map_err(
-            |error| EngineError::new("start the thread that flushes the row cache", error),
-        )?;
+        let row_cache =
+            with_low_priority(|| RowCache::with_flusher(engine, options)).flatten().map_err(
+                |error| EngineError::new("start the thread that flushes the row cache", error),
+            )?;
         let engine: Arc<dyn Engine> = Arc::new(match memory.last_uses_bytes {
-            0 => table,
-            bytes => table.with_last_uses(in_memory(bytes)),
+            0 => row_cache,
+            bytes => row_cache.with_last_uses(to_usize(bytes)),
         });
 
         if is_founding {
@@ -306,7 +307,7 @@ fn create_meta_replica(
     Ok(())
 }
 
-fn in_memory(bytes: u64) -> usize {
+fn to_usize(bytes: u64) -> usize {
     usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 

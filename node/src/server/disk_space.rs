@@ -69,7 +69,7 @@ pub(super) async fn reclaim_space(engine: Arc<dyn Engine>, cluster_view: Arc<Clu
         let count = cluster_view.topology().groups.len();
         let partitions = move || (0..).map(PartitionId).take(count);
 
-        let is_check_due = garbage.looks_now();
+        let is_check_due = garbage.is_check_due();
         let ask = move |engine: &dyn Engine| {
             let held = || partitions().filter(|partition| is_held(engine, *partition));
             let ranges = is_check_due.then(|| held().map(partition_range).collect::<Vec<_>>());
@@ -136,14 +136,14 @@ fn check_reserve(disk: DiskSpace, reserve_bytes: Option<u64>, was_short: bool) -
 /// Returns how many more bytes of snapshots the volume at `path` can currently accept, or 0 if the
 /// free space cannot be measured.
 pub(super) fn free_for_snapshots(path: &Path, reserve_bytes: Option<u64>, is_short: bool) -> u64 {
-    let free = |disk| free_beside_reserve(DiskSpace { is_short, ..disk }, reserve_bytes);
+    let free = |disk| free_outside_reserve(DiskSpace { is_short, ..disk }, reserve_bytes);
     measure(path).map_or(0, free)
 }
 
 /// Returns the space available for snapshots. They stop slightly before the reserve so that they do
 /// not cause a space shortage. If space is already short, they may use half of the reserve, because
 /// the follower may need a snapshot to learn which data was deleted.
-fn free_beside_reserve(disk: DiskSpace, reserve_bytes: Option<u64>) -> u64 {
+fn free_outside_reserve(disk: DiskSpace, reserve_bytes: Option<u64>) -> u64 {
     let reserve = reserve_of(disk, reserve_bytes);
     let margin = (reserve / 32).max(STAGING_MARGIN_BYTES_MIN);
     let kept = if disk.is_short { reserve / 2 } else { reserve.saturating_add(margin) };
@@ -189,7 +189,7 @@ mod tests {
     fn snapshots_never_make_a_disk_short_and_get_half_the_reserve_of_one_that_is() {
         let free = |free: u64, is_short| {
             let disk = DiskSpace { total: 10_000 * MIB, free: free * MIB, is_short, reserve: 0 };
-            free_beside_reserve(disk, Some(640 * MIB)) / MIB
+            free_outside_reserve(disk, Some(640 * MIB)) / MIB
         };
         assert_eq!([free(1_000, false), free(660, false), free(641, false)], [340, 0, 0]);
         assert_eq!([free(600, true), free(320, true)], [280, 0]);

@@ -6,7 +6,7 @@ use flin_engine::space;
 use flin_groups::disk_usage::DiskUsage;
 
 /// The sizes are checked once per this many calls. Calls are one second apart.
-const CALLS_PER_LOOK: u32 = 30;
+const CALLS_PER_CHECK: u32 = 30;
 /// The amount of file space that is too small to be worth a compaction.
 const MARGIN_BYTES: u64 = 256 << 20;
 /// A node counts as idle if its total file size changes by less than this between two checks.
@@ -23,8 +23,8 @@ pub(super) struct IdleGarbage {
 
 impl IdleGarbage {
     /// Returns whether it is time for a check.
-    pub(super) fn looks_now(&mut self) -> bool {
-        self.calls = (self.calls + 1) % CALLS_PER_LOOK;
+    pub(super) fn is_check_due(&mut self) -> bool {
+        self.calls = (self.calls + 1) % CALLS_PER_CHECK;
         self.calls == 0
     }
 

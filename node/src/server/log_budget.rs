@@ -20,7 +20,7 @@ use crate::settings::Settings;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// How often the log's growth is checked between compactions. One second of fast writes can exceed
 /// a small budget several times over.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The default value of `log_budget_bytes`.
 const DEFAULT_BYTES: u64 = 512 << 20;
@@ -64,7 +64,7 @@ pub(super) async fn enforce_log_budget(
         let groups = groups.clone();
         let flushed = tokio::task::spawn_blocking(move || {
             if let Some(durable) = flush(&*engine, &*log, budget_bytes)? {
-                groups.tell_blocking(Input::Durable(durable));
+                groups.send_blocking(Input::Durable(durable));
             }
             Ok(())
         });
@@ -81,7 +81,7 @@ pub(super) async fn enforce_log_budget(
 /// replaced by an older copy, unless the copy was taken at the very last moment.
 pub(super) async fn mark_log_end(log: Arc<SharedLog<RealDisk>>) {
     loop {
-        sleep(LOOK_INTERVAL).await;
+        sleep(CHECK_INTERVAL).await;
         if !log.is_end_marked() {
             let log = log.clone();
             let _ = tokio::task::spawn_blocking(move || log.mark_end()).await;
@@ -94,7 +94,7 @@ async fn until_due(log: &dyn Log, budget_bytes: u64) {
     let due = Instant::now() + INTERVAL;
     let due_bytes = log.size_bytes() + budget_bytes / 4;
     while Instant::now() < due && log.size_bytes() <= due_bytes {
-        sleep(LOOK_INTERVAL).await;
+        sleep(CHECK_INTERVAL).await;
     }
 }
 

@@ -385,7 +385,7 @@ impl Node {
         let groups = self.groups;
         let engine = self.data.engine.clone();
         let log = self.data.log.clone();
-        let _ = tokio::task::spawn_blocking(move || groups.tell_blocking(Input::Stop)).await;
+        let _ = tokio::task::spawn_blocking(move || groups.send_blocking(Input::Stop)).await;
         self.threads.join().await;
 
         let final_flush = tokio::task::spawn_blocking(move || {

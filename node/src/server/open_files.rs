@@ -40,7 +40,7 @@ pub(crate) fn fit_open_files(settings: &mut Settings) {
 }
 
 /// Returns the number of files that the engine may keep open.
-pub(super) fn of_engine(settings: &Settings) -> i32 {
+pub(super) fn engine_limit(settings: &Settings) -> i32 {
     divide(limit(), settings.max_connections as u64).engine as i32
 }
 

@@ -287,7 +287,7 @@ fn serve_peers(
     let groups = node.groups.clone();
     let snapshots = SnapshotReceiver::new(
         node.data.engine.clone(),
-        Arc::new(move |input| groups.tell_blocking(input)),
+        Arc::new(move |input| groups.send_blocking(input)),
         Arc::new(free_bytes),
         snapshot::Limits::default(),
         node.tasks.clone(),

@@ -13,11 +13,11 @@ use tokio_util::task::TaskTracker;
 use tracing::{info, warn};
 
 /// How often the remaining leaderships are counted.
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// How long the node keeps serving after it has transferred its leaderships. Peers may still
 /// forward requests to it, and Kubernetes may still send it new clients because kube-proxy only
 /// updates its rules once per second.
-const HANDOVER_TIME: Duration = Duration::from_millis(1_200);
+const LEADERSHIP_TRANSFER_TIME: Duration = Duration::from_millis(1_200);
 /// How long connections may take to close.
 const DRAIN_TIME: Duration = Duration::from_secs(3);
 
@@ -65,13 +65,13 @@ pub(super) async fn transfer_leaderships(
     grace: Duration,
 ) {
     let deadline = Instant::now() + grace;
-    let _ = groups.tell(Input::StepDown { undo: false });
+    let _ = groups.send(Input::StepDown { undo: false });
 
     loop {
         let led = cluster_view.leaderships();
         if led == 0 {
             info!("transferred all leaderships");
-            tokio::time::sleep(HANDOVER_TIME).await;
+            tokio::time::sleep(LEADERSHIP_TRANSFER_TIME).await;
             return;
         }
 
@@ -80,7 +80,7 @@ pub(super) async fn transfer_leaderships(
             warn!(led, "stopping while still leading some groups; they will elect new leaders");
             return;
         }
-        tokio::time::sleep(LOOK_INTERVAL).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
 

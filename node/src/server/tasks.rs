@@ -30,7 +30,7 @@ impl Node {
         let clock = || self.clock.clone();
         self.tasks.spawn(form(genesis(), self.groups.clone(), cluster_view(), clock(), stop()));
 
-        let description = match self.bootstrap.namesake().filter(|_| self.is_copy) {
+        let description = match self.bootstrap.own_genesis_member().filter(|_| self.is_copy) {
             Some(listed) => AdvertisedMember::of(&self.settings).of_copy(listed, &genesis()),
             None => AdvertisedMember::of(&self.settings),
         };

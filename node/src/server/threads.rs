@@ -26,7 +26,7 @@ use crate::transport::peers::Peers;
 
 /// The number of CPUs per executor. Each executor needs about three additional CPUs for Raft,
 /// sockets and the engine.
-const PROCESSORS_PER_EXECUTOR: usize = 4;
+const CPUS_PER_EXECUTOR: usize = 4;
 /// The maximum number of executors. All executors write to the same row cache, one at a time.
 const EXECUTORS_MAX: usize = 4;
 
@@ -99,7 +99,7 @@ fn default_loop_count(available: usize, requested: Option<usize>) -> usize {
 
 /// Returns the number of executors that is useful with this many `loops`.
 pub(super) fn executor_count(loops: usize) -> usize {
-    (loops / PROCESSORS_PER_EXECUTOR).clamp(1, EXECUTORS_MAX)
+    (loops / CPUS_PER_EXECUTOR).clamp(1, EXECUTORS_MAX)
 }
 
 impl Threads {

@@ -49,7 +49,8 @@ pub struct Memory {
 impl Settings {
     /// Returns the configured sizes, and derives the remaining sizes from the node's memory.
     pub fn memory(&self) -> Memory {
-        let allowed = || allowed(Path::new("/proc/self/cgroup"), Path::new("/sys/fs/cgroup"));
+        let allowed =
+            || cgroup_memory_limit(Path::new("/proc/self/cgroup"), Path::new("/sys/fs/cgroup"));
         let total = self.memory_bytes.or_else(allowed).unwrap_or(UNLIMITED_BYTES);
 
         // Size the table for three times as many 100-byte keys as the cache holds, because lookups
@@ -77,7 +78,7 @@ impl Settings {
 /// is the file that lists the cgroups, and `root` is the directory where they are mounted. In a
 /// container, the listed paths and the mount may have different roots, so the root's limit is
 /// considered too.
-fn allowed(membership: &Path, root: &Path) -> Option<u64> {
+fn cgroup_memory_limit(membership: &Path, root: &Path) -> Option<u64> {
     let membership = fs::read_to_string(membership).ok()?;
     let groups = membership.lines().filter_map(|line| {
         // The format is `hierarchy:controllers:path`. In cgroup v2, the controller list is empty.
@@ -116,7 +117,7 @@ mod tests {
         }
         let membership_file = root.path().join("cgroup");
         fs::write(&membership_file, membership).unwrap();
-        allowed(&membership_file, root.path())
+        cgroup_memory_limit(&membership_file, root.path())
     }
 
     #[test]

@@ -28,7 +28,7 @@ impl Inbox {
             .map(|message| Message { bytes: self.unread.count(message.bytes), ..message })
             .collect();
         if !messages.is_empty() {
-            self.groups.tell(Input::Messages(messages));
+            self.groups.send(Input::Messages(messages));
         }
     }
 }

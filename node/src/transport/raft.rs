@@ -68,7 +68,7 @@ pub(crate) async fn send_loop(context: PeerContext, mut outbox: mpsc::Receiver<R
             Err(error) => debug!(peer = %context.peer.node, %address, %error, "cannot reach peer"),
         }
 
-        context.groups.tell(Input::Unreachable(context.peer.node));
+        context.groups.send(Input::Unreachable(context.peer.node));
         let drop_messages = async { while outbox.recv().await.is_some() {} };
         context.peer.stop.run_until_cancelled(timeout(RECONNECT_DELAY, drop_messages)).await;
     }
@@ -144,7 +144,7 @@ async fn keep_link(context: PeerContext, destination: Destination, token: u128) 
             Ok(stream) => {
                 debug!(peer = %peer.node, "opened a link to peer");
                 let error = peer.link.run(stream).await;
-                context.groups.tell(Input::Unreachable(peer.node));
+                context.groups.send(Input::Unreachable(peer.node));
                 pause = LINK_PAUSE_MIN;
                 error
             }

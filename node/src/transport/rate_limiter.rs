@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// How often a waiting sender checks whether the rate has changed.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const RATE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A rate limiter whose rate can change at any time.
 pub(super) struct RateLimiter {
@@ -28,7 +28,7 @@ impl RateLimiter {
             let wait = self.bucket.lock().expect(POISON).take(Instant::now(), rate, bytes);
             match wait {
                 None => return,
-                Some(wait) => tokio::time::sleep(wait.min(LOOK_INTERVAL)).await,
+                Some(wait) => tokio::time::sleep(wait.min(RATE_CHECK_INTERVAL)).await,
             }
         }
     }

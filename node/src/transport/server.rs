@@ -30,7 +30,7 @@ use super::inbox::Inbox;
 use super::link;
 use super::peers::Peers;
 use super::snapshot::{self, SnapshotReceiver};
-use crate::answer::Answer;
+use crate::answer::GrpcResult;
 use crate::cluster::UpgradeCoordinator;
 use crate::recovery::RecoveryCoordinator;
 use crate::resp::{self, Stats};
@@ -67,7 +67,7 @@ impl Peer for PeerService {
     type InstallSnapshotStream = snapshot::ResponseStream;
     type WatchClusterStream = RpcStream<WireState>;
 
-    async fn raft(&self, request: Request<Streaming<RaftBatch>>) -> Answer<RaftEnd> {
+    async fn raft(&self, request: Request<Streaming<RaftBatch>>) -> GrpcResult<RaftEnd> {
         let from = self.peers.credentials.check(request.metadata())?;
         let token =
             request.metadata().get(link::TOKEN).and_then(|token| token.to_str().ok()?.parse().ok());
@@ -92,7 +92,7 @@ impl Peer for PeerService {
     async fn forward(
         &self,
         request: Request<Streaming<ForwardBatch>>,
-    ) -> Answer<Self::ForwardStream> {
+    ) -> GrpcResult<Self::ForwardStream> {
         self.peers.credentials.check(request.metadata())?;
         let (answers, stream) = mpsc::channel(ANSWERS_MAX);
         let groups = self.peers.groups.clone();
@@ -103,12 +103,12 @@ impl Peer for PeerService {
         Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
     }
 
-    async fn publish(&self, request: Request<BrokerBatch>) -> Answer<BrokerResponses> {
+    async fn publish(&self, request: Request<BrokerBatch>) -> GrpcResult<BrokerResponses> {
         let from = self.peers.credentials.check(request.metadata())?;
         Ok(Response::new(self.peers.broker.receive(from, request.get_ref())))
     }
 
-    async fn diagnose(&self, request: Request<DiagnoseRequest>) -> Answer<Diagnostics> {
+    async fn diagnose(&self, request: Request<DiagnoseRequest>) -> GrpcResult<Diagnostics> {
         self.peers.credentials.check(request.metadata())?;
         Ok(Response::new(resp::diagnose(&self.stats, request.get_ref(), self.clock.monotonic_ms())))
     }
@@ -116,7 +116,7 @@ impl Peer for PeerService {
     async fn install_snapshot(
         &self,
         request: Request<Streaming<SnapshotFrame>>,
-    ) -> Answer<Self::InstallSnapshotStream> {
+    ) -> GrpcResult<Self::InstallSnapshotStream> {
         let from = self.peers.credentials.check(request.metadata())?;
         let answers = self.snapshots.receive(from, request.into_inner()).await?;
         Ok(Response::new(answers))
@@ -125,7 +125,7 @@ impl Peer for PeerService {
     async fn watch_cluster(
         &self,
         request: Request<WatchClusterRequest>,
-    ) -> Answer<Self::WatchClusterStream> {
+    ) -> GrpcResult<Self::WatchClusterStream> {
         self.peers.credentials.check(request.metadata())?;
         let states = WatchStream::new(self.peers.cluster_view.cluster())
             .filter_map(async |state| state.map(|state| Ok(wire_state(&state))));
@@ -133,7 +133,7 @@ impl Peer for PeerService {
         Ok(Response::new(Box::pin(states.take_until(stopped))))
     }
 
-    async fn join(&self, request: Request<JoinRequest>) -> Answer<JoinResponse> {
+    async fn join(&self, request: Request<JoinRequest>) -> GrpcResult<JoinResponse> {
         self.peers.credentials.check_unjoined(request.metadata())?;
         match self.responder.answer(request.into_inner()).await {
             Ok(answer) => Ok(Response::new(answer)),
@@ -142,7 +142,7 @@ impl Peer for PeerService {
         }
     }
 
-    async fn survey(&self, request: Request<SurveyRequest>) -> Answer<SurveyResponse> {
+    async fn survey(&self, request: Request<SurveyRequest>) -> GrpcResult<SurveyResponse> {
         self.peers.credentials.check(request.metadata())?;
         Ok(Response::new(self.recovery.answer_survey().await?))
     }
@@ -150,7 +150,7 @@ impl Peer for PeerService {
     async fn go_on_alone(
         &self,
         request: Request<ForceRecoverRequest>,
-    ) -> Answer<ForceRecoverResponse> {
+    ) -> GrpcResult<ForceRecoverResponse> {
         self.peers.credentials.check(request.metadata())?;
         self.recovery.take_order(&request.get_ref().order).await?;
         Ok(Response::new(ForceRecoverResponse {}))
@@ -159,7 +159,7 @@ impl Peer for PeerService {
     async fn prepare_feature_level(
         &self,
         request: Request<PrepareFeatureLevelRequest>,
-    ) -> Answer<PrepareFeatureLevelResponse> {
+    ) -> GrpcResult<PrepareFeatureLevelResponse> {
         self.peers.credentials.check(request.metadata())?;
         self.upgrade.prepare(FeatureLevel(request.get_ref().level)).await?;
         Ok(Response::new(PrepareFeatureLevelResponse {}))
@@ -173,7 +173,7 @@ impl PeerService {
         {
             self.clock.observe(from, report.clock_ms);
             self.peers.cluster_view.apply_report(report, self.clock.monotonic_ms());
-            self.peers.groups.tell(Input::Leaving { node: from, leaving: report.leaving });
+            self.peers.groups.send(Input::Leaving { node: from, leaving: report.leaving });
         }
         self.inbox.take(batch.messages);
     }

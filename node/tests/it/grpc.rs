@@ -47,7 +47,7 @@ use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
 use tonic_reflection::pb::v1::{ServerReflectionRequest, ServerReflectionResponse};
 
 use crate::test_cluster::{
-    Answer, Layout, PARTITIONS, TestCluster, all_partitions, partition, wait_until,
+    ForwardOutcome, Layout, PARTITIONS, TestCluster, all_partitions, partition, wait_until,
 };
 use credentials::Credentials;
 use fake::Fake;
@@ -164,7 +164,7 @@ async fn key_lives_as_long_as_it_was_told() {
     let found = keys.get(get("k")).await.unwrap().into_inner();
     assert_eq!((found.found, &found.value[..], found.ttl_ms), (true, &b"v"[..], Some(1_000)));
 
-    server.cluster.clock.pass_ms(1_000);
+    server.cluster.clock.advance_ms(1_000);
     let gone = keys.get(get("k")).await.unwrap().into_inner();
     assert_eq!((gone.found, gone.ttl_ms), (false, None));
     server.close().await;
@@ -334,7 +334,7 @@ async fn replicas_are_read_from_only_when_an_older_answer_will_do() {
 
     // From here on, only the local replica can answer. It may need a moment to find out how stale
     // it is.
-    server.cluster.network.fail_requests(all_partitions(), Answer::TryLater("busy".into()));
+    server.cluster.network.fail_requests(all_partitions(), ForwardOutcome::TryLater("busy".into()));
     let consistency: i32 = Consistency::BoundedStaleness.into();
     wait_until(async || {
         let local_read = keys.get(GetRequest { consistency, ..get("k") }).await;
@@ -361,7 +361,10 @@ async fn errors_tell_what_happened() {
     let is_in_other_partition = |key: &String| partition(key) != partition("k");
     let other = (0..).map(|i| format!("o{i}")).find(is_in_other_partition).unwrap();
 
-    server.cluster.network.fail_requests([partition("k")], Answer::TryLater("no leader".into()));
+    server
+        .cluster
+        .network
+        .fail_requests([partition("k")], ForwardOutcome::TryLater("no leader".into()));
     assert_eq!(keys.set(set("k", "v")).await.unwrap_err().code(), Code::Unavailable);
     assert_eq!(keys.get(get("k")).await.unwrap_err().code(), Code::Unavailable);
 
@@ -371,10 +374,10 @@ async fn errors_tell_what_happened() {
     assert_eq!(status.code(), Code::Unknown);
     assert!(status.message().starts_with("1 of 2 partitions did their part"), "{status}");
 
-    server
-        .cluster
-        .network
-        .fail_requests([partition("k")], Answer::Unknown("no majority confirmed it".into()));
+    server.cluster.network.fail_requests(
+        [partition("k")],
+        ForwardOutcome::Unknown("no majority confirmed it".into()),
+    );
     assert_eq!(keys.set(set("k", "v")).await.unwrap_err().code(), Code::Unknown);
     assert_eq!(keys.get(get("k")).await.unwrap_err().code(), Code::Unavailable);
     server.close().await;

@@ -9,9 +9,9 @@ const LABEL: &str = "app.kubernetes.io/component";
 /// The reason why the client Services select no node. It is a value of [`LABEL`] that the Services
 /// select and that no pod has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Closure(&'static str);
+pub(crate) struct ClientBlock(&'static str);
 
-impl Closure {
+impl ClientBlock {
     pub(crate) const UNTIL_RESTORED: Self = Self("none-until-restored");
     /// The block for a standby. Once a standby is loaded, its nodes reject clients themselves and
     /// explain why.

@@ -18,7 +18,7 @@ pub mod schedule;
 pub mod single;
 pub(crate) mod standby;
 
-pub(crate) use closure::Closure;
+pub(crate) use closure::ClientBlock;
 pub(crate) use cluster_step::ClusterStep;
 pub use context::Context;
 pub use controller::{run_backups, run_schedules};

@@ -17,7 +17,7 @@ use super::job::Result;
 use super::pod::{
     FEATURE_LEVEL_MIN, PodBuilder, Scratch, Task, short_hash, task_metadata, unique_name,
 };
-use super::{Closure, guards, job, output};
+use super::{ClientBlock, guards, job, output};
 use crate::object_parts::string_map;
 use crate::observe::read;
 use crate::plan::{Mode, Restore};
@@ -41,7 +41,7 @@ pub(crate) async fn reconcile(step: ClusterStep<'_>) -> Result<Option<Restore>> 
             job::remove_lingering(applier, namespace_of(cluster), job_name(cluster), prior).await?;
             Some(open(prior.clone()))
         }
-        (None, from) if !Closure::UNTIL_RESTORED.is_observed(observed) => from.map(|_| {
+        (None, from) if !ClientBlock::UNTIL_RESTORED.is_observed(observed) => from.map(|_| {
             open(TransferStatus::new(Skipped, "the cluster already existed, so it keeps its data"))
         }),
         (_, Some(from)) => Some(closed(advance(step, from).await?)),

@@ -18,7 +18,7 @@ use super::deployment::{current_pod, deployment, diagnose};
 use super::fingerprint::fingerprint;
 use super::job::Result;
 use super::pod::{PodBuilder, Scratch, Task, short_hash, unique_name};
-use super::{Closure, guards, output};
+use super::{ClientBlock, guards, output};
 use crate::observe::{Observed, read};
 use crate::plan::{DesiredState, Mode};
 
@@ -41,7 +41,8 @@ pub(crate) fn is_closed(state: &DesiredState, observed: &Observed) -> bool {
 }
 
 fn is_new(state: &DesiredState, observed: &Observed) -> bool {
-    state.bootstrap.phase == BootstrapPhase::Forming || Closure::UNTIL_LOADED.is_observed(observed)
+    state.bootstrap.phase == BootstrapPhase::Forming
+        || ClientBlock::UNTIL_LOADED.is_observed(observed)
 }
 
 /// Runs or stops the cluster's follower Deployment, and returns the standby status.

@@ -127,7 +127,7 @@ async fn leader_without_the_api_stops_before_the_standby_starts() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn leader_that_stops_hands_over_at_once() {
+async fn leader_that_stops_transfers_leadership_immediately() {
     let (leader, standby) = ApiServer::default().elect().await;
     leader.stop.cancel();
     sleep(RETRY_PERIOD + SECOND).await;

@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod as KubePod, Volume};
 use kube::api::PostParams;
 use kube::{Client, Resource, ResourceExt};
 
-use super::quota::fits_instead;
+use super::quota::fits_after_replacement;
 use super::{Error, Pod, Result};
 use crate::object_parts::claim_volume;
 use crate::requests::{self, Namespaced, api_of};
@@ -27,8 +27,9 @@ pub(crate) async fn try_pod(
     // same class. A pod that names no class gets the default class.
     let class = new.spec.and_then(|spec| spec.priority_class_name);
     let replaced = replaced.filter(|old| class.is_none() || old.priority_class == class);
-    Ok(refusal
-        .filter(|message| !replaced.is_some_and(|old| fits_instead(message, &old.quota_usage))))
+    Ok(refusal.filter(|message| {
+        !replaced.is_some_and(|old| fits_after_replacement(message, &old.quota_usage))
+    }))
 }
 
 /// Returns why the API server would reject the volume claim for the pod with this ordinal, or

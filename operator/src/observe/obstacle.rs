@@ -17,7 +17,7 @@ use crate::pod_config;
 
 /// How long a pod may wait before it is reported as stuck. Most pods wait a few seconds for their
 /// volume.
-const PATIENCE_SECONDS: i64 = 15;
+const STUCK_AFTER_SECONDS: i64 = 15;
 
 /// A problem that keeps a node from running.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,7 +56,7 @@ impl Observer<'_> {
 
         let now = Timestamp::now().as_second();
         let is_old = |since: Option<Timestamp>| {
-            since.is_some_and(|since| now - since.as_second() >= PATIENCE_SECONDS)
+            since.is_some_and(|since| now - since.as_second() >= STUCK_AFTER_SECONDS)
         };
         if let Some(pod) = observed.pods.iter().find(|pod| is_old(pod.deletion_deadline)) {
             let summary = format!(

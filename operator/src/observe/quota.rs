@@ -32,7 +32,7 @@ pub(super) fn quota_usage(spec: &PodSpec) -> QuotaUsage {
 /// Returns whether a quota rejected a pod only because the pod that it replaces still counts
 /// against the quota. Quotas are checked after all other admission, so the pod has passed
 /// everything else.
-pub(super) fn fits_instead(refusal: &str, freed: &QuotaUsage) -> bool {
+pub(super) fn fits_after_replacement(refusal: &str, freed: &QuotaUsage) -> bool {
     let Some((_, numbers)) = refusal.split_once("exceeded quota: ") else { return false };
     let amounts = |title: &str| {
         let list =
@@ -64,7 +64,7 @@ mod tests {
         let node = json!({"name": "node", "resources": {"limits": {"memory": "1Gi"}}});
         let old = quota_usage(&serde_json::from_value(json!({"containers": [node]})).unwrap());
         let fits = |numbers| {
-            fits_instead(
+            fits_after_replacement(
                 &format!("pods \"db-2\" is forbidden: exceeded quota: team, {numbers}"),
                 &old,
             )
@@ -81,6 +81,6 @@ mod tests {
             "requested: limits.memory=2Gi,pods=1, used: limits.memory=3Gi,pods=3, limited: \
              limits.memory=3584Mi,pods=3"
         ));
-        assert!(!fits_instead("pods \"db-2\" is forbidden: violates PodSecurity", &old));
+        assert!(!fits_after_replacement("pods \"db-2\" is forbidden: violates PodSecurity", &old));
     }
 }

@@ -331,8 +331,8 @@ fn plan_pod_config(input: PlanInput<'_>, default_image: &str) -> (PodConfig, Opt
         default_image.clone_into(&mut pod_config.image);
     }
     if let Some(set) = set {
-        pod_config.keep_units_of(set);
-        pod_config.take_restart_of(set, &Origin::of(Some(set), &cluster.volume));
+        pod_config.adopt_resource_units(set);
+        pod_config.adopt_restart_request(set, &Origin::of(Some(set), &cluster.volume));
     }
 
     // No node would start with a rejected image, so all nodes keep their current image.

@@ -154,8 +154,8 @@ pub(super) fn hold(input: &Input<'_>, reason: &str) -> Rollout {
 /// deleted yet.
 fn cancel_restart(prior: &RolloutStatus, pods: &[Pod]) -> Option<PodAction> {
     let current = pods.iter().find(|pod| prior.current.as_ref() == Some(&pod.name));
-    let handing_over = current.filter(|_| prior.step == Some(RolloutStep::HandingOver));
-    handing_over.map(|pod| PodAction::CancelRestart(pod.into()))
+    let transferring = current.filter(|_| prior.step == Some(RolloutStep::HandingOver));
+    transferring.map(|pod| PodAction::CancelRestart(pod.into()))
 }
 
 /// Plans a rollout that restarts no pod because Kubernetes would not recreate it.
@@ -295,8 +295,8 @@ impl Input<'_> {
             return self.waiting(name, format!("waiting for {name} to be ready again"));
         }
 
-        let was_handing_over = self.prior.step == Some(RolloutStep::HandingOver);
-        match (self.is_outdated(pod), was_handing_over, self.unmet_gate()) {
+        let was_transferring = self.prior.step == Some(RolloutStep::HandingOver);
+        match (self.is_outdated(pod), was_transferring, self.unmet_gate()) {
             (true, true, None) => {
                 let message = format!(
                     "{name} is transferring its leaderships and will be \

@@ -175,7 +175,7 @@ impl<'a> Planner<'a> {
         let grows = spec_replicas > current && meets_or_notes(self.check_can_begin());
         let replicas = match grows {
             true => spec_replicas,
-            false => current.min(spec_replicas).max(self.least_replicas(current)),
+            false => current.min(spec_replicas).max(self.min_replicas(current)),
         };
 
         let may_leave = self.leaving_members().next().is_some()
@@ -228,7 +228,7 @@ impl<'a> Planner<'a> {
 
     /// Returns the smallest number of nodes that gives every member a pod. A member beyond
     /// `current` whose pod is gone does not get a new pod. It is drained and removed without one.
-    fn least_replicas(&self, current: u32) -> u32 {
+    fn min_replicas(&self, current: u32) -> u32 {
         let highest = self.report.members.iter().filter_map(|member| self.ordinal(member)).max();
         let with_pods = self.input.pods.iter().map(|pod| pod.ordinal + 1).fold(current, u32::max);
         highest.map_or(0, |highest| highest + 1).min(with_pods)

@@ -25,9 +25,9 @@ use crate::validate::{RecordedProgress, ValidatedCluster};
 
 /// How long a node may take to transfer its leaderships. After that, its pod is deleted anyway, and
 /// the remaining partitions elect new leaders as they would after a crash.
-const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(10);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often to poll the node for its remaining leaderships.
-const HAND_OVER_POLL: Duration = Duration::from_millis(250);
+const TRANSFER_POLL: Duration = Duration::from_millis(250);
 /// How long a Service may keep sending clients to a node that has stepped down. Two readiness
 /// probes must fail first, and kube-proxy updates its rules once per second.
 const ENDPOINT_REMOVAL_TIME: Duration = Duration::from_secs(6);
@@ -173,7 +173,7 @@ impl Pass<'_> {
 
         match action {
             PodAction::Restart(target) => {
-                self.hand_over(target).await;
+                self.transfer_leaderships(target).await;
                 let report = self.observed.report.as_ref();
                 if report.is_some_and(|report| stops_too_soon(report, &target.pod)) {
                     sleep(ENDPOINT_REMOVAL_TIME).await;
@@ -200,10 +200,10 @@ impl Pass<'_> {
     }
 
     /// Takes a node out of service for maintenance, or returns it to service.
-    pub(super) async fn maintain(&self, state: &mut DesiredState) {
+    pub(super) async fn apply_maintenance(&self, state: &mut DesiredState) {
         let plan = &mut state.maintenance;
         if let Some(target) = &plan.step_down {
-            self.hand_over(target).await;
+            self.transfer_leaderships(target).await;
         }
         if let Some(target) = &plan.release
             && !self.allow_leading(target).await
@@ -214,12 +214,12 @@ impl Pass<'_> {
 
     /// Tells a node to transfer its leaderships, and waits until it has none left or the timeout
     /// expires.
-    async fn hand_over(&self, target: &PodRef) {
+    async fn transfer_leaderships(&self, target: &PodRef) {
         let credentials = self.observed.passwords.credentials();
         let (Some(ip), Some(credentials)) = (&target.ip, credentials) else { return };
         let pod = &target.pod;
         let to = address(ip);
-        let until = Instant::now() + HAND_OVER_TIMEOUT;
+        let until = Instant::now() + TRANSFER_TIMEOUT;
 
         loop {
             let left = match self.context.nodes.step_down(&to, credentials, false).await {
@@ -239,7 +239,7 @@ impl Pass<'_> {
                 warn!(%pod, %left, "the node still has leaderships");
                 return;
             }
-            sleep(HAND_OVER_POLL).await;
+            sleep(TRANSFER_POLL).await;
         }
     }
 

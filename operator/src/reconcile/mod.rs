@@ -42,7 +42,7 @@ use kube::{Client, ResourceExt};
 use tracing::{info, warn};
 
 use crate::apply::{self, Applier, NormalizationCache};
-use crate::backup::{Closure, ClusterStep, restore, standby};
+use crate::backup::{ClientBlock, ClusterStep, restore, standby};
 use crate::cache::ResponseCache;
 use crate::desired::{DesiredObjects, desired_objects, secret};
 use crate::error_chain::error_chain;
@@ -219,7 +219,7 @@ async fn pass(cluster: &FlinCluster, context: &Context) -> Result<Action> {
 
     let context = &Context { client: guarded_client(&context.client, cluster), ..context.clone() };
     let rejection = match validate(cluster, &context.defaults) {
-        Ok(validated) => match Box::pin(follow(cluster, validated, context)).await {
+        Ok(validated) => match Box::pin(converge(cluster, validated, context)).await {
             Err(Error::SpecRefused(message)) => Rejection::ByKubernetes(message),
             result => return result,
         },
@@ -228,7 +228,7 @@ async fn pass(cluster: &FlinCluster, context: &Context) -> Result<Action> {
 
     // The spec was rejected, so keep managing the cluster with its last valid spec, if it has one.
     if let Some(earlier) = last_valid(cluster, &context.defaults, rejection.clone()) {
-        return Box::pin(follow(cluster, earlier, context)).await;
+        return Box::pin(converge(cluster, earlier, context)).await;
     }
 
     status_writer::update(context, cluster, status::rejected(status_input(cluster), &rejection))
@@ -238,7 +238,7 @@ async fn pass(cluster: &FlinCluster, context: &Context) -> Result<Action> {
 }
 
 /// Moves the cluster towards the state that a valid spec describes.
-async fn follow(
+async fn converge(
     cluster: &FlinCluster,
     mut validated: ValidatedCluster,
     context: &Context,
@@ -360,9 +360,9 @@ impl Pass<'_> {
         // Build the objects, and keep clients away until the cluster has its initial data.
         let mut objects = desired_objects(cluster, &state).map_err(apply::Error::from)?;
         if state.restore.as_ref().is_some_and(|restore| restore.blocks_clients) {
-            Closure::UNTIL_RESTORED.apply(&mut objects);
+            ClientBlock::UNTIL_RESTORED.apply(&mut objects);
         } else if standby::is_closed(&state, observed) {
-            Closure::UNTIL_LOADED.apply(&mut objects);
+            ClientBlock::UNTIL_LOADED.apply(&mut objects);
         }
 
         let writes = match self.write_objects(&mut state, &objects).await {
@@ -383,7 +383,7 @@ impl Pass<'_> {
             }
         };
 
-        self.maintain(&mut state).await;
+        self.apply_maintenance(&mut state).await;
         self.act_on_pod(&mut state).await?;
 
         let mut status = status::applied(status_input(object), cluster, &state, observed);

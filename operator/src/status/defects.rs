@@ -9,22 +9,23 @@ use crate::nodes::Report;
 
 /// The defects that put data at risk, worst first. A node repairs corrupted files on its own, but
 /// not a replica that has diverged.
-const OF_DATA: [&str; 2] = [reason::REPLICA_DIFFERS, reason::DATA_DAMAGED];
+const DATA_DEFECTS: [&str; 2] = [reason::REPLICA_DIFFERS, reason::DATA_DAMAGED];
 /// The clock defects, worst first. Clients notice when the cluster's time is ahead, but not when a
 /// single clock is wrong.
-const OF_CLOCKS: [&str; 2] = [reason::TIME_AHEAD, reason::CLOCK_SKEW];
+const CLOCK_DEFECTS: [&str; 2] = [reason::TIME_AHEAD, reason::CLOCK_SKEW];
 
 /// Returns the condition for the worst defect that puts data at risk.
 pub(super) fn of_data(report: &Report) -> Option<ConditionState> {
-    first_of(OF_DATA, report)
+    first_of(DATA_DEFECTS, report)
 }
 
 /// Returns the condition for the worst remaining defect, including defects that only newer nodes
 /// know about.
 pub(super) fn other(report: &Report) -> Option<ConditionState> {
-    let is_unknown =
-        |defect: &Defect| OF_DATA.iter().chain(&OF_CLOCKS).all(|known| defect.reason != *known);
-    first_of(OF_CLOCKS, report).or_else(|| degraded(reason::NODE_DEFECTIVE, report, is_unknown))
+    let is_unknown = |defect: &Defect| {
+        DATA_DEFECTS.iter().chain(&CLOCK_DEFECTS).all(|known| defect.reason != *known)
+    };
+    first_of(CLOCK_DEFECTS, report).or_else(|| degraded(reason::NODE_DEFECTIVE, report, is_unknown))
 }
 
 fn first_of(reasons: [&'static str; 2], report: &Report) -> Option<ConditionState> {

@@ -11,7 +11,7 @@ pub(super) fn of(user: &FlinUser) -> String {
 
 /// Returns whether `user` was created by a FlinUser. That FlinUser may have been in another
 /// namespace, if the data was restored from there.
-pub(super) fn is_operator(user: &User) -> bool {
+pub(super) fn is_managed_by_operator(user: &User) -> bool {
     let resource = user.managed_by.strip_prefix("FlinUser ").and_then(|rest| rest.split_once('/'));
     resource.is_some_and(|(_, name)| name == user.name)
 }

@@ -65,7 +65,7 @@ pub async fn delete_orphans(
         return Err(OrphanError::Unavailable);
     };
     let mut orphans = users.list(&endpoint).await?;
-    orphans.retain(manager::is_operator);
+    orphans.retain(manager::is_managed_by_operator);
     if orphans.is_empty() {
         return Ok(());
     }

@@ -121,7 +121,7 @@ impl Context {
         let failed = |error| failed_call(user, &error);
         let listed = self.users.list(endpoint).await.map_err(failed)?;
         let managed_by = match listed.into_iter().find(|listed| listed.name == name) {
-            Some(listed) if manager::is_operator(&listed) => listed.managed_by,
+            Some(listed) if manager::is_managed_by_operator(&listed) => listed.managed_by,
             // The node that responded may not know about the user yet.
             None if was_applied(user) => manager::of(user),
             _ => return Ok(()),

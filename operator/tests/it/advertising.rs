@@ -38,7 +38,7 @@ async fn node_is_told_the_zone_of_its_machine() {
     assert_eq!(advertised(&test).await, json!({"zone": "west"}));
     let annotation = test.field(&pod_path(0), "/metadata/annotations/flin.io~1advertise");
     assert_eq!(annotation, r#"{"zone":"west"}"#);
-    test.assert_at_rest().await;
+    test.assert_idle().await;
 }
 
 #[tokio::test]
@@ -75,7 +75,7 @@ async fn names_of_a_gateway_are_advertised_until_the_access_is_removed() {
     let test = with_access(access).await;
     assert_eq!(advertised(&test).await["clientAddress"], "demo-0.example.com:443");
     assert_eq!(test.condition_summary("Ready"), "True Settled");
-    test.assert_at_rest().await;
+    test.assert_idle().await;
     test.change_spec(|spec| spec["externalAccess"] = Value::Null);
     assert_eq!(advertised(&test).await["clientAddress"], Value::Null);
     assert_eq!(test.api.get(EXTERNAL), None);

@@ -110,7 +110,7 @@ async fn defects_block_neither_evictions_nor_scaling() {
     test.passes(1).await;
     test.moves_finish();
     test.passes(2).await;
-    assert_eq!((test.set_replicas(), test.scale_phase()), (5, ScalePhase::Idle));
+    assert_eq!((test.statefulset_replicas(), test.scale_phase()), (5, ScalePhase::Idle));
 }
 
 #[tokio::test]

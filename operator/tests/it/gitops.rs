@@ -60,7 +60,7 @@ async fn objects_take_labels_without_a_restart() {
         );
     }
     assert_eq!(test.condition_summary("Ready"), "True Settled");
-    test.assert_at_rest().await;
+    test.assert_idle().await;
 }
 
 #[tokio::test]

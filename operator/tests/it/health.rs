@@ -299,7 +299,7 @@ async fn shared_zones_are_reported_once_and_reject_nothing() {
 
     test.change_spec(|spec| spec["replicas"] = json!(4));
     test.passes(1).await;
-    assert_eq!(test.set_replicas(), 4);
+    assert_eq!(test.statefulset_replicas(), 4);
 }
 
 #[tokio::test]

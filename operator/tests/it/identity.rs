@@ -38,7 +38,7 @@ async fn forming_cluster_starts_over_with_fewer_nodes_wherever_the_operator_fail
         test.put_claim(0);
         let test = test.started().await;
         assert_eq!(test.condition_summary("Ready"), "True Settled");
-        assert_eq!(test.set_replicas(), 3);
+        assert_eq!(test.statefulset_replicas(), 3);
         assert!(test.api.get(&claim_path(0)).is_some());
     }
 }

@@ -24,7 +24,7 @@ fn selected(test: &TestCluster) -> Option<String> {
 async fn service_follows_the_leader_and_is_deleted_when_switched_off() {
     let test = led_by(1).await;
     assert_eq!(selected(&test).as_deref(), Some("demo-1"));
-    test.assert_at_rest().await;
+    test.assert_idle().await;
     test.one_group_led_by(0);
     test.passes(1).await;
     assert_eq!(selected(&test).as_deref(), Some("demo-0"));
@@ -64,14 +64,14 @@ async fn leader_stays_selected_while_the_spec_is_invalid() {
     test.change_spec(|spec| spec["raftGroups"] = json!(0));
     test.passes(1).await;
     assert_eq!(selected(&test).as_deref(), Some("demo-1"));
-    test.assert_at_rest().await;
+    test.assert_idle().await;
 }
 
 #[tokio::test]
 async fn foreign_service_with_that_name_is_not_touched() {
     let test = TestCluster::running().await;
     test.api.put(LEADER, json!({"metadata": {"labels": {"flin.io/cluster": "demo"}}}));
-    test.assert_at_rest().await;
+    test.assert_idle().await;
     test.change_spec(|spec| spec["service"] = json!({"leader": true}));
     test.passes(1).await;
     assert_eq!(test.condition_summary("Progressing"), "False ObjectNotOurs");

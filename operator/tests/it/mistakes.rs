@@ -32,14 +32,14 @@ async fn status_budget_and_healing_go_on_with_the_last_valid_spec() {
     test.change_spec(mistype);
     test.passes(2).await;
     assert_eq!(test.condition_summary("Stalled"), "True InvalidSpec");
-    test.assert_at_rest().await;
+    test.assert_idle().await;
 
     test.change_report(|report| report.leaderless = 64);
     test.api.remove(STATEFULSET);
     test.passes(1).await;
     assert_eq!(test.condition_summary("Available"), "False NoNodeReady");
     assert_eq!(test.field(BUDGET, "/spec/maxUnavailable"), 0);
-    assert_eq!(test.set_replicas(), 3);
+    assert_eq!(test.statefulset_replicas(), 3);
     assert_eq!(test.condition_summary("Progressing"), "False InvalidSpec");
 }
 
@@ -107,7 +107,7 @@ async fn cluster_that_never_formed_names_a_wrong_domain_and_takes_the_right_one(
     assert_eq!(test.field(DEMO, address), "demo-0.demo-nodes.flin.svc.corp.example:6383");
     assert_ne!(test.field(STATEFULSET, "/metadata/uid"), set);
     assert!(test.cluster_id() == id && test.api.get(&claim_path(0)).is_some());
-    test.assert_at_rest().await;
+    test.assert_idle().await;
 }
 
 #[tokio::test]
@@ -135,7 +135,7 @@ async fn scale_up_makes_up_for_a_lost_node_also_before_a_rollout() {
 
     test.change_spec(|spec| spec["replicas"] = json!(4));
     test.passes(1).await;
-    assert_eq!(test.set_replicas(), 4);
+    assert_eq!(test.statefulset_replicas(), 4);
     test.sync_pods();
     test.nodes_join();
     test.passes(1).await;
@@ -153,12 +153,12 @@ async fn scale_up_that_is_taken_back_lets_a_starting_node_join_first() {
 
     test.change_spec(|spec| spec["replicas"] = json!(3));
     test.passes(2).await;
-    assert_eq!(test.set_replicas(), 4);
+    assert_eq!(test.statefulset_replicas(), 4);
 
     test.nodes_join();
     test.put_pod(3, json!({}));
     test.passes(1).await;
-    assert_eq!((test.set_replicas(), test.scale_phase()), (4, ScalePhase::Draining));
+    assert_eq!((test.statefulset_replicas(), test.scale_phase()), (4, ScalePhase::Draining));
 }
 
 #[tokio::test]

@@ -18,7 +18,7 @@ async fn pod_that_would_be_refused_never_reaches_the_statefulset() {
     assert_eq!((test.api.get(STATEFULSET), test.pods().len()), (before, 3));
     assert_eq!(test.condition_summary("Progressing"), "False RefusedByKubernetes");
     assert_eq!(test.condition("Stalled").message, "violates PodSecurity");
-    test.assert_at_rest().await;
+    test.assert_idle().await;
 
     test.api.refuse(None);
     test.passes(4).await;
@@ -37,7 +37,7 @@ async fn rollout_deletes_no_pod_that_could_not_be_created_again() {
     assert_eq!(test.condition_summary("Progressing"), "False RolloutBlocked");
     assert!(test.condition("NodesBlocked").message.ends_with("violates PodSecurity"));
     assert_eq!(test.field(BUDGET, "/spec/maxUnavailable"), 1);
-    test.assert_at_rest().await;
+    test.assert_idle().await;
 
     test.api.refuse(None);
     test.passes(2).await;
@@ -91,7 +91,7 @@ async fn refused_scale_up_is_named_blocks_no_eviction_and_is_retried_at_once() {
         assert!(test.api.events().contains(&"PodRefused".to_owned()));
         // Kubernetes counts the missing pod as one of the two unavailable pods.
         assert_eq!(test.field(BUDGET, "/spec/maxUnavailable"), 2);
-        test.assert_at_rest().await;
+        test.assert_idle().await;
 
         test.api.refuse(None);
         test.passes(1).await;
@@ -169,7 +169,7 @@ async fn refused_change_of_a_blocked_rollout_leaves_the_status_at_rest() {
     test.change_spec(|spec| spec["image"] = json!("third"));
     test.passes(3).await;
     assert_eq!(test.condition_summary("Progressing"), "False RefusedByKubernetes");
-    test.assert_at_rest().await;
+    test.assert_idle().await;
 }
 
 #[tokio::test]

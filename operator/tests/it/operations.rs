@@ -139,17 +139,17 @@ async fn hibernated_cluster_wakes_up_with_the_nodes_that_it_had() {
     let test = TestCluster::running().await;
     test.change_spec(|spec| (spec["replicas"], spec["replicationFactor"]) = (json!(1), json!(1)));
     set(&test, "hibernated", json!(true)).await;
-    assert_eq!((test.set_replicas(), test.commands()), (0, vec![]));
+    assert_eq!((test.statefulset_replicas(), test.commands()), (0, vec![]));
     assert_eq!(test.condition_summary("Progressing"), "True Hibernated");
 
     test.sync_pods();
     test.passes(1).await;
     assert_eq!(test.status().phase, Some(Phase::Hibernated));
     assert_eq!(test.condition_summary("Progressing"), "False Hibernated");
-    test.assert_at_rest().await;
+    test.assert_idle().await;
 
     set(&test, "hibernated", json!(false)).await;
-    assert_eq!(test.set_replicas(), 3);
+    assert_eq!(test.statefulset_replicas(), 3);
 }
 
 /// Returns a cluster whose hibernation has just ended and whose nodes are not running yet.
@@ -172,7 +172,7 @@ fn warnings(test: &TestCluster) -> Vec<String> {
 async fn healthy_cluster_wakes_without_warnings() {
     let test = waking().await;
     assert_eq!(test.condition_summary("Ready"), "False Waking");
-    test.assert_at_rest().await;
+    test.assert_idle().await;
 
     test.put_pod(0, json!({}));
     test.passes(1).await;
@@ -225,7 +225,7 @@ async fn hibernation_waits_for_scaling() {
     let test = TestCluster::running().await;
     set(&test, "replicas", json!(4)).await;
     set(&test, "hibernated", json!(true)).await;
-    assert_eq!(test.set_replicas(), 4);
+    assert_eq!(test.statefulset_replicas(), 4);
 }
 
 #[tokio::test]
@@ -236,7 +236,7 @@ async fn node_in_maintenance_is_not_replaced_and_no_other_is_disrupted() {
     let never = RebalanceSettings { replace_after_seconds: 0, ..default_rebalance() };
     assert_eq!(test.commands(), [AdminCommand::SetRebalance(never)]);
     assert_eq!(budget(&test), json!([0, null]));
-    test.assert_at_rest().await;
+    test.assert_idle().await;
     set(&test, "restartedAt", json!("now")).await;
     assert_eq!(test.pods(), [0, 1, 2]);
 }
@@ -280,5 +280,5 @@ async fn cluster_is_not_ready_before_it_has_the_tls_of_its_spec() {
     let test = TestCluster::running().await;
     set(&test, "tls", json!({"mode": "Required", "secretName": "missing"})).await;
     assert_eq!(test.condition_summary("Ready"), "False CertificateUnusable");
-    test.assert_at_rest().await;
+    test.assert_idle().await;
 }

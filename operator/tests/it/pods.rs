@@ -67,7 +67,7 @@ async fn cluster_that_runs_with_ids_on_openshift_keeps_them() {
     let mut test = TestCluster::running().await;
     test.platform.assigns_user_ids = true;
     test.restart_operator();
-    test.assert_at_rest().await;
+    test.assert_idle().await;
 }
 
 #[tokio::test]
@@ -133,7 +133,7 @@ async fn patch_is_merged_into_the_template() {
         json!([spread["maxSkew"], spread["whenUnsatisfiable"]]),
         json!([1, "DoNotSchedule"])
     );
-    test.assert_at_rest().await;
+    test.assert_idle().await;
 
     test.change_spec(|spec| spec["podTemplate"]["metadata"]["labels"]["team"] = json!("other"));
     test.passes(1).await;

@@ -25,7 +25,7 @@ async fn one_node_that_leads_all_partitions_is_balanced() {
     assert_eq!(test.condition_summary(REBALANCING), "False Balanced");
     assert_eq!(test.condition_summary(READY), "True Settled");
     assert_eq!(test.commands(), []);
-    test.assert_at_rest().await;
+    test.assert_idle().await;
 }
 
 #[tokio::test]
@@ -49,7 +49,7 @@ async fn number_is_set_once_and_the_cluster_is_ready_after_the_splits() {
     assert_eq!((count(&test), test.condition_summary(READY).as_str()), (3, "True Settled"));
     let events = test.api.events();
     assert!(events.iter().any(|event| event.contains("RaftGroupsSplit")), "{events:?}");
-    test.assert_at_rest().await;
+    test.assert_idle().await;
 }
 
 #[tokio::test]
@@ -71,7 +71,7 @@ async fn number_waits_until_the_upgrade_is_finalized() {
     assert_eq!((count(&test), test.commands()), (64, vec![]));
     assert_eq!(test.condition_summary(PROGRESSING), "True RaftGroupsWaiting");
     assert!(test.condition(PROGRESSING).message.ends_with("to be finalized"));
-    test.assert_at_rest().await;
+    test.assert_idle().await;
 
     test.change_report(|report| report.feature_level = 3);
     test.passes(1).await;
@@ -99,7 +99,7 @@ async fn too_few_groups_are_explained_and_the_unused_node_can_be_evicted() {
     assert_eq!(test.condition(REBALANCING).message, "demo-2 holds nothing");
     assert_eq!(test.condition_summary(READY), "True Settled");
     assert!(test.field(BUDGET, "/spec/selector").to_string().contains("demo-2"));
-    test.assert_at_rest().await;
+    test.assert_idle().await;
 }
 
 #[tokio::test]
@@ -120,7 +120,7 @@ async fn status_says_why_a_scale_up_did_not_help_and_what_would() {
     assert_eq!(groups.hint.as_deref(), Some("reconnect; delete"));
     let events = test.api.events().join(" ");
     assert!(events.contains("KeysUsedTogether") && events.contains("ScalingAdvice"), "{events}");
-    test.assert_at_rest().await;
+    test.assert_idle().await;
 
     test.change_report(|report| report.raft_groups.uneven_reason = "SplitForSpace".to_owned());
     test.passes(1).await;

@@ -215,7 +215,7 @@ async fn scaling_and_rollout_wait_for_each_other() {
     test.passes(1).await;
     test.change_spec(|spec| spec["replicas"] = json!(5));
     test.passes(1).await;
-    assert_eq!(test.set_replicas(), 3);
+    assert_eq!(test.statefulset_replicas(), 3);
     let message = test.condition("Progressing").message;
     assert!(message.contains("waiting for the rollout"), "{message}");
 

@@ -37,7 +37,7 @@ async fn scale_up_adds_pods_at_once_and_ends_when_balanced() {
     let test = TestCluster::running().await;
     test.change_spec(|spec| spec["replicas"] = json!(5));
     assert_eq!(test.pass().await.expect("nothing fails here"), requeued(1));
-    assert_eq!((test.set_replicas(), test.scale_phase()), (5, ScalePhase::Joining));
+    assert_eq!((test.statefulset_replicas(), test.scale_phase()), (5, ScalePhase::Joining));
     assert_eq!(test.status().phase, Some(Phase::Scaling));
     assert_eq!(test.condition_summary("Progressing"), "True Joining");
     assert_eq!(test.condition_summary("Degraded"), "False AllNodesHealthy");
@@ -167,16 +167,16 @@ async fn scale_down_drains_then_removes_then_shrinks() {
     assert_eq!(test.commands(), [], "the status records the drain before the nodes are told");
     test.passes(1).await;
     assert_eq!(test.commands(), [drain(&[10, 11])]);
-    assert_eq!((test.set_replicas(), test.scale_phase()), (5, ScalePhase::Draining));
+    assert_eq!((test.statefulset_replicas(), test.scale_phase()), (5, ScalePhase::Draining));
     assert_eq!(test.condition_summary("Degraded"), "False AllNodesHealthy");
     assert_eq!(disruptions_allowed(&test), 0);
 
     test.moves_finish();
     test.passes(1).await;
-    assert_eq!((test.set_replicas(), test.scale_phase()), (5, ScalePhase::Removing));
+    assert_eq!((test.statefulset_replicas(), test.scale_phase()), (5, ScalePhase::Removing));
     test.passes(1).await;
     assert_eq!(test.commands(), [AdminCommand::RemoveMember(10), AdminCommand::RemoveMember(11)]);
-    assert_eq!((test.set_replicas(), test.scale_phase()), (3, ScalePhase::Shrinking));
+    assert_eq!((test.statefulset_replicas(), test.scale_phase()), (3, ScalePhase::Shrinking));
 
     test.sync_pods();
     test.passes(1).await;
@@ -204,7 +204,7 @@ async fn reverted_scale_down_drains_no_node() {
     test.change_spec(|spec| spec["replicas"] = json!(5));
     test.passes(1).await;
     assert_eq!(test.commands(), [drain(&[10, 11]), drain(&[])]);
-    assert_eq!((test.set_replicas(), test.scale_phase()), (5, ScalePhase::Rebalancing));
+    assert_eq!((test.statefulset_replicas(), test.scale_phase()), (5, ScalePhase::Rebalancing));
     test.moves_finish();
     test.passes(1).await;
     assert_eq!(test.scale_phase(), ScalePhase::Idle);
@@ -248,10 +248,10 @@ async fn only_the_last_of_several_changes_is_applied() {
     test.sync_pods();
     test.change_spec(|spec| spec["replicas"] = json!(6));
     test.passes(1).await;
-    assert_eq!(test.set_replicas(), 6);
+    assert_eq!(test.statefulset_replicas(), 6);
     test.change_spec(|spec| spec["replicas"] = json!(3));
     test.passes(1).await;
-    assert_eq!(test.set_replicas(), 3, "no node had joined");
+    assert_eq!(test.statefulset_replicas(), 3, "no node had joined");
     test.sync_pods();
     test.passes(1).await;
     assert_eq!(test.scale_phase(), ScalePhase::Idle);
@@ -278,7 +278,7 @@ async fn scale_down_without_capacity_is_rejected_with_numbers() {
         message.contains("would have to take in 2.0 GiB and has room for 1.0 GiB"),
         "{message}"
     );
-    assert_eq!((test.set_replicas(), test.commands()), (5, vec![]));
+    assert_eq!((test.statefulset_replicas(), test.commands()), (5, vec![]));
     assert_eq!(test.status().phase, Some(Phase::Running));
     assert_eq!(test.api.events(), ["InsufficientCapacity"]);
     test.api.writes();
@@ -335,11 +335,11 @@ async fn statefulset_deleted_or_scaled_by_hand_is_restored() {
     let test = scaled_to_five().await;
     test.api.change(crate::test_cluster::STATEFULSET, |set| set["spec"]["replicas"] = json!(1));
     test.passes(1).await;
-    assert_eq!(test.set_replicas(), 5);
+    assert_eq!(test.statefulset_replicas(), 5);
     test.api.remove(crate::test_cluster::STATEFULSET);
     *test.nodes.report.lock().expect("not poisoned") = None;
     test.passes(1).await;
-    assert_eq!(test.set_replicas(), 5);
+    assert_eq!(test.statefulset_replicas(), 5);
 }
 
 #[tokio::test]
@@ -362,7 +362,7 @@ async fn waiting_for_a_missing_node_is_reported_once() {
     test.passes(2).await;
     test.change_spec(|spec| spec["replicas"] = json!(3));
     test.passes(2).await;
-    assert_eq!(test.set_replicas(), 5);
+    assert_eq!(test.statefulset_replicas(), 5);
     assert_eq!(test.condition_summary("Progressing"), "True ScaleWaiting");
     let message = test.condition("Progressing").message;
     assert!(message.contains("waiting for demo-1, which must be ready"), "{message}");

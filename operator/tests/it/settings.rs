@@ -3,13 +3,13 @@
 use flin_crds::FlinCluster;
 use flin_operator::platform::Platform;
 use flin_operator::validate::{Defaults, validate};
-use flin_settings::{Setting, Settings, field_name, in_spec, least_in_spec};
+use flin_settings::{Setting, Settings, field_name, in_spec, min_in_spec};
 use kube::CustomResourceExt;
 use serde_json::{Value, json};
 
 /// Returns the error that a node reports when `given` is set to `text` and all other settings have
 /// their defaults.
-fn refusal_of_the_node(given: &Setting, text: &str) -> Option<String> {
+fn node_error(given: &Setting, text: &str) -> Option<String> {
     let value = |setting: &'static Setting| {
         let text =
             if setting.key == given.key { text } else { setting.default.unwrap_or("demo-0") };
@@ -18,7 +18,7 @@ fn refusal_of_the_node(given: &Setting, text: &str) -> Option<String> {
     Settings::from_values(value).and_then(|settings| settings.check()).err()
 }
 
-fn refusal_of_the_operator(field: &str, value: &Value) -> Option<String> {
+fn operator_error(field: &str, value: &Value) -> Option<String> {
     let cluster: FlinCluster = serde_json::from_value(json!({
         "apiVersion": "flin.io/v1alpha1", "kind": "FlinCluster",
         "metadata": {"name": "demo", "namespace": "flin", "uid": "1"},
@@ -58,7 +58,7 @@ fn value_refused_by_the_node_is_refused_by_schema_and_operator() {
     for setting in in_spec() {
         let field = field_name(setting.key);
         let mut values = vec![json!("loud"), json!("")];
-        if let (Some(least), Some((min, max))) = (least_in_spec(setting), setting.kind.bounds()) {
+        if let (Some(least), Some((min, max))) = (min_in_spec(setting), setting.kind.bounds()) {
             values = [min.saturating_sub(1), min, least.saturating_sub(1), least, max, max + 1]
                 .map(|n| json!(n))
                 .into();
@@ -68,8 +68,8 @@ fn value_refused_by_the_node_is_refused_by_schema_and_operator() {
         for value in values {
             let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
             let is_allowed = schema_allows(&fields[&field], &value);
-            let by_operator = refusal_of_the_operator(&field, &value);
-            let Some(reason) = refusal_of_the_node(setting, &text) else {
+            let by_operator = operator_error(&field, &value);
+            let Some(reason) = node_error(setting, &text) else {
                 assert!(is_allowed && by_operator.is_none(), "{field} = {value}: {by_operator:?}");
                 continue;
             };

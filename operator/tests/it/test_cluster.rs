@@ -86,7 +86,7 @@ impl TestCluster {
     }
 
     /// Returns the StatefulSet's `spec.replicas`.
-    pub fn set_replicas(&self) -> u64 {
+    pub fn statefulset_replicas(&self) -> u64 {
         let set = self.api.get(STATEFULSET).expect("it is there");
         set["spec"]["replicas"].as_u64().expect("it is a number")
     }
@@ -94,7 +94,7 @@ impl TestCluster {
     /// Simulates the StatefulSet controller and the kubelets by creating missing pods and deleting
     /// surplus pods.
     pub fn sync_pods(&self) {
-        let replicas = usize::try_from(self.set_replicas()).expect("it is small");
+        let replicas = usize::try_from(self.statefulset_replicas()).expect("it is small");
         for ordinal in 0..20 {
             let exists = self.api.get(&pod_path(ordinal)).is_some();
             if ordinal < replicas && !exists {
@@ -107,7 +107,7 @@ impl TestCluster {
 
     /// Adds every node that has a pod but is not a member to the cluster, with a new id.
     pub fn nodes_join(&self) {
-        let replicas = self.set_replicas();
+        let replicas = self.statefulset_replicas();
         self.change_report(|report| {
             for ordinal in 0..replicas {
                 let name = format!("demo-{ordinal}");
@@ -265,7 +265,7 @@ impl TestCluster {
     }
 
     /// Checks that further passes write nothing.
-    pub async fn assert_at_rest(&self) {
+    pub async fn assert_idle(&self) {
         self.api.writes();
         self.passes(2).await;
         assert_eq!(self.api.writes(), Vec::<String>::new());

@@ -60,7 +60,7 @@ async fn finalized() -> TestCluster {
     test
 }
 
-fn refusing(exit_code: i32, message: &str) -> Value {
+fn crash_looping(exit_code: i32, message: &str) -> Value {
     json!({"ready": false, "state": {"waiting": {"reason": "CrashLoopBackOff"}},
            "lastState": {"terminated": {"exitCode": exit_code, "message": message}}})
 }
@@ -69,7 +69,7 @@ fn refusing(exit_code: i32, message: &str) -> Value {
 /// blocks the rollout.
 async fn expect_blocked(test: &TestCluster, exit_code: i32, message: &str) {
     expect_restart(test, 2).await;
-    test.put_pod(2, refusing(exit_code, message));
+    test.put_pod(2, crash_looping(exit_code, message));
     test.change_report(|report| {
         report.members[2].alive = false;
         report.under_replicated = 64;
@@ -331,7 +331,7 @@ async fn deleted_statefulset_is_not_created_with_an_image_that_skips_0_3_0() {
     assert_eq!(test.condition("Ready").status, "False");
     let message = test.condition("Progressing").message;
     assert!(message.contains("the missing StatefulSet will not be created"), "{message}");
-    test.assert_at_rest().await;
+    test.assert_idle().await;
 
     set_image(&test, INTERMEDIATE);
     test.passes(1).await;

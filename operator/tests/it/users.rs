@@ -354,7 +354,7 @@ async fn given_password_is_followed_and_its_secret_is_never_written() {
 }
 
 #[tokio::test]
-async fn password_stays_and_rights_change_while_the_given_secret_is_unusable() {
+async fn password_stays_and_permissions_change_while_the_given_secret_is_unusable() {
     let test = TestUser::new().await;
     test.give_password("vault", "YQ==").await;
     assert_eq!(test.give_password("vault", "").await, "SecretIncomplete");

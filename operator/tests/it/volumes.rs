@@ -37,7 +37,7 @@ async fn volumes_grow_without_a_change_of_the_statefulset() {
     let before = test.api.get(STATEFULSET);
     set_storage(&test, "size", "4Gi").await;
     assert_eq!(requests(&test), ["4Gi"; 3]);
-    test.assert_at_rest().await;
+    test.assert_idle().await;
     for ordinal in 0..3 {
         assert_eq!(test.condition_summary("Ready"), "False VolumesGrowing");
         assert_eq!(test.field(DEMO, "/status/storage/size"), "2Gi");
@@ -109,7 +109,7 @@ async fn claims_are_deleted_with_the_flincluster_and_never_by_the_statefulset() 
     assert_eq!(owners[0]["uid"], test.field(DEMO, "/metadata/uid"));
     assert_eq!(owners[1], Value::Null);
     assert_eq!(test.field(&claim_path(2), OWNERS), Value::Null, "it may have other data");
-    test.assert_at_rest().await;
+    test.assert_idle().await;
 
     test.change_spec(|spec| spec["paused"] = json!(true));
     set_storage(&test, "retain", "Retain").await;

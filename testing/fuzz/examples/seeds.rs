@@ -28,7 +28,7 @@ use flin_storage::membership::Configuration;
 use lz4_flex::frame::FrameDecoder;
 
 fn main() -> std::io::Result<()> {
-    let folder = std::env::args().nth(1).unwrap_or_else(|| "corpus".to_owned());
+    let dir = std::env::args().nth(1).unwrap_or_else(|| "corpus".to_owned());
     let seeds = [
         ("batch", batches()),
         ("bootstrap", vec![BOOTSTRAP.to_vec()]),
@@ -50,10 +50,10 @@ fn main() -> std::io::Result<()> {
     ];
 
     for (target, seeds) in seeds {
-        let folder = Path::new(&folder).join(target);
-        fs::create_dir_all(&folder)?;
+        let dir = Path::new(&dir).join(target);
+        fs::create_dir_all(&dir)?;
         for (number, seed) in seeds.iter().enumerate() {
-            fs::write(folder.join(format!("seed-{number:02}")), seed)?;
+            fs::write(dir.join(format!("seed-{number:02}")), seed)?;
         }
     }
     Ok(())

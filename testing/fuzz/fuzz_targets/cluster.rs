@@ -10,7 +10,7 @@ use flin_data::command::{Committed, Content};
 use flin_data::keys::GroupState;
 use flin_fuzz::input::Input;
 use flin_meta::{
-    BalancerInput, Change, ClusterState, Genesis, GenesisMember, Job, Move, Placement, Plan,
+    BalancerInput, Change, ClusterState, Genesis, GenesisMember, Move, MoveJob, Placement, Plan,
     PlannedHandover, Position, RebalanceSettings, RebalanceUpdate, apply_cluster, plan_moves,
 };
 use flin_storage::engine::WriteBatch;
@@ -277,7 +277,7 @@ impl ClusterTest {
     }
 
     fn finish_job(&mut self, input: &mut Input<'_>) {
-        let jobs: Vec<(GroupId, Job)> = self.state.jobs.iter().map(|(g, j)| (*g, *j)).collect();
+        let jobs: Vec<(GroupId, MoveJob)> = self.state.jobs.iter().map(|(g, j)| (*g, *j)).collect();
         if jobs.is_empty() {
             return;
         }

@@ -70,7 +70,7 @@ fn decode(limits: Limits, chunks: &[&[u8]]) -> Decoded {
                 }
             }
         }
-        assert!(decoder.lacking_bytes(input.len()) <= limits.bulk_bytes_max + 2);
+        assert!(decoder.missing_bytes(input.len()) <= limits.bulk_bytes_max + 2);
     }
     (requests, None)
 }

@@ -41,11 +41,11 @@ pub fn open(disk: &MemoryDisk) -> Result<SharedLog<MemoryDisk>, LogError> {
 
 /// The contents of a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Model(pub BTreeMap<GroupId, Group>);
+pub struct Model(pub BTreeMap<GroupId, GroupLog>);
 
 /// The contents of the log for one Raft group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Group {
+pub struct GroupLog {
     /// Whether the group is hosted or removed.
     pub record: GroupRecord,
     /// The index before the first entry, and its term.
@@ -56,7 +56,7 @@ pub struct Group {
     pub hard_state: HardState,
 }
 
-impl Group {
+impl GroupLog {
     fn last(&self) -> LogIndex {
         LogIndex(self.base.0.0 + self.entries.len() as u64)
     }
@@ -88,7 +88,7 @@ impl Model {
             let base = LogIndex(first.0 - 1);
             let base = (base, log.term(id, base)?);
             let hard_state = log.hard_state(id);
-            model.0.insert(id, Group { record, base, entries, hard_state });
+            model.0.insert(id, GroupLog { record, base, entries, hard_state });
         }
         Ok(model)
     }
@@ -100,7 +100,7 @@ impl Model {
                 let hard_state = HardState { term: *term, vote: ReplicaId(0), commit: *index };
                 let record = GroupRecord::Hosted(*replica);
                 let base = (*index, *term);
-                self.0.insert(*group, Group { record, base, entries: Vec::new(), hard_state });
+                self.0.insert(*group, GroupLog { record, base, entries: Vec::new(), hard_state });
             }
             LogEdit::Append { group, entries } => {
                 let group = self.group(group);
@@ -131,7 +131,7 @@ impl Model {
         }
     }
 
-    fn group(&mut self, id: &GroupId) -> &mut Group {
+    fn group(&mut self, id: &GroupId) -> &mut GroupLog {
         self.0.get_mut(id).expect("edits name groups that exist")
     }
 
@@ -148,7 +148,7 @@ impl Model {
     }
 }
 
-fn edit(group: GroupId, present: Option<&Group>, input: &mut Input<'_>) -> LogEdit {
+fn edit(group: GroupId, present: Option<&GroupLog>, input: &mut Input<'_>) -> LogEdit {
     let replica = match present.map(|present| (present, present.record)) {
         None => 0,
         Some((_, GroupRecord::Removed(replica))) => replica.0,
@@ -162,7 +162,12 @@ fn edit(group: GroupId, present: Option<&Group>, input: &mut Input<'_>) -> LogEd
     LogEdit::Create { group, replica: ReplicaId(replica + 1), index, term }
 }
 
-fn change(group: GroupId, present: &Group, replica: ReplicaId, input: &mut Input<'_>) -> LogEdit {
+fn change(
+    group: GroupId,
+    present: &GroupLog,
+    replica: ReplicaId,
+    input: &mut Input<'_>,
+) -> LogEdit {
     let base = present.base.0;
     let last = present.last();
     let span = (last.0 - base.0 + 1).min(256) as usize;

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use flin_engine::log::{LogOptions, SharedLog};
-use flin_engine::table::{Table, TableOptions};
+use flin_engine::row_cache::{RowCache, RowCacheOptions};
 use flin_fakes::{MemoryDisk, MemoryEngine};
 use flin_groups::agreed_clock::AgreedClock;
 use flin_groups::clock::Clock;
@@ -42,7 +42,7 @@ pub const TIMING: Timing =
 
 /// The row cache limits. They are small, so that rows are flushed every few writes and records are
 /// evicted often.
-const TABLE: TableOptions = TableOptions { dirty_bytes: 2 << 10, cache_bytes: 32 << 10 };
+const ROW_CACHE: RowCacheOptions = RowCacheOptions { dirty_bytes: 2 << 10, cache_bytes: 32 << 10 };
 
 /// The flow control limit. It is small, so that followers are throttled while they catch up.
 const FLOW_CONTROL_BYTES: u64 = 4 << 10;
@@ -290,7 +290,7 @@ impl Machine {
         };
         let log = SharedLog::open(self.disk.clone(), Path::new("/log"), options);
         let log: Arc<dyn Log> = Arc::new(log.map_err(StartError::Log)?);
-        let engine: Arc<dyn Engine> = Arc::new(Table::new(self.engine.clone(), TABLE));
+        let engine: Arc<dyn Engine> = Arc::new(RowCache::new(self.engine.clone(), ROW_CACHE));
         create_meta_replica(&*engine, &*log, genesis, node)
             .map_err(|e| StartError::RaftStore(e.into()))?;
 

@@ -11,7 +11,7 @@ use anyhow::{Context, Result};
 use clap::{Parser, Subcommand};
 use flin_sim::plan::{Plan, PlanSize};
 use flin_sim::report::Report;
-use flin_sim::run::{Outcome, run};
+use flin_sim::run::{RunOutcome, run};
 use flin_sim::shrink::shrink;
 use tikv_jemallocator::Jemalloc;
 
@@ -130,7 +130,7 @@ fn replay(options: &Replay) -> ExitCode {
     ExitCode::from(u8::from(!outcome.violations.is_empty()))
 }
 
-fn print_trace(outcome: &Outcome) {
+fn print_trace(outcome: &RunOutcome) {
     let plan = &outcome.plan;
     print_line!(
         "seed {}: {} initial members on {} machines, {} partitions, {} clients, {} workers, {} \

@@ -5,7 +5,7 @@ use std::time::Duration;
 use flin_groups::clock::{Clock, within};
 use flin_membership::join::Applicant;
 use flin_membership::network::{Network, Seeds};
-use flin_membership::repair::prove_spare;
+use flin_membership::repair::prove_redundant;
 use flin_proto::peer::{JoinRequest, JoinResponse};
 use flin_storage::ids::NodeId;
 use tokio::sync::oneshot;
@@ -66,7 +66,7 @@ impl Caller {
     /// Retries until the cluster proves that it does not need this node's data, and then requests
     /// that the disk be wiped.
     pub(crate) async fn repair(self) {
-        while prove_spare(&self, &self.disk.machine_id.node_name()).await.is_err() {
+        while prove_redundant(&self, &self.disk.machine_id.node_name()).await.is_err() {
             self.time.sleep(PAUSE_US).await;
         }
         self.control_plane.request_wipe(self.disk);

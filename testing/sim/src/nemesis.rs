@@ -229,7 +229,7 @@ impl Simulator {
             FaultEnd::NextTransfer { machine_id, steps, away } => {
                 let away = away && !self.healed && steps > 0;
                 if let Some(process) = self.running_process(machine_id) {
-                    process.groups.tell(Input::StepDown { undo: !away });
+                    process.groups.send(Input::StepDown { undo: !away });
                     self.after_step(machine_id);
                 }
                 if steps > 0 && !self.healed {

@@ -7,7 +7,7 @@ use crate::coverage::Coverage;
 use crate::fault::Role;
 use crate::invariants::Counts;
 use crate::plan::PlanSize;
-use crate::run::Outcome;
+use crate::run::RunOutcome;
 use crate::workload::commit_faults::CommitCoverage;
 
 /// The aggregated results of many runs.
@@ -42,7 +42,7 @@ impl Report {
     }
 
     /// Adds a run's outcome to the totals.
-    pub fn add(&mut self, outcome: &Outcome) {
+    pub fn add(&mut self, outcome: &RunOutcome) {
         self.seeds += 1;
         self.failed += u64::from(!outcome.violations.is_empty());
         self.operations += outcome.history.len() as u64;

@@ -186,7 +186,7 @@ impl Simulator {
         for (_, (_, reply)) in lost {
             let _ = reply.send(Err(Lost::Sent));
         }
-        process.groups.tell(Input::Unreachable(peer));
+        process.groups.send(Input::Unreachable(peer));
         self.after_step(id.machine);
     }
 
@@ -220,7 +220,7 @@ impl Simulator {
             budget_bytes,
         ) {
             Ok(None) => {}
-            Ok(Some(durable)) => drop(process.groups.tell(Input::Durable(durable))),
+            Ok(Some(durable)) => drop(process.groups.send(Input::Durable(durable))),
             Err(error) => return self.fail(id.machine, &Fatal::Engine(error)),
         }
 

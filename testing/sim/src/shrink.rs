@@ -2,11 +2,11 @@
 //! easier to understand.
 
 use crate::plan::Plan;
-use crate::run::{Outcome, run};
+use crate::run::{RunOutcome, run};
 
 /// Returns the outcome of the smallest failing plan that was found. Each shrinking step costs one
 /// run, and at most `runs_max` runs are made.
-pub fn shrink(failed: Outcome, runs_max: u32) -> Outcome {
+pub fn shrink(failed: RunOutcome, runs_max: u32) -> RunOutcome {
     let mut search = Search { best: failed, runs: runs_max };
     search.fewer_faults();
     search.fewer_operations();
@@ -15,7 +15,7 @@ pub fn shrink(failed: Outcome, runs_max: u32) -> Outcome {
 }
 
 struct Search {
-    best: Outcome,
+    best: RunOutcome,
     runs: u32,
 }
 

@@ -154,7 +154,7 @@ impl Simulator {
             if has_no_room {
                 let message = identity.message.clone();
                 let done = oneshot::channel().0;
-                process.groups.tell(Input::MakeRoom { message, done });
+                process.groups.send(Input::MakeRoom { message, done });
             }
             let staging = Some(Incoming::begin(&*process.engine, identity)?);
             process.incoming_snapshots.insert(group, IncomingSnapshot { transfer, staging });
@@ -188,7 +188,7 @@ impl Simulator {
         let node = process.node;
         let TransferIdentity { sender, message, .. } = identity;
         let (done, decided) = oneshot::channel();
-        process.groups.tell(Input::Staged { message, content, done });
+        process.groups.send(Input::Staged { message, content, done });
 
         let outgoing = process.outgoing.clone();
         spawner.spawn(Owner::Process(machine_id), async move {
@@ -213,7 +213,7 @@ impl Simulator {
         let Some(snapshot) = process.outgoing_snapshots.remove(&transfer) else { return };
         let Transfer { id, node: to, message, .. } = snapshot.transfer;
         let result = if delivered { Ok(()) } else { Err("it was refused or broke off".to_owned()) };
-        process.groups.tell(Input::SnapshotSent { group: message.group, transfer: id, result });
+        process.groups.send(Input::SnapshotSent { group: message.group, transfer: id, result });
         if delivered {
             self.invariants.counts.snapshots += 1;
         }

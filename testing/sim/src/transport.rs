@@ -42,12 +42,12 @@ impl Simulator {
         }
 
         match payload {
-            Payload::Raft(messages) => drop(process.groups.tell(Input::Messages(messages))),
+            Payload::Raft(messages) => drop(process.groups.send(Input::Messages(messages))),
             Payload::Report(report) => {
                 process.clock.observe(from, report.clock_ms);
                 process.cluster_view.apply_report(&report, clock_ms);
                 let leaving = report.leaving;
-                process.groups.tell(Input::Leaving { node: from, leaving });
+                process.groups.send(Input::Leaving { node: from, leaving });
             }
             Payload::Request { id, group, operations } => {
                 self.invariants.counts.forwarded +=
@@ -127,7 +127,7 @@ impl Simulator {
             if let Some(removal_reason) = state.removal_reason(node) {
                 return self.retire(machine_id, node, removal_reason);
             }
-            process.groups.tell(Input::Cluster(state.clone()));
+            process.groups.send(Input::Cluster(state.clone()));
             if state.meta.iter().any(|placement| placement.node == node) {
                 let now_us = self.time.now_us();
                 for to in peers(&state, node) {

@@ -9,7 +9,7 @@ use crate::confirmation::Confirmation;
 use crate::connection::Connection;
 use crate::data::Data;
 use crate::failure::{Failure, Result};
-use crate::output::{Format, Printable, columns, known, or_none, print};
+use crate::output::{Format, Printable, columns, non_empty, or_none, print};
 use crate::topic::StartPosition;
 use crate::units::seconds;
 
@@ -65,7 +65,7 @@ pub(crate) async fn run(connection: &Connection, format: Format, task: Task) -> 
             };
             let request = SeekGroupRequest { topic: group.topic.0, group: group.group, start };
             let group = connection.answer(streams.seek_group(request).await)?;
-            print(&Group::of(group), format)
+            print(&ConsumerGroup::of(group), format)
         }
         Task::Delete { group, confirmation } => {
             group.find(connection).await?;
@@ -77,14 +77,14 @@ pub(crate) async fn run(connection: &Connection, format: Format, task: Task) -> 
     }
 }
 
-async fn groups(connection: &Connection, topic: &Data) -> Result<Vec<Group>> {
+async fn groups(connection: &Connection, topic: &Data) -> Result<Vec<ConsumerGroup>> {
     let request = TopicRequest { name: topic.0.clone() };
     let groups = connection.answer(connection.streams().list_groups(request).await)?.groups;
-    Ok(groups.into_iter().map(Group::of).collect())
+    Ok(groups.into_iter().map(ConsumerGroup::of).collect())
 }
 
 impl GroupName {
-    async fn find(&self, connection: &Connection) -> Result<Group> {
+    async fn find(&self, connection: &Connection) -> Result<ConsumerGroup> {
         let groups = groups(connection, &self.topic).await?;
         let missing =
             || Failure::Invalid(format!("`{}` has no group `{}`", self.topic, self.group));
@@ -93,7 +93,7 @@ impl GroupName {
 }
 
 #[derive(Debug, Serialize)]
-struct Group {
+struct ConsumerGroup {
     name: String,
     /// The number of entries that the group has not read yet.
     lag: u64,
@@ -109,21 +109,21 @@ struct Shard {
     lag: u64,
 }
 
-impl Group {
-    fn of(group: TopicGroup) -> Group {
+impl ConsumerGroup {
+    fn of(group: TopicGroup) -> ConsumerGroup {
         let shards = group.shards.into_iter().map(|shard| Shard {
             shard: shard.shard,
-            owner: known(shard.owner),
-            position: known(shard.position),
+            owner: non_empty(shard.owner),
+            position: non_empty(shard.position),
             lag: shard.lag,
         });
         let shards: Vec<_> = shards.collect();
         let lag = shards.iter().map(|shard| shard.lag).sum();
-        Group { name: group.name, lag, members: group.members, shards }
+        ConsumerGroup { name: group.name, lag, members: group.members, shards }
     }
 }
 
-impl Printable for Group {
+impl Printable for ConsumerGroup {
     fn table(&self) -> String {
         let members = self.members.iter().map(|member| {
             let Member { name, shards, idle_ms } = member;
@@ -140,7 +140,7 @@ impl Printable for Group {
     }
 }
 
-impl Printable for Vec<Group> {
+impl Printable for Vec<ConsumerGroup> {
     fn table(&self) -> String {
         let rows = self.iter().map(|group| {
             vec![group.name.clone(), group.members.len().to_string(), group.lag.to_string()]

@@ -147,7 +147,7 @@ impl Scan {
     async fn run(self, connection: &Connection, format: Format) -> Result<()> {
         let mut keys = connection.keys();
         let prefix = self.prefix.map(|prefix| prefix.0).unwrap_or_default();
-        let to = end_of(&prefix);
+        let to = prefix_end(&prefix);
         let mut from = Some(prefix);
         let mut left = self.count.unwrap_or(u64::MAX);
 
@@ -173,7 +173,7 @@ impl Scan {
 
 /// Returns the first key after all keys that start with `prefix`, or an empty key if there is no
 /// such key.
-fn end_of(prefix: &[u8]) -> Bytes {
+fn prefix_end(prefix: &[u8]) -> Bytes {
     let mut end = prefix.to_vec();
     while end.pop_if(|last| *last == u8::MAX).is_some() {}
     if let Some(last) = end.last_mut() {
@@ -228,7 +228,7 @@ mod tests {
         let rows: [(&[u8], &[u8]); 4] =
             [(b"user:", b"user;"), (b"", b""), (b"a\xff\xff", b"b"), (b"\xff", b"")];
         for (prefix, end) in rows {
-            assert_eq!(end_of(prefix), end);
+            assert_eq!(prefix_end(prefix), end);
         }
     }
 

@@ -14,7 +14,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::connection::Target;
 use crate::failure::{Failure, Result};
-use crate::output::{Format, Printable, facts, print};
+use crate::output::{Format, Printable, key_value_table, print};
 use crate::progress::ProgressLine;
 use crate::redis_url::RedisUrl;
 use crate::units::{bytes, counted, seconds};
@@ -291,7 +291,7 @@ struct Report {
 
 impl Printable for Report {
     fn table(&self) -> String {
-        facts(&[
+        key_value_table(&[
             ("Keys", format!("{} ({})", self.keys, bytes(self.bytes))),
             ("Libraries", self.libraries.to_string()),
             ("Replayed writes", self.writes.to_string()),

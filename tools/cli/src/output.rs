@@ -111,7 +111,7 @@ pub(crate) fn columns(
 }
 
 /// Renders name/value pairs, one per line, with the values aligned.
-pub(crate) fn facts(facts: &[(&str, String)]) -> String {
+pub(crate) fn key_value_table(facts: &[(&str, String)]) -> String {
     let width = facts.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
     facts.iter().map(|(name, fact)| format!("{name:width$}  {fact}\n")).collect()
 }
@@ -120,7 +120,7 @@ pub(crate) fn facts(facts: &[(&str, String)]) -> String {
 pub(crate) const NONE: &str = "-";
 
 /// Converts an empty string, which nodes use for a missing value, to `None`.
-pub(crate) fn known(text: String) -> Option<String> {
+pub(crate) fn non_empty(text: String) -> Option<String> {
     Some(text).filter(|text| !text.is_empty())
 }
 
@@ -160,7 +160,7 @@ mod tests {
 
     #[test]
     fn facts_are_aligned() {
-        let text = facts(&[("Id", "7".into()), ("Leader", "2".into())]);
+        let text = key_value_table(&[("Id", "7".into()), ("Leader", "2".into())]);
         assert_eq!(text, "Id      7\nLeader  2\n");
     }
 }

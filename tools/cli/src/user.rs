@@ -11,7 +11,9 @@ use serde::Serialize;
 
 use crate::connection::{Connection, password_of_file};
 use crate::failure::{Failure, Result};
-use crate::output::{Count, Format, Printable, columns, facts, known, or_none, print};
+use crate::output::{
+    Count, Format, Printable, columns, key_value_table, non_empty, or_none, print,
+};
 
 /// The subcommands of `flin user`.
 #[derive(Debug, Subcommand)]
@@ -158,7 +160,7 @@ fn generate() -> Result<String> {
 impl From<admin::User> for User {
     fn from(user: admin::User) -> User {
         let admin::User { name, enabled, rules, passwords, managed_by } = user;
-        User { name, enabled, passwords, managed_by: known(managed_by), rules, password: None }
+        User { name, enabled, passwords, managed_by: non_empty(managed_by), rules, password: None }
     }
 }
 
@@ -174,7 +176,7 @@ impl Printable for User {
     fn table(&self) -> String {
         let names = ["user", "state", "passwords", "managed by", "rules", "new password"];
         let cells = self.cells().into_iter().chain(self.password.clone());
-        facts(&names.into_iter().zip(cells).collect::<Vec<_>>())
+        key_value_table(&names.into_iter().zip(cells).collect::<Vec<_>>())
     }
 }
 

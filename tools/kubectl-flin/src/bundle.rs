@@ -18,15 +18,14 @@ const OWNED: [&str; 5] =
 
 /// Writes the bundle. A bundle is most needed when something is broken, so if a part cannot be
 /// read, its file contains the error instead.
-pub(crate) fn write(cluster: &Cluster, folder: Option<PathBuf>) -> Result<String> {
+pub(crate) fn write(cluster: &Cluster, dir: Option<PathBuf>) -> Result<String> {
     let time = Timestamp::now().strftime("%Y%m%d-%H%M%S");
-    let folder = folder.unwrap_or_else(|| format!("flin-{}-{time}", cluster.name).into());
-    fs::create_dir(&folder)
-        .with_context(|| format!("create the new directory {}", folder.display()))?;
+    let dir = dir.unwrap_or_else(|| format!("flin-{}-{time}", cluster.name).into());
+    fs::create_dir(&dir).with_context(|| format!("create the new directory {}", dir.display()))?;
     let mut summary = format!(
         "Wrote {}. Logs may contain the names of keys and users: review them before you share \
          them.",
-        folder.display()
+        dir.display()
     );
 
     for (file, content) in files(cluster) {
@@ -34,7 +33,7 @@ pub(crate) fn write(cluster: &Cluster, folder: Option<PathBuf>) -> Result<String
             summary += &format!("\n{file} is incomplete: {error:#}");
             format!("{error:#}")
         });
-        fs::write(folder.join(&file), redact::urls(&content) + "\n")
+        fs::write(dir.join(&file), redact::urls(&content) + "\n")
             .with_context(|| format!("write {file}"))?;
     }
     Ok(summary)

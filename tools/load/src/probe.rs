@@ -29,7 +29,7 @@ pub(crate) fn probe(plan: &Plan) -> Result<Topology, LoadError> {
         let mut connection = BlockingConnection::open(&topology, server, plan)?;
         if plan.cluster {
             let answer = connection.request(&["CLUSTER", "SLOTS"])?;
-            let message = match topology.learn(&answer, server) {
+            let message = match topology.update_from_slots(&answer, server) {
                 Ok(()) if topology.leaders().is_empty() => "no slot has a leader".into(),
                 Ok(()) => break,
                 Err(message) => message,

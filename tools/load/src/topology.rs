@@ -39,7 +39,7 @@ impl Topology {
     ///
     /// # Errors
     /// Returns the reason that the response is invalid.
-    pub(crate) fn learn(&mut self, answer: &Value, asked: usize) -> Result<(), String> {
+    pub(crate) fn update_from_slots(&mut self, answer: &Value, asked: usize) -> Result<(), String> {
         let asked = self.servers[asked].name.clone();
         let ranges = ranges(answer, &asked).ok_or_else(|| match answer {
             Value::Error(message) => message.to_string(),
@@ -170,17 +170,19 @@ mod tests {
 
         let answer =
             Value::Array(vec![range(0, 9_999, "", 1), range(10_000, 16_383, "127.0.0.2", 2)]);
-        topology.learn(&answer, 0).unwrap();
+        topology.update_from_slots(&answer, 0).unwrap();
         assert_eq!([topology.leads(0, b"foo"), topology.leads(1, b"foo")], [false, true]);
         assert_eq!(topology.name(1), "127.0.0.2:2");
 
         let answer = Value::Array(vec![range(0, 16_383, "127.0.0.2", 2)]);
-        topology.learn(&answer, 0).unwrap();
+        topology.update_from_slots(&answer, 0).unwrap();
         assert_eq!(topology.leaders(), [1]);
 
         let rejection = Value::error("ERR This instance has cluster support disabled");
-        assert!(topology.learn(&rejection, 0).unwrap_err().contains("disabled"));
-        assert!(topology.learn(&Value::Array(vec![range(0, 16_384, "a", 1)]), 0).is_err());
+        assert!(topology.update_from_slots(&rejection, 0).unwrap_err().contains("disabled"));
+        assert!(
+            topology.update_from_slots(&Value::Array(vec![range(0, 16_384, "a", 1)]), 0).is_err()
+        );
     }
 
     #[test]

@@ -24,7 +24,7 @@ const TIMER: Token = Token(usize::MAX - 1);
 /// How often connections are checked for timeouts, reconnects and topology changes.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(100);
 /// The timeout for establishing all connections.
-const CONNECT_TIME: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A stage's counts of responses, slow responses and errors, summed across all threads.
 pub(crate) type StageProgress = [AtomicU64; 3];
@@ -85,7 +85,7 @@ impl<'a> Worker<'a> {
             connection.open(self.poll.registry(), &mut self.workload);
         }
 
-        let deadline_ns = CONNECT_TIME.as_nanos() as u64;
+        let deadline_ns = CONNECT_TIMEOUT.as_nanos() as u64;
         while self.connections.iter().any(|connection| !connection.is_ready()) {
             if self.workload.now_ns() > deadline_ns {
                 let made =
@@ -151,7 +151,9 @@ impl<'a> Worker<'a> {
         let idle_ns = self.workload.now_ns().saturating_sub(self.workload.sent_ns);
         let is_stuck = !self.workload.is_timed() && idle_ns > idle_max_ns;
         is_stuck
-            || self.workload.is_sent(self.connections.iter().map(|connection| connection.server))
+            || self
+                .workload
+                .is_done_sending(self.connections.iter().map(|connection| connection.server))
     }
 
     /// Waits for the next events and handles them.

@@ -98,7 +98,7 @@ impl<'a> Workload<'a> {
     }
 
     /// Returns whether the connections to `servers` have no more requests to send in this stage.
-    pub(crate) fn is_sent(&self, mut servers: impl Iterator<Item = usize>) -> bool {
+    pub(crate) fn is_done_sending(&self, mut servers: impl Iterator<Item = usize>) -> bool {
         let filled = |server| {
             self.keys.get(self.chooser_index(server)).is_some_and(KeyChooser::is_exhausted)
         };
@@ -150,7 +150,7 @@ impl<'a> Workload<'a> {
         match (request.operation, reply) {
             (Operation::ClusterSlots(server), Reply::Other(answer)) => {
                 // If the response is invalid, request the topology again.
-                self.topology_is_stale = self.topology.learn(&answer, server).is_err();
+                self.topology_is_stale = self.topology.update_from_slots(&answer, server).is_err();
             }
             (Operation::ClusterSlots(_), _) => self.topology_is_stale = true,
             (operation, Reply::Other(Value::Error(text))) => {

@@ -254,6 +254,6 @@ pub(crate) fn is_forbidden(reason: &str) -> bool {
 
 /// Returns whether an error is specific to one key, as opposed to a full disk or missing
 /// permissions.
-pub(crate) fn concerns_key(reason: &str) -> bool {
+pub(crate) fn is_key_error(reason: &str) -> bool {
     ["ERR ", "WRONGTYPE ", "NOGROUP ", "BUSYGROUP "].iter().any(|code| reason.starts_with(code))
 }

@@ -84,9 +84,9 @@ pub fn export_file(source: &Endpoint, target: &FileTarget, monitor: &Monitor) ->
 
     let mut client = Client::connect(source)?.require_single()?;
     let path = std::path::absolute(path).map_err(Error::File)?;
-    let folder = path.parent().unwrap_or(&path);
+    let dir = path.parent().unwrap_or(&path);
     let partial =
-        tempfile::NamedTempFile::with_prefix_in("partial-export-", folder).map_err(Error::File)?;
+        tempfile::NamedTempFile::with_prefix_in("partial-export-", dir).map_err(Error::File)?;
 
     monitor.update(|progress| progress.stage = Stage::Copying);
     let ledger = write(&mut client, partial.as_file(), target, monitor)?;
@@ -97,7 +97,7 @@ pub fn export_file(source: &Endpoint, target: &FileTarget, monitor: &Monitor) ->
     }
 
     partial.persist(&path).map_err(|failure| Error::File(failure.error))?;
-    File::open(folder).and_then(|folder| folder.sync_all()).map_err(Error::File)
+    File::open(dir).and_then(|dir| dir.sync_all()).map_err(Error::File)
 }
 
 /// Writes all data to `file`. Returns the ledger of the keys that were read, which is empty unless

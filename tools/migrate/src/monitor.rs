@@ -66,7 +66,7 @@ pub enum Notice {
     NotCompared(String),
     /// The source user lacks these permissions, which later writes may require.
     #[error("the import may fail later or be incomplete, because {0}")]
-    LacksRights(String),
+    LacksPermissions(String),
 }
 
 /// The current stage of a migration.

@@ -11,7 +11,7 @@ use crate::source::health::Health;
 use crate::source::replication::Replica;
 use crate::source::scan::read_libraries;
 use crate::source::shards::{Shard, shards};
-use crate::source::{Method, read_all, rights};
+use crate::source::{Method, permissions, read_all};
 use crate::threads::in_parallel;
 
 /// Copies all keys and functions from a server, or from all shards of its Redis Cluster.
@@ -24,7 +24,7 @@ pub fn copy_server(
     method: Method,
     monitor: &Monitor,
 ) -> Result {
-    rights::require(source, method)?;
+    permissions::require(source, method)?;
     let mut client = Client::connect(source)?;
     target.check()?;
     target.check_libraries(|emit| read_libraries(&mut client, emit))?;
@@ -38,10 +38,10 @@ pub fn copy_server(
     let mut healths = Vec::new();
     for source in &sources {
         // Each shard has its own users.
-        rights::require(source, method)?;
+        permissions::require(source, method)?;
         let mut client = Client::connect(source)?;
         if method == Method::Follow {
-            rights::warn_follower(&mut client, monitor);
+            permissions::warn_follower(&mut client, monitor);
         }
         // Check every shard for resharding, because only the two shards involved know that a slot
         // is migrating.
@@ -123,7 +123,7 @@ fn copy_once(
                 Err(Error::NoReplication(reason)) => monitor.notify(Notice::Scanning(reason)),
                 result => return result,
             }
-            rights::require(source, Method::Scan)?;
+            permissions::require(source, Method::Scan)?;
         }
         read_all(&mut Client::lazy(source), &mut emit)
     })?;

@@ -27,10 +27,10 @@ struct ScenarioFile {
 
 impl Scenario {
     /// Reads the named scenario files, or all files if `names` is empty.
-    pub(super) fn read(folder: &Path, names: &[String]) -> Result<Self> {
-        let names = if names.is_empty() { all(folder)? } else { names.to_vec() };
+    pub(super) fn read(dir: &Path, names: &[String]) -> Result<Self> {
+        let names = if names.is_empty() { all(dir)? } else { names.to_vec() };
         let chapter = |name: &String| {
-            let path = folder.join(format!("{name}.json"));
+            let path = dir.join(format!("{name}.json"));
             let text = std::fs::read(&path).with_context(|| format!("read {}", path.display()))?;
             serde_json::from_slice(&text).with_context(|| format!("understand {}", path.display()))
         };
@@ -58,9 +58,8 @@ impl Scenario {
 }
 
 /// Returns the sorted names of all scenario files.
-fn all(folder: &Path) -> Result<Vec<String>> {
-    let entries =
-        std::fs::read_dir(folder).with_context(|| format!("list {}", folder.display()))?;
+fn all(dir: &Path) -> Result<Vec<String>> {
+    let entries = std::fs::read_dir(dir).with_context(|| format!("list {}", dir.display()))?;
     let files = entries.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
     let name = |file: &std::path::PathBuf| {
         file.file_stem().map(|name| name.to_string_lossy().into_owned())
@@ -68,7 +67,7 @@ fn all(folder: &Path) -> Result<Vec<String>> {
     let mut names: Vec<String> = files.iter().filter_map(name).collect();
     names.sort();
     if names.is_empty() {
-        bail!("{} has no files", folder.display());
+        bail!("{} has no files", dir.display());
     }
     Ok(names)
 }
@@ -98,8 +97,8 @@ mod tests {
 
     #[test]
     fn every_step_has_one_expectation() {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../e2e/clients/scenario");
-        let Scenario(chapters) = Scenario::read(&folder, &[]).unwrap();
+        let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../e2e/clients/scenario");
+        let Scenario(chapters) = Scenario::read(&dir, &[]).unwrap();
         for step in chapters.iter().flat_map(|chapter| &chapter.steps) {
             let expectations = ["is", "has", "holds", "between", "fails", "wait"];
             let count = expectations.iter().filter(|name| step.contains_key(**name)).count();

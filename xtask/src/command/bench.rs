@@ -114,7 +114,7 @@ pub(crate) struct Options {
 }
 
 pub(crate) fn bench(workspace: &Workspace, options: Options) -> Result<()> {
-    refuse_unknown(&options.peers, options.local)?;
+    check_peer_names(&options.peers, options.local)?;
     let progress = Progress::start(workspace);
     let bench = if options.kind {
         super::up::bring_up_for_tests(workspace, &progress, Profile::Shipped)?;
@@ -131,15 +131,15 @@ pub(crate) fn bench(workspace: &Workspace, options: Options) -> Result<()> {
 /// The results are written to the cache and do not replace the published results, so the test build
 /// of the nodes is good enough.
 pub(super) fn stage(workspace: &Workspace, step: &Step) -> Result<()> {
-    let folder = workspace.cache.join("benchmarks");
-    fs::create_dir_all(&folder).with_context(|| format!("make {}", folder.display()))?;
-    let options = Options::brief(folder.join("kind.json"));
+    let dir = workspace.cache.join("benchmarks");
+    fs::create_dir_all(&dir).with_context(|| format!("make {}", dir.display()))?;
+    let options = Options::brief(dir.join("kind.json"));
     let bench = in_kind(workspace, &Progress::start(workspace), &options)?;
-    step.note(format!("the results are in {}", folder.display()));
-    bench.arg("--page").arg(folder.join("no-page.md")).logged(step.log())
+    step.note(format!("the results are in {}", dir.display()));
+    bench.arg("--page").arg(dir.join("no-page.md")).logged(step.log())
 }
 
-fn refuse_unknown(peers: &[String], local: bool) -> Result<()> {
+fn check_peer_names(peers: &[String], local: bool) -> Result<()> {
     let all = ["etcd", "nats", "rabbitmq", "kafka"];
     let (known, place) = if local { (&all[..], "--local") } else { (&all[..2], "--kind") };
     match peers.iter().find(|peer| !known.contains(&peer.as_str())) {
@@ -185,7 +185,7 @@ fn on_loopback(workspace: &Workspace, progress: &Progress, options: &Options) ->
     }
 
     progress.step("Redis 8", |step| conda::ensure(workspace, step))?;
-    let redis_8 = conda::programs(workspace).map(|folder| folder.join("redis-server"));
+    let redis_8 = conda::programs(workspace).map(|dir| dir.join("redis-server"));
     // `--local` only uses commands that Debian's older Redis also supports.
     let redis = redis_8.or_else(|| packages::redis_server().filter(|_| options.local));
     let redis = redis.with_context(|| format!("Redis 8 is missing: {}", conda::REMEDY))?;
@@ -371,7 +371,7 @@ impl Options {
     /// are in its own directory.
     fn runner(&self, workspace: &Workspace) -> PathBuf {
         let profile = if self.kind { Profile::Tested } else { Profile::Shipped };
-        profile.folder(workspace).join(E2E.name)
+        profile.dir(workspace).join(E2E.name)
     }
 
     /// Prepares the runner command for a benchmark that runs in rounds. Each measurement lasts
@@ -403,7 +403,7 @@ mod tests {
     #[test]
     fn peer_that_is_not_there_is_refused_with_the_names_of_those_that_are() {
         let check = |peer: &str, local| {
-            refuse_unknown(&["etcd".to_owned(), peer.to_owned()], local)
+            check_peer_names(&["etcd".to_owned(), peer.to_owned()], local)
                 .map_err(|error| error.to_string())
         };
         assert_eq!(check("nats", false), Ok(()));

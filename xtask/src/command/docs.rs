@@ -18,14 +18,14 @@ pub(crate) struct Options {
     /// Test these parts of the manual (comma-separated), or all parts if no value is given
     #[arg(long, value_name = "PART", value_delimiter = ',', num_args = 0..=1)]
     #[arg(default_missing_values = ["site", "commands"])]
-    test: Vec<Part>,
+    test: Vec<ManualPart>,
     #[command(flatten)]
     servers: ServerOptions,
 }
 
 /// A part of the manual that can be tested.
 #[derive(Debug, Clone, Copy, ValueEnum)]
-enum Part {
+enum ManualPart {
     /// Open the site in Chromium
     Site,
     /// Run the commands in the README and the getting-started pages
@@ -44,8 +44,8 @@ pub(crate) fn docs(workspace: &Workspace, options: &Options) -> Result<ExitCode>
     let stages = Stages::new(&progress);
     for part in &options.test {
         match part {
-            Part::Site => stages.tests("docs-site", |step| site::test(workspace, step)),
-            Part::Commands => stages
+            ManualPart::Site => stages.tests("docs-site", |step| site::test(workspace, step)),
+            ManualPart::Commands => stages
                 .tests("docs-commands", |step| commands::local(workspace, step, &options.servers)),
         };
     }

@@ -39,7 +39,7 @@ pub(crate) fn down(workspace: &Workspace, options: Options) -> Result<()> {
             names.extend(images::all_tags("etcd"));
             names.retain(|name| docker().args(["image", "inspect", name]).succeeds());
             images::remove(&names);
-            images::remove_nameless();
+            images::remove_dangling();
             step.note(names.join(" "));
             Ok(())
         })?;

@@ -69,10 +69,10 @@ pub(crate) fn fuzz(workspace: &Workspace, options: &Options) -> Result<ExitCode>
         }
     }
 
-    let folder = progress.step("fuzz targets", |step| build(workspace, step, &chosen))?;
+    let dir = progress.step("fuzz targets", |step| build(workspace, step, &chosen))?;
     let runs = on_each_core(&chosen, |target| {
         progress.step(target, |step| {
-            let stats = run_target(workspace, &folder, target, options.seconds, step.log())?;
+            let stats = run_target(workspace, &dir, target, options.seconds, step.log())?;
             step.note(stats.summary());
             Ok(())
         })
@@ -97,11 +97,11 @@ pub(crate) fn stage(
     units: Units,
 ) -> Result<Tests> {
     let chosen = targets(workspace)?;
-    let folder = build(workspace, step, &chosen)?;
+    let dir = build(workspace, step, &chosen)?;
     let runs = on_each_core(&chosen, |target| {
         units.run(target, || {
             let log = workspace.log(&format!("fuzz-{target}"));
-            run_target(workspace, &folder, target, seconds, &log).map(|_| Tests::one_passed())
+            run_target(workspace, &dir, target, seconds, &log).map(|_| Tests::one_passed())
         })
     });
 
@@ -127,9 +127,9 @@ fn cargo(workspace: &Workspace) -> Run {
 
 /// Returns the sorted names of all targets.
 fn targets(workspace: &Workspace) -> Result<Vec<String>> {
-    let folder = workspace.root.join("testing/fuzz/fuzz_targets");
+    let dir = workspace.root.join("testing/fuzz/fuzz_targets");
     let mut names = Vec::new();
-    for entry in std::fs::read_dir(&folder).with_context(|| format!("list {}", folder.display()))? {
+    for entry in std::fs::read_dir(&dir).with_context(|| format!("list {}", dir.display()))? {
         let path = entry?.path();
         if path.extension().is_some_and(|extension| extension == "rs") {
             names.extend(path.file_stem().map(|name| name.to_string_lossy().into_owned()));
@@ -174,12 +174,12 @@ fn host() -> Result<String> {
 /// Runs one target on its existing inputs, and then fuzzes from those inputs for `seconds`.
 fn run_target(
     workspace: &Workspace,
-    folder: &Path,
+    dir: &Path,
     target: &str,
     seconds: u32,
     log: &Path,
 ) -> Result<FuzzStats> {
-    let program = folder.join(target);
+    let program = dir.join(target);
     let fuzz_dir = workspace.root.join("testing/fuzz");
     let corpus = workspace.cache.join("fuzz").join(target);
     std::fs::create_dir_all(&corpus).with_context(|| format!("make {}", corpus.display()))?;
@@ -189,9 +189,9 @@ fn run_target(
         // libFuzzer writes new inputs to the first directory, and only reads the others.
         .arg(&corpus)
         .timeout(Duration::from_secs(seconds.into()) + GRACE);
-    for folder in ["corpus", "crashes"].map(|name| fuzz_dir.join(name).join(target)) {
-        if folder.is_dir() {
-            fuzzer = fuzzer.arg(folder);
+    for dir in ["corpus", "crashes"].map(|name| fuzz_dir.join(name).join(target)) {
+        if dir.is_dir() {
+            fuzzer = fuzzer.arg(dir);
         }
     }
     let dictionary = fuzz_dir.join("dictionaries").join(format!("{target}.dict"));
@@ -215,7 +215,7 @@ fn run_target(
         return Ok(FuzzStats::read(&output));
     }
 
-    let Some(input) = found_input(&output) else {
+    let Some(input) = failing_input(&output) else {
         bail!(
             "{target} exited with {status}; the end of {}:\n{}",
             log.display(),
@@ -235,10 +235,10 @@ fn run_target(
 /// Copies an input that a target failed on into `crashes`, so that it can be committed with the
 /// fix.
 fn keep(own: &Path, target: &str, input: &Path) -> Result<PathBuf> {
-    let folder = own.join("crashes").join(target);
-    std::fs::create_dir_all(&folder).with_context(|| format!("make {}", folder.display()))?;
+    let dir = own.join("crashes").join(target);
+    std::fs::create_dir_all(&dir).with_context(|| format!("make {}", dir.display()))?;
     let name = input.file_name().unwrap_or_default().to_string_lossy();
-    let kept = folder.join(name.trim_start_matches(&format!("{target}-")));
+    let kept = dir.join(name.trim_start_matches(&format!("{target}-")));
     std::fs::copy(input, &kept).with_context(|| format!("copy {}", input.display()))?;
     Ok(kept)
 }
@@ -275,7 +275,7 @@ impl FuzzStats {
 }
 
 /// Returns the path where libFuzzer saved the failing input.
-fn found_input(said: &str) -> Option<&Path> {
+fn failing_input(said: &str) -> Option<&Path> {
     let line = said.lines().rev().find_map(|line| line.split_once("Test unit written to "));
     line.map(|(_, path)| Path::new(path.trim()))
 }
@@ -312,12 +312,12 @@ artifact_prefix='/c/key-'; Test unit written to /c/key-crash-0a1b\nBase64: AA==\
         let stats = FuzzStats::read(ENDED);
         assert_eq!(stats, FuzzStats { runs: 4096, coverage: 456, inputs: 3 });
         assert_eq!(stats.summary(), "4096 runs, coverage 456, 3 new inputs");
-        assert_eq!(found_input(ENDED), None);
+        assert_eq!(failing_input(ENDED), None);
     }
 
     #[test]
     fn crash_has_its_input_and_reason() {
-        assert_eq!(found_input(CRASHED), Some(Path::new("/c/key-crash-0a1b")));
+        assert_eq!(failing_input(CRASHED), Some(Path::new("/c/key-crash-0a1b")));
         let reason = reason(CRASHED);
         assert!(reason.ends_with("attempt to add with overflow"), "{reason}");
     }
@@ -328,8 +328,8 @@ artifact_prefix='/c/key-'; Test unit written to /c/key-crash-0a1b\nBase64: AA==\
         let targets = targets(&workspace).unwrap();
         assert!(targets.len() > 10);
         for target in targets {
-            let folder = workspace.root.join("testing/fuzz/corpus").join(&target);
-            assert!(folder.read_dir().is_ok_and(|mut files| files.next().is_some()), "{target}");
+            let dir = workspace.root.join("testing/fuzz/corpus").join(&target);
+            assert!(dir.read_dir().is_ok_and(|mut files| files.next().is_some()), "{target}");
         }
     }
 }

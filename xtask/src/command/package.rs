@@ -17,27 +17,27 @@ use crate::{cargo, distribution, gotools, rocksdb};
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
     /// The output directory, which must be empty or not exist yet
-    #[arg(long, value_name = "FOLDER", default_value = "target/dist")]
+    #[arg(long, value_name = "DIR", default_value = "target/dist")]
     output: PathBuf,
     /// The architectures to build images for, separated by commas
     #[arg(long, value_enum, value_delimiter = ',', default_value = Architecture::HOST.name())]
     architecture: Vec<Architecture>,
     /// Also include the images that this command wrote on a host with a different architecture
-    #[arg(long, value_name = "FOLDER")]
+    #[arg(long, value_name = "DIR")]
     merge: Vec<PathBuf>,
     /// Use the binaries in this directory instead of building them. They must have been built from
     /// this checkout for this host's architecture
-    #[arg(long, value_name = "FOLDER", conflicts_with = "architecture")]
+    #[arg(long, value_name = "DIR", conflicts_with = "architecture")]
     programs: Option<PathBuf>,
 }
 
 pub(crate) fn package(workspace: &Workspace, options: Options) -> Result<()> {
     let progress = Progress::start(workspace);
     let output = std::path::absolute(options.output)?;
-    distribution::create_folder(&output)?;
+    distribution::create_dir(&output)?;
 
     let builds = match options.programs {
-        Some(folder) => vec![Build { architecture: Architecture::HOST, folder }],
+        Some(dir) => vec![Build { architecture: Architecture::HOST, dir }],
         None => compile(
             workspace,
             &progress,
@@ -76,10 +76,10 @@ fn compile(
         progress.step(&format!("compile RocksDB for {name}"), |step| {
             rocksdb::ensure_static(workspace, step, architecture)
         })?;
-        let folder = progress.step(&format!("compile for {name}"), |step| {
+        let dir = progress.step(&format!("compile for {name}"), |step| {
             cargo::build_optimized(workspace, step, &programs, architecture)
         })?;
-        Ok(Build { architecture, folder })
+        Ok(Build { architecture, dir })
     };
     architectures.iter().map(build).collect()
 }

@@ -64,7 +64,7 @@ pub(crate) fn record_release(workspace: &Workspace, options: &Options) -> Result
     progress.step("samples", |step| write_samples(&workspace.root, step, &checkout, &samples))?;
     checkout.remove()?;
 
-    move_version(&workspace.root, &release.version, &next)?;
+    bump_version(&workspace.root, &release.version, &next)?;
     released::append(workspace, &release)?;
     println!(
         "{} is recorded, and the workspace is at {next}. Run `cargo xtask generate`, and commit \
@@ -142,7 +142,7 @@ fn next_version(released: &str, current: &str) -> Result<String> {
 struct Sample {
     test: &'static str,
     /// The directory that holds the sample, relative to the repository root.
-    folder: &'static str,
+    dir: &'static str,
     name: String,
     /// The suffixes that are appended to `name` to form the names of the sample's files and
     /// directories.
@@ -160,7 +160,7 @@ impl Sample {
 fn samples(release: &Release) -> Vec<Sample> {
     let cluster = Sample {
         test: "new_data_have_the_content_of_stored_data",
-        folder: "node/tests/stored-data",
+        dir: "node/tests/stored-data",
         name: format!("format-{}", release.format),
         suffixes: match release.format {
             ..4 => &[".txt", ".tar.zst", "-killed.tar.zst"],
@@ -169,7 +169,7 @@ fn samples(release: &Release) -> Vec<Sample> {
     };
     let embedded = Sample {
         test: "new_databases_have_the_content_of_stored_ones",
-        folder: "crates/flin/tests/stored-data",
+        dir: "crates/flin/tests/stored-data",
         name: cluster.name.clone(),
         suffixes: &[".tar.zst"],
     };
@@ -178,7 +178,7 @@ fn samples(release: &Release) -> Vec<Sample> {
     // includes the level too.
     let backup = release.backup_format.map(|backup_format| Sample {
         test: "new_backup_is_complete",
-        folder: STORED_BACKUPS,
+        dir: STORED_BACKUPS,
         name: format!("format-{backup_format}-level-{}", release.format),
         suffixes: &["", ".txt"],
     });
@@ -193,12 +193,12 @@ fn missing_samples(root: &Path, release: &Release) -> Result<Vec<Sample>> {
     let mut missing = Vec::new();
     for sample in samples(release) {
         let (present, absent): (Vec<_>, Vec<_>) =
-            sample.files().partition(|file| root.join(sample.folder).join(file).exists());
+            sample.files().partition(|file| root.join(sample.dir).join(file).exists());
         ensure!(
             present.is_empty() || absent.is_empty(),
             "{} has {present:?} but not {absent:?}, and a sample is never overwritten; restore or \
              remove its files",
-            sample.folder
+            sample.dir
         );
         if present.is_empty() {
             missing.push(sample);
@@ -222,7 +222,7 @@ fn write_samples(root: &Path, step: &Step, checkout: &Checkout, samples: &[Sampl
         let test = checkout.cargo_test("samples").args([sample.test, "--", "--include-ignored"]);
         let test = test.env("STORED_BACKUPS", root.join(STORED_BACKUPS));
         test.env("NEW_SAMPLE", written.join(&sample.name)).logged(step.log())?;
-        run("mv").dir(&written).args(sample.files()).arg(root.join(sample.folder)).quiet()?;
+        run("mv").dir(&written).args(sample.files()).arg(root.join(sample.dir)).quiet()?;
     }
     step.note(format!("{} new", samples.len()));
     Ok(())
@@ -230,7 +230,7 @@ fn write_samples(root: &Path, step: &Step, checkout: &Checkout, samples: &[Sampl
 
 /// Replaces the released version with `next` wherever the workspace version is mentioned, and
 /// starts a changelog section for `next`.
-fn move_version(root: &Path, released: &str, next: &str) -> Result<()> {
+fn bump_version(root: &Path, released: &str, next: &str) -> Result<()> {
     for (file, before, after) in VERSION_MENTIONS {
         let [old, new] = [released, next].map(|version| format!("{before}{version}{after}"));
         edit(&root.join(file), |text| text.replace(&old, &new))?;
@@ -309,9 +309,9 @@ mod tests {
     #[test]
     fn incomplete_sample_is_refused() {
         let root = std::env::temp_dir().join(format!("flin-samples-{}", std::process::id()));
-        let folder = root.join("node/tests/stored-data");
-        fs::create_dir_all(&folder).unwrap();
-        fs::write(folder.join("format-2.txt"), "").unwrap();
+        let dir = root.join("node/tests/stored-data");
+        fs::create_dir_all(&dir).unwrap();
+        fs::write(dir.join("format-2.txt"), "").unwrap();
         let refused = missing_samples(&root, &release("0.2.0", 2));
         fs::remove_dir_all(&root).unwrap();
         assert!(refused.unwrap_err().to_string().contains("never overwritten"));

@@ -54,7 +54,7 @@ pub(crate) fn up(workspace: &Workspace, options: Options) -> Result<()> {
     }
     bring_up(workspace, &progress, Profile::Tested)?;
     println!("{:>8}  up\n", format_duration(progress.elapsed()));
-    print_what_next(workspace)
+    print_next_steps(workspace)
 }
 
 /// Ensures that an up-to-date cluster is running and serving requests.
@@ -116,10 +116,10 @@ pub(super) fn make_images(
     programs: &[Program],
     profile: Profile,
 ) -> Result<Vec<(String, String)>> {
-    let folder = profile.folder(workspace);
+    let dir = profile.dir(workspace);
     let image = |program: &Program| {
         let key = progress.step(&format!("image {}", program.name), |step| {
-            images::ensure(workspace, step, *program, &folder, &program.image(workspace))
+            images::ensure(workspace, step, *program, &dir, &program.image(workspace))
         })?;
         Ok((program.image(workspace), key))
     };
@@ -148,7 +148,7 @@ fn deploy(workspace: &Workspace, progress: &Progress, profile: Profile) -> Resul
             flincluster::restart_operator(workspace, step)?;
             step.note("restarted: its image changed");
         }
-        loaded_images::is_current_now(workspace, &operator)
+        loaded_images::mark_current(workspace, &operator)
     })?;
 
     progress.step("flincluster", |step| flincluster::apply(workspace, step))?;
@@ -156,7 +156,7 @@ fn deploy(workspace: &Workspace, progress: &Progress, profile: Profile) -> Resul
     if loaded_images::is_outdated(workspace, &node) {
         progress.step("restart nodes", |step| flincluster::restart_nodes(workspace, step))?;
         progress.step("available again", |step| flincluster::wait_available(workspace, step))?;
-        loaded_images::is_current_now(workspace, &node)?;
+        loaded_images::mark_current(workspace, &node)?;
     }
 
     progress.step("write and read a key", |step| write_and_read(workspace, step, profile))
@@ -182,7 +182,7 @@ fn write_and_read(workspace: &Workspace, step: &Step, profile: Profile) -> Resul
         client.args(["--tls", "--cacert"]).arg(&ca).args(words).output()
     };
     let flin = |words: &[&str]| {
-        let client = run(profile.folder(workspace).join("flin")).env("FLIN_PASSWORD", &password);
+        let client = run(profile.dir(workspace).join("flin")).env("FLIN_PASSWORD", &password);
         client.args(["--address", &grpc, "--ca-file"]).arg(&ca).args(words).output()
     };
 
@@ -211,7 +211,7 @@ fn ca_file(workspace: &Workspace) -> std::path::PathBuf {
     workspace.cache.join("demo-ca.crt")
 }
 
-fn print_what_next(workspace: &Workspace) -> Result<()> {
+fn print_next_steps(workspace: &Workspace) -> Result<()> {
     let host = IpFamily::chosen()?.loopback();
     let [resp, grpc] = [RESP_PORT, GRPC_PORT].map(|port| SocketAddr::new(host, port));
     let redis = format!(

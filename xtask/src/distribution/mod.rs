@@ -35,7 +35,7 @@ pub(crate) fn write_chart(workspace: &Workspace, output: &Path) -> Result<()> {
 /// The compiled binaries for one architecture.
 pub(crate) struct Build {
     pub(crate) architecture: Architecture,
-    pub(crate) folder: PathBuf,
+    pub(crate) dir: PathBuf,
 }
 
 /// Writes an image and an SBOM of `program` for each build. `others` lists output directories from
@@ -47,14 +47,14 @@ pub(crate) fn write_image(
     others: &[PathBuf],
     output: &Path,
 ) -> Result<()> {
-    let folder = Path::new("oci").join(program.name);
-    let layout = Layout::create(output.join(&folder))?;
+    let dir = Path::new("oci").join(program.name);
+    let layout = Layout::create(output.join(&dir))?;
     let sboms = output.join("sbom");
     fs::create_dir_all(&sboms)?;
 
     let mut manifests = Vec::new();
-    for &Build { architecture, ref folder } in builds {
-        let binaries: Vec<_> = program.programs().map(|name| folder.join(name)).collect();
+    for &Build { architecture, ref dir } in builds {
+        let binaries: Vec<_> = program.programs().map(|name| dir.join(name)).collect();
         for binary in &binaries {
             ensure!(
                 rocksdb::shared_library_of(binary, architecture)?.is_none(),
@@ -72,7 +72,7 @@ pub(crate) fn write_image(
     }
 
     for other in others {
-        let imported = layout.import(&other.join(&folder), &workspace.version);
+        let imported = layout.import(&other.join(&dir), &workspace.version);
         manifests.extend(imported.with_context(|| format!("merge {}", other.display()))?);
         copy_files(&other.join("sbom"), &sboms)?;
     }
@@ -107,7 +107,7 @@ fn add_image(
 
 /// Creates the output directory. Fails if it is not empty, so that no files from an earlier release
 /// are included.
-pub(crate) fn create_folder(output: &Path) -> Result<()> {
+pub(crate) fn create_dir(output: &Path) -> Result<()> {
     fs::create_dir_all(output).with_context(|| format!("make {}", output.display()))?;
     let is_empty = fs::read_dir(output)?.next().is_none();
     ensure!(is_empty, "{} is not empty: remove it, or choose another --output", output.display());

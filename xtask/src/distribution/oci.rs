@@ -19,10 +19,10 @@ const BLOBS: &str = "blobs/sha256";
 pub(super) struct Layout(PathBuf);
 
 impl Layout {
-    pub(super) fn create(folder: PathBuf) -> Result<Self> {
-        fs::create_dir_all(folder.join(BLOBS))?;
-        fs::write(folder.join("oci-layout"), r#"{"imageLayoutVersion":"1.0.0"}"#)?;
-        Ok(Self(folder))
+    pub(super) fn create(dir: PathBuf) -> Result<Self> {
+        fs::create_dir_all(dir.join(BLOBS))?;
+        fs::write(dir.join("oci-layout"), r#"{"imageLayoutVersion":"1.0.0"}"#)?;
+        Ok(Self(dir))
     }
 
     pub(super) fn add_file(&self, media_type: &str, file: &Path) -> Result<Value> {
@@ -95,9 +95,9 @@ mod tests {
 
     #[test]
     fn only_other_architectures_of_the_same_version_are_merged() {
-        let folder = std::env::temp_dir().join(format!("flin-oci-{}", std::process::id()));
+        let dir = std::env::temp_dir().join(format!("flin-oci-{}", std::process::id()));
         let [(amd, amd_image), (arm, arm_image)] = ["amd64", "arm64"].map(|architecture| {
-            let layout = Layout::create(folder.join(architecture)).unwrap();
+            let layout = Layout::create(dir.join(architecture)).unwrap();
             let mut image = layout.add_manifest(json!(architecture), json!({})).unwrap();
             image["platform"] = json!({"architecture": architecture});
             layout.tag(layout.add_index(&[image.clone()]).unwrap(), "1.0.0").unwrap();
@@ -110,6 +110,6 @@ mod tests {
         assert!(amd.0.join("blobs").join(blob).is_file());
         assert!(amd.add_index(&[amd_image.clone(), arm_image]).is_ok());
         assert!(amd.add_index(&[amd_image.clone(), amd_image]).is_err());
-        fs::remove_dir_all(folder).unwrap();
+        fs::remove_dir_all(dir).unwrap();
     }
 }

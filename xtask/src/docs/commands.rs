@@ -121,13 +121,13 @@ fn shell(workspace: &Workspace, programs: &Path) -> Result<Run> {
 
 fn run_page(workspace: &Workspace, step: &Step, shell: Run, text: &str) -> Result<()> {
     let script = Script::parse(text)?;
-    let folder = workspace.cache.join("docs-commands");
-    fs::remove_dir_all(&folder).ok();
-    fs::create_dir_all(&folder).with_context(|| format!("make {}", folder.display()))?;
-    fs::write(folder.join("page.sh"), [include_str!("prelude.sh"), &script.commands].concat())?;
+    let dir = workspace.cache.join("docs-commands");
+    fs::remove_dir_all(&dir).ok();
+    fs::create_dir_all(&dir).with_context(|| format!("make {}", dir.display()))?;
+    fs::write(dir.join("page.sh"), [include_str!("prelude.sh"), &script.commands].concat())?;
 
-    let log = folder.join("output.log");
-    let result = shell.dir(&folder).arg("page.sh").logged(&log);
+    let log = dir.join("output.log");
+    let result = shell.dir(&dir).arg("page.sh").logged(&log);
     let output = fs::read_to_string(&log).unwrap_or_default();
     step.append(&output)?;
     result?;

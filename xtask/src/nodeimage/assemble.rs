@@ -66,8 +66,8 @@ pub(super) fn assemble(
     install_files(workspace, &root, parts, &names)?;
     arrange_units(&root)?;
 
-    for folder in ["proc", "dev"] {
-        work.bind(&format!("/{folder}"), &root.join(folder))?;
+    for dir in ["proc", "dev"] {
+        work.bind(&format!("/{dir}"), &root.join(dir))?;
     }
     for name in ["iptables", "ip6tables"] {
         let nft = format!("/usr/sbin/{name}-nft");
@@ -126,10 +126,10 @@ fn install_files(
     let files = inputs(workspace).join("node/files");
     for file in files_below(&files)? {
         let destination = root.join(file.strip_prefix(&files)?);
-        let folder = destination.parent().context("the file has no parent directory")?;
-        std::fs::create_dir_all(folder)?;
+        let dir = destination.parent().context("the file has no parent directory")?;
+        std::fs::create_dir_all(dir)?;
         // Set the mode explicitly, because a Git checkout only preserves the executable bit.
-        install(&file, &destination, if folder.ends_with("bin") { 0o755 } else { 0o644 })?;
+        install(&file, &destination, if dir.ends_with("bin") { 0o755 } else { 0o644 })?;
     }
 
     let settings = root.join("etc/containerd/config.toml");
@@ -354,8 +354,8 @@ fn link_over(target: &str, link: &Path) -> Result<()> {
     symlink(target, link).with_context(|| format!("link {}", link.display()))
 }
 
-fn remove_entries(folder: &Path, unwanted: impl Fn(&str) -> bool) -> Result<()> {
-    let Ok(entries) = std::fs::read_dir(folder) else { return Ok(()) };
+fn remove_entries(dir: &Path, unwanted: impl Fn(&str) -> bool) -> Result<()> {
+    let Ok(entries) = std::fs::read_dir(dir) else { return Ok(()) };
     for entry in entries {
         let entry = entry?;
         if !unwanted(&entry.file_name().to_string_lossy()) {

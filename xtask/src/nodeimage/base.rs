@@ -43,10 +43,10 @@ pub(super) fn ensure(workspace: &Workspace, step: &Step) -> Result<PathBuf> {
         .arg(&root)
         .logged(step.log())?;
 
-    for folder in UNUSED_DIRS {
-        let folder = root.join(folder);
-        std::fs::remove_dir_all(&folder).ok();
-        std::fs::create_dir_all(&folder)?;
+    for unused in UNUSED_DIRS {
+        let unused = root.join(unused);
+        std::fs::remove_dir_all(&unused).ok();
+        std::fs::create_dir_all(&unused)?;
     }
 
     let unfinished = work.path().join("base.tar");

@@ -41,7 +41,7 @@ impl Kubernetes {
     /// Installs the conda-forge packages, unless they are already installed. Returns whether they
     /// are available.
     pub(super) fn try_prebuilt(workspace: &Workspace, step: &Step) -> Result<bool> {
-        let prefix = prebuilt_folder(workspace)?;
+        let prefix = prebuilt_dir(workspace)?;
         let version = Versions::read(workspace)?.prebuilt.kubernetes;
         let packages = PACKAGES.map(|package| format!("{package}={version}"));
 
@@ -54,7 +54,7 @@ impl Kubernetes {
     pub(super) fn ensure(self, workspace: &Workspace, step: &Step) -> Result<PathBuf> {
         if self == Self::Prebuilt {
             step.note("from conda-forge");
-            return Ok(prebuilt_folder(workspace)?.join("bin"));
+            return Ok(prebuilt_dir(workspace)?.join("bin"));
         }
 
         programs::build_once(workspace, step, "kubernetes", |dir: &Path| {
@@ -67,7 +67,7 @@ impl Kubernetes {
     }
 }
 
-fn prebuilt_folder(workspace: &Workspace) -> Result<PathBuf> {
+fn prebuilt_dir(workspace: &Workspace) -> Result<PathBuf> {
     let version = Versions::read(workspace)?.prebuilt.kubernetes;
-    Ok(conda::prebuilt_folder(workspace, "kubernetes", &version))
+    Ok(conda::prebuilt_dir(workspace, "kubernetes", &version))
 }

@@ -127,9 +127,9 @@ impl NodeImage {
     /// Returns the directory of the Kubernetes binaries, and links its `kubectl` into our tools
     /// directory.
     fn ensure_kubernetes(&self, workspace: &Workspace, progress: &Progress) -> Result<PathBuf> {
-        let folder = progress.step("Kubernetes", |step| self.kubernetes.ensure(workspace, step))?;
-        workspace.link_tool("kubectl", &folder.join("kubectl"))?;
-        Ok(folder)
+        let dir = progress.step("Kubernetes", |step| self.kubernetes.ensure(workspace, step))?;
+        workspace.link_tool("kubectl", &dir.join("kubectl"))?;
+        Ok(dir)
     }
 
     fn load(&self, step: &Step) -> Result<()> {

@@ -37,7 +37,7 @@ impl Library {
     /// Returns the library that tests and tools link against. [`ensure`] must run first.
     pub(crate) fn chosen(workspace: &Workspace) -> Result<Self> {
         match prebuilt::installed(workspace)? {
-            Some(folder) if workspace.mode != BuildMode::Release => Ok(Self::Shared(folder)),
+            Some(dir) if workspace.mode != BuildMode::Release => Ok(Self::Shared(dir)),
             _ => Self::for_release(workspace, Architecture::HOST),
         }
     }
@@ -45,7 +45,7 @@ impl Library {
     /// Returns the library that releases and benchmarks link against. [`ensure_static`] must run
     /// first.
     pub(crate) fn for_release(workspace: &Workspace, architecture: Architecture) -> Result<Self> {
-        source::folder(workspace, architecture).map(Self::Static)
+        source::dir(workspace, architecture).map(Self::Static)
     }
 
     /// Makes `cargo` link against this library, overriding any settings in the user's environment.
@@ -57,10 +57,10 @@ impl Library {
     /// Returns the environment variables that point the build script of [`PACKAGE`] at this
     /// library.
     fn variables(&self) -> Vec<(&'static str, String)> {
-        let directory = |folder: &Path| ("ROCKSDB_LIB_DIR", folder.display().to_string());
+        let directory = |dir: &Path| ("ROCKSDB_LIB_DIR", dir.display().to_string());
         match self {
-            Self::Shared(folder) => vec![directory(folder)],
-            Self::Static(folder) => vec![directory(folder), ("ROCKSDB_STATIC", "1".to_owned())],
+            Self::Shared(dir) => vec![directory(dir)],
+            Self::Static(dir) => vec![directory(dir), ("ROCKSDB_STATIC", "1".to_owned())],
         }
     }
 
@@ -94,8 +94,8 @@ pub(crate) fn ensure(workspace: &Workspace, step: &Step) -> Result<()> {
 /// The file is stored in the library's directory, and the checkout only links to it. If the library
 /// is deleted, the link dangles, and cargo compiles RocksDB itself, as it would in a fresh clone.
 fn share_with_cargo(workspace: &Workspace, library: &Library) -> Result<()> {
-    let (Library::Shared(folder) | Library::Static(folder)) = library;
-    let config = folder.join("cargo.toml");
+    let (Library::Shared(dir) | Library::Static(dir)) = library;
+    let config = dir.join("cargo.toml");
     let unfinished = config.with_extension("unfinished");
     std::fs::write(&unfinished, library.cargo_config())
         .and_then(|()| std::fs::rename(&unfinished, &config))
@@ -147,7 +147,7 @@ fn locked_version<'a>(lock: &'a str, package: &str) -> Option<&'a str> {
 
 /// Returns the directory of [`PACKAGE`] in cargo's registry. Cargo downloads the crate if
 /// necessary.
-fn package_folder(workspace: &Workspace) -> Result<PathBuf> {
+fn package_dir(workspace: &Workspace) -> Result<PathBuf> {
     let metadata = run("cargo")
         .dir(&workspace.root)
         .args(["metadata", "--format-version", "1", "--locked"])

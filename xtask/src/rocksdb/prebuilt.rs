@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 
-use super::{library_version, package_folder};
+use super::{library_version, package_dir};
 use crate::architecture::Architecture;
 use crate::conda;
 use crate::progress::Step;
@@ -19,7 +19,7 @@ use crate::workspace::{Workspace, is_filled};
 
 /// The linker's search directory inside the conda environment. It contains only RocksDB and its C++
 /// runtime, so that the linker does not pick up any other library from conda-forge.
-const LINK_FOLDER: &str = "link";
+const LINK_DIR: &str = "link";
 
 /// The file name that the linker looks for.
 const LIBRARY: &str = "librocksdb.so";
@@ -34,7 +34,7 @@ int main(void) { return !rocksdb_options_create(); }
 ";
 
 /// The directory in a container image that holds the library and its dependencies.
-const IMAGE_FOLDER: &str = "/usr/local/lib/rocksdb";
+const IMAGE_DIR: &str = "/usr/local/lib/rocksdb";
 
 /// The headers that must be identical to the crate's copies: the C API and the version.
 const HEADERS: [&str; 2] = ["include/rocksdb/c.h", "include/rocksdb/version.h"];
@@ -42,7 +42,7 @@ const HEADERS: [&str; 2] = ["include/rocksdb/c.h", "include/rocksdb/version.h"];
 /// Returns the linker's search directory, if the library is installed.
 pub(super) fn installed(workspace: &Workspace) -> Result<Option<PathBuf>> {
     let prefix = prefix(workspace)?;
-    Ok(is_intact(&prefix).then(|| prefix.join(LINK_FOLDER)))
+    Ok(is_intact(&prefix).then(|| prefix.join(LINK_DIR)))
 }
 
 /// Returns whether the library is fully installed and still at the path in its soname, which is not
@@ -50,7 +50,7 @@ pub(super) fn installed(workspace: &Workspace) -> Result<Option<PathBuf>> {
 fn is_intact(prefix: &Path) -> bool {
     let Ok(library) = prefix.join(PATCHED_LIBRARY).canonicalize() else { return false };
 
-    let script = std::fs::read_to_string(prefix.join(LINK_FOLDER).join(LIBRARY));
+    let script = std::fs::read_to_string(prefix.join(LINK_DIR).join(LIBRARY));
     let input =
         script.ok().and_then(|script| Path::new(script.split('"').nth(1)?).canonicalize().ok());
     is_filled(prefix) && input == Some(library)
@@ -70,15 +70,15 @@ pub(super) fn try_install(workspace: &Workspace, step: &Step) -> Result<bool> {
 
     Ok(conda::try_prebuilt("RocksDB", &prefix, step, || {
         conda::install(&prefix, &[&rocksdb, "patchelf"], step)?;
-        compare_headers(&prefix, &package_folder(workspace)?.join("rocksdb"))?;
+        compare_headers(&prefix, &package_dir(workspace)?.join("rocksdb"))?;
         set_soname(&prefix, step)?;
-        fill_link_folder(&prefix)?;
+        fill_link_dir(&prefix)?;
         probe(&prefix, step)
     }))
 }
 
 fn prefix(workspace: &Workspace) -> Result<PathBuf> {
-    Ok(conda::prebuilt_folder(workspace, "rocksdb", &library_version(workspace)?))
+    Ok(conda::prebuilt_dir(workspace, "rocksdb", &library_version(workspace)?))
 }
 
 /// Fails unless the installed library's headers match the headers that the crate generates its
@@ -106,19 +106,19 @@ fn set_soname(prefix: &Path, step: &Step) -> Result<()> {
         .logged(step.log())
 }
 
-/// Creates the [`LINK_FOLDER`].
+/// Creates the [`LINK_DIR`].
 ///
 /// Unlike lld, GNU ld also checks the library's dependencies. If the library were a symbolic link,
 /// ld would look for them next to the link, so a linker script refers to the library instead. The
 /// directory also provides conda-forge's C++ runtime, because the system's may be too old for that
 /// check.
-fn fill_link_folder(prefix: &Path) -> Result<()> {
-    let folder = prefix.join(LINK_FOLDER);
-    std::fs::create_dir(&folder)?;
+fn fill_link_dir(prefix: &Path) -> Result<()> {
+    let dir = prefix.join(LINK_DIR);
+    std::fs::create_dir(&dir)?;
 
     let script = format!("INPUT(\"{}\")\n", prefix.join(PATCHED_LIBRARY).display());
-    std::fs::write(folder.join(LIBRARY), script)?;
-    Ok(symlink(prefix.join("lib/libstdc++.so.6"), folder.join("libstdc++.so"))?)
+    std::fs::write(dir.join(LIBRARY), script)?;
+    Ok(symlink(prefix.join("lib/libstdc++.so.6"), dir.join("libstdc++.so"))?)
 }
 
 /// Fails unless the host can link and load the library.
@@ -128,7 +128,7 @@ fn probe(prefix: &Path, step: &Step) -> Result<()> {
     std::fs::write(&source, PROBE)?;
 
     let compile = run("cc").arg(&source).arg("-o").arg(&program);
-    let compile = compile.arg("-L").arg(prefix.join(LINK_FOLDER)).args(["-lrocksdb", "-lstdc++"]);
+    let compile = compile.arg("-L").arg(prefix.join(LINK_DIR)).args(["-lrocksdb", "-lstdc++"]);
     compile
         .logged(step.log())
         .and_then(|()| run(&program).logged(step.log()))
@@ -156,9 +156,9 @@ pub(crate) fn relocate(program: &Path, rocksdb: &Path) -> Result<&'static str> {
 
     run(prefix.join("bin/patchelf"))
         .arg("--replace-needed")
-        .args([rocksdb, &Path::new(IMAGE_FOLDER).join(name), program])
+        .args([rocksdb, &Path::new(IMAGE_DIR).join(name), program])
         .quiet()?;
-    Ok(IMAGE_FOLDER)
+    Ok(IMAGE_DIR)
 }
 
 #[cfg(test)]
@@ -173,7 +173,7 @@ mod tests {
         let install = || {
             std::fs::create_dir(prefix.join("lib"))?;
             std::fs::write(&library, "")?;
-            fill_link_folder(&prefix)
+            fill_link_dir(&prefix)
         };
         crate::workspace::fill_once(&prefix, install).unwrap();
         assert!(is_intact(&prefix));
@@ -193,11 +193,11 @@ mod tests {
     fn library_of_another_version_is_rejected() {
         let root = std::env::temp_dir().join(format!("xtask-headers-{}", std::process::id()));
         let with_version = |name: &str, version: &str| {
-            let folder = root.join(name);
-            std::fs::create_dir_all(folder.join("include/rocksdb")).unwrap();
-            std::fs::write(folder.join(HEADERS[0]), "the C API").unwrap();
-            std::fs::write(folder.join(HEADERS[1]), version).unwrap();
-            folder
+            let dir = root.join(name);
+            std::fs::create_dir_all(dir.join("include/rocksdb")).unwrap();
+            std::fs::write(dir.join(HEADERS[0]), "the C API").unwrap();
+            std::fs::write(dir.join(HEADERS[1]), version).unwrap();
+            dir
         };
         let sources = with_version("sources", "11.8.1");
 

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 
-use super::{PACKAGE, package_folder, package_version};
+use super::{PACKAGE, package_dir, package_version};
 use crate::architecture::Architecture;
 use crate::progress::Step;
 use crate::shell::run;
@@ -23,7 +23,7 @@ const SOURCE_LIST: &str = "rocksdb_lib_sources.txt";
 const UNITY_FILES: usize = 8;
 
 /// Returns the library's cache directory, whether or not the library has been compiled.
-pub(super) fn folder(workspace: &Workspace, architecture: Architecture) -> Result<PathBuf> {
+pub(super) fn dir(workspace: &Workspace, architecture: Architecture) -> Result<PathBuf> {
     let version = package_version(workspace)?;
     let features = features(workspace)?.join(",");
     let compiler =
@@ -36,7 +36,7 @@ pub(super) fn folder(workspace: &Workspace, architecture: Architecture) -> Resul
 }
 
 pub(super) fn is_compiled(workspace: &Workspace, architecture: Architecture) -> Result<bool> {
-    Ok(folder(workspace, architecture)?.join(LIBRARY).is_file())
+    Ok(dir(workspace, architecture)?.join(LIBRARY).is_file())
 }
 
 /// Returns the RocksDB features that the workspace enables. The package that compiles the library
@@ -47,8 +47,8 @@ fn features(workspace: &Workspace) -> Result<Vec<String>> {
 
 /// Compiles the library, unless it is cached.
 pub(crate) fn ensure(workspace: &Workspace, step: &Step, architecture: Architecture) -> Result<()> {
-    let folder = folder(workspace, architecture)?;
-    let library = folder.join(LIBRARY);
+    let dir = dir(workspace, architecture)?;
+    let library = dir.join(LIBRARY);
     if library.is_file() {
         step.note("cached");
         return Ok(());
@@ -75,8 +75,8 @@ pub(crate) fn ensure(workspace: &Workspace, step: &Step, architecture: Architect
     architecture.select(cargo).logged(step.log())?;
 
     let built = newest_library(&target)?;
-    std::fs::create_dir_all(&folder)?;
-    let unfinished = folder.join("unfinished");
+    std::fs::create_dir_all(&dir)?;
+    let unfinished = dir.join("unfinished");
     std::fs::copy(&built, &unfinished).with_context(|| format!("copy {}", built.display()))?;
     // Debug information would make the library 30 times larger, and slow down every link
     // accordingly.
@@ -91,7 +91,7 @@ pub(crate) fn ensure(workspace: &Workspace, step: &Step, architecture: Architect
 /// Copies the package that contains RocksDB's sources out of cargo's registry, and makes it a
 /// standalone workspace with our locked dependencies.
 fn copy_package(workspace: &Workspace, to: &Path) -> Result<()> {
-    let from = &package_folder(workspace)?;
+    let from = &package_dir(workspace)?;
     for file in files_below(from)? {
         let copy = to.join(file.strip_prefix(from)?);
         std::fs::create_dir_all(copy.parent().unwrap_or(to))?;

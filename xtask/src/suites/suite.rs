@@ -79,15 +79,15 @@ impl Suite {
         };
 
         Programs::new(workspace, GROUP, Language::Python)?.install(step)?;
-        let folder = source_folder(workspace, sdist);
+        let dir = source_dir(workspace, sdist);
         let fetch = || {
             let (package, _) = sdist.split_once("==").context("`sdist` has no version")?;
             let download = pip("download").args(["--no-deps", "--no-binary", package, sdist]);
-            download.dir(&folder).logged(step.log())?;
+            download.dir(&dir).logged(step.log())?;
             let unpack = run("tar").args(["--no-same-owner", "--strip-components=1", "-xf"]);
-            unpack.args(files_below(&folder)?).dir(&folder).logged(step.log())
+            unpack.args(files_below(&dir)?).dir(&dir).logged(step.log())
         };
-        fill_once(&folder, fetch).map(drop)
+        fill_once(&dir, fetch).map(drop)
     }
 
     /// Prepares a command that runs the tests whose full names are in `only`, or all tests if it is
@@ -98,7 +98,7 @@ impl Suite {
             None => self.go_test(workspace).arg(format!("-run=^({})$", only.join("|"))),
             Some(sdist) => Programs::new(workspace, GROUP, Language::Python)?
                 .python()
-                .dir(source_folder(workspace, sdist))
+                .dir(source_dir(workspace, sdist))
                 .args(["-c", PYTEST, "-rpfE", "--tb=short", "--timeout=120", "-o", "addopts="])
                 .args(if only.is_empty() { &self.tests } else { only }),
         };
@@ -114,6 +114,6 @@ impl Suite {
     }
 }
 
-fn source_folder(workspace: &Workspace, sdist: &str) -> PathBuf {
+fn source_dir(workspace: &Workspace, sdist: &str) -> PathBuf {
     workspace.cache.join(GROUP).join(sdist.replace("==", "-"))
 }

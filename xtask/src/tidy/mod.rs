@@ -41,8 +41,8 @@ pub(crate) fn print_cycles(root: &Path) -> Result<()> {
 /// Checks the repository, and fails with one line for each rule violation.
 pub(crate) fn check(root: &Path) -> Result<()> {
     let mut problems = Vec::new();
-    for (part, folder) in parts(root)? {
-        let manifest = std::fs::read_to_string(folder.join("Cargo.toml"))?;
+    for (part, dir) in parts(root)? {
+        let manifest = std::fs::read_to_string(dir.join("Cargo.toml"))?;
         problems.extend(imports::check_manifest(&part, &manifest)?);
     }
 
@@ -71,8 +71,8 @@ pub(crate) fn check(root: &Path) -> Result<()> {
 /// Returns every Rust file in the workspace's packages.
 fn source_files(root: &Path) -> Result<Vec<SourceFile>> {
     let mut files = Vec::new();
-    for (part, folder) in parts(root)? {
-        for path in files_below(&folder)? {
+    for (part, dir) in parts(root)? {
+        for path in files_below(&dir)? {
             let name = path.strip_prefix(root).unwrap_or(&path).to_string_lossy().into_owned();
             if name.ends_with(".rs") && !name.contains("/target/") {
                 let text = std::fs::read_to_string(&path)?;
@@ -85,18 +85,18 @@ fn source_files(root: &Path) -> Result<Vec<SourceFile>> {
 
 /// Returns the directory name and path of every package in the workspace.
 fn parts(root: &Path) -> Result<Vec<(String, std::path::PathBuf)>> {
-    let mut folders = Vec::new();
-    for parent in ["", "crates", "tools", "testing"].map(|folder| root.join(folder)) {
+    let mut dirs = Vec::new();
+    for parent in ["", "crates", "tools", "testing"].map(|dir| root.join(dir)) {
         for entry in std::fs::read_dir(&parent)? {
-            let folder = entry?.path();
-            if folder.join("Cargo.toml").is_file() {
-                let name = folder.file_name().unwrap_or_default().to_string_lossy().into_owned();
-                folders.push((name, folder));
+            let dir = entry?.path();
+            if dir.join("Cargo.toml").is_file() {
+                let name = dir.file_name().unwrap_or_default().to_string_lossy().into_owned();
+                dirs.push((name, dir));
             }
         }
     }
-    folders.sort();
-    Ok(folders)
+    dirs.sort();
+    Ok(dirs)
 }
 
 #[cfg(test)]

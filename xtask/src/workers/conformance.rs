@@ -33,7 +33,7 @@ const PATIENCE: Duration = Duration::from_secs(90);
 /// A three-node cluster, and the directory for the programs' output.
 pub(super) struct Test<'a> {
     pub(super) server: &'a Server,
-    pub(super) folder: &'a Path,
+    pub(super) dir: &'a Path,
 }
 
 /// The running programs of one language, which all append to the same output file.
@@ -52,7 +52,7 @@ impl Test<'_> {
         ask(self.server.port, &["Q.PUSH", "mails", name])?;
 
         for (example, verb) in package.language.examples().iter().zip(["sending", "billing"]) {
-            let output = self.folder.join(format!("{name}-{example}"));
+            let output = self.dir.join(format!("{name}-{example}"));
             let mut process = self.start(package.command(example), &output, example)?;
             let printed =
                 until(example, || Ok(read(&output).contains(&format!("{verb} {name}\n"))));
@@ -70,7 +70,7 @@ impl Test<'_> {
         }
 
         let closed = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
-        let errors = self.folder.join(format!("{}-alone.log", package.language.name()));
+        let errors = self.dir.join(format!("{}-alone.log", package.language.name()));
         let command = package.command("worker").env("FLIN_URL", format!("redis://{closed}"));
         let mut process = command.background(&errors)?;
         until("a warning", || Ok(process.log().to_lowercase().contains("refused")))?;
@@ -117,7 +117,7 @@ impl Test<'_> {
         ensure!(ask(port, &settings)? == "OK", "the queue was not configured");
         ask(port, &["T.CREATE", &format!("{name}-events"), "4"])?;
 
-        let output = self.folder.join(name);
+        let output = self.dir.join(name);
         let mut processes = BTreeMap::new();
         let workers = ["worker", "stopped", "killed"].map(|name| (name, "work"));
         for (process, role) in

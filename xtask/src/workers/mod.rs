@@ -24,11 +24,11 @@ pub(crate) fn stage(workspace: &Workspace, step: &Step) -> Result<Tests> {
     };
     let packages = Language::ALL.into_iter().map(install).collect::<Result<Vec<_>>>()?;
 
-    let folder = workspace.cache.join("workers/run");
-    std::fs::remove_dir_all(&folder).ok();
-    let mut server = Server::start(workspace, Kind::Flin, &options, &folder.join("data"))?;
+    let dir = workspace.cache.join("workers/run");
+    std::fs::remove_dir_all(&dir).ok();
+    let mut server = Server::start(workspace, Kind::Flin, &options, &dir.join("data"))?;
     server.use_followers();
-    let test = conformance::Test { server: &server, folder: &folder };
+    let test = conformance::Test { server: &server, dir: &dir };
 
     let page = std::fs::read_to_string(workspace.root.join("docs/build/workers.md"))?;
     let examples = packages.iter().map(|package| {

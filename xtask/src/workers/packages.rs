@@ -77,15 +77,15 @@ impl Installed {
         let cache = workspace.cache.join("workers");
         let prefix = format!("{}-", language.name());
         let key = Key::default().add(PYTHON_TOOLS.concat()).add_files(&source)?;
-        let folder = cache.join(prefix.clone() + &key.short());
-        let package = folder.join("package");
-        let programs = folder.join("programs");
-        fill_once(&folder, || {
+        let dir = cache.join(prefix.clone() + &key.short());
+        let package = dir.join("package");
+        let programs = dir.join("programs");
+        fill_once(&dir, || {
             run("cp").arg("-r").args([&source, &package]).quiet()?;
             run("cp").arg("-r").args([&source.join("examples"), &programs]).quiet()?;
             install(workspace, &package, &programs, step.log())
         })?;
-        remove_older(&cache, &prefix, &folder)?;
+        remove_older(&cache, &prefix, &dir)?;
         Ok(Self { language, programs })
     }
 
@@ -131,7 +131,7 @@ fn install_python(_: &Workspace, package: &Path, programs: &Path, log: &Path) ->
 }
 
 fn install_typescript(_: &Workspace, package: &Path, programs: &Path, log: &Path) -> Result<()> {
-    let npm = |folder, command| run("npm").dir(folder).args([command, "--no-audit", "--no-fund"]);
+    let npm = |dir, command| run("npm").dir(dir).args([command, "--no-audit", "--no-fund"]);
     npm(package, "ci").arg("--ignore-scripts").logged(log)?;
     npm(package, "run").arg("check").logged(log)?;
     npm(package, "pack").logged(log)?;

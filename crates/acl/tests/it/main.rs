@@ -15,7 +15,7 @@ fn user(rules: &str) -> User {
 /// Asserts that `rules` allow the `allowed` requests and deny the `denied` ones. Both are
 /// comma-separated lists.
 #[track_caller]
-fn assert_rights(rules: &str, allowed: &str, denied: &str) {
+fn assert_permissions(rules: &str, allowed: &str, denied: &str) {
     let user = user(rules);
     for (requests, expected) in [(allowed, true), (denied, false)] {
         for request in requests.split(", ") {
@@ -28,7 +28,7 @@ fn assert_rights(rules: &str, allowed: &str, denied: &str) {
 #[test]
 fn readers_and_writers_can_connect_and_cannot_administer() {
     for role in ["role:read ~* &*", "role:write ~* &*"] {
-        assert_rights(
+        assert_permissions(
             role,
             "hello 3, info, echo a, ping, select 1, client setinfo a b, cluster slots, command, \
              acl whoami",
@@ -41,24 +41,28 @@ fn readers_and_writers_can_connect_and_cannot_administer() {
 #[test]
 fn only_writers_change_data() {
     let writes = "set a b, del a, q.push a b, q.take a, t.publish a k f v, publish a b, sort a";
-    assert_rights("role:read ~* &*", "get a, q.peek a, t.info a, subscribe a, eval s 0", writes);
-    assert_rights("role:write ~a &a", writes, "set b a, publish b a");
+    assert_permissions(
+        "role:read ~* &*",
+        "get a, q.peek a, t.info a, subscribe a, eval s 0",
+        writes,
+    );
+    assert_permissions("role:write ~a &a", writes, "set b a, publish b a");
 }
 
 #[test]
 fn role_replaces_the_commands_before_it_and_not_the_keys() {
-    assert_rights("~a +@all role:read +incr", "get a, incr a", "set a 1, get b");
-    assert_rights("~a role:admin", "config set a b, acl setuser a", "get b");
+    assert_permissions("~a +@all role:read +incr", "get a, incr a", "set a 1, get b");
+    assert_permissions("~a role:admin", "config set a b, acl setuser a", "get b");
 }
 
 #[test]
 fn name_of_a_queue_or_topic_covers_its_shards() {
-    assert_rights(
+    assert_permissions(
         "+@all ~jobs",
         "q.take jobs[12], xrange jobs[0] - +, t.read streams jobs[1] 0",
         "get jobs[1], q.take jobs[], q.take jobs[a], q.take jobs1], q.take jobs2[1]",
     );
-    assert_rights(
+    assert_permissions(
         "+@all ~jobs",
         "xlen jobs[255], type jobs[0], exists jobs[0], watch jobs[0], eval script 1 jobs[0]",
         "xlen jobs[256], xlen jobs[20240101], xlen jobs[01], xlen jobs[+1], del jobs[0]",
@@ -67,7 +71,7 @@ fn name_of_a_queue_or_topic_covers_its_shards() {
 
 #[test]
 fn producer_cannot_read_messages() {
-    assert_rights(
+    assert_permissions(
         "+@queue +@topic %W~jobs",
         "q.push jobs a, q.len jobs, t.publish jobs k f v, t.shards jobs",
         "q.take jobs, q.pop jobs, q.peek jobs, q.dead jobs, t.read streams jobs 0",
@@ -76,26 +80,26 @@ fn producer_cannot_read_messages() {
 
 #[test]
 fn keys_in_options_are_checked() {
-    assert_rights(
+    assert_permissions(
         "+@all ~a* %W~w",
         "sort a by nosort get # store w, sort a by store alpha, set w get",
         "sort a by a*, sort_ro a get a*, sort a get get STORE b, georadius a 0 0 1 m storedist b, \
          set w 1 ifeq 2",
     );
-    assert_rights("+@all %R~*", "sort a by b* get c*", "sort a store b");
+    assert_permissions("+@all %R~*", "sort a by b* get c*", "sort a store b");
 }
 
 #[test]
 fn flush_needs_the_right_to_write_all_keys() {
     for rules in ["~a*", "~[^s]*", "~?*", "%R~*", "~a (+set ~*)"] {
-        assert_rights(&format!("+@all {rules}"), "dbsize", "flushall, flushdb async");
+        assert_permissions(&format!("+@all {rules}"), "dbsize", "flushall, flushdb async");
     }
-    assert_rights("+@all %W~*", "flushall, flushdb", "get a");
+    assert_permissions("+@all %W~*", "flushall, flushdb", "get a");
 }
 
 #[test]
 fn writes_that_return_values_need_the_right_to_read() {
-    assert_rights(
+    assert_permissions(
         "+@all %W~w ~a",
         "xclaim w g c 0 1-1 JUSTID, xautoclaim w g c 0 0 justid, zadd w 1 incr, xclaim a g c 0 \
          1-1, zadd a incr 1 m",
@@ -162,7 +166,7 @@ fn rules_of_a_user_make_the_same_user() {
     assert_eq!(User::default().with(&first.rules()).as_ref(), Ok(&first));
     assert!(first.accepts(PasswordHash::of(b"b")) && !first.accepts(PasswordHash::of(b"a")));
     assert_eq!(
-        first.rights().join(" "),
+        first.permissions().join(" "),
         "~* resetchannels &c role:read -get +select|1 -debug (%W~x) resetchannels -@all +set)"
     );
 }

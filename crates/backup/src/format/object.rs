@@ -28,7 +28,7 @@ pub(crate) fn encode(name: &str, key: Option<&Key>, payload: &[u8]) -> Result<By
 
 pub(crate) fn decode(name: &str, key: Option<&Key>, object: Bytes) -> Result<Bytes> {
     let mut object = Vec::from(object);
-    let content = checked(name, &mut object)?;
+    let content = verify_checksum(name, &mut object)?;
     let frame = match key {
         Some(key) => key
             .open(name.as_bytes(), content)
@@ -44,7 +44,7 @@ pub(crate) fn decode(name: &str, key: Option<&Key>, object: Bytes) -> Result<Byt
 
 /// Verifies the object's checksum, and returns the object without it. This does not require the
 /// key.
-pub(crate) fn checked<'a>(name: &str, object: &'a mut [u8]) -> Result<&'a mut [u8]> {
+pub(crate) fn verify_checksum<'a>(name: &str, object: &'a mut [u8]) -> Result<&'a mut [u8]> {
     match object.split_last_chunk_mut() {
         Some((content, sum)) if *sum == checksum(name, content) => Ok(content),
         _ => Err(Error::damaged(name, "its checksum is wrong")),

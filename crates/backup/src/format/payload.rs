@@ -11,7 +11,7 @@ pub(crate) const PAYLOAD_BYTES: usize = 4 << 20;
 
 /// A part of a partition's snapshot.
 #[derive(Message)]
-pub(crate) struct Part {
+pub(crate) struct SnapshotPart {
     /// The group's record. It is only set in the first part.
     #[prost(bytes = "bytes", tag = "1")]
     pub state: Bytes,

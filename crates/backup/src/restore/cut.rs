@@ -11,7 +11,7 @@ use flin_data::transaction::{Phase, TransactionId};
 use flin_storage::ids::PartitionId;
 
 use crate::error::Result;
-use crate::restore::log::{Log, Table};
+use crate::restore::log::{Log, ScratchTable};
 
 /// Moves the cut back until no partition commits a transaction that another partition prepares
 /// after the cut. This situation can arise when clocks differ.
@@ -24,7 +24,7 @@ pub(crate) fn make_consistent(log: &mut Log<'_>) -> Result<()> {
     loop {
         let known = late.len();
         for (partition, last) in log.partitions() {
-            log.steps(Table::Prepares, partition, last + 1..=u64::MAX, |_, id| {
+            log.steps(ScratchTable::Prepares, partition, last + 1..=u64::MAX, |_, id| {
                 _ = late.insert(id)
             })?;
         }
@@ -35,7 +35,7 @@ pub(crate) fn make_consistent(log: &mut Log<'_>) -> Result<()> {
         // Cut each partition before its first commit of a late transaction. This can cut off more
         // prepares, so repeat until nothing changes.
         for (partition, mut last) in log.partitions() {
-            log.steps(Table::Commits, partition, 0..=last, |index, id| {
+            log.steps(ScratchTable::Commits, partition, 0..=last, |index, id| {
                 if late.contains(&id) {
                     last = last.min(index - 1);
                 }
@@ -57,7 +57,7 @@ pub(crate) fn forgotten(
 ) -> Result<BTreeSet<TransactionId>> {
     let mut unfinished = BTreeSet::new();
     for (partition, last) in log.partitions() {
-        log.steps(Table::Commits, partition, last + 1..=u64::MAX, |_, id| {
+        log.steps(ScratchTable::Commits, partition, last + 1..=u64::MAX, |_, id| {
             _ = unfinished.insert(id)
         })?;
     }
@@ -65,7 +65,7 @@ pub(crate) fn forgotten(
     let mut forgotten = &unfinished & earlier;
     for (partition, last) in log.partitions() {
         if !unfinished.is_empty() {
-            log.steps(Table::Forgets, partition, 0..=last, |_, id| {
+            log.steps(ScratchTable::Forgets, partition, 0..=last, |_, id| {
                 forgotten.extend(unfinished.take(&id))
             })?;
         }

@@ -30,7 +30,7 @@ pub(crate) struct Log<'a> {
 /// The tables in the scratch engine, which are keyed by partition and index. One table holds the
 /// commands, and the others record the transactions that take each kind of step.
 #[derive(Clone, Copy)]
-pub(super) enum Table {
+pub(super) enum ScratchTable {
     Commands,
     Prepares,
     Commits,
@@ -53,7 +53,7 @@ impl<'a> Log<'a> {
             backup.snapshots.iter().map(|snapshot| snapshot.index_offset).fold(0, u64::max);
 
         let store = |partition: PartitionId, index: u64, encoded: Bytes| -> Result<()> {
-            scratch.put(key(Table::Commands, partition, index).into(), encoded.clone())?;
+            scratch.put(key(ScratchTable::Commands, partition, index).into(), encoded.clone())?;
             let ArchivedEntry { command, link, .. } = decode_entry(partition, encoded)?;
             let Some(Command { stamp, writes }) = command else { return Ok(()) };
 
@@ -70,8 +70,9 @@ impl<'a> Log<'a> {
             // Linked sections are cut as if they were a transaction that prepares and commits in
             // each of them.
             let id = TransactionId { started: Timestamp(0), nonce: link };
-            let linked =
-                [(Table::Prepares, id), (Table::Commits, id)].into_iter().filter(|_| link != 0);
+            let linked = [(ScratchTable::Prepares, id), (ScratchTable::Commits, id)]
+                .into_iter()
+                .filter(|_| link != 0);
             for (table, id) in writes.iter().filter_map(step).chain(linked) {
                 let id = [id.started.0, id.nonce].map(u64::to_be_bytes).concat();
                 scratch.put([key(table, partition, index), id].concat().into(), Bytes::new())?;
@@ -111,14 +112,14 @@ impl<'a> Log<'a> {
         mut visit: impl FnMut(&[u8]) -> Result<()>,
     ) -> Result<()> {
         let [from, to] = [0, self.cut[usize::from(partition.0)] + 1]
-            .map(|index| key(Table::Commands, partition, index));
+            .map(|index| key(ScratchTable::Commands, partition, index));
         self.scratch.scan(&from, &to, |_, encoded| visit(encoded))
     }
 
     /// Visits the transaction steps of one kind, along with the indexes of their entries.
     pub(super) fn steps(
         &self,
-        table: Table,
+        table: ScratchTable,
         partition: PartitionId,
         indexes: RangeInclusive<u64>,
         mut visit: impl FnMut(u64, TransactionId),
@@ -147,20 +148,20 @@ pub(crate) fn decode_entry(partition: PartitionId, encoded: Bytes) -> Result<Arc
     })
 }
 
-fn step(write: &Write) -> Option<(Table, TransactionId)> {
+fn step(write: &Write) -> Option<(ScratchTable, TransactionId)> {
     let Write::Transaction { id, write } = write else { return None };
     match write {
         step if step.participants().is_some_and(|all| all.len() > 1) => {
-            Some((Table::Prepares, *id))
+            Some((ScratchTable::Prepares, *id))
         }
-        TransactionWrite::Finish { commit: true } => Some((Table::Commits, *id)),
-        TransactionWrite::Forget { .. } => Some((Table::Forgets, *id)),
+        TransactionWrite::Finish { commit: true } => Some((ScratchTable::Commits, *id)),
+        TransactionWrite::Forget { .. } => Some((ScratchTable::Forgets, *id)),
         _ => None,
     }
 }
 
 /// Returns a table's key in the scratch engine. It cannot collide with partition keys, which never
 /// begin with 0xFF.
-fn key(table: Table, partition: PartitionId, index: u64) -> Vec<u8> {
+fn key(table: ScratchTable, partition: PartitionId, index: u64) -> Vec<u8> {
     [&[0xFF, table as u8][..], &partition.0.to_be_bytes(), &index.to_be_bytes()].concat()
 }

@@ -27,7 +27,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::error::{Error, Result};
 use crate::format::manifest::Snapshot;
-use crate::format::payload::Part;
+use crate::format::payload::SnapshotPart;
 use crate::objects::{Objects, part_path};
 use crate::progress::Progress;
 use crate::restore::ingest::Ingest;
@@ -129,7 +129,7 @@ impl Replay<'_> {
         let mut state = PartitionState::blank();
         for number in 0..snapshot.parts {
             let path = part_path(snapshot, number);
-            let part: Part = self.objects.get(&path)?;
+            let part: SnapshotPart = self.objects.get(&path)?;
             if number == 0 {
                 // Copy the record, because the state would otherwise keep the entire part in
                 // memory.

@@ -23,7 +23,7 @@ use crate::progress::Progress;
 pub(crate) struct Scratch<'a> {
     pub engine: RocksEngine,
     progress: &'a Progress,
-    _folder: TempDir,
+    _dir: TempDir,
 }
 
 impl<'a> Scratch<'a> {
@@ -40,7 +40,7 @@ impl<'a> Scratch<'a> {
         Ok(Scratch {
             engine: RocksEngine::open(directory.path(), options)?,
             progress,
-            _folder: directory,
+            _dir: directory,
         })
     }
 

@@ -10,7 +10,7 @@ use super::partitions::{FIRST, Partitions};
 use super::{Follower, logs};
 use crate::error::{Error, Result};
 use crate::format::manifest::{Manifest, Snapshot};
-use crate::format::payload::Part;
+use crate::format::payload::SnapshotPart;
 use crate::objects::{Objects, part_path};
 use crate::progress::Progress;
 
@@ -79,7 +79,7 @@ impl<'a> Follower<'a> {
         // Do not report progress. It would look like a load, during which a promotion is not
         // possible.
         let verified =
-            self.repository.decode_all(backup, objects, &self.repository.progress.unseen());
+            self.repository.decode_all(backup, objects, &self.repository.progress.detached());
         if let Some(error) = verified.as_ref().err().filter(|error| !error.is_transient()) {
             self.unreadable = Some((backup.id.clone(), error.to_string()));
         }
@@ -142,7 +142,7 @@ fn send_snapshot(
     let mut record = Vec::new();
     for number in 0..snapshot.parts {
         let path = part_path(snapshot, number);
-        let part: Part = objects.get(&path)?;
+        let part: SnapshotPart = objects.get(&path)?;
         record.extend_from_slice(&part.state);
         for page in part.pages {
             progress.add_bytes(page.len())?;

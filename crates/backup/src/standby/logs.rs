@@ -57,7 +57,7 @@ impl<'a> Backups<'a> {
 
     /// Returns the log spans that are new for `cursor`, from the cursor's backup and from later
     /// backups, oldest first.
-    pub fn news(&mut self, cursor: &Cursor) -> Result<Vec<(Manifest, LogSpan)>> {
+    pub fn new_log_spans(&mut self, cursor: &Cursor) -> Result<Vec<(Manifest, LogSpan)>> {
         self.newest_with_news = None;
         self.refresh(&cursor.cluster_id)?;
 
@@ -86,7 +86,7 @@ impl<'a> Backups<'a> {
     }
 
     /// Returns the backup from which the standby can start over if none of the latest
-    /// [news](Backups::news) continues from `cursor`.
+    /// [log spans](Backups::new_log_spans) continues from `cursor`.
     pub fn replacement(&self, cursor: &Cursor) -> Option<Manifest> {
         self.newest_with_news.clone().filter(|backup| backup.time_ms > cursor.time_ms)
     }

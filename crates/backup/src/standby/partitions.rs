@@ -78,12 +78,12 @@ impl<'a> Partitions<'a> {
 
     pub fn standby(&self, partition: PartitionId, role: Role) -> Result<Standby> {
         match role {
-            Role::Standby(standby) if standby.id != self.id => Err(overtaken()),
+            Role::Standby(standby) if standby.id != self.id => Err(standby_changed_error()),
             Role::Standby(standby) if standby.phase == StandbyPhase::Diverged => {
                 Err(Error::StandbyDiverged(partition))
             }
             Role::Standby(standby) => Ok(*standby),
-            _ => Err(overtaken()),
+            _ => Err(standby_changed_error()),
         }
     }
 }
@@ -94,6 +94,6 @@ pub(super) fn source_of(standby: &Standby) -> Result<PartitionState> {
         .map_err(|error| Error::Refused(format!("use a newer version of this tool: {error}")))
 }
 
-pub(super) fn overtaken() -> Error {
+pub(super) fn standby_changed_error() -> Error {
     Error::Unavailable("a client, another follower or a promotion has changed the standby".into())
 }

@@ -10,7 +10,7 @@ use flin_data::standby::{Role, StandbyPhase, StandbyStatus, StandbyWrite};
 use flin_data::transaction::Phase;
 
 use super::cursor::Cursor;
-use super::partitions::{FIRST, Partitions, overtaken, source_of};
+use super::partitions::{FIRST, Partitions, source_of, standby_changed_error};
 use super::{Follower, Found, Moment, OnGap, Round};
 use crate::error::{Error, Result};
 use crate::restore::cut;
@@ -130,7 +130,7 @@ fn resolve(partitions: &Partitions<'_>, cursor: &Cursor) -> Result<()> {
 fn open(partitions: &Partitions<'_>, index_offset: u64) -> Result<()> {
     let open =
         |partition| match partitions.send(partition, StandbyWrite::Open { index_offset })?.role {
-            Role::Standby(_) => Err(overtaken()),
+            Role::Standby(_) => Err(standby_changed_error()),
             _ => Ok(()),
         };
     partitions.map(|partition| if partition == FIRST { Ok(()) } else { open(partition) })?;

@@ -10,7 +10,7 @@ use prost::Message;
 
 use super::cursor::Cursor;
 use super::logs::new_checkpoints;
-use super::partitions::{FIRST, Partitions, overtaken, source_of};
+use super::partitions::{FIRST, Partitions, source_of, standby_changed_error};
 use super::{Follower, Round};
 use crate::catalog::now_ms;
 use crate::error::{Error, Result};
@@ -39,7 +39,7 @@ impl<'a> Follower<'a> {
             )));
         }
 
-        let news = self.backups.news(cursor);
+        let news = self.backups.new_log_spans(cursor);
         completed?;
 
         let mut problem = None;
@@ -113,9 +113,9 @@ impl<'a> Follower<'a> {
             StandbyWrite::Decide { round: next.round, cursor: next.encode_to_vec().into() };
         let status = partitions.send(FIRST, decide)?;
         if partitions.standby(FIRST, status.role)?.round != next.round {
-            return Err(overtaken());
+            return Err(standby_changed_error());
         }
-        let decided = Cursor::parse(status.cursor.ok_or_else(overtaken)?)?;
+        let decided = Cursor::parse(status.cursor.ok_or_else(standby_changed_error)?)?;
         self.complete(partitions, &decided, Some(cursor))?;
         self.current = Some((partitions.clone(), decided));
         Ok(Round::Advanced)
@@ -139,7 +139,7 @@ impl<'a> Follower<'a> {
                 let standby = partitions.step(partition, StandbyWrite::Apply { until })?;
                 let current = Some(source_of(&standby)?.applied.0);
                 if mem::replace(&mut index, current) == current {
-                    return Err(overtaken());
+                    return Err(standby_changed_error());
                 }
             }
             Ok(())
@@ -233,7 +233,11 @@ fn stage(
     let mut send = |piece: &[u8]| {
         let step = StandbyWrite::Stage { offset, bytes: Bytes::copy_from_slice(piece) };
         offset += piece.len() as u64;
-        if partitions.step(partition, step)?.log.end < offset { Err(overtaken()) } else { Ok(()) }
+        if partitions.step(partition, step)?.log.end < offset {
+            Err(standby_changed_error())
+        } else {
+            Ok(())
+        }
     };
 
     let mut unsent = Vec::new();

@@ -1,6 +1,6 @@
 //! The stores in which backups are kept.
 
-pub(crate) mod folder;
+pub(crate) mod directory;
 #[cfg(feature = "remote")]
 pub(crate) mod s3;
 
@@ -22,19 +22,19 @@ pub trait Store: Send + Sync {
     /// Reads an object. Returns `None` if it does not exist.
     fn get(&self, name: &str) -> Result<Option<Bytes>>;
 
-    /// Returns the last path component of each object and directory in `folder`, in no particular
+    /// Returns the last path component of each object and directory in `dir`, in no particular
     /// order. The root directory is `""`.
-    fn list(&self, folder: &str) -> Result<Vec<String>>;
+    fn list(&self, dir: &str) -> Result<Vec<String>>;
 
     /// Works like [`Store::list`] for a directory of objects, but only returns the names that sort
     /// after `after`.
-    fn list_after(&self, folder: &str, after: &str) -> Result<Vec<String>> {
-        Ok(self.list(folder)?.into_iter().filter(|name| **name > *after).collect())
+    fn list_after(&self, dir: &str, after: &str) -> Result<Vec<String>> {
+        Ok(self.list(dir)?.into_iter().filter(|name| **name > *after).collect())
     }
 
     /// Removes an object if it exists.
     fn delete(&self, name: &str) -> Result<()>;
 
     /// Removes a directory and all its contents, if it exists.
-    fn delete_folder(&self, folder: &str) -> Result<()>;
+    fn delete_dir(&self, dir: &str) -> Result<()>;
 }

@@ -122,17 +122,17 @@ impl Store for S3 {
         self.run("read", &path, object.bytes()).map(Some)
     }
 
-    fn list(&self, folder: &str) -> Result<Vec<String>> {
-        let path = self.path(folder);
+    fn list(&self, dir: &str) -> Result<Vec<String>> {
+        let path = self.path(dir);
         let listed = self.run("list", &path, self.client.list_with_delimiter(Some(&path)))?;
         let paths =
             listed.objects.iter().map(|object| &object.location).chain(&listed.common_prefixes);
         Ok(paths.filter_map(Path::filename).map(str::to_owned).collect())
     }
 
-    fn list_after(&self, folder: &str, after: &str) -> Result<Vec<String>> {
-        let path = self.path(folder);
-        let offset = self.path(&format!("{folder}/{after}"));
+    fn list_after(&self, dir: &str, after: &str) -> Result<Vec<String>> {
+        let path = self.path(dir);
+        let offset = self.path(&format!("{dir}/{after}"));
         let objects = self.client.list_with_offset(Some(&path), &offset);
         let names = objects.map_ok(|object| object.location.filename().unwrap_or("").to_owned());
         // Some servers ignore the offset.
@@ -145,8 +145,8 @@ impl Store for S3 {
         self.run("delete", &path, if_found(self.client.delete(&path))).map(drop)
     }
 
-    fn delete_folder(&self, folder: &str) -> Result<()> {
-        let path = self.path(folder);
+    fn delete_dir(&self, dir: &str) -> Result<()> {
+        let path = self.path(dir);
         let objects = self.client.list(Some(&path)).map_ok(|object| object.location).boxed();
         let deleted =
             self.client.delete_stream(objects).then(|result| if_found(future::ready(result)));

@@ -1,6 +1,6 @@
 //! Tests that a restore checks the digest of every section that contains a `Prepare`.
 
-use flin_backup::{Archiver, Error, Folder, Repository, Until};
+use flin_backup::{Archiver, DirectoryStore, Error, Repository, Until};
 use flin_data::apply::Digest;
 use flin_data::envelope::{Envelope, Section};
 use flin_data::operation::{Read, Reply, Write};
@@ -58,8 +58,8 @@ fn transaction_gives_its_digest_although_the_replay_loads_only_some_keys() {
 /// groups and paged copies.
 #[test]
 fn archive_of_a_released_cluster_gives_its_digests() {
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/recorded-archive");
-    let target = Cluster::restored(&Repository::new(Folder::new(folder)), Until::Latest);
+    let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/recorded-archive");
+    let target = Cluster::restored(&Repository::new(DirectoryStore::new(dir)), Until::Latest);
 
     // Only the last transaction in the archive writes this key.
     assert_eq!(target.read(Read::Get { key: "spread:5".into() }), Reply::Bytes("1".into()));

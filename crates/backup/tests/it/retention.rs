@@ -46,12 +46,12 @@ impl Fixture {
         self.store.open(key).prune(None, KEEP_ONE).unwrap()
     }
 
-    /// Corrupts the backup taken at `time_ms` by emptying the objects in `folder`, or by deleting
+    /// Corrupts the backup taken at `time_ms` by emptying the objects in `dir`, or by deleting
     /// them if `removes` is set.
-    fn damage(&self, time_ms: u64, folder: &str, removes: bool) {
+    fn damage(&self, time_ms: u64, dir: &str, removes: bool) {
         let objects = &mut self.store.lock().objects;
         objects.retain(|name, object| {
-            let is_hit = name.contains(&format!("/data/{time_ms}-")) && name.contains(folder);
+            let is_hit = name.contains(&format!("/data/{time_ms}-")) && name.contains(dir);
             if is_hit {
                 object.clear();
             }
@@ -78,9 +78,9 @@ fn pruning_spares_other_clusters_and_backups_that_may_be_running() {
     );
     assert_eq!(repository.prune(Some(id.clone()), retention).unwrap(), ["2"]);
 
-    let folders = store.list(&format!("{id}/data")).unwrap();
+    let dirs = store.list(&format!("{id}/data")).unwrap();
     let begun: Vec<u64> =
-        folders.iter().map(|id| id.split_once('-').unwrap().0.parse().unwrap()).collect();
+        dirs.iter().map(|id| id.split_once('-').unwrap().0.parse().unwrap()).collect();
     assert_eq!(begun, [3, WEEK_MS - 1, WEEK_MS]);
     repository.verify(&Selection::of_cluster(&other)).unwrap();
 }
@@ -107,13 +107,13 @@ fn new_backup_prunes_only_its_cluster_and_one_that_existed_prunes_nothing() {
 #[test]
 fn damaged_backups_do_not_displace_the_last_intact_one() {
     for (written, given) in [(None, None), (KEY, KEY), (KEY, None)] {
-        for folder in ["/rows/", "/log/", "/users/"] {
+        for dir in ["/rows/", "/log/", "/users/"] {
             for removes in [false, true] {
                 let fixture = Fixture::new();
                 fixture.source.lock().users = Some(Vec::new());
                 (1..=4).for_each(|time| drop(fixture.create(time, written)));
-                (3..=4).for_each(|time| fixture.damage(time, folder, removes));
-                assert_eq!(fixture.prune(given), ["1", "3"], "{given:?} {folder} {removes}");
+                (3..=4).for_each(|time| fixture.damage(time, dir, removes));
+                assert_eq!(fixture.prune(given), ["1", "3"], "{given:?} {dir} {removes}");
             }
         }
     }

@@ -40,9 +40,9 @@ impl Store for MemoryStore {
         Ok(self.lock().objects.get(name).cloned())
     }
 
-    fn list(&self, folder: &str) -> Result<Vec<String>> {
+    fn list(&self, dir: &str) -> Result<Vec<String>> {
         let child = |name: &String| {
-            name.strip_prefix(folder)?.trim_start_matches('/').split('/').next().map(str::to_owned)
+            name.strip_prefix(dir)?.trim_start_matches('/').split('/').next().map(str::to_owned)
         };
         Ok(self
             .lock()
@@ -59,8 +59,8 @@ impl Store for MemoryStore {
         Ok(())
     }
 
-    fn delete_folder(&self, folder: &str) -> Result<()> {
-        self.lock().objects.retain(|name, _| !name.starts_with(folder));
+    fn delete_dir(&self, dir: &str) -> Result<()> {
+        self.lock().objects.retain(|name, _| !name.starts_with(dir));
         Ok(())
     }
 }

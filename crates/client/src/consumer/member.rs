@@ -21,7 +21,7 @@ use crate::topic::Topic;
 
 /// The maximum interval between heartbeats. Heartbeat replies carry the shard assignments, so a
 /// membership change can take this long to take effect.
-const SHOW_EVERY: Duration = Duration::from_secs(3);
+const HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_secs(3);
 
 /// The pause after a fetch that returned entries, which lets more entries accumulate. Fetching
 /// entries one by one would cost the nodes more than the entries themselves.
@@ -84,7 +84,8 @@ impl Member {
     }
 
     async fn work(&mut self, program: &mpsc::Sender<Result<Delivery>>) -> Result<()> {
-        let mut heartbeat = interval((self.membership.session / 3).clamp(COMMIT_EVERY, SHOW_EVERY));
+        let mut heartbeat =
+            interval((self.membership.session / 3).clamp(COMMIT_EVERY, HEARTBEAT_INTERVAL_MAX));
         let mut commits = interval(COMMIT_EVERY);
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         commits.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -124,7 +125,7 @@ impl Member {
                     places.clear();
                     self.assignments.keep(found);
                 }
-                Ok(permit) = program.reserve(), if self.has_news() => {
+                Ok(permit) = program.reserve(), if self.has_delivery() => {
                     if let Some(news) = self.news() {
                         permit.send(news);
                     }
@@ -134,7 +135,7 @@ impl Member {
     }
 
     /// Returns whether there is an entry or a lost shard to pass on to the application.
-    fn has_news(&self) -> bool {
+    fn has_delivery(&self) -> bool {
         let is_member = self.heard.elapsed() < self.membership.session;
         let has_entries = is_member && self.held < HELD_MAX && self.assignments.has_waiting();
         has_entries || !self.lost.is_empty()

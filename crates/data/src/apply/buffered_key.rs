@@ -140,10 +140,10 @@ impl KeyEntry<'_> {
     pub(super) fn begin_elements(&mut self) {
         let changes = &mut self.key.element_changes;
         let ledger = &mut *self.ledger;
-        if ledger.is_kept() && ledger.is_workspace {
+        if ledger.is_enabled() && ledger.is_workspace {
             changes.clear();
         } else {
-            changes.move_to(self.name, ledger.is_kept().then(|| ledger.new_namespace()));
+            changes.move_to(self.name, ledger.is_enabled().then(|| ledger.new_namespace()));
         }
     }
 
@@ -170,7 +170,7 @@ impl KeyEntry<'_> {
     }
 
     fn set_with_version(&mut self, record: Record) -> Option<Record> {
-        if self.ledger.is_kept() {
+        if self.ledger.is_enabled() {
             self.ledger.size.replace(self.name, self.key.data_bytes(), Some(record.data_bytes()));
         }
 
@@ -193,7 +193,7 @@ impl KeyEntry<'_> {
 
     /// Removes the record with its elements, and returns it.
     pub fn remove(&mut self) -> Option<Record> {
-        if self.ledger.is_kept() {
+        if self.ledger.is_enabled() {
             self.ledger.size.replace(self.name, self.key.data_bytes(), None);
         }
 

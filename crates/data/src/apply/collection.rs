@@ -153,7 +153,8 @@ impl Collection<'_> {
     pub fn remove_existing(&mut self, element: Bytes, value_bytes: usize) {
         self.extent.count = self.extent.count.saturating_sub(1);
         if self.kind.has_members() && self.allows_format_3() {
-            self.extent.first = if self.extent.count == 0 { 0 } else { self.extent.first + 1 };
+            let tombstones = if self.extent.count == 0 { 0 } else { self.extent.tombstones() + 1 };
+            self.extent.set_tombstones(tombstones);
         }
         self.subtract_bytes(element.len() + value_bytes);
         self.change(element, None);
@@ -237,7 +238,7 @@ impl Collection<'_> {
             // Below feature level 3, the record has no version of its own, but it must still change
             // whenever its blocks do.
             if let Some(version) = version {
-                self.extent.first = if self.allows_format_3() { 0 } else { version.0 };
+                self.extent.set_version(if self.allows_format_3() { 0 } else { version.0 });
             }
         } else if keeps_last_change(self.kind) {
             if self.extent.count == 0 {
@@ -249,7 +250,7 @@ impl Collection<'_> {
                 self.metadata = metadata.into();
             }
         } else if let Some(version) = version {
-            self.extent.first = version.0;
+            self.extent.set_version(version.0);
         }
 
         if self.extent.count == 0 && self.metadata.is_empty() {

@@ -74,7 +74,7 @@ pub(crate) struct CommandState {
     /// The counter for the command's [ids](UniqueIds).
     pub ids_given: u64,
     /// Whether one of the command's writes has hit a lock.
-    pub has_met_lock: bool,
+    pub has_hit_lock: bool,
     /// Whether the command fired queue or stream timers but left some due timers unfired.
     pub has_more_timers: bool,
     /// The digest of the command's replies.
@@ -236,7 +236,8 @@ impl ApplyContext<'_> {
         kind: Kind,
     ) -> Result<Option<(Collection<'_>, UniqueIds<'_>)>> {
         let first = if self.allows_format_4() { UniqueIds::first_of(self.partition) } else { 0 };
-        let ids = UniqueIds::new(self.buffer.offset_index(), first, &mut self.command.ids_given);
+        let ids =
+            UniqueIds::new(self.buffer.index_with_offset(), first, &mut self.command.ids_given);
         let collection = self.buffer.collection(key, kind, self.state.last_time)?;
         Ok(collection.map(|collection| (collection, ids)))
     }

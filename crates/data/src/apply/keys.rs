@@ -31,7 +31,7 @@ impl ApplyContext<'_> {
         let buffer = &mut self.buffer;
         // Below feature level 3, a new key with the old name would share its namespace with the
         // renamed key.
-        if !buffer.ledger.is_kept() || buffer.ledger.is_workspace {
+        if !buffer.ledger.is_enabled() || buffer.ledger.is_workspace {
             return Err(Refusal::NotInBatch.into());
         }
 
@@ -64,7 +64,7 @@ impl ApplyContext<'_> {
                 Ok(Reply::Array(remaining.iter().map(number).collect()))
             }
             DatabaseWrite::CountBytes => {
-                if self.buffer.ledger.is_kept() {
+                if self.buffer.ledger.is_enabled() {
                     self.buffer.count_bytes()?;
                 }
                 Ok(Reply::Ok)

@@ -41,7 +41,7 @@ impl Ledger {
     pub fn begin_command(&mut self, level: FeatureLevel, index: LogIndex, keys: u64) {
         self.version = (level >= FeatureLevel::THIRD).then_some(index.0 << WRITE_BITS);
         (self.level, self.namespaces) = (level, (index, 0));
-        if !self.is_kept() {
+        if !self.is_enabled() {
             self.size = DataSize::default();
         } else if keys == 0 {
             self.size = DataSize::EMPTY;
@@ -54,7 +54,7 @@ impl Ledger {
 
     /// Returns whether the ledger is maintained, which is the case if the current command's feature
     /// level is 3 or later.
-    pub fn is_kept(&self) -> bool {
+    pub fn is_enabled(&self) -> bool {
         self.version.is_some()
     }
 

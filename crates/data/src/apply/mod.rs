@@ -235,8 +235,8 @@ impl ApplyContext<'_> {
     /// running 0.2.0 log such writes.
     pub(crate) fn next_write(&mut self, write: Write) -> Result<Reply> {
         if obeys_locks(&write) {
-            self.command.has_met_lock = self.command.has_met_lock || is_locked(self.state, &write);
-            if self.command.has_met_lock {
+            self.command.has_hit_lock = self.command.has_hit_lock || is_locked(self.state, &write);
+            if self.command.has_hit_lock {
                 return Ok(Refusal::Locked.into());
             }
         }
@@ -259,7 +259,7 @@ impl ApplyContext<'_> {
             Write::Transaction { id, write } => {
                 self.buffer.ledger.begin_write();
                 let reply = transaction::apply::apply(self, id, write)?;
-                Ok(self.digested(reply))
+                Ok(self.add_to_digest(reply))
             }
             Write::Atomic(writes) => self.batch(writes),
             Write::IfUnchanged { marks, writes } => {
@@ -298,10 +298,10 @@ impl ApplyContext<'_> {
                 | Write::Restore { write: RestoreWrite::Standby(StandbyWrite::Inquire), .. }
         );
         let reply = self.execute_with_events(write)?;
-        Ok(if is_read { reply } else { self.digested(reply) })
+        Ok(if is_read { reply } else { self.add_to_digest(reply) })
     }
 
-    fn digested(&mut self, reply: Reply) -> Reply {
+    fn add_to_digest(&mut self, reply: Reply) -> Reply {
         self.command.replies = self.command.replies.with_reply(&reply);
         reply
     }

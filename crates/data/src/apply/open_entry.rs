@@ -243,7 +243,7 @@ impl<'a> OpenEntry<'a> {
         self.writes.push(LoggedWrite { partition, bytes, is_linked: false });
 
         let reply = context.next_write(write);
-        self.is_closed |= context.command.has_met_lock;
+        self.is_closed |= context.command.has_hit_lock;
         self.is_closed |= self.apply.is_full();
         reply
     }

@@ -74,7 +74,7 @@ impl ApplyContext<'_> {
 
     /// Returns whether the partition would apply a write to unlocked keys.
     fn accepts_writes(&self) -> bool {
-        self.state.is_writable() && !self.command.has_met_lock
+        self.state.is_writable() && !self.command.has_hit_lock
     }
 
     /// Returns the record at `key` if it has type `kind` and has not expired, and the partition

@@ -189,7 +189,7 @@ impl PartitionBuffer<'_> {
         self.own.index_offset = state.restore.index_offset;
 
         self.ledger.now = state.last_time;
-        self.ledger.begin_command(level, self.offset_index(), self.key_count());
+        self.ledger.begin_command(level, self.index_with_offset(), self.key_count());
     }
 
     /// Makes every change to a collection also change its record, for the rest of this command.
@@ -200,7 +200,8 @@ impl PartitionBuffer<'_> {
     /// Returns the version that a collection of this kind gets if it is changed now, or `None` if
     /// it is not versioned.
     pub fn version_of(&self, kind: Kind) -> Option<LogIndex> {
-        (self.own.versions_all_kinds || kind.is_always_versioned()).then_some(self.offset_index())
+        (self.own.versions_all_kinds || kind.is_always_versioned())
+            .then_some(self.index_with_offset())
     }
 
     pub fn partition(&self) -> PartitionId {
@@ -213,7 +214,7 @@ impl PartitionBuffer<'_> {
 
     /// Returns the index from which ids and versions are derived: the log index plus the offset of
     /// a restore.
-    pub fn offset_index(&self) -> LogIndex {
+    pub fn index_with_offset(&self) -> LogIndex {
         LogIndex(self.own.log_index.0.wrapping_add(self.own.index_offset))
     }
 
@@ -391,7 +392,7 @@ impl PartitionBuffer<'_> {
 
         // Load the value after all if the caller needs it, or if the ledger needs a size that the
         // index does not have.
-        let needs_size = self.ledger.is_kept() && buffered.stored_length.is_none();
+        let needs_size = self.ledger.is_enabled() && buffered.stored_length.is_none();
         if buffered.without_value && (with_value || needs_size) {
             buffered.current = load(reader, partition, key, scratch)?;
             buffered.without_value = false;

@@ -117,8 +117,9 @@ impl GroupState {
     fn find(group: GroupId, get: impl Fn(&[u8]) -> Result<Option<Bytes>>) -> Result<Option<Self>> {
         if let Some(partition) = group.first_partition()
             && let Some(record) = get(&PartitionState::key(partition))?
-            && let Some(mut state) =
-                GroupState::within(PartitionState::decode(record).map_err(unreadable(group))?)
+            && let Some(mut state) = GroupState::from_partition_record(
+                PartitionState::decode(record).map_err(unreadable(group))?,
+            )
         {
             state.ownership.partitions.insert(partition);
             return Ok(Some(state));
@@ -126,7 +127,7 @@ impl GroupState {
         get(&group_key(group))?.map(GroupState::decode).transpose().map_err(unreadable(group))
     }
 
-    fn within(record: PartitionState) -> Option<GroupState> {
+    fn from_partition_record(record: PartitionState) -> Option<GroupState> {
         let PartitionState { applied, applied_term, owner, .. } = record;
         let Owner::FirstGroup(configuration) = owner else { return None };
         Some(GroupState { applied, applied_term, configuration, ..GroupState::default() })
@@ -166,7 +167,7 @@ impl GroupState {
     pub fn decode(bytes: Bytes) -> std::result::Result<GroupState, Malformed> {
         let mut input = Decoder::new(bytes.clone());
         if let Err(error) = input.version(VERSION) {
-            return GroupState::within(PartitionState::decode(bytes)?).ok_or(error);
+            return GroupState::from_partition_record(PartitionState::decode(bytes)?).ok_or(error);
         }
 
         let state = GroupState {

@@ -12,7 +12,7 @@ use flin_storage::ids::{GroupId, PARTITIONS_MAX, PartitionId, Timestamp};
 pub const HASH_BITS: u32 = 48;
 
 const HASH_BYTES: usize = 6;
-const MOMENT_BYTES: usize = 8;
+const TIMESTAMP_BYTES: usize = 8;
 /// The size of the length prefix before an element's user key. The prefix ensures that the elements
 /// of different collections are never interleaved.
 const LENGTH_BYTES: usize = 3;
@@ -108,8 +108,8 @@ impl<'a> EngineKey<'a> {
             b'P' => EngineKey::Intent(rest),
             b'R' => EngineKey::Removal(u16::from_be_bytes(rest.try_into().ok()?)),
             b'S' => EngineKey::Standby(rest),
-            b'T' => split_moment(rest).map(|(moment, key)| EngineKey::Expiry(moment, key))?,
-            b'X' => split_moment(rest).map(|(moment, key)| EngineKey::Timer(moment, key))?,
+            b'T' => split_timestamp(rest).map(|(moment, key)| EngineKey::Expiry(moment, key))?,
+            b'X' => split_timestamp(rest).map(|(moment, key)| EngineKey::Timer(moment, key))?,
             _ => return None,
         };
         Some((partition_of_row(bytes)?, key))
@@ -173,7 +173,7 @@ impl<'a> EngineKey<'a> {
             EngineKey::Hash(_, key) => {
                 usize::from(Database::of(key) != Database::DEFAULT) + HASH_BYTES + key.len()
             }
-            EngineKey::Expiry(_, key) | EngineKey::Timer(_, key) => MOMENT_BYTES + key.len(),
+            EngineKey::Expiry(_, key) | EngineKey::Timer(_, key) => TIMESTAMP_BYTES + key.len(),
         };
         PREFIX_BYTES + rest
     }
@@ -309,8 +309,8 @@ fn split_number<const BYTES: usize>(bytes: &[u8]) -> Option<(u64, &[u8])> {
     Some((u64::from_be_bytes(wide), rest))
 }
 
-fn split_moment(rest: &[u8]) -> Option<(Timestamp, &[u8])> {
-    split_number::<MOMENT_BYTES>(rest).map(|(ms, key)| (Timestamp(ms), key))
+fn split_timestamp(rest: &[u8]) -> Option<(Timestamp, &[u8])> {
+    split_number::<TIMESTAMP_BYTES>(rest).map(|(ms, key)| (Timestamp(ms), key))
 }
 
 #[cfg(test)]

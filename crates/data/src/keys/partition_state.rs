@@ -115,7 +115,7 @@ impl PartitionState {
     /// # Errors
     /// Returns the reader's errors, or an error if this build cannot decode the record.
     pub fn load(reader: &dyn Reader, partition: PartitionId) -> Result<Option<PartitionState>> {
-        PartitionState::found(partition, reader.get(&PartitionState::key(partition))?)
+        PartitionState::decode_optional(partition, reader.get(&PartitionState::key(partition))?)
     }
 
     /// Reads the record that would survive a power failure at this moment. Log entries up to its
@@ -124,10 +124,16 @@ impl PartitionState {
     /// # Errors
     /// Returns the same errors as [`PartitionState::load`].
     pub fn load_persisted(engine: &dyn Engine, partition: PartitionId) -> Result<Option<Self>> {
-        PartitionState::found(partition, engine.get_persisted(&PartitionState::key(partition))?)
+        PartitionState::decode_optional(
+            partition,
+            engine.get_persisted(&PartitionState::key(partition))?,
+        )
     }
 
-    fn found(partition: PartitionId, record: Option<Bytes>) -> Result<Option<PartitionState>> {
+    fn decode_optional(
+        partition: PartitionId,
+        record: Option<Bytes>,
+    ) -> Result<Option<PartitionState>> {
         record.map(PartitionState::decode).transpose().map_err(|error| {
             EngineError::new(format!("read the record of partition {partition}"), error)
         })

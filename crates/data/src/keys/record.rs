@@ -330,14 +330,36 @@ pub struct Extent {
     pub count: u64,
     /// The total size of the elements' keys within the collection and of their values.
     pub bytes: u64,
-    /// For a list, the position of the first element, which the other elements follow without gaps.
-    /// Data types with their own metadata store their version here, which is the index of the log
-    /// entry that last changed them. From format 3, a hash or set stores the number of elements
-    /// that were removed from its namespace.
-    pub first: u64,
+    /// A number whose meaning depends on the data type. Each meaning has its own methods.
+    pub(crate) auxiliary: u64,
 }
 
 impl Extent {
+    /// Returns the position of a legacy list's first element. The others follow it without gaps.
+    pub(crate) fn first_position(self) -> u64 {
+        self.auxiliary
+    }
+
+    pub(crate) fn set_first_position(&mut self, position: u64) {
+        self.auxiliary = position;
+    }
+
+    /// Returns the number of elements that were removed from the namespace of a hash or set. They
+    /// are counted from format 3.
+    pub(crate) fn tombstones(self) -> u64 {
+        self.auxiliary
+    }
+
+    pub(crate) fn set_tombstones(&mut self, count: u64) {
+        self.auxiliary = count;
+    }
+
+    /// Sets the version of a data type that has its own metadata. The version is the index of the
+    /// log entry that last changed the value.
+    pub(crate) fn set_version(&mut self, version: u64) {
+        self.auxiliary = version;
+    }
+
     /// Encodes the extent for storage, as three varints followed by the data type's metadata.
     pub fn encode(self, metadata: &[u8]) -> Bytes {
         let mut out = Vec::with_capacity(16 + metadata.len());

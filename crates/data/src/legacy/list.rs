@@ -43,7 +43,9 @@ impl<E: ReversibleElements> PositionalList<E> {
     }
 
     fn element(&self, index: u64) -> Bytes {
-        Bytes::copy_from_slice(&self.rows.extent().first.wrapping_add(index).to_be_bytes())
+        Bytes::copy_from_slice(
+            &self.rows.extent().first_position().wrapping_add(index).to_be_bytes(),
+        )
     }
 }
 
@@ -59,7 +61,9 @@ impl PositionalList<Collection<'_>> {
             self.rows.remove_existing(self.element(index), bytes);
         }
         if end == End::Front {
-            self.rows.extent.first = self.rows.extent.first.wrapping_add(count);
+            self.rows
+                .extent
+                .set_first_position(self.rows.extent.first_position().wrapping_add(count));
         }
     }
 
@@ -127,10 +131,10 @@ impl SequenceMut for PositionalList<Collection<'_>> {
         for value in values {
             let extent = &mut self.rows.extent;
             if extent.count == 0 {
-                extent.first = FIRST_POSITION;
+                extent.set_first_position(FIRST_POSITION);
             }
             if end == End::Front {
-                extent.first = extent.first.wrapping_sub(1);
+                extent.set_first_position(extent.first_position().wrapping_sub(1));
             }
             self.rows.insert_new(self.element(self.at_end(end, 0).start), value);
         }

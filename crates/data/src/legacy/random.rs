@@ -39,13 +39,13 @@ pub(crate) fn distinct(members: &dyn Elements, count: u64, seed: u64) -> Result<
     }
 
     while (chosen.len() as u64) < count {
-        chosen.extend(one(members, &mut random)?);
+        chosen.extend(random_member(members, &mut random)?);
     }
     Ok(chosen)
 }
 
 /// Returns the element of a random member, or `None` if the collection is empty.
-fn one(members: &dyn Elements, random: &mut Random) -> Result<Option<Bytes>> {
+fn random_member(members: &dyn Elements, random: &mut Random) -> Result<Option<Bytes>> {
     let member_count = members.extent().count;
     let (hash, skipped) = if member_count <= UNIFORM_MAX {
         (0, random.below(member_count.max(1)))

@@ -107,7 +107,8 @@ impl<'o> MemberTable<'o> {
 /// Packs the rows into the record if there are few of them, or moves them to a new namespace if
 /// there are many tombstones.
 fn compact(collection: &mut Collection<'_>) -> Result<()> {
-    let Extent { count, bytes, first: tombstones } = collection.extent;
+    let Extent { count, bytes, .. } = collection.extent;
+    let tombstones = collection.extent.tombstones();
     // Use half of the limits, so that a collection near the limits does not switch layouts on every
     // write.
     let is_small = count <= packed::MEMBERS_MAX as u64 / 2 && bytes <= packed::BYTES_MAX as u64 / 2;

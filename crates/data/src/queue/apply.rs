@@ -1,6 +1,6 @@
 //! Applies writes to queues. Every write first fires the timers that are due.
 
-mod dead_messages;
+mod dead_letters;
 mod groups;
 mod ready;
 mod timers;
@@ -191,7 +191,7 @@ impl Queue<'_> {
 
     /// Returns the reason to reject `write` on the queue at `key`, if one is known before the write
     /// starts.
-    fn refusal(&self, key: &Bytes, write: &QueueWrite) -> Result<Option<Refusal>> {
+    fn check_write(&self, key: &Bytes, write: &QueueWrite) -> Result<Option<Refusal>> {
         let settings = self.state.settings;
         match *write {
             QueueWrite::Push { ref messages, delay_ms, ttl_ms, to_shard, .. } => {
@@ -227,7 +227,7 @@ impl Queue<'_> {
     }
 
     fn change(&mut self, key: &Bytes, write: QueueWrite, ids: &mut UniqueIds<'_>) -> WriteResult {
-        if let Some(refusal) = self.refusal(key, &write)? {
+        if let Some(refusal) = self.check_write(key, &write)? {
             return Err(refusal.into());
         }
         Ok(match write {

@@ -32,7 +32,7 @@ pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &QueueRead) -> Re
             let next = next_ready(&queue, &state, *count)?;
             messages(&queue, next.into_iter().map(|(_, id)| (id, None)))?
         }
-        QueueRead::Dead { count } => messages(&queue, dead_messages(&queue, *count)?)?,
+        QueueRead::Dead { count } => messages(&queue, dead_letters(&queue, *count)?)?,
         QueueRead::Lengths => lengths(&queue, &state, view.now.0)?,
         QueueRead::Inspect(inspection) => inspect::read(&queue, &state, view.now.0, inspection)?,
         QueueRead::Settings => Reply::of(state.settings),
@@ -57,7 +57,7 @@ pub(crate) fn wait_ms(view: &PartitionView<'_>, key: &[u8]) -> ReadResult {
 }
 
 /// Returns the ids and reasons of the oldest dead letters.
-fn dead_messages(queue: &dyn Elements, count: u32) -> Result<Vec<(u64, Option<Bytes>)>> {
+fn dead_letters(queue: &dyn Elements, count: u32) -> Result<Vec<(u64, Option<Bytes>)>> {
     map_range(queue, (b"D", Some(b"E")), count.min(MESSAGES_MAX) as usize, |element, reason| {
         (id_of(element), Some(Bytes::copy_from_slice(reason)))
     })

@@ -71,7 +71,7 @@ impl PartitionView<'_> {
 
     /// Returns the number of keys that have not expired.
     pub(super) fn key_count(&self, database: Database) -> ReadResult<u64> {
-        self.refuse_newly_due()?;
+        self.ensure_none_newly_due()?;
         let due = self.due(self.state.due_from, self.state.last_time, DUE_COUNTED_MAX)?;
         let due = due.into_iter().filter(|other| *other == database).count();
         Ok(self.state.keys_in(database).saturating_sub(due as u64))
@@ -112,7 +112,7 @@ impl PartitionView<'_> {
         let Some(mut page) = PageBuilder::new(position, count) else {
             return Ok(Reply::Keys(KeyPage::default()));
         };
-        self.refuse_newly_due()?;
+        self.ensure_none_newly_due()?;
 
         let (from, to) = hash_range(self.partition, database, position);
         let prefix_bytes = database.key(&Bytes::new()).len();
@@ -227,7 +227,7 @@ impl PartitionView<'_> {
 
     /// Aborts a read of all keys if any key has expired according to the reader's clock but not
     /// according to the partition's time.
-    fn refuse_newly_due(&self) -> ReadResult<()> {
+    fn ensure_none_newly_due(&self) -> ReadResult<()> {
         match self.state.last_time.0.checked_add(1).map(Timestamp) {
             Some(after) if !self.due(after, self.now, 1)?.is_empty() => Err(ReadError::ExpireFirst),
             _ => Ok(()),

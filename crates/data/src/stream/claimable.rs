@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::collection::{Elements, Stored, map_range};
 use crate::stream::entries::first_ids;
-use crate::stream::layout::{Group, Pending, StreamState, id_of, pending};
+use crate::stream::layout::{ConsumerGroupState, Pending, StreamState, id_of, pending};
 use crate::stream::operation::EntryId;
 use flin_storage::engine::Result;
 
@@ -17,7 +17,7 @@ const EXAMINED_MAX: usize = 10_000;
 pub(super) fn longest_idle(
     stream: &dyn Elements,
     state: &StreamState,
-    (name, group): (&[u8], &Group),
+    (name, group): (&[u8], &ConsumerGroupState),
     until_ms: u64,
     count: usize,
 ) -> Result<Vec<(EntryId, Pending)>> {

@@ -60,7 +60,7 @@ pub(crate) struct StreamState {
 
 /// A consumer group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Group {
+pub(super) struct ConsumerGroupState {
     /// The last delivered id.
     pub last: EntryId,
     pub consumers: u64,
@@ -159,7 +159,7 @@ impl Wire for StreamState {
     }
 }
 
-impl Group {
+impl ConsumerGroupState {
     /// Returns the first `count` pending ids starting at `from`, either for all consumers or for a
     /// single `consumer`. `name` is the consumer group's name.
     pub fn pending_ids(
@@ -180,7 +180,7 @@ impl Group {
     }
 }
 
-impl Wire for Group {
+impl Wire for ConsumerGroupState {
     fn put(&self, out: &mut impl Encoder) {
         (self.last, self.consumers, self.pending).put(out);
 
@@ -197,7 +197,7 @@ impl Wire for Group {
         let (last, consumers, pending) = input.take()?;
         let read_offset = input.take_unless_at_end()?.unwrap_or_default();
         let (first_pending, tombstones) = input.take_unless_at_end()?.unwrap_or_default();
-        Ok(Group { last, consumers, pending, read_offset, first_pending, tombstones })
+        Ok(ConsumerGroupState { last, consumers, pending, read_offset, first_pending, tombstones })
     }
 }
 

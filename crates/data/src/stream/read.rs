@@ -17,7 +17,8 @@ use crate::stream::entries::{
     entries_reply, first_ids, visit_ids,
 };
 use crate::stream::layout::{
-    Consumer, Entry, GROUPS, Group, Pending, StreamState, consumers, entry, group, id_of, pending,
+    Consumer, ConsumerGroupState, Entry, GROUPS, Pending, StreamState, consumers, entry, group,
+    id_of, pending,
 };
 use crate::stream::operation::{EntryId, StreamRead};
 use crate::stream::results::{StreamGroup, StreamSummary, entry_reply};
@@ -144,7 +145,7 @@ impl<'a> Stream<'a> {
         Ok(self.has_entry_after(self.group(group)?.last)?)
     }
 
-    fn group(&self, name: &[u8]) -> ReadResult<Group> {
+    fn group(&self, name: &[u8]) -> ReadResult<ConsumerGroupState> {
         load(&self.elements, &group(name))?.ok_or(Refusal::NoGroup.into())
     }
 
@@ -235,7 +236,7 @@ impl<'a> Stream<'a> {
 
     fn groups(&self) -> Result<Reply> {
         let mut replies = Vec::new();
-        for (name, group) in self.named::<Group>(GROUPS)? {
+        for (name, group) in self.named::<ConsumerGroupState>(GROUPS)? {
             let read = added_until(&self.elements, &self.state, group.last)?;
             let read = read.saturating_add_signed(group.read_offset);
             let lag = self.lag(group.last)?;
@@ -252,7 +253,8 @@ impl<'a> Stream<'a> {
     }
 
     fn pending(&self, group: &[u8]) -> ReadResult {
-        let stored @ Group { pending: count, first_pending, .. } = self.group(group)?;
+        let stored @ ConsumerGroupState { pending: count, first_pending, .. } =
+            self.group(group)?;
         if count == 0 {
             return Ok(Reply::Array(vec![Reply::Int(0), Reply::Nil, Reply::Nil, Reply::Nil]));
         }
@@ -281,7 +283,7 @@ impl<'a> Stream<'a> {
     /// Returns the first `count` pending entries with `from <= id <= to` that satisfy `matches`.
     fn pending_range(
         &self,
-        (name, group): (&[u8], &Group),
+        (name, group): (&[u8], &ConsumerGroupState),
         consumer: Option<&[u8]>,
         (mut from, to): (EntryId, EntryId),
         matches: impl Fn(&Pending) -> bool,

@@ -124,7 +124,7 @@ fn change_fields_in_place(
     actions: Actions<'_>,
 ) -> engine::Result<Option<Reply>> {
     let chunks: BTreeSet<_> = written(actions).map(|bytes| bytes.start / CHUNK_BYTES).collect();
-    if chunks.len() * CHUNK_BYTES > COMMAND_BYTES_MAX / 2 && context.buffer.ledger.is_kept() {
+    if chunks.len() * CHUNK_BYTES > COMMAND_BYTES_MAX / 2 && context.buffer.ledger.is_enabled() {
         return Ok(Some(Refusal::BatchTooLarge.into()));
     }
 

@@ -9,7 +9,7 @@ use crate::keys::Kind;
 use crate::limits::GROUPS_MAX;
 use crate::refusal::Refusal;
 use crate::reply::Reply;
-use crate::topic::group::{Group, TopicState};
+use crate::topic::group::{TopicGroup, TopicState};
 use crate::topic::operation::{TopicGroupWrite, TopicWrite};
 
 pub(crate) fn apply(context: &mut ApplyContext<'_>, key: &Bytes, write: TopicWrite) -> WriteResult {
@@ -28,7 +28,7 @@ pub(crate) fn apply(context: &mut ApplyContext<'_>, key: &Bytes, write: TopicWri
         (TopicWrite::Create { .. }, Some(_)) => return Err(Refusal::ShardsAreFixed.into()),
         (TopicWrite::Group { .. }, None) => return Err(Refusal::NoTopic.into()),
         (TopicWrite::Group { name, write }, Some(TopicState { shards, .. })) => {
-            let stored: Option<Group> = load(&topic, &name)?;
+            let stored: Option<TopicGroup> = load(&topic, &name)?;
             let exists = stored.is_some();
             let remains = match write {
                 TopicGroupWrite::Join { .. } | TopicGroupWrite::Seek { .. } => true,
@@ -36,10 +36,10 @@ pub(crate) fn apply(context: &mut ApplyContext<'_>, key: &Bytes, write: TopicWri
                 TopicGroupWrite::Delete => false,
             };
 
-            let mut group = stored.unwrap_or_else(|| Group::new(shards));
+            let mut group = stored.unwrap_or_else(|| TopicGroup::new(shards));
             if let TopicGroupWrite::Commit { positions } = &write
                 && rejects_rewinding
-                && positions.iter().any(|position| group.is_beyond(position))
+                && positions.iter().any(|position| group.is_ahead_of(position))
             {
                 return Err(Refusal::PositionBehindGroup.into());
             }
@@ -64,7 +64,7 @@ pub(crate) fn apply(context: &mut ApplyContext<'_>, key: &Bytes, write: TopicWri
 }
 
 fn change(
-    group: &mut Group,
+    group: &mut TopicGroup,
     topic: &[u8],
     write: TopicGroupWrite,
     exists: bool,

@@ -29,7 +29,7 @@ pub(super) struct TopicState {
 
 /// A consumer group of a topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Group {
+pub(super) struct TopicGroup {
     /// The members, in the order in which they joined.
     members: Vec<Member>,
     /// The assignment of each shard, indexed by shard number.
@@ -57,9 +57,12 @@ struct ShardAssignment {
     committed: EntryId,
 }
 
-impl Group {
+impl TopicGroup {
     pub fn new(shards: u32) -> Self {
-        Group { members: Vec::new(), shards: vec![ShardAssignment::default(); shards as usize] }
+        TopicGroup {
+            members: Vec::new(),
+            shards: vec![ShardAssignment::default(); shards as usize],
+        }
     }
 
     pub fn has_members(&self) -> bool {
@@ -132,7 +135,7 @@ impl Group {
 
     /// Returns whether `position` comes from the shard's current owner and is behind the position
     /// that is already committed.
-    pub fn is_beyond(&self, position: &Position) -> bool {
+    pub fn is_ahead_of(&self, position: &Position) -> bool {
         self.shards.get(position.shard as usize).is_some_and(|shard| {
             let is_owner = shard.owner.is_some() && shard.generation == position.generation;
             is_owner && position.id != EntryId::default() && position.id < shard.committed
@@ -209,7 +212,7 @@ impl Group {
     }
 }
 
-impl Wire for Group {
+impl Wire for TopicGroup {
     fn put(&self, out: &mut impl Encoder) {
         self.members.put(out);
         self.shards.put(out);
@@ -221,7 +224,7 @@ impl Wire for Group {
             let mut owners = shards.iter().filter_map(|shard| shard.owner);
             owners.all(|owner| owner < members.len()).then_some(shards)
         })?;
-        Ok(Group { members, shards })
+        Ok(TopicGroup { members, shards })
     }
 }
 

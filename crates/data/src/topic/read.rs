@@ -5,7 +5,7 @@ use crate::keys::Kind;
 use crate::read::view::{PartitionView, ReadResult};
 use crate::refusal::Refusal;
 use crate::reply::Reply;
-use crate::topic::group::{Group, TopicState};
+use crate::topic::group::{TopicGroup, TopicState};
 use crate::topic::operation::TopicRead;
 
 pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &TopicRead) -> ReadResult {
@@ -17,7 +17,7 @@ pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &TopicRead) -> Re
 
     let topic = view.collection(key, Kind::Topic)?;
     let state = TopicState::of_metadata(&topic.metadata)?.ok_or(Refusal::NoTopic)?;
-    let group_reply = |name, mut group: Group| {
+    let group_reply = |name, mut group: TopicGroup| {
         group.remove_expired(view.now.0);
         group.reply(name, view.now.0)
     };
@@ -26,7 +26,8 @@ pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &TopicRead) -> Re
         TopicRead::Shards => Reply::Int(i64::from(state.shards)),
         TopicRead::Groups => {
             let groups = topic.with_prefix(b"")?.into_iter();
-            let replies = groups.map(|(name, value)| Ok(group_reply(name, Group::decode(value)?)));
+            let replies =
+                groups.map(|(name, value)| Ok(group_reply(name, TopicGroup::decode(value)?)));
             Reply::Array(replies.collect::<ReadResult<_>>()?)
         }
         TopicRead::Group { name } => {

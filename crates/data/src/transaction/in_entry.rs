@@ -128,7 +128,7 @@ impl InEntry<'_, '_> {
 
     /// Converts an engine result, distinguishing an exhausted time slice from a storage engine
     /// failure.
-    fn in_time<T>(&mut self, result: engine::Result<T>) -> Result<T, Abort> {
+    fn check_time_slice<T>(&mut self, result: engine::Result<T>) -> Result<T, Abort> {
         if self.entry.reader.is_exceeded() {
             return Err(Abort::Declined);
         }
@@ -139,7 +139,7 @@ impl InEntry<'_, '_> {
     }
 
     fn checked(&mut self, result: engine::Result<Reply>) -> Result<Reply, Abort> {
-        match self.in_time(result)? {
+        match self.check_time_slice(result)? {
             // The limit applies to the whole entry, and other requests have used it up.
             Reply::Refused(Refusal::BatchTooLarge) => Err(Abort::Declined),
             reply => Ok(reply),
@@ -165,14 +165,14 @@ impl Scope for InEntry<'_, '_> {
         self.admission.admit_keys(keys, Some(&write))?;
         if let Write::Delete { keys } = &mut write {
             let dropped = self.entry.context(partition).drop_absent_keys(keys);
-            self.in_time(dropped)?;
+            self.check_time_slice(dropped)?;
         }
 
         let removed_rows = match self.slice {
             Some(Slice::Short) => Ok(0),
             Some(Slice::Bulk) | None => self.entry.removed_rows(partition, &write),
         };
-        let removed_rows = self.in_time(removed_rows)?;
+        let removed_rows = self.check_time_slice(removed_rows)?;
         self.admission.admit_write(partition, &write, removed_rows, self.slice.is_some())?;
         self.note_used(partition, if let Write::Delete { keys } = &write { keys } else { keys });
 

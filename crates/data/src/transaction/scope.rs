@@ -103,7 +103,7 @@ pub(super) struct Call<'a> {
 
 impl Call<'_> {
     /// Reborrows the context for one of several steps.
-    pub fn again(&mut self) -> Call<'_> {
+    pub fn reborrow(&mut self) -> Call<'_> {
         Call { source: self.source, event_log: self.event_log }
     }
 }

@@ -26,7 +26,7 @@ pub(super) fn stage(
 ) -> Result<Status> {
     let entry = context.state.transactions.entries.get_mut(&id);
     // A leader may not know yet that the cluster has reached feature level 3.
-    let is_allowed = context.buffer.ledger.is_kept();
+    let is_allowed = context.buffer.ledger.is_enabled();
     let Some(entry) = entry.filter(|entry| is_allowed && entry.phase == Phase::Running) else {
         return Ok(Status::Aborted);
     };

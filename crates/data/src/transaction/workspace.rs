@@ -254,13 +254,13 @@ impl Scope for Workspace {
     }
 
     fn copy(&mut self, from: &Bytes, to: &Bytes, mut call: Call<'_>) -> Result<bool, Abort> {
-        let Some(record) = self.record(from, call.again())? else { return Ok(false) };
+        let Some(record) = self.record(from, call.reborrow())? else { return Ok(false) };
         if let Some(copy) = self.plan_paged_copy(from, to, &record) {
             self.install(to, record, Vec::new(), call)?;
             self.paged_copy = Some(copy);
             return Ok(true);
         }
-        let elements = self.elements(from, &record, call.again(), |context, visit| {
+        let elements = self.elements(from, &record, call.reborrow(), |context, visit| {
             let collection = context.collection(from, record.kind)?;
             collection.map_or(Ok(()), |collection| collection.visit(&[], visit))
         })?;
@@ -288,7 +288,7 @@ impl Workspace {
         // Read the stored elements, because the transaction may have modified or removed the source
         // since the copy.
         let unchanged = ElementChanges::new(Some(&record));
-        let elements = self.elements(&from, &record, call.again(), |context, visit| {
+        let elements = self.elements(&from, &record, call.reborrow(), |context, visit| {
             let stored = unchanged.over(context.buffer.reader, context.partition, &from);
             stored.visit(&[], None, Direction::Ascending, visit)
         })?;

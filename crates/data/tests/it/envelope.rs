@@ -193,7 +193,7 @@ fn section_is_read_although_another_is_damaged() {
 }
 
 #[test]
-fn steps_of_a_hand_over_are_read_back() {
+fn steps_of_a_handover_are_read_back() {
     let id = HandoverId(300);
     let partitions = [0, 9, PARTITIONS_MAX - 1].map(PartitionId);
     for step in [

@@ -125,7 +125,7 @@ fn group_is_leased_one_at_a_time_and_holds_up_no_other() {
 }
 
 #[test]
-fn dead_message_lets_its_group_go_on_and_is_next_once_it_is_redriven() {
+fn dead_letter_lets_its_group_go_on_and_is_next_once_it_is_redriven() {
     let mut jobs = Jobs::new(&[(QueueSetting::MaxDeliveries, 1)]);
     let [first, second, third] = [0; 3].map(|_| jobs.push(push(Some("a"), 0, None)));
     jobs.take(1, 100);

@@ -48,7 +48,7 @@ impl ScriptRunner {
         Ok(replies.iter().map(|reply| show(reply) + "\n").collect())
     }
 
-    fn ask(&mut self, read: &Read) -> Outcome<String> {
+    fn query(&mut self, read: &Read) -> Outcome<String> {
         Ok(match self.partition.try_read(self.now, read) {
             ReadOutcome::Reply(reply) => show(&reply) + "\n",
             ReadOutcome::ExpireFirst => "expire first\n".to_owned(),
@@ -102,7 +102,7 @@ impl Runner for ScriptRunner {
                 Some(write) => self.apply(write)?,
                 None => {
                     let read = read(name, &mut args)?;
-                    self.ask(&read.ok_or_else(|| format!("unknown command {name}"))?)?
+                    self.query(&read.ok_or_else(|| format!("unknown command {name}"))?)?
                 }
             },
         };

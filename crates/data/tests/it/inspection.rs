@@ -137,7 +137,7 @@ fn catalog_finds_the_queues_of_all_databases_in_short_pages() {
 }
 
 #[test]
-fn dead_messages_are_counted_and_listed_by_reason_without_their_large_payloads() {
+fn dead_letters_are_counted_and_listed_by_reason_without_their_large_payloads() {
     let mut partition = Partition::default();
     let key = Bytes::from_static(b"jobs");
     let settings = vec![(QueueSetting::MaxDeliveries, 1)];

@@ -19,23 +19,23 @@ fn a_stream_keeps_its_limits() {
         let entries = vec![(Bytes::new(), vec!["name".into(), vec![7; 1_000].into()]); count];
         stream(StreamWrite::Append { entries, producer: None, if_present: false })
     };
-    let ask = |partition: &mut Partition, now, read| {
+    let query = |partition: &mut Partition, now, read| {
         partition.read(now, &Read::Stream { key: "events".into(), read })
     };
 
-    assert_eq!(ask(&mut partition, 1, StreamRead::Summary), Reply::Nil);
+    assert_eq!(query(&mut partition, 1, StreamRead::Summary), Reply::Nil);
     assert_eq!(partition.write(1, limit(Some(200), None, None)), Reply::Ok);
     partition.write(1, add(250));
     assert_eq!(
-        ask(&mut partition, 1, StreamRead::Length),
+        query(&mut partition, 1, StreamRead::Length),
         Reply::Int(250),
         "entries are trimmed in batches of 100"
     );
     partition.write(1, add(100));
-    assert_eq!(ask(&mut partition, 1, StreamRead::Length), Reply::Int(250));
+    assert_eq!(query(&mut partition, 1, StreamRead::Length), Reply::Int(250));
 
     assert_eq!(partition.write(1, limit(Some(0), None, Some(20_000))), Reply::Ok);
-    let Reply::Array(summary) = ask(&mut partition, 1, StreamRead::Summary) else {
+    let Reply::Array(summary) = query(&mut partition, 1, StreamRead::Summary) else {
         panic!("there")
     };
     let [Reply::Int(length), Reply::Int(bytes), _, limits @ ..] = &summary[..] else { panic!() };
@@ -54,19 +54,19 @@ fn a_stream_keeps_its_limits() {
         let acknowledged = false;
         partition.write(1, group(ConsumerGroupWrite::Deliver { consumer, count, acknowledged }));
     }
-    assert_eq!(ask(&mut partition, 1, StreamRead::Length), Reply::Int(*length));
+    assert_eq!(query(&mut partition, 1, StreamRead::Length), Reply::Int(*length));
 
     partition.write(1, limit(None, Some(1_000), Some(0)));
     partition.write(1_000, add(1));
-    assert_eq!(ask(&mut partition, 1_000, StreamRead::Length), Reply::Int(length + 1));
+    assert_eq!(query(&mut partition, 1_000, StreamRead::Length), Reply::Int(length + 1));
     partition.write(1_100, add(1));
     assert_eq!(
-        ask(&mut partition, 1_100, StreamRead::Length),
+        query(&mut partition, 1_100, StreamRead::Length),
         Reply::Int(2),
         "entries that are too old were trimmed"
     );
     let behind = StreamRead::Behind { id: EntryId { ms: 1_000, sequence: 0 } };
-    assert_eq!(ask(&mut partition, 1_100, behind), Reply::Int(1));
+    assert_eq!(query(&mut partition, 1_100, behind), Reply::Int(1));
 }
 
 #[test]

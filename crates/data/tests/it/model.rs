@@ -328,15 +328,15 @@ impl Model {
             Read::Members { key, kind, read } => {
                 self.expects(key, *kind)?;
                 match self.any(key) {
-                    Some((Held::Members(_, members), _)) => ask_members(&members, read),
-                    _ => ask_members(&BTreeMap::new(), read),
+                    Some((Held::Members(_, members), _)) => query_members(&members, read),
+                    _ => query_members(&BTreeMap::new(), read),
                 }
             }
             Read::List { key, read } => {
                 self.expects(key, Kind::List)?;
                 match self.any(key) {
-                    Some((Held::List(values), _)) => ask_list(&values, read),
-                    _ => ask_list(&[], read),
+                    Some((Held::List(values), _)) => query_list(&values, read),
+                    _ => query_list(&[], read),
                 }
             }
             Read::Count => Reply::Int(self.live_keys().len() as i64),
@@ -390,7 +390,7 @@ fn change_members(stored: &mut BTreeMap<(u64, Bytes), Bytes>, write: &MembersWri
     })
 }
 
-fn ask_members(stored: &BTreeMap<(u64, Bytes), Bytes>, read: &MembersRead) -> Reply {
+fn query_members(stored: &BTreeMap<(u64, Bytes), Bytes>, read: &MembersRead) -> Reply {
     let value = |member: &Bytes| stored.get(&place(member)).cloned();
     match read {
         MembersRead::Count => Reply::Int(stored.len() as i64),
@@ -481,7 +481,7 @@ fn change_list(values: &mut Vec<Bytes>, write: &ListWrite) -> Outcome {
     })
 }
 
-fn ask_list(values: &[Bytes], read: &ListRead) -> Reply {
+fn query_list(values: &[Bytes], read: &ListRead) -> Reply {
     match read {
         ListRead::Length => Reply::Int(values.len() as i64),
         ListRead::Get { index } => {

@@ -150,7 +150,7 @@ impl Model {
                     held.deliveries += 1;
                     held.place = Place::Leased(self.now + visible_ms);
                     let receipt = Receipt { id: held.id, delivery: held.deliveries };
-                    told(held, (visible_ms > 0).then(|| receipt.to_string()))
+                    message_reply(held, (visible_ms > 0).then(|| receipt.to_string()))
                 });
                 let leased = leased.collect();
                 if visible_ms == 0 {
@@ -306,7 +306,7 @@ impl Model {
     }
 }
 
-fn told(held: &Held, note: Option<String>) -> Reply {
+fn message_reply(held: &Held, note: Option<String>) -> Reply {
     Reply::Array(vec![
         Reply::Int(held.id as i64),
         Reply::of_value(note.map(Bytes::from)),
@@ -476,11 +476,11 @@ proptest! {
             let lengths = Read::Queue { key: key.clone(), read: QueueRead::Lengths };
             prop_assert_eq!(partition.read(now + look, &lengths), model.lengths(now + look));
             let peek = Read::Queue { key: key.clone(), read: QueueRead::Peek { count: 3 } };
-            let next = model.ready().into_iter().take(3).map(|at| told(&model.messages[at], None));
+            let next = model.ready().into_iter().take(3).map(|at| message_reply(&model.messages[at], None));
             prop_assert_eq!(partition.read(now, &peek), Reply::Array(next.collect()));
             let dead = Read::Queue { key: key.clone(), read: QueueRead::Dead { count: 100 } };
             let letters = model.messages.iter().filter_map(|held| match held.place {
-                Place::Dead(reason) => Some(told(held, Some(reason.to_owned()))),
+                Place::Dead(reason) => Some(message_reply(held, Some(reason.to_owned()))),
                 _ => None,
             });
             prop_assert_eq!(partition.read(now, &dead), Reply::Array(letters.collect()));

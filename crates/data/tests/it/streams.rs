@@ -22,7 +22,7 @@ struct Pending {
 }
 
 #[derive(Clone, Debug, Default)]
-struct Group {
+struct ConsumerGroup {
     last: EntryId,
     consumers: BTreeMap<Bytes, u64>,
     pending: BTreeMap<EntryId, Pending>,
@@ -34,7 +34,7 @@ struct Model {
     is_there: bool,
     entries: BTreeMap<EntryId, Vec<Bytes>>,
     last: EntryId,
-    groups: BTreeMap<Bytes, Group>,
+    groups: BTreeMap<Bytes, ConsumerGroup>,
     /// The last sequence number of each producer.
     producers: BTreeMap<Bytes, u64>,
     now: u64,
@@ -44,7 +44,7 @@ fn name(id: EntryId) -> Reply {
     Reply::Bytes(id.to_string().into())
 }
 
-fn told(id: EntryId, fields: Option<&Vec<Bytes>>) -> Reply {
+fn message_reply(id: EntryId, fields: Option<&Vec<Bytes>>) -> Reply {
     let fields =
         fields.map(|fields| Reply::Array(fields.iter().cloned().map(Reply::Bytes).collect()));
     Reply::Array(vec![name(id), fields.unwrap_or(Reply::Nil)])
@@ -151,7 +151,7 @@ impl Model {
             if self.groups.contains_key(group) {
                 return Refusal::GroupExists.into();
             }
-            let new = Group { last: position(since), ..Group::default() };
+            let new = ConsumerGroup { last: position(since), ..ConsumerGroup::default() };
             self.groups.insert(group.clone(), new);
             self.is_there = true;
             return Reply::Ok;
@@ -180,7 +180,7 @@ impl Model {
             ConsumerGroupWrite::SetEntriesRead { .. } => Reply::Ok,
             ConsumerGroupWrite::ClaimAndDeliver { consumer, count, acknowledged, idle_ms } => {
                 let row = |id: &EntryId, numbers: [u64; 2]| {
-                    let entry = told(*id, entries.get(id)).into_array().expect("an array");
+                    let entry = message_reply(*id, entries.get(id)).into_array().expect("an array");
                     Reply::Array([entry, numbers.map(Reply::of_count).into()].concat())
                 };
                 let delivered = |deliveries| Pending {
@@ -242,7 +242,7 @@ impl Model {
                     let pending = Pending { consumer, delivered_ms: now, deliveries: 1 };
                     state.pending.insert(**id, pending);
                 }
-                Reply::Array(found.into_iter().map(|(id, f)| told(*id, Some(f))).collect())
+                Reply::Array(found.into_iter().map(|(id, f)| message_reply(*id, Some(f))).collect())
             }
             ConsumerGroupWrite::Redeliver { consumer, after, count } => {
                 state.consumers.insert(consumer.clone(), now);
@@ -254,7 +254,7 @@ impl Model {
                     if entries.contains_key(id) {
                         (pending.delivered_ms, pending.deliveries) = (now, pending.deliveries + 1);
                     }
-                    told(*id, entries.get(id))
+                    message_reply(*id, entries.get(id))
                 });
                 Reply::Array(again.collect())
             }
@@ -293,7 +293,7 @@ impl Model {
     }
 }
 
-impl Group {
+impl ConsumerGroup {
     fn claim(
         &mut self,
         consumer: &Bytes,
@@ -326,7 +326,7 @@ impl Group {
         };
         self.pending.insert(id, pending);
         self.consumers.insert(consumer.clone(), now);
-        Some(if claim.names_only { name(id) } else { told(id, Some(fields)) })
+        Some(if claim.names_only { name(id) } else { message_reply(id, Some(fields)) })
     }
 }
 
@@ -341,7 +341,7 @@ fn unpacked(reply: Reply) -> Vec<Reply> {
                 let entries = entries.into_iter().skip(*passed as usize).map(|entry| {
                     let id = next.expect("the entries do not exhaust the ids");
                     next = id.next();
-                    told(id, Some(&entry.into_parts().1))
+                    message_reply(id, Some(&entry.into_parts().1))
                 });
                 entries.collect()
             }
@@ -362,7 +362,7 @@ proptest! {
         let mut partition = Partition::default();
         let mut model = Model::default();
         let key = Bytes::from_static(b"events");
-        let ask = |read| Read::Stream { key: Bytes::from_static(b"events"), read };
+        let query = |read| Read::Stream { key: Bytes::from_static(b"events"), read };
         for (write, later, cursor, other_id) in steps {
             model.now += later;
             let now = model.now;
@@ -371,30 +371,30 @@ proptest! {
             prop_assert_eq!(partition.records().len(), usize::from(model.is_there));
 
             let length = Reply::Int(model.entries.len() as i64);
-            prop_assert_eq!(partition.read(now, &ask(StreamRead::Length)), length);
-            prop_assert_eq!(partition.read(now, &ask(StreamRead::Last)), name(model.last));
+            prop_assert_eq!(partition.read(now, &query(StreamRead::Length)), length);
+            prop_assert_eq!(partition.read(now, &query(StreamRead::Last)), name(model.last));
             let from = cursor.min(other_id);
             let to = cursor.max(other_id);
             let mut range: Vec<_> =
-                model.entries.range(from..=to).map(|(id, fields)| told(*id, Some(fields))).collect();
+                model.entries.range(from..=to).map(|(id, fields)| message_reply(*id, Some(fields))).collect();
             for reversed in [false, true] {
                 let read = StreamRead::Range { from, to, count: None, reversed };
-                prop_assert_eq!(partition.read(now, &ask(read)), Reply::Array(range.clone()));
+                prop_assert_eq!(partition.read(now, &query(read)), Reply::Array(range.clone()));
                 let read = StreamRead::Range { from, to, count: Some(2), reversed };
                 let two = range.iter().take(2).cloned().collect();
-                prop_assert_eq!(partition.read(now, &ask(read)), Reply::Array(two));
+                prop_assert_eq!(partition.read(now, &query(read)), Reply::Array(two));
                 range.reverse();
             }
 
             let behind = || model.entries.range(cursor..).filter(|(id, _)| **id > cursor);
-            let told = || behind().map(|(id, fields)| told(*id, Some(fields)));
+            let expected = || behind().map(|(id, fields)| message_reply(*id, Some(fields)));
             let read = StreamRead::Batches { id: cursor, count: 0 };
-            prop_assert_eq!(unpacked(partition.read(now, &ask(read))), told().collect::<Vec<_>>());
-            let two = unpacked(partition.read(now, &ask(StreamRead::Batches { id: cursor, count: 2 })));
-            prop_assert!(two.len() >= told().count().min(2));
-            prop_assert!(told().zip(&two).all(|(entry, found)| entry == *found));
+            prop_assert_eq!(unpacked(partition.read(now, &query(read))), expected().collect::<Vec<_>>());
+            let two = unpacked(partition.read(now, &query(StreamRead::Batches { id: cursor, count: 2 })));
+            prop_assert!(two.len() >= expected().count().min(2));
+            prop_assert!(expected().zip(&two).all(|(entry, found)| entry == *found));
             let lag = Reply::Int(behind().count() as i64);
-            let reported_lag = partition.read(now, &ask(StreamRead::Behind { id: cursor }));
+            let reported_lag = partition.read(now, &query(StreamRead::Behind { id: cursor }));
             prop_assert_eq!(reported_lag, lag, "behind {}", cursor);
 
             let wait = Read::Await { key: key.clone(), what: WaitFor::Entry { after: cursor }, ms: 0 };
@@ -427,7 +427,7 @@ proptest! {
                     let group = name.clone();
                     let read =
                         StreamRead::PendingRange { group, consumer, from, to, count: 5, idle_ms: 0 };
-                    prop_assert_eq!(partition.read(now, &ask(read)), Reply::Array(own));
+                    prop_assert_eq!(partition.read(now, &query(read)), Reply::Array(own));
                 }
 
                 let consumers = group.consumers.iter().map(|(name, seen)| {
@@ -440,7 +440,7 @@ proptest! {
                 });
                 let consumers = Reply::Array(consumers.collect());
                 let read = StreamRead::Consumers { group: name.clone() };
-                prop_assert_eq!(partition.read(now, &ask(read)), consumers);
+                prop_assert_eq!(partition.read(now, &query(read)), consumers);
             }
         }
     }

@@ -58,7 +58,7 @@ fn entries(partition: &mut Partition) -> u64 {
 }
 
 #[test]
-fn last_lease_ends_in_a_dead_message_and_then_nothing_is_logged() {
+fn last_lease_ends_in_a_dead_letter_and_then_nothing_is_logged() {
     let mut jobs = Jobs::new(&[(QueueSetting::MaxDeliveries, 1)]);
     jobs.push(push(None, 0, None));
     assert_eq!(jobs.pass(10_000), 0);

@@ -142,7 +142,7 @@ impl Part {
         let user = self.submission.user().filter(|_| needs_rights);
 
         peer::Part {
-            rights: user.map_or_else(Vec::new, User::rights),
+            rights: user.map_or_else(Vec::new, User::permissions),
             requests: requests().map(encode_request).collect(),
             has_flushed_scripts: needs_rights
                 && self.submission.services.scripting.was_just_flushed(),

@@ -289,7 +289,7 @@ impl<D: Disk> Log for SharedLog<D> {
         let index = self.index();
         let mut sources = index.locate_range(group, from, to, bytes_max)?;
         if let Some(page_cache) = &self.page_cache {
-            page_cache.cut_at_cold(&index, &mut sources);
+            page_cache.truncate_at_cold_segment(&index, &mut sources);
         }
         drop(index);
         read::fetch(group, &sources)

@@ -41,12 +41,12 @@ pub(super) struct PageCache<F> {
 
 #[derive(Debug)]
 struct Running<F> {
-    queue: SyncSender<(Job, Weak<Segment<F>>)>,
+    queue: SyncSender<(PageCacheTask, Weak<Segment<F>>)>,
     thread: JoinHandle<()>,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Job {
+enum PageCacheTask {
     Prefetch,
     Evict,
 }
@@ -70,13 +70,13 @@ impl<F: DiskFile> PageCache<F> {
         if let Some(old) = index.segments.values().nth_back(CACHED_SEGMENTS)
             && let Some(Running { queue, .. }) = self.running.get_or_init(Running::start)
         {
-            let _ = queue.try_send((Job::Evict, Arc::downgrade(&old.segment)));
+            let _ = queue.try_send((PageCacheTask::Evict, Arc::downgrade(&old.segment)));
         }
     }
 
     /// Truncates `sources` at the first entry in a sealed segment that has not been prefetched, and
     /// starts prefetching from that segment.
-    pub fn cut_at_cold(&self, index: &Index<F>, sources: &mut Vec<EntrySource<F>>) {
+    pub fn truncate_at_cold_segment(&self, index: &Index<F>, sources: &mut Vec<EntrySource<F>>) {
         let Some((active, _)) = index.segments.last_key_value() else { return };
         let sealed = sources.iter().enumerate().filter_map(|(at, source)| match source {
             EntrySource::Stored(_, _, segment) if segment.sequence < *active => Some((at, segment)),
@@ -106,7 +106,7 @@ impl<F: DiskFile> PageCache<F> {
         let mut bytes = 0;
         for segment in segments {
             if segment.advance_prefetch(Prefetch::Queued)
-                && queue.try_send((Job::Prefetch, Arc::downgrade(segment))).is_err()
+                && queue.try_send((PageCacheTask::Prefetch, Arc::downgrade(segment))).is_err()
             {
                 return segment.reset_prefetch();
             }
@@ -127,15 +127,15 @@ impl<F> Drop for PageCache<F> {
     }
 }
 
-fn run<F: DiskFile>(queued: &Receiver<(Job, Weak<Segment<F>>)>) {
+fn run<F: DiskFile>(queued: &Receiver<(PageCacheTask, Weak<Segment<F>>)>) {
     for (job, segment) in queued {
         let Some(segment) = segment.upgrade() else { continue };
         match job {
-            Job::Prefetch => prefetch(&segment),
+            PageCacheTask::Prefetch => prefetch(&segment),
             // The Raft thread expects a prefetched segment to stay cached, and readers of values
             // expect the same of a kept segment.
-            Job::Evict if segment.is_prefetched() || segment.is_kept() => {}
-            Job::Evict => segment.file.evict(),
+            PageCacheTask::Evict if segment.is_prefetched() || segment.is_kept() => {}
+            PageCacheTask::Evict => segment.file.evict(),
         }
     }
 }

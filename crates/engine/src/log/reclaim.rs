@@ -48,7 +48,9 @@ impl<D: Disk> SharedLog<D> {
         loop {
             self.drop_dead_segments(budget_bytes)?;
             let free_bytes = self.pool.size_bytes();
-            let Some(limit) = self.index().worth_moving(newest, budget_bytes, free_bytes) else {
+            let Some(limit) =
+                self.index().last_segment_worth_moving(newest, budget_bytes, free_bytes)
+            else {
                 return Ok(());
             };
             self.move_entries(limit)?;
@@ -154,7 +156,12 @@ impl<F> Index<F> {
 
     /// Returns the last segment whose live entries should be moved. Returns `None` if the log is
     /// within its budget or if moving entries would write more bytes than it frees.
-    fn worth_moving(&self, newest: u64, budget_bytes: u64, free_bytes: u64) -> Option<u64> {
+    fn last_segment_worth_moving(
+        &self,
+        newest: u64,
+        budget_bytes: u64,
+        free_bytes: u64,
+    ) -> Option<u64> {
         if self.segments_bytes() + free_bytes <= budget_bytes {
             return None;
         }
@@ -220,7 +227,7 @@ mod tests {
             let segment = Arc::new(Segment::new(sequence, PathBuf::new(), (), 100, 0));
             index.segments.insert(sequence, SegmentUsage { segment, live_entries: 1, live_bytes });
         }
-        index.worth_moving(u64::MAX, 0, 1)
+        index.last_segment_worth_moving(u64::MAX, 0, 1)
     }
 
     #[test]

@@ -353,7 +353,7 @@ impl<D: Disk> Shared<D> {
     fn due(&self, state: &State<D::File>) -> usize {
         let lengths = state.retired.iter().map(|segment| segment.length).enumerate();
         let mut usual = lengths.filter(|(_, length)| *length == self.segment_bytes);
-        match usual.nth(self.room(state) + 1) {
+        match usual.nth(self.remaining_capacity(state) + 1) {
             Some((at, _)) if !state.closed => at,
             _ => state.retired.len(),
         }
@@ -379,7 +379,7 @@ impl<D: Disk> Shared<D> {
             match Arc::into_inner(segment) {
                 Some(segment)
                     if length == self.segment_bytes
-                        && recycled.len() < self.room(&self.state()) =>
+                        && recycled.len() < self.remaining_capacity(&self.state()) =>
                 {
                     let free_path = self.next_path(&mut self.state());
                     self.disk.rename(&path, &free_path)?;
@@ -397,7 +397,7 @@ impl<D: Disk> Shared<D> {
     }
 
     /// Returns the number of additional files that the pool can hold.
-    fn room(&self, state: &State<D::File>) -> usize {
+    fn remaining_capacity(&self, state: &State<D::File>) -> usize {
         let fitting = usize::try_from(state.free_bytes_max / self.segment_bytes);
         self.free_files_max.min(fitting.unwrap_or(usize::MAX)).saturating_sub(state.free.len())
     }

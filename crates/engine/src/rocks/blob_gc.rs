@@ -55,19 +55,19 @@ struct UncountedGarbage {
 }
 
 impl BlobGc {
-    /// Creates the collector, which keeps its marker file in `folder`, and sets the initial cutoff
-    /// in `options` for the database in `db_folder`.
+    /// Creates the collector, which keeps its marker file in `dir`, and sets the initial cutoff
+    /// in `options` for the database in `db_dir`.
     pub(super) fn configure(
         options: &mut Options,
-        folder: &Path,
-        db_folder: &Path,
+        dir: &Path,
+        db_dir: &Path,
         free_bytes: u64,
     ) -> Self {
-        let cutoff = fitting_cutoff(AGE_CUTOFF, free_bytes, bytes_in_folder(db_folder));
+        let cutoff = fitting_cutoff(AGE_CUTOFF, free_bytes, blob_bytes_in_dir(db_dir));
         options.set_blob_gc_age_cutoff(cutoff);
 
         let state = State { free_bytes, cutoff, pauses: 0, uncounted: None };
-        BlobGc { state: Mutex::new(state), marker: folder.join(MARKER) }
+        BlobGc { state: Mutex::new(state), marker: dir.join(MARKER) }
     }
 
     /// Resumes collecting any uncounted garbage that was left before a restart.
@@ -164,8 +164,8 @@ fn fitting_cutoff(wanted: f64, free_bytes: u64, file_bytes: u64) -> f64 {
 }
 
 /// Returns the total size of the blob files of a database that is not open.
-fn bytes_in_folder(folder: &Path) -> u64 {
-    let files = fs::read_dir(folder).into_iter().flatten().flatten();
+fn blob_bytes_in_dir(dir: &Path) -> u64 {
+    let files = fs::read_dir(dir).into_iter().flatten().flatten();
     let blobs =
         files.filter(|file| file.path().extension().is_some_and(|extension| extension == "blob"));
     blobs.filter_map(|file| file.metadata().ok()).map(|metadata| metadata.len()).sum()

@@ -31,7 +31,7 @@ const UNSYNCED_EDITS_MAX: usize = 8;
 
 /// The minimum number of edits that are synced before a MANIFEST is put into use. The fourth edit
 /// lists all files.
-const FIRST_EDITS: usize = 5;
+const SYNCED_EDITS_MIN: usize = 5;
 
 /// The file name for an unmodified copy of the most recently truncated MANIFEST. The copy is stored
 /// next to the database directory.
@@ -89,7 +89,7 @@ pub(super) fn truncate_torn_end(db: &Path) -> io::Result<()> {
     let Some(damage) = find_damage(&manifest) else { return Ok(()) };
 
     // A power failure can only tear the last few edits. Anything else is real corruption.
-    if damage.edits_before < FIRST_EDITS || damage.edits_after > UNSYNCED_EDITS_MAX {
+    if damage.edits_before < SYNCED_EDITS_MIN || damage.edits_after > UNSYNCED_EDITS_MAX {
         let path = path.display();
         let offset = damage.offset;
         let what = format!("{path} is damaged at byte {offset}, and not by a power failure");

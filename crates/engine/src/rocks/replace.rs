@@ -44,7 +44,7 @@ use super::{RocksEngine, compact_options, without_wal};
 /// How long a replacement waits for running compactions to finish. If it gives up, its files may
 /// have to be rewritten once.
 const COMPACTIONS_WAIT: Duration = Duration::from_secs(60);
-const LOOK_INTERVAL: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl RocksEngine {
     /// Durably replaces `ranges` with the content of `files`. It is safe to repeat this after a
@@ -151,7 +151,7 @@ impl RocksEngine {
         let deadline = Instant::now() + COMPACTIONS_WAIT;
         while property(&self.db, "rocksdb.num-running-compactions") > 0 && Instant::now() < deadline
         {
-            thread::sleep(LOOK_INTERVAL);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 

@@ -66,7 +66,7 @@ fn foreign_directory_is_refused_and_not_changed() {
 }
 
 #[test]
-fn folders_of_the_file_system_do_not_make_a_volume_foreign() {
+fn directories_of_the_file_system_do_not_make_a_volume_foreign() {
     let dir = tempfile::tempdir().expect("a directory");
     for name in [".snapshot", ".zfs"] {
         fs::create_dir(dir.path().join(name)).expect("create");

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use flin_engine::table::{Table, TableOptions};
+use flin_engine::row_cache::{RowCache, RowCacheOptions};
 use flin_fakes::MemoryEngine;
 use flin_storage::engine::{Edit, Engine, Reader, WriteBatch};
 
@@ -164,12 +164,12 @@ fn memory_engine_fulfils_the_contract() {
 }
 
 #[test]
-fn table_fulfils_the_contract() {
+fn row_cache_fulfils_the_contract() {
     for check in CHECKS {
         for dirty_bytes in [1, 1 << 20] {
-            let options = TableOptions { dirty_bytes, cache_bytes: 1 << 20 };
-            check(&Table::new(MemoryEngine::new(), options));
-            let engine = Table::with_flusher(MemoryEngine::new(), options);
+            let options = RowCacheOptions { dirty_bytes, cache_bytes: 1 << 20 };
+            check(&RowCache::new(MemoryEngine::new(), options));
+            let engine = RowCache::with_flusher(MemoryEngine::new(), options);
             check(&engine.expect("a thread"));
         }
     }

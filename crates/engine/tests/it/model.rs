@@ -57,10 +57,10 @@ pub fn all_entries(log: &dyn Log, group: u16) -> Result<Vec<Entry>, LogError> {
 
 /// The expected content of a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Model(pub BTreeMap<GroupId, Group>);
+pub struct Model(pub BTreeMap<GroupId, GroupLog>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Group {
+pub struct GroupLog {
     record: GroupRecord,
     base: LogIndex,
     base_term: Term,
@@ -68,7 +68,7 @@ pub struct Group {
     hard_state: HardState,
 }
 
-impl Group {
+impl GroupLog {
     fn last(&self) -> LogIndex {
         LogIndex(self.base.0 + self.entries.len() as u64)
     }
@@ -93,7 +93,7 @@ impl Model {
             }
             let base_term = log.term(id, base)?;
             let hard_state = log.hard_state(id);
-            model.0.insert(id, Group { record, base, base_term, entries, hard_state });
+            model.0.insert(id, GroupLog { record, base, base_term, entries, hard_state });
         }
         Ok(model)
     }
@@ -106,7 +106,7 @@ impl Model {
         match edit {
             LogEdit::Create { group, replica, index, term } => {
                 let hard_state = HardState { term: *term, vote: ReplicaId(0), commit: *index };
-                let created = Group {
+                let created = GroupLog {
                     record: GroupRecord::Hosted(*replica),
                     base: *index,
                     base_term: *term,
@@ -144,7 +144,7 @@ impl Model {
         }
     }
 
-    fn group(&mut self, id: &GroupId) -> &mut Group {
+    fn group(&mut self, id: &GroupId) -> &mut GroupLog {
         self.0.get_mut(id).expect("edits are for groups that exist")
     }
 }
@@ -177,7 +177,7 @@ impl Random {
         edits
     }
 
-    fn edit(&mut self, group: GroupId, present: Option<&Group>) -> LogEdit {
+    fn edit(&mut self, group: GroupId, present: Option<&GroupLog>) -> LogEdit {
         let replica = match present.map(|present| present.record) {
             None => 0,
             Some(GroupRecord::Removed(replica)) => replica.0,
@@ -190,7 +190,7 @@ impl Random {
         LogEdit::Create { group, replica, index: LogIndex(index), term: Term(term) }
     }
 
-    fn change(&mut self, group: GroupId, present: &Group) -> LogEdit {
+    fn change(&mut self, group: GroupId, present: &GroupLog) -> LogEdit {
         let base = present.base;
         let last = present.last();
         let within = |random: &mut Self| LogIndex(base.0 + random.below(last.0 - base.0 + 1));

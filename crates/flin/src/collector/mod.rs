@@ -27,7 +27,7 @@ pub(crate) use self::census::Census;
 use self::compaction::{Compactor, ENGINE_MARGIN_BYTES};
 use self::values::Collected;
 use crate::database::Database;
-use crate::database::space::{AT_REST, CLOSING, DUE, allows_reuse};
+use crate::database::space::{CLOSING, DUE, IDLE, allows_reuse};
 use crate::error::{Error, Result};
 use crate::value_log::ValueDisk;
 
@@ -176,7 +176,7 @@ impl Collector {
         // Otherwise it would keep the collector busy and throttle the writers.
         if released == 0 {
             let file_bytes = database.values.files().bytes;
-            census.live_bytes = census.live_bytes.max(file_bytes * 100 / AT_REST.percent);
+            census.live_bytes = census.live_bytes.max(file_bytes * 100 / IDLE.percent);
         }
         database.space.live_bytes.store(census.live_bytes, Relaxed);
 

@@ -19,7 +19,7 @@ use tracing::warn;
 use super::{Census, Occasion, pause_after_removal};
 use crate::batch::PARTITION;
 use crate::database::Database;
-use crate::database::space::{AT_REST, CLOSING, COLLECTED_PERCENT, DUE, allows_reuse};
+use crate::database::space::{CLOSING, COLLECTED_PERCENT, DUE, IDLE, allows_reuse};
 use crate::error::{Error, Result};
 use crate::value_log::{Files, ValueDisk, block_of};
 
@@ -114,7 +114,7 @@ pub(super) fn collect<D: ValueDisk>(
     if moved_bytes > 0 {
         database.checkpoint()?;
     } else if !emptied.is_empty() {
-        database.checkpoint_drained()?;
+        database.checkpoint_flushed_rows()?;
     }
 
     let is_hurried = || occasion == Occasion::OpeningOrClosing || is_cancelled();
@@ -192,7 +192,7 @@ impl<D: ValueDisk> Collection<'_, D> {
 
     fn goal(&self, live_bytes: u64, occasion: Occasion) -> Goal {
         let tolerated = match occasion {
-            Occasion::Background => AT_REST,
+            Occasion::Background => IDLE,
             Occasion::OpeningOrClosing => CLOSING,
         };
         let lacks_room = self.database.lacks_room();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use flin_engine::log::LogOptions;
-use flin_engine::table::{Table, TableOptions};
+use flin_engine::row_cache::{RowCache, RowCacheOptions};
 use flin_fakes::{Crash, MemoryDisk, MemoryEngine};
 use flin_storage::disk::{Disk, DiskFile};
 use flin_storage::ids::Timestamp;
@@ -40,10 +40,11 @@ impl Machine {
         let clock_ms = self.clock_ms.clone();
         // Without a cache, writes to keys that have been flushed are blind writes.
         let options =
-            TableOptions { dirty_bytes: self.dirty_bytes_max, cache_bytes: self.cache_bytes };
+            RowCacheOptions { dirty_bytes: self.dirty_bytes_max, cache_bytes: self.cache_bytes };
         let dependencies = Dependencies {
             values: open_log(self.disk.clone(), Path::new(LOG_DIR))?,
-            table: Table::new(self.engine.clone(), options).with_key_filter(PARTITION, 4 << 10),
+            row_cache: RowCache::new(self.engine.clone(), options)
+                .with_key_filter(PARTITION, 4 << 10),
             clock: Clock::from(move || Timestamp(clock_ms.load(Ordering::Relaxed))),
             cached_keys_max: 2,
             directory: None,
@@ -86,9 +87,9 @@ pub fn open_log<D: ValueDisk>(disk: D, dir: &Path) -> Result<ValueLog<D>> {
         cache_bytes: 0,
         prefill: false,
     };
-    let values = ValueLog::open(disk, dir, options).map_err(Error::of_opening)?;
+    let values = ValueLog::open(disk, dir, options).map_err(Error::from_open_error)?;
     if !database::exists(&*values.log) {
-        database::create(&*values.log).map_err(Error::of_opening)?;
+        database::create(&*values.log).map_err(Error::from_open_error)?;
     }
     Ok(values)
 }

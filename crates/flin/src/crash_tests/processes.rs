@@ -6,7 +6,7 @@ use std::path::Path;
 use flin_engine::data_dir::EmbeddedDir;
 use flin_engine::disk::RealDisk;
 use flin_engine::rocks::{RocksEngine, RocksOptions};
-use flin_engine::table::{Table, TableOptions};
+use flin_engine::row_cache::{RowCache, RowCacheOptions};
 use flin_powercut::{CrashPoints, CrashTest, recorded_dir, scratch_dir, step_begun, step_durable};
 
 use super::machine::open_log;
@@ -23,10 +23,11 @@ fn open(dir: &Path) -> Result<Database> {
     let values = open_log(RealDisk, &directory.log_dir())?;
     let options = RocksOptions { write_buffer_bytes: 128, ..RocksOptions::default() };
     let engine = RocksEngine::open(directory.state_dir(), options)?;
-    let table = Table::new(engine, TableOptions { dirty_bytes: 1_400, cache_bytes: 1 << 16 });
+    let row_cache =
+        RowCache::new(engine, RowCacheOptions { dirty_bytes: 1_400, cache_bytes: 1 << 16 });
     let clock = Clock::system();
     let directory = Some(directory);
-    let dependencies = Dependencies { table, values, clock, cached_keys_max: 0, directory };
+    let dependencies = Dependencies { row_cache, values, clock, cached_keys_max: 0, directory };
     Database::open(dependencies, Durability::Relaxed)
 }
 

@@ -36,7 +36,7 @@ fn make_garbage(database: &Database) {
 }
 
 #[test]
-fn power_failure_after_any_operation_of_drains_and_collections_leaves_whole_batches() {
+fn power_failure_after_any_operation_of_flushes_and_collections_leaves_whole_batches() {
     for (durability, seed) in [(Fsync, 3), (Relaxed, 0), (Relaxed, 2), (Relaxed, 3)] {
         for operations in 0.. {
             let machine = Machine { dirty_bytes_max: 1_200, ..Machine::default() };
@@ -265,7 +265,7 @@ fn flipped_byte_costs_one_value_until_it_is_set_again() {
 }
 
 #[test]
-fn damage_in_the_last_drained_write_does_not_pass_for_a_torn_end() {
+fn damage_in_the_last_flushed_write_does_not_pass_for_a_torn_end() {
     let (machine, database) = started();
     database.put(set("key", value(1))).unwrap();
     machine.disk.crash(Crash::Kill);

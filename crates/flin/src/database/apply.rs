@@ -66,7 +66,7 @@ impl<D: ValueDisk> Database<D> {
             // In versions up to 0.3.0, a power failure with relaxed durability could lose the end
             // of the log after the engine had been flushed.
             let reset = log.write(&[LogEdit::Reset { group: GROUP, index: applied, term }]);
-            reset.and_then(|()| log.sync()).map_err(Error::of_opening)?;
+            reset.and_then(|()| log.sync()).map_err(Error::from_open_error)?;
         }
 
         if applied < last {
@@ -74,12 +74,13 @@ impl<D: ValueDisk> Database<D> {
         }
         while writer.state.applied < last {
             let page = log.entries(GROUP, writer.state.applied.next(), last.next(), PAGE_BYTES);
-            for entry in page.map_err(Error::of_opening)? {
+            for entry in page.map_err(Error::from_open_error)? {
                 let command = Command::decode(entry.data).map_err(|error| {
                     let index = entry.index;
                     Error::unusable(format!("write {index} in the log cannot be decoded: {error}"))
                 })?;
-                self.apply_command(&mut writer.state, command).map_err(Error::of_opened_engine)?;
+                self.apply_command(&mut writer.state, command)
+                    .map_err(Error::from_engine_open_error)?;
             }
         }
 

@@ -17,7 +17,7 @@ use std::sync::atomic::AtomicBool;
 use flin_data::keys::PartitionState;
 use flin_engine::data_dir::EmbeddedDir;
 use flin_engine::disk::RealDisk;
-use flin_engine::table::Table;
+use flin_engine::row_cache::RowCache;
 use flin_storage::engine::{self, Engine, EngineError, Reader};
 use flin_storage::ids::{FeatureLevel, GroupId, LogIndex, ReplicaId};
 use flin_storage::log::{INITIAL_INDEX, INITIAL_TERM, Log, LogEdit, LogError};
@@ -43,7 +43,7 @@ const REPLICA: ReplicaId = ReplicaId(1);
 
 /// The storage and the clock of a database. Tests replace them.
 pub(crate) struct Dependencies<D: ValueDisk> {
-    pub table: Table<D::Engine>,
+    pub row_cache: RowCache<D::Engine>,
     pub values: ValueLog<D>,
     pub clock: Clock,
     /// The approximate number of keys with short values that fit in the cache.
@@ -66,7 +66,7 @@ pub(crate) struct Database<D: ValueDisk = RealDisk> {
     may_overcount: AtomicBool,
     pub clock: Clock,
     pub space: Space,
-    pub engine: Table<D::Engine>,
+    pub engine: RowCache<D::Engine>,
     pub values: ValueLog<D>,
     /// Dropped last, so that the directory stays locked until the engine and the log are closed.
     directory: Option<EmbeddedDir>,
@@ -104,20 +104,20 @@ impl<D: ValueDisk> Database<D> {
     /// Opens a database and replays any writes that its engine lost in a crash.
     pub fn open(dependencies: Dependencies<D>, durability: Durability) -> Result<Self> {
         // On error, these are dropped in reverse order, so the directory is unlocked last.
-        let Dependencies { directory, values, table, clock, cached_keys_max } = dependencies;
+        let Dependencies { directory, values, row_cache, clock, cached_keys_max } = dependencies;
 
         let log = values.log.clone();
         // The end marker ensures that corruption at the end of the log is not mistaken for a write
         // torn by a crash.
-        let table = table.without_hash_index().before_each_drain(move || {
+        let row_cache = row_cache.without_hash_index().before_each_flush(move || {
             log.sync().map_err(|error| EngineError::new("sync the log", error))?;
             log.mark_end();
             Ok(())
         });
 
-        let state = load_state(&table)?;
-        let census = Census::load(&table)?;
-        let may_overcount = table.may_overcount()?;
+        let state = load_state(&row_cache)?;
+        let census = Census::load(&row_cache)?;
+        let may_overcount = row_cache.may_overcount()?;
         let database = Database {
             group_commit: GroupCommit::new(),
             writer: WriteLock::new(Ok(Writer { state, is_upgraded: false, unmeasured_bytes: 0 })),
@@ -127,24 +127,24 @@ impl<D: ValueDisk> Database<D> {
             may_overcount: may_overcount.into(),
             clock,
             space: Space::new(census.live_bytes),
-            engine: table,
+            engine: row_cache,
             values,
             directory,
         };
 
         database.with_writer(|writer| database.recover(writer))?;
-        database.measure_room();
+        database.measure_spare_bytes();
         Ok(database)
     }
 
     /// Runs `work` as the only writer. If it returns [`Error::Stopped`], the log and the engine may
     /// have diverged, so all further writes are rejected until the database is reopened.
     fn with_writer<T>(&self, work: impl FnOnce(&mut Writer) -> Result<T>) -> Result<T> {
-        self.with_writer_of(0, work)
+        self.with_writer_for_bytes(0, work)
     }
 
     /// Works like `with_writer`, for a write of size `bytes`.
-    fn with_writer_of<T>(
+    fn with_writer_for_bytes<T>(
         &self,
         bytes: usize,
         work: impl FnOnce(&mut Writer) -> Result<T>,
@@ -235,16 +235,16 @@ impl<D: ValueDisk> Database<D> {
 
     /// Flushes the engine and removes the flushed entries from the log.
     pub fn checkpoint(&self) -> Result<()> {
-        self.checkpoint_with(Table::flush)
+        self.checkpoint_with(RowCache::flush)
     }
 
     /// Works like `checkpoint`, but only covers the rows that have already been flushed from the
     /// row cache, which is faster. A lasting snapshot never contains newer rows.
-    pub fn checkpoint_drained(&self) -> Result<()> {
-        self.checkpoint_with(Table::flush_drained)
+    pub fn checkpoint_flushed_rows(&self) -> Result<()> {
+        self.checkpoint_with(RowCache::flush_engine)
     }
 
-    fn checkpoint_with(&self, flush: fn(&Table<D::Engine>) -> engine::Result<()>) -> Result<()> {
+    fn checkpoint_with(&self, flush: fn(&RowCache<D::Engine>) -> engine::Result<()>) -> Result<()> {
         let _one_at_a_time = lock(&self.checkpointing);
         let log = &self.values.log;
         self.admit_flush()?;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use flin_data::keys::{PartitionState, user_key_of_data};
 use flin_data::operation::{REPLY_BYTES_MAX, Read, Refusal, Reply, check_key};
 use flin_data::read::{ReadOutcome, read_partition};
-use flin_engine::table::exact_state;
+use flin_engine::row_cache::exact_state;
 use flin_storage::engine::{self, Engine, ReadView, Reader};
 use flin_storage::ids::Timestamp;
 
@@ -56,7 +56,7 @@ impl<D: ValueDisk> Database<D> {
     }
 
     fn get_in(&self, snapshot: &Resolver<'_>, key: &[u8], now: Timestamp) -> Result<Option<Bytes>> {
-        if let Some(value) = snapshot.plain_string(key, || now).map_err(Error::of_read)? {
+        if let Some(value) = snapshot.plain_string(key, || now).map_err(Error::from_read_error)? {
             return Ok(value);
         }
         let get = Read::Get { key: bytes(user_key_of_data(key)) };
@@ -135,7 +135,7 @@ fn read_at(
     read: &Read,
 ) -> Result<Reply> {
     state.last_time = state.last_time.max(now);
-    match read_partition(reader, PARTITION, &state, now, read).map_err(Error::of_read)? {
+    match read_partition(reader, PARTITION, &state, now, read).map_err(Error::from_read_error)? {
         ReadOutcome::Reply(reply) => Ok(reply.accepted()?),
         ReadOutcome::ExpireFirst => unreachable!("the state is already at the read's time"),
     }

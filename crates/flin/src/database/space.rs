@@ -24,7 +24,7 @@ use crate::value_log::{ValueDisk, ValueLog};
 /// The total size of the value files that a collection aims for, as a percentage of the live data.
 pub(crate) const COLLECTED_PERCENT: u64 = 160;
 /// The size above which a background collection moves values.
-pub(crate) const AT_REST: Threshold = Threshold { percent: 200, bytes_min: 0, margin_bytes: 0 };
+pub(crate) const IDLE: Threshold = Threshold { percent: 200, bytes_min: 0, margin_bytes: 0 };
 /// The size above which opening and closing wait for a collection.
 pub(crate) const CLOSING: Threshold =
     Threshold { percent: 270, bytes_min: 2 << 20, margin_bytes: 0 };
@@ -151,10 +151,10 @@ impl<D: ValueDisk> Database<D> {
         let space = &self.space;
         let is_long = bytes >= MEASURE_INTERVAL_BYTES;
         let admission =
-            (is_long && self.measure_room() < AMPLE_BYTES).then(|| lock(&space.long_write));
+            (is_long && self.measure_spare_bytes() < AMPLE_BYTES).then(|| lock(&space.long_write));
         if is_long || space.is_short.load(Relaxed) {
             // The write uses space in the log, and again when it is flushed.
-            self.wait_for_room(2 * bytes as u64)?;
+            self.wait_for_space(2 * bytes as u64)?;
         }
 
         let is_slowed =
@@ -182,7 +182,9 @@ impl<D: ValueDisk> Database<D> {
 
     /// Measures the free space after [`MEASURE_INTERVAL_BYTES`] have been logged.
     pub fn note_log_growth(&self) {
-        if self.measure_room() == 0 && self.values.log.size_bytes() > self.values.free_bytes() / 4 {
+        if self.measure_spare_bytes() == 0
+            && self.values.log.size_bytes() > self.values.free_bytes() / 4
+        {
             self.space.needs_truncation.store(true, Relaxed);
         }
     }
@@ -199,12 +201,12 @@ impl<D: ValueDisk> Database<D> {
     /// Returns whether the disk is short of space, or has too little space for a waiting write.
     pub fn lacks_room(&self) -> bool {
         let wanted_bytes = lock(&self.space.demand).bytes;
-        self.measure_room() <= wanted_bytes.unwrap_or(0)
+        self.measure_spare_bytes() <= wanted_bytes.unwrap_or(0)
     }
 
     /// Measures the disk. Returns the free space beyond the reserve, or zero if the disk is short
     /// of space.
-    pub fn measure_room(&self) -> u64 {
+    pub fn measure_spare_bytes(&self) -> u64 {
         let free_bytes = self.values.free_bytes();
         self.values.log.limit_segments(free_bytes / SEGMENT_DIVISOR);
 
@@ -236,11 +238,11 @@ impl<D: ValueDisk> Database<D> {
     /// Waits until there is enough free space for `bytes`. This lets a write that follows a
     /// deletion succeed without a retry, even though the collector frees the space in the
     /// background.
-    fn wait_for_room(&self, bytes: u64) -> Result<()> {
+    fn wait_for_space(&self, bytes: u64) -> Result<()> {
         let deadline = Instant::now() + ROOM_WAIT_MAX;
         let last_index = self.last_index();
 
-        while self.measure_room() <= bytes {
+        while self.measure_spare_bytes() <= bytes {
             self.check_running()?;
 
             let mut demand = lock(&self.space.demand);

@@ -120,7 +120,7 @@ impl<D: ValueDisk> Database<D> {
     pub fn rewrite(&self, values: &[(Bytes, ValuePointer, Bytes)]) -> Result<()> {
         self.engine.preload(&mut values.iter().map(|(key, ..)| &key[..]))?;
 
-        self.with_writer_of(values.iter().map(|(.., value)| value.len()).sum(), |writer| {
+        self.with_writer_for_bytes(values.iter().map(|(.., value)| value.len()).sum(), |writer| {
             let mut batch = Batch::new();
             for (key, pointer, value) in values {
                 let record = self
@@ -162,9 +162,8 @@ impl<D: ValueDisk> Database<D> {
             }),
             // There is no sync to share, and waiting for another thread would cost more than the
             // write itself.
-            Durability::Relaxed => {
-                self.with_writer_of(request.size_bytes(), |writer| self.commit(writer, request))
-            }
+            Durability::Relaxed => self
+                .with_writer_for_bytes(request.size_bytes(), |writer| self.commit(writer, request)),
         }
     }
 

@@ -6,7 +6,7 @@
 //! moves it. The idea comes from Lu et al., *WiscKey* (FAST 2016).
 //!
 //! ```text
-//!   batch -> log entry -> record with a pointer -> table -> RocksDB
+//!   batch -> log entry -> record with a pointer -> row cache -> RocksDB
 //!                |                                   |
 //!                v                                   v
 //!        segment, mapped ----------------------> resolver -> reads, scans, backups

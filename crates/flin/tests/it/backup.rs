@@ -6,10 +6,10 @@ use flin::{Backups, Error, Flin};
 
 #[test]
 fn backup_restores_keys_and_leases_and_new_messages_get_greater_ids() {
-    let folder = tempfile::tempdir().unwrap();
-    let open = |name| Flin::open(folder.path().join(name)).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let open = |name| Flin::open(dir.path().join(name)).unwrap();
     let source = open("source");
-    let backups = Backups::folder(folder.path().join("backups"));
+    let backups = Backups::folder(dir.path().join("backups"));
 
     source.set("key", "before".repeat(1_000)).unwrap();
     let last_id = (0..20).map(|_| source.queue("jobs").push("job").unwrap()).max().unwrap();
@@ -28,9 +28,9 @@ fn backup_restores_keys_and_leases_and_new_messages_get_greater_ids() {
 
 #[test]
 fn backup_of_a_cluster_is_restored() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/../backup/tests/stored-data/format-1");
-    let db = Flin::open(folder.path()).unwrap();
+    let db = Flin::open(dir.path()).unwrap();
     db.restore(&Backups::folder(sample).encrypted("a passphrase for tests").unwrap(), None)
         .unwrap();
 
@@ -39,14 +39,14 @@ fn backup_of_a_cluster_is_restored() {
 
     // The database has no rows in a later format, so a cluster at feature level 3 can still restore
     // its backups.
-    let identity = std::fs::read_to_string(folder.path().join("identity")).unwrap();
+    let identity = std::fs::read_to_string(dir.path().join("identity")).unwrap();
     assert!(identity.contains("rows = 3\n"), "{identity}");
 }
 
 #[test]
 fn backup_reports_a_lost_value_as_damage() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("db");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("db");
     Flin::open(&path).unwrap().set("lost", vec![7; 400_000]).unwrap();
     for file in std::fs::read_dir(path.join("log")).unwrap() {
         let file = file.unwrap().path();
@@ -55,7 +55,7 @@ fn backup_reports_a_lost_value_as_damage() {
         }
     }
 
-    let backups = Backups::folder(folder.path().join("backups"));
+    let backups = Backups::folder(dir.path().join("backups"));
     let error = Flin::open(&path).unwrap().backup(&backups).unwrap_err();
     assert!(matches!(error, Error::Unusable(_)), "{error:?}");
     assert!(error.to_string().contains("`lost`"), "{error}");

@@ -42,7 +42,7 @@ pub(super) struct Commits {
 }
 
 /// Returns whether a log entry is a handover step.
-pub(crate) fn is_step(group: GroupId, entry: &Entry) -> bool {
+pub(crate) fn is_handover_step(group: GroupId, entry: &Entry) -> bool {
     group != GroupId::META && entry.kind == EntryKind::Command && Envelope::is_step(&entry.data)
 }
 
@@ -128,7 +128,7 @@ impl Executor {
             || (has_published && self.progress.has_proposals());
         self.progress.record(progress);
         if wakes_worker {
-            self.worker.tell(Input::Progress);
+            self.worker.send(Input::Progress);
         }
 
         // Wake blocked clients before replying, because a push returns only after they have been
@@ -169,8 +169,9 @@ impl StateMachine {
     /// Moves the first handover step in `entries`, and every entry that follows a step, to the
     /// deferred entries.
     fn defer_steps(&mut self, group: GroupId, entries: &mut Vec<Entry>) {
-        let first =
-            entries.iter().position(|entry| !self.deferred.is_empty() || is_step(group, entry));
+        let first = entries
+            .iter()
+            .position(|entry| !self.deferred.is_empty() || is_handover_step(group, entry));
         self.deferred.extend(entries.drain(first.unwrap_or(entries.len())..));
     }
 

@@ -208,7 +208,7 @@ impl Eviction {
 
             if let Some((partition, key, last_use)) = self.candidates.pop(search) {
                 let before = entry.size_of(partition);
-                let write = self.write_of(partition, key.clone(), search.all_keys);
+                let write = self.eviction_write(partition, key.clone(), search.all_keys);
                 if entry.admits(partition, &write) {
                     entry.write_all(partition, vec![write])?;
                 }
@@ -244,7 +244,7 @@ impl Eviction {
     /// Returns the write that evicts `key`, provided that the policy still allows it. `Evict` has
     /// no effect in a partition that has not counted its bytes yet, so in such a partition the
     /// write expires the key immediately if it has a time to live.
-    fn write_of(&self, partition: PartitionId, key: Bytes, all_keys: bool) -> Write {
+    fn eviction_write(&self, partition: PartitionId, key: Bytes, all_keys: bool) -> Write {
         if self.key_bytes.contains_key(&partition) {
             Write::Expire { key, at: ExpireTime::At(0), condition: ExpireCondition::XxLt }
         } else {

@@ -116,7 +116,7 @@ impl Executor {
         }
 
         if wakes_worker {
-            self.worker.tell(Input::Progress);
+            self.worker.send(Input::Progress);
         }
         Ok(has_more)
     }
@@ -267,7 +267,7 @@ impl Execution<'_> {
     fn prefetch(&self) -> usize {
         let mut keys = Prefetch::new();
         let mut count = 0;
-        while let Some(waiting) = self.waiting.get(count).filter(|_| !keys.has_enough()) {
+        while let Some(waiting) = self.waiting.get(count).filter(|_| !keys.is_large_enough()) {
             count += 1;
             match &waiting.request {
                 Request::Writes { partition, writes, .. } => keys.add_writes(*partition, writes),

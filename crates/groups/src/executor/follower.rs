@@ -125,7 +125,7 @@ impl Follower<'_> {
         while sections.len() > 0 {
             // Decode a few sections ahead, so that their records can be prefetched together.
             let mut prefetch = Prefetch::new();
-            while !prefetch.has_enough()
+            while !prefetch.is_large_enough()
                 && let Some(section) = sections.next()
             {
                 let writes = section.writes().map_err(|error| self.unreadable(error))?;

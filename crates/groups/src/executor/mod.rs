@@ -226,7 +226,7 @@ impl Executor {
                     self.apply_and_read(mem::take(&mut commits))?;
                     self.remove_group(group)?;
                     let _ = done.send(());
-                    self.worker.tell(Input::Progress);
+                    self.worker.send(Input::Progress);
                 }
                 Task::Sweep { groups, .. } if Some(position) == last_sweep => {
                     self.sweep(&groups, upkeep)?
@@ -240,7 +240,7 @@ impl Executor {
 
         // If the backlog was full, the worker may be waiting for it to shrink.
         if bytes > 0 && self.progress.backlog.remove(bytes) {
-            self.worker.tell(Input::Progress);
+            self.worker.send(Input::Progress);
         }
 
         reads.into_iter().try_for_each(|(group, reads)| self.read(group, reads))

@@ -107,7 +107,7 @@ impl Executor {
         let ownership = Some((index, ownership));
         let progress = GroupProgress { applied: index, configurations: Vec::new(), ownership };
         self.progress.record([(group, progress)]);
-        self.worker.tell(Input::Progress);
+        self.worker.send(Input::Progress);
         Ok(Some(entries))
     }
 

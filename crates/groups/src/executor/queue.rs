@@ -74,12 +74,12 @@ impl Executors {
     }
 
     /// Returns the index of the executor that owns `group`.
-    pub(crate) fn number_of(&self, group: GroupId) -> usize {
+    pub(crate) fn index_of(&self, group: GroupId) -> usize {
         usize::from(group.0) % self.0.len()
     }
 
     fn of(&self, group: GroupId) -> &ExecutorQueue {
-        &self.0[self.number_of(group)]
+        &self.0[self.index_of(group)]
     }
 
     /// Adds a task for `group`, blocking while the queue is full. An executor never waits for the

@@ -15,7 +15,7 @@ use flin_storage::log::{Entry, Log};
 use crate::clock::{Clock, Sleep};
 use crate::error::Result;
 use crate::executor::Executor;
-use crate::executor::apply::{Commits, is_step};
+use crate::executor::apply::{Commits, is_handover_step};
 use crate::executor::progress::ExecutorProgress;
 use crate::mailbox::Mailbox;
 use crate::metrics::RaftMetrics;
@@ -111,7 +111,9 @@ fn steps(
     while after < last {
         let entries: Vec<Entry> = log.entries(group, after.next(), last.next(), PAGE_BYTES)?;
         after = entries.last().map_or(last, |entry| entry.index);
-        steps.extend(entries.iter().filter(|entry| is_step(group, entry)).map(|entry| entry.index));
+        steps.extend(
+            entries.iter().filter(|entry| is_handover_step(group, entry)).map(|entry| entry.index),
+        );
     }
     Ok(steps)
 }

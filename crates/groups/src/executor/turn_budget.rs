@@ -34,7 +34,7 @@ pub(super) fn take_turn(queue: &mut VecDeque<Task>, tasks_max: usize) -> Vec<Tas
 
         // Split a commit that exceeds the group's budget, and leave the rest for a later turn.
         if let Task::Commit { group, entries, waiters } = &mut task {
-            let count = spend(used_bytes.entry(*group).or_default(), entries);
+            let count = count_within_budget(used_bytes.entry(*group).or_default(), entries);
             if let Some(first_left) = entries.get(count).map(|entry| entry.index) {
                 let waiters =
                     waiters.split_off(waiters.partition_point(|(index, _)| *index < first_left));
@@ -51,7 +51,7 @@ pub(super) fn take_turn(queue: &mut VecDeque<Task>, tasks_max: usize) -> Vec<Tas
 
 /// Adds the entries' sizes to `used_bytes` until the budget is spent. Returns the number of entries
 /// that fit.
-fn spend(used_bytes: &mut usize, entries: &[Entry]) -> usize {
+fn count_within_budget(used_bytes: &mut usize, entries: &[Entry]) -> usize {
     let fits = |entry: &&Entry| {
         let has_room = *used_bytes < GROUP_BYTES;
         *used_bytes += entry.data.len().max(ENTRY_BYTES_MIN);

@@ -12,7 +12,7 @@ use flin_storage::ids::{GroupId, HandoverId};
 use tracing::debug;
 
 use super::steps::{Observation, next_step};
-use crate::raft::group::Group;
+use crate::raft::group::RaftGroup;
 use crate::raft::worker::Worker;
 
 /// How long partitions may stay frozen before the handover is called off. Clients notice this only
@@ -35,8 +35,8 @@ impl Worker {
 
         // Propose one step at a time, because each step depends on the result of the previous one.
         let may_propose =
-            |hosted: &Group| hosted.allows_permit() && hosted.applied >= hosted.proposed_step;
-        let step = |(group, hosted): (&GroupId, &Group)| {
+            |hosted: &RaftGroup| hosted.allows_permit() && hosted.applied >= hosted.proposed_step;
+        let step = |(group, hosted): (&GroupId, &RaftGroup)| {
             Some((*group, next_step(&cluster, *group, &self.observe(&cluster, hosted))?))
         };
         let steps: Vec<_> =
@@ -90,7 +90,7 @@ impl Worker {
         self.handover_deadlines = cluster.handovers.iter().map(deadline).collect();
     }
 
-    fn observe<'a>(&'a self, cluster: &ClusterState, hosted: &'a Group) -> Observation<'a> {
+    fn observe<'a>(&'a self, cluster: &ClusterState, hosted: &'a RaftGroup) -> Observation<'a> {
         let group = hosted.replica.group();
         let mut seen = Observation {
             ownership: &hosted.ownership,

@@ -91,7 +91,7 @@ impl OwnershipTable {
     ) -> Result<()> {
         for partition in self.unlisted() {
             if PartitionState::load(engine, partition)?
-                .is_some_and(|state| !self.is_awaited(&state))
+                .is_some_and(|state| !self.is_awaiting_takeover(&state))
             {
                 out.edits.push(Edit::Delete { key: PartitionState::key(partition) });
                 self.deleted.insert(partition);
@@ -150,7 +150,7 @@ impl OwnershipTable {
     }
 
     /// Returns whether a replica may still apply the takeover of a partition.
-    fn is_awaited(&self, state: &PartitionState) -> bool {
+    fn is_awaiting_takeover(&self, state: &PartitionState) -> bool {
         let Owner::Frozen { epoch, target } = state.owner else { return false };
         self.groups.get(&target).is_some_and(|target| target.decided.id < epoch)
             && !is_active(Bug::DeleteAwaitedPartitions)

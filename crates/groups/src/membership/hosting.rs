@@ -21,7 +21,7 @@ use crate::error::{HostError, Result};
 use crate::executor::replay::replay_handovers;
 use crate::executor::task::Task;
 use crate::handover::local::OwnershipTable;
-use crate::raft::group::{CatchUp, Group};
+use crate::raft::group::{CatchUp, RaftGroup};
 use crate::raft::worker::Worker;
 
 /// A replica to create on this node.
@@ -112,7 +112,7 @@ impl Worker {
                 continue;
             }
             match &new_replica.birth {
-                Some(birth) if !self.prepare_birth(&table, group, birth)? => {
+                Some(birth) if !self.prepare_first_replica(&table, group, birth)? => {
                     self.unborn.insert(group, birth.partitions.len());
                 }
                 _ => ready.push(new_replica),
@@ -135,7 +135,7 @@ impl Worker {
                 hosted.catch_up = CatchUp::Done;
             }
             self.host(hosted, state)?;
-            self.groups.entry(group).and_modify(Group::campaign_if_new);
+            self.groups.entry(group).and_modify(RaftGroup::campaign_if_new);
         }
         Ok(())
     }
@@ -160,7 +160,7 @@ impl Worker {
 
     /// Adds a replica to the worker's rounds, and tells its executor to apply the entries after
     /// `state`.
-    pub(crate) fn host(&mut self, mut hosted: Group, state: GroupState) -> Result<()> {
+    pub(crate) fn host(&mut self, mut hosted: RaftGroup, state: GroupState) -> Result<()> {
         let group = hosted.replica.group();
         let lease = hosted.lease.clone();
         hosted.preferred_leader =
@@ -171,7 +171,12 @@ impl Worker {
     }
 
     /// Returns whether the first replica of `group` can be created now.
-    fn prepare_birth(&self, table: &OwnershipTable, group: GroupId, birth: &Birth) -> Result<bool> {
+    fn prepare_first_replica(
+        &self,
+        table: &OwnershipTable,
+        group: GroupId,
+        birth: &Birth,
+    ) -> Result<bool> {
         let engine = &*self.deps.engine;
         for partition in &birth.partitions {
             // Any existing rows belong to a replica that is about to be removed, unless the meta
@@ -269,7 +274,7 @@ pub(crate) fn start_replica(
     group: GroupId,
     replica: ReplicaId,
     state: &GroupState,
-) -> Result<Group, HostError> {
+) -> Result<RaftGroup, HostError> {
     let options = Options {
         election_ticks: deps.timing.election_ticks,
         heartbeat_ticks: deps.timing.heartbeat_ticks,
@@ -281,7 +286,7 @@ pub(crate) fn start_replica(
         Replica::restore(options, deps.log.clone(), state.configuration.clone(), state.applied)
             .map_err(|source| HostError::Replica { group, source })?;
 
-    let mut hosted = Group::new(replica, restored, state);
+    let mut hosted = RaftGroup::new(replica, restored, state);
     if state.is_separate {
         hosted.set_ownership(state.applied, state.ownership.clone());
     }

@@ -26,7 +26,7 @@ use flin_storage::log::LogEdit;
 use tracing::info;
 
 use crate::error::Result;
-use crate::raft::group::Group;
+use crate::raft::group::RaftGroup;
 use crate::raft::log_compaction::is_ownership_durable;
 use crate::raft::worker::Worker;
 use crate::routing::requests::RequestError;
@@ -42,7 +42,7 @@ impl Worker {
         let Some(state) = self.cluster.clone() else { return Ok(()) };
         let now_ms = self.deps.clock.monotonic_ms();
 
-        let is_unneeded = |group: GroupId, hosted: &Group| {
+        let is_unneeded = |group: GroupId, hosted: &RaftGroup| {
             // The report must come from a leader that has every entry that made this replica a
             // member, so its term must be at least the term of the last local entry. The replica's
             // own term is meaningless, because an isolated replica campaigns forever.
@@ -60,7 +60,7 @@ impl Worker {
 
         // The meta state may predate a replica, for example after a restart. Ids are assigned in
         // ascending order, so comparing them detects this.
-        let is_stale = |(group, hosted): &(&GroupId, &Group)| {
+        let is_stale = |(group, hosted): &(&GroupId, &RaftGroup)| {
             hosted.id < state.next_replica_id
                 && !state.names_replica(**group, hosted.id)
                 && is_unneeded(**group, hosted)

@@ -41,7 +41,7 @@ impl Worker {
 
     /// Returns whether this node must not serve a group's reads even though it is the leader,
     /// because its data may be wrong and another node can lead.
-    pub(crate) fn leaves_reads(&self, group: GroupId) -> bool {
+    pub(crate) fn must_not_serve_reads(&self, group: GroupId) -> bool {
         let differing = self.groups.get(&group).filter(|_| self.shared.partitions.differs());
         let Some(hosted) = differing.filter(|hosted| hosted.is_leader()) else { return false };
 

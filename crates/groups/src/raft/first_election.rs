@@ -8,9 +8,9 @@
 
 use flin_replica::Message;
 
-use crate::raft::group::{CatchUp, Group};
+use crate::raft::group::{CatchUp, RaftGroup};
 
-impl Group {
+impl RaftGroup {
     /// Returns the messages that Raft may process now. Granted pre-votes are held back until all of
     /// them have arrived.
     pub(crate) fn await_all_pre_votes(&mut self, message: Message) -> Vec<Message> {

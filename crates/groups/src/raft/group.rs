@@ -25,7 +25,7 @@ use crate::read::lease::Lease;
 use crate::routing::requests::RequestError;
 
 /// A Raft group that has a replica on this node.
-pub(crate) struct Group {
+pub(crate) struct RaftGroup {
     /// The replica's id.
     pub(crate) id: ReplicaId,
     pub(crate) replica: Replica,
@@ -48,7 +48,7 @@ pub(crate) struct Group {
     /// The value of `applied` at the last two ticks, oldest first.
     pub(crate) applied_at_ticks: [LogIndex; 2],
     /// The last two samples of the commit index, which are taken at least one tick apart.
-    pub(crate) earlier_commits: [LogIndex; 2],
+    pub(crate) commit_index_samples: [LogIndex; 2],
     /// When a transaction step was last proposed.
     pub(crate) last_transaction: Option<Timestamp>,
     /// The executor's permit to create entries, if it has one. The permit's `after` tracks the last
@@ -98,7 +98,7 @@ pub(crate) enum Suspended {
 
 /// A replica that is waiting for the installer.
 pub(crate) struct Installation {
-    pub(crate) hosted: Group,
+    pub(crate) hosted: RaftGroup,
     /// The work that Raft wants done once the snapshot is installed, or `None` if the state is
     /// being discarded.
     pub(crate) ready: Option<Ready>,
@@ -177,12 +177,12 @@ pub(crate) enum FreshnessCheck {
     Confirmed { index: LogIndex, from_us: u64 },
 }
 
-impl Group {
+impl RaftGroup {
     pub(crate) fn new(id: ReplicaId, replica: Replica, state: &GroupState) -> Self {
         let GroupState { applied, configuration, ownership, .. } = state.clone();
-        Group {
+        RaftGroup {
             id,
-            earlier_commits: [replica.commit_index(); 2],
+            commit_index_samples: [replica.commit_index(); 2],
             replica,
             configuration,
             preferred_leader: None,
@@ -236,7 +236,7 @@ impl Group {
     /// Returns whether entries that were committed as of the older of the last two samples have not
     /// been applied yet.
     pub(crate) fn is_behind(&self) -> bool {
-        self.applied < self.earlier_commits[0] && !self.is_removed()
+        self.applied < self.commit_index_samples[0] && !self.is_removed()
     }
 
     /// Returns whether anything proposed on this node is waiting for its commit.

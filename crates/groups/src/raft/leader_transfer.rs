@@ -13,7 +13,7 @@ use flin_replica::{PeerProgress, Status};
 use flin_storage::ids::{GroupId, NodeId};
 use tracing::info;
 
-use crate::raft::group::Group;
+use crate::raft::group::RaftGroup;
 use crate::raft::worker::Worker;
 
 /// The maximum number of leaderships transferred to preferred leaders in one pass, so that a node
@@ -71,7 +71,7 @@ impl Worker {
     /// Transfers some leaderships to the replicas that the placement prefers.
     pub(crate) fn transfer_to_preferred(&mut self) {
         let mut transfers = 0;
-        let is_misplaced = |hosted: &Group| {
+        let is_misplaced = |hosted: &RaftGroup| {
             hosted.is_leader() && hosted.preferred_leader.is_some_and(|id| id != hosted.id)
         };
         if !self.groups.values().any(is_misplaced) {
@@ -127,7 +127,7 @@ impl Worker {
     }
 }
 
-impl Group {
+impl RaftGroup {
     /// Returns the other voters that are up and caught up, each with its node. These voters can
     /// take over immediately.
     pub(crate) fn healthy_voters<'a>(

@@ -115,7 +115,7 @@ impl Worker {
 
         // Speed up snapshots before the entries that their followers will need are dropped.
         if lagging > Some(Lagging::Down) && before > limit / 2 {
-            self.snapshot_pace.hurry();
+            self.snapshot_pace.lift_limit_temporarily();
         }
         if before <= limit {
             return Ok(());

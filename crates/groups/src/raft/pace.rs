@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use flin_storage::ids::GroupId;
 
-use crate::raft::group::Group;
+use crate::raft::group::RaftGroup;
 
 /// Statistics on the entries that this node proposed and that were committed since the last tick.
 #[derive(Clone, Copy, Debug, Default)]
@@ -69,7 +69,7 @@ impl CatchUpPace {
     pub(crate) fn tick(
         &mut self,
         commits: CommitTimes,
-        groups: &mut BTreeMap<GroupId, Group>,
+        groups: &mut BTreeMap<GroupId, RaftGroup>,
         now_us: u64,
     ) {
         let sending = groups.values().filter(|hosted| hosted.replica.sends_old_entries()).count();
@@ -131,7 +131,7 @@ pub(crate) struct SnapshotPace {
 impl SnapshotPace {
     /// Lifts the limit for a few seconds, because a snapshot that finishes too late must be sent
     /// again.
-    pub(crate) fn hurry(&mut self) {
+    pub(crate) fn lift_limit_temporarily(&mut self) {
         self.hurry_ticks = HURRY_TICKS;
     }
 
@@ -222,7 +222,7 @@ mod tests {
     fn snapshots_keep_a_least_rate_and_lose_their_limit_when_the_log_runs_out() {
         let mut pace = pace();
         assert_eq!(send(&mut pace, |_| Some(50_000)), 32 << 20);
-        pace.hurry();
+        pace.lift_limit_temporarily();
         assert_eq!(pace.tick(TICK, CommitTimes::one(0, 50_000), true, pace.sent_bytes), 0);
     }
 }

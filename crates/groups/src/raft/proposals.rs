@@ -11,7 +11,7 @@ use tracing::debug;
 
 use crate::executor::progress::{Proposal, TransactionStep};
 use crate::executor::task::{Permit, Task};
-use crate::raft::group::{CatchUp, Group, ReadBatch, ReadIndexRequest};
+use crate::raft::group::{CatchUp, RaftGroup, ReadBatch, ReadIndexRequest};
 use crate::routing::requests::RequestError;
 
 /// The number of ticks after which an unanswered read index request expires. Raft drops such
@@ -26,7 +26,7 @@ const CAUGHT_UP_TICKS_MAX: u64 = 20;
 /// coordinators read from followers.
 pub(crate) const EAGER_COMMIT_MS: u64 = 1_000;
 
-impl Group {
+impl RaftGroup {
     /// Returns whether an executor may create the next entries.
     pub(crate) fn allows_permit(&self) -> bool {
         self.replica.takes_proposals() && self.replica.group() != GroupId::META

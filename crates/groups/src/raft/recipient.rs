@@ -16,7 +16,7 @@ const RETRY_DELAY_MS: u64 = 250;
 const RETRY_DELAY_MS_MAX: u64 = 16_000;
 /// The number of attempts for which any transferred data counts as progress. Later attempts make
 /// progress only once they get further than every earlier attempt.
-const FRESH_ATTEMPTS_MAX: u32 = 2;
+const LENIENT_ATTEMPTS_MAX: u32 = 2;
 /// The window over which rates are measured.
 const RATE_WINDOW_MS: u64 = 3_000;
 /// The rate below which a receiver counts as slow, provided that the sender spends most of its time
@@ -121,7 +121,7 @@ impl Recipient {
     /// Returns whether the transfer has become unnecessary, because the follower can continue from
     /// the log, which starts at `first`. A transfer whose frames have all arrived is left to finish
     /// on its own.
-    pub(super) fn is_overtaken(&self, peer: &PeerProgress, first: LogIndex) -> bool {
+    pub(super) fn is_unnecessary(&self, peer: &PeerProgress, first: LogIndex) -> bool {
         let is_open = match &self.attempt {
             Attempt::None => false,
             Attempt::Due { .. } => true,
@@ -142,7 +142,7 @@ impl Recipient {
             Attempt::Running(running) => {
                 let before = running.observe(now_ms);
                 let MeterReading { taken_bytes, is_queued, .. } = running.last;
-                let is_fresh = self.attempts <= FRESH_ATTEMPTS_MAX;
+                let is_fresh = self.attempts <= LENIENT_ATTEMPTS_MAX;
                 let threshold = if is_fresh { before.taken_bytes } else { self.best_bytes };
                 self.best_bytes = self.best_bytes.max(taken_bytes);
                 taken_bytes > threshold || (is_queued && is_fresh)

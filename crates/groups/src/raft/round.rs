@@ -55,9 +55,9 @@ use flin_storage::log::{Entry, EntryKind, LogEdit};
 use tracing::debug;
 
 use crate::error::{Fatal, Result};
-use crate::executor::apply::is_step;
+use crate::executor::apply::is_handover_step;
 use crate::executor::task::Task;
-use crate::raft::group::{CatchUp, Group};
+use crate::raft::group::{CatchUp, RaftGroup};
 use crate::raft::worker::Worker;
 
 /// The number of entry bytes after which a round takes no more groups. The round still fits in one
@@ -143,7 +143,8 @@ impl Worker {
 
         let mut elected = Vec::new();
         for (group, ready) in readies {
-            if ready.role_changed.is_some() && self.groups.get(&group).is_some_and(Group::is_leader)
+            if ready.role_changed.is_some()
+                && self.groups.get(&group).is_some_and(RaftGroup::is_leader)
             {
                 elected.push(group);
             }
@@ -272,7 +273,8 @@ impl Worker {
 
         self.deps.metrics.entries_committed.inc_by(entries.len() as u64);
         self.progress.backlog.add(&entries);
-        let step = entries.iter().rfind(|entry| is_step(group, entry)).map(|entry| entry.index);
+        let step =
+            entries.iter().rfind(|entry| is_handover_step(group, entry)).map(|entry| entry.index);
         hosted.committed = committed.unwrap_or(hosted.committed);
         hosted.committed_step = step.unwrap_or(hosted.committed_step);
 

@@ -18,7 +18,7 @@ use crate::error::{Fatal, Result};
 use crate::executor::task::Task;
 use crate::installer::{NewState, Replacement};
 use crate::membership::hosting::start_replica;
-use crate::raft::group::{Group, Installation, Suspended};
+use crate::raft::group::{Installation, RaftGroup, Suspended};
 use crate::raft::pending::UNKNOWN_AFTER_SNAPSHOT;
 use crate::raft::worker::Worker;
 use crate::routing::requests::RequestError;
@@ -74,7 +74,11 @@ impl Worker {
     /// Discards the data of a replica that needs the snapshot announced by `message`. A majority
     /// that excludes this replica has committed the snapshot, so the snapshot contains everything
     /// in the discarded data. The log and the vote are kept.
-    pub(crate) fn make_room(&mut self, message: &Message, done: oneshot::Sender<()>) -> Result<()> {
+    pub(crate) fn discard_data_for_snapshot(
+        &mut self,
+        message: &Message,
+        done: oneshot::Sender<()>,
+    ) -> Result<()> {
         let group = message.group;
         let is_allowed = self.deps.cluster_view.topology().allows(FeatureLevel::FOURTH);
         let hosted = self.groups.get(&group).filter(|_| is_allowed);
@@ -150,7 +154,12 @@ impl Worker {
         Ok(())
     }
 
-    fn finish_install(&mut self, mut hosted: Group, ready: Ready, state: GroupState) -> Result<()> {
+    fn finish_install(
+        &mut self,
+        mut hosted: RaftGroup,
+        ready: Ready,
+        state: GroupState,
+    ) -> Result<()> {
         let group = hosted.replica.group();
         let head = ready.snapshot.as_ref().expect("an installation begins with a snapshot");
         if (state.applied, state.applied_term) != (head.index, head.term) {

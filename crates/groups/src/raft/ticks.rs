@@ -14,7 +14,7 @@ use tracing::warn;
 
 use crate::error::Result;
 use crate::executor::task::Task;
-use crate::raft::group::{CatchUp, Group};
+use crate::raft::group::{CatchUp, RaftGroup};
 use crate::raft::pace::CommitTimes;
 use crate::raft::traffic::Traffic;
 use crate::raft::worker::Worker;
@@ -51,7 +51,8 @@ impl Worker {
             hosted.replica.tick();
             hosted.applied_at_ticks = [hosted.applied_at_ticks[1], hosted.applied];
             if notes_commits {
-                hosted.earlier_commits = [hosted.earlier_commits[1], hosted.replica.commit_index()];
+                hosted.commit_index_samples =
+                    [hosted.commit_index_samples[1], hosted.replica.commit_index()];
             }
             hosted.expire_reads(self.tick);
             hosted.request_catch_up(context, self.tick);
@@ -101,7 +102,7 @@ impl Worker {
         let is_short = self.deps.cluster_view.disk(self.deps.cluster_view.node()).is_short;
         self.report_due |= is_short != std::mem::replace(&mut self.reported_short, is_short);
         let was_behind = self.is_behind;
-        self.is_behind = self.groups.values().any(Group::is_behind);
+        self.is_behind = self.groups.values().any(RaftGroup::is_behind);
         self.report_due |= self.is_behind && !was_behind;
 
         if self.report_due || self.tick.is_multiple_of(REPORT_TICKS) {
@@ -132,7 +133,7 @@ impl Worker {
     }
 
     fn pace_snapshots(&mut self, commits: CommitTimes) {
-        let is_sending = self.groups.values().any(Group::sends_snapshot);
+        let is_sending = self.groups.values().any(RaftGroup::sends_snapshot);
         let sent_bytes = self.deps.metrics.snapshot_bytes_sent.get();
         let limit = self.snapshot_pace.tick(self.deps.timing.tick, commits, is_sending, sent_bytes);
         self.shared.snapshot_bytes_per_second.store(limit, Ordering::Relaxed);
@@ -142,7 +143,7 @@ impl Worker {
         let mut led: BTreeMap<usize, Vec<GroupId>> = BTreeMap::new();
         for (group, hosted) in &self.groups {
             if *group != GroupId::META && hosted.is_leader() {
-                led.entry(self.shared.executors.number_of(*group)).or_default().push(*group);
+                led.entry(self.shared.executors.index_of(*group)).or_default().push(*group);
             }
         }
         let with_upkeep = self.tick.is_multiple_of(UPKEEP_TICKS);
@@ -223,13 +224,13 @@ impl Worker {
     fn publish_readiness(&self) {
         // Ignore replicas that are waiting for their first snapshot. They have no vote, and no
         // client depends on them.
-        let is_behind = |hosted: &&Group| {
+        let is_behind = |hosted: &&RaftGroup| {
             !hosted.is_removed() && !hosted.is_uninitialized() && hosted.catch_up != CatchUp::Done
         };
         let hosted = || self.replicas().map(|(_, hosted)| hosted);
         let behind = hosted().filter(is_behind).map(|group| group.weight().max(1)).sum::<usize>()
             + self.unborn.values().sum::<usize>();
-        let replicas = hosted().map(Group::weight).sum();
+        let replicas = hosted().map(RaftGroup::weight).sum();
 
         let reason = match &self.cluster {
             None => Some("the cluster's state is not known here yet".to_owned()),
@@ -270,9 +271,10 @@ impl Worker {
 
         let metrics = &self.deps.metrics;
         let hosted = || self.replicas().map(|(_, hosted)| hosted);
-        let leaders: usize = hosted().filter(|group| group.is_leader()).map(Group::weight).sum();
+        let leaders: usize =
+            hosted().filter(|group| group.is_leader()).map(RaftGroup::weight).sum();
         metrics.leaders.set(leaders as i64);
-        metrics.replicas.set(hosted().map(Group::weight).sum::<usize>() as i64);
+        metrics.replicas.set(hosted().map(RaftGroup::weight).sum::<usize>() as i64);
         metrics.log_bytes.set(i64::try_from(self.deps.log.size_bytes()).unwrap_or(i64::MAX));
 
         let disk = cluster_view.disk(cluster_view.node());
@@ -298,7 +300,7 @@ impl Worker {
         cluster_view.report(report, self.deps.clock.monotonic_ms());
     }
 
-    fn led_group(&self, group: GroupId, hosted: &Group) -> LedGroup {
+    fn led_group(&self, group: GroupId, hosted: &RaftGroup) -> LedGroup {
         let view = &self.deps.cluster_view;
         let now_ms = self.deps.clock.monotonic_ms();
         let voters = &hosted.configuration.voters;

@@ -20,7 +20,7 @@ use flin_replica::{Message, PeerProgress, Status};
 use flin_storage::ids::{GroupId, LogIndex, NodeId, ReplicaId};
 use tokio_util::sync::CancellationToken;
 
-use crate::raft::group::Group;
+use crate::raft::group::RaftGroup;
 use crate::raft::recipient::Recipient;
 use crate::raft::worker::Worker;
 use crate::snapshot::TransferId;
@@ -88,7 +88,7 @@ impl Worker {
 
             let is_alive = |node| self.deps.cluster_view.is_alive(node, now_ms);
             hosted.update_recipients(added, is_alive, now_ms);
-            hosted.end_overtaken_transfers(self.deps.log.first_index(group));
+            hosted.cancel_unneeded_transfers(self.deps.log.first_index(group));
             self.begin_due_transfers(group, now_ms);
         }
     }
@@ -108,7 +108,7 @@ impl Worker {
     }
 }
 
-impl Group {
+impl RaftGroup {
     /// Cancels transfers that were started during an earlier leadership.
     pub(crate) fn end_old_transfers(&mut self) {
         let term = self.is_leader().then(|| self.replica.term());
@@ -162,10 +162,10 @@ impl Group {
 
     /// Cancels the transfers whose followers can catch up from the log, which starts at index
     /// `first`.
-    fn end_overtaken_transfers(&mut self, first: LogIndex) {
+    fn cancel_unneeded_transfers(&mut self, first: LogIndex) {
         let status = self.replica.status();
         for (to, recipient) in &mut self.recipients {
-            if peer_of(&status, *to).is_some_and(|peer| recipient.is_overtaken(peer, first)) {
+            if peer_of(&status, *to).is_some_and(|peer| recipient.is_unnecessary(peer, first)) {
                 recipient.end(None);
                 self.replica.report_snapshot(*to, false);
             }

@@ -35,7 +35,7 @@ use crate::executor::progress::{ExecutorProgress, GroupProgress};
 use crate::executor::task::Reads;
 use crate::mailbox::{Groups, Input};
 use crate::raft::flow_control::{ApplyBacklog, DeferredAppends};
-use crate::raft::group::{Group, ReadBatch, Suspended};
+use crate::raft::group::{RaftGroup, ReadBatch, Suspended};
 use crate::raft::pace::{CatchUpPace, CommitTimes, SnapshotPace};
 use crate::routing::requests::RequestError;
 use crate::snapshot::TransferId;
@@ -48,7 +48,7 @@ pub(crate) struct Worker {
     pub(crate) shared: Groups,
     /// The stall detection state of each executor.
     pub(crate) executor_watches: Vec<ExecutorWatch>,
-    pub(crate) groups: BTreeMap<GroupId, Group>,
+    pub(crate) groups: BTreeMap<GroupId, RaftGroup>,
     /// Groups that are waiting for the installer or the executor. They are removed from `groups` in
     /// the meantime.
     pub(crate) suspended: BTreeMap<GroupId, Suspended>,
@@ -90,7 +90,7 @@ pub(crate) struct Worker {
     pub(crate) report_due: bool,
     /// Whether the last report said that this node's disk is nearly full.
     pub(crate) reported_short: bool,
-    /// Whether a replica [was behind](Group::is_behind) at the last tick.
+    /// Whether a replica [was behind](RaftGroup::is_behind) at the last tick.
     pub(crate) is_behind: bool,
     last_context: u64,
     pub(crate) is_stopped: bool,
@@ -110,7 +110,7 @@ impl Worker {
         deps: Dependencies,
         progress: Arc<ExecutorProgress>,
         shared: Groups,
-        groups: BTreeMap<GroupId, Group>,
+        groups: BTreeMap<GroupId, RaftGroup>,
     ) -> Self {
         let dirty = groups.keys().copied().collect();
         let next_tick_ms = deps.clock.monotonic_ms() + tick_ms(deps.timing);
@@ -216,7 +216,7 @@ impl Worker {
             Input::Staged { message, content, done } => {
                 self.step_snapshot(message, &content, done)?
             }
-            Input::MakeRoom { message, done } => self.make_room(&message, done)?,
+            Input::MakeRoom { message, done } => self.discard_data_for_snapshot(&message, done)?,
             Input::SnapshotSent { group, transfer, result } => {
                 self.end_transfer(group, transfer, result)
             }
@@ -237,7 +237,8 @@ impl Worker {
     fn read(&mut self, reads: Reads) {
         let since = self.tick;
         let partitions = self.shared.partitions.clone();
-        let group = partitions.group_of(reads.partition).filter(|group| !self.leaves_reads(*group));
+        let group =
+            partitions.group_of(reads.partition).filter(|group| !self.must_not_serve_reads(*group));
         let group = group.ok_or(RequestError::NotLeader { leader: None });
 
         match group.and_then(|group| self.require_leader(group)) {
@@ -280,7 +281,7 @@ impl Worker {
     }
 
     /// Returns all replicas on this node, including those that are installing a snapshot.
-    pub(crate) fn replicas(&self) -> impl Iterator<Item = (&GroupId, &Group)> {
+    pub(crate) fn replicas(&self) -> impl Iterator<Item = (&GroupId, &RaftGroup)> {
         let installing = self.suspended.iter().filter_map(|(group, suspended)| match suspended {
             Suspended::Installing(installation) => Some((group, &installation.hosted)),
             Suspended::Deleting(_) => None,
@@ -317,7 +318,7 @@ impl Worker {
     }
 
     /// Returns the group and marks it dirty if this node leads it.
-    fn require_leader(&mut self, group: GroupId) -> Result<&mut Group, RequestError> {
+    fn require_leader(&mut self, group: GroupId) -> Result<&mut RaftGroup, RequestError> {
         let Some(hosted) = self.groups.get_mut(&group) else {
             let leader = self.deps.cluster_view.leadership(group).leader;
             return Err(RequestError::NotLeader { leader });
@@ -443,7 +444,7 @@ fn tick_ms(timing: Timing) -> u64 {
 /// Returns a predicate that tells whether a group currently accepts append messages
 /// ([`flow_control`](super::flow_control)).
 fn appendable(
-    groups: &BTreeMap<GroupId, Group>,
+    groups: &BTreeMap<GroupId, RaftGroup>,
     backlog: &ApplyBacklog,
 ) -> impl Fn(GroupId) -> bool {
     move |group| groups.get(&group).is_none_or(|hosted| !hosted.is_throttled(backlog))

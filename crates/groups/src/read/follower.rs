@@ -15,7 +15,7 @@
 use flin_storage::ids::LogIndex;
 
 use crate::executor::task::{Reads, Task};
-use crate::raft::group::{FreshnessCheck, Group, ReadBatch, ReadIndexRequest};
+use crate::raft::group::{FreshnessCheck, RaftGroup, ReadBatch, ReadIndexRequest};
 use crate::raft::worker::Worker;
 use crate::read::freshness::oldest_allowed_us;
 
@@ -101,7 +101,7 @@ impl Worker {
     }
 }
 
-impl Group {
+impl RaftGroup {
     /// Returns the state of the freshness check, or `Idle` if its read index request has expired.
     fn running_freshness_check(&self) -> FreshnessCheck {
         match self.freshness_check {

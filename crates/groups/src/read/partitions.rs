@@ -64,7 +64,7 @@ impl LocalPartition {
     /// state.
     pub(crate) fn publish(&self, state: &PartitionState) {
         self.last_time.store(state.last_time.0, Ordering::Release);
-        self.has_locks.store(holds_readers(state), Ordering::Release);
+        self.has_locks.store(readers_need_record(state), Ordering::Release);
         self.has_transactions.store(!state.transactions.entries.is_empty(), Ordering::Release);
         *lock(&self.position) = Some(Position::of(state));
     }
@@ -77,7 +77,7 @@ impl LocalPartition {
         // the reset to be expired.
         let is_reset = self.last_time.swap(state.last_time.0, Ordering::AcqRel) > state.last_time.0;
         // A reader that saw no locks could miss this transaction but see a write that follows it.
-        let locks = holds_readers(state) && !self.has_locks.swap(true, Ordering::AcqRel);
+        let locks = readers_need_record(state) && !self.has_locks.swap(true, Ordering::AcqRel);
         if is_reset || locks {
             self.invalidations.fetch_add(1, Ordering::AcqRel);
         }
@@ -265,6 +265,6 @@ pub(crate) fn is_leased(lease: &Lease, now_us: u64) -> bool {
 
 /// Returns whether readers have to check the partition's record, because the partition has locks or
 /// a role that rejects clients.
-fn holds_readers(state: &PartitionState) -> bool {
+fn readers_need_record(state: &PartitionState) -> bool {
     state.transactions.has_locks() || state.role.refusal().is_some()
 }

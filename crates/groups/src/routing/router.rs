@@ -186,7 +186,7 @@ impl Router {
             let leader = self.leader_of(to);
             let attempt = match leader {
                 Some(leader) if leader == self.cluster_view.node() => {
-                    self.settle(self.on_this_node(to, request.clone()).await)
+                    self.into_attempt(self.on_this_node(to, request.clone()).await)
                 }
                 leader @ Some(_) if !route.forward => {
                     return Err(RequestError::NotLeader { leader });
@@ -213,7 +213,7 @@ impl Router {
         let work = request.execute(&self.groups, to);
         within(&*self.clock, OUTCOME_TIME, work)
             .await
-            .unwrap_or_else(|| Err(lost(is_idempotent, TOO_LATE)))
+            .unwrap_or_else(|| Err(lost_outcome_error(is_idempotent, TOO_LATE)))
     }
 
     /// Forwards a request to `leader`. A frozen leader never responds, so a read abandons it as
@@ -258,17 +258,17 @@ impl Router {
             // If the reply channel was dropped, the request never left its queue.
             Some(Err(_) | Ok(Err(Lost::NotSent))) => return retry("cannot be reached"),
             Some(Ok(Err(Lost::Sent))) => {
-                return broken(is_idempotent, "the connection to the leader broke");
+                return retry_or_fail(is_idempotent, "the connection to the leader broke");
             }
-            None => return broken(is_idempotent, TOO_LATE),
+            None => return retry_or_fail(is_idempotent, TOO_LATE),
         };
 
-        self.settle(forward::result_of(outcome).unwrap_or_else(|error| {
-            Err(lost(is_idempotent, &format!("the reply is malformed: {error}")))
+        self.into_attempt(forward::result_of(outcome).unwrap_or_else(|error| {
+            Err(lost_outcome_error(is_idempotent, &format!("the reply is malformed: {error}")))
         }))
     }
 
-    fn settle<T>(&self, result: Result<T, RequestError>) -> Attempt<T> {
+    fn into_attempt<T>(&self, result: Result<T, RequestError>) -> Attempt<T> {
         match result {
             Err(RequestError::NotLeader { leader }) => Attempt::Retry(match leader {
                 Some(node) => {
@@ -285,15 +285,15 @@ const TOO_LATE: &str = "no majority confirmed it within 10 s";
 
 /// Returns the outcome of an attempt that may have been executed: a retry if that is safe, and an
 /// error otherwise.
-fn broken(is_idempotent: bool, reason: &str) -> Attempt {
+fn retry_or_fail(is_idempotent: bool, reason: &str) -> Attempt {
     if is_idempotent || is_active(Bug::RetryWrites) {
         Attempt::Retry(reason.to_owned())
     } else {
-        Attempt::Done(Err(lost(is_idempotent, reason)))
+        Attempt::Done(Err(lost_outcome_error(is_idempotent, reason)))
     }
 }
 
-fn lost(is_idempotent: bool, reason: &str) -> RequestError {
+fn lost_outcome_error(is_idempotent: bool, reason: &str) -> RequestError {
     if is_idempotent || is_active(Bug::ReportUnknownAsFailed) {
         RequestError::TryLater(reason.to_owned())
     } else {

@@ -326,7 +326,7 @@ impl<R: Requests> Coordinator<R> {
         }
 
         Err(match failure_of(statuses) {
-            Failure::Request(error) if is_read_only => not_done(error),
+            Failure::Request(error) if is_read_only => definite_failure(error),
             failure => failure,
         })
     }
@@ -336,7 +336,8 @@ impl<R: Requests> Coordinator<R> {
     /// match what it read.
     async fn validate(&self, partition: PartitionId, prepare: &Prepare) -> Result<()> {
         let (reads, expected) = prepare.checks();
-        let found = self.participants.requests.read(partition, reads).await.map_err(not_done)?;
+        let found =
+            self.participants.requests.read(partition, reads).await.map_err(definite_failure)?;
         if found == expected { Ok(()) } else { Err(Failure::Aborted(Abort::Conflict)) }
     }
 }
@@ -345,7 +346,7 @@ impl Failure {
     /// Converts an `abort` that occurred while reading `replicas` to a failure. If the replicas
     /// were unavailable, the error that they recorded is used instead.
     fn of_read<R>(abort: Abort, replicas: &Replicas<'_, R>) -> Failure {
-        replicas.error.get().cloned().map_or(Failure::Aborted(abort), not_done)
+        replicas.error.get().cloned().map_or(Failure::Aborted(abort), definite_failure)
     }
 }
 
@@ -377,7 +378,7 @@ fn failure_of(statuses: Statuses) -> Failure {
 
 /// Converts the error of a step that cannot have changed any key, and whose outcome is therefore
 /// never unknown.
-fn not_done(error: RequestError) -> Failure {
+fn definite_failure(error: RequestError) -> Failure {
     Failure::Request(match error {
         RequestError::Unknown(message) => RequestError::TryLater(message),
         error => error,

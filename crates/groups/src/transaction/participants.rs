@@ -30,11 +30,11 @@ pub(super) type Statuses = BTreeMap<PartitionId, Result<Status, RequestError>>;
 pub(super) struct Participants<R> {
     pub requests: R,
     pub clock: Arc<dyn Clock>,
-    known: Mutex<BTreeMap<PartitionId, Known>>,
+    known: Mutex<BTreeMap<PartitionId, PartitionHints>>,
 }
 
 #[derive(Default)]
-struct Known {
+struct PartitionHints {
     /// The log index of the last step, and the time when its reply arrived.
     last_step: Option<(LogIndex, u64)>,
     /// The finished transactions whose outcomes the next step tells the partition to forget.

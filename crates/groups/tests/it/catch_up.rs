@@ -172,7 +172,7 @@ fn entries_to_apply_after_a_crash_wait_in_the_log_and_not_in_memory() {
     const ENTRIES: u64 = 600;
     let engine = Arc::new(MemoryEngine::new());
     let mut node = TestNode::configured(NodeId(1), 1, |deps| deps.engine = engine.clone());
-    node.tell(Input::Cluster(node.state().into()));
+    node.send(Input::Cluster(node.state().into()));
     node.run_seconds(3);
     engine.flush().unwrap();
 
@@ -184,7 +184,7 @@ fn entries_to_apply_after_a_crash_wait_in_the_log_and_not_in_memory() {
     engine.crash(0);
 
     let mut node = TestNode::with(NodeId(1), 1, node.log.clone(), engine);
-    node.tell(Input::Cluster(node.state().into()));
+    node.send(Input::Cluster(node.state().into()));
     let mut max_waiting = 0;
     for tick in 0..200 {
         // The executor is paused for the first second, and then runs normally.
@@ -206,7 +206,7 @@ fn restarted_node_is_ready_only_once_it_is_close_to_its_leaders() {
     slow_down(&mut cluster, leader, follower, GROUP);
     let TestNode { log, engine, .. } = &cluster.nodes[follower];
     let restarted = TestNode::with(NodeId(follower as u64 + 1), 3, log.clone(), engine.clone());
-    restarted.tell(Input::Cluster(restarted.state().into()));
+    restarted.send(Input::Cluster(restarted.state().into()));
     cluster.nodes[follower] = restarted;
 
     let is_ready = (0..TICKS_MAX).any(|_| {
@@ -221,7 +221,7 @@ fn restarted_node_is_ready_only_once_it_is_close_to_its_leaders() {
 }
 
 #[test]
-fn leader_whose_executor_is_stuck_hands_over_and_leads_again_once_it_has_caught_up() {
+fn leader_whose_executor_is_stuck_transfers_leadership_and_leads_again_once_it_has_caught_up() {
     let (mut cluster, leader, _) = TestCluster::start();
     cluster.write(leader, "a", "1", Expiry::None);
     let large = Write::set("large", vec![b'x'; FLOW_CONTROL_BYTES as usize]);

@@ -10,7 +10,7 @@ use std::{mem, thread};
 use bytes::Bytes;
 use flin_data::operation::{Read, Reply, Write};
 use flin_data::transaction::{Page, TransactionId, TransactionWrite};
-use flin_engine::table::{Table, TableOptions};
+use flin_engine::row_cache::{RowCache, RowCacheOptions};
 use flin_fakes::MemoryEngine;
 use flin_groups::Input;
 use flin_groups::clock::{Clock, Sleep};
@@ -21,7 +21,7 @@ use flin_storage::engine::{
 };
 use flin_storage::ids::{NodeId, Timestamp};
 
-use crate::ask;
+use crate::query;
 use crate::test_cluster::PARTITION;
 use crate::test_cluster::node::{TestNode, poll};
 
@@ -132,12 +132,12 @@ impl Engine for SlowEngine {
 /// Returns a leader that holds a lease.
 fn node_on(disk: &Arc<Disk>, blocking: Blocking) -> TestNode {
     let mut node = TestNode::configured(NodeId(1), 1, |deps| {
-        let options = TableOptions { dirty_bytes: 1 << 20, cache_bytes: 1 << 20 };
-        deps.engine = Arc::new(Table::new(SlowEngine(disk.clone()), options));
+        let options = RowCacheOptions { dirty_bytes: 1 << 20, cache_bytes: 1 << 20 };
+        deps.engine = Arc::new(RowCache::new(SlowEngine(disk.clone()), options));
         deps.clock = Arc::new(DiskClock(disk.clone(), deps.clock.clone()));
         deps.blocking = blocking;
     });
-    node.tell(Input::Cluster(node.state().into()));
+    node.send(Input::Cluster(node.state().into()));
     node.learn_state();
     node.run_seconds(3);
     node.read_now("lease");
@@ -211,7 +211,7 @@ async fn long_read_leaves_its_loop_although_the_disk_is_quick() {
     let mut node = node_on(&Arc::default(), Blocking(leave));
     let keys: Vec<_> = (0..5).map(|number| Bytes::from(number.to_string())).collect();
     for key in &keys {
-        assert_eq!(ask(&mut node, Write::set(key.clone(), vec![7; 1 << 20])), Ok(Reply::Ok));
+        assert_eq!(query(&mut node, Write::set(key.clone(), vec![7; 1 << 20])), Ok(Reply::Ok));
     }
 
     for (count, left) in [(2, 0), (5, 1)] {
@@ -227,16 +227,16 @@ fn staged_page_gives_way_to_other_writes_for_a_while_if_the_engine_is_behind() {
     let disk = Arc::new(Disk::default());
     let engine = Arc::new(SlowEngine(disk.clone()));
     let mut node = TestNode::configured(NodeId(1), 1, |deps| deps.engine = engine.clone());
-    node.tell(Input::Cluster(node.state().into()));
+    node.send(Input::Cluster(node.state().into()));
     node.run_seconds(3);
     let page = Page { offset: 0, elements: vec![("element".into(), "value".into())] };
     let id = TransactionId { started: Timestamp(0), nonce: 1 };
     let stage = Write::Transaction { id, write: TransactionWrite::Stage(page) };
-    assert!(ask(&mut node, stage.clone()).is_ok());
+    assert!(query(&mut node, stage.clone()).is_ok());
 
     disk.is_behind.store(true, Relaxed);
     let mut staged = node.write(stage);
-    assert_eq!(ask(&mut node, Write::set("other", "1")), Ok(Reply::Ok));
+    assert_eq!(query(&mut node, Write::set("other", "1")), Ok(Reply::Ok));
     assert_eq!(poll(&mut staged), None);
     node.run_seconds(1);
     assert_eq!(poll(&mut staged), None, "only now is the read sent to the executor");

@@ -67,7 +67,7 @@ impl LoopNode {
         let groups = mailbox.groups.clone();
         let clock = Arc::new(SteppingClock::default());
         cluster_view.set_cluster(state.clone());
-        assert!(groups.tell(Input::Cluster(state)));
+        assert!(groups.send(Input::Cluster(state)));
 
         let mut deps = dependencies(cluster_view, clock.clone());
         deps.blocking = Blocking(leave_loop);
@@ -134,7 +134,7 @@ fn turns_leave_the_loop_for_100_ms_after_one_that_was_slow() {
 #[test]
 fn only_a_bulk_script_leaves_the_loop() {
     let mut node = TestNode::configured(NodeId(1), 1, |deps| deps.blocking = Blocking(leave_loop));
-    node.tell(Input::Cluster(node.state().into()));
+    node.send(Input::Cluster(node.state().into()));
     node.run_seconds(3);
 
     let run = |is_bulk| {

@@ -11,7 +11,7 @@ use flin_groups::Input;
 use flin_groups::eviction_policy::CACHE_IS_FULL;
 use flin_groups::routing::requests::RequestError;
 
-use crate::ask;
+use crate::query;
 use crate::test_cluster::PARTITION;
 use crate::test_cluster::node::{TestNode, poll};
 
@@ -22,7 +22,7 @@ fn cache(policy: &str) -> TestNode {
 }
 
 fn started(mut node: TestNode) -> TestNode {
-    node.tell(Input::Cluster(node.state().into()));
+    node.send(Input::Cluster(node.state().into()));
     node.run_seconds(3);
     node
 }
@@ -35,7 +35,7 @@ fn set(number: u32, bytes: usize, expiry: Expiry) -> Write {
 }
 
 fn fill(node: &mut TestNode, numbers: Range<u32>, bytes: usize, expiry: Expiry) {
-    numbers.for_each(|number| assert_eq!(ask(node, set(number, bytes, expiry)), Ok(Reply::Ok)));
+    numbers.for_each(|number| assert_eq!(query(node, set(number, bytes, expiry)), Ok(Reply::Ok)));
 }
 
 fn full() -> Result<Reply, RequestError> {
@@ -44,7 +44,7 @@ fn full() -> Result<Reply, RequestError> {
 
 fn left(node: &mut TestNode, numbers: Range<u32>) -> i64 {
     let keys = numbers.map(|number| format!("{number:03}").into()).collect();
-    ask(node, Write::Delete { keys }).expect("it leads").to_integer().expect("a number")
+    query(node, Write::Delete { keys }).expect("it leads").to_integer().expect("a number")
 }
 
 #[test]
@@ -103,12 +103,12 @@ fn cache_with_nothing_to_evict_refuses_growth_until_there_is_room() {
     for policy in ["noeviction", "volatile-lru"] {
         let mut node = cache(policy);
         fill(&mut node, 0..201, 1_000, Expiry::None);
-        assert_eq!(ask(&mut node, Write::set("more", "1")), full(), "{policy}");
+        assert_eq!(query(&mut node, Write::set("more", "1")), full(), "{policy}");
         let script = Database::SYSTEM.key(&"script".into());
-        assert_eq!(ask(&mut node, Write::set(script, "1")), Ok(Reply::Ok));
+        assert_eq!(query(&mut node, Write::set(script, "1")), Ok(Reply::Ok));
 
         assert_eq!(left(&mut node, 0..2), 2);
-        assert_eq!(ask(&mut node, Write::set("more", "1")), Ok(Reply::Ok));
+        assert_eq!(query(&mut node, Write::set("more", "1")), Ok(Reply::Ok));
     }
 }
 
@@ -116,18 +116,18 @@ fn cache_with_nothing_to_evict_refuses_growth_until_there_is_room() {
 fn full_cache_takes_writes_again_once_a_key_has_got_a_ttl() {
     let mut node = cache("volatile-ttl");
     fill(&mut node, 0..201, 1_000, Expiry::None);
-    assert_eq!(ask(&mut node, Write::set("more", "1")), full());
+    assert_eq!(query(&mut node, Write::set("more", "1")), full());
 
     let at = ExpireTime::In(3_600_000);
     let condition = ExpireCondition::Always;
     for key in ["000", "001"] {
         assert_eq!(
-            ask(&mut node, Write::Expire { key: key.into(), at, condition }),
+            query(&mut node, Write::Expire { key: key.into(), at, condition }),
             Ok(Reply::Int(1))
         );
     }
     node.run_seconds(1);
-    assert_eq!(ask(&mut node, Write::set("more", "1")), Ok(Reply::Ok));
+    assert_eq!(query(&mut node, Write::set("more", "1")), Ok(Reply::Ok));
 }
 
 #[test]
@@ -195,7 +195,7 @@ fn write_waits_for_an_eviction_for_half_a_second_at_most() {
 fn cache_that_had_nothing_to_evict_evicts_the_keys_that_fill_it_again() {
     let mut node = cache("volatile-lru");
     fill(&mut node, 0..201, 1_000, Expiry::None);
-    assert_eq!(ask(&mut node, Write::set("more", "1")), full());
+    assert_eq!(query(&mut node, Write::set("more", "1")), full());
     assert_eq!(left(&mut node, 0..3), 3);
     fill(&mut node, 300..310, 1_000, HOUR);
 }

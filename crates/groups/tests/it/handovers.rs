@@ -42,7 +42,7 @@ fn partition_keeps_its_rows_and_its_index_through_a_merge_and_a_split() {
 }
 
 #[test]
-fn write_that_is_not_forwarded_waits_for_a_slow_hand_over() {
+fn write_that_is_not_forwarded_waits_for_a_slow_handover() {
     let mut test = Regrouping::start();
     let (id, _) = test.freeze_without_a_follower();
     let router = test.cluster.nodes[test.leader(OTHER_GROUP).unwrap()].router();
@@ -71,7 +71,7 @@ fn node_that_has_confirmed_and_crashes_takes_over_although_the_source_is_gone() 
 }
 
 #[test]
-fn node_that_stops_in_a_hand_over_catches_up_from_a_snapshot() {
+fn node_that_stops_in_a_handover_catches_up_from_a_snapshot() {
     let mut test = Regrouping::start();
     let node = test.merge_ahead_of_a_follower();
     test.crash(node);
@@ -102,7 +102,7 @@ fn needing_a_snapshot(level: FeatureLevel) -> (Regrouping, usize, usize) {
 /// whether the node discarded its data.
 fn make_room(test: &mut Regrouping, node: usize, message: Message) -> bool {
     let (done, mut discarded) = oneshot::channel();
-    test.cluster.nodes[node].tell(Input::MakeRoom { message, done });
+    test.cluster.nodes[node].send(Input::MakeRoom { message, done });
     test.cluster.settle();
     discarded.try_recv().is_ok()
 }

@@ -13,7 +13,7 @@ use flin_groups::Input;
 use flin_groups::routing::requests::RequestError;
 use flin_storage::ids::NodeId;
 
-use crate::ask;
+use crate::query;
 use crate::test_cluster::node::{TestNode, poll};
 use crate::test_cluster::regrouping::{OTHER, Regrouping};
 use crate::test_cluster::{GROUP, PARTITION, TICK};
@@ -62,7 +62,7 @@ fn write_of_a_client_does_not_wait_for_the_expired_keys_of_all_partitions() {
 /// Returns a single node with enough memory to remove 100 rows in one write.
 fn small_node() -> TestNode {
     let mut node = TestNode::configured(NodeId(1), 1, |deps| deps.write_bytes_max = 1_600);
-    node.tell(Input::Cluster(node.state().into()));
+    node.send(Input::Cluster(node.state().into()));
     node.run_seconds(3);
     node
 }
@@ -70,7 +70,7 @@ fn small_node() -> TestNode {
 #[track_caller]
 fn assert_refused(node: &mut TestNode, write: Write) {
     let last = node.log.last_index(GROUP);
-    let result = ask(node, write);
+    let result = query(node, write);
     assert!(matches!(result, Err(RequestError::Refused(_))), "{result:?}");
     assert_eq!(node.log.last_index(GROUP), last, "nothing is logged");
 }
@@ -81,14 +81,14 @@ fn range_of_a_sorted_set_that_exceeds_the_memory_is_refused_unless_it_is_the_who
     let sorted_set = |write| Write::SortedSet { key: "k".into(), write };
     let members = names(0..2_000).map(|name| (name, Score::default())).collect();
     let add = SortedSetWrite::Add { members, condition: AddCondition::default() };
-    ask(&mut node, sorted_set(add)).unwrap();
+    query(&mut node, sorted_set(add)).unwrap();
 
     let remove =
         |last| sorted_set(SortedSetWrite::RemoveRange { range: SortedRange::Rank(0, last) });
     assert_refused(&mut node, remove(100));
     assert_refused(&mut node, Write::Atomic(vec![remove(60), remove(60)]));
-    assert_eq!(ask(&mut node, remove(99)), Ok(Reply::Int(100)));
-    assert_eq!(ask(&mut node, remove(-1)), Ok(Reply::Int(1_900)));
+    assert_eq!(query(&mut node, remove(99)), Ok(Reply::Int(100)));
+    assert_eq!(query(&mut node, remove(-1)), Ok(Reply::Int(1_900)));
 }
 
 #[test]
@@ -97,26 +97,29 @@ fn group_or_consumer_whose_pending_entries_exceed_the_memory_is_not_deleted() {
     let stream = |write| Write::Stream { key: "k".into(), write };
     let group = |write| stream(StreamWrite::Group { name: "g".into(), write });
     let create = ConsumerGroupWrite::Create { since: StartPosition::Now, create: true };
-    ask(&mut node, group(create)).unwrap();
+    query(&mut node, group(create)).unwrap();
 
     for ms in 1..=101 {
         let id = NewEntryId::Exactly(EntryId { ms, sequence: 0 });
         let fields = names(0..2).collect();
-        ask(&mut node, stream(StreamWrite::Add { id, fields, trim: None, if_present: false }))
+        query(&mut node, stream(StreamWrite::Add { id, fields, trim: None, if_present: false }))
             .unwrap();
     }
 
     for (consumer, count) in [("a", 50), ("b", 51)] {
         let consumer = consumer.into();
-        ask(&mut node, group(ConsumerGroupWrite::Deliver { consumer, count, acknowledged: false }))
-            .unwrap();
+        query(
+            &mut node,
+            group(ConsumerGroupWrite::Deliver { consumer, count, acknowledged: false }),
+        )
+        .unwrap();
     }
 
     let delete =
         |name: &'static str| group(ConsumerGroupWrite::DeleteConsumer { consumer: name.into() });
     assert_refused(&mut node, group(ConsumerGroupWrite::Delete));
     assert_refused(&mut node, delete("b"));
-    assert_eq!(ask(&mut node, delete("a")), Ok(Reply::Int(50)));
+    assert_eq!(query(&mut node, delete("a")), Ok(Reply::Int(50)));
 }
 
 #[test]
@@ -127,7 +130,7 @@ fn deletion_of_collections_whose_elements_together_exceed_the_memory_is_refused(
         // range deletion.
         let members = names(0..60).map(|name| (name, Bytes::from(vec![0; 8 << 10]))).collect();
         let write = MembersWrite::Put { members, if_absent: false };
-        ask(&mut node, Write::Members { key, kind: Kind::Hash, write }).unwrap();
+        query(&mut node, Write::Members { key, kind: Kind::Hash, write }).unwrap();
     }
 
     let mut delete = |keys| {

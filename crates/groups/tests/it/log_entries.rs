@@ -11,7 +11,7 @@ use flin_storage::engine::{Edit, WriteBatch};
 use flin_storage::ids::{FeatureLevel, NodeId, PartitionId, Timestamp};
 use flin_storage::log::{Entry, LogEdit};
 
-use crate::ask;
+use crate::query;
 use crate::test_cluster::node::TestNode;
 use crate::test_cluster::{GROUP, PARTITION, TestCluster};
 
@@ -70,7 +70,7 @@ fn leader_below_level_3_applies_old_entries_and_logs_neither_writes_nor_expiry()
     for level in [FeatureLevel::FIRST, FeatureLevel::SECOND] {
         let mut node = node_with_old_entry(level);
         assert!(node.leads(GROUP));
-        assert_eq!(ask(&mut node, increment()), Err(RequestError::NotLeader { leader: None }));
+        assert_eq!(query(&mut node, increment()), Err(RequestError::NotLeader { leader: None }));
 
         node.run_seconds(10);
         assert!(has_row(&node, b"n") && has_row(&node, b"brief"));
@@ -85,7 +85,7 @@ fn leader_goes_on_from_old_entries_once_the_level_is_raised() {
     node.run_seconds(10);
     assert!(!has_row(&node, b"brief"), "it has expired");
     assert_eq!(Envelope::level_of(&last_entry(&node).data), FeatureLevel::NEWEST_OF_DATA);
-    assert_eq!(ask(&mut node, increment()), Ok(Reply::Int(2)));
+    assert_eq!(query(&mut node, increment()), Ok(Reply::Int(2)));
 }
 
 #[test]

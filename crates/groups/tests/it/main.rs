@@ -27,14 +27,14 @@ use flin_data::operation::{Condition, Expiry, Reply, Write};
 use flin_groups::Input;
 use flin_groups::routing::cluster_view::DiskSpace;
 use flin_groups::routing::requests::RequestError;
-use flin_meta::{Job, Placement};
+use flin_meta::{MoveJob, Placement};
 use flin_proto::peer::{GroupMember, LeaderReport, LedGroup};
 use flin_storage::ids::{NodeId, ReplicaId, Term};
 use test_cluster::GROUP;
 use test_cluster::node::{TestNode, poll};
 
 /// Executes a write on a node that forms a majority on its own.
-fn ask(node: &mut TestNode, write: Write) -> Result<Reply, RequestError> {
+fn query(node: &mut TestNode, write: Write) -> Result<Reply, RequestError> {
     let mut answer = node.write(write);
     node.turn();
     node.turn();
@@ -58,7 +58,7 @@ fn report_without(gone: ReplicaId) -> LeaderReport {
 fn node_creates_a_new_replica_of_a_group_after_it_has_removed_the_old_one() {
     let mut node = TestNode::member_of(NodeId(1), 4);
     let before = node.state();
-    node.tell(Input::Cluster(before.clone().into()));
+    node.send(Input::Cluster(before.clone().into()));
     node.turn();
     let old = before.replicas_of(GROUP).iter().find(|placed| placed.node == NodeId(1));
     let old = old.expect("three of four nodes hold it").replica;
@@ -77,10 +77,10 @@ fn node_creates_a_new_replica_of_a_group_after_it_has_removed_the_old_one() {
         *placed = Placement { replica: elsewhere, node: NodeId(4) };
     }
     let add = Some(Placement { replica: here, node: NodeId(1) });
-    after.jobs = BTreeMap::from([(GROUP, Job { id: 1, add, remove: None, undo: false })]);
+    after.jobs = BTreeMap::from([(GROUP, MoveJob { id: 1, add, remove: None, undo: false })]);
     (after.next_replica_id, after.next_job_id) = (ReplicaId(22), 2);
     after.revision += 1;
-    node.tell(Input::Cluster(after.into()));
+    node.send(Input::Cluster(after.into()));
     node.turn();
     assert!(
         node.replicas().contains(&(GROUP, old)),
@@ -103,7 +103,7 @@ fn node_creates_a_new_replica_of_a_group_after_it_has_removed_the_old_one() {
 #[test]
 fn leader_answers_reads_at_once_until_its_lease_ends() {
     let mut node = TestNode::member_of(NodeId(1), 1);
-    node.tell(Input::Cluster(node.state().into()));
+    node.send(Input::Cluster(node.state().into()));
     node.run_seconds(3);
 
     assert_eq!(node.read_now("a"), None, "no read index is confirmed yet");
@@ -126,27 +126,27 @@ fn leader_answers_reads_at_once_until_its_lease_ends() {
 #[test]
 fn writes_that_add_data_are_refused_while_the_disk_is_nearly_full() {
     let mut node = TestNode::member_of(NodeId(1), 1);
-    node.tell(Input::Cluster(node.state().into()));
+    node.send(Input::Cluster(node.state().into()));
     node.learn_state();
     node.run_seconds(3);
     let delete = || Write::Delete { keys: vec!["a".into()] };
-    assert_eq!(ask(&mut node, Write::set("a", "1")), Ok(Reply::Ok));
+    assert_eq!(query(&mut node, Write::set("a", "1")), Ok(Reply::Ok));
 
     node.set_disk(DiskSpace { total: 100, free: 5, is_short: true, reserve: 0 });
-    let refused = ask(&mut node, Write::set("b", "2"));
+    let refused = query(&mut node, Write::set("b", "2"));
     let Err(RequestError::NoSpace(message)) = &refused else { panic!("{refused:?}") };
     assert!(message.contains("m1"), "{message}");
-    assert!(ask(&mut node, Write::Atomic(vec![delete(), Write::set("a", "2")])).is_err());
-    assert_eq!(ask(&mut node, delete()), Ok(Reply::Int(1)));
+    assert!(query(&mut node, Write::Atomic(vec![delete(), Write::set("a", "2")])).is_err());
+    assert_eq!(query(&mut node, delete()), Ok(Reply::Int(1)));
 
     node.set_disk(DiskSpace { total: 100, free: 50, is_short: false, reserve: 0 });
-    assert_eq!(ask(&mut node, Write::set("b", "2")), Ok(Reply::Ok));
+    assert_eq!(query(&mut node, Write::set("b", "2")), Ok(Reply::Ok));
 }
 
 #[test]
 fn large_writes_wait_until_earlier_ones_are_applied() {
     let mut node = TestNode::member_of(NodeId(1), 1);
-    node.tell(Input::Cluster(node.state().into()));
+    node.send(Input::Cluster(node.state().into()));
     node.run_seconds(3);
 
     // The limit allows only one large write at a time.
@@ -174,7 +174,7 @@ fn large_writes_wait_until_earlier_ones_are_applied() {
 #[test]
 fn full_cache_evicts_keys_that_expire_soonest_and_none_without_a_ttl() {
     let mut node = TestNode::cache_of("volatile-ttl", 200 << 10);
-    node.tell(Input::Cluster(node.state().into()));
+    node.send(Input::Cluster(node.state().into()));
     node.run_seconds(3);
 
     let hours = |hours: i64| Expiry::In(hours * 3_600_000);
@@ -185,14 +185,14 @@ fn full_cache_evicts_keys_that_expire_soonest_and_none_without_a_ttl() {
             let value = vec![b'x'; 1 << 10].into();
             let condition = Condition::Always;
             let write = Write::Set { key, value, expiry, condition, return_old: false };
-            assert_eq!(ask(&mut node, write), Ok(Reply::Ok));
+            assert_eq!(query(&mut node, write), Ok(Reply::Ok));
         }
     }
     node.run_seconds(10);
 
     let mut left = |kind| {
         let keys = (0..100).map(|number| format!("{kind}-{number}").into()).collect();
-        match ask(&mut node, Write::Delete { keys }) {
+        match query(&mut node, Write::Delete { keys }) {
             Ok(Reply::Int(left)) => left,
             other => panic!("{other:?}"),
         }
@@ -205,7 +205,7 @@ fn full_cache_evicts_keys_that_expire_soonest_and_none_without_a_ttl() {
 /// Returns whether a leader still answers a read locally when `time` has passed since its
 /// leadership was confirmed.
 fn has_lease_after(node: &mut TestNode, time: Duration) -> bool {
-    node.tell(Input::Cluster(node.state().into()));
+    node.send(Input::Cluster(node.state().into()));
     node.run_seconds(3);
     node.read_now("a");
     node.turn();

@@ -16,7 +16,7 @@ use crate::test_cluster::GROUP;
 use crate::test_cluster::regrouping::{OTHER, OTHER_GROUP, RETIRED_TICKS, Regrouping};
 
 #[cfg_attr(not(feature = "mutants"), test)]
-pub fn hand_over_without_one_node_is_called_off_and_the_source_serves_again() {
+pub fn handover_without_one_node_is_called_off_and_the_source_serves_again() {
     let mut test = Regrouping::start();
     let (id, _) = test.freeze_without_a_follower();
     let groups = test.cluster.nodes[test.leader(OTHER_GROUP).expect("a leader")].groups.clone();
@@ -53,7 +53,7 @@ pub fn node_whose_engine_has_not_flushed_the_freeze_keeps_the_log_of_the_source(
 }
 
 #[cfg_attr(not(feature = "mutants"), test)]
-pub fn snapshot_waits_until_a_replica_that_has_missed_the_hand_over_is_removed() {
+pub fn snapshot_waits_until_a_replica_that_has_missed_the_handover_is_removed() {
     let mut test = Regrouping::start();
     let (id, node) = test.freeze_without_a_follower();
 

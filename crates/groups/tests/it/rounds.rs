@@ -17,7 +17,7 @@ fn full_round_leaves_the_other_groups_to_the_next_round() {
     let mut node =
         TestNode::configured(NodeId(1), 1, |deps| deps.write_bytes_max = WRITE_BYTES_MAX);
     node.genesis.partitions = 3;
-    node.tell(Input::Cluster(node.state().into()));
+    node.send(Input::Cluster(node.state().into()));
     node.run_seconds(3);
 
     let partitions = [0, 1, 2].map(PartitionId);

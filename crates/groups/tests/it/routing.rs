@@ -23,9 +23,9 @@ fn request_during_a_leader_transfer_is_redirected_to_the_next_leader() {
     let (mut cluster, leader, _) = TestCluster::start();
     cluster.write(leader, "a", "0", Expiry::None);
     for node in &cluster.nodes {
-        node.tell(Input::Leaving { node: NodeId(leader as u64 + 1), leaving: true });
+        node.send(Input::Leaving { node: NodeId(leader as u64 + 1), leaving: true });
     }
-    cluster.nodes[leader].tell(Input::StepDown { undo: false });
+    cluster.nodes[leader].send(Input::StepDown { undo: false });
     let result = cluster.wait(set(cluster.nodes[leader].router(), Route::LOCAL));
     let next = cluster.nodes.iter().position(|node| node.leads(GROUP)).expect("a leader");
     assert_ne!(next, leader);

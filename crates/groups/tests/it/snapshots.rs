@@ -103,7 +103,7 @@ fn other_groups_go_on_while_a_snapshot_is_installed_and_it_is_acknowledged_after
     let last = node.log.last_index(GROUP);
     let replicas = node.replicas();
     node.is_installer_paused = true;
-    node.tell(Input::Staged { message, content, done });
+    node.send(Input::Staged { message, content, done });
     node.run_seconds(3);
 
     let sent = node.take_messages().into_iter().flat_map(|(_, messages)| messages);
@@ -134,7 +134,7 @@ fn transfer_is_cancelled_when_an_earlier_one_turns_out_to_have_been_installed() 
     cluster.write(leader, "a", "2", Expiry::None);
     let second = await_transfer(&mut cluster, leader);
 
-    cluster.nodes[follower].tell(Input::Staged { message, content, done: oneshot::channel().0 });
+    cluster.nodes[follower].send(Input::Staged { message, content, done: oneshot::channel().0 });
     assert_catches_up(&mut cluster, leader, follower);
     assert!(second.cancel.is_cancelled());
     let written = cluster.nodes[leader].write(Write::set("a", "3"));

@@ -23,7 +23,7 @@ use crate::answer::Refusal;
 const SURVEY_TIME: Duration = Duration::from_secs(10);
 /// How long to wait for a response from a node that was declared lost. A response proves that the
 /// node is not lost.
-const PROOF_TIME: Duration = Duration::from_secs(3);
+const LOST_NODE_PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long to wait for a node to write an order to disk.
 const ORDER_TIME: Duration = Duration::from_secs(10);
 
@@ -77,7 +77,7 @@ impl<S: Survivors> Coordinator<'_, S> {
             return Ok(answer);
         }
 
-        refuse_led(&verdicts, &seen)?;
+        check_no_leader(&verdicts, &seen)?;
 
         // A recovery takes several calls. The nodes carry out their orders first, and the loss is
         // committed once no orders remain.
@@ -108,7 +108,7 @@ impl<S: Survivors> Coordinator<'_, S> {
 
         let probes = lost.iter().map(|node| async move {
             let answers = *node == self.cluster_view.node()
-                || self.call(PROOF_TIME, self.survivors.survey(*node)).await.is_ok();
+                || self.call(LOST_NODE_PROBE_TIMEOUT, self.survivors.survey(*node)).await.is_ok();
             answers.then_some(*node)
         });
         match join_all(probes).await.into_iter().flatten().next() {
@@ -271,7 +271,7 @@ fn has_missed_handovers(state: &ClusterState, group: GroupId, sighting: &Sightin
 
 /// Fails if a group that needs recovery still has a leader. A leader takes a moment to notice that
 /// its followers are gone, and may append entries until then.
-fn refuse_led(verdicts: &BTreeMap<GroupId, Verdict>, seen: &Seen) -> Result<(), Refusal> {
+fn check_no_leader(verdicts: &BTreeMap<GroupId, Verdict>, seen: &Seen) -> Result<(), Refusal> {
     let led = verdicts.iter().find(|(group, verdict)| {
         matches!(verdict, Verdict::Alone { .. })
             && seen.get(group).is_some_and(|seen| seen.iter().any(|sighting| sighting.leads))

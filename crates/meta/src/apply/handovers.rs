@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_of_the_genesis_has_no_birth_after_a_hand_over() {
+    fn a_group_of_the_genesis_has_no_birth_after_a_handover() {
         let cluster = merged();
         let birth = |group| cluster.birth(group, cluster.replicas_of(group)[0].replica);
         assert_eq!(birth(GroupId(1)), None);
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_hand_over_is_refused_with_the_reason() {
+    fn a_bad_handover_is_refused_with_the_reason() {
         let nothing = |_: &mut ClusterState| {};
         let busy = |cluster: &mut ClusterState| begin(cluster, hand(3, Some(4), &[2]));
         let moved = |cluster: &mut ClusterState| {
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_in_a_hand_over_is_not_moved() {
+    fn a_group_in_a_handover_is_not_moved() {
         let mut cluster = merged();
         cluster.replication_factor = 1;
         begin(&mut cluster, hand(1, None, &[1]));
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_group_begins_anew_under_a_new_id_without_its_hand_over() {
+    fn a_lost_group_begins_anew_under_a_new_id_without_its_handover() {
         let mut cluster = merged();
         begin(&mut cluster, hand(1, None, &[1]));
         cluster.members.insert(NodeId(4), cluster.members[&NodeId(1)].clone());

@@ -80,7 +80,7 @@ pub(super) fn join(
         return Err(Rejected::BadName(name.to_owned()));
     }
     described.check()?;
-    addresses_are_free(cluster, name, described)?;
+    check_addresses_free(cluster, name, described)?;
     if cluster.members.len() >= MEMBERS_MAX {
         return Err(Rejected::TooManyMembers);
     }
@@ -119,7 +119,7 @@ fn record_scale_up(cluster: &mut ClusterState) {
 
 /// Checks that no other serving member uses the node's addresses. That would be a configuration
 /// error, because the new node would be assigned replicas but could never be reached.
-fn addresses_are_free(cluster: &ClusterState, name: &str, described: &Description) -> Result<()> {
+fn check_addresses_free(cluster: &ClusterState, name: &str, described: &Description) -> Result<()> {
     let serve = |member: &Member| member.state == MemberState::Serving && member.name != name;
     for (node, member) in cluster.members.iter().filter(|(_, member)| serve(member)) {
         for address in [described.peer_address, described.client_address] {

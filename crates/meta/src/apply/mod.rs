@@ -157,7 +157,7 @@ fn apply_to(cluster: &mut ClusterState, change: &Change) -> Result {
 fn form(cluster: &mut Option<ClusterState>, genesis: &Genesis) -> Result<()> {
     let begun = genesis.begin()?;
     match cluster {
-        Some(existing) if began_as(existing, &begun) => Ok(()),
+        Some(existing) if evolved_from(existing, &begun) => Ok(()),
         Some(existing) => Err(Rejected::BegunOtherwise(existing.cluster_id)),
         None => {
             *cluster = Some(begun);
@@ -175,7 +175,7 @@ fn confirm_formed(cluster: &mut ClusterState, meant: ClusterId) -> Result {
 
 /// Returns whether the `existing` state could have evolved from `begun`. Repeating a `Form` change
 /// is not an error, even if addresses have changed since.
-fn began_as(existing: &ClusterState, begun: &ClusterState) -> bool {
+fn evolved_from(existing: &ClusterState, begun: &ClusterState) -> bool {
     existing.cluster_id == begun.cluster_id
         && existing.partitions == begun.partitions
         && begun.members.iter().all(|(node, member)| {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use flin_mutant::{Bug, is_active};
 
 use crate::apply::{Effect, Result, set};
-use crate::{ClusterState, Job, Move, Placement, Position, Rejected};
+use crate::{ClusterState, Move, MoveJob, Placement, Position, Rejected};
 use flin_storage::ids::{GroupId, NodeId, ReplicaId};
 
 pub(super) fn start(cluster: &mut ClusterState, based_on: u64, moves: &[Move]) -> Result {
@@ -76,7 +76,7 @@ fn begin(cluster: &mut ClusterState, wanted: &Move) {
     let remove = placed.copied().find(|placement| Some(placement.replica) == wanted.remove);
     let id = cluster.next_job_id;
     cluster.next_job_id += 1;
-    cluster.jobs.insert(wanted.group, Job { id, add, remove, undo: false });
+    cluster.jobs.insert(wanted.group, MoveJob { id, add, remove, undo: false });
 }
 
 pub(super) fn undo(cluster: &mut ClusterState, group: GroupId, id: u64) -> Effect {

@@ -15,7 +15,7 @@ use flin_shares::Shares;
 
 use super::goals::Candidates;
 use super::home::Home;
-use super::outline::{Expected, Outline, Part};
+use super::outline::{Expected, GroupPart, Outline};
 use super::spread::{Piece, spread};
 use crate::{ClusterState, PlannedHandover};
 
@@ -74,9 +74,9 @@ fn splitting(groups: &[Expected], pieces: &[Vec<Piece>], candidates: &Candidates
 }
 
 /// Assigns adjacent partitions to each piece, which keeps the slot ranges and the JSON short.
-fn parts(group: &Expected, pieces: &[Piece], candidates: &Candidates) -> Vec<Part> {
+fn parts(group: &Expected, pieces: &[Piece], candidates: &Candidates) -> Vec<GroupPart> {
     let mut partitions = group.partitions.iter().rev().copied();
-    let part = |piece: &Piece| Part {
+    let part = |piece: &Piece| GroupPart {
         partitions: partitions.by_ref().take(piece.size).collect(),
         nodes: candidates.named(&piece.set),
     };
@@ -84,7 +84,7 @@ fn parts(group: &Expected, pieces: &[Piece], candidates: &Candidates) -> Vec<Par
 }
 
 /// Returns the split that puts the largest moving part into its own group, if a split is needed.
-fn split(group: &Expected, parts: &[Part]) -> Option<PlannedHandover> {
+fn split(group: &Expected, parts: &[GroupPart]) -> Option<PlannedHandover> {
     let moving = parts.iter().find(|part| part.nodes != group.nodes).filter(|_| parts.len() > 1)?;
     let partitions = moving.partitions.clone();
     Some(PlannedHandover { source: group.group, target: None, partitions })

@@ -108,7 +108,7 @@ impl Bundler<'_, '_> {
         self.layout.held(node).len().saturating_sub(self.targets[node])
     }
 
-    fn room(&self, node: usize) -> usize {
+    fn deficit(&self, node: usize) -> usize {
         self.targets[node].saturating_sub(self.layout.held(node).len())
     }
 
@@ -173,7 +173,7 @@ impl Bundler<'_, '_> {
     /// Returns the step that moves as much of a bundle as the two nodes allow, if `pass` permits
     /// it.
     fn step(&self, bundle: usize, from: Option<usize>, to: usize, pass: Pass) -> Option<Step> {
-        let needed = self.room(to).min(from.map_or(usize::MAX, |from| self.surplus(from)));
+        let needed = self.deficit(to).min(from.map_or(usize::MAX, |from| self.surplus(from)));
         if needed == 0 || self.set(bundle).contains(&to) {
             return None;
         }
@@ -206,7 +206,7 @@ impl Bundler<'_, '_> {
         let whole = step.count == bundle.partitions.len();
         let for_leaders = (too_large(size(&after) + step.count), !too_large(size(&before)));
         let for_few_groups = (!bundle.is_group, Reverse(step.count), size(&after) == 0);
-        (self.cost(step), !whole, for_leaders, for_few_groups, Reverse(self.room(step.to)))
+        (self.cost(step), !whole, for_leaders, for_few_groups, Reverse(self.deficit(step.to)))
     }
 
     /// Returns the nodes of a step's partitions before and after the step.

@@ -130,7 +130,7 @@ fn walk(reached_by: &[Option<Edge>], end: usize) -> Vec<Exchange> {
 }
 
 /// Applies exchanges along negative cycles until no such cycle remains.
-pub(super) fn cheapen(layout: &mut Layout<'_>, shares: &Shares) {
+pub(super) fn minimize_cost(layout: &mut Layout<'_>, shares: &Shares) {
     let mut exchanges = Exchanges::of(layout);
     while let Some(cycle) = exchanges.cycle(layout, shares) {
         let mut changed = nodes_of(layout, &cycle);

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::cycle::cheapen;
+use super::cycle::minimize_cost;
 use super::layout::{Layout, PartitionReplicas, ReplicaPhase};
 use crate::ClusterState;
 use flin_shares::{Shares, zone_numbers};
@@ -110,6 +110,6 @@ pub(super) fn choose(
     (0..partitions.len()).for_each(|partition| layout.trim(partition, replicas, shares));
     (0..partitions.len()).for_each(|partition| layout.fill(partition, replicas, shares));
     layout.even_out(shares);
-    cheapen(&mut layout, shares);
+    minimize_cost(&mut layout, shares);
     layout.sets
 }

@@ -18,7 +18,7 @@ use flin_shares::Shares;
 use flin_storage::ids::{GroupId, NodeId, PartitionId};
 
 use super::goals::Candidates;
-use super::outline::{Expected, Outline, Part, pairs};
+use super::outline::{Expected, GroupPart, Outline, pairs};
 use crate::{ClusterState, PlannedHandover};
 
 /// The home set and its target location.
@@ -81,10 +81,10 @@ impl<'a> Home<'a> {
             // The order matters, because a repair that cannot wait for the split moves the whole
             // group to the nodes of its first part.
             let parts = outline.parts.entry(expected.group).or_default();
-            let is_larger = |part: &Part| part.partitions.len() > partitions.len();
+            let is_larger = |part: &GroupPart| part.partitions.len() > partitions.len();
             let position =
                 if expected.group == self.group { 0 } else { parts.partition_point(is_larger) };
-            parts.insert(position, Part { partitions, nodes: self.nodes.clone() });
+            parts.insert(position, GroupPart { partitions, nodes: self.nodes.clone() });
         }
 
         let merge = |(large, small): (&Expected, &Expected)| {

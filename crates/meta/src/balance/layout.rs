@@ -183,7 +183,7 @@ impl<'a> Layout<'a> {
     /// Returns how many partitions `node` shares with this partition's other nodes. Nodes that
     /// share few partitions are preferred. This spreads a failed node's load over many nodes, and
     /// gives a draining node more targets that do not already have its partitions.
-    fn together(&self, partition: usize, node: usize) -> usize {
+    fn shared_partitions(&self, partition: usize, node: usize) -> usize {
         self.sets[partition].iter().map(|other| self.shared[node * self.zones.len() + other]).sum()
     }
 
@@ -215,7 +215,7 @@ impl<'a> Layout<'a> {
                 let full = (excess + 1).clamp(0, 2);
                 let crowd = self.crowd(partition, node, node);
                 let cost = self.partitions[partition].cost(node);
-                (full, crowd, cost, excess, self.together(partition, node))
+                (full, crowd, cost, excess, self.shared_partitions(partition, node))
             };
             let free = (0..self.nodes()).filter(|node| !self.has(partition, *node));
             let Some(node) = free.min_by_key(|node| (cost(*node), *node)) else { return };
@@ -280,7 +280,7 @@ impl<'a> Layout<'a> {
         let exchanges = movable.map(|partition| Exchange { partition: *partition, from, to });
         exchanges
             .map(|exchange| (self.cost_of(exchange), exchange))
-            .min_by_key(|(cost, exchange)| (*cost, self.together(exchange.partition, to)))
+            .min_by_key(|(cost, exchange)| (*cost, self.shared_partitions(exchange.partition, to)))
     }
 }
 

@@ -18,7 +18,7 @@ pub(super) fn changes(state: &ClusterState) -> BTreeMap<GroupId, ReplicaId> {
     let mut sets: Vec<Vec<usize>> = Vec::new();
     for group in state.data_groups() {
         let serving = state.replicas_of(group).iter().filter_map(|p| number(p.node));
-        if stays(state, group) {
+        if keeps_leader(state, group) {
             let leader = state.preferred_leader(group).and_then(number);
             leader.into_iter().for_each(|leader| elsewhere[leader] += state.leader_weight(group));
         } else if serving.clone().next().is_some() {
@@ -40,14 +40,14 @@ pub(super) fn changes(state: &ClusterState) -> BTreeMap<GroupId, ReplicaId> {
         .collect()
 }
 
-fn stays(state: &ClusterState, group: GroupId) -> bool {
-    !state.is_idle(group) || !state.can_decide(group)
+fn keeps_leader(state: &ClusterState, group: GroupId) -> bool {
+    !state.is_idle(group) || !state.has_quorum(group)
 }
 
 /// Returns the first serving node of the meta group, or `None` if the group must keep its leader.
 fn meta_leader(state: &ClusterState) -> Option<NodeId> {
     let nodes = state.meta.iter().map(|placement| placement.node);
-    nodes.filter(|_| !stays(state, GroupId::META)).find(|node| state.serves(*node))
+    nodes.filter(|_| !keeps_leader(state, GroupId::META)).find(|node| state.serves(*node))
 }
 
 fn replica_on(state: &ClusterState, group: GroupId, node: NodeId) -> Option<Placement> {

@@ -41,7 +41,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) use self::first::first_layout;
 pub(crate) use self::home::most_of;
 pub use self::outline::HANDOVERS_MAX;
-use self::outline::{Outline, Part};
+use self::outline::{GroupPart, Outline};
 pub use self::uneven::{Uneven, UnevenReason};
 use self::work::{GroupWork, next_moves};
 pub use self::zones::{exposed_to_zone, uneven_zones};
@@ -111,7 +111,7 @@ pub fn plan_moves(state: &ClusterState, input: &BalancerInput) -> Plan {
     };
 
     let running = state.running_jobs().next().is_some();
-    let regrouping = state.handovers.values().any(|open| state.can_decide(open.source));
+    let regrouping = state.handovers.values().any(|open| state.has_quorum(open.source));
     let busy = running || regrouping || !moves.is_empty() || !handovers.is_empty();
     let leaders = if busy { BTreeMap::new() } else { leaders::changes(state) };
 
@@ -148,7 +148,7 @@ fn outline(state: &ClusterState) -> Outline {
 fn all_work(state: &ClusterState, input: &BalancerInput, outline: &Outline) -> Vec<GroupWork> {
     let bytes_of = |group| input.bytes.get(&group).copied().unwrap_or(0);
     // Assume that all partitions in a group have the same size.
-    let bytes = |part: &Part| {
+    let bytes = |part: &GroupPart| {
         let owners = part.partitions.iter().map(|partition| state.group_of(*partition));
         let shares = owners.map(|group| bytes_of(group) / state.weight(group) as u64);
         shares.fold(0, u64::saturating_add)
@@ -190,7 +190,7 @@ fn blocked(state: &ClusterState, work: &[GroupWork]) -> Vec<String> {
     }
 
     let without_majority: BTreeSet<_> =
-        work.iter().filter(|work| !work.can_decide).map(|w| w.group).collect();
+        work.iter().filter(|work| !work.has_quorum).map(|w| w.group).collect();
     if let Some(first) = without_majority.first() {
         reasons.push(format!(
             "{} groups have lost most of their replicas, starting with group {first}: bring their \

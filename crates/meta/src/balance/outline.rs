@@ -14,7 +14,7 @@ pub const HANDOVERS_MAX: usize = 32;
 #[derive(Debug, Default)]
 pub(super) struct Outline {
     /// The parts of each group, largest first. A group with several parts is split before it moves.
-    pub(super) parts: BTreeMap<GroupId, Vec<Part>>,
+    pub(super) parts: BTreeMap<GroupId, Vec<GroupPart>>,
     /// The next handovers, most useful first. No group appears twice, but the groups may still be
     /// busy.
     pub(super) handovers: Vec<PlannedHandover>,
@@ -26,7 +26,7 @@ pub(super) struct Outline {
 
 /// The partitions of one group that should end up on the same nodes.
 #[derive(Clone, Debug)]
-pub(super) struct Part {
+pub(super) struct GroupPart {
     pub(super) partitions: BTreeSet<PartitionId>,
     pub(super) nodes: BTreeSet<NodeId>,
 }
@@ -89,7 +89,7 @@ impl Outline {
     pub(super) fn whole(groups: &[Expected], mut goals: Goals) -> Outline {
         let part = |expected: &Expected| {
             let nodes = goals.remove(&expected.group).unwrap_or_else(|| expected.nodes.clone());
-            (expected.group, vec![Part { partitions: expected.partitions.clone(), nodes }])
+            (expected.group, vec![GroupPart { partitions: expected.partitions.clone(), nodes }])
         };
         let parts = groups.iter().map(part).collect();
         Outline { parts, groups: groups.len(), ..Outline::default() }

@@ -156,9 +156,9 @@ fn groups_without_a_majority_do_not_keep_others_from_being_repaired() {
     let plan = simulation.plan();
     assert!(plan.blocked.is_some_and(|reason| reason.contains("lost most of their replicas")));
     let state = &simulation.state;
-    let without_majority = state.groups().filter(|group| !state.can_decide(*group)).count();
+    let without_majority = state.groups().filter(|group| !state.has_quorum(*group)).count();
     assert!(without_majority > 1);
-    for group in state.groups().filter(|group| state.can_decide(*group)) {
+    for group in state.groups().filter(|group| state.has_quorum(*group)) {
         assert!(state.replicas_of(group).iter().all(|p| state.serves(p.node)), "group {group}");
     }
 

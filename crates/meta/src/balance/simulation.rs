@@ -178,7 +178,7 @@ impl Simulation {
 
         let mut incoming = BTreeMap::new();
         let state = &self.state;
-        let running = state.jobs.iter().filter(|(group, _)| state.can_decide(**group));
+        let running = state.jobs.iter().filter(|(group, _)| state.has_quorum(**group));
         for added in running.filter_map(|(_, job)| job.add) {
             *incoming.entry(added.node).or_insert(0) += 1;
         }
@@ -192,7 +192,7 @@ impl Simulation {
     pub(super) fn end_one_job(&mut self) -> bool {
         let state = &self.state;
         let candidates: Vec<_> =
-            state.jobs.iter().filter(|(group, _)| state.can_decide(**group)).collect();
+            state.jobs.iter().filter(|(group, _)| state.has_quorum(**group)).collect();
         if candidates.is_empty() {
             return false;
         }
@@ -228,7 +228,7 @@ impl Simulation {
     pub(super) fn end_one_handover(&mut self) -> bool {
         let state = &self.state;
         let candidates: Vec<_> =
-            state.handovers.iter().filter(|(_, open)| state.can_decide(open.source)).collect();
+            state.handovers.iter().filter(|(_, open)| state.has_quorum(open.source)).collect();
         if candidates.is_empty() {
             return false;
         }

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::bundle::{self, PARTITIONS_PER_NEEDLESS_MOVE, sorted};
-use super::cycle::cheapen;
+use super::cycle::minimize_cost;
 use super::layout::{Layout, PartitionReplicas};
 use flin_shares::Shares;
 
@@ -61,7 +61,7 @@ pub(super) fn spread(
     (0..partitions.len()).for_each(|partition| layout.trim(partition, replicas, shares));
     bundle::even_out(&mut layout, &ranges, replicas, shares);
     layout.even_out(shares);
-    cheapen(&mut layout, shares);
+    minimize_cost(&mut layout, shares);
 
     // The search can stop early. Keep a tolerable layout unless the new one separates zones better.
     if tolerable && crowded <= layout.crowded() {

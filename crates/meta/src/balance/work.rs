@@ -4,8 +4,8 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::ADDITIONS_PER_NODE_MAX;
-use super::outline::Part;
-use crate::{ClusterState, Job, MemberState, Move, Placement};
+use super::outline::GroupPart;
+use crate::{ClusterState, MemberState, Move, MoveJob, Placement};
 use flin_storage::ids::{GroupId, NodeId};
 
 /// The outstanding moves of a group, or of a part that will be split off.
@@ -20,7 +20,7 @@ pub(super) struct GroupWork {
     /// determines where the group goes.
     held_back: bool,
     /// The group's running move, if any.
-    pub(super) job: Option<Job>,
+    pub(super) job: Option<MoveJob>,
     /// Whether the running move should be rolled back.
     pub(super) unwanted: bool,
     /// The number of replicas once the running move has finished.
@@ -32,7 +32,7 @@ pub(super) struct GroupWork {
     /// The priority of the moves.
     urgency: Urgency,
     /// Whether a majority of the group's replicas are on members that are not lost.
-    pub(super) can_decide: bool,
+    pub(super) has_quorum: bool,
 }
 
 /// The reason for moving a group, from most to least urgent.
@@ -54,10 +54,10 @@ impl GroupWork {
         state: &ClusterState,
         down: &BTreeSet<NodeId>,
         group: GroupId,
-        parts: &[Part],
-        bytes: impl Fn(&Part) -> u64,
+        parts: &[GroupPart],
+        bytes: impl Fn(&GroupPart) -> u64,
     ) -> Vec<GroupWork> {
-        let work = |part: &Part| GroupWork {
+        let work = |part: &GroupPart| GroupWork {
             partitions: part.partitions.len(),
             held_back: true,
             ..GroupWork::of(state, group, &part.nodes, bytes(part))
@@ -82,7 +82,7 @@ impl GroupWork {
         bytes: u64,
     ) -> GroupWork {
         let job = state.jobs.get(&group).copied();
-        let unwanted = job.is_some_and(|job| !job.undo && leads_away(&job, goal));
+        let unwanted = job.is_some_and(|job| !job.undo && conflicts_with_goal(&job, goal));
         let replicas = after(state.replicas_of(group), job.filter(|job| !job.undo && !unwanted));
 
         let held: BTreeSet<_> = replicas.iter().map(|placement| placement.node).collect();
@@ -116,7 +116,7 @@ impl GroupWork {
             add,
             remove: out.into_iter().map(|(_, _, placement)| placement).collect(),
             urgency,
-            can_decide: state.can_decide(group),
+            has_quorum: state.has_quorum(group),
         }
     }
 
@@ -141,14 +141,14 @@ impl GroupWork {
     /// Returns whether the group has a running move, or has a move that can start without a split.
     pub(super) fn is_under_way(&self) -> bool {
         let ready = !self.held_back && self.replicas_waiting() > 0;
-        self.can_decide && (self.job.is_some() || ready)
+        self.has_quorum && (self.job.is_some() || ready)
     }
 
     /// Returns the next move. It prefers a zone in which the group keeps no replica, and then the
     /// node with the fewest additions in `incoming`. Returns `None` while a move is running, or if
     /// no node is available.
     fn next(&self, state: &ClusterState, incoming: &BTreeMap<NodeId, usize>) -> Option<Move> {
-        if self.job.is_some() || !self.can_decide || self.held_back {
+        if self.job.is_some() || !self.has_quorum || self.held_back {
             return None;
         }
 
@@ -217,7 +217,7 @@ fn cannot_wait_for_split(state: &ClusterState, down: &BTreeSet<NodeId>, group: G
 }
 
 /// Returns whether a job's result conflicts with the group's `goal`.
-fn leads_away(job: &Job, goal: &BTreeSet<NodeId>) -> bool {
+fn conflicts_with_goal(job: &MoveJob, goal: &BTreeSet<NodeId>) -> bool {
     match (job.add, job.remove) {
         (Some(added), _) => !goal.contains(&added.node),
         (None, removed) => removed.is_some_and(|removed| goal.contains(&removed.node)),
@@ -225,7 +225,7 @@ fn leads_away(job: &Job, goal: &BTreeSet<NodeId>) -> bool {
 }
 
 /// Returns the replicas that the group will have once `job` is done.
-fn after(placed: &[Placement], job: Option<Job>) -> Vec<Placement> {
+fn after(placed: &[Placement], job: Option<MoveJob>) -> Vec<Placement> {
     let removed = job.and_then(|job| job.remove);
     let stay = placed.iter().copied().filter(|placement| Some(*placement) != removed);
     stay.chain(job.and_then(|job| job.add)).collect()

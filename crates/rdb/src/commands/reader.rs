@@ -7,7 +7,7 @@ use flin_resp::Value;
 
 use super::reply::{field, items, list, scan_page, string, tuple, unsigned};
 use super::request::Request;
-use crate::element::{Consumer, Element, EntryId, Group, PendingEntry, StreamState};
+use crate::element::{Consumer, ConsumerGroup, Element, EntryId, PendingEntry, StreamState};
 use crate::format::parse_number;
 use crate::request;
 
@@ -292,9 +292,9 @@ fn pending_entry(reply: Value, now_ms: u64) -> Option<(Bytes, PendingEntry)> {
     Some((string(consumer)?, entry))
 }
 
-fn group(reply: Value) -> Option<Group> {
+fn group(reply: Value) -> Option<ConsumerGroup> {
     let map = items(reply)?;
-    Some(Group {
+    Some(ConsumerGroup {
         name: string(field(&map, "name")?)?,
         last_id: id(field(&map, "last-delivered-id")?)?,
         entries_read: field(&map, "entries-read").and_then(unsigned),

@@ -5,7 +5,7 @@ use std::mem;
 use bytes::Bytes;
 
 use super::request::Request;
-use crate::element::{Element, Group, StreamState};
+use crate::element::{ConsumerGroup, Element, StreamState};
 use crate::request;
 
 /// Builds the requests that add elements to a key. The key must not exist before the first request
@@ -77,7 +77,7 @@ impl ValueWriter {
         requests.push([request!["XSETID", key, last_id], counters].concat());
     }
 
-    fn group(&mut self, group: &Group) {
+    fn group(&mut self, group: &ConsumerGroup) {
         let key = &self.key;
         let requests = &mut self.requests;
         let mut create = request!["XGROUP", "CREATE", key, group.name, group.last_id];

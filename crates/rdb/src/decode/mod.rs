@@ -66,7 +66,7 @@ pub fn read_file<E: From<Error>>(
                 match tag {
                     tag::MODULE => emit(module::skip(input)?)?,
                     tag::ARRAY => emit(array::skip(input)?)?,
-                    _ => value::read(checked(tag, version)?, input, &mut |element| {
+                    _ => value::read(reject_foreign_tag(tag, version)?, input, &mut |element| {
                         emit(Event::Element(element))
                     })?,
                 }
@@ -80,10 +80,10 @@ fn version(input: &mut Input<'_>) -> Result<u16, Error> {
     let header: [u8; 9] = input.array()?;
     let digits = |signature: &str| header.strip_prefix(signature.as_bytes());
     let version = digits(SIGNATURE).or(digits(VALKEY_SIGNATURE)).and_then(parse_number);
-    known(version.filter(|version| *version > 0).ok_or(Error::NotRdb)?)
+    supported_version(version.filter(|version| *version > 0).ok_or(Error::NotRdb)?)
 }
 
-fn known(version: u16) -> Result<u16, Error> {
+fn supported_version(version: u16) -> Result<u16, Error> {
     match version {
         ..=VERSION_REDIS_8_8 | VERSION_VALKEY_9 => Ok(version),
         _ => Err(Error::Version(version)),
@@ -92,7 +92,7 @@ fn known(version: u16) -> Result<u16, Error> {
 
 /// Rejects Valkey's expiring hash tag in Redis data, because the Redis 7.4 release candidates used
 /// the same tag for a different encoding.
-fn checked(tag: u8, version: u16) -> Result<u8, Error> {
+fn reject_foreign_tag(tag: u8, version: u16) -> Result<u8, Error> {
     let is_foreign = tag == tag::VALKEY_EXPIRING_HASH && version != VERSION_VALKEY_9;
     if is_foreign { Err(Error::UnknownType(tag)) } else { Ok(tag) }
 }
@@ -107,7 +107,7 @@ pub fn read_payload(payload: &[u8], bytes_max: usize) -> Result<Vec<Element>, Er
     let input = &mut Input::new(&mut content, bytes_max as u64);
     let mut elements = Vec::new();
     let mut bytes_left = bytes_max;
-    value::read(checked(input.byte()?, version)?, input, &mut |element| {
+    value::read(reject_foreign_tag(input.byte()?, version)?, input, &mut |element| {
         bytes_left = bytes_left.checked_sub(element.bytes()).ok_or(Error::TooLarge)?;
         elements.push(element);
         Ok::<_, Error>(())
@@ -157,5 +157,5 @@ fn verify_payload(payload: &[u8]) -> Result<(&[u8], u16), Error> {
     if u64::from_le_bytes(*checksum) != crc_fast::checksum(CHECKSUM, covered) {
         return Err(Error::Checksum);
     }
-    Ok((content, known(u16::from_le_bytes(*version))?))
+    Ok((content, supported_version(u16::from_le_bytes(*version))?))
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::input::{Emit, Input};
 use super::packed::Packed;
-use crate::element::{Consumer, Element, EntryId, Group, PendingEntry, StreamState};
+use crate::element::{Consumer, ConsumerGroup, Element, EntryId, PendingEntry, StreamState};
 use crate::error::Error;
 use crate::format::tag::{STREAM_1, STREAM_3, STREAM_4, STREAM_5};
 use crate::format::{ENTRY_DELETED, ENTRY_SAME_FIELDS};
@@ -123,7 +123,7 @@ fn state(tag: u8, length: u64, input: &mut Input<'_>) -> Result<StreamState, Err
     Ok(StreamState { last_id, max_deleted_id: id(input)?, entries_added: input.length()? })
 }
 
-fn group(tag: u8, input: &mut Input<'_>) -> Result<Group, Error> {
+fn group(tag: u8, input: &mut Input<'_>) -> Result<ConsumerGroup, Error> {
     const MALFORMED: Error = Error::Malformed("a consumer group");
     let name = input.string()?;
     let last_id = id(input)?;
@@ -161,7 +161,7 @@ fn group(tag: u8, input: &mut Input<'_>) -> Result<Group, Error> {
         consumers.push(Consumer { name: Bytes::new(), seen_ms: 0, pending: released });
     }
 
-    let group = Group { name, last_id, entries_read, consumers };
+    let group = ConsumerGroup { name, last_id, entries_read, consumers };
     if unassigned.is_empty() { Ok(group) } else { Err(MALFORMED) }
 }
 

@@ -4,7 +4,7 @@ use bytes::{BufMut, Bytes};
 
 use super::flavor::Flavor;
 use super::output::{Listpack, put_length, put_string};
-use crate::element::{EntryId, Group, StreamState};
+use crate::element::{ConsumerGroup, EntryId, StreamState};
 use crate::format::ENTRY_SAME_FIELDS;
 
 // These limits match the Redis defaults.
@@ -21,7 +21,7 @@ pub(super) struct StreamEncoder {
     length: u64,
     first_id: Option<EntryId>,
     pub(super) state: StreamState,
-    pub(super) groups: Vec<Group>,
+    pub(super) groups: Vec<ConsumerGroup>,
 }
 
 impl StreamEncoder {
@@ -91,7 +91,7 @@ impl StreamEncoder {
     }
 }
 
-fn put_group(group: &Group, out: &mut Vec<u8>) {
+fn put_group(group: &ConsumerGroup, out: &mut Vec<u8>) {
     put_string(&group.name, out);
     put_id(group.last_id, out);
     put_length(group.entries_read.unwrap_or(u64::MAX), out);

@@ -79,7 +79,7 @@ impl Replica {
             edits,
             must_sync,
             messages_after_sync,
-            committed: self.hand_out(ready.take_committed_entries()),
+            committed: self.record_returned_entries(ready.take_committed_entries()),
             reads: reads.filter_map(|state| self.read_contexts.decode(state)).collect(),
         };
         self.pending = Some(PendingReady { ready, snapshot });
@@ -119,7 +119,7 @@ impl Replica {
             self.delayed_messages = std::mem::take(&mut messages);
         }
 
-        let committed = self.hand_out(light.take_committed_entries());
+        let committed = self.record_returned_entries(light.take_committed_entries());
         self.settle()?;
         Ok(Advanced { messages, committed })
     }
@@ -196,7 +196,7 @@ impl Replica {
         edits
     }
 
-    fn hand_out(&mut self, entries: Vec<eraftpb::Entry>) -> Vec<Entry> {
+    fn record_returned_entries(&mut self, entries: Vec<eraftpb::Entry>) -> Vec<Entry> {
         let entries: Vec<Entry> = entries.into_iter().map(convert::entry_from_raft).collect();
         let changes = entries.iter().filter(|entry| entry.kind == EntryKind::Configuration);
         self.unapplied.extend(changes.map(|change| (change.index, change.data.clone())));

@@ -13,15 +13,15 @@ pub struct MemoryLog {
 
 #[derive(Default)]
 struct Inner {
-    durable: BTreeMap<GroupId, Group>,
-    visible: BTreeMap<GroupId, Group>,
+    durable: BTreeMap<GroupId, GroupLog>,
+    visible: BTreeMap<GroupId, GroupLog>,
     /// Records that have been written but are not durable yet.
     unsynced: Vec<Vec<LogEdit>>,
     reads_fail: bool,
 }
 
 #[derive(Clone)]
-struct Group {
+struct GroupLog {
     replica: ReplicaId,
     state: HardState,
     /// The index and term that precede the first entry.
@@ -66,13 +66,13 @@ impl MemoryLog {
         self.inner.lock().expect("no panic holds the lock").reads_fail = true;
     }
 
-    fn read<T>(&self, group: GroupId, read: impl FnOnce(&Group) -> T) -> T {
+    fn read<T>(&self, group: GroupId, read: impl FnOnce(&GroupLog) -> T) -> T {
         let inner = self.inner.lock().expect("no panic holds the lock");
         read(&inner.visible[&group])
     }
 }
 
-impl Group {
+impl GroupLog {
     fn last(&self) -> LogIndex {
         LogIndex(self.base.0.0 + self.entries.len() as u64)
     }
@@ -86,14 +86,14 @@ impl Group {
     }
 }
 
-fn apply(groups: &mut BTreeMap<GroupId, Group>, edits: &[LogEdit]) {
+fn apply(groups: &mut BTreeMap<GroupId, GroupLog>, edits: &[LogEdit]) {
     for edit in edits {
         match edit.clone() {
             LogEdit::Create { group, replica, index, term } => {
                 let state = HardState::default();
                 groups.insert(
                     group,
-                    Group { replica, state, base: (index, term), entries: Vec::new() },
+                    GroupLog { replica, state, base: (index, term), entries: Vec::new() },
                 );
             }
             LogEdit::Append { group, entries } => {
@@ -158,7 +158,7 @@ impl Log for MemoryLog {
     }
 
     fn last_index(&self, group: GroupId) -> LogIndex {
-        self.read(group, Group::last)
+        self.read(group, GroupLog::last)
     }
 
     fn term(&self, group: GroupId, index: LogIndex) -> Result<Term, LogError> {

@@ -148,7 +148,7 @@ impl Simulation {
             76..86 => self.propose(id),
             86..91 if running => self.read(id),
             91..94 => self.crash_or_start(id),
-            94..95 => self.part_or_heal(),
+            94..95 => self.partition_or_heal(),
             95..96 => self.transfer(),
             96..98 if running => {
                 let left = self.rng.below(4) as u64;
@@ -192,11 +192,11 @@ impl Simulation {
             }
 
             let lost = self.rng.percent(4) || !self.connected(&in_flight);
-            self.hand_over(in_flight, lost);
+            self.deliver_in_flight(in_flight, lost);
         }
     }
 
-    fn hand_over(&mut self, in_flight: InFlight, lost: bool) {
+    fn deliver_in_flight(&mut self, in_flight: InFlight, lost: bool) {
         let to = in_flight.message.to;
         let snapshot = in_flight.message.is_snapshot();
         if lost {
@@ -262,7 +262,7 @@ impl Simulation {
         self.contexts.remove(&id);
     }
 
-    fn part_or_heal(&mut self) {
+    fn partition_or_heal(&mut self) {
         if self.rng.percent(50) {
             self.side.clear();
             return;
@@ -308,7 +308,7 @@ impl Simulation {
         let events = self.cluster.run_ready_loop(id, crash_point);
         let crashed = self.cluster.members[&id].replica.is_none();
         for event in events {
-            self.see(id, event);
+            self.handle_event(id, event);
         }
 
         if crashed {
@@ -317,7 +317,7 @@ impl Simulation {
         self.answer_reads(id);
     }
 
-    fn see(&mut self, id: ReplicaId, event: Event) {
+    fn handle_event(&mut self, id: ReplicaId, event: Event) {
         match event {
             Event::Role(change) if change.role == Role::Leader => {
                 self.safety.led(id, change);
@@ -374,7 +374,7 @@ impl Simulation {
         for round in 0..400 {
             for id in &ids {
                 self.cluster.replica(*id).tick();
-                self.calm_work(*id);
+                self.work_without_faults(*id);
             }
 
             for _ in 0..50 {
@@ -382,7 +382,7 @@ impl Simulation {
                 for in_flight in messages {
                     let to = in_flight.message.to;
                     self.cluster.deliver(in_flight).ok();
-                    self.calm_work(to);
+                    self.work_without_faults(to);
                 }
             }
 
@@ -395,7 +395,7 @@ impl Simulation {
             {
                 // Propose repeatedly, because the first attempt may go to a deposed leader.
                 self.cluster.replica(leader).propose(last.clone()).ok();
-                self.calm_work(leader);
+                self.work_without_faults(leader);
             }
         }
 
@@ -404,9 +404,9 @@ impl Simulation {
         panic!("the group did not recover: {all:#?}");
     }
 
-    fn calm_work(&mut self, id: ReplicaId) {
+    fn work_without_faults(&mut self, id: ReplicaId) {
         for event in self.cluster.run_ready_loop(id, None) {
-            self.see(id, event);
+            self.handle_event(id, event);
         }
         self.answer_reads(id);
     }

@@ -6,7 +6,7 @@ use std::error::Error;
 use std::fmt::Write as _;
 
 use bytes::Bytes;
-use flin_meta::{Job, Placement};
+use flin_meta::{MoveJob, Placement};
 use flin_replica::{MoveStep, next_move_step};
 use flin_storage::ids::{LogIndex, NodeId, ReplicaId, Term};
 use flin_storage::log::{EntryKind, INITIAL_INDEX, Log};
@@ -240,7 +240,7 @@ impl goldenscript::Runner for ScriptRunner {
                 let place = |id: u64| Placement { replica: ReplicaId(id), node: NodeId(id) };
                 let add = add.map(place);
                 let remove = remove.map(place);
-                let job = Job { id: 1, add, remove, undo: undo.unwrap_or(false) };
+                let job = MoveJob { id: 1, add, remove, undo: undo.unwrap_or(false) };
                 let replica = self.cluster().replica(ReplicaId(*id));
                 let status = replica.status();
                 let known = replica.configuration().clone();

@@ -15,7 +15,7 @@ pub(super) fn caught(lua: &Lua) -> Result<()> {
     lua.limits().check()?;
     let Value::String(text) = lua.argument(1) else { return lua.push(lua.argument(1)) };
 
-    let text = examine(lua, text)?;
+    let text = inspect_error_text(lua, text)?;
     if lua.limits().has_overflowed.get() {
         return Err(Error::Text(String::from_utf8_lossy(&text).into_owned()));
     }
@@ -39,7 +39,9 @@ pub(crate) fn uncaught(lua: &Lua, error: Value) -> Result<String> {
             Value::String(text) => String::from_utf8_lossy(text).into_owned(),
             _ => "ERR unknown error".to_owned(),
         },
-        Value::String(text) => format!("ERR {}", String::from_utf8_lossy(&examine(lua, text)?)),
+        Value::String(text) => {
+            format!("ERR {}", String::from_utf8_lossy(&inspect_error_text(lua, text)?))
+        }
         Value::Number(number) => match lua::integer(number) {
             Some(integer) => format!("ERR {integer}"),
             None => format!("ERR {number}"),
@@ -52,7 +54,7 @@ pub(crate) fn uncaught(lua: &Lua, error: Value) -> Result<String> {
 
 /// Inspects an error's `text`. If the error reports an exceeded limit, records that limit. If the
 /// text starts with a position in the sandbox, replaces it with a position in user code.
-fn examine<'a>(lua: &Lua, text: &'a [u8]) -> Result<Cow<'a, [u8]>> {
+fn inspect_error_text<'a>(lua: &Lua, text: &'a [u8]) -> Result<Cow<'a, [u8]>> {
     if text.ends_with(b"stack overflow") || text == b"error in error handling" {
         lua.limits().has_overflowed.set(true);
     }

@@ -79,9 +79,9 @@ impl Encoder<'_> {
         match lua::integer(number) {
             Some(integer) => self.integer(integer),
             None if f64::from(number as f32) == number => {
-                self.marked(0xca, (number as f32).to_bits().into(), 4)
+                self.put_with_marker(0xca, (number as f32).to_bits().into(), 4)
             }
-            None => self.marked(0xcb, number.to_bits(), 8),
+            None => self.put_with_marker(0xcb, number.to_bits(), 8),
         }
     }
 
@@ -97,7 +97,7 @@ impl Encoder<'_> {
             -0x8000_0000..-0x8000 => (0xd2, 4),
             _ => (0xd3, 8),
         };
-        self.marked(marker, integer.cast_unsigned(), len)
+        self.put_with_marker(marker, integer.cast_unsigned(), len)
     }
 
     fn string(&mut self, text: &[u8]) -> Result<()> {
@@ -107,7 +107,7 @@ impl Encoder<'_> {
             0x100..0x1_0000 => (0xda, 2),
             _ => (0xdb, 4),
         };
-        self.marked(marker, text.len() as u64, len)?;
+        self.put_with_marker(marker, text.len() as u64, len)?;
         self.0.put(text)
     }
 
@@ -141,13 +141,13 @@ impl Encoder<'_> {
     fn header(&mut self, short_marker: u8, marker: u8, count: u64) -> Result<()> {
         match count {
             0..0x10 => self.0.put(&[short_marker + count as u8]),
-            0x10..0x1_0000 => self.marked(marker, count, 2),
-            _ => self.marked(marker + 1, count, 4),
+            0x10..0x1_0000 => self.put_with_marker(marker, count, 2),
+            _ => self.put_with_marker(marker + 1, count, 4),
         }
     }
 
     /// Writes `marker`, followed by the low `len` bytes of `bits`.
-    fn marked(&mut self, marker: u8, bits: u64, len: usize) -> Result<()> {
+    fn put_with_marker(&mut self, marker: u8, bits: u64, len: usize) -> Result<()> {
         self.0.put(&[marker])?;
         self.0.put(&bits.to_be_bytes()[8 - len..])
     }

@@ -36,7 +36,7 @@ const FUNCTIONS: &[Native] = &[
 /// The values that stay at the bottom of the stack, in stack order. The functions among them are
 /// described in `sandbox.lua`.
 #[derive(Clone, Copy)]
-pub(crate) enum Part {
+pub(crate) enum SandboxSlot {
     /// The globals table for user code.
     Environment = 1,
     /// The table that holds the compiled scripts and libraries.
@@ -46,7 +46,7 @@ pub(crate) enum Part {
     Load,
 }
 
-impl Part {
+impl SandboxSlot {
     pub(crate) fn of(self, lua: &Lua) -> Value<'_> {
         lua.argument(self as usize)
     }
@@ -57,7 +57,7 @@ impl Part {
     }
 }
 
-/// Builds the sandbox and pushes each [`Part`].
+/// Builds the sandbox and pushes each [`SandboxSlot`].
 pub(crate) fn push_parts(lua: &Lua) -> Result<()> {
     LazyLock::force(&STARTED);
     for _ in 0..3 {

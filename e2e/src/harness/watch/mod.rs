@@ -100,7 +100,7 @@ impl StatusWatcher {
     pub(crate) async fn run(self, observer: &Observer) -> Result<Infallible> {
         let Self { cluster, job } = self;
         let ended = futures::try_join!(
-            follow_facts(job, observer),
+            follow_probe_results(job, observer),
             follow_object(&cluster, observer),
             follow_pods(&cluster, observer),
             follow_budget(&cluster, observer),
@@ -173,7 +173,7 @@ impl Observer {
     }
 }
 
-async fn follow_facts(mut job: Job, observer: &Observer) -> Result<Infallible> {
+async fn follow_probe_results(mut job: Job, observer: &Observer) -> Result<Infallible> {
     while let Some(line) = job.next().await? {
         match line {
             OutputLine::Note(Note::ProbeResult(probe)) => {

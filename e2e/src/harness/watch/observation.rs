@@ -101,7 +101,7 @@ impl Observation {
                     && cluster.replicas_left == 0
                     && cluster.under_replicated == 0
                     && [&cluster.members, &self.shown_members(cluster)].iter().all(|members| {
-                        members.len() == nodes as usize && (is_tied || have_even_shares(members))
+                        members.len() == nodes as usize && (is_tied || is_evenly_balanced(members))
                     })
             })
     }
@@ -167,7 +167,7 @@ impl Observation {
 
 /// Returns whether nodes in equally sized zones hold about the same number of replicas. A node in a
 /// smaller zone may hold more.
-fn have_even_shares(members: &[MemberInfo]) -> bool {
+fn is_evenly_balanced(members: &[MemberInfo]) -> bool {
     let zone_size =
         |one: &MemberInfo| members.iter().filter(|member| member.zone == one.zone).count();
     let is_fair = |one: &MemberInfo, other: &MemberInfo| {
@@ -229,7 +229,7 @@ mod tests {
                 replicas,
                 ..MemberInfo::default()
             };
-            have_even_shares(
+            is_evenly_balanced(
                 &["a", "a", "b"].into_iter().zip(replicas).map(member).collect::<Vec<_>>(),
             )
         };

@@ -173,7 +173,7 @@ mod tests {
         observation
     }
 
-    fn say_rebalancing(observation: &mut Observation, status: &str) {
+    fn set_rebalancing(observation: &mut Observation, status: &str) {
         let conditions = observation.object["status"]["conditions"].as_array_mut();
         let rebalancing = json!({"type": "Rebalancing", "status": status});
         conditions.expect("there are some").push(rebalancing);
@@ -235,7 +235,7 @@ mod tests {
         assert_eq!(seconds_until_wrong(&at_rest(|_, cluster| cluster.replicas_left = 1), 3), late);
         let reported = |status: &'static str, moving| {
             let mut observation = at_rest(|observation, cluster| {
-                say_rebalancing(observation, status);
+                set_rebalancing(observation, status);
                 cluster.moving = moving;
             });
             observation.object["status"]["conditions"][1]["status"] = json!("True");

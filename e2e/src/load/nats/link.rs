@@ -33,11 +33,11 @@ struct Link {
 /// The relevant fields of JetStream's reply to a write.
 #[derive(Debug, Deserialize)]
 struct PublishAck {
-    error: Option<Refusal>,
+    error: Option<ApiError>,
 }
 
 #[derive(Debug, Deserialize)]
-struct Refusal {
+struct ApiError {
     description: String,
 }
 
@@ -91,7 +91,7 @@ impl Server {
     ///
     /// # Errors
     /// Returns the reason why the request failed.
-    pub(super) async fn requests(
+    pub(super) async fn fetch_messages(
         &mut self,
         subject: &str,
         payload: &[u8],

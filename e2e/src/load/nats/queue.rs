@@ -69,7 +69,7 @@ impl Queue {
     pub(in crate::load) async fn take(&mut self) -> Result<Option<Leased>, String> {
         let request = json!({"batch": 1, "expires": nanoseconds(REQUEST_TIMEOUT / 2)}).to_string();
         let subject = format!("$JS.API.CONSUMER.MSG.NEXT.{}.{WORKERS}", self.name);
-        match self.server.requests(&subject, request.as_bytes(), 1).await?.pop() {
+        match self.server.fetch_messages(&subject, request.as_bytes(), 1).await?.pop() {
             // Without a reply subject, this is an error response rather than a queue message.
             Some(message) if message.reply.is_empty() => {
                 accepted(&message)?;

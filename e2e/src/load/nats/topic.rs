@@ -23,7 +23,7 @@ pub(in crate::load) struct Topic {
     shards: u32,
     /// The acknowledgement subject of the last message read, if that message has not been
     /// acknowledged yet.
-    unsaid: Option<String>,
+    pending_ack: Option<String>,
     /// When the last acknowledgement was sent.
     said: Instant,
 }
@@ -34,7 +34,7 @@ impl Topic {
     pub(in crate::load) fn new(address: &str, name: &str, shards: u32) -> Topic {
         let name = name.to_owned();
         let said = Instant::now();
-        Topic { server: Server::new(address), name, shards, unsaid: None, said }
+        Topic { server: Server::new(address), name, shards, pending_ack: None, said }
     }
 
     /// Creates the topic with three replicas, along with `readers` consumers that divide the shards
@@ -90,18 +90,18 @@ impl Topic {
     pub(in crate::load) async fn read(&mut self, reader: u32) -> Result<u64, String> {
         let subject = format!("$JS.API.CONSUMER.MSG.NEXT.{}.{}", self.name, reader_name(reader));
         let all = json!({"batch": BATCH, "no_wait": true}).to_string();
-        let mut messages = self.server.requests(&subject, all.as_bytes(), BATCH).await?;
+        let mut messages = self.server.fetch_messages(&subject, all.as_bytes(), BATCH).await?;
         if messages.is_empty() {
             let next = json!({"batch": 1, "expires": nanoseconds(WAIT)}).to_string();
-            messages = self.server.requests(&subject, next.as_bytes(), 1).await?;
+            messages = self.server.fetch_messages(&subject, next.as_bytes(), 1).await?;
         }
 
         let count = messages.len() as u64;
         if let Some(last) = messages.pop() {
-            self.unsaid = Some(last.reply);
+            self.pending_ack = Some(last.reply);
         }
         if self.said.elapsed() >= ACKNOWLEDGE_EVERY
-            && let Some(last) = self.unsaid.take()
+            && let Some(last) = self.pending_ack.take()
         {
             let answer = self.server.request(&last, b"+ACK").await?;
             answer.status().map_or(Ok(()), Err)?;

@@ -50,7 +50,7 @@ impl Broker {
     pub(super) async fn push(&mut self, payload: &[u8]) -> Result<(), String> {
         match self {
             Broker::Flin { client, queue } => {
-                ask(client, queue, &[b"Q.PUSH", queue.as_bytes(), payload]).await.map(drop)
+                query(client, queue, &[b"Q.PUSH", queue.as_bytes(), payload]).await.map(drop)
             }
             Broker::Nats(queue) => queue.push(payload).await,
         }
@@ -66,9 +66,9 @@ impl Broker {
             Broker::Flin { client, queue } => {
                 let name = queue.as_bytes();
                 let take = [b"Q.TAKE", name, b"VISIBLE", LEASE_MS, b"WAIT", WAIT_MS];
-                let taken = Message::all(&ask(client, queue, &take).await?)?;
+                let taken = Message::all(&query(client, queue, &take).await?)?;
                 let Some(message) = taken.first() else { return Ok(false) };
-                match ask(client, queue, &[b"Q.ACK", name, &message.note]).await? {
+                match query(client, queue, &[b"Q.ACK", name, &message.note]).await? {
                     Value::Int(1) => Ok(true),
                     other => Err(format!("an acknowledgement returned {other:?}")),
                 }
@@ -81,7 +81,7 @@ impl Broker {
     }
 }
 
-async fn ask(client: &mut Client, queue: &str, parts: &[&[u8]]) -> Result<Value, String> {
+async fn query(client: &mut Client, queue: &str, parts: &[&[u8]]) -> Result<Value, String> {
     match client.attempt(queue.as_bytes(), parts).await {
         Answer::Done(value) => Ok(value),
         Answer::NotDone(why) | Answer::Refused(why) | Answer::Unknown(why) => Err(why),

@@ -13,7 +13,7 @@ use crate::console::reader::{ReadResult, Reader};
 pub(super) const QUEUES_MAX: usize = 64;
 
 /// The keys that distinguish a BullMQ queue from unrelated keys with similar names.
-const MARKS: [(&str, Kind); 2] = [("meta", Kind::Hash), ("id", Kind::String)];
+const SIGNATURE_KEYS: [(&str, Kind); 2] = [("meta", Kind::Hash), ("id", Kind::String)];
 
 /// The keys that hold jobs, each with its index into the ready, leased, delayed and dead counts.
 const STATES: [(&str, Holder, usize); 7] = [
@@ -64,7 +64,7 @@ fn key_of(prefix: &[u8], part: &str) -> Bytes {
 /// Returns the number of ready, leased, delayed and dead jobs, or `None` if `prefix` does not
 /// belong to a queue.
 pub(super) async fn count(reader: &Reader, prefix: &[u8]) -> ReadResult<Option<[u64; 4]>> {
-    for (part, kind) in MARKS {
+    for (part, kind) in SIGNATURE_KEYS {
         let key = key_of(prefix, part);
         if reader.read(Read::Type { key: key.clone() }).await? != Reply::Type(Some(kind)) {
             return Ok(None);

@@ -11,7 +11,7 @@ use flin_dispatch::keyspace::reply::{parse, unexpected};
 use flin_storage::ids::PartitionId;
 use tokio::time::sleep;
 
-use crate::console::reader::{Gaps, ReadResult, Reader, few_at_a_time};
+use crate::console::reader::{Gaps, ReadResult, Reader, run_buffered};
 
 /// The approximate limits on the number of keys that are kept and on their total size. Each
 /// partition gets an equal share.
@@ -92,7 +92,7 @@ impl Inventory {
             (scan, result)
         });
 
-        for (mut scan, result) in few_at_a_time(scans.collect()).await {
+        for (mut scan, result) in run_buffered(scans.collect()).await {
             let part = mem::take(&mut scan.found);
             self.keys.extend(part.keys);
             self.is_truncated |= part.is_truncated;
@@ -121,7 +121,7 @@ impl Inventory {
         let reads = queues.iter().map(|(key, _)| {
             reader.read(Read::Queue { key: (*key).clone(), read: QueueRead::Lengths })
         });
-        let lengths = few_at_a_time(reads.collect()).await;
+        let lengths = run_buffered(reads.collect()).await;
         for ((_, found), lengths) in queues.into_iter().zip(lengths) {
             if let Ok(QueueLengths { ready, leased, delayed, dead }) = lengths.and_then(parse) {
                 found.counts = [ready, leased, delayed, dead];

@@ -12,7 +12,7 @@ use flin_proto::admin::{Backlog, GroupBacklog, QueueBacklog};
 use super::bullmq;
 use super::scan::{Found, Inventory};
 use crate::auth::Login;
-use crate::console::groups::{self, Group};
+use crate::console::groups::{self, ConsumerGroup};
 use crate::console::reader::{Gaps, Reader};
 use crate::console::text::text;
 
@@ -44,7 +44,7 @@ pub(in crate::console) struct Row {
     /// stream, the number of entries, bytes and consumer groups.
     pub(in crate::console) counts: [u64; 4],
     /// The consumer groups, or `None` if they were not read.
-    groups: Option<Vec<Group>>,
+    groups: Option<Vec<ConsumerGroup>>,
 }
 
 impl Default for Snapshot {
@@ -148,7 +148,7 @@ impl Row {
     /// `login` may not see them.
     pub(in crate::console) fn group_backlogs(&self, login: &Login) -> Option<Vec<GroupBacklog>> {
         let needed = groups::needed_request(&self.name, self.kind == Kind::Topic);
-        let backlog = |group: &Group| GroupBacklog {
+        let backlog = |group: &ConsumerGroup| GroupBacklog {
             database: self.database.into(),
             topic: text(&self.name),
             name: text(&group.name),

@@ -22,7 +22,7 @@ use tonic::{Request, Response, Status};
 
 use super::caller::{Caller, authorized};
 use super::memory_limit::{reservation_of, reserve, respond};
-use crate::answer::Answer;
+use crate::answer::GrpcResult;
 
 /// The maximum number of writes in a batch, where each deleted key counts as one write. It also
 /// limits the number of keys in a delete call.
@@ -56,7 +56,7 @@ impl KeysService {
 
 #[tonic::async_trait]
 impl Keys for KeysService {
-    async fn get(&self, request: Request<GetRequest>) -> Answer<GetResponse> {
+    async fn get(&self, request: Request<GetRequest>) -> GrpcResult<GetResponse> {
         let reservation = reservation_of(&request);
         let GetRequest { key, consistency } = authorized(request, "get", |body| &body.key)?;
         let route = convert::route(consistency)?;
@@ -65,13 +65,13 @@ impl Keys for KeysService {
         respond(reservation.as_deref(), convert::found(reply)?)
     }
 
-    async fn set(&self, request: Request<SetRequest>) -> Answer<SetResponse> {
+    async fn set(&self, request: Request<SetRequest>) -> GrpcResult<SetResponse> {
         let request = authorized(request, "set", |body| &body.key)?;
         let reply = self.write(convert::set(request)?).await?;
         Ok(Response::new(SetResponse { applied: convert::applied(&reply)? }))
     }
 
-    async fn delete(&self, request: Request<DeleteRequest>) -> Answer<DeleteResponse> {
+    async fn delete(&self, request: Request<DeleteRequest>) -> GrpcResult<DeleteResponse> {
         let mut caller = Caller::of(&request)?;
         request.get_ref().keys.iter().try_for_each(|key| caller.check("del", key))?;
         let deletions = batch::deletions(request.into_inner().keys)?;
@@ -79,7 +79,7 @@ impl Keys for KeysService {
         Ok(Response::new(DeleteResponse { deleted }))
     }
 
-    async fn increment(&self, request: Request<IncrementRequest>) -> Answer<IncrementResponse> {
+    async fn increment(&self, request: Request<IncrementRequest>) -> GrpcResult<IncrementResponse> {
         let IncrementRequest { key, by } = authorized(request, "incrby", |body| &body.key)?;
         let reply = self.write(Write::Increment { key, by }).await?;
         Ok(Response::new(IncrementResponse { value: convert::integer(&reply)? }))
@@ -88,7 +88,7 @@ impl Keys for KeysService {
     async fn compare_and_set(
         &self,
         request: Request<CompareAndSetRequest>,
-    ) -> Answer<CompareAndSetResponse> {
+    ) -> GrpcResult<CompareAndSetResponse> {
         let reservation = reservation_of(&request);
         let mut caller = Caller::of(&request)?;
         let CompareAndSetRequest { key, expected, value } = request.into_inner();
@@ -108,7 +108,7 @@ impl Keys for KeysService {
         Ok(Response::new(CompareAndSetResponse { applied, current }))
     }
 
-    async fn batch(&self, request: Request<BatchRequest>) -> Answer<BatchResponse> {
+    async fn batch(&self, request: Request<BatchRequest>) -> GrpcResult<BatchResponse> {
         batch::authorize(Caller::of(&request)?, &request.get_ref().writes)?;
         let writes = request.into_inner().writes;
         let replies = keyspace(&self.services)?.write_all(batch::operations(&writes)?).await?;
@@ -118,7 +118,7 @@ impl Keys for KeysService {
     async fn transaction(
         &self,
         request: Request<TransactionRequest>,
-    ) -> Answer<TransactionResponse> {
+    ) -> GrpcResult<TransactionResponse> {
         let mut caller = Caller::of(&request)?;
         request
             .get_ref()
@@ -137,7 +137,7 @@ impl Keys for KeysService {
         Ok(Response::new(TransactionResponse { applied, results }))
     }
 
-    async fn scan(&self, request: Request<ScanRequest>) -> Answer<ScanResponse> {
+    async fn scan(&self, request: Request<ScanRequest>) -> GrpcResult<ScanResponse> {
         let reservation = reservation_of(&request);
         let mut caller = Caller::of(&request)?;
         caller.check_request(&["scan".into()])?;

@@ -29,7 +29,7 @@ const LIMIT_MAX: u32 = 10_000;
 /// limit messages to 4 MiB by default.
 const PAGE_BYTES_MAX: usize = 3 << 20;
 /// The number of partitions that are queried concurrently.
-const PARTITIONS_AT_ONCE: usize = 4;
+const PARTITION_CONCURRENCY: usize = 4;
 
 /// The parameters of a scan.
 #[derive(Debug)]
@@ -97,12 +97,12 @@ async fn page(keyspace: &Keyspace<'_>, range: &Range) -> Result<ScanResponse, St
 
     let keyspace = &Keyspace { route: range.route, ..*keyspace };
     let all: Vec<PartitionId> = (0..keyspace.partitions).map(PartitionId).collect();
-    for few in all.chunks(PARTITIONS_AT_ONCE) {
+    for few in all.chunks(PARTITION_CONCURRENCY) {
         let to = page.horizon.clone().or_else(|| range.to.clone());
         let read = range.read(to);
         let mut replies = futures::stream::iter(few.to_vec())
             .map(|partition| keyspace.read_partition(partition, read.clone()))
-            .buffer_unordered(PARTITIONS_AT_ONCE);
+            .buffer_unordered(PARTITION_CONCURRENCY);
         while let Some(reply) = replies.try_next().await? {
             match reply {
                 Reply::Pairs(found) => page.merge(found),

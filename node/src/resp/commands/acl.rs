@@ -131,7 +131,7 @@ fn generate_password(bits: i64) -> Result<Value, Value> {
 }
 
 fn describe(user: &User) -> Value {
-    let rights = |selector: &Selector| {
+    let permissions = |selector: &Selector| {
         [
             ("commands", selector.command_rules()),
             ("keys", selector.key_rules()),
@@ -141,12 +141,12 @@ fn describe(user: &User) -> Value {
     };
 
     let (root, selectors) = user.selectors();
-    let selectors = selectors.iter().map(|selector| Value::map(rights(selector))).collect();
+    let selectors = selectors.iter().map(|selector| Value::map(permissions(selector))).collect();
     let mut fields = vec![
         ("flags", Value::Set(user.flags().into_iter().map(Value::text).collect())),
         ("passwords", strings(user.passwords().iter().map(ToString::to_string))),
     ];
-    fields.extend(rights(root));
+    fields.extend(permissions(root));
     fields.push(("selectors", Value::Array(selectors)));
     Value::map(fields)
 }

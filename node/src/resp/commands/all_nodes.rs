@@ -13,7 +13,7 @@ use super::{LaterReply, client};
 use crate::resp::Port;
 
 /// The CLIENT subcommands that run on all nodes.
-pub(super) const OF_CLIENT: [&str; 5] = ["kill", "list", "pause", "unblock", "unpause"];
+pub(super) const CLIENT_SUBCOMMANDS: [&str; 5] = ["kill", "list", "pause", "unblock", "unpause"];
 
 /// The CLIENT LIST placeholder line for a node that did not reply. Parsers accept it, and it
 /// matches no client. The node's name is appended.

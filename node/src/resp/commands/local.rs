@@ -53,7 +53,7 @@ pub(in crate::resp) fn reply(
         "auth" => session.auth(rest, options),
         "bgsave" => server::background_save(rest),
         "client" => match subcommand()? {
-            name if all_nodes::OF_CLIENT.contains(&name) => {
+            name if all_nodes::CLIENT_SUBCOMMANDS.contains(&name) => {
                 return Ok(Reply::Later(all_nodes::reply(port.clone(), session.info.id, rest)));
             }
             name => client::answer(port, session, name, &rest[1..])?,

@@ -23,7 +23,7 @@ pub(super) async fn receive(
     decoder: &RequestDecoder,
 ) -> io::Result<usize> {
     if input.capacity() - input.len() < INPUT_BYTES_MIN / 4 {
-        let lacking = decoder.lacking_bytes(input.len());
+        let lacking = decoder.missing_bytes(input.len());
         input.reserve(lacking.max(INPUT_BYTES_MIN));
     }
     stream.read_buf(input).await
@@ -70,7 +70,7 @@ impl Connection<'_> {
 
     /// Reserves memory for the request that is being received. If no memory is available, replies
     /// that the request was not executed and skips the rest of it.
-    pub(super) async fn make_room(&mut self) -> io::Result<()> {
+    pub(super) async fn reserve_request_memory(&mut self) -> io::Result<()> {
         let bytes = self.decoder.request_bytes().max(self.input.len());
         if !self.reservation.is_open() {
             self.progress_timeout = progress_timeout(self.port.options.stall);

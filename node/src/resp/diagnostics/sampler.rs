@@ -49,14 +49,17 @@ impl Sampler {
         self.requests += 1;
         if self.key.is_empty() {
             self.command = command.name;
-            self.key.extend_from_slice(keys().next().map_or(&[], |key| cut(key)));
+            self.key.extend_from_slice(keys().next().map_or(&[], |key| truncate_key(key)));
             self.other_arguments = arguments.len() - 1 - usize::from(!self.key.is_empty());
         }
 
         if self.random.next_u32().is_multiple_of(SAMPLE_RATE) {
             let now_ms = options.clock.monotonic_ms();
             for key in keys().take(KEYS_MAX) {
-                options.stats.hot_keys.record((database.number(), cut(key).to_vec()), now_ms);
+                options
+                    .stats
+                    .hot_keys
+                    .record((database.number(), truncate_key(key).to_vec()), now_ms);
             }
         }
     }
@@ -93,6 +96,6 @@ impl Sampler {
     }
 }
 
-fn cut(key: &[u8]) -> &[u8] {
+fn truncate_key(key: &[u8]) -> &[u8] {
     &key[..key.len().min(NAME_BYTES_MAX)]
 }

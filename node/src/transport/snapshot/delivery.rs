@@ -81,7 +81,7 @@ pub(super) enum SendError {
 
 /// Returns whether the receiver itself rejected the snapshot. Any other error may have been caused
 /// by the connection. If it was not, the receiver returns it again on the next connection.
-fn is_refusal(status: &Status) -> bool {
+fn is_rejection(status: &Status) -> bool {
     matches!(
         status.code(),
         Code::NotFound
@@ -155,7 +155,7 @@ impl<W: Connector + Sync> Delivery<'_, W> {
 
             // Only reconnect if the transfer can be resumed.
             match last {
-                OpenError::Call(status) if is_refusal(&status) => {
+                OpenError::Call(status) if is_rejection(&status) => {
                     return Err(SendError::Refused(status));
                 }
                 OpenError::Call(_) | OpenError::Connect(_) if transfer.outgoing.has_begun() => {}

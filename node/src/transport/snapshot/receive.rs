@@ -30,7 +30,7 @@ use tokio_util::task::TaskTracker;
 use tonic::Status;
 use tracing::{info, warn};
 
-use super::room::{FreeBytes, Room, Tell};
+use super::room::{FreeBytes, Room, SendInput};
 use super::{Limits, spawn_yielding};
 
 /// The maximum number of connections queued for a group's receiver. Each one replaces its
@@ -49,7 +49,7 @@ pub(crate) type ResponseStream = ReceiverStream<FrameResponse>;
 /// Receives the snapshots of all groups.
 pub(crate) struct SnapshotReceiver {
     engine: Arc<dyn Engine>,
-    tell: Arc<Tell>,
+    send_input: Arc<SendInput>,
     free_bytes: Arc<FreeBytes>,
     limits: Limits,
     /// One permit for each unfinished snapshot that is kept staged without a connection.
@@ -80,7 +80,7 @@ struct SenderHandle {
 impl SnapshotReceiver {
     pub(crate) fn new(
         engine: Arc<dyn Engine>,
-        tell: Arc<Tell>,
+        send_input: Arc<SendInput>,
         free_bytes: Arc<FreeBytes>,
         limits: Limits,
         tasks: TaskTracker,
@@ -88,7 +88,7 @@ impl SnapshotReceiver {
     ) -> Self {
         let held = Semaphore::new(limits.held_max);
         let receivers = Mutex::default();
-        SnapshotReceiver { engine, tell, free_bytes, limits, held, receivers, tasks, stop }
+        SnapshotReceiver { engine, send_input, free_bytes, limits, held, receivers, tasks, stop }
     }
 
     /// Serves a connection from the node `sender`. The response stream ends once Raft has decided.
@@ -220,7 +220,7 @@ impl GroupReceiver {
     async fn serve(&mut self, connection: Connection, retained: Retained) -> Served {
         let Connection { sender_handle, mut frames } = connection;
         let (retained, answer) = match self.admit(&sender_handle, retained).await {
-            Ok(incoming) => match self.take_in(&sender_handle, &mut frames, incoming).await {
+            Ok(incoming) => match self.stage_frames(&sender_handle, &mut frames, incoming).await {
                 Ok(served) => return served,
                 Err(status) => {
                     self.discard().await;
@@ -264,7 +264,7 @@ impl GroupReceiver {
     }
 
     /// Stages a connection's frames until the snapshot is complete or the connection ends.
-    async fn take_in(
+    async fn stage_frames(
         &mut self,
         sender_handle: &SenderHandle,
         frames: &mut Frames,
@@ -305,7 +305,7 @@ impl GroupReceiver {
             match step {
                 TransferProgress::More(more) => {
                     incoming = more;
-                    room.go_on(message, bytes, free).await?;
+                    room.continue_after_frame(message, bytes, free).await?;
                 }
                 TransferProgress::Complete(identity, content) => {
                     return self.decide(sender_handle, identity, content, sequence).await;
@@ -315,12 +315,12 @@ impl GroupReceiver {
     }
 
     fn room(&self) -> Room {
-        let SnapshotReceiver { engine, tell, free_bytes, limits, .. } = &*self.context;
+        let SnapshotReceiver { engine, send_input, free_bytes, limits, .. } = &*self.context;
         let engine = engine.clone();
-        let tell = tell.clone();
+        let send_input = send_input.clone();
         let free_bytes = free_bytes.clone();
         let freeing_time = limits.freeing_time;
-        Room { engine, tell, free_bytes, freeing_time, has_discarded: false, staged_bytes: 0 }
+        Room { engine, send_input, free_bytes, freeing_time, has_discarded: false, staged_bytes: 0 }
     }
 
     /// Waits for Raft to decide on a complete snapshot that consists of `frames` frames. Other
@@ -335,9 +335,9 @@ impl GroupReceiver {
         frames: u64,
     ) -> Result<Served, Status> {
         let (done, mut decision) = oneshot::channel();
-        let tell = self.context.tell.clone();
+        let send_input = self.context.send_input.clone();
         let message = identity.message.clone();
-        let offering = spawn_blocking(move || tell(Input::Staged { message, content, done }));
+        let offering = spawn_blocking(move || send_input(Input::Staged { message, content, done }));
 
         let mut reconnected = None;
         loop {

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 use tonic::Status;
 
 /// How often a transfer checks whether the space of discarded data has been freed.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Snapshots up to this size skip the space check, so that a node with a full disk can still learn
 /// the cluster state.
@@ -25,7 +25,7 @@ const SMALL_BYTES: u64 = 1 << 20;
 
 /// A function that passes an input to the Raft worker and may block. It returns false once the
 /// worker has stopped.
-pub(crate) type Tell = dyn Fn(Input) -> bool + Send + Sync;
+pub(crate) type SendInput = dyn Fn(Input) -> bool + Send + Sync;
 
 /// A function that measures how many more bytes can be staged. It may block on disk I/O.
 pub(crate) type FreeBytes = dyn Fn() -> u64 + Send + Sync;
@@ -33,7 +33,7 @@ pub(crate) type FreeBytes = dyn Fn() -> u64 + Send + Sync;
 /// The disk space accounting for one transfer.
 pub(super) struct Room {
     pub(super) engine: Arc<dyn Engine>,
-    pub(super) tell: Arc<Tell>,
+    pub(super) send_input: Arc<SendInput>,
     pub(super) free_bytes: Arc<FreeBytes>,
     pub(super) freeing_time: Duration,
     /// Whether the replica has discarded its data, for this transfer or an earlier one. The files
@@ -51,7 +51,7 @@ impl Room {
 
     /// Waits until there is space to continue after a frame of `bytes` bytes, which has left `free`
     /// bytes available.
-    pub(super) async fn go_on(
+    pub(super) async fn continue_after_frame(
         &mut self,
         message: &Message,
         bytes: u64,
@@ -78,7 +78,7 @@ impl Room {
             if self.measure().await > 0 {
                 return Ok(());
             }
-            sleep(LOOK_INTERVAL).await;
+            sleep(CHECK_INTERVAL).await;
         }
         Err(no_room(bytes, free))
     }
@@ -93,7 +93,7 @@ impl Room {
     /// overestimated size cannot leave it empty forever.
     async fn discard(&self, message: &Message, lacking_bytes: u64) -> bool {
         let engine = self.engine.clone();
-        let tell = self.tell.clone();
+        let send_input = self.send_input.clone();
         let message = message.clone();
         let (done, discarded) = oneshot::channel();
         let ask = move || {
@@ -102,7 +102,7 @@ impl Room {
             } else if discardable_bytes(&*engine, message.group)
                 .is_ok_and(|own| own > lacking_bytes)
             {
-                tell(Input::MakeRoom { message, done });
+                send_input(Input::MakeRoom { message, done });
             }
         };
         spawn_blocking(ask).await.is_ok() && discarded.await.is_ok()

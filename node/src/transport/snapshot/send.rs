@@ -73,8 +73,9 @@ impl SnapshotSender {
         // Raft waits for this report, so it must not be dropped if the mailbox is full.
         let groups = self.peers.groups.clone();
         let transfer = transfer.id;
-        let tell = move || groups.tell_blocking(Input::SnapshotSent { group, transfer, result });
-        let _ = tokio::task::spawn_blocking(tell).await;
+        let send_input =
+            move || groups.send_blocking(Input::SnapshotSent { group, transfer, result });
+        let _ = tokio::task::spawn_blocking(send_input).await;
     }
 
     async fn deliver(&self, transfer: &Transfer) -> Result<(), SendError> {

@@ -89,7 +89,7 @@ impl Network {
         let freed = room.clone();
         let discarded = has_discarded.clone();
         let installer = engine.clone();
-        let tell = move |input| {
+        let send_input = move |input| {
             match input {
                 Input::Staged { message: Message { group, .. }, done, .. } => {
                     let range = partition_range(group.first_partition().unwrap());
@@ -112,7 +112,7 @@ impl Network {
 
         let receiver = Arc::new(SnapshotReceiver::new(
             Arc::new(engine.clone()),
-            Arc::new(tell),
+            Arc::new(send_input),
             Arc::new(free_bytes),
             limits.clone(),
             tasks.clone(),

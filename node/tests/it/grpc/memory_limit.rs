@@ -17,7 +17,7 @@ const VALUE_BYTES: usize = 8 * WINDOW_BYTES as usize;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Requests a value of [`VALUE_BYTES`] bytes and returns the reply unread.
-async fn ask(server: &TestServer) -> Streaming<GetResponse> {
+async fn query(server: &TestServer) -> Streaming<GetResponse> {
     let write = Write::set("large", vec![b'x'; VALUE_BYTES]);
     let router = &server.cluster.node(1).router;
     router.write(partition("large"), vec![write]).await.expect("it is written");
@@ -46,7 +46,7 @@ async fn all_released(server: &TestServer) {
 #[tokio::test]
 async fn reply_is_counted_until_it_is_taken() {
     let server = TestServer::open().await;
-    let mut answer = ask(&server).await;
+    let mut answer = query(&server).await;
     let reserved = server.memory.reserved_bytes();
     assert!(reserved >= VALUE_BYTES as u64, "{reserved} bytes are reserved");
     let found = answer.message().await.expect("it comes").expect("it is there");
@@ -58,7 +58,7 @@ async fn reply_is_counted_until_it_is_taken() {
 #[tokio::test]
 async fn client_that_takes_no_reply_is_let_go() {
     let server = TestServer::with_stall_timeout(Duration::from_secs(1)).await;
-    let mut answer = ask(&server).await;
+    let mut answer = query(&server).await;
     all_released(&server).await;
     assert_eq!(server.memory.slow_clients(), 1);
     answer.message().await.expect_err("part of the reply never arrived");

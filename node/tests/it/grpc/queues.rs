@@ -47,7 +47,7 @@ async fn a_message_goes_from_hand_to_hand_until_it_is_done() {
     let extend =
         ExtendRequest { queue: bytes("jobs"), receipts: receipts.clone(), visible_ms: 500 };
     assert_eq!(queues.extend(extend).await.unwrap().into_inner().good, 1);
-    server.cluster.clock.pass_ms(500);
+    server.cluster.clock.advance_ms(500);
     let acknowledge = AcknowledgeRequest { queue: bytes("jobs"), receipts };
     assert_eq!(queues.acknowledge(acknowledge).await.unwrap().into_inner().good, 0, "too late");
 
@@ -61,7 +61,7 @@ async fn a_message_goes_from_hand_to_hand_until_it_is_done() {
 }
 
 #[tokio::test]
-async fn dead_messages_say_why_and_can_live_again() {
+async fn dead_letters_say_why_and_can_live_again() {
     let server = TestServer::open().await;
     let mut queues = QueuesClient::new(server.authenticated());
     let settings = QueueSettings { max_deliveries: Some(1), ..Default::default() };
@@ -95,7 +95,7 @@ async fn dead_messages_say_why_and_can_live_again() {
 }
 
 #[tokio::test]
-async fn dead_messages_of_several_shards_come_back_one_shard_after_the_other() {
+async fn dead_letters_of_several_shards_come_back_one_shard_after_the_other() {
     let server = TestServer::open().await;
     let mut queues = QueuesClient::new(server.authenticated());
     let settings =

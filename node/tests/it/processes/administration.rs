@@ -2,7 +2,7 @@
 
 use flin_proto::admin::member::State;
 use flin_proto::admin::{
-    Cluster as Answer, ConfigureRequest, FinalizeUpgradeRequest, Member, RaftGroup,
+    Cluster as ClusterStatus, ConfigureRequest, FinalizeUpgradeRequest, Member, RaftGroup,
     RebalanceSettings, RemoveMemberRequest, SetDrainingRequest, SetRaftGroupsRequest,
 };
 use flin_storage::feature_level::FeatureLevel;
@@ -60,20 +60,20 @@ impl Cluster {
 
     /// Sets a fixed number of Raft groups and waits until they all exist and have their planned
     /// leaders.
-    pub async fn regroup(&self, count: usize) -> Answer {
+    pub async fn regroup(&self, count: usize) -> ClusterStatus {
         self.set_raft_groups(0, count as u32).await.expect("the cluster agrees");
-        let is_done = |answer: &Answer| {
+        let is_done = |answer: &ClusterStatus| {
             let is_led_as_planned = |group: &RaftGroup| group.nodes.first() == Some(&group.leader);
             answer.raft_groups.len() == count
                 && answer.raft_groups.iter().all(is_led_as_planned)
                 && settled(answer, answer.members.len())
         };
-        self.ask(0, is_done).await
+        self.poll_status(0, is_done).await
     }
 
     /// Returns the node that leads the first Raft group, according to node `at`.
     pub async fn leader(&self, at: usize) -> usize {
-        let answer = self.ask(at, |answer| answer.leaderless == 0).await;
+        let answer = self.poll_status(at, |answer| answer.leaderless == 0).await;
         let leads = |node: &usize| {
             named(&answer, *node)
                 .is_some_and(|member| member.node_id == answer.raft_groups[0].leader)
@@ -91,7 +91,7 @@ impl Cluster {
     /// Returns the member that currently has the name of `node`, according to node `at`. Members
     /// that have been replaced are ignored.
     pub async fn member(&self, at: usize, node: usize) -> Member {
-        let answer = self.ask(at, |answer| named(answer, node).is_some()).await;
+        let answer = self.poll_status(at, |answer| named(answer, node).is_some()).await;
         named(&answer, node).cloned().expect("it was there")
     }
 
@@ -105,7 +105,7 @@ impl Cluster {
 }
 
 /// Returns the member that has the name of `node` and has not been replaced.
-fn named(answer: &Answer, node: usize) -> Option<&Member> {
+fn named(answer: &ClusterStatus, node: usize) -> Option<&Member> {
     let name = format!("n{node}");
     answer.members.iter().find(|m| m.name == name && m.state() != State::Replaced)
 }

@@ -16,44 +16,44 @@ async fn start() -> (Cluster, [Wire; 3]) {
     let mut wires =
         [connect(&cluster, 0).await, connect(&cluster, 1).await, connect(&cluster, 2).await];
     for (node, wire) in wires.iter_mut().enumerate() {
-        wire.ask(&format!("CLIENT SETNAME worker-{node}")).await;
+        wire.query(&format!("CLIENT SETNAME worker-{node}")).await;
         wait_for_reply(wire, "CLIENT UNPAUSE", "OK").await;
     }
     (cluster, wires)
 }
 
 async fn in_multi(wire: &mut Wire, requests: &[&str]) -> String {
-    wire.ask("MULTI").await;
+    wire.query("MULTI").await;
     for request in requests {
-        assert_eq!(wire.ask(request).await, "QUEUED");
+        assert_eq!(wire.query(request).await, "QUEUED");
     }
-    wire.ask("EXEC").await
+    wire.query("EXEC").await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
 async fn clients_of_other_nodes_are_listed_unblocked_and_closed() {
     let (cluster, [mut admin, mut second, mut third]) = start().await;
-    assert_eq!(admin.ask("CLIENT LIST").await.matches("name=worker-").count(), 3);
+    assert_eq!(admin.query("CLIENT LIST").await.matches("name=worker-").count(), 3);
     let list = in_multi(&mut admin, &["INCR a", "CLIENT LIST", "INCR b"]).await;
     assert!(list.matches("name=worker-").count() == 3 && list.ends_with(" :1]"), "{list}");
     let mut cluster_client = Wire::connect(cluster.cluster_resp_address(0).parse().unwrap()).await;
-    assert!(!cluster_client.ask("CLIENT LIST").await.contains("worker-"));
+    assert!(!cluster_client.query("CLIENT LIST").await.contains("worker-"));
 
-    let id = second.ask("CLIENT ID").await.split_off(1);
+    let id = second.query("CLIENT ID").await.split_off(1);
     second.send("BLPOP list 0\r\n").await;
     wait_for_reply(&mut admin, &format!("CLIENT UNBLOCK {id}"), ":1").await;
     assert_eq!(shown(&second.reply().await.unwrap()), "[nil]");
 
     let kill = format!("CLIENT KILL ID {id}");
-    admin.ask("WATCH a").await;
-    second.ask("INCR a").await;
+    admin.query("WATCH a").await;
+    second.query("INCR a").await;
     assert_eq!(in_multi(&mut admin, &[&kill]).await, "[nil]");
-    assert_eq!(second.ask("PING").await, "PONG");
+    assert_eq!(second.query("PING").await, "PONG");
     assert_eq!(in_multi(&mut admin, &[&kill]).await, "[:1]");
     assert_eq!(second.reply().await, None);
     assert_eq!(
-        admin.ask(&format!("CLIENT KILL {}", third.stream.local_addr().unwrap())).await,
+        admin.query(&format!("CLIENT KILL {}", third.stream.local_addr().unwrap())).await,
         "OK"
     );
     assert_eq!(third.reply().await, None);
@@ -63,15 +63,15 @@ async fn clients_of_other_nodes_are_listed_unblocked_and_closed() {
 #[ignore = "needs running nodes"]
 async fn transactions_count_the_subscribers_of_all_nodes() {
     let (mut cluster, [mut publisher, mut second, mut third]) = start().await;
-    second.ask("SUBSCRIBE news").await;
-    third.ask("PSUBSCRIBE n*").await;
-    assert_eq!(publisher.ask(PUBLISH).await, ":2");
+    second.query("SUBSCRIBE news").await;
+    third.query("PSUBSCRIBE n*").await;
+    assert_eq!(publisher.query(PUBLISH).await, ":2");
     let replies =
         in_multi(&mut publisher, &["PUBLISH news x", "SPUBLISH news x", "PUBSUB NUMPAT"]).await;
     assert_eq!(replies, "[:2 :0 :1]");
     let count =
         "EVAL \"return {redis.call('INCR', 'n'), redis.call('PUBSUB', 'NUMSUB', 'news')}\" 1 n";
-    assert_eq!(publisher.ask(count).await, r#"[:1 ["news" :1]]"#);
+    assert_eq!(publisher.query(count).await, r#"[:1 ["news" :1]]"#);
 
     cluster.kill(0);
     cluster.launch(0);
@@ -88,11 +88,11 @@ async fn transactions_count_the_subscribers_of_all_nodes() {
 #[ignore = "needs running nodes"]
 async fn node_that_does_not_answer_is_named_within_two_seconds() {
     let (cluster, [mut admin, mut second, mut third]) = start().await;
-    let kill = format!("CLIENT KILL ID {}", &second.ask("CLIENT ID").await[1..]);
+    let kill = format!("CLIENT KILL ID {}", &second.query("CLIENT ID").await[1..]);
     cluster.suspend(2);
-    assert!(admin.ask("CLIENT PAUSE 600000 WRITE").await.starts_with("-ERR no answer"));
-    assert!(admin.ask("CLIENT UNPAUSE").await.starts_with("-ERR no answer"));
-    assert!(!admin.ask(&kill.replace("KILL", "LIST")).await.contains("missing-node"));
+    assert!(admin.query("CLIENT PAUSE 600000 WRITE").await.starts_with("-ERR no answer"));
+    assert!(admin.query("CLIENT UNPAUSE").await.starts_with("-ERR no answer"));
+    assert!(!admin.query(&kill.replace("KILL", "LIST")).await.contains("missing-node"));
     for (request, expected) in [
         ("CLIENT LIST", "missing-node=n2"),
         ("CLIENT LIST", "name=worker-1"),
@@ -103,31 +103,31 @@ async fn node_that_does_not_answer_is_named_within_two_seconds() {
         (&kill, ":1"),
     ] {
         let started = Instant::now();
-        let reply = admin.ask(request).await;
+        let reply = admin.query(request).await;
         assert!(reply.contains(expected), "{request}: {reply}");
         assert!(started.elapsed() < Duration::from_secs(2), "{request}");
     }
 
     cluster.resume(2);
     wait_for_reply(&mut admin, "CLIENT KILL TYPE pubsub", ":0").await;
-    assert_eq!(third.ask("PUBLISH news x").await, ":0", "the pause has ended");
+    assert_eq!(third.query("PUBLISH news x").await, ":0", "the pause has ended");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
 async fn pause_holds_back_the_clients_of_all_nodes() {
     let (_cluster, [mut admin, mut second, mut third]) = start().await;
-    third.ask("MULTI").await;
-    third.ask("INCR b").await;
-    assert_eq!(admin.ask("CLIENT PAUSE 600000 WRITE").await, "OK");
+    third.query("MULTI").await;
+    third.query("INCR b").await;
+    assert_eq!(admin.query("CLIENT PAUSE 600000 WRITE").await, "OK");
     third.send("EXEC\r\n").await;
-    assert_eq!(second.ask("GET a\r\nINCR a").await, "nil");
+    assert_eq!(second.query("GET a\r\nINCR a").await, "nil");
 
     let started = Instant::now();
-    assert_eq!(admin.ask("CLIENT PAUSE 300").await, "OK");
-    assert_eq!(admin.ask("MGET a b").await, "[nil nil]");
+    assert_eq!(admin.query("CLIENT PAUSE 300").await, "OK");
+    assert_eq!(admin.query("MGET a b").await, "[nil nil]");
     assert!(started.elapsed() >= Duration::from_millis(300));
-    assert_eq!(admin.ask("CLIENT UNPAUSE").await, "OK");
+    assert_eq!(admin.query("CLIENT UNPAUSE").await, "OK");
     assert_eq!(shown(&second.reply().await.unwrap()), ":1");
     assert_eq!(shown(&third.reply().await.unwrap()), "[:1]");
 }
@@ -136,14 +136,14 @@ async fn pause_holds_back_the_clients_of_all_nodes() {
 #[ignore = "needs running nodes"]
 async fn idle_time_ends_with_a_use_on_any_node() {
     let (_cluster, [mut admin, mut second, _]) = start().await;
-    assert_eq!(admin.ask("OBJECT IDLETIME a").await, "nil");
-    admin.ask("MSET a 1 b 1 c 1").await;
+    assert_eq!(admin.query("OBJECT IDLETIME a").await, "nil");
+    admin.query("MSET a 1 b 1 c 1").await;
 
     let deadline = Instant::now() + TIMEOUT;
     let mut idle_s = async |key| {
-        admin.ask(&format!("TTL {key}")).await;
+        admin.query(&format!("TTL {key}")).await;
         loop {
-            let reply = admin.ask(&format!("OBJECT IDLETIME {key}")).await;
+            let reply = admin.query(&format!("OBJECT IDLETIME {key}")).await;
             // On a busy host, a node may answer too late.
             if !reply.starts_with("-ERR no answer") || Instant::now() > deadline {
                 return reply[1..].parse::<u64>().expect(&reply);
@@ -157,8 +157,8 @@ async fn idle_time_ends_with_a_use_on_any_node() {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 
-    second.ask("MGET none b").await;
-    second.ask("EVAL \"redis.call('GET', 'c')\" 0").await;
+    second.query("MGET none b").await;
+    second.query("EVAL \"redis.call('GET', 'c')\" 0").await;
     assert!(idle_s("b").await.max(idle_s("c").await) + 1 < idle_s("a").await);
 }
 
@@ -167,9 +167,9 @@ async fn idle_time_ends_with_a_use_on_any_node() {
 async fn blocked_consumer_claims_an_entry_once_it_is_idle() {
     let (_cluster, [mut first, mut second, _]) = start().await;
     for request in ["XADD s 1 f v", "XGROUP CREATE s g 0", "XREADGROUP GROUP g one STREAMS s >"] {
-        first.ask(request).await;
+        first.query(request).await;
     }
-    let reply = second.ask("XREADGROUP GROUP g two BLOCK 0 CLAIM 300 STREAMS s >").await;
+    let reply = second.query("XREADGROUP GROUP g two BLOCK 0 CLAIM 300 STREAMS s >").await;
     let idle_ms = reply
         .strip_prefix(r#"[["s" [["1-0" ["f" "v"] :"#)
         .and_then(|rest| rest.strip_suffix(" :1]]]]"));

@@ -23,7 +23,7 @@ use tonic::{Request, Status};
 use super::cluster::{Cluster, TIMEOUT};
 use super::place::Place;
 use super::version::{Release, Version};
-use super::{retried, settled};
+use super::{retry_until_ok, settled};
 use crate::processes::stored_data::backup::{READS, WRITES, command, encrypted};
 use crate::processes::stored_data::format_4;
 
@@ -35,15 +35,15 @@ pub const TRANSFER: &str = "EVAL \
 
 pub type Remote = GrpcCluster<fn(Request<()>) -> Result<Request<()>, Status>>;
 
-pub async fn say<T: FromRedisValue>(redis: &MultiplexedConnection, line: &str) -> T {
+pub async fn send<T: FromRedisValue>(redis: &MultiplexedConnection, line: &str) -> T {
     let command = command(line);
-    retried(|| async { command.query_async(&mut redis.clone()).await }).await
+    retry_until_ok(|| async { command.query_async(&mut redis.clone()).await }).await
 }
 
-pub async fn say_all(redis: &MultiplexedConnection, lines: &[&str]) -> String {
+pub async fn send_all(redis: &MultiplexedConnection, lines: &[&str]) -> String {
     let mut replies = String::new();
     for line in lines {
-        replies += &format!("{line}: {:?}\n", say::<Value>(redis, line).await);
+        replies += &format!("{line}: {:?}\n", send::<Value>(redis, line).await);
     }
     replies
 }
@@ -112,11 +112,11 @@ impl<F: Fn() + Sync> Source for Delayed<'_, F> {
 async fn backup_under_load_survives_a_killed_node_and_restores_into_other_partitions() {
     let (cluster, source, redis) = start(3, 8).await;
     let directory = tempfile::tempdir().unwrap();
-    say_all(&redis, &[&WRITES[..], &format_4::WRITES].concat()).await;
-    let [message]: [Vec<Value>; 1] = say(&redis, "Q.TAKE jobs COUNT 1 VISIBLE 3600000").await;
+    send_all(&redis, &[&WRITES[..], &format_4::WRITES].concat()).await;
+    let [message]: [Vec<Value>; 1] = send(&redis, "Q.TAKE jobs COUNT 1 VISIBLE 3600000").await;
     let receipt = String::from_redis_value_ref(&message[1]).unwrap();
-    let expected = say_all(&redis, &[&READS[..], &format_4::READS].concat()).await;
-    say::<()>(&redis, &format!("{TRANSFER} 0")).await;
+    let expected = send_all(&redis, &[&READS[..], &format_4::READS].concat()).await;
+    send::<()>(&redis, &format!("{TRANSFER} 0")).await;
 
     let stop = Arc::new(AtomicBool::new(false));
     let acknowledged = Arc::new(AtomicUsize::new(1));
@@ -124,7 +124,7 @@ async fn backup_under_load_survives_a_killed_node_and_restores_into_other_partit
     let count = acknowledged.clone();
     let load = tokio::spawn(async move {
         while !stopped.load(SeqCst) {
-            say::<()>(&redis, &format!("{TRANSFER} {}", count.load(SeqCst))).await;
+            send::<()>(&redis, &format!("{TRANSFER} {}", count.load(SeqCst))).await;
             count.fetch_add(1, SeqCst);
         }
     });
@@ -151,20 +151,20 @@ async fn backup_under_load_survives_a_killed_node_and_restores_into_other_partit
 
     let (_cluster, target, redis) = start(1, 5).await;
     restore(&repository, Until::Backup, &target);
-    assert_eq!(say_all(&redis, &[&READS[..], &format_4::READS].concat()).await, expected);
-    assert_eq!(say::<u64>(&redis, &format!("Q.ACK jobs {receipt}")).await, 1);
-    let done: usize = say(&redis, "SCARD done").await;
+    assert_eq!(send_all(&redis, &[&READS[..], &format_4::READS].concat()).await, expected);
+    assert_eq!(send::<u64>(&redis, &format!("Q.ACK jobs {receipt}")).await, 1);
+    let done: usize = send(&redis, "SCARD done").await;
     assert!(
         done >= transfers_min.load(SeqCst),
         "only {done} of {transfers_min:?} acknowledged transfers are present"
     );
-    assert_eq!(say::<[isize; 2]>(&redis, "MGET a b").await, [-(done as isize), done as isize]);
+    assert_eq!(send::<[isize; 2]>(&redis, "MGET a b").await, [-(done as isize), done as isize]);
 
     // New messages get higher IDs than the restored messages, both inside and outside a
     // transaction.
-    say_all(&redis, &[&format!("{TRANSFER} {done}"), &format!("Q.PUSH journal {}", done + 1)])
+    send_all(&redis, &[&format!("{TRANSFER} {done}"), &format!("Q.PUSH journal {}", done + 1)])
         .await;
-    let journal: Vec<Vec<Value>> = say(&redis, "Q.TAKE journal COUNT 1000").await;
+    let journal: Vec<Vec<Value>> = send(&redis, "Q.TAKE journal COUNT 1000").await;
     let column = |at: usize| {
         journal.iter().map(move |message| usize::from_redis_value_ref(&message[at]).unwrap())
     };
@@ -179,16 +179,16 @@ async fn moment_between_two_writes_has_exactly_the_first_after_a_wrong_flush() {
     let repository = encrypted(directory.path());
     block_in_place(|| repository.create(&remote, None)).unwrap();
 
-    say_all(&redis, &[&WRITES[..], &format_4::WRITES].concat()).await;
-    let expected = say_all(&redis, &[&READS[..], &format_4::READS].concat()).await;
-    say::<()>(&redis, &format!("{TRANSFER} first")).await;
+    send_all(&redis, &[&WRITES[..], &format_4::WRITES].concat()).await;
+    let expected = send_all(&redis, &[&READS[..], &format_4::READS].concat()).await;
+    send::<()>(&redis, &format!("{TRANSFER} first")).await;
     let moment = past_moment_ms();
-    say_all(&redis, &["SET b second", "FLUSHALL", "FUNCTION FLUSH"]).await;
+    send_all(&redis, &["SET b second", "FLUSHALL", "FUNCTION FLUSH"]).await;
     block_in_place(|| Archiver::new(&repository, &remote).round(|gap| panic!("{gap}"))).unwrap();
 
     restore(&repository, Until::Time(moment), &remote);
-    assert_eq!(say::<[String; 2]>(&redis, "MGET a b").await, ["-1", "1"]);
-    assert_eq!(say_all(&redis, &[&READS[..], &format_4::READS].concat()).await, expected);
+    assert_eq!(send::<[String; 2]>(&redis, "MGET a b").await, ["-1", "1"]);
+    assert_eq!(send_all(&redis, &[&READS[..], &format_4::READS].concat()).await, expected);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -200,17 +200,17 @@ async fn archive_follows_partitions_through_splits_and_merges() {
     let mut moments = Vec::new();
     block_in_place(|| repository.create(&remote, None)).unwrap();
     for (number, groups) in [4, 1, 2].into_iter().enumerate() {
-        say::<()>(&redis, &format!("{TRANSFER} {number}")).await;
+        send::<()>(&redis, &format!("{TRANSFER} {number}")).await;
         moments.push(past_moment_ms());
         cluster.regroup(groups).await;
     }
-    say::<()>(&redis, "FLUSHALL").await;
+    send::<()>(&redis, "FLUSHALL").await;
     block_in_place(|| Archiver::new(&repository, &remote).round(|gap| panic!("{gap}"))).unwrap();
 
     for (done, moment) in (1..).zip(moments) {
         restore(&repository, Until::Time(moment), &remote);
-        assert_eq!(say::<[i64; 2]>(&redis, "MGET a b").await, [-done, done]);
-        say::<()>(&redis, "FLUSHALL").await;
+        assert_eq!(send::<[i64; 2]>(&redis, "MGET a b").await, [-done, done]);
+        send::<()>(&redis, "FLUSHALL").await;
     }
 }
 
@@ -223,7 +223,7 @@ async fn stalled_backup_holds_neither_writes_nor_the_log_and_the_archive_heals()
     let repository = encrypted(directory.path());
     let runtime = Handle::current();
     let write = format!("SET large {}", "x".repeat(200_000));
-    say::<()>(&redis, "SET first 1").await;
+    send::<()>(&redis, "SET first 1").await;
 
     block_in_place(|| {
         repository.create(&remote, None).unwrap();
@@ -231,7 +231,7 @@ async fn stalled_backup_holds_neither_writes_nor_the_log_and_the_archive_heals()
         let deadline = Instant::now() + TIMEOUT;
         let mut stall = |_| loop {
             assert!(Instant::now() < deadline, "the log is not compacted");
-            runtime.block_on(say::<()>(&redis, &write));
+            runtime.block_on(send::<()>(&redis, &write));
             remote.log(PartitionId(0), end, end.index + 1)?;
         };
         assert!(matches!(remote.snapshot(PartitionId(0), &mut stall), Err(Error::Gap(_))));
@@ -248,7 +248,7 @@ async fn stalled_backup_holds_neither_writes_nor_the_log_and_the_archive_heals()
 async fn users_come_back_with_their_passwords_except_default_and_managed_ones() {
     let (cluster, source, redis) = start(1, 1).await;
     let directory = tempfile::tempdir().unwrap();
-    say_all(&redis, &["ACL SETUSER shop on >secret allkeys +get", "ACL SETUSER gone off nopass"])
+    send_all(&redis, &["ACL SETUSER shop on >secret allkeys +get", "ACL SETUSER gone off nopass"])
         .await;
     let managed = PutUserRequest {
         name: "orders".into(),
@@ -257,16 +257,16 @@ async fn users_come_back_with_their_passwords_except_default_and_managed_ones() 
     };
     UsersClient::new(cluster.channel(0)).put_user(managed).await.unwrap();
     let reads = ["ACL GETUSER shop", "ACL GETUSER gone", "ACL GETUSER default"];
-    let expected = say_all(&redis, &reads).await;
-    say::<()>(&redis, "ACL SETUSER default -get").await;
+    let expected = send_all(&redis, &reads).await;
+    send::<()>(&redis, "ACL SETUSER default -get").await;
     let repository = encrypted(directory.path());
     block_in_place(|| repository.create(&source, None)).unwrap();
 
     let (_cluster, target, redis) = start(1, 2).await;
     restore(&repository, Until::Backup, &target);
-    assert_eq!(say::<Vec<String>>(&redis, "ACL USERS").await, ["default", "gone", "shop"]);
-    assert_eq!(say_all(&redis, &reads).await, expected);
-    say::<()>(&redis, "AUTH shop secret").await;
+    assert_eq!(send::<Vec<String>>(&redis, "ACL USERS").await, ["default", "gone", "shop"]);
+    assert_eq!(send_all(&redis, &reads).await, expected);
+    send::<()>(&redis, "AUTH shop secret").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -276,13 +276,13 @@ async fn nodes_of_the_last_release_are_backed_up_and_restored() {
     let directory = tempfile::tempdir().unwrap();
     let cluster = Cluster::start_version(version, vec![Place::default()], 1, &[]).await;
     let (_cluster, remote, redis) = connect(cluster, 1).await;
-    say::<()>(&redis, "SET a 1").await;
+    send::<()>(&redis, "SET a 1").await;
     let repository = encrypted(directory.path());
     let created = block_in_place(|| repository.create(&remote, None)).unwrap();
     assert!(created.backup.users.is_some());
-    say::<()>(&redis, "FLUSHALL").await;
+    send::<()>(&redis, "FLUSHALL").await;
     restore(&repository, Until::Backup, &remote);
-    assert_eq!(say::<String>(&redis, "GET a").await, "1");
+    assert_eq!(send::<String>(&redis, "GET a").await, "1");
 }
 
 /// Each sample is a directory, with a file next to it that lists requests and their expected
@@ -303,6 +303,6 @@ async fn stored_backups_of_every_format_are_restored() {
         restore(&encrypted(&directory), Until::Latest, &target);
         // Samples that predate feature level 4 lack the settings that it added.
         let added = r#", bulk-string('"retry-delay-ms"'), int(0), bulk-string('"retry-delay-max-ms"'), int(900000)"#;
-        assert_eq!(say_all(&redis, &reads).await.replace(added, ""), expected.replace(added, ""));
+        assert_eq!(send_all(&redis, &reads).await.replace(added, ""), expected.replace(added, ""));
     }
 }

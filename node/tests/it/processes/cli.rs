@@ -48,7 +48,7 @@ async fn cli_forms_a_cluster_and_removes_a_node_once_it_is_drained() {
     for node in 0..4 {
         cluster.launch(node);
     }
-    cluster.ask(0, |status| status.members.len() == 4 && !status.formed).await;
+    cluster.poll_status(0, |status| status.members.len() == 4 && !status.formed).await;
 
     let formed = answer(&cluster, "cluster form").await;
     assert!(formed.ends_with("is formed and healthy\n"), "{formed}");

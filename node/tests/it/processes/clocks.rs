@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use flin_proto::admin::{Cluster as Answer, ResetTimeRequest};
+use flin_proto::admin::{Cluster as ClusterStatus, ResetTimeRequest};
 use tempfile::TempDir;
 
 use super::cluster::{CLUSTER_ID, Cluster, TIMEOUT};
 use super::place::Place;
-use super::retried;
+use super::retry_until_ok;
 use super::version::Version;
 
 const DAY_S: u64 = 86_400;
@@ -34,10 +34,10 @@ int clock_gettime(clockid_t clock, struct timespec *now) {
 }
 "#;
 
-/// Compiles the C source `code` into a shared library in `folder`, for a node to preload.
-pub(super) fn compile_library(folder: &Path, code: &str) -> PathBuf {
-    let source = folder.join("preload.c");
-    let library = folder.join("preload.so");
+/// Compiles the C source `code` into a shared library in `dir`, for a node to preload.
+pub(super) fn compile_library(dir: &Path, code: &str) -> PathBuf {
+    let source = dir.join("preload.c");
+    let library = dir.join("preload.so");
     fs::write(&source, code).expect("it is written");
 
     let mut compile = Command::new("cc");
@@ -78,7 +78,7 @@ async fn lock(cluster: &Cluster, node: usize, key: &str, ms: u64) -> bool {
     let mut set = redis::cmd("SET");
     set.arg(key).arg(1).arg("NX").arg("PX").arg(ms);
     let reply: Option<String> =
-        retried(|| async { set.query_async(&mut redis.clone()).await }).await;
+        retry_until_ok(|| async { set.query_async(&mut redis.clone()).await }).await;
     reply.is_some()
 }
 
@@ -91,7 +91,7 @@ async fn assert_lock_expires(cluster: &Cluster, key: &str) {
     }
 }
 
-fn reasons(answer: &Answer) -> Vec<&str> {
+fn reasons(answer: &ClusterStatus) -> Vec<&str> {
     answer
         .members
         .iter()
@@ -105,17 +105,17 @@ fn reasons(answer: &Answer) -> Vec<&str> {
 async fn leader_whose_clock_jumps_ends_no_key_and_leads_again_once_it_is_right() {
     let (clocks, cluster) = Clocks::start().await;
     let leader = cluster.leader(0).await;
-    let leads = |answer: &Answer| answer.raft_groups[0].leader == leader as u64 + 1;
+    let leads = |answer: &ClusterStatus| answer.raft_groups[0].leader == leader as u64 + 1;
     lock(&cluster, leader, "{app}session", 3_600_000).await;
 
     clocks.set(leader, DAY_S);
     assert!(!lock(&cluster, leader, "{app}session", 1).await);
-    cluster.ask(0, |answer| reasons(answer) == ["ClockSkew"] && !leads(answer)).await;
+    cluster.poll_status(0, |answer| reasons(answer) == ["ClockSkew"] && !leads(answer)).await;
     let offset = cluster.metric(leader, "flin_clock_offset_seconds").await;
     assert_eq!((offset / 60.0).round(), 24.0 * 60.0);
 
     clocks.set(leader, 0);
-    cluster.ask(0, |answer| reasons(answer).is_empty() && leads(answer)).await;
+    cluster.poll_status(0, |answer| reasons(answer).is_empty() && leads(answer)).await;
     assert_lock_expires(&cluster, "{app}lock").await;
     assert!(!lock(&cluster, leader, "{app}session", 1).await);
 }
@@ -134,7 +134,7 @@ async fn time_that_all_clocks_have_taken_ahead_is_reported_and_can_be_reset() {
     let reset = admin.reset_time(request()).await.expect("it is reset").into_inner();
     assert_eq!((reset.partitions, reset.ahead_ms.div_ceil(3_600_000)), (1, 24));
 
-    cluster.ask(0, |answer| reasons(answer).is_empty()).await;
+    cluster.poll_status(0, |answer| reasons(answer).is_empty()).await;
     assert_lock_expires(&cluster, "{app}lock").await;
     assert_eq!(admin.reset_time(request()).await.expect("no error").into_inner().partitions, 0);
 }

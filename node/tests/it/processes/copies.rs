@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use flin_proto::admin::backup_client::BackupClient;
-use flin_proto::admin::{Cluster as Answer, GetPositionsRequest};
+use flin_proto::admin::{Cluster as ClusterStatus, GetPositionsRequest};
 
 use super::cluster::{CLUSTER_ID, Cluster, TIMEOUT};
 use super::place::Place;
@@ -38,7 +38,7 @@ fn clone_disk(original: &Cluster, copy: &Cluster, node: usize) {
     assert!(copied.expect("cp runs").success());
 }
 
-fn members(answer: &Answer) -> Vec<(u64, String)> {
+fn members(answer: &ClusterStatus) -> Vec<(u64, String)> {
     answer.members.iter().map(|member| (member.node_id, member.peer_address.clone())).collect()
 }
 
@@ -58,7 +58,7 @@ async fn backup_id(cluster: &Cluster, node: usize) -> String {
 async fn assert_is_unchanged(original: &Cluster) {
     let expected: Vec<_> =
         (0..3).map(|node| (node as u64 + 1, original.peer_address(node))).collect();
-    assert_eq!(members(&original.ask(0, |answer| settled(answer, 3)).await), expected);
+    assert_eq!(members(&original.poll_status(0, |answer| settled(answer, 3)).await), expected);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -73,7 +73,7 @@ async fn empty_copy_replaces_no_member_even_while_that_member_is_down() {
     assert!(copy.http(1, "/readyz").await.contains(IS_A_COPY));
 
     original.kill(1);
-    original.ask(0, |answer| answer.members.iter().any(|member| !member.alive)).await;
+    original.poll_status(0, |answer| answer.members.iter().any(|member| !member.alive)).await;
     copy.kill(1);
     fs::remove_file(copy.data(1).with_file_name("n1.log")).expect("the log of the first start");
     copy.launch(1);
@@ -86,7 +86,7 @@ async fn empty_copy_replaces_no_member_even_while_that_member_is_down() {
     original.kill(1);
     fs::remove_file(copy.data(1).join("copy")).expect("the mark");
     let successor = (4, copy.peer_address(1));
-    original.ask(0, |answer| members(answer).contains(&successor)).await;
+    original.poll_status(0, |answer| members(answer).contains(&successor)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -98,7 +98,7 @@ async fn cloned_nodes_stay_out_and_become_independent_with_the_newest_of_their_d
     // Only the last clone has all the keys, but the first two clones could form a majority.
     for (node, prefix) in ["first", "second", "third"].into_iter().enumerate() {
         write_keys(&mut original.redis(0).await, prefix, 200).await;
-        original.ask(0, |answer| settled(answer, 3)).await;
+        original.poll_status(0, |answer| settled(answer, 3)).await;
         write_keys(&mut original.redis(node).await, "barrier", 200).await;
         clone_disk(&original, &copy, node);
     }
@@ -120,7 +120,7 @@ async fn cloned_nodes_stay_out_and_become_independent_with_the_newest_of_their_d
 
     copy.launch(2);
     let own: Vec<_> = (0..3).map(|node| (node as u64 + 1, copy.peer_address(node))).collect();
-    copy.ask(0, |answer| settled(answer, 3) && members(answer) == own).await;
+    copy.poll_status(0, |answer| settled(answer, 3) && members(answer) == own).await;
     for prefix in ["first", "second", "third"] {
         assert_keys(&mut copy.redis(0).await, prefix, 200).await;
     }
@@ -132,7 +132,7 @@ async fn cloned_nodes_stay_out_and_become_independent_with_the_newest_of_their_d
     // The copy has become an ordinary cluster, which only needs a majority of its nodes.
     copy.terminate_all().await;
     (0..2).for_each(|node| copy.launch(node));
-    copy.ask(0, |answer| answer.leaderless == 0).await;
+    copy.poll_status(0, |answer| answer.leaderless == 0).await;
     write_keys(&mut copy.redis(0).await, "copy", 10).await;
     assert_eq!(backup_id(&copy, 0).await, copy_id);
 

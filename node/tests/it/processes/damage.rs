@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use flin_proto::admin::member::State;
-use flin_proto::admin::{Cluster as Answer, Member};
+use flin_proto::admin::{Cluster as ClusterStatus, Member};
 use futures::{StreamExt as _, stream};
 use redis::AsyncCommands as _;
 use tokio::time::sleep;
@@ -63,11 +63,11 @@ enum Damage {
     Flipped,
 }
 
-fn last_file(data: &Path, (folder, part): Kind) -> PathBuf {
-    let entries = fs::read_dir(data.join(folder)).expect("a folder");
+fn last_file(data: &Path, (dir, part): Kind) -> PathBuf {
+    let entries = fs::read_dir(data.join(dir)).expect("a folder");
     let names = entries.map(|entry| entry.expect("an entry").file_name());
     let last = names.filter(|name| name.to_string_lossy().contains(part)).max();
-    data.join(folder).join(last.unwrap_or_else(|| panic!("no {part} in {folder}")))
+    data.join(dir).join(last.unwrap_or_else(|| panic!("no {part} in {dir}")))
 }
 
 /// Corrupts a file in the directory `data`. `older` is an earlier copy of that directory.
@@ -111,7 +111,7 @@ fn pairs(prefix: &str) -> Vec<(String, Vec<u8>)> {
 
 /// Retries `request` until it succeeds. Each attempt uses a new connection, because the node may
 /// restart.
-async fn insist<T: redis::FromRedisValue>(
+async fn retry_on_new_connections<T: redis::FromRedisValue>(
     cluster: &Cluster,
     node: usize,
     request: &redis::Cmd,
@@ -127,7 +127,7 @@ async fn insist<T: redis::FromRedisValue>(
 }
 
 async fn write(cluster: &Cluster, node: usize, prefix: &str) {
-    insist::<()>(cluster, node, redis::cmd("MSET").arg(pairs(prefix))).await;
+    retry_on_new_connections::<()>(cluster, node, redis::cmd("MSET").arg(pairs(prefix))).await;
 }
 
 /// Writes the keys again, which requires the node that will be corrupted. That node thereby learns
@@ -139,12 +139,13 @@ async fn write_again(cluster: &Cluster, prefix: &str) {
 
 async fn assert_all(cluster: &Cluster, node: usize, prefix: &str) {
     let (keys, values): (Vec<_>, Vec<_>) = pairs(prefix).into_iter().unzip();
-    let found: Vec<Option<Vec<u8>>> = insist(cluster, node, redis::cmd("MGET").arg(keys)).await;
+    let found: Vec<Option<Vec<u8>>> =
+        retry_on_new_connections(cluster, node, redis::cmd("MGET").arg(keys)).await;
     let matching = found.iter().zip(&values).filter(|(found, value)| found.as_ref() == Some(value));
     assert_eq!(matching.count(), KEYS, "keys {prefix}* through node {node}");
 }
 
-pub(super) fn is_whole(answer: &Answer) -> bool {
+pub(super) fn is_whole(answer: &ClusterStatus) -> bool {
     settled(answer, 3)
         && answer.members.iter().all(|member| member.alive && member.defects.is_empty())
 }
@@ -188,9 +189,9 @@ async fn survives(kind: Kind, how: Damage, order: [usize; 3]) -> bool {
         sleep(ELECTION_TIME).await;
     }
     let is_repaired = until_repaired_or_scrubbed(&cluster, DAMAGED).await;
-    let is_new = |answer: &Answer| answer.members.iter().any(|member| member.node_id > 3);
+    let is_new = |answer: &ClusterStatus| answer.members.iter().any(|member| member.node_id > 3);
     cluster
-        .ask_within(HEALING_TIME, INTACT, |answer| {
+        .poll_status_within(HEALING_TIME, INTACT, |answer| {
             is_whole(answer) && is_new(answer) == is_repaired
         })
         .await;
@@ -269,24 +270,27 @@ async fn leader_that_cannot_read_a_snapshot_lets_an_intact_node_send_it_and_is_r
     // read after 17 minutes.
     cluster.set(leader, "scrub-bytes-per-second", "1KiB".into());
     cluster.launch(leader);
-    cluster.ask(intact, |answer| answer.raft_groups[0].leader == leader as u64 + 1).await;
+    cluster.poll_status(intact, |answer| answer.raft_groups[0].leader == leader as u64 + 1).await;
 
     cluster.kill(replaced);
     fs::remove_dir_all(cluster.data(replaced)).expect("the data directory");
     cluster.launch(replaced);
-    let has_defect = |answer: &Answer| {
+    let has_defect = |answer: &ClusterStatus| {
         answer
             .members
             .iter()
             .flat_map(|member| &member.defects)
             .any(|defect| defect.reason == "DataDamaged")
     };
-    cluster.ask(intact, has_defect).await;
+    cluster.poll_status(intact, has_defect).await;
     assert!(cluster.log(leader).contains("read the state"), "{}", cluster.log(leader));
 
-    let are_new =
-        |answer: &Answer| answer.members.iter().filter(|member| member.node_id > 3).count() == 2;
-    cluster.ask_within(HEALING_TIME, intact, |answer| is_whole(answer) && are_new(answer)).await;
+    let are_new = |answer: &ClusterStatus| {
+        answer.members.iter().filter(|member| member.node_id > 3).count() == 2
+    };
+    cluster
+        .poll_status_within(HEALING_TIME, intact, |answer| is_whole(answer) && are_new(answer))
+        .await;
     cluster.kill(intact);
     assert_all(&cluster, leader, "old").await;
 }
@@ -308,8 +312,10 @@ async fn node_whose_log_is_marked_as_lost_does_not_vote_and_joins_as_a_new_node(
     assert!(!cluster.log(DAMAGED).contains(REPAIRS), "{}", cluster.log(DAMAGED));
 
     cluster.launch(BEHIND);
-    let is_new = |answer: &Answer| answer.members.iter().any(|member| member.node_id > 3);
-    cluster.ask_within(HEALING_TIME, INTACT, |answer| is_whole(answer) && is_new(answer)).await;
+    let is_new = |answer: &ClusterStatus| answer.members.iter().any(|member| member.node_id > 3);
+    cluster
+        .poll_status_within(HEALING_TIME, INTACT, |answer| is_whole(answer) && is_new(answer))
+        .await;
     assert_eq!(cluster.member(INTACT, DAMAGED).await.node_id, 4);
 
     // After this kill, every majority includes the repaired node.
@@ -342,7 +348,9 @@ async fn node_that_was_paused_cannot_allow_a_repair_and_old_data_stays_until_it_
     cluster.launch(leader);
     cluster.wait_for_log(damaged, "all its replicas have been replaced").await;
     cluster
-        .ask(leader, |answer| is_whole(answer) && !cluster.data(damaged).join("set-aside").exists())
+        .poll_status(leader, |answer| {
+            is_whole(answer) && !cluster.data(damaged).join("set-aside").exists()
+        })
         .await;
     cluster.kill(leader);
     assert_all(&cluster, damaged, "new").await;
@@ -359,7 +367,7 @@ async fn repaired_node_continues_the_drain_of_its_predecessor() {
     cluster.launch(3);
 
     let is_running = |member: &Member| member.node_id == 5 && member.alive;
-    let answer = cluster.ask(0, |answer| answer.members.iter().any(is_running)).await;
+    let answer = cluster.poll_status(0, |answer| answer.members.iter().any(is_running)).await;
     let successor = answer.members.into_iter().find(is_running).expect("it was just found");
     assert_eq!((successor.state(), successor.holds), (State::Draining, 0));
 }

@@ -15,7 +15,7 @@ use super::pubsub::connect;
 
 /// The metrics that the panels in the exporter's `grafana_prometheus_redis_dashboard.json` query,
 /// without the `redis_` prefix.
-const OF_PANELS: &str = "blocked_clients commands_duration_seconds_total commands_total \
+const PANEL_METRICS: &str = "blocked_clients commands_duration_seconds_total commands_total \
     connected_clients db_keys db_keys_expiring evicted_keys_total expired_keys_total \
     keyspace_hits_total keyspace_misses_total memory_max_bytes memory_used_bytes \
     net_input_bytes_total net_output_bytes_total uptime_in_seconds";
@@ -36,7 +36,7 @@ async fn redis_exporter_has_data_for_every_panel_of_its_dashboard() {
     let cluster = Cluster::start(1, 4, &[("slowlog-threshold-ms", "0")]).await;
     let mut wire = connect(&cluster, 0).await;
     for request in ["SET a x EX 1000", "SET b 1 PX 1", "SET c 1 PX 1", "MGET a a none", "LLEN a"] {
-        wire.ask(request).await;
+        wire.query(request).await;
     }
     cluster.wait_for_metric(0, "flin_keys_expired_total", 2.0).await;
 
@@ -57,7 +57,7 @@ async fn redis_exporter_has_data_for_every_panel_of_its_dashboard() {
 
     let samples: BTreeSet<_> =
         text.lines().filter_map(|line| line.strip_prefix("redis_")).collect();
-    for name in OF_PANELS.split(' ').chain(OTHERS.split(' ')) {
+    for name in PANEL_METRICS.split(' ').chain(OTHERS.split(' ')) {
         assert!(
             samples.iter().any(|sample| sample.split([' ', '{']).next() == Some(name)),
             "no {name} in {text}"

@@ -1,12 +1,12 @@
 //! Tests that the keys of a key family share a partition, on every port and in every copy of a
 //! cluster.
 
-use flin_backup::{Folder, Follower, Repository, Until};
+use flin_backup::{DirectoryStore, Follower, Repository, Until};
 use flin_data::partitioner::Partitioner;
 use redis::aio::MultiplexedConnection;
 use tokio::task::block_in_place;
 
-use super::backup::{connect, restore, say};
+use super::backup::{connect, restore, send};
 use super::cluster::{Cluster, wait_for_exit};
 use super::scale::USAGE;
 use super::standby::{PARTITIONS, demote, follow_until, start_standby_with};
@@ -17,17 +17,17 @@ const ADD_JOBS: &str = "for~id=1,ARGV[2]~do~redis.call('SET',ARGV[1]..id,id)~end
 
 /// Adds jobs to the queue `prefix`, using keys that the script computes.
 async fn add_jobs(redis: &MultiplexedConnection, prefix: &str) {
-    say::<()>(redis, &format!("EVAL {ADD_JOBS} 1 {prefix}wait {prefix} {JOBS}")).await;
+    send::<()>(redis, &format!("EVAL {ADD_JOBS} 1 {prefix}wait {prefix} {JOBS}")).await;
 }
 
 async fn assert_jobs(redis: &MultiplexedConnection, prefix: &str) {
     for id in 1..=JOBS {
-        assert_eq!(say::<Option<u32>>(redis, &format!("GET {prefix}{id}")).await, Some(id));
+        assert_eq!(send::<Option<u32>>(redis, &format!("GET {prefix}{id}")).await, Some(id));
     }
 }
 
 async fn families(cluster: &Cluster) -> Vec<String> {
-    cluster.ask(0, |_| true).await.key_families
+    cluster.poll_status(0, |_| true).await.key_families
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -38,7 +38,7 @@ async fn script_on_a_family_stays_in_one_group_and_every_node_serves_its_keys() 
 
     // Load the script up front. Otherwise the first `EVAL` would also store it, possibly in another
     // Raft group.
-    say::<String>(&cluster.redis(0).await, &format!("SCRIPT LOAD {ADD_JOBS}")).await;
+    send::<String>(&cluster.redis(0).await, &format!("SCRIPT LOAD {ADD_JOBS}")).await;
     for node in 0..3 {
         let spanning = || cluster.metric(node, "flin_spanning_transactions_total");
         let before = spanning().await;
@@ -53,7 +53,7 @@ async fn script_on_a_family_stays_in_one_group_and_every_node_serves_its_keys() 
 
         // Redis Cluster clients still see the same slots as in Redis.
         let slot = Partitioner::new(8).locate(b"bull:mails:1").slot;
-        assert_eq!(say::<u16>(&routed, "CLUSTER KEYSLOT bull:mails:1").await, slot);
+        assert_eq!(send::<u16>(&routed, "CLUSTER KEYSLOT bull:mails:1").await, slot);
         let both = command("MGET bull:mails:1 bull:mails:2").exec_async(&mut routed).await;
         assert_eq!(both.unwrap_err().code(), Some("CROSSSLOT"));
     }
@@ -87,7 +87,7 @@ async fn backup_restores_into_a_cluster_with_other_families() {
     add_jobs(&redis, "bull:a:").await;
 
     let directory = tempfile::tempdir().unwrap();
-    let repository = Repository::new(Folder::new(directory.path()));
+    let repository = Repository::new(DirectoryStore::new(directory.path()));
     block_in_place(|| repository.create(&remote, None)).unwrap();
 
     let (target, remote, redis) = connect(Cluster::start(1, 8, &[]).await, 1).await;
@@ -95,7 +95,7 @@ async fn backup_restores_into_a_cluster_with_other_families() {
     assert_eq!(families(&target).await, ["bull:*:"]);
     assert_jobs(&redis, "jobs:a:").await;
     assert_jobs(&redis, "bull:a:").await;
-    assert_eq!(say::<u32>(&redis, "DBSIZE").await, 2 * JOBS);
+    assert_eq!(send::<u32>(&redis, "DBSIZE").await, 2 * JOBS);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -104,7 +104,7 @@ async fn standby_takes_the_families_of_its_source_unless_it_names_others() {
     let source = Cluster::start(1, PARTITIONS, &[("key-families", "none")]).await;
     let (source, remote, redis) = connect(source, 1).await;
     let directory = tempfile::tempdir().unwrap();
-    let repository = Repository::new(Folder::new(directory.path()));
+    let repository = Repository::new(DirectoryStore::new(directory.path()));
     add_jobs(&redis, "bull:loaded:").await;
 
     let (standby, standby_remote, standby_redis) = start_standby_with(3, &[]).await;
@@ -126,5 +126,5 @@ async fn standby_takes_the_families_of_its_source_unless_it_names_others() {
     let mut follower = Follower::new(&repository, None, (&fixed_remote, None), directory.path());
     let error = block_in_place(|| follower.round()).unwrap_err().to_string();
     assert!(error.contains("key families"), "{error}");
-    say::<()>(&fixed_redis, "SET still-open 1").await;
+    send::<()>(&fixed_redis, "SET still-open 1").await;
 }

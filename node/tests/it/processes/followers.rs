@@ -4,7 +4,7 @@ use redis::RedisResult;
 use redis::aio::MultiplexedConnection;
 
 use super::cluster::{Cluster, TIMEOUT};
-use super::{retried, settled};
+use super::{retry_until_ok, settled};
 
 async fn get(mut redis: MultiplexedConnection) -> RedisResult<Option<String>> {
     redis::cmd("GET").arg("a").query_async(&mut redis).await
@@ -38,7 +38,7 @@ async fn every_replica_answers_after_readonly_and_only_the_leader_after_readwrit
         followers += 1;
         redis::cmd("READONLY").query_async::<()>(&mut redis).await.expect("answered");
         // A busy replica may redirect some reads to the leader.
-        assert_eq!(retried(|| get(redis.clone())).await.as_deref(), Some("1"));
+        assert_eq!(retry_until_ok(|| get(redis.clone())).await.as_deref(), Some("1"));
         redis::cmd("READWRITE").query_async::<()>(&mut redis).await.expect("answered");
         assert!(moved(get(redis.clone()).await), "node {node} does not lead");
     }

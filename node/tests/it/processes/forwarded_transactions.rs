@@ -26,7 +26,7 @@ impl Nodes {
     async fn start() -> Self {
         let cluster = Cluster::start(3, 1, &[]).await;
         cluster.ready().await;
-        let answer = cluster.ask(0, |answer| settled(answer, 3)).await;
+        let answer = cluster.poll_status(0, |answer| settled(answer, 3)).await;
         let leads = |node: &usize| {
             let is_this_node =
                 |member: &&Member| member.peer_address == cluster.peer_address(*node);
@@ -37,13 +37,13 @@ impl Nodes {
         Nodes { redis: cluster.redis(follower).await, cluster, leader, follower }
     }
 
-    async fn ask<T: FromRedisValue>(&self, request: &[&str]) -> RedisResult<T> {
+    async fn query<T: FromRedisValue>(&self, request: &[&str]) -> RedisResult<T> {
         redis::cmd(request[0]).arg(&request[1..]).query_async(&mut self.redis.clone()).await
     }
 
     /// Runs `script` on the key `k`.
     async fn eval<T: FromRedisValue>(&self, script: &str) -> RedisResult<T> {
-        self.ask(&["EVAL", script, "1", "k"]).await
+        self.query(&["EVAL", script, "1", "k"]).await
     }
 
     /// Returns the node that is neither the test's leader nor its follower.
@@ -54,7 +54,7 @@ impl Nodes {
     /// Subscribes to `news` on `node` and waits until the leader knows about the subscriber.
     async fn subscribe(&self, node: usize) -> Wire {
         let mut subscriber = connect(&self.cluster, node).await;
-        subscriber.ask("SUBSCRIBE news").await;
+        subscriber.query("SUBSCRIBE news").await;
         // Nodes that have just started may not be connected yet.
         let mut wire = connect(&self.cluster, self.leader).await;
         wait_for_reply(&mut wire, "PUBSUB NUMSUB news", r#"["news" :1]"#).await;
@@ -79,11 +79,11 @@ async fn leader_runs_the_scripts_and_transactions_of_a_pipeline_in_order() {
     let counts: Vec<u64> = pipeline.query_async(&mut nodes.redis).await.unwrap();
     assert_eq!(counts, (1..=10).collect::<Vec<_>>());
 
-    nodes.ask::<()>(&["SELECT", "3"]).await.unwrap();
+    nodes.query::<()>(&["SELECT", "3"]).await.unwrap();
     for (is_changed, expected) in [(false, Some((1, "OK".to_owned()))), (true, None)] {
-        nodes.ask::<()>(&["WATCH", "k"]).await.unwrap();
+        nodes.query::<()>(&["WATCH", "k"]).await.unwrap();
         if is_changed {
-            nodes.ask::<()>(&["SET", "k", "5"]).await.unwrap();
+            nodes.query::<()>(&["SET", "k", "5"]).await.unwrap();
         }
         let mut exec = redis::pipe();
         exec.atomic().cmd("EVAL").arg(INCREMENT).arg(1).arg("k").set("other", 1);
@@ -134,7 +134,7 @@ async fn messages_of_scripts_from_two_nodes_arrive_in_the_order_of_their_counts(
     let publish = |node: usize| async move {
         let mut wire = connect(cluster, node).await;
         for _ in 0..EACH {
-            assert_eq!(wire.ask(request).await, "nil");
+            assert_eq!(wire.query(request).await, "nil");
         }
     };
     join_all([nodes.leader, nodes.follower, nodes.leader, nodes.follower].map(publish)).await;
@@ -150,8 +150,8 @@ async fn messages_of_scripts_from_two_nodes_arrive_in_the_order_of_their_counts(
 async fn script_that_needs_the_node_of_its_client_takes_effect_once() {
     let nodes = Nodes::start().await;
     let user = ["ACL", "SETUSER", "app", "on", ">secret", "~k", "+@all"];
-    nodes.ask::<()>(&user).await.unwrap();
-    nodes.ask::<()>(&["AUTH", "app", "secret"]).await.unwrap();
+    nodes.query::<()>(&user).await.unwrap();
+    nodes.query::<()>(&["AUTH", "app", "secret"]).await.unwrap();
     let forbidden = "redis.call('INCR', KEYS[1]) return redis.call('GET', 'hidden')";
     let error = nodes.eval::<()>(forbidden).await.unwrap_err().to_string();
     assert!(error.contains("ACL failure in script"), "{error}");
@@ -174,16 +174,16 @@ async fn slow_script_on_the_leader_is_killed_through_any_node() {
         let error = tokio::join!(endless, kill).0.unwrap_err().to_string();
         assert!(error.contains("killed by user"), "through node {node}: {error}");
     }
-    assert_eq!(nodes.ask::<Option<u64>>(&["GET", "k"]).await.unwrap(), None);
+    assert_eq!(nodes.query::<Option<u64>>(&["GET", "k"]).await.unwrap(), None);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
 async fn flushed_script_is_gone_although_the_leader_has_cached_it() {
     let nodes = Nodes::start().await;
-    let digest: String = nodes.ask(&["SCRIPT", "LOAD", INCREMENT]).await.unwrap();
+    let digest: String = nodes.query(&["SCRIPT", "LOAD", INCREMENT]).await.unwrap();
     let call = ["EVALSHA", &digest, "1", "k"];
-    assert_eq!(nodes.ask::<u64>(&call).await.unwrap(), 1);
-    nodes.ask::<()>(&["SCRIPT", "FLUSH"]).await.unwrap();
-    assert_eq!(nodes.ask::<u64>(&call).await.unwrap_err().code(), Some("NOSCRIPT"));
+    assert_eq!(nodes.query::<u64>(&call).await.unwrap(), 1);
+    nodes.query::<()>(&["SCRIPT", "FLUSH"]).await.unwrap();
+    assert_eq!(nodes.query::<u64>(&call).await.unwrap_err().code(), Some("NOSCRIPT"));
 }

@@ -120,7 +120,7 @@ fn form(reply: &str) -> String {
     form
 }
 
-async fn ask(wire: &mut Wire, words: &[Bytes]) -> String {
+async fn query(wire: &mut Wire, words: &[Bytes]) -> String {
     wire.send(encode(words)).await;
     form(&shown(&wire.reply().await.expect("a reply")))
 }
@@ -183,7 +183,7 @@ async fn replies(
     let mut wire = Wire::connect(address).await;
     let mut replies = Vec::new();
     for request in requests.iter().chain(&TRANSACTION) {
-        let reply = ask(&mut wire, &words(request)).await;
+        let reply = query(&mut wire, &words(request)).await;
         let is_lost = reply.contains("OUTCOME") || reply.contains("malformed");
         assert!(!is_lost, "{request} through node {node}: {reply}");
         // These replies depend on the keys of other nodes and partitions, so they differ.
@@ -197,8 +197,8 @@ async fn replies(
     let batch = Batch::pack(vec![entry.clone(), entry]).expect("two entries are a batch");
     let mut request = words("T.BATCH K:z");
     request.push(batch.frame().clone());
-    replies.push(("T.BATCH".into(), ask(&mut wire, &request).await));
-    replies.push(("T.READ".into(), ask(&mut wire, &words("T.READ STREAMS K:z 0")).await));
+    replies.push(("T.BATCH".into(), query(&mut wire, &request).await));
+    replies.push(("T.READ".into(), query(&mut wire, &words("T.READ STREAMS K:z 0")).await));
     replies
 }
 
@@ -226,7 +226,9 @@ async fn cluster_of_two_versions() -> Cluster {
 
     // Wait until both versions lead partitions, so that requests are forwarded in both directions.
     let leads = |member: &Member| member.leaders > 0;
-    cluster.ask(0, |answer| settled(answer, NODES) && answer.members.iter().all(leads)).await;
+    cluster
+        .poll_status(0, |answer| settled(answer, NODES) && answer.members.iter().all(leads))
+        .await;
     cluster
 }
 
@@ -245,7 +247,7 @@ async fn nodes_of_two_versions_run_the_pipelines_of_each_other_and_compute_the_s
         for node in 0..NODES {
             let tag = tag_of(partition, node);
             let mut blocked = connect(&cluster, (node + 1) % NODES).await;
-            assert_eq!(blocked.ask(&format!("PING\r\nBLPOP {tag}:jobs 0")).await, "PONG");
+            assert_eq!(blocked.query(&format!("PING\r\nBLPOP {tag}:jobs 0")).await, "PONG");
             let mut wire = connect(&cluster, node).await;
             wire.check_pipeline(&PIPELINE.replace("K:", &format!("{tag}:"))).await;
             let popped = shown(&blocked.reply().await.expect("a reply"));
@@ -263,12 +265,12 @@ async fn nodes_of_two_versions_run_the_pipelines_of_each_other_and_compute_the_s
 /// Waits until every replica of `partition` has applied all the writes so far.
 async fn wait_until_all_have_applied(cluster: &Cluster, partition: u16) {
     let key = format!("{}:last", tag_of(partition, 0));
-    assert_eq!(connect(cluster, 0).await.ask(&format!("SET {key} 1")).await, "OK");
+    assert_eq!(connect(cluster, 0).await.query(&format!("SET {key} 1")).await, "OK");
     for node in 0..NODES {
         // The cluster port never forwards requests, so the value comes from the node's own replica.
         let address = cluster.cluster_resp_address(node).parse().expect("an address");
         let mut wire = Wire::connect(address).await;
-        assert_eq!(wire.ask("READONLY").await, "OK");
+        assert_eq!(wire.query("READONLY").await, "OK");
         wait_for_reply(&mut wire, &format!("GET {key}"), r#""1""#).await;
     }
 }

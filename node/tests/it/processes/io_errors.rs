@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use flin_proto::admin::Cluster as Answer;
+use flin_proto::admin::Cluster as ClusterStatus;
 use redis::AsyncCommands as _;
 
 use super::cluster::{Cluster, TIMEOUT};
@@ -20,7 +20,7 @@ const KEYS: usize = 20_000;
 async fn cluster_with_tables() -> Cluster {
     let mut cluster = Cluster::start(3, 1, &[]).await;
     write_keys(&mut cluster.redis(0).await, "k", KEYS).await;
-    cluster.ask(0, is_whole).await;
+    cluster.poll_status(0, is_whole).await;
     cluster.terminate_all().await;
 
     let library = cluster.data(0).with_file_name("io_errors.so");
@@ -46,12 +46,12 @@ fn set_fault(cluster: &Cluster, node: usize, fault: &str) {
     fs::write(fault_file(cluster, node), fault).expect("the fault is written");
 }
 
-fn has_first_members(answer: &Answer) -> bool {
+fn has_first_members(answer: &ClusterStatus) -> bool {
     answer.members.iter().all(|member| member.node_id <= 3)
 }
 
 async fn assert_all_have_kept_their_data(cluster: &Cluster) {
-    assert!(has_first_members(&cluster.ask(0, is_whole).await));
+    assert!(has_first_members(&cluster.poll_status(0, is_whole).await));
     assert_keys(&mut cluster.redis(0).await, "k", KEYS).await;
     for node in 0..3 {
         assert!(!cluster.log(node).contains(REPAIRS), "{}", cluster.log(node));
@@ -108,7 +108,7 @@ async fn clean_scrub_clears_the_marks_of_all_nodes() {
 
     cluster.ready().await;
     assert_all_have_kept_their_data(&cluster).await;
-    cluster.ask(0, |_| marks.iter().all(|mark| !mark.exists())).await;
+    cluster.poll_status(0, |_| marks.iter().all(|mark| !mark.exists())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -125,8 +125,8 @@ async fn node_with_a_bad_block_is_repaired_after_minutes() {
 
     let started = Instant::now();
     set_fault(&cluster, 1, largest.to_str().expect("a plain path"));
-    let is_repaired = |answer: &Answer| is_whole(answer) && !has_first_members(answer);
-    cluster.ask_within(5 * TIMEOUT, 0, is_repaired).await;
+    let is_repaired = |answer: &ClusterStatus| is_whole(answer) && !has_first_members(answer);
+    cluster.poll_status_within(5 * TIMEOUT, 0, is_repaired).await;
 
     assert!(started.elapsed() > Duration::from_secs(120), "the node discarded its data too soon");
     assert_keys(&mut cluster.redis(1).await, "k", KEYS).await;

@@ -6,7 +6,7 @@ use redis::{FromRedisValue, ToRedisArgs};
 
 use super::cluster::Cluster;
 
-async fn ask<T: FromRedisValue>(
+async fn query<T: FromRedisValue>(
     redis: &mut MultiplexedConnection,
     words: &str,
     last: impl ToRedisArgs,
@@ -23,18 +23,18 @@ async fn whatever_setbit_makes_can_be_combined_appended_to_dumped_and_restored()
     for (node, bytes) in [(0, 25_000_000_u64), (1, (512 << 20) - 1)] {
         let redis = &mut cluster.redis(node).await;
         let last_bit = 8 * bytes - 1;
-        let () = ask(redis, "DEL a b", "restored").await;
+        let () = query(redis, "DEL a b", "restored").await;
         for (key, bit) in [("a", 7), ("a", last_bit), ("b", 40_000), ("b", last_bit)] {
-            let () = ask(redis, &format!("SETBIT {key} {bit}"), 1).await;
+            let () = query(redis, &format!("SETBIT {key} {bit}"), 1).await;
         }
 
-        assert_eq!(ask::<u64>(redis, "BITOP XOR a a", "b").await, bytes);
-        assert_eq!(ask::<u64>(redis, "APPEND a", "\x01").await, bytes + 1);
-        let payload: Vec<u8> = ask(redis, "DUMP", "a").await;
-        let () = ask(redis, "RESTORE restored 0", payload).await;
-        assert_eq!(ask::<u64>(redis, "STRLEN", "restored").await, bytes + 1);
-        assert_eq!(ask::<u64>(redis, "BITCOUNT", "restored").await, 3);
-        assert_eq!(ask::<u64>(redis, "BITPOS restored 1", 1).await, 40_000);
+        assert_eq!(query::<u64>(redis, "BITOP XOR a a", "b").await, bytes);
+        assert_eq!(query::<u64>(redis, "APPEND a", "\x01").await, bytes + 1);
+        let payload: Vec<u8> = query(redis, "DUMP", "a").await;
+        let () = query(redis, "RESTORE restored 0", payload).await;
+        assert_eq!(query::<u64>(redis, "STRLEN", "restored").await, bytes + 1);
+        assert_eq!(query::<u64>(redis, "BITCOUNT", "restored").await, 3);
+        assert_eq!(query::<u64>(redis, "BITPOS restored 1", 1).await, 40_000);
     }
 }
 
@@ -44,13 +44,13 @@ async fn payload_longer_than_any_other_argument_is_restored() {
     let cluster = Cluster::start(1, 8, &[]).await;
     let redis = &mut cluster.redis(0).await;
     let bytes = 40_000_000_u64;
-    let () = ask(redis, &format!("SETBIT zeros {}", 8 * bytes - 1), 0).await;
-    assert_eq!(ask::<u64>(redis, "BITOP NOT ones", "zeros").await, bytes);
+    let () = query(redis, &format!("SETBIT zeros {}", 8 * bytes - 1), 0).await;
+    assert_eq!(query::<u64>(redis, "BITOP NOT ones", "zeros").await, bytes);
 
-    let payload: Vec<u8> = ask(redis, "DUMP", "ones").await;
+    let payload: Vec<u8> = query(redis, "DUMP", "ones").await;
     assert!(payload.len() as u64 > bytes);
-    let () = ask(redis, "RESTORE restored 0", payload).await;
-    assert_eq!(ask::<u64>(redis, "BITCOUNT", "restored").await, 8 * bytes);
+    let () = query(redis, "RESTORE restored 0", payload).await;
+    assert_eq!(query::<u64>(redis, "BITCOUNT", "restored").await, 8 * bytes);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -60,8 +60,8 @@ async fn large_result_appears_at_once_also_within_a_transaction() {
     let cluster = Cluster::start(3, 8, &[]).await;
     let mut redis = [cluster.redis(0).await, cluster.redis(1).await];
     let [redis, watcher] = &mut redis;
-    let () = ask(redis, "SADD source", (0..MEMBERS).collect::<Vec<_>>()).await;
-    let () = ask(redis, "SADD set", "old").await;
+    let () = query(redis, "SADD source", (0..MEMBERS).collect::<Vec<_>>()).await;
+    let () = query(redis, "SADD set", "old").await;
 
     let mut store = redis::pipe();
     store.atomic().cmd("SUNIONSTORE").arg(["set", "source"].as_slice());
@@ -83,8 +83,8 @@ async fn large_result_appears_at_once_also_within_a_transaction() {
         tokio::join!(stored, watch),
         ([MEMBERS, MEMBERS, MEMBERS, 1], [MEMBERS, MEMBERS, MEMBERS, 0])
     );
-    assert_eq!(ask::<u64>(watcher, "SINTERCARD 1", "set").await, MEMBERS);
-    assert_eq!(ask::<u64>(watcher, "LINDEX list", -1).await, MEMBERS - 1);
+    assert_eq!(query::<u64>(watcher, "SINTERCARD 1", "set").await, MEMBERS);
+    assert_eq!(query::<u64>(watcher, "LINDEX list", -1).await, MEMBERS - 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -99,15 +99,15 @@ async fn whole_pops_of_large_collections_lose_nothing_beside_a_writer() {
         let add = format!("{add} key");
         let pop = format!("{pop} key");
         let elements = (0..ELEMENTS).flat_map(|number| vec![number; words]);
-        let () = ask(redis, &add, elements.into_iter().collect::<Vec<_>>()).await;
+        let () = query(redis, &add, elements.into_iter().collect::<Vec<_>>()).await;
 
         let write = async {
             for number in ELEMENTS..ELEMENTS + 50 {
-                let () = ask(writer, &add, vec![number; words]).await;
+                let () = query(writer, &add, vec![number; words]).await;
             }
         };
-        let ((), mut popped) = tokio::join!(write, ask::<Vec<u64>>(redis, &pop, 1_000_000));
-        popped.extend(ask::<Vec<u64>>(redis, &pop, 1_000_000).await);
+        let ((), mut popped) = tokio::join!(write, query::<Vec<u64>>(redis, &pop, 1_000_000));
+        popped.extend(query::<Vec<u64>>(redis, &pop, 1_000_000).await);
         popped.sort_unstable();
         let expected = (0..ELEMENTS + 50).flat_map(|number| vec![number; words]);
         assert!(popped.into_iter().eq(expected), "{pop} on node {node}");
@@ -119,8 +119,8 @@ async fn whole_pops_of_large_collections_lose_nothing_beside_a_writer() {
 async fn string_that_bitfield_has_made_too_long_is_not_combined() {
     let cluster = Cluster::start(1, 8, &[]).await;
     let redis = &mut cluster.redis(0).await;
-    let () = ask(redis, "BITFIELD long SET u8 4294967295", 0).await;
+    let () = query(redis, "BITFIELD long SET u8 4294967295", 0).await;
     let error = redis::cmd("BITOP").arg(("OR", "result", "long")).exec_async(redis).await;
     assert!(error.unwrap_err().to_string().contains("string exceeds maximum allowed size"));
-    assert_eq!(ask::<u64>(redis, "EXISTS", "result").await, 0);
+    assert_eq!(query::<u64>(redis, "EXISTS", "result").await, 0);
 }

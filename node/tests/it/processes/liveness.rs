@@ -23,7 +23,7 @@ use super::clocks::compile_library;
 use super::cluster::{Cluster, TIMEOUT};
 use super::place::Place;
 use super::pubsub::connect;
-use super::retried;
+use super::retry_until_ok;
 use super::tls::certificate;
 use super::version::Version;
 use crate::resp::wire::{Wire, encode, shown};
@@ -125,20 +125,20 @@ async fn probe(cluster: &Cluster, node: usize) {
 }
 
 /// Stalls the row cache flushes of individual nodes.
-struct Drains(TempDir);
+struct FlushStaller(TempDir);
 
-impl Drains {
+impl FlushStaller {
     /// Configures nodes that have not been started yet. They flush their row cache after about 1.5
     /// MiB of writes.
-    fn of(cluster: &mut Cluster) -> Drains {
-        let drains = Drains(tempfile::tempdir().expect("a directory"));
-        let library = compile_library(drains.0.path(), STALLED_FLUSHES);
+    fn of(cluster: &mut Cluster) -> FlushStaller {
+        let staller = FlushStaller(tempfile::tempdir().expect("a directory"));
+        let library = compile_library(staller.0.path(), STALLED_FLUSHES);
         for node in 0..NODES {
             cluster.set(node, "write-buffer-bytes", "1MiB".to_owned());
             cluster.set_variable(node, "LD_PRELOAD", library.clone());
-            cluster.set_variable(node, "STALL_FILE", drains.stall_file(node));
+            cluster.set_variable(node, "STALL_FILE", staller.stall_file(node));
         }
-        drains
+        staller
     }
 
     fn stall(&self, node: usize) {
@@ -182,7 +182,7 @@ async fn get_under_lease(cluster: &Cluster, leader: usize, key: &str) -> String 
     let request = format!("GET {key}");
     let deadline = Instant::now() + TIMEOUT;
     loop {
-        let get = async { connect(cluster, leader).await.ask(&request).await };
+        let get = async { connect(cluster, leader).await.query(&request).await };
         if let Ok(reply) = timeout(PATIENCE, get).await {
             return reply;
         }
@@ -200,19 +200,19 @@ fn is_unknown(reply: &str) -> bool {
 /// therefore does not count as stuck, no matter how long the stall lasts.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn stalled_drain_causes_no_election_and_fails_no_probe() {
+async fn stalled_flush_causes_no_election_and_fails_no_probe() {
     let mut cluster = new_cluster();
-    let drains = Drains::of(&mut cluster);
+    let staller = FlushStaller::of(&mut cluster);
     let leader = form(&mut cluster).await;
     let mut writer = connect(&cluster, leader).await;
-    assert_eq!(writer.ask("SET cached here").await, "OK");
+    assert_eq!(writer.query("SET cached here").await, "OK");
     let term = latest_term(&cluster).await;
 
-    drains.stall(leader);
+    staller.stall(leader);
     let stall = async {
         let acknowledged = write_until_stalled(&mut writer).await;
         assert_eq!(get_under_lease(&cluster, leader, "cached").await, r#""here""#);
-        drains.resume(leader);
+        staller.resume(leader);
 
         let reply = shown(&writer.reply().await.expect("the connection stays"));
         assert!(reply == "OK" || is_unknown(&reply), "{reply}");
@@ -231,18 +231,18 @@ async fn stalled_drain_causes_no_election_and_fails_no_probe() {
 /// The executor counts as stuck once a request has waited for two election timeouts.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn write_behind_a_stalled_drain_moves_the_leadership_and_fails_no_probe() {
+async fn write_behind_a_stalled_flush_moves_the_leadership_and_fails_no_probe() {
     let mut cluster = new_cluster();
-    let drains = Drains::of(&mut cluster);
+    let staller = FlushStaller::of(&mut cluster);
     let leader = form(&mut cluster).await;
     let mut writer = connect(&cluster, leader).await;
     let redis = cluster.redis(leader).await;
     let term = latest_term(&cluster).await;
 
-    drains.stall(leader);
+    staller.stall(leader);
     let stall = async {
         write_until_stalled(&mut writer).await;
-        retried(|| async { redis.clone().set::<_, _, ()>("behind", 1).await }).await;
+        retry_until_ok(|| async { redis.clone().set::<_, _, ()>("behind", 1).await }).await;
     };
     probed(&cluster, stall).await;
 
@@ -271,16 +271,16 @@ async fn command_of_seconds_causes_no_election_and_fails_no_probe() {
 
     let mut searches: usize = 50;
     loop {
-        assert_eq!(wire.ask("MULTI").await, "OK");
+        assert_eq!(wire.query("MULTI").await, "OK");
         for _ in 0..searches {
-            assert_eq!(wire.ask("LREM list 0 absent").await, "QUEUED");
+            assert_eq!(wire.query("LREM list 0 absent").await, "QUEUED");
         }
 
         // After a slow turn, the executor stays off its event loop for 100 ms. The final probes
         // continue past that period.
         let exec = async {
             let started = Instant::now();
-            let reply = wire.ask("EXEC").await;
+            let reply = wire.query("EXEC").await;
             assert!(reply.starts_with("[:0 :0 ") || is_unknown(&reply), "{reply}");
             started.elapsed()
         };

@@ -4,6 +4,7 @@ mod administration;
 mod all_nodes;
 mod backup;
 mod cache;
+mod chaos;
 mod cli;
 mod clocks;
 pub mod cluster;
@@ -38,7 +39,6 @@ mod stalls;
 mod standby;
 mod status;
 mod stored_data;
-mod storm;
 mod ties;
 mod tls;
 mod tracking;
@@ -77,7 +77,7 @@ async fn write_keys(redis: &mut MultiplexedConnection, prefix: &str, count: usiz
 
 async fn assert_keys(redis: &mut MultiplexedConnection, prefix: &str, count: usize) {
     for i in 0..count {
-        let found: Option<String> = retried(|| {
+        let found: Option<String> = retry_until_ok(|| {
             let mut redis = redis.clone();
             let key = format!("{prefix}{i}");
             async move { redis.get(key).await }
@@ -92,10 +92,10 @@ async fn count_keys(redis: &mut MultiplexedConnection) -> usize {
 }
 
 /// Retries a read until it succeeds, and panics if it still fails after `TIMEOUT`.
-async fn retried<T, F: Future<Output = redis::RedisResult<T>>>(ask: impl Fn() -> F) -> T {
+async fn retry_until_ok<T, F: Future<Output = redis::RedisResult<T>>>(query: impl Fn() -> F) -> T {
     let deadline = std::time::Instant::now() + TIMEOUT;
     loop {
-        match ask().await {
+        match query().await {
             Ok(answer) => return answer,
             Err(error) => assert!(std::time::Instant::now() < deadline, "{error}"),
         }
@@ -151,7 +151,7 @@ impl Recorded {
     async fn check(&self, redis: &MultiplexedConnection) {
         assert!(self.acknowledged.len() >= KEYS_WRITTEN_MIN, "the writer wrote");
         for (key, acknowledged) in &self.acknowledged {
-            let found: Option<usize> = retried(|| {
+            let found: Option<usize> = retry_until_ok(|| {
                 let mut redis = redis.clone();
                 let key = key.clone();
                 async move { redis.get(key).await }
@@ -212,7 +212,7 @@ async fn writes_go_on_after_the_kill_of_one_node_and_nothing_acknowledged_is_los
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn a_node_told_to_stop_hands_over_and_no_client_elsewhere_notices() {
+async fn a_node_told_to_stop_transfers_leadership_and_no_client_elsewhere_notices() {
     let mut cluster = Cluster::start(3, 8, &[]).await;
     let stop = Arc::new(AtomicBool::new(false));
     let writer = tokio::spawn(write_until(cluster.redis(1).await, stop.clone()));
@@ -228,7 +228,7 @@ async fn a_node_told_to_stop_hands_over_and_no_client_elsewhere_notices() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn nodes_restarted_one_after_the_other_hand_over_each_time() {
+async fn nodes_restarted_one_after_the_other_transfer_leadership_each_time() {
     let mut cluster = Cluster::start(3, 64, &[]).await;
     let stop = Arc::new(AtomicBool::new(false));
     write_keys(&mut cluster.redis(0).await, "k", 500).await;
@@ -265,7 +265,10 @@ async fn a_follower_that_the_log_no_longer_reaches_gets_a_snapshot() {
     let value = vec![b'x'; 64 << 10];
     for i in 0..300 {
         // The first writes may be forwarded to the node that was killed.
-        retried(|| async { redis.clone().set::<_, _, ()>(format!("big-{i}"), &value).await }).await;
+        retry_until_ok(|| async {
+            redis.clone().set::<_, _, ()>(format!("big-{i}"), &value).await
+        })
+        .await;
     }
     write_keys(&mut redis, "late", 100).await;
     cluster.wait_until_old_entries_are_dropped(&[0, 1]).await;

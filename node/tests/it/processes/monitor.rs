@@ -13,19 +13,19 @@ async fn monitor_sees_the_requests_to_other_nodes_until_it_is_reset() {
     let connect = |node| Wire::connect(cluster.resp_address(node).parse().unwrap());
     let mut monitor = connect(0).await;
     let mut other = connect(1).await;
-    assert_eq!(monitor.ask("MONITOR").await, "OK");
-    assert!(connect(0).await.ask("CLIENT LIST").await.contains("flags=O"));
+    assert_eq!(monitor.query("MONITOR").await, "OK");
+    assert!(connect(0).await.query("CLIENT LIST").await.contains("flags=O"));
 
     // Nodes that have just started may not be connected yet.
     let deadline = Instant::now() + TIMEOUT;
     let line = tokio::select! {
         line = monitor.reply() => shown(&line.unwrap()),
-        () = async { while Instant::now() < deadline { other.ask("SET a b").await; } } => panic!("no line"),
+        () = async { while Instant::now() < deadline { other.query("SET a b").await; } } => panic!("no line"),
     };
     assert!(line.ends_with(r#"] "SET" "a" "b""#), "{line}");
 
     monitor.send("RESET\r\n").await;
     while shown(&monitor.reply().await.unwrap()) != "RESET" {}
-    connect(0).await.ask("SET a c").await;
-    assert_eq!(monitor.ask("PING").await, "PONG");
+    connect(0).await.query("SET a c").await;
+    assert_eq!(monitor.query("PING").await, "PONG");
 }

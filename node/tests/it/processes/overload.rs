@@ -49,7 +49,7 @@ fn value(number: usize, bytes: usize) -> Vec<u8> {
 
 /// Retries a request until it succeeds. Returns the reply and the number of `TRYAGAIN` errors. Any
 /// error other than `TRYAGAIN` or `UNKNOWNOUTCOME` fails the test.
-async fn insist(wire: &mut Wire, request: &[u8]) -> (Value, usize) {
+async fn retry_request(wire: &mut Wire, request: &[u8]) -> (Value, usize) {
     let deadline = Instant::now() + 2 * TIMEOUT;
     let mut rejections = 0;
     loop {
@@ -87,8 +87,8 @@ impl Bystander {
                 while !stop.load(Ordering::Relaxed) {
                     number += 1;
                     let text = number.to_string();
-                    insist(&mut wire, &request(&[b"SET", b"small", text.as_bytes()])).await;
-                    let (found, _) = insist(&mut wire, &request(&[b"GET", b"small"])).await;
+                    retry_request(&mut wire, &request(&[b"SET", b"small", text.as_bytes()])).await;
+                    let (found, _) = retry_request(&mut wire, &request(&[b"GET", b"small"])).await;
                     assert_eq!(found, Value::bulk(text));
                     served.store(number, Ordering::Relaxed);
                 }
@@ -113,7 +113,7 @@ impl Bystander {
         self.stop.store(true, Ordering::Relaxed);
         let number = self.work.await.expect("the bystander was served throughout");
         let mut wire = Wire::connect(address).await;
-        let (found, _) = insist(&mut wire, &request(&[b"GET", b"small"])).await;
+        let (found, _) = retry_request(&mut wire, &request(&[b"GET", b"small"])).await;
         assert_eq!(found, Value::bulk(number.to_string()));
     }
 }
@@ -134,11 +134,11 @@ async fn largest_values_of_many_clients_at_once_fit_into_the_memory_of_a_node() 
             let key = format!("large-{client}");
             let write = request(&[b"SET", key.as_bytes(), &value(client, LARGE)]);
             together.wait().await;
-            let (reply, writes_refused) = insist(&mut wire, &write).await;
+            let (reply, writes_refused) = retry_request(&mut wire, &write).await;
             assert_eq!(reply, Value::OK);
             together.wait().await;
             let read = request(&[b"GET", key.as_bytes()]);
-            let (found, reads_refused) = insist(&mut wire, &read).await;
+            let (found, reads_refused) = retry_request(&mut wire, &read).await;
             assert!(found == Value::bulk(value(client, LARGE)), "{key} is not what was written");
             writes_refused + reads_refused
         });
@@ -157,7 +157,7 @@ async fn clients_that_read_nothing_take_a_bounded_part_of_the_memory() {
     let (cluster, address) = start(1, "512MiB").await;
     let mut reader = Wire::connect(address).await;
     let write = request(&[b"SET", b"large", &value(7, LARGE)]);
-    assert_eq!(insist(&mut reader, &write).await.0, Value::OK);
+    assert_eq!(retry_request(&mut reader, &write).await.0, Value::OK);
     let bystander = Bystander::start(address).await;
 
     let mut slow = Vec::with_capacity(CLIENTS);
@@ -172,7 +172,7 @@ async fn clients_that_read_nothing_take_a_bounded_part_of_the_memory() {
     bystander.served_again().await;
     drop(slow);
 
-    let (found, _) = insist(&mut reader, &request(&[b"GET", b"large"])).await;
+    let (found, _) = retry_request(&mut reader, &request(&[b"GET", b"large"])).await;
     assert!(found == Value::bulk(value(7, LARGE)), "the value is not what was written");
     bystander.check(address).await;
     assert_peak(&cluster, 1, 512.0).await;
@@ -186,7 +186,7 @@ async fn endless_pipelines_are_slowed_and_nobody_else_is_stopped() {
     let bystander = Bystander::start(address).await;
     let mut reader = Wire::connect(address).await;
     let write = request(&[b"SET", b"page", &value(7, 4 << 10)]);
-    assert_eq!(insist(&mut reader, &write).await.0, Value::OK);
+    assert_eq!(retry_request(&mut reader, &write).await.0, Value::OK);
 
     let mut clients = JoinSet::new();
     for _ in 0..CLIENTS {
@@ -210,7 +210,7 @@ async fn endless_pipelines_are_slowed_and_nobody_else_is_stopped() {
     }
 
     clients.shutdown().await;
-    let (found, _) = insist(&mut reader, &request(&[b"GET", b"page"])).await;
+    let (found, _) = retry_request(&mut reader, &request(&[b"GET", b"page"])).await;
     assert_eq!(found, Value::bulk(value(7, 4 << 10)));
     bystander.check(address).await;
     assert_peak(&cluster, 1, 256.0).await;
@@ -218,11 +218,11 @@ async fn endless_pipelines_are_slowed_and_nobody_else_is_stopped() {
 
 /// Sends a 300 MiB transaction to a node that has the given `memory`, and returns the only
 /// rejection among the replies to the queued commands.
-async fn refusal_of_large_transaction(memory: &'static str) -> String {
+async fn large_transaction_rejection(memory: &'static str) -> String {
     let (cluster, address) = start(1, memory).await;
     let bystander = Bystander::start(address).await;
     let mut wire = Wire::connect(address).await;
-    assert_eq!(wire.ask("MULTI").await, "OK");
+    assert_eq!(wire.query("MULTI").await, "OK");
 
     let large = value(7, MIB);
     let mut replies = Vec::new();
@@ -235,9 +235,9 @@ async fn refusal_of_large_transaction(memory: &'static str) -> String {
         }
     }
 
-    let aborted = wire.ask("EXEC").await;
+    let aborted = wire.query("EXEC").await;
     assert!(aborted.starts_with("-EXECABORT "), "{aborted}");
-    assert_eq!(wire.ask("EXISTS large-1").await, ":0");
+    assert_eq!(wire.query("EXISTS large-1").await, ":0");
     bystander.check(address).await;
 
     // The queued commands use their 256 MiB, but must not also retain the buffers that they arrived
@@ -252,12 +252,12 @@ async fn refusal_of_large_transaction(memory: &'static str) -> String {
 #[ignore = "needs running nodes"]
 async fn transaction_of_300_mib_is_refused_at_its_limit_while_others_go_on() {
     const TOO_LARGE: &str = "-ERR the transaction is too large: its commands exceed 256 MiB";
-    let refusal = refusal_of_large_transaction("2GiB").await;
+    let refusal = large_transaction_rejection("2GiB").await;
     assert!(refusal.starts_with(TOO_LARGE), "{refusal}");
 
     // A smaller node runs out of client memory first, unless no other client happens to need any at
     // that moment.
-    let refusal = refusal_of_large_transaction("1GiB").await;
+    let refusal = large_transaction_rejection("1GiB").await;
     assert!(refusal.starts_with(TOO_LARGE) || refusal.contains("memory for clients"), "{refusal}");
 }
 

@@ -12,7 +12,7 @@ pub(super) async fn connect(cluster: &Cluster, node: usize) -> Wire {
 
 pub(super) async fn wait_for_reply(wire: &mut Wire, request: &str, expected: &str) {
     let deadline = Instant::now() + TIMEOUT;
-    while wire.ask(request).await != expected {
+    while wire.query(request).await != expected {
         assert!(Instant::now() < deadline, "{request} does not return {expected}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
@@ -25,7 +25,7 @@ async fn messages_reach_other_nodes_in_order_while_one_stands_still() {
     cluster.ready().await;
     let mut subscribers = [connect(&cluster, 1).await, connect(&cluster, 2).await];
     for subscriber in &mut subscribers {
-        subscriber.ask("SUBSCRIBE a").await;
+        subscriber.query("SUBSCRIBE a").await;
     }
     let mut publisher = connect(&cluster, 0).await;
     wait_for_reply(&mut publisher, "PUBSUB NUMSUB a", r#"["a" :2]"#).await;
@@ -78,7 +78,7 @@ async fn keyspace_events_come_once_and_stay_enabled_after_a_restart() {
     cluster.wait_for(0, |answer| settled(answer, 3)).await;
     let mut writer = connect(&cluster, 0).await;
     let mut subscriber = connect(&cluster, 1).await;
-    subscriber.ask("SUBSCRIBE __keyspace@0__:k").await;
+    subscriber.query("SUBSCRIBE __keyspace@0__:k").await;
 
     wait_for_reply(&mut writer, "CONFIG SET notify-keyspace-events KEA", "OK").await;
     let get = "CONFIG GET notify-*";
@@ -88,7 +88,7 @@ async fn keyspace_events_come_once_and_stay_enabled_after_a_restart() {
     }
 
     for (request, events) in EVENTS {
-        let reply = writer.ask(request).await;
+        let reply = writer.query(request).await;
         assert!(!reply.starts_with('-'), "{request}: {reply}");
         for event in events.split_whitespace() {
             let message = shown(&subscriber.reply().await.unwrap());
@@ -113,11 +113,11 @@ async fn blocked_client_is_unblocked_with_a_timeout_or_an_error() {
     let cluster = Cluster::start(1, 4, &[]).await;
     cluster.ready().await;
     let mut blocked = connect(&cluster, 0).await;
-    assert_eq!(blocked.ask("CLIENT ID").await, ":1");
+    assert_eq!(blocked.query("CLIENT ID").await, ":1");
     let mut other = connect(&cluster, 0).await;
     for (how, expected) in [("ERROR", "-UNBLOCKED"), ("TIMEOUT", "nil")] {
         let request = format!("CLIENT UNBLOCK 1 {how}");
-        assert_eq!(other.ask(&request).await, ":0");
+        assert_eq!(other.query(&request).await, ":0");
         blocked.send("BLPOP list 0\r\n").await;
         wait_for_reply(&mut other, &request, ":1").await;
         assert!(shown(&blocked.reply().await.unwrap()).contains(expected));

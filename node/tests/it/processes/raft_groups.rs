@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use flin_proto::admin::Cluster as Answer;
+use flin_proto::admin::Cluster as ClusterStatus;
 use redis::aio::MultiplexedConnection;
 use tonic::Code;
 
@@ -52,7 +52,7 @@ async fn spanning(cluster: &Cluster) -> f64 {
 #[ignore = "needs running nodes"]
 async fn three_nodes_begin_with_one_group_and_split_and_merge_it_without_copying_rows() {
     let cluster = Cluster::start(3, 16, &[]).await;
-    let first = cluster.ask(0, |answer| settled(answer, 3)).await;
+    let first = cluster.poll_status(0, |answer| settled(answer, 3)).await;
     assert_eq!(
         (first.raft_groups.len(), first.raft_groups[0].partitions.len(), first.merges),
         (1, 16, 0)
@@ -91,12 +91,12 @@ async fn split_waits_for_a_node_that_is_down_and_more_groups_than_partitions_are
     }
 
     cluster.terminate(2).await;
-    cluster.ask(0, |answer| answer.meta_led && !answer.members[2].alive).await;
+    cluster.poll_status(0, |answer| answer.meta_led && !answer.members[2].alive).await;
     cluster.set_raft_groups(0, 2).await.expect("the cluster agrees");
-    let names_node = |answer: &Answer| {
+    let names_node = |answer: &ClusterStatus| {
         answer.rebalance.as_ref().is_some_and(|rebalance| rebalance.blocked.contains("wait for n2"))
     };
-    assert_eq!(cluster.ask(0, names_node).await.raft_groups.len(), 1);
+    assert_eq!(cluster.poll_status(0, names_node).await.raft_groups.len(), 1);
     assert_keys(&mut cluster.redis(0).await, "k", 200).await;
 
     cluster.launch(2);
@@ -109,11 +109,11 @@ async fn nodes_that_are_killed_during_splits_come_back_with_all_keys() {
     let mut cluster = Cluster::start(3, 8, &[]).await;
     write_keys(&mut cluster.redis(0).await, "k", 1_000).await;
     cluster.set_raft_groups(0, 8).await.expect("the cluster agrees");
-    cluster.ask(0, |answer| answer.splits > 0).await;
+    cluster.poll_status(0, |answer| answer.splits > 0).await;
     (0..3).for_each(|node| cluster.kill(node));
     (0..3).for_each(|node| cluster.launch(node));
 
-    cluster.ask(0, |answer| answer.raft_groups.len() == 8 && settled(answer, 3)).await;
+    cluster.poll_status(0, |answer| answer.raft_groups.len() == 8 && settled(answer, 3)).await;
     cluster.kill(0);
     assert_keys(&mut cluster.redis(2).await, "k", 1_000).await;
 }

@@ -33,7 +33,7 @@ async fn node_that_hears_the_leader_but_cannot_connect_to_it_is_not_ready_until_
     cluster.form().await;
     let address = proxy.address();
     cluster
-        .ask(0, |answer| answer.members.iter().any(|member| member.peer_address == address))
+        .poll_status(0, |answer| answer.members.iter().any(|member| member.peer_address == address))
         .await;
     write_keys(&mut cluster.redis(0).await, "k", 10).await;
 

@@ -12,7 +12,7 @@ use tonic::{Code, Status};
 
 use super::cluster::{CLUSTER_ID, Cluster, TIMEOUT};
 use super::scale::settled;
-use super::{assert_keys, count_keys, retried, write_keys};
+use super::{assert_keys, count_keys, retry_until_ok, write_keys};
 
 async fn recover(
     cluster: &Cluster,
@@ -30,7 +30,7 @@ async fn recover(
 }
 
 /// Repeats the recovery request until the recovery is complete. Nodes restart during the process.
-async fn recover_wholly(cluster: &Cluster, at: usize, lost: &[u64]) {
+async fn recover_to_completion(cluster: &Cluster, at: usize, lost: &[u64]) {
     let deadline = Instant::now() + TIMEOUT;
     loop {
         match recover(cluster, at, lost, true).await {
@@ -57,7 +57,7 @@ fn lose(cluster: &mut Cluster, node: usize) {
 async fn the_last_of_three_nodes_goes_on_and_others_join_it() {
     let mut cluster = Cluster::start(3, 8, &[]).await;
     write_keys(&mut cluster.redis(0).await, "k", 1_000).await;
-    cluster.ask(0, |answer| answer.under_replicated == 0).await;
+    cluster.poll_status(0, |answer| answer.under_replicated == 0).await;
     let rejection = refusal(&cluster, 0, &[2]).await;
     assert!(rejection.contains("node 2 (n1) answers"), "{rejection}");
     lose(&mut cluster, 1);
@@ -77,16 +77,16 @@ async fn the_last_of_three_nodes_goes_on_and_others_join_it() {
     assert_eq!(preview.meta(), Meta::Alone);
 
     // The preview must not have changed anything.
-    cluster.ask(0, |answer| answer.leaderless == 8).await;
+    cluster.poll_status(0, |answer| answer.leaderless == 8).await;
 
-    recover_wholly(&cluster, 0, &[2, 3]).await;
+    recover_to_completion(&cluster, 0, &[2, 3]).await;
     let mut redis = cluster.redis(0).await;
     assert_keys(&mut redis, "k", 1_000).await;
     write_keys(&mut redis, "late", 100).await;
 
     cluster.launch(1);
     cluster.launch(2);
-    cluster.ask(0, |answer| settled(answer, 3)).await;
+    cluster.poll_status(0, |answer| settled(answer, 3)).await;
     // Repeating the request changes nothing.
     let again = recover(&cluster, 1, &[2, 3], true).await.expect("done before");
     assert_eq!((again.kept, again.done), (8, true), "{again:?}");
@@ -102,18 +102,18 @@ async fn the_last_of_three_nodes_goes_on_and_others_join_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn hand_overs_that_lose_their_quorum_are_settled() {
+async fn handovers_that_lose_their_quorum_are_settled() {
     let mut cluster = Cluster::start(3, 8, &[]).await;
     write_keys(&mut cluster.redis(0).await, "k", 1_000).await;
     cluster.set_raft_groups(0, 8).await.expect("the cluster agrees");
-    cluster.ask(0, |answer| answer.splits > 0 && !answer.handovers.is_empty()).await;
+    cluster.poll_status(0, |answer| answer.splits > 0 && !answer.handovers.is_empty()).await;
     lose(&mut cluster, 1);
     lose(&mut cluster, 2);
 
-    recover_wholly(&cluster, 0, &[2, 3]).await;
+    recover_to_completion(&cluster, 0, &[2, 3]).await;
     cluster.launch(1);
     cluster.launch(2);
-    cluster.ask(0, |answer| answer.raft_groups.len() == 8 && settled(answer, 3)).await;
+    cluster.poll_status(0, |answer| answer.raft_groups.len() == 8 && settled(answer, 3)).await;
     cluster.kill(0);
     assert_keys(&mut cluster.redis(2).await, "k", 1_000).await;
 }
@@ -123,7 +123,7 @@ async fn hand_overs_that_lose_their_quorum_are_settled() {
 async fn partitions_without_any_replica_begin_empty_and_the_others_keep_their_keys() {
     let mut cluster = Cluster::start(5, 16, &[]).await;
     write_keys(&mut cluster.redis(0).await, "k", 1_000).await;
-    cluster.ask(0, |answer| answer.under_replicated == 0).await;
+    cluster.poll_status(0, |answer| answer.under_replicated == 0).await;
 
     let mut admin = cluster.wait_for(0, |_| true).await;
     let partitions = admin.list_partitions(ListPartitionsRequest {}).await.expect("listed");
@@ -148,14 +148,14 @@ async fn partitions_without_any_replica_begin_empty_and_the_others_keep_their_ke
         16,
         "{preview:?}"
     );
-    recover_wholly(&cluster, at, &lost).await;
+    recover_to_completion(&cluster, at, &lost).await;
 
     let redis = cluster.redis(at).await;
     let is_gone =
         |key: &str| gone.contains(&u32::from(Partitioner::new(16).partition_of(key.as_bytes()).0));
     for i in 0..1_000 {
         let key = format!("k{i}");
-        let found: Option<String> = retried(|| {
+        let found: Option<String> = retry_until_ok(|| {
             let mut redis = redis.clone();
             let key = key.clone();
             async move { redis.get(key).await }
@@ -169,6 +169,6 @@ async fn partitions_without_any_replica_begin_empty_and_the_others_keep_their_ke
     for node in lost {
         cluster.launch(usize::try_from(node - 1).expect("a small id"));
     }
-    cluster.ask(at, |answer| settled(answer, 5)).await;
+    cluster.poll_status(at, |answer| settled(answer, 5)).await;
     assert_keys(&mut cluster.redis(at).await, "k", 1_000).await;
 }

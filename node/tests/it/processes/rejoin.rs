@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use flin_proto::admin::Cluster as Answer;
+use flin_proto::admin::Cluster as ClusterStatus;
 
 use super::cluster::Cluster;
 use super::scale::settled;
@@ -14,7 +14,7 @@ const PARTITIONS: u16 = 4;
 
 /// Returns whether the cluster has settled with `members` members, each of which holds a replica of
 /// every partition and of the meta group.
-fn replicated(answer: &Answer, members: usize) -> bool {
+fn replicated(answer: &ClusterStatus, members: usize) -> bool {
     let whole = u32::from(PARTITIONS) + 1;
     settled(answer, members) && answer.members.iter().all(|member| member.holds == whole)
 }
@@ -26,9 +26,9 @@ async fn founder_that_lost_its_disk() -> Cluster {
     let mut cluster = Cluster::start(1, PARTITIONS, &[]).await;
     write_keys(&mut cluster.redis(0).await, "k", 500).await;
     assert_eq!((cluster.add(), cluster.add()), (1, 2));
-    cluster.ask(0, |answer| answer.members.len() == 3).await;
+    cluster.poll_status(0, |answer| answer.members.len() == 3).await;
     cluster.replicate(0, 3).await;
-    cluster.ask(0, |answer| replicated(answer, 3)).await;
+    cluster.poll_status(0, |answer| replicated(answer, 3)).await;
     cluster.ready().await;
 
     cluster.kill(0);
@@ -40,11 +40,11 @@ async fn founder_that_lost_its_disk() -> Cluster {
 /// Waits until node 0 has rejoined as a new member with all replicas, then kills another node and
 /// checks that every key is readable.
 async fn assert_node_0_came_back(cluster: &mut Cluster) {
-    let ids = |answer: &Answer| -> BTreeSet<u64> {
+    let ids = |answer: &ClusterStatus| -> BTreeSet<u64> {
         answer.members.iter().map(|member| member.node_id).collect()
     };
     // The node's previous identity is replaced, drained and removed.
-    cluster.ask(1, |answer| ids(answer) == [2, 3, 4].into() && replicated(answer, 3)).await;
+    cluster.poll_status(1, |answer| ids(answer) == [2, 3, 4].into() && replicated(answer, 3)).await;
     assert_eq!(cluster.member(1, 0).await.node_id, 4);
     cluster.ready().await;
     cluster.kill(1);
@@ -76,27 +76,28 @@ async fn a_node_that_was_away_until_all_it_knew_were_gone_finds_the_others() {
     write_keys(&mut cluster.redis(0).await, "k", 100).await;
     cluster.pause(0, true).await;
     let absent = cluster.add();
-    cluster.ask(absent, |answer| answer.members.len() == 2).await;
+    cluster.poll_status(absent, |answer| answer.members.len() == 2).await;
     cluster.ready().await;
     cluster.kill(absent);
     let founder = cluster.member(0, 0).await;
     let absentee = cluster.member(0, absent).await;
 
     let stays = cluster.add();
-    cluster.ask(stays, |answer| answer.members.len() == 3).await;
+    cluster.poll_status(stays, |answer| answer.members.len() == 3).await;
     cluster.drain(0, &[founder.node_id, absentee.node_id]).await;
     cluster.pause(0, false).await;
-    let is_empty = |answer: &Answer| {
+    let is_empty = |answer: &ClusterStatus| {
         answer.members.iter().any(|m| m.node_id == founder.node_id && m.holds == 0)
     };
-    cluster.ask(stays, is_empty).await;
+    cluster.poll_status(stays, is_empty).await;
     cluster.remove(stays, founder.node_id).await;
     cluster.ended(0).await;
 
     cluster.set(absent, "join-address", cluster.peer_address(stays));
     cluster.launch(absent);
-    let knows = |answer: &Answer| answer.members.iter().all(|m| m.node_id != founder.node_id);
-    cluster.ask(absent, knows).await;
+    let knows =
+        |answer: &ClusterStatus| answer.members.iter().all(|m| m.node_id != founder.node_id);
+    cluster.poll_status(absent, knows).await;
     // The node is participating again, and forwards requests for data that it does not hold to the
     // other node.
     cluster.ready().await;

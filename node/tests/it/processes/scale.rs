@@ -4,11 +4,11 @@ use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use flin_proto::admin::Cluster as Answer;
+use flin_proto::admin::Cluster as ClusterStatus;
 use redis::AsyncCommands;
 
 use super::cluster::{Cluster, wait_for_exit};
-use super::{UNUSABLE_DATA, assert_keys, count_keys, retried, write_keys, write_until};
+use super::{UNUSABLE_DATA, assert_keys, count_keys, retry_until_ok, write_keys, write_until};
 
 /// The exit code of a node that was removed from the cluster.
 pub(crate) const RETIRED: i32 = 79;
@@ -17,7 +17,7 @@ pub(crate) const USAGE: i32 = 64;
 
 /// Returns whether the cluster has `members` members, no replicas remain to be moved, and every
 /// partition has a leader and all its replicas.
-pub(crate) fn settled(answer: &Answer, members: usize) -> bool {
+pub(crate) fn settled(answer: &ClusterStatus, members: usize) -> bool {
     answer.members.len() == members
         && answer.leaderless == 0
         && answer.under_replicated == 0
@@ -34,8 +34,8 @@ async fn nodes_that_join_get_their_share_while_clients_write() {
 
     assert_eq!((cluster.add(), cluster.add()), (3, 4));
     // Leadership catches up with the plan a moment later.
-    let all_lead = |answer: &Answer| answer.members.iter().all(|member| member.leaders > 0);
-    let answer = cluster.ask(0, |answer| settled(answer, 5) && all_lead(answer)).await;
+    let all_lead = |answer: &ClusterStatus| answer.members.iter().all(|member| member.leaders > 0);
+    let answer = cluster.poll_status(0, |answer| settled(answer, 5) && all_lead(answer)).await;
 
     // Each node has 9 of the 45 partition replicas, give or take one. The meta group adds 3 more
     // replicas.
@@ -70,7 +70,7 @@ async fn a_wiped_disk_comes_back_as_a_new_node_and_every_replica_is_made_anew() 
     // retry.
     let redis = cluster.redis(0).await;
     for i in 0..100 {
-        retried(|| {
+        retry_until_ok(|| {
             let mut redis = redis.clone();
             async move { redis.set::<_, _, ()>(format!("late{i}"), format!("value-{i}")).await }
         })
@@ -80,8 +80,9 @@ async fn a_wiped_disk_comes_back_as_a_new_node_and_every_replica_is_made_anew() 
     cluster.launch(2);
     // The node's old identity is replaced, drained and removed. That leaves three members, one of
     // which has all new replicas.
-    let member = |answer: &Answer| answer.members.iter().find(|m| m.node_id == 4).cloned();
-    let answer = cluster.ask(0, |answer| settled(answer, 3) && member(answer).is_some()).await;
+    let member = |answer: &ClusterStatus| answer.members.iter().find(|m| m.node_id == 4).cloned();
+    let answer =
+        cluster.poll_status(0, |answer| settled(answer, 3) && member(answer).is_some()).await;
     let member = member(&answer).expect("it was there");
     assert_eq!((member.name.as_str(), member.holds), ("n2", 9), "{member:?}");
     cluster.ready().await;
@@ -101,24 +102,25 @@ async fn a_drained_node_is_emptied_retires_and_joins_anew_with_the_same_director
     let mut cluster = Cluster::start(3, 8, &[]).await;
     write_keys(&mut cluster.redis(0).await, "k", 1_000).await;
     let node = cluster.add();
-    cluster.ask(0, |answer| settled(answer, 4)).await;
+    cluster.poll_status(0, |answer| settled(answer, 4)).await;
     let first = cluster.member(0, node).await;
     assert!(first.holds > 0, "{first:?}");
 
     cluster.drain(0, &[first.node_id]).await;
-    let empty =
-        |answer: &Answer| answer.members.iter().any(|m| m.node_id == first.node_id && m.holds == 0);
-    cluster.ask(0, empty).await;
+    let empty = |answer: &ClusterStatus| {
+        answer.members.iter().any(|m| m.node_id == first.node_id && m.holds == 0)
+    };
+    cluster.poll_status(0, empty).await;
     cluster.remove(1, first.node_id).await;
     let status = cluster.ended(node).await;
     assert_eq!(status.code(), Some(RETIRED), "{}", cluster.log(node));
     assert!(cluster.log(node).contains("removed from the cluster; restarting as a new node"));
     assert!(cluster.data(node).join("retired").exists());
-    cluster.ask(0, |answer| settled(answer, 3)).await;
+    cluster.poll_status(0, |answer| settled(answer, 3)).await;
     assert_keys(&mut cluster.redis(0).await, "k", 1_000).await;
 
     cluster.launch(node);
-    cluster.ask(0, |answer| settled(answer, 4)).await;
+    cluster.poll_status(0, |answer| settled(answer, 4)).await;
     let second = cluster.member(0, node).await;
     assert!(second.node_id > first.node_id && second.holds > 0, "{second:?}");
     assert!(!cluster.data(node).join("retired").exists());
@@ -131,18 +133,18 @@ async fn a_drained_node_is_emptied_retires_and_joins_anew_with_the_same_director
 async fn a_node_removed_while_it_was_away_learns_so_and_retires() {
     let mut cluster = Cluster::start(3, 4, &[]).await;
     let node = cluster.add();
-    cluster.ask(0, |answer| settled(answer, 4)).await;
+    cluster.poll_status(0, |answer| settled(answer, 4)).await;
     let member = cluster.member(0, node).await;
 
     cluster.drain(0, &[member.node_id]).await;
-    let empty = |answer: &Answer| {
+    let empty = |answer: &ClusterStatus| {
         answer.members.iter().any(|m| m.node_id == member.node_id && m.holds == 0)
     };
-    cluster.ask(0, empty).await;
+    cluster.poll_status(0, empty).await;
 
     cluster.kill(node);
     cluster.remove(1, member.node_id).await;
-    cluster.ask(0, |answer| settled(answer, 3)).await;
+    cluster.poll_status(0, |answer| settled(answer, 3)).await;
     cluster.launch(node);
     let status = cluster.ended(node).await;
     assert_eq!(status.code(), Some(RETIRED), "{}", cluster.log(node));
@@ -154,7 +156,7 @@ async fn a_node_that_crashes_while_it_joins_becomes_one_member_and_not_two() {
     let mut cluster = Cluster::start(3, 4, &[]).await;
     cluster.pause(0, true).await;
     let node = cluster.add();
-    cluster.ask(0, |answer| answer.members.len() == 4).await;
+    cluster.poll_status(0, |answer| answer.members.len() == 4).await;
     cluster.ready().await;
     let member = cluster.member(0, node).await;
     assert_eq!(member.holds, 0, "nothing is moved to it yet");
@@ -176,7 +178,7 @@ async fn a_node_that_crashes_while_it_joins_becomes_one_member_and_not_two() {
     assert!(identity.contains(&format!("node = {}\n", member.node_id)), "{identity}");
     assert!(!cluster.data(node).join("joining").exists());
     cluster.pause(0, false).await;
-    cluster.ask(0, |answer| settled(answer, 4)).await;
+    cluster.poll_status(0, |answer| settled(answer, 4)).await;
     assert_eq!(cluster.member(0, node).await.node_id, member.node_id);
 }
 
@@ -197,7 +199,7 @@ async fn a_node_that_cannot_reach_the_cluster_is_alive_and_not_ready_until_it_ca
     assert_eq!(cluster.terminate(node).await.code(), Some(0), "{}", cluster.log(node));
     cluster.launch(node);
     cluster.launch(0);
-    cluster.ask(0, |answer| answer.members.len() == 2).await;
+    cluster.poll_status(0, |answer| answer.members.len() == 2).await;
     cluster.wait_for_log(node, &format!("nonce=\"{nonce}\"")).await;
     cluster.ready().await;
 }

@@ -11,7 +11,7 @@ use crate::resp::wire::shown;
 
 #[tokio::test]
 #[ignore = "needs running nodes"]
-async fn only_drains_flushes_and_compactions_have_a_lower_priority() {
+async fn only_flushes_and_compactions_have_a_lower_priority() {
     let cluster = Cluster::start(1, 1, &[]).await;
     let process = cluster.pid(0);
     let normal = getpriority_process(Some(process)).expect("the node runs");
@@ -23,7 +23,7 @@ async fn only_drains_flushes_and_compactions_have_a_lower_priority() {
     });
     let mut lowered: Vec<_> = threads.filter(|(_, nice)| *nice != normal).collect();
     lowered.sort();
-    let names = ["flin-drain", "rocksdb:high", "rocksdb:low", "rocksdb:low"];
+    let names = ["flin-flush", "rocksdb:high", "rocksdb:low", "rocksdb:low"];
     assert_eq!(lowered, names.map(|name| (format!("{name}\n"), (normal + 10).min(19))));
 }
 
@@ -36,7 +36,7 @@ async fn bulk_script_leaves_the_only_loop_to_others_and_can_be_killed() {
     let body = "for n = 1, 25000 do redis.call('SET', keys[1] .. n, n) end while true do end";
     let library =
         format!("#!lua name=lib\\nredis.register_function('f', function(keys) {body} end)");
-    assert_eq!(busy.ask(&format!(r#"FUNCTION LOAD "{library}""#)).await, r#""lib""#);
+    assert_eq!(busy.query(&format!(r#"FUNCTION LOAD "{library}""#)).await, r#""lib""#);
     busy.send("FCALL f 1 k\r\n").await;
 
     // The optimistic transaction gives up on the script long before 1.5 seconds, so a run of that
@@ -45,14 +45,15 @@ async fn bulk_script_leaves_the_only_loop_to_others_and_can_be_killed() {
         let (_, rest) = stats.split_once("duration_ms")?;
         rest.split(|c: char| !c.is_ascii_digit()).find(|run| !run.is_empty())?.parse::<u64>().ok()
     };
-    let has_run = async { while duration_ms(&other.ask("FUNCTION STATS").await) < Some(1_500) {} };
+    let has_run =
+        async { while duration_ms(&other.query("FUNCTION STATS").await) < Some(1_500) {} };
     tokio::select! {
         () = has_run => {}
         reply = busy.reply() => panic!("blocked the loop until {:?}", reply.as_ref().map(shown)),
     }
 
-    assert_eq!(other.ask("FUNCTION KILL").await, "OK");
+    assert_eq!(other.query("FUNCTION KILL").await, "OK");
     let killed = Value::error("ERR Script killed by user with SCRIPT KILL...");
     assert_eq!(busy.reply().await, Some(killed));
-    assert_eq!(other.ask("DBSIZE").await, ":0");
+    assert_eq!(other.query("DBSIZE").await, ":0");
 }

@@ -48,7 +48,7 @@ async fn no_node_sends_more_than_it_may() {
     let mut cluster = three_slow_nodes().await;
     let started = Instant::now();
     cluster.add();
-    cluster.ask(0, |answer| settled(answer, 4)).await;
+    cluster.poll_status(0, |answer| settled(answer, 4)).await;
 
     let mut sent = 0;
     for node in 0..3 {
@@ -72,7 +72,7 @@ async fn a_receiver_that_stands_still_holds_up_nobody() {
     let is_moving = |answer: &flin_proto::admin::Cluster| {
         answer.rebalance.as_ref().is_some_and(|rebalance| rebalance.moving > 0)
     };
-    cluster.ask(0, is_moving).await;
+    cluster.poll_status(0, is_moving).await;
     cluster.suspend(node);
 
     let stop = Arc::new(AtomicBool::new(false));
@@ -84,14 +84,14 @@ async fn a_receiver_that_stands_still_holds_up_nobody() {
     let recorded = writer.await.expect("the writer has finished");
 
     cluster.resume(node);
-    cluster.ask(0, |answer| settled(answer, 4)).await;
+    cluster.poll_status(0, |answer| settled(answer, 4)).await;
     recorded.check(&cluster.redis(node).await).await;
 
     // The node's replicas are complete, even though it was suspended in the middle of the transfer.
     cluster.kill(0);
     let mut redis = cluster.redis(node).await;
     assert_keys(&mut redis, "k", 100).await;
-    let length: usize = super::retried(|| {
+    let length: usize = super::retry_until_ok(|| {
         let mut redis = redis.clone();
         async move { redis.strlen("big-7").await }
     })
@@ -131,7 +131,7 @@ async fn a_transfer_whose_connection_is_cut_goes_on_from_where_it_was() {
     cluster.wait_for(0, |answer| answer.members.len() == 3).await;
     cluster.replicate(0, 3).await;
     cluster.pause(0, false).await;
-    cluster.ask(0, |answer| settled(answer, 3)).await;
+    cluster.poll_status(0, |answer| settled(answer, 3)).await;
 
     let cuts_left: Vec<_> = proxies.iter().map(Proxy::cuts_left).collect();
     assert_eq!(cuts_left, [0, 0], "the connections were cut");
@@ -180,15 +180,15 @@ async fn a_newcomer_completes_while_another_stands_still() {
     let is_moving = |answer: &flin_proto::admin::Cluster| {
         answer.rebalance.as_ref().is_some_and(|rebalance| rebalance.moving > 0)
     };
-    cluster.ask(0, is_moving).await;
+    cluster.poll_status(0, is_moving).await;
 
     proxy.jam(true);
     let node = cluster.add();
     cluster.wait_for_metric(node, "flin_snapshots_installed_total", 1.0).await;
-    assert!(!settled(&cluster.ask(0, |_| true).await, 5), "the first one still waits");
+    assert!(!settled(&cluster.poll_status(0, |_| true).await, 5), "the first one still waits");
 
     proxy.jam(false);
-    cluster.ask(0, |answer| settled(answer, 5)).await;
+    cluster.poll_status(0, |answer| settled(answer, 5)).await;
     assert_keys(&mut cluster.redis(node).await, "k", 100).await;
     assert_keys(&mut cluster.redis(stalled).await, "k", 100).await;
 }
@@ -234,7 +234,7 @@ async fn new_node_gets_one_large_group_although_its_sender_is_killed_half_way() 
     println!("the sender is killed after {:.0?}", started.elapsed());
     assert!(cluster.metric(node, "flin_raft_replicas").await < 64.0, "it was too late");
     cluster.launch(sender);
-    cluster.ask_within(time, stays, |answer| answer.members[leaves].holds == 0).await;
+    cluster.poll_status_within(time, stays, |answer| answer.members[leaves].holds == 0).await;
     let peak = cluster.metric(node, "flin_process_resident_peak_bytes").await / f64::from(1 << 20);
     println!(
         "the new node has {gib} GiB after {:.0?}, with at most {peak:.0} MiB of memory",

@@ -14,7 +14,7 @@ use super::cluster::Cluster;
 const AWAY: Duration = Duration::from_secs(30);
 /// The minimum time for measuring the maximum rate. It is long enough for the log to reach its
 /// budget and for several compactions to run.
-const MAXIMUM_TIME_MIN: Duration = Duration::from_secs(60);
+const RATE_MEASUREMENT_TIME_MIN: Duration = Duration::from_secs(60);
 /// How long a node may take to catch up. Catching up yields to client requests, so it takes longer
 /// when the host is slow.
 const CATCH_UP_TIME: Duration = Duration::from_secs(300);
@@ -62,7 +62,7 @@ fn start_load(plan: Plan) -> (JoinHandle<Outcome>, watch::Receiver<Option<Progre
 /// Measures the highest rate that the cluster sustains. A longer soak test uses a longer warm-up
 /// and a longer measurement.
 async fn maximum_rate(plan: Plan, soak_time: Duration) -> f64 {
-    let time = (soak_time / 40).max(MAXIMUM_TIME_MIN);
+    let time = (soak_time / 40).max(RATE_MEASUREMENT_TIME_MIN);
     let plan = Plan { warm_up: soak_time / 120, end: End::After(time), ..plan };
     let rate = start_load(plan).0.await.expect("it ended").per_second();
     println!("the maximum is {rate:.0} requests/s");

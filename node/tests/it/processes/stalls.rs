@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use flin_proto::admin::{Cluster as Answer, Rebalance, Transfer};
+use flin_proto::admin::{Cluster as ClusterStatus, Rebalance, Transfer};
 use redis::AsyncCommands;
 
 use super::cluster::Cluster;
@@ -10,12 +10,12 @@ use super::cluster::Cluster;
 const VALUES: usize = 256;
 const VALUE_BYTES: usize = 32 << 10;
 
-fn rebalance(answer: &Answer) -> &Rebalance {
+fn rebalance(answer: &ClusterStatus) -> &Rebalance {
     answer.rebalance.as_ref().expect("every node reports the rebalance")
 }
 
 /// Returns a transfer of user data that has started but not finished.
-fn half_way(answer: &Answer) -> Option<&Transfer> {
+fn transfer_in_progress(answer: &ClusterStatus) -> Option<&Transfer> {
     let is_half_way = |transfer: &&Transfer| {
         transfer.raft_group > 0 && (1..transfer.bytes_total).contains(&transfer.bytes_done)
     };
@@ -35,7 +35,7 @@ async fn bytes_left_fall_during_one_transfer_and_a_stalled_one_is_reported_with_
 
     // The reported size is an estimate that lags behind the writes.
     let bytes = (VALUES * VALUE_BYTES) as u64;
-    cluster.ask(0, |answer| answer.raft_groups[0].bytes > bytes / 2).await;
+    cluster.poll_status(0, |answer| answer.raft_groups[0].bytes > bytes / 2).await;
 
     cluster.slow(0, 256 << 10).await;
     let leaves = (cluster.leader(0).await + 1) % 3;
@@ -44,26 +44,27 @@ async fn bytes_left_fall_during_one_transfer_and_a_stalled_one_is_reported_with_
     let replaces = cluster.member(0, leaves).await.node_id;
     cluster.drain(0, &[replaces]).await;
 
-    let is_estimated =
-        |answer: &Answer| half_way(answer).is_some() && rebalance(answer).seconds_left.is_some();
-    let first = cluster.ask(0, is_estimated).await;
-    let has_fallen = |answer: &Answer| {
+    let is_estimated = |answer: &ClusterStatus| {
+        transfer_in_progress(answer).is_some() && rebalance(answer).seconds_left.is_some()
+    };
+    let first = cluster.poll_status(0, is_estimated).await;
+    let has_fallen = |answer: &ClusterStatus| {
         is_estimated(answer) && rebalance(answer).bytes_left < rebalance(&first).bytes_left
     };
-    let later = cluster.ask(0, has_fallen).await;
-    let transfer = half_way(&later).expect("it runs");
+    let later = cluster.poll_status(0, has_fallen).await;
+    let transfer = transfer_in_progress(&later).expect("it runs");
     assert_eq!((transfer.to, transfer.is_move), (to, true));
     assert_eq!(rebalance(&later).stalled, "");
 
     cluster.suspend(node);
-    let is_stalled = |answer: &Answer| {
+    let is_stalled = |answer: &ClusterStatus| {
         ![0, to].contains(&answer.meta_leader)
             && rebalance(answer)
                 .transfers
                 .iter()
                 .any(|entry| entry.is_stalled && !entry.problem.is_empty())
     };
-    let answer = cluster.ask_within(Duration::from_secs(120), 0, is_stalled).await;
+    let answer = cluster.poll_status_within(Duration::from_secs(120), 0, is_stalled).await;
     let stalled = &rebalance(&answer).stalled;
     println!("{stalled}");
     assert!(stalled.contains("to n3 is making no progress") && stalled.contains("bring n3 back"));
@@ -79,6 +80,8 @@ async fn bytes_left_fall_during_one_transfer_and_a_stalled_one_is_reported_with_
 
     cluster.resume(node);
     cluster.slow(0, 0).await;
-    let is_drained = |answer: &Answer| answer.members[leaves].holds == 0;
-    cluster.ask(0, |answer| is_drained(answer) && rebalance(answer).stalled.is_empty()).await;
+    let is_drained = |answer: &ClusterStatus| answer.members[leaves].holds == 0;
+    cluster
+        .poll_status(0, |answer| is_drained(answer) && rebalance(answer).stalled.is_empty())
+        .await;
 }

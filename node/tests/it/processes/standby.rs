@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
-use flin_backup::{Archiver, Folder, Follower, Repository, Round};
+use flin_backup::{Archiver, DirectoryStore, Follower, Repository, Round};
 use redis::Value;
 use redis::aio::MultiplexedConnection;
 use tokio::task::block_in_place;
 
-use super::backup::{Remote, TRANSFER, connect, say, say_all, start};
+use super::backup::{Remote, TRANSFER, connect, send, send_all, start};
 use super::cli::answer;
 use super::cluster::{Cluster, TIMEOUT};
 use super::place::Place;
@@ -93,10 +93,10 @@ async fn planned_switch_under_load_loses_nothing_and_the_old_source_takes_over_a
     let archive = (&repository, &old_remote);
     let mut follower = Follower::new(&repository, None, (&new_remote, None), directory.path());
 
-    say_all(&old_redis, &WRITES).await;
+    send_all(&old_redis, &WRITES).await;
     follow_until(archive, &mut follower, |_| true);
-    say_all(&old_redis, &format_4::WRITES).await;
-    let expected = say_all(&old_redis, &reads).await;
+    send_all(&old_redis, &format_4::WRITES).await;
+    let expected = send_all(&old_redis, &reads).await;
     assert_refuses(&new_redis, "is a standby").await;
 
     let acknowledged = Arc::new(AtomicUsize::new(0));
@@ -128,24 +128,24 @@ async fn planned_switch_under_load_loses_nothing_and_the_old_source_takes_over_a
     new.launch(2);
 
     let done = acknowledged.load(SeqCst) as isize;
-    assert_eq!(say::<[isize; 2]>(&new_redis, "MGET a b").await, [-done, done]);
-    assert_eq!(say_all(&new_redis, &reads).await, expected);
+    assert_eq!(send::<[isize; 2]>(&new_redis, "MGET a b").await, [-done, done]);
+    assert_eq!(send_all(&new_redis, &reads).await, expected);
     assert_eq!(follower.reloaded_because(), None);
 
     let archive = (&repository, &new_remote);
     let mut follower = Follower::new(&repository, None, (&old_remote, None), directory.path());
     follow_until(archive, &mut follower, |_| true);
-    say::<()>(&new_redis, &format!("{TRANSFER} {done}")).await;
+    send::<()>(&new_redis, &format!("{TRANSFER} {done}")).await;
     demote(&new).await;
     follow_until(archive, &mut follower, |progress| progress.has_demotion(0).unwrap());
     block_in_place(|| follower.promote()).unwrap();
 
     // Every message has a higher ID than all the IDs that the other cluster assigned earlier.
-    say::<()>(&old_redis, &format!("{TRANSFER} {}", done + 1)).await;
+    send::<()>(&old_redis, &format!("{TRANSFER} {}", done + 1)).await;
     let mut journal = Vec::new();
     while journal.len() < done as usize + 2 {
         let page: Vec<Vec<Value>> =
-            say(&old_redis, "Q.TAKE journal COUNT 1000 VISIBLE 3600000").await;
+            send(&old_redis, "Q.TAKE journal COUNT 1000 VISIBLE 3600000").await;
         assert!(!page.is_empty(), "{} of {done} messages", journal.len());
         journal.extend(page);
     }
@@ -169,7 +169,7 @@ async fn planned_promotion_does_not_take_a_demotion_that_was_undone() {
     let (source, remote, redis) = start(1, PARTITIONS).await;
     let directory = tempfile::tempdir().unwrap();
     let (standby, standby_remote, standby_redis) = start_standby(1).await;
-    let repository = Repository::new(Folder::new(directory.path()));
+    let repository = Repository::new(DirectoryStore::new(directory.path()));
     let mut follower = Follower::new(&repository, None, (&standby_remote, None), directory.path());
 
     demote(&source).await;
@@ -181,7 +181,7 @@ async fn planned_promotion_does_not_take_a_demotion_that_was_undone() {
     assert!(!follower.has_demotion(u64::MAX).unwrap());
     answer(&source, "cluster demote --undo").await;
     assert!(!answer(&source, "cluster status").await.contains("Role"));
-    say::<()>(&redis, "SET late 1").await;
+    send::<()>(&redis, "SET late 1").await;
 
     let line = format!("backup promote --store {}", directory.path().display());
     let mut promotion = std::pin::pin!(answer(&standby, &line));
@@ -192,7 +192,7 @@ async fn planned_promotion_does_not_take_a_demotion_that_was_undone() {
         block_in_place(|| Archiver::new(&repository, &remote).round(|gap| panic!("{gap}")))
             .unwrap();
     }
-    assert_eq!(say::<u8>(&standby_redis, "GET late").await, 1);
+    assert_eq!(send::<u8>(&standby_redis, "GET late").await, 1);
 
     let again = answer(&standby, "backup promote --force --store absent").await;
     assert!(again.starts_with("promoted with the data as of"), "{again}");

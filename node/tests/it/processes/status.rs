@@ -4,7 +4,7 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use flin_proto::admin::admin_client::AdminClient;
-use flin_proto::admin::{Cluster as Answer, GetClusterRequest};
+use flin_proto::admin::{Cluster as ClusterStatus, GetClusterRequest};
 use tokio::time::timeout;
 use tonic::transport::Channel;
 
@@ -54,24 +54,28 @@ impl Cluster {
     pub async fn wait_for(
         &self,
         node: usize,
-        wanted: impl Fn(&Answer) -> bool,
+        wanted: impl Fn(&ClusterStatus) -> bool,
     ) -> AdminClient<Channel> {
-        self.ask(node, wanted).await;
+        self.poll_status(node, wanted).await;
         AdminClient::new(self.channel(node))
     }
 
     /// Polls a node until the cluster status satisfies `wanted`, and returns that status.
-    pub async fn ask(&self, node: usize, wanted: impl Fn(&Answer) -> bool) -> Answer {
-        self.ask_within(TIMEOUT, node, wanted).await
+    pub async fn poll_status(
+        &self,
+        node: usize,
+        wanted: impl Fn(&ClusterStatus) -> bool,
+    ) -> ClusterStatus {
+        self.poll_status_within(TIMEOUT, node, wanted).await
     }
 
-    /// Polls like [`Self::ask`], but with a timeout of `time`.
-    pub async fn ask_within(
+    /// Polls like [`Self::poll_status`], but with a timeout of `time`.
+    pub async fn poll_status_within(
         &self,
         time: Duration,
         node: usize,
-        wanted: impl Fn(&Answer) -> bool,
-    ) -> Answer {
+        wanted: impl Fn(&ClusterStatus) -> bool,
+    ) -> ClusterStatus {
         let deadline = Instant::now() + time;
         loop {
             let answer = match timeout(ANSWER_TIME, get_cluster(self.channel(node))).await {
@@ -90,7 +94,7 @@ impl Cluster {
     }
 }
 
-async fn get_cluster(channel: Channel) -> Result<Answer, String> {
+async fn get_cluster(channel: Channel) -> Result<ClusterStatus, String> {
     let answer = AdminClient::new(channel).get_cluster(GetClusterRequest {}).await;
     answer.map(tonic::Response::into_inner).map_err(|status| status.to_string())
 }

@@ -4,13 +4,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use flin_backup::{Folder, Repository, Until};
+use flin_backup::{DirectoryStore, Repository, Until};
 use flin_data::partitioner::Partitioner;
-use flin_proto::admin::Cluster as Answer;
+use flin_proto::admin::Cluster as ClusterStatus;
 use redis::aio::MultiplexedConnection;
 use tokio::task::{JoinSet, block_in_place};
 
-use super::backup::{connect, restore, say, start};
+use super::backup::{connect, restore, send, start};
 use super::cluster::Cluster;
 use super::scale::settled;
 use super::{assert_keys, write_keys};
@@ -23,7 +23,7 @@ fn repeat(redis: &MultiplexedConnection, requests: Vec<String>) -> JoinSet<()> {
         let redis = redis.clone();
         async move {
             loop {
-                say::<redis::Value>(&redis, &request).await;
+                send::<redis::Value>(&redis, &request).await;
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         }
@@ -46,7 +46,7 @@ fn partition_of(key: &str) -> u32 {
 }
 
 /// Returns the number of Raft groups that contain tied partitions.
-fn tied_groups(answer: &Answer) -> usize {
+fn tied_groups(answer: &ClusterStatus) -> usize {
     let is_tied = |partition: &u32| answer.tied_partitions.contains(partition);
     answer.raft_groups.iter().filter(|group| group.partitions.iter().any(is_tied)).count()
 }
@@ -62,14 +62,14 @@ async fn scale_up_keeps_undeclared_keys_together_and_spreads_the_others() {
     // Reading several keys together does not tie their partitions.
     let requests = vec![script(&keys), "MGET k1 k2 k3 k4 k5 k6 k7 k8".into()];
     let _load = repeat(&cluster.redis(1).await, requests);
-    cluster.ask(0, |answer| !answer.tied_partitions.is_empty()).await;
+    cluster.poll_status(0, |answer| !answer.tied_partitions.is_empty()).await;
 
     // A new cluster starts with one group for each partition, so the first scripts may span groups.
     cluster.ask(1, |answer| answer.raft_groups.len() == 1).await;
     let spanning = cluster.metric(1, "flin_spanning_transactions_total").await;
     (0..3).for_each(|_| _ = cluster.add());
 
-    let answer = cluster.ask(0, |answer| settled(answer, 6)).await;
+    let answer = cluster.poll_status(0, |answer| settled(answer, 6)).await;
     assert_eq!(answer.tied_partitions, partitions.into_iter().collect::<Vec<_>>());
     assert_eq!(tied_groups(&answer), 1);
     assert!(answer.members.iter().all(|member| (7..=9).contains(&member.replicas)), "{answer:?}");
@@ -93,7 +93,7 @@ async fn pipelined_enqueue_ties_its_two_keys_and_other_pipelined_writes_tie_noth
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     });
-    let answer = cluster.ask(0, |answer| !answer.tied_partitions.is_empty()).await;
+    let answer = cluster.poll_status(0, |answer| !answer.tied_partitions.is_empty()).await;
     load.abort();
 
     let partitions: BTreeSet<_> = ["queues", "queue:mails"].map(partition_of).into();
@@ -108,19 +108,20 @@ async fn five_nodes_gather_scattered_keys_and_their_backup_keeps_the_ties() {
 
     let keys: Vec<_> = (0..60).map(|number| format!("job:{number}")).collect();
     let load = repeat(&redis, keys.chunks(20).map(script).collect());
-    cluster.ask(0, |answer| !answer.tied_partitions.is_empty()).await;
-    let answer = cluster.ask(0, |answer| tied_groups(answer) == 1 && settled(answer, 5)).await;
+    cluster.poll_status(0, |answer| !answer.tied_partitions.is_empty()).await;
+    let answer =
+        cluster.poll_status(0, |answer| tied_groups(answer) == 1 && settled(answer, 5)).await;
     drop(load);
 
     assert_eq!((answer.raft_groups.len(), answer.uneven_reason.as_str()), (1, "KeysUsedTogether"));
     assert_keys(&mut cluster.redis(4).await, "k", 500).await;
 
     let directory = tempfile::tempdir().unwrap();
-    let repository = Repository::new(Folder::new(directory.path()));
+    let repository = Repository::new(DirectoryStore::new(directory.path()));
     block_in_place(|| repository.create(&remote, None)).unwrap();
     drop(cluster);
 
     let (target, remote, _) = connect(Cluster::start(1, 4, &[]).await, 1).await;
     restore(&repository, Until::Backup, &remote);
-    target.ask(0, |answer| answer.tied_partitions == [0, 1, 2, 3]).await;
+    target.poll_status(0, |answer| answer.tied_partitions == [0, 1, 2, 3]).await;
 }

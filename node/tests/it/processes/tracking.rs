@@ -19,7 +19,7 @@ async fn next(wire: &mut Wire) -> String {
 async fn play(cluster: &Cluster, scenario: &str, key: &str) -> Result<(), String> {
     let mut cache = connect(cluster, 1).await;
     let mut writer = connect(cluster, 0).await;
-    cache.ask("HELLO 3").await;
+    cache.query("HELLO 3").await;
 
     for step in scenario.replace(" K", &format!(" {key}")).split(" | ") {
         let (reply, expected) = match step.split_once(' ') {
@@ -27,8 +27,8 @@ async fn play(cluster: &Cluster, scenario: &str, key: &str) -> Result<(), String
             Some(("told", key)) => {
                 (next(&mut cache).await, Some(format!(r#">["invalidate" ["{key}"]]"#)))
             }
-            Some(("other", request)) => (writer.ask(request).await, None),
-            _ => (cache.ask(step).await, None),
+            Some(("other", request)) => (writer.query(request).await, None),
+            _ => (cache.query(step).await, None),
         };
         if expected.map_or(reply.starts_with(['-', '>']), |expected| reply != expected) {
             return Err(format!("{step}: {reply}"));
@@ -77,10 +77,10 @@ async fn receiver_of_a_redirect_is_told_to_flush_when_its_node_is_cut_off() {
     let mut receiver = connect(&cluster, 1).await;
     let mut cache = connect(&cluster, 1).await;
     let request =
-        format!("CLIENT TRACKING ON BCAST REDIRECT {}", &receiver.ask("CLIENT ID").await[1..]);
-    receiver.ask("SUBSCRIBE __redis__:invalidate").await;
-    assert!(connect(&cluster, 2).await.ask(&request).await.ends_with("does not exist"));
-    assert_eq!(cache.ask(&request).await, "OK");
+        format!("CLIENT TRACKING ON BCAST REDIRECT {}", &receiver.query("CLIENT ID").await[1..]);
+    receiver.query("SUBSCRIBE __redis__:invalidate").await;
+    assert!(connect(&cluster, 2).await.query(&request).await.ends_with("does not exist"));
+    assert_eq!(cache.query(&request).await, "OK");
     [0, 2].into_iter().for_each(|node| cluster.kill(node));
     assert_eq!(next(&mut receiver).await, r#"["message" "__redis__:invalidate" nil]"#);
 }
@@ -92,14 +92,14 @@ async fn user_tracks_only_its_own_keys_for_its_own_connections() {
     cluster.ready().await;
     let mut admin = connect(&cluster, 0).await;
     let mut user = connect(&cluster, 0).await;
-    assert_eq!(admin.ask("ACL SETUSER ada on nopass +@all ~ada:* ~b").await, "OK");
-    assert_eq!(user.ask("AUTH ada any").await, "OK");
-    let redirect = format!("REDIRECT {}", &admin.ask("CLIENT ID").await[1..]);
+    assert_eq!(admin.query("ACL SETUSER ada on nopass +@all ~ada:* ~b").await, "OK");
+    assert_eq!(user.query("AUTH ada any").await, "OK");
+    let redirect = format!("REDIRECT {}", &admin.query("CLIENT ID").await[1..]);
     for options in ["BCAST", "BCAST PREFIX b", &redirect] {
-        let reply = user.ask(&format!("CLIENT TRACKING ON {options}")).await;
+        let reply = user.query(&format!("CLIENT TRACKING ON {options}")).await;
         assert!(reply.starts_with("-NOPERM"), "{options}: {reply}");
     }
-    assert_eq!(user.ask("CLIENT TRACKING ON BCAST PREFIX ada:").await, "OK");
-    assert_eq!(admin.ask("ACL SETUSER ada resetkeys").await, "OK");
+    assert_eq!(user.query("CLIENT TRACKING ON BCAST PREFIX ada:").await, "OK");
+    assert_eq!(admin.query("ACL SETUSER ada resetkeys").await, "OK");
     assert_eq!(user.reply().await, None);
 }

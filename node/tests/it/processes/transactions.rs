@@ -4,7 +4,7 @@ use futures::future::join_all;
 use redis::aio::MultiplexedConnection;
 
 use super::cluster::Cluster;
-use super::{retried, settled};
+use super::{retry_until_ok, settled};
 
 const ACCOUNTS: [&str; 4] = ["a", "b", "c", "d"];
 
@@ -18,8 +18,8 @@ const TRANSFER: &str = "
     redis.call('XADD', 'events', '*', 'transfer', ARGV[1])
     redis.call('Q.PUSH', 'receipts', ARGV[1])";
 
-async fn ask<T: redis::FromRedisValue>(redis: &MultiplexedConnection, command: &redis::Cmd) -> T {
-    retried(|| async { command.query_async(&mut redis.clone()).await }).await
+async fn query<T: redis::FromRedisValue>(redis: &MultiplexedConnection, command: &redis::Cmd) -> T {
+    retry_until_ok(|| async { command.query_async(&mut redis.clone()).await }).await
 }
 
 fn transfer(number: usize) -> redis::Cmd {
@@ -45,8 +45,8 @@ async fn transfers_through_all_nodes_stay_whole_while_one_is_killed() {
 
     let clients = survivors.iter().enumerate().map(|(client, redis)| async move {
         for number in client * EACH..(client + 1) * EACH {
-            ask::<()>(redis, &transfer(number)).await;
-            let balances: Vec<Option<i64>> = ask(redis, redis::cmd("MGET").arg(&ACCOUNTS)).await;
+            query::<()>(redis, &transfer(number)).await;
+            let balances: Vec<Option<i64>> = query(redis, redis::cmd("MGET").arg(&ACCOUNTS)).await;
             assert_eq!(balances.iter().flatten().sum::<i64>(), 0, "{balances:?}");
         }
     });
@@ -57,24 +57,24 @@ async fn transfers_through_all_nodes_stay_whole_while_one_is_killed() {
         }
         // The last transfer's outcome is unknown. After this retry, it has been applied exactly
         // once.
-        ask::<()>(&survivors[0], &transfer(number)).await;
+        query::<()>(&survivors[0], &transfer(number)).await;
         number + 1
     };
     let kill = async {
-        while ask::<usize>(&survivors[0], redis::cmd("SCARD").arg("done")).await < EACH {}
+        while query::<usize>(&survivors[0], redis::cmd("SCARD").arg("done")).await < EACH {}
         cluster.kill(2);
     };
 
     let (_, transfers, ()) = tokio::join!(join_all(clients), last_client, kill);
     for (command, key) in [("SCARD", "done"), ("LLEN", "journal"), ("XLEN", "events")] {
         assert_eq!(
-            ask::<usize>(&survivors[2], redis::cmd(command).arg(key)).await,
+            query::<usize>(&survivors[2], redis::cmd(command).arg(key)).await,
             transfers,
             "{key}"
         );
     }
     let receipts: Vec<redis::Value> =
-        ask(&survivors[2], redis::cmd("Q.TAKE").arg(&["receipts", "COUNT", "1000"])).await;
+        query(&survivors[2], redis::cmd("Q.TAKE").arg(&["receipts", "COUNT", "1000"])).await;
     assert_eq!(receipts.len(), transfers);
 }
 
@@ -88,15 +88,15 @@ async fn flushes_through_one_node_leave_the_transactions_of_another_whole() {
     let flusher = cluster.redis(1).await;
 
     // A partition that stores a script has to remove its keys one by one.
-    ask::<String>(&writer, redis::cmd("SCRIPT").arg(&["LOAD", TRANSFER])).await;
+    query::<String>(&writer, redis::cmd("SCRIPT").arg(&["LOAD", TRANSFER])).await;
     let keys: Vec<_> = (0..40).map(|number| format!("key:{number}")).collect();
     let mut write = redis::cmd("MSET");
     keys.iter().for_each(|key| _ = write.arg(key).arg(1));
 
     for flush in ["FLUSHALL", "FLUSHDB"].map(redis::cmd).iter().cycle().take(60) {
-        tokio::join!(ask::<()>(&writer, &write), ask::<()>(&flusher, flush));
-        let left: usize = ask(&writer, &redis::cmd("DBSIZE")).await;
+        tokio::join!(query::<()>(&writer, &write), query::<()>(&flusher, flush));
+        let left: usize = query(&writer, &redis::cmd("DBSIZE")).await;
         assert!(left == 0 || left == keys.len(), "{left} keys are left");
-        ask::<()>(&flusher, flush).await;
+        query::<()>(&flusher, flush).await;
     }
 }

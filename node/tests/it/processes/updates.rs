@@ -2,7 +2,7 @@
 
 use flin_proto::admin::admin_client::AdminClient;
 use flin_proto::admin::member::State;
-use flin_proto::admin::{Cluster as Answer, UpdateDrainingRequest, UpdateRebalanceRequest};
+use flin_proto::admin::{Cluster as ClusterStatus, UpdateDrainingRequest, UpdateRebalanceRequest};
 use tonic::Status;
 
 use super::cluster::{CLUSTER_ID, Cluster};
@@ -32,7 +32,7 @@ async fn update_rebalance(
     AdminClient::new(cluster.channel(at)).update_rebalance(request).await.map(drop)
 }
 
-fn draining(answer: &Answer) -> Vec<u64> {
+fn draining(answer: &ClusterStatus) -> Vec<u64> {
     let members = answer.members.iter().filter(|member| member.state() == State::Draining);
     members.map(|member| member.node_id).collect()
 }
@@ -44,7 +44,7 @@ async fn concurrent_updates_all_hold() {
     cluster.pause(0, true).await;
     cluster.add();
     cluster.add();
-    cluster.ask(0, |answer| answer.members.len() == 5).await;
+    cluster.poll_status(0, |answer| answer.members.len() == 5).await;
 
     tokio::try_join!(
         update_draining(&cluster, 0, &[4], &[]),
@@ -53,17 +53,17 @@ async fn concurrent_updates_all_hold() {
         update_rebalance(&cluster, 2, None, Some(9)),
     )
     .expect("the cluster agrees");
-    let has_all = |answer: &Answer| {
+    let has_all = |answer: &ClusterStatus| {
         let settings =
             answer.rebalance.as_ref().and_then(|rebalance| rebalance.settings).unwrap_or_default();
         draining(answer) == [4, 5] && !settings.paused && settings.max_moves == 9
     };
-    cluster.ask(2, has_all).await;
+    cluster.poll_status(2, has_all).await;
 
     tokio::try_join!(
         update_draining(&cluster, 0, &[], &[4]),
         update_draining(&cluster, 1, &[], &[5])
     )
     .expect("the cluster agrees");
-    cluster.ask(2, |answer| draining(answer).is_empty()).await;
+    cluster.poll_status(2, |answer| draining(answer).is_empty()).await;
 }

@@ -9,7 +9,7 @@ use redis::aio::MultiplexedConnection;
 use tokio::task::JoinSet;
 
 use super::cluster::Cluster;
-use super::retried;
+use super::retry_until_ok;
 use crate::resp::wire::{Wire, shown};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -69,8 +69,8 @@ async fn connect(cluster: &Cluster, node: usize) -> Wire {
 /// the same node blocks too and times out.
 async fn blocked(cluster: &Cluster, node: usize, request: &str) -> Wire {
     let mut waiter = connect(cluster, node).await;
-    assert_eq!(waiter.ask(&format!("PING\r\n{request}")).await, "PONG");
-    assert_eq!(connect(cluster, node).await.ask("BLPOP {jobs}none 0.5").await, "[nil]");
+    assert_eq!(waiter.query(&format!("PING\r\n{request}")).await, "PONG");
+    assert_eq!(connect(cluster, node).await.query("BLPOP {jobs}none 0.5").await, "[nil]");
     waiter
 }
 
@@ -81,7 +81,7 @@ async fn next_reply(wire: &mut Wire) -> String {
 /// Sends `push` and `next` as one pipeline, and returns the reply to `next`.
 async fn after_push(cluster: &Cluster, node: usize, push: &str, next: &str) -> String {
     let mut pusher = connect(cluster, node).await;
-    pusher.ask(&format!("{push}\r\n{next}")).await;
+    pusher.query(&format!("{push}\r\n{next}")).await;
     next_reply(&mut pusher).await
 }
 
@@ -108,7 +108,7 @@ async fn longest_waiter_is_served_before_a_pop_that_follows_the_push() {
             waiters.push(blocked(cluster, node, &format!("BLPOP a b {key} 0")).await);
         }
         // Wait long enough for the first two waiters to renew their requests.
-        connect(cluster, 0).await.ask("BLPOP none 1.2").await;
+        connect(cluster, 0).await.query("BLPOP none 1.2").await;
 
         for node in 0..3 {
             if after_push(cluster, node, &format!("RPUSH {key} {node}"), &format!("LPOP {key}"))
@@ -141,7 +141,7 @@ async fn value_is_in_another_partition_when_its_push_returns() {
                 .await
                 == ":0";
             assert_eq!(next_reply(&mut waiter).await, r#""v""#);
-            assert_eq!(waiter.ask(&format!("LPOP {destination} 2")).await, r#"["v"]"#);
+            assert_eq!(waiter.query(&format!("LPOP {destination} 2")).await, r#"["v"]"#);
         }
         is_gone
     })
@@ -152,7 +152,7 @@ async fn value_is_in_another_partition_when_its_push_returns() {
 #[ignore = "needs running nodes"]
 async fn waiting_consumer_gets_an_entry_before_a_later_one() {
     assert_holds(async |cluster, key| {
-        connect(cluster, 0).await.ask(&format!("XGROUP CREATE {key} g $ MKSTREAM")).await;
+        connect(cluster, 0).await.query(&format!("XGROUP CREATE {key} g $ MKSTREAM")).await;
         let read = |consumer: &str| format!("XREADGROUP GROUP g {consumer} STREAMS {key} >");
         let mut waiter = blocked(cluster, 1, &read("first BLOCK 0")).await;
         after_push(cluster, 0, &format!("XADD {key} 1-1 f v"), &read("later")).await == "[nil]"
@@ -168,18 +168,18 @@ async fn waiter_outlasts_another_type_and_a_lost_quorum() {
     cluster.ready().await;
     let mut waiter = blocked(&cluster, 0, "BLPOP jobs 0").await;
     let mut other = connect(&cluster, 0).await;
-    assert_eq!(other.ask("XADD jobs 1-1 f v").await, r#""1-1""#);
+    assert_eq!(other.query("XADD jobs 1-1 f v").await, r#""1-1""#);
 
     cluster.kill(1);
     cluster.kill(2);
     // If the waiter timed out as these requests do, it would have done so by the third failure.
     for _ in 0..3 {
-        while !other.ask("EXISTS jobs").await.starts_with('-') {}
+        while !other.query("EXISTS jobs").await.starts_with('-') {}
     }
 
     cluster.launch(1);
-    while other.ask("DEL jobs").await.starts_with('-') {}
-    while other.ask("RPUSH jobs v").await.starts_with('-') {}
+    while other.query("DEL jobs").await.starts_with('-') {}
+    while other.query("RPUSH jobs v").await.starts_with('-') {}
     assert_eq!(next_reply(&mut waiter).await, r#"["jobs" "v"]"#);
 }
 
@@ -222,7 +222,7 @@ async fn workers_lose_nothing_when_a_node_is_killed() {
                 .to_owned();
             command.query_async::<Vec<u64>>(&mut redis).await
         };
-        assert_eq!(retried(push).await.len(), 1);
+        assert_eq!(retry_until_ok(push).await.len(), 1);
     }
 
     while let Some(ended) = workers.join_next().await {
@@ -257,7 +257,7 @@ async fn work(redis: MultiplexedConnection, ledger: Arc<Mutex<Ledger>>, messages
                 let command = redis::cmd("Q.ACK").arg(&queue).arg(&receipt).to_owned();
                 command.query_async::<u64>(&mut redis).await
             };
-            if retried(acknowledge).await == 1 {
+            if retry_until_ok(acknowledge).await == 1 {
                 ledger.lock().expect("whole").acknowledged.insert(payload);
             }
         }

@@ -1,12 +1,12 @@
 //! Tests how a cluster that spans three zones behaves while one zone is down.
 
-use flin_proto::admin::Cluster as Answer;
+use flin_proto::admin::Cluster as ClusterStatus;
 use redis::AsyncCommands;
 
 use super::cluster::Cluster;
 use super::place::Place;
 use super::version::Version;
-use super::{assert_keys, retried, settled};
+use super::{assert_keys, retry_until_ok, settled};
 
 const ZONES: usize = 3;
 /// Enough keys for every partition to get some.
@@ -26,7 +26,7 @@ async fn serve_without(cluster: &mut Cluster, nodes: usize, zone: usize) {
     for i in 0..KEYS {
         let key = format!("{prefix}{i}");
         let value = format!("value-{i}");
-        retried(|| async { redis.clone().set::<_, _, ()>(&key, &value).await }).await;
+        retry_until_ok(|| async { redis.clone().set::<_, _, ()>(&key, &value).await }).await;
     }
     assert_keys(&mut redis, &prefix, KEYS).await;
 
@@ -52,9 +52,10 @@ async fn every_partition_serves_without_any_one_zone_at_four_five_and_seven_node
         started = nodes;
 
         let has_zones =
-            |answer: &Answer| answer.members.iter().all(|member| !member.zone.is_empty());
+            |answer: &ClusterStatus| answer.members.iter().all(|member| !member.zone.is_empty());
         for zone in 0..ZONES {
-            let answer = cluster.ask(0, |answer| settled(answer, nodes) && has_zones(answer)).await;
+            let answer =
+                cluster.poll_status(0, |answer| settled(answer, nodes) && has_zones(answer)).await;
             assert!(answer.members.iter().all(|member| member.holds > 0), "{answer:?}");
             serve_without(&mut cluster, nodes, zone).await;
         }

@@ -9,23 +9,23 @@ use super::wire::Wire;
 async fn replies_can_be_skipped_and_turned_off() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
-    assert_eq!(wire.ask("CLIENT REPLY SKIP\r\nINCR n\r\nINCR n").await, ":2");
-    assert_eq!(wire.ask("CLIENT REPLY OFF\r\nINCR n\r\nINCR n\r\nCLIENT REPLY ON").await, "OK");
-    assert_eq!(wire.ask("INCR n").await, ":5");
+    assert_eq!(wire.query("CLIENT REPLY SKIP\r\nINCR n\r\nINCR n").await, ":2");
+    assert_eq!(wire.query("CLIENT REPLY OFF\r\nINCR n\r\nINCR n\r\nCLIENT REPLY ON").await, "OK");
+    assert_eq!(wire.query("INCR n").await, ":5");
 }
 
 #[tokio::test]
 async fn clients_are_chosen_by_type_and_address() {
     let (_cluster, port) = proxy().await;
     let mut subscriber = Wire::connect(port.address).await;
-    subscriber.ask("SUBSCRIBE a").await;
+    subscriber.query("SUBSCRIBE a").await;
     let mut other = Wire::connect(port.address).await;
-    let list = other.ask("CLIENT LIST TYPE pubsub").await;
+    let list = other.query("CLIENT LIST TYPE pubsub").await;
     assert!(list.contains("flags=P db=0 sub=1 psub=0") && !list.contains("flags=N"), "{list}");
-    assert_eq!(other.ask("CLIENT KILL TYPE normal").await, ":0");
-    assert_eq!(other.ask("CLIENT KILL nobody:1").await, "-ERR No such client");
+    assert_eq!(other.query("CLIENT KILL TYPE normal").await, ":0");
+    assert_eq!(other.query("CLIENT KILL nobody:1").await, "-ERR No such client");
     let address = subscriber.stream.local_addr().unwrap();
-    assert_eq!(other.ask(&format!("CLIENT KILL {address}")).await, "OK");
+    assert_eq!(other.query(&format!("CLIENT KILL {address}")).await, "OK");
     assert_eq!(subscriber.reply().await, None);
 }
 

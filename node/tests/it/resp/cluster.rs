@@ -12,17 +12,20 @@ async fn keys_led_elsewhere_are_answered_with_moved() {
     let port = open(&cluster, 2, Mode::Redirect).await;
     let mut wire = Wire::connect(port.address).await;
     let moved = format!("-MOVED {} node-1.example:6384", slot_of(b"a"));
-    assert_eq!(wire.ask("GET a").await, moved);
-    assert_eq!(wire.ask("SET a 1").await, moved);
-    assert_eq!(wire.ask("DEL {a}1 {a}2").await, moved);
+    assert_eq!(wire.query("GET a").await, moved);
+    assert_eq!(wire.query("SET a 1").await, moved);
+    assert_eq!(wire.query("DEL {a}1 {a}2").await, moved);
     cluster.lead([2; 8]).await;
-    assert_eq!(wire.ask("SET a 1").await, "OK");
+    assert_eq!(wire.query("SET a 1").await, "OK");
 
     let port = open(&cluster, 3, Mode::Redirect).await;
     let mut wire = Wire::connect(port.address).await;
     cluster.forget_leader(3, partition("a"));
     for request in ["GET a", "SET a 2"] {
-        assert_eq!(wire.ask(request).await, "-CLUSTERDOWN Hash slot not served: it has no leader");
+        assert_eq!(
+            wire.query(request).await,
+            "-CLUSTERDOWN Hash slot not served: it has no leader"
+        );
     }
 }
 
@@ -33,10 +36,10 @@ async fn keys_of_several_slots_are_refused_on_the_cluster_port() {
     let refused = "-CROSSSLOT Keys in request don't hash to the same slot";
     let mut wire = Wire::connect(port.address).await;
     for request in ["MGET a b", "MSET a 1 b 2", "DEL a b", "EXISTS a b", "UNLINK a b"] {
-        assert_eq!(wire.ask(request).await, refused, "{request}");
+        assert_eq!(wire.query(request).await, refused, "{request}");
     }
-    assert_eq!(wire.ask("MSET {t}a 1 {t}b 2").await, "OK");
-    assert_eq!(wire.ask("MGET {t}b {t}a").await, "[\"2\" \"1\"]");
+    assert_eq!(wire.query("MSET {t}a 1 {t}b 2").await, "OK");
+    assert_eq!(wire.query("MGET {t}b {t}a").await, "[\"2\" \"1\"]");
 }
 
 #[tokio::test]
@@ -49,7 +52,7 @@ async fn topology_is_told_alike_on_both_ports() {
     for mode in [Mode::Proxy, Mode::Redirect] {
         let port = open(&cluster, 1, mode).await;
         let mut wire = Wire::connect(port.address).await;
-        let slots = wire.ask("CLUSTER SLOTS").await;
+        let slots = wire.query("CLUSTER SLOTS").await;
         let first =
             " :4095 [\"node-1.example\" :6384 \"0000000000000000000000000000000000000001\" []]";
         assert!(slots.contains(first), "{slots}");
@@ -59,28 +62,28 @@ async fn topology_is_told_alike_on_both_ports() {
         );
         assert!(slots.contains(" :16383 ["), "{slots}");
 
-        let nodes = wire.ask("CLUSTER NODES").await;
+        let nodes = wire.query("CLUSTER NODES").await;
         let myself = "0000000000000000000000000000000000000001 node-1.example:6384@6383 \
             myself,master - 0 0 ";
         assert!(nodes.contains(myself), "{nodes}");
         assert_eq!(nodes.matches("master").count(), 3, "{nodes}");
 
-        let shards = wire.ask("CLUSTER SHARDS").await;
+        let shards = wire.query("CLUSTER SHARDS").await;
         assert!(shards.contains("\"endpoint\" \"node-2.example\""), "{shards}");
-        let info = wire.ask("CLUSTER INFO").await;
+        let info = wire.query("CLUSTER INFO").await;
         assert!(
             info.contains("cluster_state:fail") && info.contains("cluster_slots_ok:14336"),
             "{info}"
         );
 
-        assert_eq!(wire.ask("CLUSTER MYID").await, format!("\"{:040x}\"", 1));
+        assert_eq!(wire.query("CLUSTER MYID").await, format!("\"{:040x}\"", 1));
         assert!(
-            wire.ask("CLUSTER COUNTKEYSINSLOT 1")
+            wire.query("CLUSTER COUNTKEYSINSLOT 1")
                 .await
                 .starts_with("-ERR keys are not counted by slot")
         );
-        assert_eq!(wire.ask("READONLY").await, "OK");
-        assert_eq!(wire.ask("READWRITE").await, "OK");
+        assert_eq!(wire.query("READONLY").await, "OK");
+        assert_eq!(wire.query("READWRITE").await, "OK");
     }
 }
 
@@ -89,14 +92,14 @@ async fn nodes_of_the_cluster_port_share_the_keys_between_them() {
     let (cluster, ports) = cluster_ports().await;
     let filler = open(&cluster, 1, Mode::Proxy).await;
     let pairs: String = (0..100).map(|i| format!(" key:{i} {i}")).collect();
-    Wire::connect(filler.address).await.ask(&format!("MSET{pairs}")).await;
+    Wire::connect(filler.address).await.query(&format!("MSET{pairs}")).await;
 
     let mut counted = 0;
     let mut scanned = 0;
     for port in &ports {
         let mut wire = Wire::connect(port.address).await;
-        counted += wire.ask("DBSIZE").await[1..].parse::<u32>().unwrap();
-        let page = wire.ask("SCAN 0 COUNT 1000").await;
+        counted += wire.query("DBSIZE").await[1..].parse::<u32>().unwrap();
+        let page = wire.query("SCAN 0 COUNT 1000").await;
         assert!(page.starts_with("[\"0\" "), "one page is enough: {page}");
         scanned += page.matches("key:").count();
     }

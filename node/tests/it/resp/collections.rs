@@ -7,7 +7,7 @@ use flin_resp::Value;
 
 use super::ports::{Port, follower, open, proxy};
 use super::wire::{Wire, converse};
-use crate::test_cluster::{Answer, Layout, all_partitions, partition};
+use crate::test_cluster::{ForwardOutcome, Layout, all_partitions, partition};
 
 /// Formats a reply the way `redis-cli` displays it.
 fn typed(value: &Value, indent: usize) -> String {
@@ -32,17 +32,17 @@ fn typed(value: &Value, indent: usize) -> String {
 
 #[tokio::test]
 async fn the_page_about_queues_shows_what_happens() {
-    follow(include_str!("../../../../docs/build/queues.md")).await;
+    check_page_examples(include_str!("../../../../docs/build/queues.md")).await;
 }
 
 #[tokio::test]
 async fn the_page_about_streams_shows_what_happens() {
-    follow(include_str!("../../../../docs/build/streams.md")).await;
+    check_page_examples(include_str!("../../../../docs/build/streams.md")).await;
 }
 
 #[tokio::test]
 async fn the_page_about_topics_shows_what_happens() {
-    follow(include_str!("../../../../docs/build/topics.md")).await;
+    check_page_examples(include_str!("../../../../docs/build/topics.md")).await;
 }
 
 /// The minimum number of digits for a number to be treated as an ID.
@@ -57,7 +57,7 @@ fn parts(text: &str) -> impl Iterator<Item = &str> {
 
 /// Runs the examples on a documentation page and checks that the replies match the page. The actual
 /// IDs differ from those on the page, as the page itself notes, so they are translated.
-async fn follow(page: &str) {
+async fn check_page_examples(page: &str) {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     let mut examples = 0;
@@ -151,103 +151,106 @@ async fn sets_and_lists_answer_as_in_redis() {
 async fn a_message_is_leased_until_it_is_acknowledged_or_its_time_is_over() {
     let (cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
-    let id = wire.ask("Q.PUSH jobs hello").await;
+    let id = wire.query("Q.PUSH jobs hello").await;
     let id = id.strip_prefix(':').expect("an id").to_owned();
     let message =
         |receipt: &str, delivery: u32| format!("[[:{id} {receipt} \"hello\" :{delivery} []]]");
     let receipt = |delivery: u32| format!("\"{id}-{delivery}\"");
-    assert_eq!(wire.ask("Q.PEEK jobs").await, message("nil", 0));
-    assert_eq!(wire.ask("Q.TAKE jobs VISIBLE 1000").await, message(&receipt(1), 1));
-    assert_eq!(wire.ask("Q.TAKE jobs").await, "[]");
-    assert_eq!(wire.ask("Q.LEN jobs").await, r#"["ready" :0 "leased" :1 "delayed" :0 "dead" :0]"#);
-    cluster.clock.pass_ms(1_000);
-    assert_eq!(wire.ask("Q.TAKE jobs WAIT 10000").await, message(&receipt(2), 2));
+    assert_eq!(wire.query("Q.PEEK jobs").await, message("nil", 0));
+    assert_eq!(wire.query("Q.TAKE jobs VISIBLE 1000").await, message(&receipt(1), 1));
+    assert_eq!(wire.query("Q.TAKE jobs").await, "[]");
     assert_eq!(
-        wire.ask(&format!("Q.ACK jobs {id}-1")).await,
+        wire.query("Q.LEN jobs").await,
+        r#"["ready" :0 "leased" :1 "delayed" :0 "dead" :0]"#
+    );
+    cluster.clock.advance_ms(1_000);
+    assert_eq!(wire.query("Q.TAKE jobs WAIT 10000").await, message(&receipt(2), 2));
+    assert_eq!(
+        wire.query(&format!("Q.ACK jobs {id}-1")).await,
         ":0",
         "another consumer holds the lease"
     );
-    assert_eq!(wire.ask(&format!("Q.ACK jobs {id}-2")).await, ":1");
-    assert_eq!(wire.ask("TYPE jobs").await, "none");
+    assert_eq!(wire.query(&format!("Q.ACK jobs {id}-2")).await, ":1");
+    assert_eq!(wire.query("TYPE jobs").await, "none");
 }
 
 #[tokio::test]
 async fn a_queue_with_several_shards_is_like_any_other() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
-    wire.ask("Q.PUSH jobs first").await;
-    assert_eq!(wire.ask("Q.CONFIG jobs shards 4 max-deliveries 1").await, "OK");
+    wire.query("Q.PUSH jobs first").await;
+    assert_eq!(wire.query("Q.CONFIG jobs shards 4 max-deliveries 1").await, "OK");
 
     // A message's deduplication ID determines its shard.
     for word in 0..12 {
-        wire.ask(&format!("Q.PUSH jobs ID {word} VALUES {word}")).await;
-        wire.ask(&format!("Q.PUSH jobs ID {word} VALUES again")).await;
+        wire.query(&format!("Q.PUSH jobs ID {word} VALUES {word}")).await;
+        wire.query(&format!("Q.PUSH jobs ID {word} VALUES again")).await;
     }
     let lengths = |ready: u32, leased: u32, dead: u32| {
         format!(r#"["ready" :{ready} "leased" :{leased} "delayed" :0 "dead" :{dead}]"#)
     };
-    assert_eq!(wire.ask("Q.LEN jobs").await, lengths(13, 0, 0));
+    assert_eq!(wire.query("Q.LEN jobs").await, lengths(13, 0, 0));
     for shard in 1..4 {
-        let length = wire.ask(&format!("Q.LEN jobs[{shard}]")).await;
+        let length = wire.query(&format!("Q.LEN jobs[{shard}]")).await;
         assert_ne!(length, lengths(0, 0, 0), "each shard has some");
-        let settings = wire.ask(&format!("Q.CONFIG jobs[{shard}]")).await;
+        let settings = wire.query(&format!("Q.CONFIG jobs[{shard}]")).await;
         assert!(settings.starts_with(r#"["max-deliveries" :1"#), "{settings}");
     }
-    assert_eq!(wire.ask("Q.PEEK jobs COUNT 100").await.matches("nil").count(), 13);
+    assert_eq!(wire.query("Q.PEEK jobs COUNT 100").await.matches("nil").count(), 13);
 
     let mut receipts = Vec::new();
     for wait in [0, 10_000].into_iter().cycle().take(13) {
-        let taken = wire.ask(&format!("Q.TAKE jobs WAIT {wait}")).await;
+        let taken = wire.query(&format!("Q.TAKE jobs WAIT {wait}")).await;
         receipts.push(taken.split('"').nth(1).expect("a receipt").to_owned());
     }
-    assert_eq!(wire.ask("Q.TAKE jobs").await, "[]");
-    assert_eq!(wire.ask("Q.LEN jobs").await, lengths(0, 13, 0));
+    assert_eq!(wire.query("Q.TAKE jobs").await, "[]");
+    assert_eq!(wire.query("Q.LEN jobs").await, lengths(0, 13, 0));
 
     let (done, failed) = receipts.split_at(7);
-    assert_eq!(wire.ask(&format!("Q.ACK jobs {}", done.join(" "))).await, ":7");
-    assert_eq!(wire.ask(&format!("Q.ACK jobs {}", done.join(" "))).await, ":0");
+    assert_eq!(wire.query(&format!("Q.ACK jobs {}", done.join(" "))).await, ":7");
+    assert_eq!(wire.query(&format!("Q.ACK jobs {}", done.join(" "))).await, ":0");
     let back = format!("Q.NACK jobs REASON tired RECEIPTS {}", failed.join(" "));
-    assert_eq!(wire.ask(&back).await, ":6");
-    assert_eq!(wire.ask("Q.DEAD jobs COUNT 100").await.matches("tired").count(), 6);
-    assert_eq!(wire.ask("Q.REDRIVE jobs COUNT 4 REASON tired").await, ":4");
-    assert_eq!(wire.ask("Q.LEN jobs").await, lengths(4, 0, 2));
-    assert_eq!(wire.ask("Q.PURGE jobs").await, ":6");
+    assert_eq!(wire.query(&back).await, ":6");
+    assert_eq!(wire.query("Q.DEAD jobs COUNT 100").await.matches("tired").count(), 6);
+    assert_eq!(wire.query("Q.REDRIVE jobs COUNT 4 REASON tired").await, ":4");
+    assert_eq!(wire.query("Q.LEN jobs").await, lengths(4, 0, 2));
+    assert_eq!(wire.query("Q.PURGE jobs").await, ":6");
 
     let fewer = "-ERR a queue can get more shards but not fewer, because they may hold messages: \
                  empty and delete it with Q.DELETE first";
-    assert_eq!(wire.ask("Q.CONFIG jobs shards 2").await, fewer);
+    assert_eq!(wire.query("Q.CONFIG jobs shards 2").await, fewer);
     let tag = "-ERR a name with a { cannot have shards, because all would be in one partition: \
                use a name without it";
-    assert_eq!(wire.ask("Q.CONFIG {a}jobs shards 2").await, tag);
+    assert_eq!(wire.query("Q.CONFIG {a}jobs shards 2").await, tag);
     let whole = "-ERR a queue with several shards cannot expire or be replaced: remove it with \
                  Q.DELETE, or use PERSIST before you add shards";
-    assert_eq!(wire.ask("DEL jobs").await, whole);
-    assert_eq!(wire.ask("EXPIRE jobs 5").await, whole);
-    assert_eq!(wire.ask("SET jobs 5").await, whole);
-    assert_eq!(wire.ask("Q.DELETE jobs").await, ":1");
-    assert_eq!(wire.ask("Q.DELETE jobs").await, ":0");
-    assert_eq!(wire.ask("DBSIZE").await, ":0");
+    assert_eq!(wire.query("DEL jobs").await, whole);
+    assert_eq!(wire.query("EXPIRE jobs 5").await, whole);
+    assert_eq!(wire.query("SET jobs 5").await, whole);
+    assert_eq!(wire.query("Q.DELETE jobs").await, ":1");
+    assert_eq!(wire.query("Q.DELETE jobs").await, ":0");
+    assert_eq!(wire.query("DBSIZE").await, ":0");
 }
 
 #[tokio::test]
 async fn a_shard_that_is_away_holds_up_nobody() {
     let (cluster, port) = follower(Layout::MANY_GROUPS).await;
     let mut wire = Wire::connect(port.address).await;
-    wire.ask("Q.CONFIG jobs shards 4").await;
+    wire.query("Q.CONFIG jobs shards 4").await;
     // A take may happen to start at the only shard that answers, so a single round might never try
     // the other shards.
     for word in 0..8 {
-        wire.ask(&format!("Q.PUSH jobs ID {word} VALUES hello")).await;
+        wire.query(&format!("Q.PUSH jobs ID {word} VALUES hello")).await;
         let mut holder = "jobs";
         for shard in ["jobs[1]", "jobs[2]", "jobs[3]"] {
-            if wire.ask(&format!("Q.LEN {shard}")).await.starts_with(r#"["ready" :1 "#) {
+            if wire.query(&format!("Q.LEN {shard}")).await.starts_with(r#"["ready" :1 "#) {
                 holder = shard;
             }
         }
 
         let others = all_partitions().filter(|other| *other != partition(holder));
-        cluster.network.fail_requests(others, Answer::TryLater("it has no leader".into()));
-        let taken = wire.ask("Q.TAKE jobs WAIT 30000").await;
+        cluster.network.fail_requests(others, ForwardOutcome::TryLater("it has no leader".into()));
+        let taken = wire.query("Q.TAKE jobs WAIT 30000").await;
         assert!(taken.contains("hello"), "{taken}");
         cluster.network.heal();
     }
@@ -257,50 +260,50 @@ async fn a_shard_that_is_away_holds_up_nobody() {
 async fn a_message_is_found_though_other_shards_have_not_noticed_that_leases_are_over() {
     let (cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
-    wire.ask("Q.CONFIG jobs shards 4").await;
+    wire.query("Q.CONFIG jobs shards 4").await;
     for round in 0..20 {
         for word in 0..12 {
-            wire.ask(&format!("Q.PUSH jobs ID {round}.{word} VALUES a")).await;
+            wire.query(&format!("Q.PUSH jobs ID {round}.{word} VALUES a")).await;
         }
         for _ in 0..12 {
-            let taken = wire.ask("Q.TAKE jobs").await;
+            let taken = wire.query("Q.TAKE jobs").await;
             let receipt = taken.split('"').nth(1).expect("a receipt");
-            assert_eq!(wire.ask(&format!("Q.ACK jobs {receipt}")).await, ":1");
+            assert_eq!(wire.query(&format!("Q.ACK jobs {receipt}")).await, ":1");
         }
-        cluster.clock.pass_ms(31_000);
+        cluster.clock.advance_ms(31_000);
     }
-    wire.ask("Q.PUSH jobs ID alone VALUES a").await;
-    assert_ne!(wire.ask("Q.TAKE jobs").await, "[]");
-    assert_eq!(wire.ask("Q.TAKE jobs").await, "[]");
-    assert_eq!(wire.ask("Q.TAKE jobs COUNT 0 WAIT 5").await, "[]");
+    wire.query("Q.PUSH jobs ID alone VALUES a").await;
+    assert_ne!(wire.query("Q.TAKE jobs").await, "[]");
+    assert_eq!(wire.query("Q.TAKE jobs").await, "[]");
+    assert_eq!(wire.query("Q.TAKE jobs COUNT 0 WAIT 5").await, "[]");
 }
 
 #[tokio::test]
 async fn a_queue_that_expires_gets_no_shards() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
-    wire.ask("Q.PUSH jobs a").await;
-    wire.ask("EXPIRE jobs 600").await;
+    wire.query("Q.PUSH jobs a").await;
+    wire.query("EXPIRE jobs 600").await;
     let rejection = "-ERR a queue with several shards cannot expire or be replaced: remove it with \
         Q.DELETE, or use PERSIST before you add shards";
-    assert_eq!(wire.ask("Q.CONFIG jobs shards 8").await, rejection);
-    assert_eq!(wire.ask("DBSIZE").await, ":1", "none of the others is there");
-    wire.ask("PERSIST jobs").await;
-    assert_eq!(wire.ask("Q.CONFIG jobs shards 4").await, "OK");
+    assert_eq!(wire.query("Q.CONFIG jobs shards 8").await, rejection);
+    assert_eq!(wire.query("DBSIZE").await, ":1", "none of the others is there");
+    wire.query("PERSIST jobs").await;
+    assert_eq!(wire.query("Q.CONFIG jobs shards 4").await, "OK");
 }
 
 #[tokio::test]
 async fn a_sort_that_cannot_store_its_values_keeps_its_destination() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
-    assert_eq!(wire.ask("RPUSH ids 1").await, ":1");
-    assert_eq!(wire.ask("RPUSH out old older").await, ":2");
+    assert_eq!(wire.query("RPUSH ids 1").await, ":1");
+    assert_eq!(wire.query("RPUSH out old older").await, ":2");
     // This is the first bit beyond 16 MiB.
-    assert_eq!(wire.ask("SETBIT bitmap1 134217728 1").await, ":0");
+    assert_eq!(wire.query("SETBIT bitmap1 134217728 1").await, ":0");
 
     let rejection = "-ERR string exceeds maximum allowed size (16777216 bytes)";
-    assert_eq!(wire.ask("SORT ids GET bitmap* STORE out").await, rejection);
-    assert_eq!(wire.ask("LLEN out").await, ":2");
+    assert_eq!(wire.query("SORT ids GET bitmap* STORE out").await, rejection);
+    assert_eq!(wire.query("LLEN out").await, ":2");
 }
 
 #[tokio::test]
@@ -309,13 +312,13 @@ async fn a_small_sorted_set_is_scanned_in_one_page_and_in_its_order() {
     let mut wire = Wire::connect(port.address).await;
     let members: Vec<_> = (0..128).map(|number| format!("{number:060}")).collect();
     for (score, member) in members.iter().enumerate() {
-        wire.ask(&format!("ZADD ranks {score} {member}")).await;
+        wire.query(&format!("ZADD ranks {score} {member}")).await;
     }
 
-    let all = wire.ask("ZRANGE ranks 0 -1 WITHSCORES").await;
-    assert_eq!(wire.ask("ZSCAN ranks 0 COUNT 5").await, format!("[\"0\" {all}]"));
-    wire.ask("ZADD ranks 128 more").await;
-    assert!(!wire.ask("ZSCAN ranks 0 COUNT 5").await.starts_with("[\"0\" "));
+    let all = wire.query("ZRANGE ranks 0 -1 WITHSCORES").await;
+    assert_eq!(wire.query("ZSCAN ranks 0 COUNT 5").await, format!("[\"0\" {all}]"));
+    wire.query("ZADD ranks 128 more").await;
+    assert!(!wire.query("ZSCAN ranks 0 COUNT 5").await.starts_with("[\"0\" "));
 }
 
 /// Connects a client to each of two nodes. Neither port finds out about requests that are sent to
@@ -329,28 +332,28 @@ async fn two_ports() -> ([Wire; 2], [Port; 2]) {
 #[tokio::test]
 async fn settings_and_purges_reach_shards_that_a_port_has_not_heard_of() {
     let ([mut one, mut two], _ports) = two_ports().await;
-    two.ask("Q.LEN jobs").await;
-    one.ask("Q.CONFIG jobs shards 3").await;
+    two.query("Q.LEN jobs").await;
+    one.query("Q.CONFIG jobs shards 3").await;
     for word in 0..9 {
-        one.ask(&format!("Q.PUSH jobs ID {word} VALUES a")).await;
+        one.query(&format!("Q.PUSH jobs ID {word} VALUES a")).await;
     }
-    assert_eq!(two.ask("Q.CONFIG jobs max-length 7").await, "OK");
-    assert!(one.ask("Q.CONFIG jobs[2]").await.contains("\"max-length\" :7"));
-    assert_eq!(two.ask("Q.PURGE jobs").await, ":9");
+    assert_eq!(two.query("Q.CONFIG jobs max-length 7").await, "OK");
+    assert!(one.query("Q.CONFIG jobs[2]").await.contains("\"max-length\" :7"));
+    assert_eq!(two.query("Q.PURGE jobs").await, ":9");
 }
 
 #[tokio::test]
 async fn a_message_for_a_shard_that_was_deleted_begins_the_queue_anew() {
     let ([mut one, mut two], _ports) = two_ports().await;
-    one.ask("Q.CONFIG jobs shards 8").await;
+    one.query("Q.CONFIG jobs shards 8").await;
     // The second port learns that there are eight shards, and is not told when they are deleted.
-    two.ask("Q.LEN jobs").await;
-    one.ask("Q.DELETE jobs").await;
+    two.query("Q.LEN jobs").await;
+    one.query("Q.DELETE jobs").await;
     for word in 0..8 {
-        two.ask(&format!("Q.PUSH jobs ID {word} VALUES a")).await;
+        two.query(&format!("Q.PUSH jobs ID {word} VALUES a")).await;
     }
-    assert_eq!(one.ask("DBSIZE").await, ":1");
-    assert!(one.ask("Q.LEN jobs").await.contains("\"ready\" :8"));
+    assert_eq!(one.query("DBSIZE").await, ":1");
+    assert!(one.query("Q.LEN jobs").await.contains("\"ready\" :8"));
 }
 
 #[tokio::test]
@@ -380,10 +383,10 @@ async fn queues_understand_their_options_and_say_what_is_wrong() {
     )
     .await;
     let mut wire = Wire::connect(port.address).await;
-    wire.ask("Q.PUSH jobs PRIORITY 1 HEADER kind mail VALUES low").await;
-    wire.ask("Q.PUSH jobs PRIORITY 9 VALUES high").await;
-    assert_eq!(wire.ask("Q.PUSH jobs more").await, "-QUEUEFULL the queue is full");
-    let taken = wire.ask("Q.POP jobs COUNT 2").await;
+    wire.query("Q.PUSH jobs PRIORITY 1 HEADER kind mail VALUES low").await;
+    wire.query("Q.PUSH jobs PRIORITY 9 VALUES high").await;
+    assert_eq!(wire.query("Q.PUSH jobs more").await, "-QUEUEFULL the queue is full");
+    let taken = wire.query("Q.POP jobs COUNT 2").await;
     assert!(taken.contains(r#"nil "high" :1 []"#), "{taken}");
     assert!(taken.ends_with(r#"nil "low" :1 ["kind" "mail"]]]"#), "{taken}");
 }
@@ -392,11 +395,11 @@ async fn queues_understand_their_options_and_say_what_is_wrong() {
 async fn partly_refused_push_has_an_error_for_each_message_that_did_not_fit() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
-    assert_eq!(wire.ask("Q.CONFIG jobs max-length 1").await, "OK");
-    let pushed = wire.ask("Q.PUSH jobs VALUES one two").await;
+    assert_eq!(wire.query("Q.CONFIG jobs max-length 1").await, "OK");
+    let pushed = wire.query("Q.PUSH jobs VALUES one two").await;
     assert!(pushed.starts_with("[:"), "{pushed}");
     assert!(pushed.ends_with(" -QUEUEFULL the queue is full]"), "{pushed}");
-    assert_eq!(wire.ask("Q.PUSH jobs VALUES three").await, "-QUEUEFULL the queue is full");
+    assert_eq!(wire.query("Q.PUSH jobs VALUES three").await, "-QUEUEFULL the queue is full");
 }
 
 #[tokio::test]

@@ -11,7 +11,7 @@ async fn the_prefix_of_a_database_cannot_be_forged() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     let key = Database::new(1).unwrap().key(&"a".into());
-    let reply = wire.ask(&format!("MSET b 1 \"{}\" 1", key.escape_ascii())).await;
+    let reply = wire.query(&format!("MSET b 1 \"{}\" 1", key.escape_ascii())).await;
     assert!(reply.contains("reserved for numbered databases"), "{reply}");
 }
 
@@ -79,7 +79,7 @@ async fn a_database_that_shares_a_partition_is_emptied_in_several_steps() {
 async fn info_replies_while_partitions_do_not() {
     let (cluster, port) = follower(Layout::ONE_GROUP).await;
     cluster.network.hold_requests(all_partitions());
-    let info = Wire::connect(port.address).await.ask("INFO").await;
+    let info = Wire::connect(port.address).await.query("INFO").await;
     assert!(info.contains("used_memory:") && info.contains("# Keyspace"), "{info}");
     cluster.network.wait_for_held_request().await;
 }

@@ -6,7 +6,7 @@ use tokio::net::TcpStream;
 
 use super::ports::{follower, open, proxy, proxy_with, proxy_with_stall_timeout};
 use super::wire::{Wire, converse, encode, shown};
-use crate::test_cluster::{Answer, CLUSTER_ID, Layout, TestCluster, partition};
+use crate::test_cluster::{CLUSTER_ID, ForwardOutcome, Layout, TestCluster, partition};
 
 #[tokio::test]
 async fn mistakes_are_answered_in_the_words_of_redis() {
@@ -33,7 +33,7 @@ async fn mistakes_are_answered_in_the_words_of_redis() {
     .await;
     let mut wire = Wire::connect(port.address).await;
     assert_eq!(
-        wire.ask("NONSENSE a b").await,
+        wire.query("NONSENSE a b").await,
         "-ERR unknown command 'NONSENSE', with args beginning with: 'a' 'b' "
     );
     assert_eq!(port.stats.unknown_commands.get(), 1);
@@ -46,25 +46,25 @@ async fn errors_tell_what_happened_to_a_write() {
     let (cluster, port) = follower(Layout::ONE_GROUP).await;
     let mut wire = Wire::connect(port.address).await;
     for (answer, write, read) in [
-        (Answer::TryLater("too busy".into()), "-TRYAGAIN too busy", "-TRYAGAIN too busy"),
+        (ForwardOutcome::TryLater("too busy".into()), "-TRYAGAIN too busy", "-TRYAGAIN too busy"),
         (
-            Answer::Unknown("the connection broke".into()),
+            ForwardOutcome::Unknown("the connection broke".into()),
             "-UNKNOWNOUTCOME the write may or may not have been applied: the connection broke",
             "-TRYAGAIN the connection broke",
         ),
         (
-            Answer::NoSpace("the disk is nearly full".into()),
+            ForwardOutcome::NoSpace("the disk is nearly full".into()),
             "-OOM command not allowed: the disk is nearly full",
             "-OOM command not allowed: the disk is nearly full",
         ),
-        (Answer::Refused("too large".into()), "-ERR too large", "-ERR too large"),
+        (ForwardOutcome::Refused("too large".into()), "-ERR too large", "-ERR too large"),
     ] {
         cluster.network.fail_requests([partition("a")], answer);
-        assert_eq!(wire.ask("SET a 1").await, write);
-        assert_eq!(wire.ask("GET a").await, read);
+        assert_eq!(wire.query("SET a 1").await, write);
+        assert_eq!(wire.query("GET a").await, read);
     }
     cluster.network.heal();
-    assert_eq!(wire.ask("SET a 1").await, "OK");
+    assert_eq!(wire.query("SET a 1").await, "OK");
 }
 
 #[tokio::test]
@@ -72,7 +72,7 @@ async fn after_a_lost_reply_writes_have_an_unknown_outcome_and_the_reads_behind_
 {
     let (cluster, port) = follower(Layout::ONE_GROUP).await;
     let mut wire = Wire::connect(port.address).await;
-    assert_eq!(wire.ask("SET b 7").await, "OK");
+    assert_eq!(wire.query("SET b 7").await, "OK");
     // The reads are retried as a batch that starts with `b`, so the reply to that batch is not
     // lost.
     cluster.network.lose_replies([partition("a")]);
@@ -90,10 +90,10 @@ async fn after_a_lost_reply_writes_have_an_unknown_outcome_and_the_reads_behind_
 async fn a_command_of_several_partitions_fails_if_one_of_them_does() {
     let (cluster, port) = follower(Layout::MANY_GROUPS).await;
     let mut wire = Wire::connect(port.address).await;
-    cluster.network.fail_requests([partition("b")], Answer::TryLater("busy".into()));
-    assert_eq!(wire.ask("MGET a c").await, "[nil nil]");
+    cluster.network.fail_requests([partition("b")], ForwardOutcome::TryLater("busy".into()));
+    assert_eq!(wire.query("MGET a c").await, "[nil nil]");
     for request in ["MGET a b c", "EXISTS a b c", "DBSIZE", "SCAN 0"] {
-        assert_eq!(wire.ask(request).await, "-TRYAGAIN busy", "{request}");
+        assert_eq!(wire.query(request).await, "-TRYAGAIN busy", "{request}");
     }
 }
 
@@ -101,19 +101,19 @@ async fn a_command_of_several_partitions_fails_if_one_of_them_does() {
 async fn a_write_that_some_partitions_have_done_never_says_that_nothing_was_done() {
     let (cluster, port) = follower(Layout::MANY_GROUPS).await;
     let mut wire = Wire::connect(port.address).await;
-    cluster.network.fail_requests([partition("b")], Answer::TryLater("busy".into()));
-    assert_eq!(wire.ask("FLUSHALL").await, "-TRYAGAIN busy");
+    cluster.network.fail_requests([partition("b")], ForwardOutcome::TryLater("busy".into()));
+    assert_eq!(wire.query("FLUSHALL").await, "-TRYAGAIN busy");
     for request in ["DEL a b c", "UNLINK a b c"] {
-        let error = wire.ask(request).await;
+        let error = wire.query(request).await;
         assert!(error.starts_with("-UNKNOWNOUTCOME"), "{request}: {error}");
         assert!(error.contains("1 did not: busy"), "{request}: {error}");
     }
-    assert_eq!(wire.ask("MSET a 1 b 2 c 3").await, "-TRYAGAIN busy");
+    assert_eq!(wire.query("MSET a 1 b 2 c 3").await, "-TRYAGAIN busy");
 
     // If only one partition is involved, the outcome of the whole command is known.
-    assert_eq!(wire.ask("DEL {b}1 {b}2").await, "-TRYAGAIN busy");
+    assert_eq!(wire.query("DEL {b}1 {b}2").await, "-TRYAGAIN busy");
     cluster.network.heal();
-    assert_eq!(wire.ask("EXISTS a b c").await, ":0");
+    assert_eq!(wire.query("EXISTS a b c").await, ":0");
 }
 
 #[tokio::test]
@@ -199,7 +199,7 @@ async fn keys_and_values_beyond_their_limits_are_refused_without_a_proposal() {
 async fn one_client_too_many_is_told_so() {
     let (_cluster, port) = proxy_with(|options| options.connections_max = 1).await;
     let mut first = Wire::connect(port.address).await;
-    assert_eq!(first.ask("PING").await, "PONG");
+    assert_eq!(first.query("PING").await, "PONG");
     let mut second = Wire::connect(port.address).await;
     assert_eq!(shown(&second.reply().await.unwrap()), "-ERR max number of clients reached");
     assert_eq!(second.reply().await, None);
@@ -222,7 +222,7 @@ async fn one_client_too_many_is_told_so() {
 async fn a_client_that_takes_no_replies_is_disconnected() {
     let (port, memory) = proxy_with_stall_timeout().await;
     let mut wire = Wire::connect(port.address).await;
-    assert_eq!(wire.ask(&format!("SET a {}", "x".repeat(10_000))).await, "OK");
+    assert_eq!(wire.query(&format!("SET a {}", "x".repeat(10_000))).await, "OK");
     let mut stream: TcpStream = wire.stream;
     let flood = "GET a\r\n".repeat(1_000);
     // Keep sending without ever reading, until the server closes the connection.
@@ -238,7 +238,7 @@ async fn shutdown_answers_what_was_begun() {
     let (cluster, mut port) = follower(Layout::ONE_GROUP).await;
     cluster.network.hold_requests([partition("a")]);
     let mut idle = Wire::connect(port.address).await;
-    assert_eq!(idle.ask("PING").await, "PONG");
+    assert_eq!(idle.query("PING").await, "PONG");
     let mut wire = Wire::connect(port.address).await;
     wire.send("SET a 1\r\n").await;
     cluster.network.wait_for_held_request().await;

@@ -98,9 +98,9 @@ async fn lives_of_keys_end_when_they_should() {
         "#,
     )
     .await;
-    cluster.clock.pass_ms(1_500);
+    cluster.clock.advance_ms(1_500);
     converse(port.address, "EXISTS a b c => :2").await;
-    cluster.clock.pass_ms(1_000);
+    cluster.clock.advance_ms(1_000);
     converse(
         port.address,
         "
@@ -116,15 +116,15 @@ async fn commands_over_all_partitions_cover_them() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     let pairs: String = (0..200).map(|i| format!(" key:{i} {i}")).collect();
-    assert_eq!(wire.ask(&format!("MSET{pairs}")).await, "OK");
-    assert_eq!(wire.ask("DBSIZE").await, ":200");
-    assert_eq!(wire.ask("EXISTS key:1 key:2 key:2 other").await, ":3");
-    assert_eq!(wire.ask("DEL key:1 key:2 other").await, ":2");
-    assert_eq!(wire.ask("UNLINK key:3").await, ":1");
-    assert_eq!(wire.ask("TOUCH key:3 key:4").await, ":1");
-    assert_eq!(wire.ask("DBSIZE").await, ":197");
-    assert_eq!(wire.ask("FLUSHALL ASYNC").await, "OK");
-    assert_eq!(wire.ask("DBSIZE").await, ":0");
+    assert_eq!(wire.query(&format!("MSET{pairs}")).await, "OK");
+    assert_eq!(wire.query("DBSIZE").await, ":200");
+    assert_eq!(wire.query("EXISTS key:1 key:2 key:2 other").await, ":3");
+    assert_eq!(wire.query("DEL key:1 key:2 other").await, ":2");
+    assert_eq!(wire.query("UNLINK key:3").await, ":1");
+    assert_eq!(wire.query("TOUCH key:3 key:4").await, ":1");
+    assert_eq!(wire.query("DBSIZE").await, ":197");
+    assert_eq!(wire.query("FLUSHALL ASYNC").await, "OK");
+    assert_eq!(wire.query("DBSIZE").await, ":0");
 }
 
 async fn scan(wire: &mut Wire, options: &str) -> (Vec<String>, usize) {
@@ -149,7 +149,7 @@ async fn scan_meets_every_key_once_when_nothing_changes() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     let pairs: String = (0..1000).map(|i| format!(" key:{i} {i}")).collect();
-    wire.ask(&format!("MSET{pairs}")).await;
+    wire.query(&format!("MSET{pairs}")).await;
     for options in ["", " COUNT 1", " COUNT 100", " COUNT 1000000", " TYPE string"] {
         let (found, calls) = scan(&mut wire, options).await;
         assert_eq!(found.len(), 1000, "{options}");
@@ -159,14 +159,14 @@ async fn scan_meets_every_key_once_when_nothing_changes() {
     assert_eq!(scan(&mut wire, " MATCH key:77*").await.0.len(), 11);
     assert_eq!(scan(&mut wire, " TYPE list").await.0.len(), 0);
     assert_eq!(scan(&mut wire, " TYPE other").await, (vec![], 1));
-    assert_eq!(wire.ask("SCAN 99999999999999999").await, "[\"0\" []]");
+    assert_eq!(wire.query("SCAN 99999999999999999").await, "[\"0\" []]");
 }
 
 #[tokio::test]
 async fn scan_of_few_keys_needs_one_call() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
-    wire.ask("MSET a 1 b 2 c 3").await;
+    wire.query("MSET a 1 b 2 c 3").await;
     let (found, calls) = scan(&mut wire, "").await;
     assert_eq!((found.len(), calls), (3, 1));
 }

@@ -35,12 +35,12 @@ async fn request_for_which_there_is_no_memory_is_told_to_try_later() {
     let rejection = shown(&wire.reply().await.unwrap());
     assert!(rejection.starts_with("-TRYAGAIN ") && rejection.ends_with("try later"), "{rejection}");
     assert_eq!(shown(&wire.reply().await.unwrap()), "\"1\"", "what follows is served");
-    assert_eq!(wire.ask("EXISTS a").await, ":0");
+    assert_eq!(wire.query("EXISTS a").await, ":0");
 
     drop(others);
     wire.send(request).await;
     assert_eq!(shown(&wire.reply().await.unwrap()), "OK");
-    assert_eq!(wire.ask("STRLEN a").await, ":1048576");
+    assert_eq!(wire.query("STRLEN a").await, ":1048576");
     wait_for_reserved(&memory, 0).await;
 }
 
@@ -51,16 +51,16 @@ async fn request_for_which_there_is_no_memory_aborts_its_transaction() {
     let others = memory.reservation();
     others.try_resize(MEMORY_BYTES).expect("no other client holds any memory");
     let mut wire = Wire::connect(port.address).await;
-    assert_eq!(wire.ask("MULTI").await, "OK");
-    assert_eq!(wire.ask("SET b 1").await, "QUEUED");
+    assert_eq!(wire.query("MULTI").await, "OK");
+    assert_eq!(wire.query("SET b 1").await, "QUEUED");
     wire.send(format!("{BEGINNING}{}\r\n", "x".repeat(1 << 20))).await;
     let rejection = shown(&wire.reply().await.unwrap());
     assert!(rejection.starts_with("-TRYAGAIN "), "{rejection}");
 
     drop(others);
-    let aborted = wire.ask("EXEC").await;
+    let aborted = wire.query("EXEC").await;
     assert!(aborted.starts_with("-EXECABORT "), "{aborted}");
-    assert_eq!(wire.ask("EXISTS b").await, ":0");
+    assert_eq!(wire.query("EXISTS b").await, ":0");
 }
 
 #[tokio::test]
@@ -79,7 +79,7 @@ async fn pipeline_of_writes_stops_when_their_replies_have_taken_all_memory() {
     let values = replies.iter().take_while(|reply| matches!(reply, Value::Bulk(_))).count();
     assert!((3..=5).contains(&values), "{values}");
     assert!(replies[values..].iter().all(|reply| shown(reply).starts_with("-TRYAGAIN ")));
-    assert_eq!(wire.ask("EXISTS b").await, ":0");
+    assert_eq!(wire.query("EXISTS b").await, ":0");
 }
 
 #[tokio::test]

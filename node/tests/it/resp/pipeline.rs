@@ -27,7 +27,7 @@ async fn replies_keep_the_order_of_requests_when_groups_do_not() {
     // The write to `b` takes effect while the write to `a` is held back.
     cluster.network.wait_for_held_request().await;
     let mut other = Wire::connect(port.address).await;
-    wait_until(async || other.ask("GET b").await == "\"2\"").await;
+    wait_until(async || other.query("GET b").await == "\"2\"").await;
     cluster.network.heal();
     for expected in ["OK", "OK", "\"2\"", "PONG", "\"1\""] {
         assert_eq!(shown(&wire.reply().await.unwrap()), expected);
@@ -49,13 +49,13 @@ async fn leader_with_a_lease_reads_at_once_unless_a_write_comes_first() {
     let cluster = TestCluster::start(Layout::ONE_GROUP).await;
     let port = open(&cluster, 1, Mode::Proxy).await;
     let mut wire = Wire::connect(port.address).await;
-    assert_eq!(wire.ask("SET a 1").await, "OK");
-    assert_eq!(wire.ask("SET b 2").await, "OK");
+    assert_eq!(wire.query("SET a 1").await, "OK");
+    assert_eq!(wire.query("SET b 2").await, "OK");
     cluster.wait_for_lease(1, A).await;
 
     // Cut the leader off from its followers, so that it can only answer from its local state.
     cluster.network.hold_messages_to(1);
-    assert_eq!(wire.ask("GET a").await, "\"1\"");
+    assert_eq!(wire.query("GET a").await, "\"1\"");
     wire.send("GET a\r\nINCR a\r\nGET a\r\nGET b\r\nSTRLEN b\r\n").await;
     cluster.network.heal();
     for expected in ["\"1\"", ":2", "\"2\"", "\"2\"", ":1"] {
@@ -114,7 +114,7 @@ async fn pipeline_through_a_follower_is_one_forwarded_request() {
 async fn full_disk_refuses_only_the_growing_commands_of_a_pipeline() {
     let (cluster, second) = follower(Layout::ONE_GROUP).await;
     let first = open(&cluster, 1, Mode::Proxy).await;
-    assert_eq!(Wire::connect(first.address).await.ask("MSET a 0 b 0").await, "OK");
+    assert_eq!(Wire::connect(first.address).await.query("MSET a 0 b 0").await, "OK");
     cluster.node(1).cluster_view.set_own_disk(FULL_DISK);
 
     for (port, key) in [(&first, A), (&second, B)] {
@@ -138,7 +138,7 @@ async fn del_does_not_join_an_mset_over_several_groups_that_a_full_disk_refuses(
     let mut wire = Wire::connect(port.address).await;
     // Only the last key is in the Raft group that node 2 leads.
     let [first, second, near, far] = [0, 1, 2, 4].map(key_in);
-    assert_eq!(wire.ask(&format!("MSET {first} 0 {second} 0")).await, "OK");
+    assert_eq!(wire.query(&format!("MSET {first} 0 {second} 0")).await, "OK");
     cluster.node(1).cluster_view.set_own_disk(FULL_DISK);
 
     let script = format!(
@@ -183,7 +183,7 @@ async fn a_long_pipeline_is_answered_whole() {
 
     let writing = sending.await.unwrap();
     wire = Wire::connect(port.address).await;
-    assert_eq!(wire.ask("DBSIZE").await, ":5000");
+    assert_eq!(wire.query("DBSIZE").await, ":5000");
     drop(writing);
 }
 
@@ -193,7 +193,7 @@ async fn entries_of_a_burst(memory: Arc<ClientMemory>) -> u64 {
     let entries = &cluster.node(1).metrics.entries_committed;
     let before = entries.get();
     let mut wire = Wire::connect(port.address).await;
-    wire.ask("PING").await;
+    wire.query("PING").await;
     let idle_bytes = memory.reserved_bytes();
 
     wire.send(format!("SET a {}\r\n", "v".repeat(1_000)).repeat(60)).await;
@@ -201,7 +201,7 @@ async fn entries_of_a_burst(memory: Arc<ClientMemory>) -> u64 {
         assert_eq!(wire.reply().await, Some(flin_resp::Value::OK));
     }
 
-    wire.ask("PING").await;
+    wire.query("PING").await;
     assert_eq!(memory.reserved_bytes(), idle_bytes);
     entries.get() - before
 }
@@ -226,7 +226,7 @@ async fn buffer_of_a_long_pipeline_is_counted_until_its_last_request_is_complete
         wire.reply().await.unwrap();
     }
     let waiting_bytes = memory.reserved_bytes();
-    assert_eq!(wire.ask("$1\r\na").await, ":1");
+    assert_eq!(wire.query("$1\r\na").await, ":1");
     assert!(waiting_bytes - memory.reserved_bytes() > 40_000);
 }
 

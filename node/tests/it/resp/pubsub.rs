@@ -30,9 +30,9 @@ async fn subscriber_is_restricted_in_resp2_until_it_has_left() {
 async fn messages_of_pipelines_transactions_and_scripts_keep_their_order() {
     let (_cluster, port) = proxy().await;
     let mut subscriber = Wire::connect(port.address).await;
-    subscriber.ask("HELLO 3").await;
-    subscriber.ask("PSUBSCRIBE a*").await;
-    assert_eq!(subscriber.ask("PUBSUB NUMPAT").await, ":1");
+    subscriber.query("HELLO 3").await;
+    subscriber.query("PSUBSCRIBE a*").await;
+    assert_eq!(subscriber.query("PUBSUB NUMPAT").await, ":1");
     let mut publisher = Wire::connect(port.address).await;
     publisher.send("SPUBLISH a 0\r\nPUBLISH a 1\r\nMULTI\r\nPUBLISH a 2\r\nEXEC\r\n").await;
     publisher
@@ -48,7 +48,7 @@ async fn message_waits_for_the_write_before_it() {
     let (cluster, port) = follower(Layout::ONE_GROUP).await;
     cluster.network.hold_requests([partition("k")]);
     let mut subscriber = Wire::connect(port.address).await;
-    subscriber.ask("SUBSCRIBE a").await;
+    subscriber.query("SUBSCRIBE a").await;
     let mut publisher = Wire::connect(port.address).await;
     publisher.send("SET k v\r\nPUBLISH a late\r\n").await;
     cluster.network.wait_for_held_request().await;
@@ -62,12 +62,12 @@ async fn message_waits_for_the_write_before_it() {
 async fn subscriber_that_does_not_read_is_disconnected() {
     let (_cluster, port) = proxy().await;
     let mut subscriber = Wire::connect(port.address).await;
-    subscriber.ask("SUBSCRIBE a").await;
+    subscriber.query("SUBSCRIBE a").await;
     let mut publisher = Wire::connect(port.address).await;
     let request = format!("*3\r\n$7\r\nPUBLISH\r\n$1\r\na\r\n$1048576\r\n{}", "x".repeat(1 << 20));
     for _ in 0..100 {
-        assert!(publisher.ask(&request).await.starts_with(':'));
+        assert!(publisher.query(&request).await.starts_with(':'));
     }
     while subscriber.reply().await.is_some() {}
-    assert_eq!(publisher.ask("PUBLISH a x").await, ":0");
+    assert_eq!(publisher.query("PUBLISH a x").await, ":0");
 }

@@ -43,25 +43,25 @@ async fn wait_until_fresh(cluster: &TestCluster) {
 async fn follower_answers_after_readonly_and_says_moved_again_after_readwrite() {
     let (cluster, _ports, mut wire) = follower_of_a(Mode::Redirect).await;
     let moved = format!("-MOVED {} node-1.example:6384", slot_of(b"a"));
-    assert_eq!(wire.ask("GET a").await, moved);
-    assert_eq!(wire.ask("READONLY").await, "OK");
-    assert_eq!(wire.ask("GET a").await, "\"1\"");
-    assert_eq!(wire.ask("MGET a {a}b").await, "[\"1\" nil]");
-    assert_eq!(wire.ask("EXISTS a").await, ":1");
-    assert_eq!(wire.ask("SET a 2").await, moved, "only leaders write");
-    assert_eq!(wire.ask("GET a").await, "\"1\"");
+    assert_eq!(wire.query("GET a").await, moved);
+    assert_eq!(wire.query("READONLY").await, "OK");
+    assert_eq!(wire.query("GET a").await, "\"1\"");
+    assert_eq!(wire.query("MGET a {a}b").await, "[\"1\" nil]");
+    assert_eq!(wire.query("EXISTS a").await, ":1");
+    assert_eq!(wire.query("SET a 2").await, moved, "only leaders write");
+    assert_eq!(wire.query("GET a").await, "\"1\"");
 
     cluster.network.hold_messages_to(2);
     cluster.clock.suspend_for(2 * STALENESS_MAX);
-    assert_eq!(wire.ask("GET a").await, moved, "the replica may be too old");
+    assert_eq!(wire.query("GET a").await, moved, "the replica may be too old");
 
     cluster.network.heal();
     wait_until_fresh(&cluster).await;
     for end in ["READWRITE", "RESET"] {
-        wire.ask("READONLY").await;
-        assert_eq!(wire.ask("GET a").await, "\"1\"");
-        wire.ask(end).await;
-        assert_eq!(wire.ask("GET a").await, moved, "{end}");
+        wire.query("READONLY").await;
+        assert_eq!(wire.query("GET a").await, "\"1\"");
+        wire.query(end).await;
+        assert_eq!(wire.query("GET a").await, moved, "{end}");
     }
 }
 
@@ -71,9 +71,9 @@ async fn connection_to_the_proxy_sees_its_own_writes_after_readonly() {
     // Keep the replica at the value 1, so that each reply shows which node answered.
     cluster.network.hold_messages_to(2);
     converse(leader.address, "SET a 2 => OK").await;
-    assert_eq!(wire.ask("GET a").await, "\"2\"", "nobody has asked for the replica");
-    wire.ask("READONLY").await;
-    assert_eq!(wire.ask("GET a").await, "\"1\"");
+    assert_eq!(wire.query("GET a").await, "\"2\"", "nobody has asked for the replica");
+    wire.query("READONLY").await;
+    assert_eq!(wire.query("GET a").await, "\"1\"");
 
     wire.send("INCR a\r\nGET a\r\n").await;
     for expected in [":3", "\"3\""] {
@@ -81,10 +81,10 @@ async fn connection_to_the_proxy_sees_its_own_writes_after_readonly() {
     }
 
     let mut other = Wire::connect(follower.address).await;
-    other.ask("READONLY").await;
-    assert_eq!(other.ask("GET a").await, "\"1\"", "this connection has written nothing");
+    other.query("READONLY").await;
+    assert_eq!(other.query("GET a").await, "\"1\"", "this connection has written nothing");
     cluster.clock.suspend_for(2 * STALENESS_MAX);
-    assert_eq!(other.ask("GET a").await, "\"3\"", "the leader answers where no replica can");
+    assert_eq!(other.query("GET a").await, "\"3\"", "the leader answers where no replica can");
 }
 
 #[tokio::test]
@@ -96,25 +96,25 @@ async fn topology_shows_replicas_to_those_who_read_from_them() {
     let node = |id: u64| format!("[\"node-{id}.example\" :6384 \"{id:040x}\" []]");
     let [one, two, three] = [1, 2, 3].map(node);
     let plain = format!("[[:0 :8191 {one}] [:8192 :16383 {two}]]");
-    assert_eq!(wire.ask("CLUSTER SLOTS").await, plain);
-    assert!(!wire.ask("CLUSTER SHARDS").await.contains("replica\""));
+    assert_eq!(wire.query("CLUSTER SLOTS").await, plain);
+    assert!(!wire.query("CLUSTER SHARDS").await.contains("replica\""));
 
-    wire.ask("READONLY").await;
+    wire.query("READONLY").await;
     // Each leader is first listed alone, so that a client that assigns a node's role on first
     // mention recognizes both leaders.
     let shown = format!(
         "[[:0 :0 {one}] [:8192 :8192 {two}] [:1 :8191 {one} {two} {three}] [:8193 :16383 {two} \
          {one} {three}]]"
     );
-    assert_eq!(wire.ask("CLUSTER SLOTS").await, shown);
-    let shards = wire.ask("CLUSTER SHARDS").await;
+    assert_eq!(wire.query("CLUSTER SLOTS").await, shown);
+    let shards = wire.query("CLUSTER SHARDS").await;
     assert_eq!(shards.matches("\"master\"").count(), 4, "{shards}");
     assert_eq!(shards.matches("\"replica\"").count(), 4, "{shards}");
 
-    wire.ask("READWRITE").await;
-    assert_eq!(wire.ask("CLUSTER SLOTS").await, plain);
+    wire.query("READWRITE").await;
+    assert_eq!(wire.query("CLUSTER SLOTS").await, plain);
     let port = open(&cluster, 1, Mode::Redirect).await;
-    assert_eq!(Wire::connect(port.address).await.ask("CLUSTER SLOTS").await, shown);
+    assert_eq!(Wire::connect(port.address).await.query("CLUSTER SLOTS").await, shown);
 }
 
 #[tokio::test]

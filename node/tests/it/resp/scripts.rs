@@ -31,30 +31,30 @@ fn load_library(body: &str) -> String {
     )
 }
 
-async fn ask_until(wire: &mut Wire, request: &str, expected: &str) {
-    let asking = async { while !wire.ask(request).await.contains(expected) {} };
+async fn query_until(wire: &mut Wire, request: &str, expected: &str) {
+    let asking = async { while !wire.query(request).await.contains(expected) {} };
     tokio::time::timeout(TIMEOUT, asking).await.expect(expected);
 }
 
 #[tokio::test]
 async fn every_node_knows_a_script_until_it_is_flushed() {
     let (_ports, mut one, mut other) = two_nodes().await;
-    assert_eq!(other.ask(&evalsha("return 1")).await, NOSCRIPT);
-    assert_eq!(one.ask("EVAL 'return 1' 0").await, ":1");
-    assert_eq!(other.ask(&evalsha("return 1")).await, ":1");
-    assert_eq!(one.ask("SCRIPT FLUSH").await, "OK");
-    ask_until(&mut other, &evalsha("return 1"), NOSCRIPT).await;
+    assert_eq!(other.query(&evalsha("return 1")).await, NOSCRIPT);
+    assert_eq!(one.query("EVAL 'return 1' 0").await, ":1");
+    assert_eq!(other.query(&evalsha("return 1")).await, ":1");
+    assert_eq!(one.query("SCRIPT FLUSH").await, "OK");
+    query_until(&mut other, &evalsha("return 1"), NOSCRIPT).await;
 }
 
 #[tokio::test]
 async fn every_node_sees_changes_of_libraries_at_once() {
     let (_ports, mut one, mut other) = two_nodes().await;
     for version in 1..=3 {
-        one.ask(&load_library(&format!("return {version}"))).await;
-        assert_eq!(other.ask("FCALL f 0").await, format!(":{version}"));
+        one.query(&load_library(&format!("return {version}"))).await;
+        assert_eq!(other.query("FCALL f 0").await, format!(":{version}"));
     }
-    one.ask("FUNCTION DELETE lib").await;
-    assert_eq!(other.ask("FCALL f 0").await, "-ERR Function not found");
+    one.query("FUNCTION DELETE lib").await;
+    assert_eq!(other.query("FCALL f 0").await, "-ERR Function not found");
 }
 
 #[tokio::test]
@@ -62,11 +62,11 @@ async fn a_call_with_one_key_writes_to_one_partition() {
     const SCRIPT: &str = "return redis.call('incr', KEYS[1])";
     let (cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
-    wire.ask(&format!(r#"SCRIPT LOAD "{SCRIPT}""#)).await;
+    wire.query(&format!(r#"SCRIPT LOAD "{SCRIPT}""#)).await;
     cluster.node(1).services.transactions().idle().await;
     for key in ["a", "b", "c"] {
         let before = cluster.applied_indexes().await;
-        assert_eq!(wire.ask(&format!(r#"EVAL "{SCRIPT}" 1 {key}"#)).await, ":1");
+        assert_eq!(wire.query(&format!(r#"EVAL "{SCRIPT}" 1 {key}"#)).await, ":1");
         let after = cluster.applied_indexes().await;
         let written =
             all_partitions().filter(|id| before[usize::from(id.0)] != after[usize::from(id.0)]);
@@ -101,15 +101,15 @@ const REMOVE_JOBS: &str = "for _ = 1, 1e7 do end local sum = 0 for n = 1, 4000 d
 async fn runs_to_remove_jobs(cluster: &TestCluster, port: &Port) -> u64 {
     let mut wire = Wire::connect(port.address).await;
     let add = "for n = 1, 4000 do redis.call('SET', KEYS[1] .. n, n) end";
-    assert_eq!(wire.ask(&format!(r#"EVAL "{add}" 1 job:"#)).await, "nil");
+    assert_eq!(wire.query(&format!(r#"EVAL "{add}" 1 job:"#)).await, "nil");
     cluster.node(1).services.transactions().idle().await;
 
     let runs = || cluster.node(1).transaction_runs();
     let before = runs();
-    assert_eq!(wire.ask(&format!(r#"EVAL "{REMOVE_JOBS} return sum" 1 job:"#)).await, ":4000");
+    assert_eq!(wire.query(&format!(r#"EVAL "{REMOVE_JOBS} return sum" 1 job:"#)).await, ":4000");
     let runs = runs() - before;
 
-    assert_eq!(wire.ask("DBSIZE").await, ":0");
+    assert_eq!(wire.query("DBSIZE").await, ":0");
     runs
 }
 
@@ -132,34 +132,34 @@ async fn script_that_writes_very_many_keys_of_several_groups_ends_in_a_workspace
 async fn script_that_fails_as_a_bulk_script_backs_off_and_writes_nothing() {
     let (cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
-    assert_eq!(wire.ask("SET job:1 1").await, "OK");
+    assert_eq!(wire.query("SET job:1 1").await, "OK");
 
     let request = format!(r#"EVAL "{REMOVE_JOBS} pcall(string.rep, 'x', 1e10)" 1 job:"#);
     let exceeded = "-ERR Script exceeded the memory limit of 128 MiB; nothing was written";
     let mut runs = Vec::new();
     for _ in 0..4 {
         let before = cluster.node(1).transaction_runs();
-        assert_eq!(wire.ask(&request).await, exceeded);
+        assert_eq!(wire.query(&request).await, exceeded);
         runs.push(cluster.node(1).transaction_runs() - before);
     }
 
     // Each call runs in the executor, in a batch, alone, as a bulk script, and once more to produce
     // its error. After two consecutive failures, one call skips both attempts in the executor.
     assert_eq!(runs, [5, 5, 3, 5]);
-    assert_eq!(wire.ask("EXISTS job:1").await, ":1");
+    assert_eq!(wire.query("EXISTS job:1").await, ":1");
 }
 
 #[tokio::test]
 async fn new_scripts_evict_the_oldest_that_was_not_loaded() {
     let (_ports, mut one, mut other) = two_nodes().await;
-    one.ask("EVAL 'return 0' 0").await;
-    one.ask("SCRIPT LOAD 'return 0'").await;
+    one.query("EVAL 'return 0' 0").await;
+    one.query("SCRIPT LOAD 'return 0'").await;
     for number in 1..=501 {
-        one.ask(&format!("EVAL 'return {number}' 0")).await;
+        one.query(&format!("EVAL 'return {number}' 0")).await;
     }
-    assert_eq!(other.ask(&evalsha("return 0")).await, ":0");
-    assert_eq!(other.ask(&evalsha("return 1")).await, NOSCRIPT);
-    assert_eq!(other.ask(&evalsha("return 2")).await, ":2");
+    assert_eq!(other.query(&evalsha("return 0")).await, ":0");
+    assert_eq!(other.query(&evalsha("return 1")).await, NOSCRIPT);
+    assert_eq!(other.query(&evalsha("return 2")).await, ":2");
 }
 
 #[tokio::test]
@@ -181,35 +181,35 @@ async fn an_endless_function_holds_up_nobody_and_can_be_killed() {
     let (_cluster, port) = proxy().await;
     let mut busy = Wire::connect(port.address).await;
     let mut other = Wire::connect(port.address).await;
-    busy.ask(&load_library("redis.call('set', 'a', 9) while true do end")).await;
+    busy.query(&load_library("redis.call('set', 'a', 9) while true do end")).await;
     busy.send("FCALL f 0\r\n").await;
-    ask_until(&mut other, "FUNCTION STATS", "duration_ms").await;
-    assert_eq!(other.ask(r#"EVAL "return redis.call('incr', 'a')" 0"#).await, ":1");
-    assert!(other.ask("SCRIPT KILL").await.starts_with("-NOTBUSY"));
-    assert_eq!(other.ask("FUNCTION KILL").await, "OK");
+    query_until(&mut other, "FUNCTION STATS", "duration_ms").await;
+    assert_eq!(other.query(r#"EVAL "return redis.call('incr', 'a')" 0"#).await, ":1");
+    assert!(other.query("SCRIPT KILL").await.starts_with("-NOTBUSY"));
+    assert_eq!(other.query("FUNCTION KILL").await, "OK");
     assert_eq!(
         busy.reply().await,
         Some(Value::error("ERR Script killed by user with SCRIPT KILL..."))
     );
-    assert_eq!(other.ask("GET a").await, r#""1""#);
+    assert_eq!(other.query("GET a").await, r#""1""#);
 }
 
 #[tokio::test]
 async fn a_dump_restores_libraries() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
-    wire.ask(&load_library("return 1")).await;
+    wire.query(&load_library("return 1")).await;
     wire.send("FUNCTION DUMP\r\n").await;
     let Some(Value::Bulk(dump)) = wire.reply().await else { panic!("a dump is a string") };
     let restore = format!(r#"FUNCTION RESTORE "{}""#, dump.escape_ascii());
-    assert_eq!(wire.ask(&restore).await, "-ERR Library lib already exists");
+    assert_eq!(wire.query(&restore).await, "-ERR Library lib already exists");
     assert_eq!(
-        wire.ask(&restore.replace("return 1", "return 3")).await,
+        wire.query(&restore.replace("return 1", "return 3")).await,
         "-ERR DUMP payload version or checksum are wrong"
     );
     for policy in ["REPLACE", "FLUSH"] {
-        wire.ask(&load_library("return 2")).await;
-        assert_eq!(wire.ask(&format!("{restore} {policy}")).await, "OK");
-        assert_eq!(wire.ask("FCALL f 0").await, ":1");
+        wire.query(&load_library("return 2")).await;
+        assert_eq!(wire.query(&format!("{restore} {policy}")).await, "OK");
+        assert_eq!(wire.query("FCALL f 0").await, ":1");
     }
 }

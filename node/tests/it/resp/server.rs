@@ -24,10 +24,10 @@ async fn each_read_is_one_hit_or_miss() {
         ),
     ] {
         for request in requests.split(';') {
-            wire.ask(request).await;
+            wire.query(request).await;
         }
         (hits, misses) = (hits + new_hits, misses + new_misses);
-        let info = wire.ask("INFO stats").await;
+        let info = wire.query("INFO stats").await;
         assert!(
             info.contains(&format!(r"hits:{hits}\r\nkeyspace_misses:{misses}\r")),
             "{requests}: {info}"
@@ -39,14 +39,14 @@ async fn each_read_is_one_hit_or_miss() {
 async fn codes_of_errors_are_counted_up_to_a_limit() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
-    wire.ask("NONSENSE").await;
+    wire.query("NONSENSE").await;
     for letter in 'A'..='Z' {
         for length in 1..=5 {
             let code = letter.to_string().repeat(length);
-            wire.ask(&format!("EVAL \"return redis.error_reply(ARGV[1])\" 0 \"{code} x\"")).await;
+            wire.query(&format!("EVAL \"return redis.error_reply(ARGV[1])\" 0 \"{code} x\"")).await;
         }
     }
-    let info = wire.ask("INFO errorstats").await;
+    let info = wire.query("INFO errorstats").await;
     assert_eq!(info.matches("errorstat_").count(), 128);
     assert!(info.contains(r"errorstat_ERR:count=4\r"), "{info}");
 }
@@ -87,7 +87,7 @@ async fn harmless_commands_are_answered() {
         ("EVAL \"local t = os.clock() for n = 1, 1e5 do end return os.clock() > t\" 0", ":1"),
         ("EVAL \"local n = 0 for _ in pairs(os) do n = n + 1 end return n\" 0", ":1"),
     ] {
-        let reply = wire.ask(request).await;
+        let reply = wire.query(request).await;
         assert!(reply.starts_with(beginning), "{request}: {reply}");
     }
 }

@@ -33,12 +33,12 @@ async fn nothing_is_done_before_authentication() {
     assert_eq!(port.stats.wrong_passwords.get(), 2);
 
     let mut wire = Wire::connect(port.address).await;
-    assert!(wire.ask("HELLO 3").await.starts_with("-NOAUTH HELLO must be called"));
-    assert!(wire.ask("HELLO 3 AUTH default wrong").await.starts_with("-WRONGPASS"));
-    let greeting = wire.ask("HELLO 3 AUTH default secret SETNAME me").await;
+    assert!(wire.query("HELLO 3").await.starts_with("-NOAUTH HELLO must be called"));
+    assert!(wire.query("HELLO 3 AUTH default wrong").await.starts_with("-WRONGPASS"));
+    let greeting = wire.query("HELLO 3 AUTH default secret SETNAME me").await;
     assert!(greeting.starts_with("{\"server\": \"flin\""), "{greeting}");
     assert!(greeting.contains("\"proto\": :3"), "{greeting}");
-    assert_eq!(wire.ask("CLIENT GETNAME").await, "\"me\"");
+    assert_eq!(wire.query("CLIENT GETNAME").await, "\"me\"");
 }
 
 #[tokio::test]
@@ -46,7 +46,7 @@ async fn an_unauthenticated_client_may_not_send_much() {
     let (_cluster, port) = proxy_with(|options| options.auth = password("secret")).await;
     let mut wire = Wire::connect(port.address).await;
     assert_eq!(
-        wire.ask("*2\r\n$4\r\nAUTH\r\n$1000000").await,
+        wire.query("*2\r\n$4\r\nAUTH\r\n$1000000").await,
         "-ERR Protocol error: request too big: it exceeds max_bulk_bytes (16384)"
     );
     assert_eq!(wire.reply().await, None);
@@ -55,7 +55,7 @@ async fn an_unauthenticated_client_may_not_send_much() {
     let mut wire = Wire::connect(port.address).await;
     let value = "x".repeat(100_000);
     wire.send(format!("AUTH secret\r\n*3\r\n$3\r\nSET\r\n$1\r\na\r\n$100000\r\n{value}\r\n")).await;
-    assert_eq!(wire.ask("STRLEN a").await, "OK");
+    assert_eq!(wire.query("STRLEN a").await, "OK");
     assert_eq!(super::wire::shown(&wire.reply().await.unwrap()), "OK");
     assert_eq!(super::wire::shown(&wire.reply().await.unwrap()), ":100000");
 }
@@ -65,12 +65,12 @@ async fn a_password_that_nobody_asked_for_is_explained() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     assert!(
-        wire.ask("AUTH x").await.starts_with("-ERR AUTH <password> called without any password")
+        wire.query("AUTH x").await.starts_with("-ERR AUTH <password> called without any password")
     );
-    assert_eq!(wire.ask("AUTH default x").await, "OK");
-    assert!(wire.ask("HELLO 4").await.starts_with("-NOPROTO"));
-    assert!(wire.ask("HELLO x").await.starts_with("-ERR Protocol version is not an integer"));
-    assert!(wire.ask("HELLO 2 FROB").await.starts_with("-ERR Syntax error in HELLO"));
+    assert_eq!(wire.query("AUTH default x").await, "OK");
+    assert!(wire.query("HELLO 4").await.starts_with("-NOPROTO"));
+    assert!(wire.query("HELLO x").await.starts_with("-ERR Protocol version is not an integer"));
+    assert!(wire.query("HELLO 2 FROB").await.starts_with("-ERR Syntax error in HELLO"));
 }
 
 #[tokio::test]
@@ -93,27 +93,27 @@ async fn connections_know_themselves_and_each_other() {
     let (_cluster, port) = proxy().await;
     let mut one = Wire::connect(port.address).await;
     let mut two = Wire::connect(port.address).await;
-    assert_eq!(one.ask("CLIENT ID").await, ":1");
-    assert_eq!(two.ask("CLIENT ID").await, ":2");
-    assert_eq!(one.ask("CLIENT SETNAME worker-1").await, "OK");
-    assert!(one.ask("CLIENT SETNAME \"a b\"").await.starts_with("-ERR Client names cannot"));
-    assert_eq!(one.ask("CLIENT SETINFO LIB-NAME redis-py").await, "OK");
+    assert_eq!(one.query("CLIENT ID").await, ":1");
+    assert_eq!(two.query("CLIENT ID").await, ":2");
+    assert_eq!(one.query("CLIENT SETNAME worker-1").await, "OK");
+    assert!(one.query("CLIENT SETNAME \"a b\"").await.starts_with("-ERR Client names cannot"));
+    assert_eq!(one.query("CLIENT SETINFO LIB-NAME redis-py").await, "OK");
 
-    let list = two.ask("CLIENT LIST").await;
+    let list = two.query("CLIENT LIST").await;
     assert!(list.contains("id=1 ") && list.contains("id=2 "), "{list}");
     assert!(list.contains("name=worker-1 ") && list.contains("lib-name=redis-py"), "{list}");
-    assert!(!two.ask("CLIENT LIST ID 1").await.contains("id=2 "));
-    assert_eq!(two.ask("CLIENT KILL ID 1").await, ":1");
+    assert!(!two.query("CLIENT LIST ID 1").await.contains("id=2 "));
+    assert_eq!(two.query("CLIENT KILL ID 1").await, ":1");
     assert_eq!(one.reply().await, None);
 
-    assert_eq!(two.ask("CLIENT NO-EVICT on").await, "OK");
+    assert_eq!(two.query("CLIENT NO-EVICT on").await, "OK");
     assert!(
-        two.ask("CLIENT FROB")
+        two.query("CLIENT FROB")
             .await
             .starts_with("-ERR unknown subcommand 'FROB'. Try CLIENT HELP.")
     );
     assert!(
-        two.ask("CLIENT SETNAME")
+        two.query("CLIENT SETNAME")
             .await
             .starts_with("-ERR wrong number of arguments for 'client|setname'")
     );
@@ -150,29 +150,29 @@ async fn the_node_describes_itself() {
     .await;
 
     let mut wire = Wire::connect(port.address).await;
-    let info = wire.ask("INFO").await;
+    let info = wire.query("INFO").await;
     for part in
         ["# Server", "redis_mode:standalone", "loading:0", "cluster_enabled:0", "partitions:8"]
     {
         assert!(info.contains(part), "{part} is not in {info}");
     }
-    assert!(!wire.ask("INFO server").await.contains("# Clients"));
-    assert!(wire.ask("INFO commandstats").await.contains("cmdstat_echo:calls=1,usec="));
+    assert!(!wire.query("INFO server").await.contains("# Clients"));
+    assert!(wire.query("INFO commandstats").await.contains("cmdstat_echo:calls=1,usec="));
     assert!(
-        wire.ask("CONFIG SET a b").await.starts_with("-ERR CONFIG SET is not supported: change")
+        wire.query("CONFIG SET a b").await.starts_with("-ERR CONFIG SET is not supported: change")
     );
 
     let count = format!(":{}", flin_commands::Command::all().len());
-    assert_eq!(wire.ask("COMMAND COUNT").await, count);
-    assert!(wire.ask("COMMAND DOCS get").await.contains("Returns a value."));
-    assert!(wire.ask("COMMAND").await.len() > 1000);
+    assert_eq!(wire.query("COMMAND COUNT").await, count);
+    assert!(wire.query("COMMAND DOCS get").await.contains("Returns a value."));
+    assert!(wire.query("COMMAND").await.len() > 1000);
 }
 
 #[tokio::test]
 async fn command_docs_describe_arguments() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
-    let push = wire.ask("COMMAND DOCS q.push").await;
+    let push = wire.query("COMMAND DOCS q.push").await;
     for part in [
         r#""arguments" [["name" "key" "type" "key" "key_spec_index" :0] ["name" "payload" "type" "oneof""#,
         r#"["name" "ms" "type" "string" "token" "DELAY" "flags" [optional]]"#,
@@ -180,5 +180,5 @@ async fn command_docs_describe_arguments() {
     ] {
         assert!(push.contains(part), "{part} is not in {push}");
     }
-    assert!(wire.ask("COMMAND DOCS").await.contains(r#""token" "SKIPME""#));
+    assert!(wire.query("COMMAND DOCS").await.contains(r#""token" "SKIPME""#));
 }

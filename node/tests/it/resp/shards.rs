@@ -25,7 +25,7 @@ async fn client(port: &Port) -> Wire {
 
 /// Takes the next message and returns its receipt and payload.
 async fn take(wire: &mut Wire) -> Option<(String, String)> {
-    let taken = wire.ask("Q.TAKE jobs").await;
+    let taken = wire.query("Q.TAKE jobs").await;
     let mut strings = taken.split('"').skip(1).step_by(2).map(str::to_owned);
     strings.next().zip(strings.next())
 }
@@ -34,7 +34,7 @@ async fn take(wire: &mut Wire) -> Option<(String, String)> {
 async fn published(wire: &mut Wire) -> Vec<Vec<u32>> {
     let mut shards = Vec::new();
     for shard in 0..4 {
-        let entries = wire.ask(&format!("XRANGE orders[{shard}] - +")).await;
+        let entries = wire.query(&format!("XRANGE orders[{shard}] - +")).await;
         let values = entries.split("\"n\" \"").skip(1).map(|rest| rest.split('"').next().unwrap());
         shards.push(values.map(|value| value.parse().unwrap()).collect());
     }
@@ -46,7 +46,7 @@ async fn key_event_and_acknowledgement_are_one_transaction() {
     for port in ports().await {
         let mut wire = client(&port).await;
         for number in 0..8 {
-            wire.ask(&format!("Q.PUSH jobs ID {number} VALUES {number}")).await;
+            wire.query(&format!("Q.PUSH jobs ID {number} VALUES {number}")).await;
             let (receipt, _) = take(&mut wire).await.unwrap();
             let transaction = format!(
                 "MULTI => OK
@@ -57,7 +57,7 @@ async fn key_event_and_acknowledgement_are_one_transaction() {
             );
             wire.check_pipeline(&transaction).await;
         }
-        assert_eq!(wire.ask("Q.LEN jobs").await, NO_MESSAGES);
+        assert_eq!(wire.query("Q.LEN jobs").await, NO_MESSAGES);
         assert_eq!(published(&mut wire).await.concat().len(), 8);
     }
 }
@@ -68,10 +68,10 @@ async fn script_does_its_work_only_with_a_valid_receipt() {
                   redis.call('T.PUBLISH', KEYS[2], 'ada', 'n', 1) return 1";
     for port in ports().await {
         let mut wire = client(&port).await;
-        wire.ask("Q.PUSH jobs GROUP ada VALUES a").await;
+        wire.query("Q.PUSH jobs GROUP ada VALUES a").await;
         let (receipt, _) = take(&mut wire).await.unwrap();
         let eval = format!("EVAL \"{script}\" 2 jobs orders {receipt}");
-        assert_eq!([wire.ask(&eval).await, wire.ask(&eval).await], [":1", ":0"]);
+        assert_eq!([wire.query(&eval).await, wire.query(&eval).await], [":1", ":0"]);
         assert_eq!(published(&mut wire).await.concat(), [1]);
     }
 }
@@ -85,14 +85,14 @@ async fn transaction_sees_all_shards_and_its_own_writes() {
         wire.check_pipeline(&format!("MULTI => OK\n{}", pushes.into_iter().collect::<String>()))
             .await;
         for request in ["Q.LEN jobs", "Q.PURGE jobs", "Q.DELETE jobs", "T.DELETE orders"] {
-            assert_eq!(wire.ask(request).await, "QUEUED");
+            assert_eq!(wire.query(request).await, "QUEUED");
         }
-        let replies = wire.ask("EXEC").await;
+        let replies = wire.query("EXEC").await;
         assert!(
             replies.ends_with(r#"["ready" :8 "leased" :0 "delayed" :0 "dead" :0] :8 :1 :1]"#),
             "{replies}"
         );
-        assert_eq!(wire.ask("DBSIZE").await, ":0");
+        assert_eq!(wire.query("DBSIZE").await, ":0");
     }
 }
 
@@ -133,7 +133,7 @@ async fn pipeline_keeps_the_order_of_each_key_and_group() {
             let number: usize = payload.parse().unwrap();
             assert_eq!(number, next[number % 5]);
             next[number % 5] += 5;
-            wire.ask(&format!("Q.ACK jobs {receipt}")).await;
+            wire.query(&format!("Q.ACK jobs {receipt}")).await;
         }
         assert_eq!(next, [100, 101, 102, 103, 104]);
     }
@@ -158,7 +158,7 @@ async fn group_finds_its_shard_through_a_node_that_has_not_heard_of_it() {
     let (cluster, two) = follower(Layout::MANY_GROUPS).await;
     let one = open(&cluster, 1, Mode::Proxy).await;
     let mut outdated = Wire::connect(two.address).await;
-    outdated.ask("Q.LEN jobs").await;
+    outdated.query("Q.LEN jobs").await;
     let mut current = client(&one).await;
 
     let pushes: String =
@@ -166,10 +166,12 @@ async fn group_finds_its_shard_through_a_node_that_has_not_heard_of_it() {
     outdated.check_pipeline(&pushes).await;
     current.check_pipeline(&pushes).await;
     assert_eq!(
-        current.ask("Q.LEN jobs").await,
+        current.query("Q.LEN jobs").await,
         r#"["ready" :8 "leased" :0 "delayed" :8 "dead" :0]"#
     );
-    assert!(current.ask("Q.CONFIG jobs shards 5").await.starts_with("-ERR shards cannot be added"));
+    assert!(
+        current.query("Q.CONFIG jobs shards 5").await.starts_with("-ERR shards cannot be added")
+    );
 }
 
 #[tokio::test]
@@ -178,13 +180,13 @@ async fn client_of_a_cluster_pushes_and_publishes_at_the_node_of_the_name() {
     let at = |name| Wire::connect(ports[usize::from(partition(name).0 % 3)].address);
     let mut jobs = at("jobs").await;
     let mut orders = at("orders").await;
-    assert_eq!(jobs.ask("Q.CONFIG jobs shards 4").await, "OK");
-    assert_eq!(orders.ask("T.CREATE orders 4").await, ":1");
+    assert_eq!(jobs.query("Q.CONFIG jobs shards 4").await, "OK");
+    assert_eq!(orders.query("T.CREATE orders 4").await, ":1");
     for number in 0..8 {
         jobs.check_pipeline(&format!("Q.PUSH jobs GROUP {number} VALUES a => [:*")).await;
         orders.check_pipeline(&format!("T.PUBLISH orders {number} n 1 => [\"orders[*")).await;
         let (receipt, _) = take(&mut jobs).await.unwrap();
-        assert_eq!(jobs.ask(&format!("Q.ACK jobs {receipt}")).await, ":1");
+        assert_eq!(jobs.query(&format!("Q.ACK jobs {receipt}")).await, ":1");
     }
 }
 
@@ -194,10 +196,10 @@ async fn messages_are_removed_from_any_shard_and_names_are_listed_without_shards
         let mut wire = client(&port).await;
         let mut ids = String::new();
         for number in 0..8 {
-            let id = wire.ask(&format!("Q.PUSH jobs DELAY 9000 ID {number} VALUES a")).await;
+            let id = wire.query(&format!("Q.PUSH jobs DELAY 9000 ID {number} VALUES a")).await;
             ids += &id.replace(['[', ':', ']'], " ");
         }
-        wire.ask("Q.PUSH mails a").await;
+        wire.query("Q.PUSH mails a").await;
         let script = format!(
             r#"Q.REMOVE jobs 5 {ids} => :8
             Q.LEN jobs => {NO_MESSAGES}
@@ -233,7 +235,7 @@ async fn position_that_would_skip_or_repeat_entries_is_refused() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     wire.check_pipeline("T.CREATE log 1 => :1 \n XADD log[0] 5-0 n 1 => \"5-0\"").await;
-    let joined = wire.ask("T.JOIN log readers ada").await;
+    let joined = wire.query("T.JOIN log readers ada").await;
     let generation = joined.split("\"generation\" :").nth(1).unwrap().split(' ').next().unwrap();
     let script = format!(
         r#"T.COMMIT log readers 0 {generation} 6-0 => -ERR the position is beyond the end *

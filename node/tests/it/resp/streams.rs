@@ -2,7 +2,7 @@
 
 use super::ports::{follower, proxy};
 use super::wire::{Wire, converse, shown};
-use crate::test_cluster::{Answer, Layout, partition};
+use crate::test_cluster::{ForwardOutcome, Layout, partition};
 
 #[tokio::test]
 async fn entries_are_added_read_and_removed() {
@@ -51,12 +51,12 @@ async fn entries_are_added_read_and_removed() {
 async fn stream_that_nobody_leads_does_not_hold_up_the_others() {
     let (cluster, port) = follower(Layout::MANY_GROUPS).await;
     let mut wire = Wire::connect(port.address).await;
-    wire.ask("XADD a 1-1 n 1").await;
-    wire.ask("XADD b 2-2 n 2").await;
-    cluster.network.fail_requests([partition("a")], Answer::TryLater("no leader".into()));
-    let found = wire.ask("XREAD STREAMS a b 0 0").await;
+    wire.query("XADD a 1-1 n 1").await;
+    wire.query("XADD b 2-2 n 2").await;
+    cluster.network.fail_requests([partition("a")], ForwardOutcome::TryLater("no leader".into()));
+    let found = wire.query("XREAD STREAMS a b 0 0").await;
     assert_eq!(found, r#"[["b" [["2-2" ["n" "2"]]]]]"#);
-    assert_eq!(wire.ask("XREAD STREAMS a none 0 0").await, "-TRYAGAIN no leader");
+    assert_eq!(wire.query("XREAD STREAMS a none 0 0").await, "-TRYAGAIN no leader");
 }
 
 #[tokio::test]
@@ -83,7 +83,7 @@ async fn consumers_share_the_entries_of_a_group() {
         "#,
     )
     .await;
-    cluster.clock.pass_ms(1_000);
+    cluster.clock.advance_ms(1_000);
     converse(
         port.address,
         r#"
@@ -119,11 +119,11 @@ async fn consumers_share_the_entries_of_a_group() {
 async fn a_map_says_which_stream_entries_are_of_in_resp3() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
-    wire.ask("HELLO 3").await;
-    wire.ask("XADD s 1-1 a 1").await;
+    wire.query("HELLO 3").await;
+    wire.query("XADD s 1-1 a 1").await;
     let entries = r#"{"s": [["1-1" ["a" "1"]]]}"#;
-    assert_eq!(wire.ask("XREAD STREAMS s 0").await, entries);
-    let info = wire.ask("XINFO STREAM s").await;
+    assert_eq!(wire.query("XREAD STREAMS s 0").await, entries);
+    let info = wire.query("XINFO STREAM s").await;
     assert!(info.contains(r#""first-entry": ["1-1" ["a" "1"]]"#), "{info}");
     wire.send("XREAD BLOCK 1 STREAMS s $\r\n").await;
     assert_eq!(shown(&wire.reply().await.expect("a reply")), "nil");

@@ -9,19 +9,19 @@ use super::wire::{Wire, converse};
 async fn entries_of_one_key_are_in_one_shard_and_are_added_once() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
-    assert_eq!(wire.ask("T.CREATE orders 4 MAX-LENGTH 1000").await, ":1");
-    assert_eq!(wire.ask("T.CREATE orders 4").await, ":0");
-    let place = wire.ask("T.PUBLISH orders ada ONCE shop 1 total 70").await;
+    assert_eq!(wire.query("T.CREATE orders 4 MAX-LENGTH 1000").await, ":1");
+    assert_eq!(wire.query("T.CREATE orders 4").await, ":0");
+    let place = wire.query("T.PUBLISH orders ada ONCE shop 1 total 70").await;
     let stream = place.split('"').nth(1).expect("a stream").to_owned();
     assert!(stream.starts_with("orders["), "{place}");
     assert_eq!(place, format!("[\"{stream}\" \"1700000000000-0\"]"));
-    let again = wire.ask("T.PUBLISH orders ada ONCE shop 1 total 70").await;
+    let again = wire.query("T.PUBLISH orders ada ONCE shop 1 total 70").await;
     assert_eq!(again, format!("[\"{stream}\" nil]"), "it is there already");
-    wire.ask("T.PUBLISH orders ada ONCE 7").await;
+    wire.query("T.PUBLISH orders ada ONCE 7").await;
     let entries = r#"[["1700000000000-0" ["total" "70"]] ["1700000000000-1" ["ONCE" "7"]]]"#;
-    assert_eq!(wire.ask(&format!("XRANGE {stream} - +")).await, entries);
-    assert_eq!(wire.ask("T.DELETE orders").await, ":1");
-    assert_eq!(wire.ask("DBSIZE").await, ":0");
+    assert_eq!(wire.query(&format!("XRANGE {stream} - +")).await, entries);
+    assert_eq!(wire.query("T.DELETE orders").await, ":1");
+    assert_eq!(wire.query("DBSIZE").await, ":0");
 }
 
 #[tokio::test]
@@ -31,15 +31,19 @@ async fn entries_without_a_key_take_turns_within_each_topic() {
     // The round-robin state is shared by the whole process, so no other test may use these names.
     let topics = ["clicks-in-turn", "views-in-turn"];
     for topic in topics {
-        assert_eq!(wire.ask(&format!("T.CREATE {topic} 4")).await, ":1");
+        assert_eq!(wire.query(&format!("T.CREATE {topic} 4")).await, ":1");
     }
 
     for topic in topics.repeat(4) {
-        wire.ask(&format!("T.PUBLISH {topic} \"\" total 1")).await;
+        wire.query(&format!("T.PUBLISH {topic} \"\" total 1")).await;
     }
     for topic in topics {
         for shard in 0..4 {
-            assert_eq!(wire.ask(&format!("XLEN {topic}[{shard}]")).await, ":1", "{topic} {shard}");
+            assert_eq!(
+                wire.query(&format!("XLEN {topic}[{shard}]")).await,
+                ":1",
+                "{topic} {shard}"
+            );
         }
     }
 }
@@ -48,16 +52,16 @@ async fn entries_without_a_key_take_turns_within_each_topic() {
 async fn who_knows_the_shards_may_name_one() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
-    wire.ask("T.CREATE orders 2").await;
+    wire.query("T.CREATE orders 2").await;
     let place = r#"["orders[1]" "1700000000000-0"]"#;
-    assert_eq!(wire.ask("T.PUBLISH orders[1] ada total 70").await, place);
+    assert_eq!(wire.query("T.PUBLISH orders[1] ada total 70").await, place);
     let gone = "-ERR no such topic, create it first";
-    assert_eq!(wire.ask("T.PUBLISH orders[2] ada total 70").await, gone, "it has no such shard");
-    assert_eq!(wire.ask("T.SHARDS orders").await, r#"["orders[0]" "orders[1]"]"#);
-    assert_eq!(wire.ask("T.SHARDS other").await, r#"["other"]"#);
-    wire.ask("T.CREATE odd[1] 1").await;
+    assert_eq!(wire.query("T.PUBLISH orders[2] ada total 70").await, gone, "it has no such shard");
+    assert_eq!(wire.query("T.SHARDS orders").await, r#"["orders[0]" "orders[1]"]"#);
+    assert_eq!(wire.query("T.SHARDS other").await, r#"["other"]"#);
+    wire.query("T.CREATE odd[1] 1").await;
     let place = r#"["odd[1][0]" "1700000000000-0"]"#;
-    assert_eq!(wire.ask("T.PUBLISH odd[1] ada total 70").await, place, "a topic with such a name");
+    assert_eq!(wire.query("T.PUBLISH odd[1] ada total 70").await, place, "a topic with such a name");
 }
 
 /// Returns a batch of the entries `n 0`, `n 1` and so on, quoted as a request argument.
@@ -74,47 +78,47 @@ fn batch(count: usize) -> String {
 async fn a_batch_is_handed_on_as_it_came_and_shows_its_entries_to_all() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
-    wire.ask("T.CREATE orders 2").await;
+    wire.query("T.CREATE orders 2").await;
     let three = batch(3);
     let ends = r#"["1700000000000-0" "1700000000000-2"]"#;
     let publish = format!("T.BATCH orders[1] {three} ONCE shop 7");
-    assert_eq!(wire.ask(&publish).await, ends);
-    assert_eq!(wire.ask(&publish).await, "[nil]", "it is there already");
-    wire.ask("XADD orders[1] * n 3").await;
+    assert_eq!(wire.query(&publish).await, ends);
+    assert_eq!(wire.query(&publish).await, "[nil]", "it is there already");
+    wire.query("XADD orders[1] * n 3").await;
 
     let last = r#"["1700000000000-3" ["n" "3"]]"#;
     let read = "T.READ COUNT 9 BLOCK 5 STREAMS orders[0] orders[1] 0 ";
     let whole = format!(r#"[["orders[1]" [["1700000000000-0" :0 {three}] {last}]]]"#);
-    assert_eq!(wire.ask(&format!("{read} 0")).await, whole);
+    assert_eq!(wire.query(&format!("{read} 0")).await, whole);
     let rest = format!(r#"[["orders[1]" [["1700000000000-2" :2 {three}] {last}]]]"#);
-    assert_eq!(wire.ask(&format!("{read} 1700000000000-1")).await, rest);
-    assert_eq!(wire.ask(&format!("{read} $")).await, "[nil]");
+    assert_eq!(wire.query(&format!("{read} 1700000000000-1")).await, rest);
+    assert_eq!(wire.query(&format!("{read} $")).await, "[nil]");
     let entries =
         format!(r#"[["1700000000000-1" ["n" "1"]] ["1700000000000-2" ["n" "2"]] {last}]"#);
-    assert_eq!(wire.ask("XRANGE orders[1] (1700000000000-0 +").await, entries);
+    assert_eq!(wire.query("XRANGE orders[1] (1700000000000-0 +").await, entries);
 
     let ambiguous =
         "-ERR a batch goes to one shard, and this topic has several: name the one, as in orders[0]";
-    assert_eq!(wire.ask(&format!("T.BATCH orders {three}")).await, ambiguous);
+    assert_eq!(wire.query(&format!("T.BATCH orders {three}")).await, ambiguous);
     let gone = "-ERR no such topic, create it first";
-    assert_eq!(wire.ask(&format!("T.BATCH orders[2] {three}")).await, gone);
+    assert_eq!(wire.query(&format!("T.BATCH orders[2] {three}")).await, gone);
     assert_eq!(
-        wire.ask(&format!("T.BATCH events {three}")).await,
+        wire.query(&format!("T.BATCH events {three}")).await,
         ends,
         "a stream counts as one shard"
     );
-    let corrupted = wire.ask("T.BATCH events hello").await;
+    let corrupted = wire.query("T.BATCH events hello").await;
     assert!(corrupted.starts_with("-ERR the batch is not a whole frame of LZ4 "), "{corrupted}");
-    assert_eq!(wire.ask("XLEN events").await, ":3");
+    assert_eq!(wire.query("XLEN events").await, ":3");
 }
 
 #[tokio::test]
 async fn a_shard_belongs_to_one_member_at_a_time() {
     let (cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
-    wire.ask("T.CREATE orders 2").await;
-    wire.ask("XADD orders[0] 5-0 n 1").await;
-    wire.ask("XADD orders[0] 6-0 n 2").await;
+    wire.query("T.CREATE orders 2").await;
+    wire.query("XADD orders[0] 5-0 n 1").await;
+    wire.query("XADD orders[0] 6-0 n 2").await;
 
     let generation = |shares: &str, at: usize| {
         let rest = shares.split("\"generation\" :").nth(at + 1).expect("a generation");
@@ -127,34 +131,34 @@ async fn a_shard_belongs_to_one_member_at_a_time() {
         )
     };
 
-    let ada = wire.ask("T.JOIN orders billing ada SESSION 5000").await;
+    let ada = wire.query("T.JOIN orders billing ada SESSION 5000").await;
     let first = generation(&ada, 0);
     let second = generation(&ada, 1);
     let both = format!("[{} {}]", share(0, &first, "0-0", 0), share(1, &second, "0-0", 0));
     assert_eq!(ada, both);
 
-    assert_eq!(wire.ask("T.JOIN orders billing bob").await, "[]", "it has to wait");
-    let ada = wire.ask("T.JOIN orders billing ada SESSION 5000").await;
+    assert_eq!(wire.query("T.JOIN orders billing bob").await, "[]", "it has to wait");
+    let ada = wire.query("T.JOIN orders billing ada SESSION 5000").await;
     assert!(ada.contains(&share(1, &second, "0-0", 1)), "{ada}");
-    assert_eq!(wire.ask(&format!("T.COMMIT orders billing 0 {first} 5-0")).await, "[:1]");
-    assert_eq!(wire.ask(&format!("T.RELEASE orders billing 1 {second} 0-0")).await, "[:1]");
-    assert_eq!(wire.ask(&format!("T.COMMIT orders billing 1 {second} 9-0")).await, "[:0]");
-    assert!(wire.ask("T.JOIN orders billing bob").await.contains("\"orders[1]\""));
+    assert_eq!(wire.query(&format!("T.COMMIT orders billing 0 {first} 5-0")).await, "[:1]");
+    assert_eq!(wire.query(&format!("T.RELEASE orders billing 1 {second} 0-0")).await, "[:1]");
+    assert_eq!(wire.query(&format!("T.COMMIT orders billing 1 {second} 9-0")).await, "[:0]");
+    assert!(wire.query("T.JOIN orders billing bob").await.contains("\"orders[1]\""));
 
-    let group = wire.ask("T.GROUP orders billing").await;
+    let group = wire.query("T.GROUP orders billing").await;
     let shard = r#"["shard" :0 "owner" "ada" "position" "5-0" "lag" :1]"#;
     assert!(group.contains(shard) && group.contains("\"owner\" \"bob\""), "{group}");
     let rejection =
         "-ERR the group has members, which would go on where they are: let them leave first";
-    assert_eq!(wire.ask("T.SEEK orders billing $").await, rejection);
+    assert_eq!(wire.query("T.SEEK orders billing $").await, rejection);
 
     // A member that stays silent for its whole session loses its membership.
-    cluster.clock.pass_ms(5_000);
-    let bob = wire.ask("T.JOIN orders billing bob").await;
+    cluster.clock.advance_ms(5_000);
+    let bob = wire.query("T.JOIN orders billing bob").await;
     assert!(generation(&bob, 0).parse::<u64>().ok() > first.parse().ok(), "{bob}");
     assert!(bob.contains("\"position\" \"5-0\""), "{bob}");
-    assert_eq!(wire.ask(&format!("T.COMMIT orders billing 0 {first} 6-0")).await, "[:0]");
-    assert_eq!(wire.ask("T.LEAVE orders billing bob").await, ":1");
+    assert_eq!(wire.query(&format!("T.COMMIT orders billing 0 {first} 6-0")).await, "[:0]");
+    assert_eq!(wire.query("T.LEAVE orders billing bob").await, ":1");
 }
 
 #[tokio::test]
@@ -214,9 +218,9 @@ async fn topics_say_what_is_wrong() {
 async fn publishing_to_an_unknown_name_creates_a_stream_unless_it_names_a_shard() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
-    let rejection = wire.ask("T.PUBLISH odrers[0] key a b").await;
+    let rejection = wire.query("T.PUBLISH odrers[0] key a b").await;
     assert!(rejection.starts_with('-'), "{rejection}");
-    assert_eq!(wire.ask("EXISTS odrers[0]").await, ":0");
-    wire.ask("T.PUBLISH odrers key a b").await;
-    assert_eq!(wire.ask("TYPE odrers").await, "stream");
+    assert_eq!(wire.query("EXISTS odrers[0]").await, ":0");
+    wire.query("T.PUBLISH odrers key a b").await;
+    assert_eq!(wire.query("TYPE odrers").await, "stream");
 }

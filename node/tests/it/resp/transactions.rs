@@ -104,23 +104,23 @@ async fn nothing_is_done_if_a_watched_key_has_changed() {
         ("EXPIRE {t}l 100", false),
     ] {
         for prepare in ["SET {t}a 1", "DEL {t}l {t}h", "RPUSH {t}l a", "HSET {t}h f v"] {
-            one.ask(prepare).await;
+            one.query(prepare).await;
         }
-        assert_eq!(one.ask("WATCH {t}a {t}l {t}h {t}none").await, "OK");
-        assert_eq!(one.ask("MULTI").await, "OK");
-        assert_eq!(one.ask("WATCH {t}a").await, "-ERR WATCH inside MULTI is not allowed");
-        assert_eq!(one.ask("INCR {t}n").await, "QUEUED");
-        other.ask(change).await;
-        let reply = one.ask("EXEC").await;
+        assert_eq!(one.query("WATCH {t}a {t}l {t}h {t}none").await, "OK");
+        assert_eq!(one.query("MULTI").await, "OK");
+        assert_eq!(one.query("WATCH {t}a").await, "-ERR WATCH inside MULTI is not allowed");
+        assert_eq!(one.query("INCR {t}n").await, "QUEUED");
+        other.query(change).await;
+        let reply = one.query("EXEC").await;
         assert_eq!(reply != "[nil]", done, "{change}: {reply}");
     }
 
-    assert_eq!(one.ask("WATCH {t}a").await, "OK");
-    other.ask("SET {t}a 7").await;
-    assert_eq!(one.ask("UNWATCH").await, "OK");
-    assert_eq!(one.ask("MULTI").await, "OK");
-    one.ask("GET {t}a").await;
-    assert_eq!(one.ask("EXEC").await, r#"["7"]"#);
+    assert_eq!(one.query("WATCH {t}a").await, "OK");
+    other.query("SET {t}a 7").await;
+    assert_eq!(one.query("UNWATCH").await, "OK");
+    assert_eq!(one.query("MULTI").await, "OK");
+    one.query("GET {t}a").await;
+    assert_eq!(one.query("EXEC").await, r#"["7"]"#);
 }
 
 #[tokio::test]
@@ -157,7 +157,7 @@ async fn transaction_with_commands_of_the_connection_runs_on_the_leader() {
     let (cluster, port) = follower(Layout::ONE_GROUP).await;
     for (protocol, hash) in [(2, r#"["f" "v"]"#), (3, r#"{"f": "v"}"#)] {
         let mut wire = Wire::connect(port.address).await;
-        wire.ask(&format!("HELLO {protocol}")).await;
+        wire.query(&format!("HELLO {protocol}")).await;
         let before = cluster.network.forwarded_requests();
         let script = format!(
             r#"
@@ -184,22 +184,22 @@ async fn a_transaction_that_writes_more_than_64_mib_to_one_partition_is_refused(
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     let value = "x".repeat(13 << 20);
-    assert_eq!(wire.ask("MULTI").await, "OK");
+    assert_eq!(wire.query("MULTI").await, "OK");
     for key in ["{t}a", "{t}b", "{t}c", "{t}d", "{t}e"] {
         wire.send(encode(&["SET", key, value.as_str()])).await;
         assert_eq!(shown(&wire.reply().await.expect("a reply")), "QUEUED");
     }
 
-    let rejection = wire.ask("EXEC").await;
+    let rejection = wire.query("EXEC").await;
     assert!(
         rejection.starts_with("-ERR ") && rejection.contains("more than 64 MiB"),
         "{rejection}"
     );
-    assert_eq!(wire.ask("DBSIZE").await, ":0");
+    assert_eq!(wire.query("DBSIZE").await, ":0");
 
-    assert_eq!(wire.ask("MULTI").await, "OK");
-    assert_eq!(wire.ask("INCR {t}a").await, "QUEUED");
-    assert_eq!(wire.ask("EXEC").await, "[:1]");
+    assert_eq!(wire.query("MULTI").await, "OK");
+    assert_eq!(wire.query("INCR {t}a").await, "QUEUED");
+    assert_eq!(wire.query("EXEC").await, "[:1]");
 }
 
 #[tokio::test]
@@ -236,6 +236,6 @@ async fn large_pop_that_is_late_returns_to_the_executor() {
             assert!(shown(&wire.reply().await.unwrap()) == reply, "not {reply:.20}");
         }
         assert_eq!(runs(), 4, "in the executor, in a batch, alone, and in the executor again");
-        assert_eq!(wire.ask("EXISTS l").await, ":0");
+        assert_eq!(wire.query("EXISTS l").await, ":0");
     }
 }

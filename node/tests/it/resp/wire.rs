@@ -62,7 +62,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
     }
 
     /// Sends an inline request and returns its reply, formatted on one line.
-    pub async fn ask(&mut self, request: &str) -> String {
+    pub async fn query(&mut self, request: &str) -> String {
         self.send(format!("{request}\r\n")).await;
         shown(&self.reply().await.expect("a reply"))
     }
@@ -139,6 +139,6 @@ pub async fn converse(address: SocketAddr, script: &str) {
     let mut wire = Wire::connect(address).await;
     for line in script.lines().map(str::trim).filter(|line| !line.is_empty()) {
         let (request, expected) = line.split_once(" => ").expect("a line has an arrow");
-        assert_eq!(wire.ask(request).await, expected, "{request}");
+        assert_eq!(wire.query(request).await, expected, "{request}");
     }
 }

@@ -28,7 +28,7 @@ impl TestClock {
     }
 
     /// Advances the wall clock.
-    pub fn pass_ms(&self, ms: u64) {
+    pub fn advance_ms(&self, ms: u64) {
         self.now_ms.fetch_add(ms, Ordering::SeqCst);
     }
 

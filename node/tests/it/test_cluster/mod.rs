@@ -32,7 +32,7 @@ use tokio::time::{sleep, timeout};
 use clock::TestClock;
 pub use layout::{CLUSTER_ID, Layout};
 use layout::{Leaders, apply, prefer_leaders};
-pub use network::Answer;
+pub use network::ForwardOutcome;
 use network::Network;
 use node::TestNode;
 
@@ -60,7 +60,7 @@ impl TestCluster {
         // Have every node create its replicas before it receives any message for them, so that no
         // campaign has to wait for the next tick.
         for (_, mailbox) in &mailboxes {
-            assert!(mailbox.groups.tell(Input::Cluster(state.clone())));
+            assert!(mailbox.groups.send(Input::Cluster(state.clone())));
         }
 
         let handles = mailboxes.iter().map(|(id, mailbox)| (*id, mailbox.groups.clone()));
@@ -98,7 +98,7 @@ impl TestCluster {
         let changed = Arc::new(state.clone());
         for node in &self.nodes {
             node.cluster_view.set_cluster(changed.clone());
-            assert!(node.groups.tell(Input::Cluster(changed.clone())));
+            assert!(node.groups.send(Input::Cluster(changed.clone())));
         }
     }
 

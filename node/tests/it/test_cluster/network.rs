@@ -12,7 +12,7 @@ use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::routing::forward::{self, Forward, Forwarded, Lost, Run};
 use flin_groups::snapshot::Transfer;
 use flin_groups::{Groups, Input, Outbox};
-pub use flin_proto::peer::forward_result::Result as Answer;
+pub use flin_proto::peer::forward_result::Result as ForwardOutcome;
 use flin_replica::Message;
 use flin_storage::ids::{NodeId, PartitionId};
 use tokio::runtime::Handle;
@@ -39,7 +39,7 @@ pub struct Network {
 #[derive(Clone)]
 enum Fault {
     Hold,
-    Fail(Answer),
+    Fail(ForwardOutcome),
     LoseReply,
 }
 
@@ -69,7 +69,11 @@ impl Network {
 
     /// Makes forwarded requests for `partitions` fail with `answer` without reaching their leader,
     /// until [`Network::heal`] is called.
-    pub fn fail_requests(&self, partitions: impl IntoIterator<Item = PartitionId>, answer: Answer) {
+    pub fn fail_requests(
+        &self,
+        partitions: impl IntoIterator<Item = PartitionId>,
+        answer: ForwardOutcome,
+    ) {
         self.add_fault(partitions, Fault::Fail(answer));
     }
 
@@ -95,7 +99,7 @@ impl Network {
         // Hold the lock while delivering, so that newer messages cannot overtake the queued ones.
         let mut held = self.held_messages.lock().unwrap();
         for (node, messages) in std::mem::take(&mut *held) {
-            assert!(self.mailboxes[&node].tell(Input::Messages(messages)));
+            assert!(self.mailboxes[&node].send(Input::Messages(messages)));
         }
     }
 
@@ -119,7 +123,7 @@ impl Network {
         // A follower that learns its leader's log position serves the read locally, which would
         // bypass the fault.
         if matches!(request.run, Run::Positions(_)) && !faults.is_empty() {
-            return Some(Fault::Fail(Answer::TryLater("the network has a fault".into())));
+            return Some(Fault::Fail(ForwardOutcome::TryLater("the network has a fault".into())));
         }
         faults.get(&request.group.first_partition()?).cloned()
     }
@@ -171,7 +175,7 @@ impl Outbox for NetworkOutbox {
                 waiting.extend(messages);
                 true
             }
-            None => self.0.mailboxes[&node].tell(Input::Messages(messages)),
+            None => self.0.mailboxes[&node].send(Input::Messages(messages)),
         }
     }
 

@@ -9,7 +9,7 @@ use flin_dispatch::Services;
 use flin_dispatch::client_memory::ClientMemory;
 use flin_dispatch::transaction::{TransactionMetrics, Transactions};
 use flin_engine::log::{LogOptions, SharedLog};
-use flin_engine::table::{Table, TableOptions};
+use flin_engine::row_cache::{RowCache, RowCacheOptions};
 use flin_fakes::{MemoryDisk, MemoryEngine};
 use flin_groups::clock::Clock;
 use flin_groups::metrics::RaftMetrics;
@@ -35,7 +35,7 @@ use super::network::{Network, NetworkOutbox};
 const TIMING: Timing =
     Timing { tick: Duration::from_millis(100), election_ticks: 1_000_000, heartbeat_ticks: 1 };
 
-const TABLE: TableOptions = TableOptions { dirty_bytes: 4 << 20, cache_bytes: 4 << 20 };
+const ROW_CACHE: RowCacheOptions = RowCacheOptions { dirty_bytes: 4 << 20, cache_bytes: 4 << 20 };
 
 /// The components that a node's listeners share. Dropping the node stops its threads.
 pub struct TestNode {
@@ -116,7 +116,7 @@ impl TestNode {
 /// than its leader.
 impl Drop for TestNode {
     fn drop(&mut self) {
-        self.groups.tell_blocking(Input::Stop);
+        self.groups.send_blocking(Input::Stop);
         let outcomes: Vec<_> = self.threads.drain(..).map(JoinHandle::join).collect();
         if !thread::panicking() {
             for outcome in outcomes {
@@ -137,7 +137,7 @@ fn dependencies(
     let log = SharedLog::open(MemoryDisk::new(), Path::new("/log"), options);
     Dependencies {
         log: Arc::new(log.expect("an empty disk")),
-        engine: Arc::new(Table::new(MemoryEngine::new(), TABLE)),
+        engine: Arc::new(RowCache::new(MemoryEngine::new(), ROW_CACHE)),
         clock,
         outbox: Box::new(NetworkOutbox(network)),
         seed: cluster_view.node().0,

@@ -39,7 +39,7 @@ use crate::requests::{api_of, is_owned_by, namespace_of};
 use crate::status::ConditionState;
 use crate::status::ConditionStatus::{False, True};
 use archive::{ArchiveGoal, ArchiveHealth};
-use plan::{Occasion, Plan, PlanInput, plan};
+use plan::{Plan, PlanInput, Trigger, plan};
 
 const REQUEUE_SECONDS_MIN: i64 = 3;
 /// The maximum delay between passes. Secrets are not watched, so this bounds how long it takes to
@@ -200,14 +200,14 @@ fn backup_name<'a>(
 fn new_backup(
     schedule: &FlinBackupSchedule,
     name: &str,
-    occasion: Occasion,
+    occasion: Trigger,
     fingerprint: &str,
 ) -> FlinBackup {
     let schedule_spec = schedule.spec.clone();
     let spec = FlinBackupSpec {
         cluster: schedule_spec.cluster,
         store: schedule_spec.store,
-        retention: schedule_spec.retention.filter(|_| occasion == Occasion::Due),
+        retention: schedule_spec.retention.filter(|_| occasion == Trigger::Due),
         deadline_seconds: schedule_spec.deadline_seconds,
         pod_template: schedule_spec.pod_template,
     };
@@ -220,7 +220,7 @@ fn new_backup(
 
     backup.annotations_mut().extend(string_map([(ANNOTATION_FINGERPRINT, fingerprint)]));
     let has_count = schedule_spec.retention.is_some_and(|retention| retention.count.is_some());
-    if occasion == Occasion::Extra && has_count {
+    if occasion == Trigger::Extra && has_count {
         backup.annotations_mut().extend(string_map([(history::ANNOTATION_EXTRA, "true")]));
     }
     backup

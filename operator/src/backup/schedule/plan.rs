@@ -29,7 +29,7 @@ pub(super) struct PlanInput<'a> {
 
 /// The reason for starting a backup.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Occasion {
+pub(super) enum Trigger {
     /// This is the schedule's first backup. The schedule may have been recreated after an incident.
     First,
     /// The scheduled time has arrived.
@@ -39,7 +39,7 @@ pub(super) enum Occasion {
 }
 
 pub(super) struct Plan<'a> {
-    pub(super) start: Option<Occasion>,
+    pub(super) start: Option<Trigger>,
     pub(super) obsolete: Vec<&'a FlinBackup>,
     /// The new status, except for the conditions and the archive's progress.
     pub(super) status: FlinBackupScheduleStatus,
@@ -113,10 +113,10 @@ impl<'a> PlanInput<'a> {
         status
     }
 
-    fn occasion(&self, status: &FlinBackupScheduleStatus, is_due: bool) -> Option<Occasion> {
+    fn occasion(&self, status: &FlinBackupScheduleStatus, is_due: bool) -> Option<Trigger> {
         if is_due {
             let is_first = status.last_schedule_time.is_none();
-            return Some(if is_first { Occasion::First } else { Occasion::Due });
+            return Some(if is_first { Trigger::First } else { Trigger::Due });
         }
         let lacks_backup = status.fingerprint.is_none();
         let is_needed = match self.backups.first() {
@@ -125,7 +125,7 @@ impl<'a> PlanInput<'a> {
             }
             _ => lacks_backup,
         };
-        is_needed.then_some(Occasion::Extra)
+        is_needed.then_some(Trigger::Extra)
     }
 
     /// Returns whether it is time to retry a failed backup. The delay equals how long the schedule

@@ -31,7 +31,7 @@ async fn clients_are_served_only_after_the_success_is_recorded() {
     let scratch = json!({"name": "scratch", "persistentVolumeClaim": {"claimName": "room"}});
     assert_eq!(test.only(JOBS)["spec"]["template"]["spec"]["volumes"][0], scratch);
     assert_eq!(test.status().phase, Some(Phase::Restoring));
-    test.assert_at_rest().await;
+    test.assert_idle().await;
 
     test.end_job(0, &result("2026-03-01T03:00:00.250Z"));
     test.api.fail(Some(Fault { after_writes: 0, takes_effect: false }));
@@ -53,7 +53,7 @@ async fn restore_is_not_repeated_when_job_spec_and_status_change() {
     test.remove_job();
     test.change_spec(|spec| spec["bootstrap"]["restoreFrom"]["backupName"] = json!("other"));
     test.passes(2).await;
-    test.assert_at_rest().await;
+    test.assert_idle().await;
     lose_status(&test).await;
     assert!(serves_clients(&test) && test.api.all(JOBS).is_empty());
 }
@@ -125,5 +125,5 @@ async fn refused_pod_of_a_restore_is_reported_once_and_named_after_the_deadline(
     test.passes(2).await;
     let message = test.condition("Ready").message;
     assert!(message.contains("after 90 s (deadlineSeconds): denied by policy"), "{message}");
-    test.assert_at_rest().await;
+    test.assert_idle().await;
 }

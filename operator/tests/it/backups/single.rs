@@ -30,7 +30,7 @@ async fn backup_waits_for_its_cluster_shows_progress_and_runs_once() {
 
     test.print(&test.only(JOBS), json!({"partitions_done": 3, "partitions": 64, "bytes": 5}));
     assert_eq!(pass(&test).await.message, "3 of 64 partitions");
-    test.assert_at_rest().await;
+    test.assert_idle().await;
 
     test.end_job(0, &result("2026-03-01T03:00:00.250Z"));
     assert_eq!(pass(&test).await.backup.unwrap().stored_bytes, Some(99));

@@ -13,7 +13,7 @@ async fn started() -> TestCluster {
     test
 }
 
-fn grow_old(test: &TestCluster) {
+fn backdate(test: &TestCluster) {
     let long_ago = json!("2020-01-01T00:00:00Z");
     test.api.change(BACKUP, |backup| backup["metadata"]["creationTimestamp"] = long_ago);
 }
@@ -90,7 +90,7 @@ async fn wait_for_the_cluster_ends_at_the_deadline() {
     let test = TestCluster::new();
     create(&test, store());
     assert_eq!(pass(&test).await.phase, Pending);
-    grow_old(&test);
+    backdate(&test);
     let status = pass(&test).await;
     assert!(status.phase == Failed && status.message.contains("is not formed"), "{status:?}");
 }
@@ -101,7 +101,7 @@ async fn job_of_an_older_operator_ends_at_the_deadline() {
     let job = format!("{JOBS}/{}", name(&test.only(JOBS)));
     test.api.change(&job, |job| job["spec"]["activeDeadlineSeconds"] = Value::Null);
     assert_eq!(pass(&test).await.phase, Running);
-    grow_old(&test);
+    backdate(&test);
     assert_eq!(pass(&test).await.phase, Failed);
     assert!(test.api.all(JOBS).is_empty());
 }

@@ -65,7 +65,7 @@ async fn standby_is_ready_exactly_while_a_promotion_would_work() {
 
     test.follows().await;
     assert_eq!((test.status().phase, serves_clients(&test)), (Some(Phase::Standby), true));
-    test.assert_at_rest().await;
+    test.assert_idle().await;
     test.api.events();
     test.follower_prints(json!({"promoted": false, "data_time": TIME, "problem": "a gap"})).await;
     assert_eq!(test.api.events(), ["StandbyStalled"]);

@@ -6,7 +6,7 @@ pub(super) struct BitSet(Vec<u64>);
 
 impl BitSet {
     /// Creates an empty set that can hold the numbers below `count`.
-    pub fn with_room(count: usize) -> Self {
+    pub fn with_capacity(count: usize) -> Self {
         Self(vec![0; count.div_ceil(64)])
     }
 
@@ -23,7 +23,7 @@ impl BitSet {
     }
 
     /// Returns whether `self` is a subset of `other`, which must have the same capacity.
-    pub fn is_within(&self, other: &Self) -> bool {
+    pub fn is_subset(&self, other: &Self) -> bool {
         self.0.iter().zip(&other.0).all(|(a, b)| a & !b == 0)
     }
 

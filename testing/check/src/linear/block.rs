@@ -183,7 +183,7 @@ impl Blocks<'_> {
         let second = &self.object.pending[second];
         let effects = (&first.effect, &second.effect);
         let add = matches!(effects, (Effect::Adds { .. }, Effect::Adds { .. }));
-        !first.keys.meets(second.keys) || (add && self.object.sums_fit)
+        !first.keys.intersects(second.keys) || (add && self.object.sums_fit)
     }
 
     /// Returns whether the remaining pending operations can satisfy the block's requirements.
@@ -261,5 +261,5 @@ fn are_equal(first: &Effect, second: &Effect) -> bool {
 
 /// Returns whether a pending operation touches both the target's keys and other keys.
 fn crosses(pending: &ModelOp, target: &ModelOp) -> bool {
-    pending.keys.meets(target.keys) && !pending.keys.is_within(target.keys)
+    pending.keys.intersects(target.keys) && !pending.keys.is_subset(target.keys)
 }

@@ -20,12 +20,12 @@ pub(super) struct FailedConfigurations(BTreeMap<Configuration, Vec<BitSet>>);
 impl FailedConfigurations {
     pub fn contains(&self, configuration: &Configuration, used: &BitSet) -> bool {
         let failed = self.0.get(configuration);
-        failed.is_some_and(|failed| failed.iter().any(|subset| subset.is_within(used)))
+        failed.is_some_and(|failed| failed.iter().any(|subset| subset.is_subset(used)))
     }
 
     pub fn insert(&mut self, configuration: Configuration, used: &BitSet) {
         let failed = self.0.entry(configuration).or_default();
-        failed.retain(|superset| !used.is_within(superset));
+        failed.retain(|superset| !used.is_subset(superset));
         failed.push(used.clone());
     }
 }

@@ -56,7 +56,7 @@ pub use operation::{Action, InvalidOperation, Key, Operation, Response, Value};
 
 use model::Model;
 use object::Object;
-use search::{Outcome, search};
+use search::{SearchOutcome, search};
 
 /// The assumptions and the budget of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,11 +86,11 @@ pub fn check(history: &[Operation], limits: &Limits) -> Result<Vec<Failure>, Inv
     let failures = objects.into_iter().filter_map(|(id, operations)| {
         let object = Object::new(id, &operations);
         match search(&object, &model, limits.steps_max) {
-            Outcome::Linearizable => None,
-            Outcome::NotLinearizable(partial) => {
+            SearchOutcome::Linearizable => None,
+            SearchOutcome::NotLinearizable(partial) => {
                 Some(Failure::new(FailureKind::NotLinearizable, &object, &partial))
             }
-            Outcome::Undecided(partial) => {
+            SearchOutcome::Undecided(partial) => {
                 Some(Failure::new(FailureKind::Undecided, &object, &partial))
             }
         }

@@ -28,7 +28,7 @@ use super::requirement::Requirement;
 const LOOK_AHEAD_AFTER: u64 = 20_000;
 
 /// The result of a search.
-pub(super) enum Outcome {
+pub(super) enum SearchOutcome {
     /// A linearization exists.
     Linearizable,
     /// No linearization exists.
@@ -72,25 +72,25 @@ struct Frame {
 }
 
 /// Searches for a linearization of `object` in at most `steps_max` steps.
-pub(super) fn search(object: &Object, model: &Model, steps_max: u64) -> Outcome {
+pub(super) fn search(object: &Object, model: &Model, steps_max: u64) -> SearchOutcome {
     let mut search = Search {
         object,
         model,
         budget: Budget(steps_max),
         looks_ahead_below: steps_max.saturating_sub(LOOK_AHEAD_AFTER),
-        linearized: BitSet::with_room(object.completed.len()),
-        used: BitSet::with_room(object.pending.len()),
+        linearized: BitSet::with_capacity(object.completed.len()),
+        used: BitSet::with_capacity(object.pending.len()),
         frames: Vec::new(),
         failed: FailedConfigurations::default(),
         longest: None,
     };
 
     match search.run() {
-        Ok(true) => Outcome::Linearizable,
-        Ok(false) => Outcome::NotLinearizable(search.longest.unwrap_or_default().1),
+        Ok(true) => SearchOutcome::Linearizable,
+        Ok(false) => SearchOutcome::NotLinearizable(search.longest.unwrap_or_default().1),
         Err(Exhausted) => {
             search.remember_longest();
-            Outcome::Undecided(search.longest.unwrap_or_default().1)
+            SearchOutcome::Undecided(search.longest.unwrap_or_default().1)
         }
     }
 }

@@ -3,14 +3,14 @@
 use flin_check::linear::{self, FailureKind, Limits, Operation};
 use flin_check::list_append;
 
-use super::{Outcome, Run};
+use super::{Run, RunOutcome};
 
 /// The linearizability checker's step budget for one object.
 const STEPS_MAX: u64 = 5_000_000;
 
 impl Run<'_> {
     /// Checks the histories and returns the run's outcome.
-    pub(super) fn finish(mut self) -> Outcome {
+    pub(super) fn finish(mut self) -> RunOutcome {
         let history = self.key_history.operations();
         self.check_linearizability(&history);
         self.check_serializability();
@@ -43,7 +43,7 @@ impl Run<'_> {
             self.simulator.log(format!("VIOLATION: {violation}"));
         }
 
-        Outcome {
+        RunOutcome {
             plan: self.plan.clone(),
             violations,
             counts: self.simulator.invariants.counts,

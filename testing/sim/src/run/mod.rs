@@ -51,7 +51,7 @@ const REPLICA_PAUSE_US: u64 = 1_000_000;
 
 /// The outcome of a run.
 #[derive(Clone, Debug)]
-pub struct Outcome {
+pub struct RunOutcome {
     /// The plan that was run.
     pub plan: Plan,
     /// The violations that were found. The list is empty if the run passed.
@@ -72,7 +72,7 @@ pub struct Outcome {
     pub trace: Trace,
 }
 
-impl Outcome {
+impl RunOutcome {
     /// Returns the number of operations with an unknown outcome.
     pub fn unknown(&self) -> usize {
         self.history.iter().filter(|operation| operation.to_us.is_none()).count()
@@ -80,7 +80,7 @@ impl Outcome {
 }
 
 /// Runs a plan. The trace only keeps its lines if `traced` is set.
-pub fn run(plan: &Plan, traced: bool) -> Outcome {
+pub fn run(plan: &Plan, traced: bool) -> RunOutcome {
     let mut run = Run::new(plan, traced);
     // A failed assertion in Flin's own code also counts as a violation.
     if let Err(panic) = catch_unwind(AssertUnwindSafe(|| run.execute())) {

@@ -74,7 +74,7 @@ impl Drop for ActiveGuard {
 }
 
 /// The outcome of a request.
-pub(super) enum Outcome {
+pub(super) enum RequestOutcome {
     /// The request succeeded.
     Ok(Reply),
     /// The outcome is unknown. The request may have taken effect, may do so later, or may never do
@@ -91,26 +91,30 @@ impl Client {
     }
 
     /// Sends a request once.
-    pub(super) async fn request(&mut self, key: &Bytes, request: Request) -> Outcome {
+    pub(super) async fn request(&mut self, key: &Bytes, request: Request) -> RequestOutcome {
         let Some((machine_id, endpoint)) = self.random_node() else {
             self.time.sleep(RETRY_US).await;
-            return Outcome::Failed;
+            return RequestOutcome::Failed;
         };
         let partition = self.partitioner.partition_of(key);
         let time = &self.time;
         let spawner = &self.spawner;
         let connection = Connection { time, spawner, machine_id, endpoint };
         match connection.request(&mut self.prng, partition, request).await {
-            Some(Ok(replies)) => replies.into_iter().next().map_or(Outcome::Unknown, Outcome::Ok),
-            Some(Err(RequestError::Unknown(_))) | None => Outcome::Unknown,
-            Some(Err(_)) => Outcome::Failed,
+            Some(Ok(replies)) => {
+                replies.into_iter().next().map_or(RequestOutcome::Unknown, RequestOutcome::Ok)
+            }
+            Some(Err(RequestError::Unknown(_))) | None => RequestOutcome::Unknown,
+            Some(Err(_)) => RequestOutcome::Failed,
         }
     }
 
     /// Retries a write until it succeeds.
     pub(super) async fn write_until_ok(&mut self, key: &Bytes, write: &Write) -> Reply {
         loop {
-            if let Outcome::Ok(reply) = self.request(key, Request::Write(write.clone())).await {
+            if let RequestOutcome::Ok(reply) =
+                self.request(key, Request::Write(write.clone())).await
+            {
                 return reply;
             }
             self.time.sleep(RETRY_US).await;

@@ -9,7 +9,7 @@ use flin_data::operation::{
     ExpireCondition, ExpireTime, Kind, MemberPart, MembersRead, MembersWrite, Read, Reply, Write,
 };
 
-use super::client::{Client, Outcome};
+use super::client::{Client, RequestOutcome};
 use super::connection::Request;
 
 /// The number of hashes. With several hashes, some contain only expiring fields and disappear with
@@ -126,7 +126,7 @@ impl FieldClient {
         let members = vec![(name(number), Bytes::from_static(b"session"))];
         let (outcome, times) =
             self.write(number, MembersWrite::Put { members, if_absent: false }).await;
-        let is_added = matches!(outcome, Outcome::Ok(Reply::Int(_)));
+        let is_added = matches!(outcome, RequestOutcome::Ok(Reply::Int(_)));
         is_added.then(|| self.history.update(number, |field| field.observe(times, true)))?;
         Some(number)
     }
@@ -146,7 +146,7 @@ impl FieldClient {
         let is_set = is_found(&outcome);
         self.history.update(number, |field| {
             is_set.inspect(|is_set| field.observe((from_us, to_us), *is_set));
-            if is_set == Some(true) || matches!(outcome, Outcome::Unknown) {
+            if is_set == Some(true) || matches!(outcome, RequestOutcome::Unknown) {
                 field.earliest_end_us = (from_us + ttl_us).saturating_sub(slack_us);
             }
             if is_set == Some(true) {
@@ -165,7 +165,7 @@ impl FieldClient {
             let is_in_time = times.0 <= field.latest_end_us;
             if is_in_time && is_kept == Some(true) {
                 (field.earliest_end_us, field.latest_end_us) = (NEVER, NEVER);
-            } else if is_in_time && matches!(outcome, Outcome::Unknown) {
+            } else if is_in_time && matches!(outcome, RequestOutcome::Unknown) {
                 field.latest_end_us = NEVER;
             }
         });
@@ -175,10 +175,10 @@ impl FieldClient {
         let write = MembersWrite::Remove { members: vec![name(number)] };
         let (outcome, (from_us, to_us)) = self.write(number, write).await;
         self.history.update(number, |field| {
-            if !matches!(outcome, Outcome::Failed) {
+            if !matches!(outcome, RequestOutcome::Failed) {
                 field.earliest_end_us = field.earliest_end_us.min(from_us);
             }
-            if matches!(outcome, Outcome::Ok(Reply::Int(_))) {
+            if matches!(outcome, RequestOutcome::Ok(Reply::Int(_))) {
                 field.latest_end_us = field.latest_end_us.min(to_us);
             }
         });
@@ -194,7 +194,8 @@ impl FieldClient {
         let key = key(hash);
         let read = MembersRead::All { part: MemberPart::Member };
         let request = Request::Read(Read::Members { key, kind: Kind::Hash, read });
-        let (Outcome::Ok(Reply::Array(found)), times) = self.request(hash, request).await else {
+        let (RequestOutcome::Ok(Reply::Array(found)), times) = self.request(hash, request).await
+        else {
             return false;
         };
         let mut fields = self.history.0.borrow_mut();
@@ -204,14 +205,14 @@ impl FieldClient {
         true
     }
 
-    async fn write(&mut self, number: usize, write: MembersWrite) -> (Outcome, (u64, u64)) {
+    async fn write(&mut self, number: usize, write: MembersWrite) -> (RequestOutcome, (u64, u64)) {
         let hash = number % HASHES;
         let write = Write::Members { key: key(hash), kind: Kind::Hash, write };
         self.request(hash, Request::Write(write)).await
     }
 
     /// Sends a request, and returns its outcome with its start and end times.
-    async fn request(&mut self, hash: usize, request: Request) -> (Outcome, (u64, u64)) {
+    async fn request(&mut self, hash: usize, request: Request) -> (RequestOutcome, (u64, u64)) {
         let from_us = self.client.time.now_us();
         let outcome = self.client.request(&key(hash), request).await;
         (outcome, (from_us, self.client.time.now_us()))
@@ -228,8 +229,8 @@ fn name(number: usize) -> Bytes {
 
 /// Returns whether a change to a field's expiry found the field, or `None` if there was no such
 /// reply.
-fn is_found(outcome: &Outcome) -> Option<bool> {
-    let Outcome::Ok(Reply::Array(replies)) = outcome else { return None };
+fn is_found(outcome: &RequestOutcome) -> Option<bool> {
+    let RequestOutcome::Ok(Reply::Array(replies)) = outcome else { return None };
     Some(replies[..] != [Reply::Int(-2)])
 }
 

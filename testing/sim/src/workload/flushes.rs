@@ -125,7 +125,7 @@ impl FlushClient {
         loop {
             let read = Request::Read(Read::Get { key: key.clone() });
             match self.client.request(key, read).await {
-                client::Outcome::Ok(reply) => return reply != Reply::Nil,
+                client::RequestOutcome::Ok(reply) => return reply != Reply::Nil,
                 _ => self.client.pause(REQUEST_PAUSE_US).await,
             }
         }

@@ -11,7 +11,7 @@ use flin_data::operation::{
     Write,
 };
 
-use super::client::{Client, Outcome};
+use super::client::{Client, RequestOutcome};
 use super::connection::Request;
 
 const QUEUES: [&str; 2] = ["jobs", "mails"];
@@ -104,7 +104,7 @@ impl QueueWorker {
                 }
                 let read = Read::Queue { key: key.clone(), read: QueueRead::Lengths };
                 let lengths = self.client.request(&key, Request::Read(read)).await;
-                if let Outcome::Ok(Reply::Array(lengths)) = lengths
+                if let RequestOutcome::Ok(Reply::Array(lengths)) = lengths
                     && lengths[..3].iter().all(|length| *length == Reply::Int(0))
                 {
                     break;
@@ -115,7 +115,7 @@ impl QueueWorker {
             let read = Read::Queue { key: key.clone(), read: QueueRead::Dead { count: 1_000 } };
             let dead = loop {
                 let dead = self.client.request(&key, Request::Read(read.clone())).await;
-                if let Outcome::Ok(dead) = dead {
+                if let RequestOutcome::Ok(dead) = dead {
                     break dead;
                 }
             };
@@ -158,13 +158,13 @@ impl QueueWorker {
             let id =
                 match self.client.request(&Bytes::copy_from_slice(queue.as_bytes()), request).await
                 {
-                    Outcome::Ok(Reply::Array(ids)) => ids.first().and_then(integer),
-                    Outcome::Ok(Reply::Refused(Refusal::NeedsUpgrade)) => {
+                    RequestOutcome::Ok(Reply::Array(ids)) => ids.first().and_then(integer),
+                    RequestOutcome::Ok(Reply::Refused(Refusal::NeedsUpgrade)) => {
                         message.group = None;
                         continue;
                     }
-                    Outcome::Ok(_) | Outcome::Failed => continue,
-                    Outcome::Unknown => None,
+                    RequestOutcome::Ok(_) | RequestOutcome::Failed => continue,
+                    RequestOutcome::Unknown => None,
                 };
 
             self.record(queue, &name, from, Action::Push { id });
@@ -197,9 +197,9 @@ impl QueueWorker {
         let write = queue_write(queue, QueueWrite::Lease { count, visible_ms: Some(lease_ms) });
         let key = Bytes::copy_from_slice(queue.as_bytes());
         let taken = match self.client.request(&key, Request::Write(write)).await {
-            Outcome::Ok(taken) => messages(taken),
-            Outcome::Failed => return Vec::new(),
-            Outcome::Unknown => {
+            RequestOutcome::Ok(taken) => messages(taken),
+            RequestOutcome::Failed => return Vec::new(),
+            RequestOutcome::Unknown => {
                 let take = (queue.to_owned(), u64::from(count));
                 self.history.0.borrow_mut().history.unanswered_takes.push(take);
                 return Vec::new();
@@ -247,9 +247,9 @@ impl QueueWorker {
             let from = self.client.time.now_us();
             let request = Request::Write(queue_write(queue, write.clone()));
             let accepted = match self.client.request(&key, request).await {
-                Outcome::Ok(accepted) => Some(accepted == Reply::Int(1)),
-                Outcome::Unknown => None,
-                Outcome::Failed => continue,
+                RequestOutcome::Ok(accepted) => Some(accepted == Reply::Int(1)),
+                RequestOutcome::Unknown => None,
+                RequestOutcome::Failed => continue,
             };
             let delivery = Delivery { id: receipt.id, number: receipt.delivery };
             return self.record(queue, &payload, from, action(delivery, accepted));

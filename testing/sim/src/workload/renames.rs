@@ -120,7 +120,7 @@ impl RenameClient {
         let replaced = add(&keys[1], NewEntryId::Exactly(EntryId { ms: 1, sequence: 0 }), REPLACED);
         while !matches!(
             self.client.request(&keys[1], Request::Write(replaced.clone())).await,
-            client::Outcome::Ok(_)
+            client::RequestOutcome::Ok(_)
         ) {
             if self.client.activity.is_stopped() {
                 return false;
@@ -158,8 +158,10 @@ impl RenameClient {
         };
         let write = add(&key, NewEntryId::Now, &number.to_string());
         let outcome = match self.client.request(&key, Request::Write(write)).await {
-            client::Outcome::Ok(reply) if reply.clone().accepted().is_ok() => Outcome::Acknowledged,
-            client::Outcome::Unknown => Outcome::Unknown,
+            client::RequestOutcome::Ok(reply) if reply.clone().accepted().is_ok() => {
+                Outcome::Acknowledged
+            }
+            client::RequestOutcome::Unknown => Outcome::Unknown,
             _ => Outcome::Failed,
         };
         self.history.0.borrow_mut()[position].entries[number] = outcome;
@@ -195,7 +197,7 @@ impl RenameClient {
         let read = StreamRead::After { id: EntryId::default(), count: 0 };
         loop {
             let read = Request::Read(Read::Stream { key: key.clone(), read: read.clone() });
-            if let client::Outcome::Ok(reply) = self.client.request(key, read).await {
+            if let client::RequestOutcome::Ok(reply) = self.client.request(key, read).await {
                 return client::entries(reply).into_iter().map(|(_, value)| value).collect();
             }
             self.client.pause(REQUEST_PAUSE_US).await;

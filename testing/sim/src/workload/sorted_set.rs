@@ -13,7 +13,7 @@ use flin_data::operation::{
 };
 use flin_storage::merge::Direction;
 
-use super::client::{Client, Outcome};
+use super::client::{Client, RequestOutcome};
 use super::connection::Request;
 
 const KEY: Bytes = Bytes::from_static(b"schedule");
@@ -139,11 +139,11 @@ impl SortedSetClient {
 
         let mut state = self.history.0.borrow_mut();
         match outcome {
-            Outcome::Ok(Reply::Refused(_)) | Outcome::Failed => {
+            RequestOutcome::Ok(Reply::Refused(_)) | RequestOutcome::Failed => {
                 state.sent.retain(|score| !scores.contains(score));
             }
-            Outcome::Ok(_) => state.added.extend(scores),
-            Outcome::Unknown => {}
+            RequestOutcome::Ok(_) => state.added.extend(scores),
+            RequestOutcome::Unknown => {}
         }
     }
 
@@ -155,15 +155,15 @@ impl SortedSetClient {
 
         let mut state = self.history.0.borrow_mut();
         match outcome {
-            Outcome::Ok(Reply::Refused(_)) | Outcome::Failed => {}
-            Outcome::Ok(reply) => {
+            RequestOutcome::Ok(Reply::Refused(_)) | RequestOutcome::Failed => {}
+            RequestOutcome::Ok(reply) => {
                 for score in state.observe(&before, reply, count as usize) {
                     if !state.popped.insert(score) {
                         state.report(score, "was popped twice");
                     }
                 }
             }
-            Outcome::Unknown => state.maybe_popped += count as usize,
+            RequestOutcome::Unknown => state.maybe_popped += count as usize,
         }
     }
 
@@ -174,14 +174,15 @@ impl SortedSetClient {
         let read = SortedSetRead::Range { range, direction, offset: 0, limit: u64::MAX };
         let before = self.history.0.borrow().before();
         let request = Request::Read(Read::SortedSet { key: KEY, read });
-        let Outcome::Ok(reply @ Reply::Array(_)) = self.client.request(&KEY, request).await else {
+        let RequestOutcome::Ok(reply @ Reply::Array(_)) = self.client.request(&KEY, request).await
+        else {
             return false;
         };
         self.history.0.borrow_mut().observe(&before, reply, usize::MAX);
         true
     }
 
-    async fn write(&mut self, write: SortedSetWrite) -> Outcome {
+    async fn write(&mut self, write: SortedSetWrite) -> RequestOutcome {
         self.client.request(&KEY, Request::Write(Write::SortedSet { key: KEY, write })).await
     }
 }

@@ -11,7 +11,7 @@ use flin_data::operation::{
     StreamWrite, Write,
 };
 
-use super::client::{Client, Outcome, entries};
+use super::client::{Client, RequestOutcome, entries};
 use super::connection::Request;
 
 const STREAM: Bytes = Bytes::from_static(b"events");
@@ -103,14 +103,14 @@ impl StreamReader {
 
         let mut state = self.history.0.borrow_mut();
         match outcome {
-            Outcome::Ok(Reply::Bytes(id)) => {
+            RequestOutcome::Ok(Reply::Bytes(id)) => {
                 let id = EntryId::parse(&id, 0).unwrap_or_default();
                 if state.added.insert(id, value).is_some() {
                     state.report(id, "has the id of another entry");
                 }
             }
-            Outcome::Unknown => drop(state.pending.insert(value)),
-            Outcome::Ok(_) | Outcome::Failed => {}
+            RequestOutcome::Unknown => drop(state.pending.insert(value)),
+            RequestOutcome::Ok(_) | RequestOutcome::Failed => {}
         }
     }
 
@@ -119,7 +119,7 @@ impl StreamReader {
         let write =
             ConsumerGroupWrite::Deliver { consumer: self.consumer(), count, acknowledged: false };
         let outcome = self.client.request(&STREAM, Request::Write(group_write(write))).await;
-        let Outcome::Ok(found) = outcome else { return };
+        let RequestOutcome::Ok(found) = outcome else { return };
 
         for (id, _) in entries(found) {
             if !self.history.0.borrow_mut().delivered.insert(id) {
@@ -135,7 +135,7 @@ impl StreamReader {
     async fn acknowledge(&mut self, id: EntryId) {
         let write = group_write(ConsumerGroupWrite::Acknowledge { ids: vec![id] });
         let outcome = self.client.request(&STREAM, Request::Write(write)).await;
-        if let Outcome::Ok(Reply::Int(1)) = outcome {
+        if let RequestOutcome::Ok(Reply::Int(1)) = outcome {
             self.history.0.borrow_mut().acknowledged.insert(id);
         }
     }
@@ -180,7 +180,7 @@ impl StreamReader {
         let stream = loop {
             let read = Read::Stream { key: STREAM, read: read.clone() };
             let outcome = self.client.request(&STREAM, Request::Read(read)).await;
-            if let Outcome::Ok(stream) = outcome {
+            if let RequestOutcome::Ok(stream) = outcome {
                 break entries(stream).into_iter().collect::<BTreeMap<_, _>>();
             }
         };

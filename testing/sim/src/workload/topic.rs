@@ -13,7 +13,7 @@ use flin_data::operation::{
     TopicWrite, Write, shard_key,
 };
 
-use super::client::{Activity, Client, Outcome, entries};
+use super::client::{Activity, Client, RequestOutcome, entries};
 use super::connection::Request;
 
 const TOPIC: Bytes = Bytes::from_static(b"orders");
@@ -158,15 +158,15 @@ impl TopicMember {
         let mut is_pending = false;
         while !self.client.activity.is_stopped() {
             match self.client.request(&key, Request::Write(write.clone())).await {
-                Outcome::Ok(Reply::Array(_) | Reply::Nil) => {
+                RequestOutcome::Ok(Reply::Array(_) | Reply::Nil) => {
                     self.history.0.borrow_mut().published.extend(values);
                     return;
                 }
-                Outcome::Ok(other) => {
+                RequestOutcome::Ok(other) => {
                     return self.history.report(format!("a publication returned {other:?}"));
                 }
-                Outcome::Unknown => is_pending = true,
-                Outcome::Failed => {}
+                RequestOutcome::Unknown => is_pending = true,
+                RequestOutcome::Failed => {}
             }
         }
 
@@ -181,14 +181,14 @@ impl TopicMember {
         let start = Some(Start::After(EntryId::default()));
         let join = TopicGroupWrite::Join { member: name.clone(), session_ms: SESSION_MS, start };
         match self.client.request(&TOPIC, Request::Write(group_write(join))).await {
-            Outcome::Ok(Reply::Array(shards)) => {
+            RequestOutcome::Ok(Reply::Array(shards)) => {
                 Some(shards.iter().filter_map(assignment).collect())
             }
-            Outcome::Ok(other) => {
+            RequestOutcome::Ok(other) => {
                 self.history.report(format!("a join returned {other:?}"));
                 None
             }
-            Outcome::Unknown | Outcome::Failed => None,
+            RequestOutcome::Unknown | RequestOutcome::Failed => None,
         }
     }
 
@@ -213,19 +213,19 @@ impl TopicMember {
         let mut is_pending = false;
         while !self.client.activity.is_stopped() {
             match self.client.request(&TOPIC, Request::Write(commit.clone())).await {
-                Outcome::Ok(Reply::Array(accepted)) if accepted == [Reply::Int(1)] => {
+                RequestOutcome::Ok(Reply::Array(accepted)) if accepted == [Reply::Int(1)] => {
                     let mut state = self.history.0.borrow_mut();
                     processed.for_each(|entry| *state.commits.entry(entry).or_default() += 1);
                     return;
                 }
                 // The shard has been reassigned. The new member processes the entries again, unless
                 // an earlier attempt was committed.
-                Outcome::Ok(Reply::Array(accepted)) if accepted == [Reply::Int(0)] => break,
-                Outcome::Ok(other) => {
+                RequestOutcome::Ok(Reply::Array(accepted)) if accepted == [Reply::Int(0)] => break,
+                RequestOutcome::Ok(other) => {
                     return self.history.report(format!("a commit returned {other:?}"));
                 }
-                Outcome::Unknown => is_pending = true,
-                Outcome::Failed => {}
+                RequestOutcome::Unknown => is_pending = true,
+                RequestOutcome::Failed => {}
             }
         }
 
@@ -244,8 +244,8 @@ impl TopicMember {
         let key = shard_key(&TOPIC, shard);
         let read = Read::Stream { key: key.clone(), read: StreamRead::After { id, count } };
         match self.client.request(&key, Request::Read(read)).await {
-            Outcome::Ok(found) => Some(entries(found)),
-            Outcome::Unknown | Outcome::Failed => None,
+            RequestOutcome::Ok(found) => Some(entries(found)),
+            RequestOutcome::Unknown | RequestOutcome::Failed => None,
         }
     }
 

@@ -219,7 +219,7 @@ fn cluster_loses_nothing_in_a_rollback_of_one_disk_or_a_forced_recovery() {
 }
 
 #[test]
-fn node_whose_disk_is_rolled_back_across_a_hand_over_repairs_itself() {
+fn node_whose_disk_is_rolled_back_across_a_handover_repairs_itself() {
     let plans = (70..2_000).map(|seed| Plan::from_seed(seed, SMALL));
     let is_covered = plans.filter(|plan| plan.disaster == Some(Disaster::Rollback)).any(|plan| {
         let outcome = run(&plan, true);

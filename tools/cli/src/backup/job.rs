@@ -20,16 +20,16 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 const PRUNE_ERROR_CHARS_MAX: usize = 600;
 
 /// A backup command and everything that it needs to run.
-pub(super) struct Job {
+pub(super) struct BackupJob {
     pub options: Options,
     pub repository: Repository,
     pub target: Target,
     pub output: Format,
 }
 
-impl Job {
+impl BackupJob {
     pub fn run(&self) -> Result<Report> {
-        let Job { options, repository, .. } = self;
+        let BackupJob { options, repository, .. } = self;
         Ok(match &options.task {
             Task::Create { name, keep } => self.create(name.as_deref(), keep)?,
             Task::Archive { every_ms } => self.archive(*every_ms)?,
@@ -39,11 +39,11 @@ impl Job {
                 repository.verify(&options.selection(name.as_ref()))?,
                 None,
             )),
-            Task::Restore { follow: true, scratch, .. } => self.follow(&scratch.folder())?,
-            Task::Promote { force, scratch } => self.promote(*force, &scratch.folder())?,
+            Task::Restore { follow: true, scratch, .. } => self.follow(&scratch.dir())?,
+            Task::Promote { force, scratch } => self.promote(*force, &scratch.dir())?,
             Task::Restore { name, time, scratch, .. } => {
                 let selection = options.selection(name.as_ref());
-                let scratch = scratch.folder();
+                let scratch = scratch.dir();
                 // Check the store first, so that a wrong path is reported even without a cluster.
                 repository.store.check_exists()?;
                 let restored = repository.restore(

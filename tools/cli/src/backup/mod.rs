@@ -17,7 +17,7 @@ use crate::connection::Target;
 use crate::failure::Result;
 use crate::output::{Format, Printable, print_item};
 use crate::progress::ProgressLine;
-use job::Job;
+use job::BackupJob;
 pub(crate) use options::Options;
 use report::Report;
 
@@ -35,7 +35,7 @@ pub(crate) fn run(target: Target, output: Format, options: Options) -> Result<()
     let result_file = options.result_file.clone();
     let repository = options.repository(runtime.handle());
     let result = repository.and_then(|repository| {
-        runtime.block_on(supervise(Job { options, repository, target, output }))
+        runtime.block_on(supervise(BackupJob { options, repository, target, output }))
     });
 
     // Leak the runtime, because the command may still be waiting for a stalled store and would
@@ -53,7 +53,7 @@ pub(crate) fn run(target: Target, output: Format, options: Options) -> Result<()
     print_item(&result?, output)
 }
 
-async fn supervise(job: Job) -> Result<Report> {
+async fn supervise(job: BackupJob) -> Result<Report> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let progress = job.repository.progress.clone();

@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use clap::{Args, Subcommand};
 use flin_backup::{
-    Folder, Passphrase, Progress, Repository, Retention, S3, Selection, Store, Until, check_name,
+    DirectoryStore, Passphrase, Progress, Repository, Retention, S3, Selection, Store, Until,
+    check_name,
 };
 use jiff::Timestamp;
 use tokio::runtime::Handle;
@@ -128,7 +129,7 @@ pub(crate) struct Scratch {
 }
 
 impl Scratch {
-    pub fn folder(&self) -> PathBuf {
+    pub fn dir(&self) -> PathBuf {
         self.scratch.clone().unwrap_or_else(std::env::temp_dir)
     }
 }
@@ -183,7 +184,7 @@ impl Options {
                 runtime.clone(),
             )?)),
             None if !store.is_empty() && !store.starts_with("s3:") => {
-                Ok(Arc::new(Folder::new(store)))
+                Ok(Arc::new(DirectoryStore::new(store)))
             }
             _ => Err(Failure::Invalid(
                 "specify a directory or s3://BUCKET/PREFIX with --store or FLIN_BACKUP_STORE"

@@ -8,7 +8,7 @@ use std::time::Duration;
 use flin_backup::{Error, Follower, GrpcCluster, Round};
 use jiff::Timestamp;
 
-use super::job::Job;
+use super::job::BackupJob;
 use super::report::{Report, Standby, rfc_3339};
 use crate::connection::AuthInterceptor;
 use crate::failure::{Failure, Result};
@@ -26,7 +26,7 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Cluster = GrpcCluster<AuthInterceptor>;
 
-impl Job {
+impl BackupJob {
     pub fn follow(&self, scratch: &Path) -> Result<Report> {
         let cluster = self.connect()?;
         let mut follower = self.follower(&cluster, scratch);

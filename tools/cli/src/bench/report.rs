@@ -4,7 +4,7 @@ use flin_load::{ErrorCount, Errors, OperationStats, Outcome, Plan};
 use serde::Serialize;
 
 use crate::failure::{Failure, Result};
-use crate::output::{Printable, columns, facts};
+use crate::output::{Printable, columns, key_value_table};
 use crate::units::{bytes, counted};
 
 /// The benchmark results, and the options that they were measured with.
@@ -22,9 +22,9 @@ pub(super) struct Report {
     /// The requested rate, in requests per second.
     rate: Option<u32>,
     seconds: f64,
-    all: Part,
-    reads: Part,
-    writes: Part,
+    all: OperationSummary,
+    reads: OperationSummary,
+    writes: OperationSummary,
     /// The number of reads that found no value.
     misses: u64,
     /// The number of requests that were due but could not be sent in time.
@@ -44,7 +44,7 @@ pub(super) struct Report {
 /// The statistics for reads, writes or both.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Part {
+struct OperationSummary {
     answered: u64,
     per_second: f64,
     mean_us: f64,
@@ -66,7 +66,7 @@ struct Kind {
 
 impl Report {
     pub(super) fn new(plan: &Plan, outcome: &Outcome, ceiling_per_second: Option<f64>) -> Report {
-        let part = |stats| Part::new(stats, outcome.seconds);
+        let part = |stats| OperationSummary::new(stats, outcome.seconds);
         let measurements = &outcome.measurements;
         Report {
             servers: plan.servers.clone(),
@@ -107,13 +107,13 @@ impl Report {
     }
 }
 
-impl Part {
-    fn new(stats: &OperationStats, seconds: f64) -> Part {
+impl OperationSummary {
+    fn new(stats: &OperationStats, seconds: f64) -> OperationSummary {
         let latency = &stats.latency_ns;
         // Round to 0.1 µs, which is already finer than the histogram's resolution.
         let us = |ns: f64| (ns / 100.0).round() / 10.0;
         let quantile = |quantile| us(latency.value_at_quantile(quantile) as f64);
-        Part {
+        OperationSummary {
             answered: stats.answered,
             per_second: (stats.in_time as f64 / seconds.max(f64::EPSILON)).round(),
             mean_us: us(latency.mean()),
@@ -172,7 +172,7 @@ impl Printable for Report {
         let parts = [("reads", &self.reads), ("writes", &self.writes)];
         let rows = parts.into_iter().filter(|(_, part)| part.answered > 0);
         let rows = rows.map(|(name, part)| part.row(name));
-        facts(&lines) + "\n" + &columns(&names, &names[1..], rows)
+        key_value_table(&lines) + "\n" + &columns(&names, &names[1..], rows)
     }
 }
 

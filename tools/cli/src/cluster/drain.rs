@@ -20,7 +20,7 @@ use crate::units::{bytes, counted};
 const INTERVAL: Duration = Duration::from_secs(1);
 /// How long the cluster may be unreachable during the wait, for example while a node restarts or a
 /// leader is elected.
-const SILENCE_MAX: Duration = Duration::from_secs(60);
+const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The options for `flin cluster drain`.
 #[derive(Clone, Debug, Args)]
@@ -122,7 +122,7 @@ async fn wait(connection: &Connection, member: &Member, label: &str) -> Result<D
         match connection.cluster().await {
             Ok(cluster) => {
                 last_response = Instant::now();
-                tell_new_stall(&cluster, &mut stalled);
+                print_new_stall(&cluster, &mut stalled);
                 match stage(&cluster, member.node_id) {
                     Stage::Going(summary) => {
                         saw_drain = true;
@@ -136,7 +136,9 @@ async fn wait(connection: &Connection, member: &Member, label: &str) -> Result<D
                     Stage::Unknown => {}
                 }
             }
-            Err(failure) if failure.exit_code() != 1 || last_response.elapsed() > SILENCE_MAX => {
+            Err(failure)
+                if failure.exit_code() != 1 || last_response.elapsed() > UNREACHABLE_TIMEOUT =>
+            {
                 return Err(Failure::DrainUnobserved { source: Box::new(failure) });
             }
             Err(_) => line.show(&format!("node {label}: waiting for a response")),
@@ -147,7 +149,7 @@ async fn wait(connection: &Connection, member: &Member, label: &str) -> Result<D
 
 /// Prints the stall message, unless it equals `told`, the message that was printed last. The
 /// message is too long for the progress line.
-fn tell_new_stall(cluster: &Cluster, told: &mut String) {
+fn print_new_stall(cluster: &Cluster, told: &mut String) {
     let stalled = cluster.rebalance.as_ref().map_or("", |rebalance| &rebalance.stalled);
     if !stalled.is_empty() && stalled != told {
         ProgressLine::interrupt(stalled);

@@ -6,7 +6,7 @@ use serde::Serialize;
 use super::wait_for_change;
 use crate::connection::Connection;
 use crate::failure::{Failure, Result};
-use crate::output::{Format, Printable, known, print};
+use crate::output::{Format, Printable, non_empty, print};
 
 /// The feature level after the command.
 #[derive(Debug, Serialize)]
@@ -41,7 +41,7 @@ pub(crate) async fn run(connection: &Connection, format: Format) -> Result<()> {
 
     let cluster =
         wait_for_change(connection, |latest| latest.feature_level >= feature_level).await?;
-    let oldest_version = known(cluster.oldest_version);
+    let oldest_version = non_empty(cluster.oldest_version);
     print(&Finalized { raised: feature_level > before, feature_level, oldest_version }, format)
 }
 

@@ -6,7 +6,7 @@ use serde::Serialize;
 use super::state_name;
 use crate::connection::Connection;
 use crate::failure::Result;
-use crate::output::{Format, NONE, Printable, columns, known, or_none, print};
+use crate::output::{Format, NONE, Printable, columns, non_empty, or_none, print};
 use crate::units::bytes;
 
 /// A [`Member`] with the stable field order, state names and nulls that scripts rely on.
@@ -62,7 +62,7 @@ impl Node {
             disk_is_short: member.disk_is_short,
             peer_address: member.peer_address.clone(),
             client_address: member.client_address.clone(),
-            version: known(member.version.clone()),
+            version: non_empty(member.version.clone()),
             feature_level: (member.feature_level > 0).then_some(member.feature_level),
             defects: member.defects.clone(),
         }

@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::{known_node, wait_for_change};
 use crate::connection::Connection;
 use crate::failure::{Failure, Result};
-use crate::output::{Format, NONE, Printable, columns, facts, print};
+use crate::output::{Format, NONE, Printable, columns, key_value_table, print};
 use crate::units::{bytes, counted};
 
 /// The options for `flin cluster raft-groups`. Without an option, the number of groups is not
@@ -198,10 +198,14 @@ impl Printable for Listing {
         lines.push(("Spanning", format!("{spanning} of {all} transactions per second")));
 
         if self.cells.is_empty() {
-            return facts(&lines);
+            return key_value_table(&lines);
         }
         let names = ["GROUP", "LEADER", "NODES", "HEALTHY", "DATA", "PARTITIONS"];
-        format!("{}\n{}", facts(&lines), columns(&names, &["GROUP", "DATA"], self.cells.clone()))
+        format!(
+            "{}\n{}",
+            key_value_table(&lines),
+            columns(&names, &["GROUP", "DATA"], self.cells.clone())
+        )
     }
 }
 

@@ -11,7 +11,7 @@ use super::transfers::{self, NamedTransfer};
 use super::{update, wait_for_change};
 use crate::connection::Connection;
 use crate::failure::Result;
-use crate::output::{Format, Printable, facts, print};
+use crate::output::{Format, Printable, key_value_table, print};
 use crate::units::{bytes, counted, parse_bytes, parse_ms, seconds};
 
 /// The settings to change. Settings that are not specified keep their values.
@@ -209,9 +209,9 @@ impl Printable for RebalanceStatus {
         ]);
 
         if self.transfers.is_empty() {
-            return facts(&lines);
+            return key_value_table(&lines);
         }
-        format!("{}\n{}", facts(&lines), transfers::table(&self.transfers))
+        format!("{}\n{}", key_value_table(&lines), transfers::table(&self.transfers))
     }
 }
 

@@ -132,12 +132,12 @@ impl Printable for RecoveryReport {
             text += &format!(
                 "{} {verb} with one replica each: writes that only the lost nodes had acknowledged \
                  are lost\n",
-                named(&self.alone)
+                partition_list(&self.alone)
             );
         }
         if !self.empty.is_empty() {
             let begin = if self.recovered { "began" } else { "would begin" };
-            text += &format!("{} {begin} empty: no replica is left\n", named(&self.empty));
+            text += &format!("{} {begin} empty: no replica is left\n", partition_list(&self.empty));
         }
 
         match self.meta.as_str() {
@@ -154,7 +154,7 @@ impl Printable for RecoveryReport {
 }
 
 /// Formats a list of partitions, such as `3 partitions (4, 17, 63)`.
-fn named(numbers: &[u32]) -> String {
+fn partition_list(numbers: &[u32]) -> String {
     let list: Vec<_> = numbers.iter().map(u32::to_string).collect();
     format!("{} ({})", counted(numbers.len() as u64, "partition"), list.join(", "))
 }

@@ -11,7 +11,7 @@ use super::rebalance::RebalanceStatus;
 use super::{known_node, node_label, problems};
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::{Format, NONE, Printable, facts, known, print};
+use crate::output::{Format, NONE, Printable, key_value_table, non_empty, print};
 
 /// A short summary of the cluster.
 #[derive(Debug, Serialize)]
@@ -70,14 +70,14 @@ impl Status {
             healthy: problems.is_empty(),
             problems,
             formed: cluster.formed,
-            role: known(cluster.role.clone()),
+            role: non_empty(cluster.role.clone()),
             revision: cluster.revision,
             members: cluster.members.len(),
             members_alive: cluster.members.iter().filter(|member| member.alive).count(),
             versions: versions(cluster),
             // The first release does not report a feature level.
             feature_level: (cluster.feature_level > 0).then_some(cluster.feature_level),
-            oldest_version: known(cluster.oldest_version.clone()),
+            oldest_version: non_empty(cluster.oldest_version.clone()),
             partitions: cluster.partitions,
             key_families: cluster.key_families.clone(),
             replication_factor: cluster.replication_factor,
@@ -90,7 +90,7 @@ impl Status {
             zones: [&cluster.exposed_to_zone, &cluster.uneven_zones]
                 .into_iter()
                 .cloned()
-                .filter_map(known)
+                .filter_map(non_empty)
                 .collect(),
             meta_leader_label: label,
         }
@@ -130,7 +130,7 @@ impl Printable for Status {
         }
         lines.extend(self.raft_groups.lines());
         lines.extend(self.zones.iter().map(|warning| ("Zones", warning.clone())));
-        facts(&lines)
+        key_value_table(&lines)
     }
 }
 

@@ -24,7 +24,7 @@ use crate::units::{counted, parse_ms};
 /// The maximum number of dead letters that a queue redrives in one batch.
 const BATCH_MAX: u32 = 1_000;
 /// The number of batches per second when the redrive is rate-limited.
-const BATCHES_A_SECOND: u32 = 10;
+const BATCHES_PER_SECOND: u32 = 10;
 
 /// The subcommands of `flin queue`.
 #[derive(Debug, Subcommand)]
@@ -358,7 +358,7 @@ impl Redrive {
         let mut queues = connection.queues();
         let limit = self.count.unwrap_or(u64::MAX);
         let batch =
-            self.rate.map_or(BATCH_MAX, |rate| (rate / BATCHES_A_SECOND).clamp(1, BATCH_MAX));
+            self.rate.map_or(BATCH_MAX, |rate| (rate / BATCHES_PER_SECOND).clamp(1, BATCH_MAX));
 
         // A message that becomes a dead letter again keeps its id, and the cursor never visits an
         // id twice.

@@ -7,7 +7,7 @@ use flin_proto::keys::{Lengths, QueueSettings};
 use serde::Serialize;
 
 use crate::data::Data;
-use crate::output::{NONE, Printable, columns, facts};
+use crate::output::{NONE, Printable, columns, key_value_table};
 
 #[derive(Debug, Serialize)]
 pub(super) struct Overview {
@@ -26,13 +26,13 @@ impl Printable for Overview {
             ("Dead", self.lengths.dead.to_string()),
         ];
         lines.extend(setting_lines(&self.settings));
-        facts(&lines)
+        key_value_table(&lines)
     }
 }
 
 impl Printable for QueueSettings {
     fn table(&self) -> String {
-        facts(&setting_lines(self))
+        key_value_table(&setting_lines(self))
     }
 }
 

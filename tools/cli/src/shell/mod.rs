@@ -81,7 +81,7 @@ pub(crate) async fn run(target: &Target, output: Format, options: Options) -> Re
         }
 
         let result = tokio::select! {
-            result = act(&connection, &mut redis, output, &line) => result,
+            result = run_line(&connection, &mut redis, output, &line) => result,
             _ = ctrl_c(), if !is_script => Ok(()),
         };
         match result {
@@ -100,7 +100,12 @@ fn decode((number, line): (u64, Vec<u8>)) -> io::Result<(u64, String)> {
     Ok((number, String::from_utf8(line).map_err(malformed)?))
 }
 
-async fn act(connection: &Connection, redis: &mut Redis, output: Format, line: &str) -> Result<()> {
+async fn run_line(
+    connection: &Connection,
+    redis: &mut Redis,
+    output: Format,
+    line: &str,
+) -> Result<()> {
     if let Some(words) = redis::words(line)? {
         return redis.run(words, output).await;
     }

@@ -22,7 +22,7 @@ use sample::Sample;
 use screen::Screen;
 
 /// How long the screen waits for a key press before it checks for a new sample.
-const KEY_WAIT: Duration = Duration::from_millis(100);
+const KEY_POLL_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The options for `flin top`.
 #[derive(Debug, Args)]
@@ -97,7 +97,7 @@ fn show(
             if let Ok(sample) = samples.try_recv() {
                 break screen.update(sample.map_err(|failure| failure.to_string()));
             }
-            if event::poll(KEY_WAIT)? {
+            if event::poll(KEY_POLL_TIMEOUT)? {
                 match event::read()? {
                     Event::Key(key) if screen.press(key).is_break() => return Ok(()),
                     _ => break,

@@ -16,7 +16,7 @@ use crate::confirmation::Confirmation;
 use crate::connection::Connection;
 use crate::data::Data;
 use crate::failure::Result;
-use crate::output::{Format, NONE, Printable, columns, facts, known, or_none, print};
+use crate::output::{Format, NONE, Printable, columns, key_value_table, non_empty, or_none, print};
 use crate::units::{bytes, parse_bytes, parse_ms, seconds};
 pub(crate) use place::{Id, StartPosition};
 
@@ -149,7 +149,7 @@ impl TopicOverview {
             stream: Data(shard.stream),
             length: shard.length,
             bytes: shard.bytes,
-            last_id: known(shard.last_id),
+            last_id: non_empty(shard.last_id),
         });
         TopicOverview { name: Data(topic.name), settings, shards: shards.collect() }
     }
@@ -162,7 +162,7 @@ impl Printable for TopicOverview {
             limit => show(limit),
         };
         let kept = if self.settings.compact() { "the last entry" } else { "all" };
-        let settings = facts(&[
+        let settings = key_value_table(&[
             ("Topic", self.name.to_string()),
             ("Max length", limit(self.settings.max_length(), |length| length.to_string())),
             ("Retention", limit(self.settings.retention_ms(), |ms| seconds(ms / 1_000))),

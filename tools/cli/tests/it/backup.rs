@@ -53,7 +53,7 @@ fn wrong_arguments_say_what_is_expected() {
 }
 
 #[test]
-fn folder_that_does_not_exist_is_named() {
+fn directory_that_does_not_exist_is_named() {
     for task in ["list", "verify", "restore", "prune --keep 1", "delete daily"] {
         let (code, message) = failure(&format!("backup {task} --store no/such/folder"));
         assert!(

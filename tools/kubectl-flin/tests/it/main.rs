@@ -51,7 +51,7 @@ impl Namespace {
     fn run(&self, arguments: &str) -> Result<String, String> {
         let output = Command::new(env!("CARGO_BIN_EXE_kubectl-flin"))
             .args(arguments.split(' '))
-            .env("PATH", format!("{}/tests/bin:/usr/bin:/bin", package_folder()))
+            .env("PATH", format!("{}/tests/bin:/usr/bin:/bin", package_dir()))
             .current_dir(&self.0)
             .output()
             .expect("it starts");
@@ -60,7 +60,7 @@ impl Namespace {
     }
 }
 
-fn package_folder() -> String {
+fn package_dir() -> String {
     std::env::var("CARGO_MANIFEST_DIR").expect("cargo runs the tests")
 }
 

@@ -69,7 +69,7 @@ impl<'a> Checker<'a> {
             let mut printer = Fingerprinter::default();
             read_all_keys(&mut Client::lazy(source), Form::Plain, &mut |event| {
                 let Some(print) = printer.push(&event) else { return Ok(()) };
-                require_rights(source, &print)?;
+                require_permissions(source, &print)?;
                 expect(print)
             })
         })
@@ -162,7 +162,7 @@ impl<'a> Checker<'a> {
         let mut actual = HashMap::new();
         scan::read_described(client, batch[0].key.database, keys, Form::Plain, &mut |event| {
             if let Some(print) = printer.push(&event) {
-                require_rights(self.target, &print)?;
+                require_permissions(self.target, &print)?;
                 actual.insert(print.key.name.clone(), print);
             }
             Ok(())
@@ -216,7 +216,7 @@ fn absent(server: &mut Client, database: u64, names: Vec<Bytes>) -> Result<Vec<B
 
 /// Fails if the user was not allowed to read the key, because it is then unknown whether the key
 /// differs.
-fn require_rights(server: &Endpoint, print: &Fingerprint) -> Result {
+fn require_permissions(server: &Endpoint, print: &Fingerprint) -> Result {
     match &print.failure {
         Some(reason) if is_forbidden(reason) => Err(server.refused(reason)),
         _ => Ok(()),

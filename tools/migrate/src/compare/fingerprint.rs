@@ -1,7 +1,7 @@
 //! Key fingerprints, which reduce a key to a few numbers that do not depend on its encoding or on
 //! the element order of a hash or set.
 
-use flin_rdb::{Element, Event, Group, Key};
+use flin_rdb::{ConsumerGroup, Element, Event, Key};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// The type names, as returned by `TYPE`.
@@ -97,7 +97,7 @@ impl Fingerprinter {
 }
 
 /// Returns the content hash and the details hash of a consumer group.
-fn group_hashes(group: &Group) -> (u64, u64) {
+fn group_hashes(group: &ConsumerGroup) -> (u64, u64) {
     let seed = hash(0, [&group.name[..], &group.last_id.0.to_le_bytes()]);
     let mut content = seed;
     let mut details = 0_u64;

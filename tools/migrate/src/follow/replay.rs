@@ -14,7 +14,7 @@ use flin_resp::Value;
 use super::expiry::PostponedExpiries;
 use super::stale::StaleKeys;
 use super::translate::{Step, translate};
-use crate::client::{Client, PAUSE_MAX, concerns_key, transient_error};
+use crate::client::{Client, PAUSE_MAX, is_key_error, transient_error};
 use crate::error::{Error, Result};
 use crate::load::exceeds_limits;
 
@@ -218,7 +218,7 @@ impl Replayer<'_> {
         let is = |step: &Step, name: &[u8]| step.request[0].eq_ignore_ascii_case(name);
         let are_stale = match write.step.as_ref().zip(reply) {
             Some((_, reply @ Value::Error(reason)))
-                if !concerns_key(reason) && transient_error(reply).is_none() =>
+                if !is_key_error(reason) && transient_error(reply).is_none() =>
             {
                 return Err(self.target.endpoint.refused(reason));
             }

@@ -6,7 +6,7 @@ use flin_rdb::{Key, request};
 use flin_resp::Value;
 
 use super::piece::Piece;
-use crate::client::{Client, concerns_key, retry, transient_error};
+use crate::client::{Client, is_key_error, retry, transient_error};
 use crate::endpoint::Endpoint;
 use crate::error::Result;
 use crate::monitor::Monitor;
@@ -51,7 +51,7 @@ impl<'a> Worker<'a> {
                 rest.split_off(..piece.requests.len()).expect("each request has a reply");
             let transient = piece_replies.iter().find_map(transient_error);
             needs_retry.push(transient.is_some());
-            match (transient, self.refusal(piece, piece_replies)) {
+            match (transient, self.rejection(piece, piece_replies)) {
                 (Some(reason), _) => result = Err(self.client.endpoint.unavailable(reason)),
                 (None, refusal) => self.settle(piece, piece_replies, refusal?)?,
             }
@@ -63,10 +63,10 @@ impl<'a> Worker<'a> {
     }
 
     /// Returns the reason that the key cannot be written, if any.
-    fn refusal(&self, piece: &Piece, replies: &[Value]) -> Result<Option<String>> {
+    fn rejection(&self, piece: &Piece, replies: &[Value]) -> Result<Option<String>> {
         for (request, reply) in piece.requests.iter().zip(replies) {
             match reply {
-                Value::Error(reason) if !concerns_key(reason) => {
+                Value::Error(reason) if !is_key_error(reason) => {
                     return Err(self.client.endpoint.refused(reason));
                 }
                 // An earlier attempt already created the group.
@@ -88,7 +88,7 @@ impl<'a> Worker<'a> {
     fn settle(&mut self, piece: &Piece, replies: &[Value], refusal: Option<String>) -> Result {
         let key = &piece.key;
         let Some(reason) = refusal else {
-            self.name_lost_details(piece, replies);
+            self.report_lost_details(piece, replies);
             self.monitor.copied(piece.is_last.into(), piece.bytes);
             return Ok(());
         };
@@ -105,7 +105,7 @@ impl<'a> Worker<'a> {
         Ok(())
     }
 
-    fn name_lost_details(&self, piece: &Piece, replies: &[Value]) {
+    fn report_lost_details(&self, piece: &Piece, replies: &[Value]) {
         for (request, reply) in piece.requests.iter().zip(replies) {
             let detail = match (&request[0][..], reply) {
                 (b"HPEXPIREAT", Value::Error(_)) => {

@@ -2,9 +2,9 @@
 
 mod export;
 pub(crate) mod health;
+pub(crate) mod permissions;
 mod plain;
 pub(crate) mod replication;
-pub(crate) mod rights;
 pub(crate) mod scan;
 pub(crate) mod shards;
 

@@ -174,8 +174,8 @@ impl KeyReader<'_> {
             (self.emit)(Event::Key(Key { database, name, expiry_ms }))?;
             match self.read_value(key, value) {
                 Ok(()) => {}
-                Err(Stop::Unreadable(reason)) => (self.emit)(Event::Unsupported(reason))?,
-                Err(Stop::Failed(error)) => return Err(error),
+                Err(IncompleteRead::Unreadable(reason)) => (self.emit)(Event::Unsupported(reason))?,
+                Err(IncompleteRead::Failed(error)) => return Err(error),
             }
             (self.emit)(Event::EndOfKey)?;
         }
@@ -224,7 +224,7 @@ impl KeyReader<'_> {
 
     /// Emits a key's elements, reading them in pages if the key was not read whole. Paging is also
     /// the fallback if `DUMP` is rejected or returns a newer format.
-    fn read_value(&mut self, key: &Description, whole: Whole) -> Result<(), Stop> {
+    fn read_value(&mut self, key: &Description, whole: Whole) -> Result<(), IncompleteRead> {
         match whole {
             Some(elements) => elements.into_iter().try_for_each(|element| self.emit(element)),
             None => ValueReader::read(self, key.name.clone(), &key.kind),
@@ -233,24 +233,24 @@ impl KeyReader<'_> {
 }
 
 /// The reason that a value was not read completely.
-enum Stop {
+enum IncompleteRead {
     Unreadable(String),
     Failed(Error),
 }
 
 impl ValueSource for KeyReader<'_> {
-    type Error = Stop;
+    type Error = IncompleteRead;
 
-    fn call(&mut self, request: Request) -> Result<Value, Stop> {
-        self.client.call(self.database, request).map_err(Stop::Failed)
+    fn call(&mut self, request: Request) -> Result<Value, IncompleteRead> {
+        self.client.call(self.database, request).map_err(IncompleteRead::Failed)
     }
 
-    fn emit(&mut self, element: Element) -> Result<(), Stop> {
-        (self.emit)(Event::Element(element)).map_err(Stop::Failed)
+    fn emit(&mut self, element: Element) -> Result<(), IncompleteRead> {
+        (self.emit)(Event::Element(element)).map_err(IncompleteRead::Failed)
     }
 
-    fn unreadable(reason: String) -> Stop {
-        Stop::Unreadable(reason)
+    fn unreadable(reason: String) -> IncompleteRead {
+        IncompleteRead::Unreadable(reason)
     }
 
     fn now_ms(&self) -> u64 {

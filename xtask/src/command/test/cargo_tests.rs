@@ -115,7 +115,7 @@ fn all_but_long_tests<'a>() -> impl Iterator<Item = &'a str> {
 
 /// Sets the environment variables that tests use to find external binaries.
 fn with_programs(workspace: &Workspace, tests: Run) -> Run {
-    conda::with_servers(workspace, tests.env(released::VARIABLE, released::folder(workspace)))
+    conda::with_servers(workspace, tests.env(released::VARIABLE, released::dir(workspace)))
 }
 
 fn of_workspace(workspace: &Workspace) -> Result<Run> {
@@ -135,6 +135,6 @@ mod tests {
     fn package_runs_its_ignored_tests_unless_the_user_chooses() {
         assert!(completed("lease").starts_with("lease -- --include-ignored --skip "));
         assert!(completed("lease -- --exact").starts_with("lease -- --exact --include-ignored "));
-        assert_eq!(completed("storm -- --ignored"), "storm -- --ignored");
+        assert_eq!(completed("chaos -- --ignored"), "chaos -- --ignored");
     }
 }

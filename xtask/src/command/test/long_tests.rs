@@ -15,7 +15,7 @@ pub(super) const PARTS: [(&str, &[&str]); 3] = [
     (
         "node-faults",
         &[
-            "five_processes_keep_their_word_in_a_long_storm",
+            "five_processes_keep_their_word_in_a_long_chaos_test",
             "new_node_gets_one_large_group_although_its_sender_is_killed_half_way",
             "no_damage_of_one_file_loses_a_write_in_any_order_of_starts",
             "node_that_is_cut_off_closes_the_connections_of_users",

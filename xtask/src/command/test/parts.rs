@@ -92,17 +92,17 @@ const SCENARIO_PARTS: [(&str, &[&str]); 8] = [
 
 /// A named part of the long tier.
 #[derive(Debug, Clone)]
-pub(super) struct Part {
+pub(super) struct LongTierPart {
     pub(super) name: &'static str,
     pub(super) units: Vec<String>,
 }
 
 /// Returns all parts.
-pub(super) fn all() -> Vec<Part> {
+pub(super) fn all() -> Vec<LongTierPart> {
     // Stages that grow in the long tier are excluded here, because they have their own parts.
     let default_stages = catalog::STAGES.iter().filter(|stage| stage.tier <= Tier::Default);
     let units = default_stages.filter(|stage| !stage.grows).map(|stage| stage.name.to_owned());
-    let mut parts = vec![Part { name: "default", units: units.collect() }];
+    let mut parts = vec![LongTierPart { name: "default", units: units.collect() }];
 
     let batches: Vec<_> = sim::batches(Tier::Long.seeds()).map(|batch| batch.name).collect();
     let shares = batches.chunks(batches.len().div_ceil(SIMULATION_PARTS.len()));
@@ -116,9 +116,9 @@ pub(super) fn all() -> Vec<Part> {
     parts
 }
 
-fn part(name: &'static str, prefix: &str, units: &[impl AsRef<str>]) -> Part {
+fn part(name: &'static str, prefix: &str, units: &[impl AsRef<str>]) -> LongTierPart {
     let units = units.iter().map(|unit| format!("{prefix}{}", unit.as_ref()));
-    Part { name, units: units.collect() }
+    LongTierPart { name, units: units.collect() }
 }
 
 /// Returns the units of the named parts.
@@ -212,7 +212,7 @@ mod tests {
         let (_, section) = page.split_once("### Parts of the long tier").unwrap();
         let (section, _) = section.split_once("\n#").unwrap();
 
-        for Part { name, .. } in all() {
+        for LongTierPart { name, .. } in all() {
             assert!(
                 section.contains(&format!("`{name}`")),
                 "the manual does not list the part {name}"

@@ -79,7 +79,7 @@ fn runner(workspace: &Workspace, long: bool) -> Run {
         .dir(&workspace.root)
         .args(["run", "--tier", if long { "long" } else { "default" }])
         .env("HELM", workspace.tool("helm"))
-        .env(released::VARIABLE, released::folder(workspace));
+        .env(released::VARIABLE, released::dir(workspace));
     conda::with_servers(workspace, runner)
 }
 

@@ -64,7 +64,7 @@ impl Server {
 
 #[test]
 #[ignore = "needs an S3 server"]
-fn listing_begins_after_a_name_and_stays_in_its_folder() {
+fn listing_begins_after_a_name_and_stays_in_its_directory() {
     let server = Server::start();
     let store = server.store("backups/demo", SECRET);
     for name in ["log/01-a", "log/02-a", "log/03-a", "rows/04-a"] {
@@ -97,13 +97,13 @@ fn encrypted_backup_and_its_log_are_restored_into_other_partitions() {
 
 #[test]
 #[ignore = "needs an S3 server"]
-fn deleted_folder_leaves_folders_with_a_longer_name() {
+fn deleted_directory_leaves_directories_with_a_longer_name() {
     let server = Server::start();
     let store = server.store("backups/demo", SECRET);
     for name in ["full/1/a", "full/1/b/c", "full/10/a"] {
         store.put(name, name.into()).unwrap();
     }
-    store.delete_folder("full/1").unwrap();
+    store.delete_dir("full/1").unwrap();
     store.delete("full/absent").unwrap();
     assert_eq!(store.get("full/1/b/c").unwrap(), None);
     assert_eq!(store.get("full/10/a").unwrap().unwrap(), "full/10/a");

@@ -63,7 +63,7 @@ fn store_without_bulk_delete_can_delete_also_what_is_gone() {
             _ => (405, ""),
         });
         store.delete("a").unwrap();
-        store.delete_folder("folder").unwrap();
+        store.delete_dir("folder").unwrap();
     }
 }
 
@@ -82,7 +82,7 @@ fn refused_credentials_are_told_from_other_failures_in_every_call() {
             store.get("a").map(drop),
             store.list("").map(drop),
             store.delete("a"),
-            store.delete_folder("folder"),
+            store.delete_dir("folder"),
         ] {
             let error = result.unwrap_err();
             assert_eq!(matches!(error, Error::Denied(_)), is_denied, "{error}");
@@ -105,7 +105,7 @@ fn stalled_upload_is_repeated_but_not_for_ever() {
 }
 
 #[test]
-fn refused_object_is_missing_only_if_its_folder_does_not_list_it() {
+fn refused_object_is_missing_only_if_its_directory_does_not_list_it() {
     let runtime = Runtime::new().unwrap();
     let ceph = |head: &str| if head.contains("prefix=folder") { (200, LISTING) } else { (403, "") };
     let store = store(&runtime, "", ceph);

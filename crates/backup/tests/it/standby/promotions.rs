@@ -11,7 +11,7 @@ use super::{Regions, follow, follower};
 use crate::cluster::{Cluster, put_field, user};
 use crate::transactions::{cluster_to_flush, flush_steps, in_turn, rename_steps, steps, take};
 
-fn tell(cluster: &Cluster, partitions: &[u16], step: &StandbyWrite) {
+fn apply(cluster: &Cluster, partitions: &[u16], step: &StandbyWrite) {
     for partition in partitions {
         let write = Write::Restore { id: 5, write: RestoreWrite::Standby(step.clone()) };
         cluster.restore_in(PartitionId(*partition), write).unwrap();
@@ -169,7 +169,7 @@ fn planned_switch_has_every_prepared_transaction_and_the_old_source_follows_the_
     steps(source, 1, ["a", "b"])[..2].iter().for_each(|step| take(source, step));
     for (partition, time_ms) in [(0, 10), (1, 20)] {
         assert!(!new.has_demotion(0).unwrap());
-        tell(source, &[partition], &StandbyWrite::Demote);
+        apply(source, &[partition], &StandbyWrite::Demote);
         regions.archive_at(time_ms);
         follow(&mut new);
     }
@@ -191,19 +191,19 @@ fn planned_switch_has_every_prepared_transaction_and_the_old_source_follows_the_
 #[test]
 fn cluster_keeps_data_that_its_would_be_source_lacks() {
     let regions = Regions::new();
-    tell(&regions.source, &[0, 1], &StandbyWrite::Demote);
+    apply(&regions.source, &[0, 1], &StandbyWrite::Demote);
     regions.archive_at(10);
     regions.follow();
     regions.promote();
     regions.repository.create(&regions.standby, None).unwrap();
 
-    tell(&regions.source, &[0, 1], &StandbyWrite::Resume);
+    apply(&regions.source, &[0, 1], &StandbyWrite::Resume);
     regions.source.write(Write::set("a", "1"));
     let round = || follower(&regions.repository, &regions.source).round().unwrap_err().to_string();
     assert!(round().contains("in use"));
-    tell(&regions.source, &[0, 1], &StandbyWrite::Demote);
+    apply(&regions.source, &[0, 1], &StandbyWrite::Demote);
     assert!(round().contains("keeps its data"));
-    tell(&regions.source, &[0, 1], &StandbyWrite::Resume);
+    apply(&regions.source, &[0, 1], &StandbyWrite::Resume);
     assert_eq!(regions.source.existing("a"), "a");
 }
 

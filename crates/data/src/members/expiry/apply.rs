@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-use super::layout::{RESERVED, by_field, by_time, expiring, expiry_of, split_by_time};
+use super::layout::{RESERVED, by_field, expiring, expiry_of, expiry_time_key, split_by_time};
 use crate::apply::collection::Collection;
 use crate::apply::context::{ApplyContext, WriteResult};
 use crate::apply::expiry::holds;
@@ -43,12 +43,12 @@ pub(crate) struct ExpiringHash<'o> {
     expired: usize,
     pub now: Timestamp,
     /// Whether the earliest or latest expiry was removed, so that the bounds have to be recomputed.
-    has_loose_bounds: bool,
+    has_stale_bounds: bool,
 }
 
 impl<'o> ExpiringHash<'o> {
     pub fn new(collection: Collection<'o>, now: Timestamp) -> Self {
-        ExpiringHash { collection, expired: 0, now, has_loose_bounds: false }
+        ExpiringHash { collection, expired: 0, now, has_stale_bounds: false }
     }
 
     /// Removes at most `limit` expired fields, earliest first.
@@ -119,7 +119,7 @@ impl<'o> ExpiringHash<'o> {
 
     /// Updates the record. Returns the number of fields that were removed because they had expired.
     pub fn finish(mut self) -> Result<usize> {
-        if self.has_loose_bounds {
+        if self.has_stale_bounds {
             self.tighten_bounds()?;
         }
 
@@ -139,7 +139,7 @@ impl<'o> ExpiringHash<'o> {
     fn insert_expiry(&mut self, field: &[u8], expires: Timestamp) {
         let hash = &mut self.collection;
         hash.insert_new(by_field(field), Bytes::copy_from_slice(&expires.0.to_be_bytes()));
-        hash.insert_new(by_time(expires, field), Bytes::new());
+        hash.insert_new(expiry_time_key(expires, field), Bytes::new());
         let none =
             FieldExpiries { count: 0, earliest: expires, latest: expires, of_key: hash.key_expiry };
         let all = hash.field_expiries.get_or_insert(none);
@@ -150,10 +150,10 @@ impl<'o> ExpiringHash<'o> {
     fn remove_expiry(&mut self, field: &[u8], expires: Timestamp) {
         let hash = &mut self.collection;
         hash.remove_existing(by_field(field), size_of::<u64>());
-        hash.remove_existing(by_time(expires, field), 0);
+        hash.remove_existing(expiry_time_key(expires, field), 0);
         if let Some(all) = hash.field_expiries.take().filter(|all| all.count > 1) {
             hash.field_expiries = Some(FieldExpiries { count: all.count - 1, ..all });
-            self.has_loose_bounds |= expires == all.earliest || expires == all.latest;
+            self.has_stale_bounds |= expires == all.earliest || expires == all.latest;
         }
     }
 
@@ -170,8 +170,8 @@ impl<'o> ExpiringHash<'o> {
         let first = expiring(&self.collection, all.earliest..=all.latest, 1)?.pop();
         all.earliest = first.map_or(all.earliest, |(expires, _)| expires);
 
-        let from = by_time(all.earliest, &[]);
-        let to = by_time(all.latest, RESERVED);
+        let from = expiry_time_key(all.earliest, &[]);
+        let to = expiry_time_key(all.latest, RESERVED);
         self.collection.visit_back(&from, &to, &mut |element, _| {
             all.latest = split_by_time(element).map_or(all.latest, |(expires, _)| expires);
             ControlFlow::Break(())

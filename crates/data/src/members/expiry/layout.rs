@@ -27,11 +27,11 @@ pub(super) fn by_field(field: &[u8]) -> Bytes {
     [RESERVED, b"F", field].concat().into()
 }
 
-pub(super) fn by_time(expires: Timestamp, field: &[u8]) -> Bytes {
+pub(super) fn expiry_time_key(expires: Timestamp, field: &[u8]) -> Bytes {
     [RESERVED, b"T", &expires.0.to_be_bytes(), field].concat().into()
 }
 
-/// Parses an element that was created by [`by_time`].
+/// Parses an element that was created by [`expiry_time_key`].
 pub(super) fn split_by_time(element: &[u8]) -> Option<ExpiringField> {
     let (expires, field) = element.get(RESERVED.len() + 1..)?.split_first_chunk()?;
     Some((Timestamp(u64::from_be_bytes(*expires)), Bytes::copy_from_slice(field)))
@@ -51,8 +51,8 @@ pub(super) fn expiring(
 ) -> Result<Vec<ExpiringField>> {
     let mut found = Vec::new();
     if !times.is_empty() && limit > 0 {
-        let from = by_time(*times.start(), &[]);
-        let to = by_time(*times.end(), RESERVED);
+        let from = expiry_time_key(*times.start(), &[]);
+        let to = expiry_time_key(*times.end(), RESERVED);
         hash.visit_range(&from, Some(&to), &mut |element, _| {
             found.extend(split_by_time(element));
             continue_if(found.len() < limit)

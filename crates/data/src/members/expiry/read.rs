@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use flin_mutant::{Bug, is_active};
 
-use super::layout::{RESERVED, by_time, expiry_of, split_by_time};
+use super::layout::{RESERVED, expiry_of, expiry_time_key, split_by_time};
 use crate::collection::{Elements, continue_if};
 use crate::keys::{Extent, FieldExpiries, successor};
 use crate::limits::PAGE_BYTES_MAX;
@@ -53,8 +53,8 @@ impl<'a> LiveMembers<'a> {
                 count(expiry_of(&stored, &element_of(member))?);
             }
             if named.is_empty() {
-                let from = by_time(earliest, &[]);
-                let to = by_time(now, RESERVED);
+                let from = expiry_time_key(earliest, &[]);
+                let to = expiry_time_key(now, RESERVED);
                 stored.visit_range(&from, Some(&to), &mut |element, _| {
                     count(split_by_time(element).map(|(expires, _)| expires));
                     ControlFlow::Continue(())

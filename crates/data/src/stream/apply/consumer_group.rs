@@ -9,7 +9,7 @@ use super::Stream;
 use crate::collection::{Elements, Stored, load};
 use crate::stream::entries::entries_around;
 use crate::stream::layout::{
-    Consumer, Entry, Group, Pending, consumer, group, pending, pending_of_consumer,
+    Consumer, ConsumerGroupState, Entry, Pending, consumer, group, pending, pending_of_consumer,
 };
 use crate::stream::operation::EntryId;
 use flin_storage::engine::Result;
@@ -23,7 +23,7 @@ const TOMBSTONES_MAX: u64 = 64;
 pub(super) struct ConsumerGroup<'s, 'o> {
     pub stream: &'s mut Stream<'o>,
     pub name: Bytes,
-    pub group: Group,
+    pub group: ConsumerGroupState,
     changed_consumers: BTreeMap<Bytes, Consumer>,
     /// A cache of all stream entries in the range of ids around the most recent lookup.
     entry_cache: (RangeInclusive<EntryId>, Vec<(EntryId, Entry)>),

@@ -11,7 +11,9 @@ use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::stream::claimable::longest_idle;
 use crate::stream::entries::{ReadLimit, added_until, entries, entries_reply};
-use crate::stream::layout::{Group, Pending, consumers, group, pending, pending_of_consumer};
+use crate::stream::layout::{
+    ConsumerGroupState, Pending, consumers, group, pending, pending_of_consumer,
+};
 use crate::stream::operation::{Claim, ConsumerGroupWrite, ENTRIES_MAX, EntryId, StartPosition};
 use crate::stream::results::entry_reply;
 use flin_storage::engine::Result;
@@ -69,7 +71,8 @@ impl Stream<'_> {
         if self.elements.get(&group(name))?.is_some() {
             return Err(Refusal::GroupExists.into());
         }
-        let new = Group { last: self.last_before(since), ..Group::default() };
+        let new =
+            ConsumerGroupState { last: self.last_before(since), ..ConsumerGroupState::default() };
         self.elements.insert_new(group(name), new.encode());
         self.state.get_or_insert_default().groups += 1;
         Ok(Reply::Ok)

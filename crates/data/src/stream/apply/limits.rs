@@ -92,7 +92,8 @@ impl Stream<'_> {
     /// Removes the oldest entries up to `end` and returns the number removed. A batch is only
     /// partially removed if `splits` is set.
     fn remove_oldest(&mut self, excess: Excess, end: EntryId, splits: bool) -> Result<u64> {
-        if let Some(state) = self.state.filter(|state| self.keeps_few(state, &excess, end)) {
+        if let Some(state) = self.state.filter(|state| self.should_keep_newest(state, &excess, end))
+        {
             return self.keep_newest(state, state.entries - excess.count);
         }
 
@@ -136,7 +137,7 @@ impl Stream<'_> {
     /// do so. That method never looks at the entries it removes, so the excess must be a plain
     /// count and each entry must be exactly one element. This rules out batches and entries with a
     /// compaction key.
-    fn keeps_few(&self, state: &StreamState, excess: &Excess, end: EntryId) -> bool {
+    fn should_keep_newest(&self, state: &StreamState, excess: &Excess, end: EntryId) -> bool {
         let is_counted = excess.bytes == u64::MAX && end >= state.last;
         let are_single = state.keys == 0 && state.last_batched < state.first.max(FIRST_ID);
         self.is_format_4

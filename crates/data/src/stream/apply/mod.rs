@@ -219,7 +219,7 @@ impl Stream<'_> {
         entries: Vec<(Bytes, Vec<Bytes>)>,
         producer: Option<Producer>,
     ) -> WriteResult {
-        if self.is_repeated(producer.filter(|_| !entries.is_empty()))? {
+        if self.is_retry(producer.filter(|_| !entries.is_empty()))? {
             return Ok(Reply::Nil);
         }
         let mut ids = Vec::with_capacity(entries.len());
@@ -232,7 +232,7 @@ impl Stream<'_> {
     }
 
     fn append_batch(&mut self, batch: Batch, producer: Option<Producer>) -> WriteResult {
-        if self.is_repeated(producer)? {
+        if self.is_retry(producer)? {
             return Ok(Reply::Nil);
         }
 
@@ -263,7 +263,7 @@ impl Stream<'_> {
 
     /// Records the producer's sequence number, and returns whether this write is a retry of one
     /// that was already applied. Rejects a write that is out of order.
-    fn is_repeated(&mut self, producer: Option<Producer>) -> WriteResult<bool> {
+    fn is_retry(&mut self, producer: Option<Producer>) -> WriteResult<bool> {
         let Some(producer) = producer else { return Ok(false) };
         match self.record_sequence(producer)? {
             Ordering::Less => Err(Refusal::SequenceTooSmall.into()),

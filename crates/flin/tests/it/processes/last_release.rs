@@ -16,7 +16,7 @@ const BOOTSTRAP: &str = r#"{
 
 /// Returns the output of the previous release's node when it rejects `directory`. That release's
 /// library checks the format with the same function.
-fn refusal_of(directory: &Path) -> String {
+fn rejection_message(directory: &Path) -> String {
     let releases = std::env::var_os("RELEASES_DIR").map(PathBuf::from).unwrap_or_default();
     let node = releases.join(VERSION).join("flin-node");
     assert!(node.is_file(), "SKIPPED: {VERSION} is missing; `cargo xtask test` builds it");
@@ -47,7 +47,7 @@ fn last_release_accepts_the_format_of_a_directory_with_values_in_its_log() {
     Flin::open(directory.path()).unwrap().set("key", vec![7; 400_000]).unwrap();
 
     // The node checks the format before the owner, so this error shows that it accepted the format.
-    let refusal = refusal_of(directory.path());
+    let refusal = rejection_message(directory.path());
     assert!(refusal.contains("has the data of an embedded database"), "{refusal}");
     assert_eq!(
         Flin::open(directory.path()).unwrap().get("key").unwrap().unwrap(),

@@ -27,9 +27,9 @@ const LATE_KEYS: u64 = 300;
 /// The environment variable that tells that child process which directory to use.
 const CHILD_DIR: &str = "FLIN_TEST_STORED_DATA_DIR";
 
-fn tar(arguments: &[&str], archive: &Path, folder: &Path) {
+fn tar(arguments: &[&str], archive: &Path, dir: &Path) {
     let mut tar = Command::new("tar");
-    tar.args(arguments).arg("--file").arg(archive).arg("--directory").arg(folder);
+    tar.args(arguments).arg("--file").arg(archive).arg("--directory").arg(dir);
     if arguments.contains(&"--create") {
         // Exclude RocksDB's log files, which contain the host name.
         tar.args(["--exclude=LOG*", "--exclude=backups", "."]);
@@ -39,23 +39,23 @@ fn tar(arguments: &[&str], archive: &Path, folder: &Path) {
     assert!(output.status.success(), "tar (which needs zstd) failed: {said}");
 }
 
-/// Checks the closed and the killed database in `folder`.
-fn check(folder: &Path) {
-    content::check(&Flin::open(folder.join("closed")).unwrap(), 0);
-    let db = Flin::open(folder.join("killed")).unwrap();
+/// Checks the closed and the killed database in `dir`.
+fn check(dir: &Path) {
+    content::check(&Flin::open(dir.join("closed")).unwrap(), 0);
+    let db = Flin::open(dir.join("killed")).unwrap();
     content::check(&db, LATE_KEYS);
     for number in 0..LATE_KEYS {
         assert_eq!(db.get(format!("late/{number}")).unwrap().unwrap(), number.to_string());
     }
 }
 
-fn check_restored(folder: &Path) {
-    content::check(&Flin::open(folder.join("restored")).unwrap(), 0);
+fn check_restored(dir: &Path) {
+    content::check(&Flin::open(dir.join("restored")).unwrap(), 0);
 }
 
-fn check_value_files(folder: &Path) {
-    value_files::check_closed(&folder.join("values-closed"));
-    value_files::check_killed(&folder.join("values-killed"));
+fn check_value_files(dir: &Path) {
+    value_files::check_closed(&dir.join("values-closed"));
+    value_files::check_killed(&dir.join("values-killed"));
 }
 
 /// Returns the name of the database that was restored from a cluster's backup at feature level
@@ -65,7 +65,7 @@ fn from_cluster(level: u32) -> String {
 }
 
 /// Restores the stored backup of each feature level from 3 upwards, and returns the highest level.
-fn restore_from_clusters(folder: &Path) -> u32 {
+fn restore_from_clusters(dir: &Path) -> u32 {
     let in_checkout = Path::new(env!("CARGO_MANIFEST_DIR")).join("../backup/tests/stored-data");
     let samples = std::env::var_os("STORED_BACKUPS").map_or(in_checkout, PathBuf::from);
     let sample = |level: u32| samples.join(format!("format-1-level-{level}"));
@@ -73,14 +73,14 @@ fn restore_from_clusters(folder: &Path) -> u32 {
 
     for level in 3..=last_level {
         let backups = Backups::folder(sample(level)).encrypted("a passphrase for tests").unwrap();
-        Flin::open(folder.join(from_cluster(level))).unwrap().restore(&backups, None).unwrap();
+        Flin::open(dir.join(from_cluster(level))).unwrap().restore(&backups, None).unwrap();
     }
     last_level
 }
 
-fn check_from_clusters(folder: &Path, last_level: u32) {
+fn check_from_clusters(dir: &Path, last_level: u32) {
     for level in 3..=last_level {
-        let db = Flin::open(folder.join(from_cluster(level))).unwrap();
+        let db = Flin::open(dir.join(from_cluster(level))).unwrap();
         check_rows_of_format_3(&db);
         if level >= 4 {
             check_rows_of_format_4(&db);

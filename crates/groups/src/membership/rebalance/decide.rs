@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use flin_data::handover::Outcome;
 use flin_meta::{
-    Change, ClusterState, Handover, Job, MemberState, Placement, Plan, Position, Workload,
+    Change, ClusterState, Handover, MemberState, MoveJob, Placement, Plan, Position, Workload,
 };
 use flin_proto::peer::JobReport;
 use flin_storage::ids::{GroupId, HandoverId, NodeId};
@@ -110,7 +110,7 @@ pub(super) fn decide(state: &ClusterState, observation: &Observation, plan: Plan
 }
 
 fn finished_moves(state: &ClusterState, observation: &Observation) -> Vec<Change> {
-    let finish = |(group, job): (&GroupId, &Job)| {
+    let finish = |(group, job): (&GroupId, &MoveJob)| {
         let report = observation.finished_job(*group, job.id)?;
         let ObservedGroup { bytes, as_of, .. } = *observation.groups.get(group)?;
         Some(Change::FinishMove { group: *group, job: job.id, undone: report.undone, bytes, as_of })
@@ -151,7 +151,7 @@ fn unexpected_voters(state: &ClusterState, observation: &Observation) -> Vec<Cha
 /// the node that should receive a replica may already have one. After the rollback,
 /// [`unexpected_voters`] corrects the placement.
 fn impossible_jobs(state: &ClusterState, observation: &Observation) -> Vec<Change> {
-    let undo = |(group, job): (&GroupId, &Job)| {
+    let undo = |(group, job): (&GroupId, &MoveJob)| {
         let voters = observation.groups.get(group)?.settled_voters(state, *group)?;
         if job.undo {
             return None;
@@ -234,7 +234,7 @@ pub(super) mod tests {
     fn with_job(mut state: ClusterState) -> ClusterState {
         let remove = state.replicas_of(GROUP).first().copied();
         let add = Some(Placement { replica: ReplicaId(99), node: NodeId(4) });
-        state.jobs.insert(GROUP, Job { id: 5, add, remove, undo: false });
+        state.jobs.insert(GROUP, MoveJob { id: 5, add, remove, undo: false });
         state
     }
 

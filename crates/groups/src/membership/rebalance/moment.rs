@@ -1,6 +1,6 @@
 //! A node's view of the cluster at the time when it checks the progress of moves.
 
-use flin_meta::{ClusterState, Job};
+use flin_meta::{ClusterState, MoveJob};
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{GroupId, NodeId};
 
@@ -59,6 +59,6 @@ impl Moment<'_> {
     }
 }
 
-pub(super) fn added_node(job: &Job) -> Option<NodeId> {
+pub(super) fn added_node(job: &MoveJob) -> Option<NodeId> {
     job.add.map(|added| added.node)
 }

@@ -115,14 +115,14 @@ fn scaled(amount: u64, numerator: u64, denominator: u64) -> Option<u64> {
 mod tests {
     use std::collections::BTreeMap;
 
-    use flin_meta::{Job, Moved};
+    use flin_meta::{MoveJob, Moved};
     use flin_storage::ids::GroupId;
 
     use super::*;
     use crate::membership::rebalance::decide::tests::cluster;
 
     fn state(moved: Moved, is_moving: bool) -> ClusterState {
-        let job = Job { id: 1, add: None, remove: None, undo: false };
+        let job = MoveJob { id: 1, add: None, remove: None, undo: false };
         let jobs: BTreeMap<_, _> = is_moving.then_some((GroupId(1), job)).into_iter().collect();
         ClusterState { jobs, moved, ..cluster(4) }
     }

@@ -250,7 +250,7 @@ impl WatchedTransfer {
 mod tests {
     use std::sync::Arc;
 
-    use flin_meta::{ClusterState, Handover, Job, Placement};
+    use flin_meta::{ClusterState, Handover, MoveJob, Placement};
     use flin_proto::peer::{JobReport, LeaderReport, LedGroup};
     use flin_storage::ids::ReplicaId;
     use prometheus_client::registry::Registry;
@@ -306,7 +306,7 @@ mod tests {
             let mut scene = Scene::idle();
             let add = Some(Placement { replica: ReplicaId(99), node: NodeId(4) });
             let remove = scene.state.replicas_of(GROUP).last().copied();
-            scene.state.jobs.insert(GROUP, Job { id: 5, add, remove, undo: false });
+            scene.state.jobs.insert(GROUP, MoveJob { id: 5, add, remove, undo: false });
             scene
         }
 

@@ -33,24 +33,24 @@ const FORWARD_MS: u64 = 20;
 /// The state shared by all readers on a node.
 #[derive(Default)]
 pub(super) struct FollowerReads {
-    leaders: BTreeMap<NodeId, Questions>,
+    leaders: BTreeMap<NodeId, PositionQueries>,
     partitions: BTreeMap<PartitionId, History>,
 }
 
 /// The position queries to one leader. At most one query is in flight at a time.
 #[derive(Default)]
-struct Questions {
+struct PositionQueries {
     /// The number of queries sent so far.
     asked: u64,
     /// The partitions to include in the next query.
     wanted: BTreeSet<PartitionId>,
     /// The latest response. The reader that sends a query holds the lock, and the other readers
     /// queue behind it.
-    last: Arc<tokio::sync::Mutex<Answer>>,
+    last: Arc<tokio::sync::Mutex<PositionsResponse>>,
 }
 
 #[derive(Default)]
-struct Answer {
+struct PositionsResponse {
     /// The sequence number of the query that this response belongs to, starting at 1.
     number: u64,
     positions: BTreeMap<PartitionId, Position>,
@@ -135,7 +135,7 @@ impl Router {
     }
 
     /// Sends the next query. If it fails, the returned response contains no positions.
-    async fn ask(&self, leader: NodeId) -> Answer {
+    async fn ask(&self, leader: NodeId) -> PositionsResponse {
         let (number, partitions, question) = lock(&self.follower_reads).next_question(leader);
         let to = Destination::Partition(partitions.first().copied().unwrap_or(PartitionId(0)));
         let request = Encoded { to, run: Run::Positions(question), is_idempotent: true };
@@ -147,7 +147,7 @@ impl Router {
 
         let known = |(partition, reply)| Some((partition, Position::from_reply(reply)?));
         let positions = partitions.into_iter().zip(&replies).filter_map(known).collect();
-        Answer { number, positions }
+        PositionsResponse { number, positions }
     }
 }
 

@@ -8,12 +8,12 @@ use flin_storage::mutex::lock;
 use futures::future::join_all;
 use tokio::sync::oneshot;
 
-use super::{Attempt, Destination, Encoded, OUTCOME_TIME, Router, TOO_LATE, lost};
+use super::{Attempt, Destination, Encoded, OUTCOME_TIME, Router, TOO_LATE, lost_outcome_error};
 use crate::clock::within;
 use crate::executor::job::{JobOutcome, SubmittedJob};
 use crate::executor::task::Request;
 use crate::job::{JobProgress, SharedJob};
-use crate::mailbox::stopped;
+use crate::mailbox::dropped_request_error;
 use crate::routing::forward::Run;
 use crate::routing::requests::{RequestError, Requests};
 
@@ -25,7 +25,7 @@ impl Router {
     /// Runs a prefix of the requests in `job` in this node's executor. After
     /// [`RequestError::Unknown`], the executor may still be using the batch.
     pub async fn execute_job(&self, job: &SharedJob) -> Attempt<JobProgress> {
-        self.settle(self.try_execute_job(job).await)
+        self.into_attempt(self.try_execute_job(job).await)
     }
 
     async fn try_execute_job(&self, job: &SharedJob) -> Result<JobProgress, RequestError> {
@@ -46,8 +46,10 @@ impl Router {
 
             let JobOutcome { progress, needed, awaited } =
                 match within(&*self.clock, OUTCOME_TIME, outcome).await {
-                    Some(outcome) => outcome.unwrap_or_else(|_| Err(stopped(true)))?,
-                    None => return Err(lost(false, TOO_LATE)),
+                    Some(outcome) => {
+                        outcome.unwrap_or_else(|_| Err(dropped_request_error(true)))?
+                    }
+                    None => return Err(lost_outcome_error(false, TOO_LATE)),
                 };
 
             let Some((other, read)) = needed.filter(|_| progress.done == 0).map(|boxed| *boxed)

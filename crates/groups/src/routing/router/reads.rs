@@ -10,7 +10,7 @@
 use flin_data::operation::Read;
 use flin_storage::ids::PartitionId;
 
-use super::{Attempt, OUTCOME_TIME, REPLICA_TIME, Router, TOO_LATE, lost};
+use super::{Attempt, OUTCOME_TIME, REPLICA_TIME, Router, TOO_LATE, lost_outcome_error};
 use crate::clock::within;
 use crate::job::{Job, JobProgress};
 use crate::read::jobs::{ReadAccess, ReadsDone};
@@ -31,7 +31,7 @@ impl Router {
     ) -> Attempt<JobProgress> {
         let leader = topology.leader_of(job.partition(0));
         if leader == Some(topology.node) {
-            return self.settle(self.read_confirmed(job, count, ReadAccess::Lease).await);
+            return self.into_attempt(self.read_confirmed(job, count, ReadAccess::Lease).await);
         }
 
         let mut progress = JobProgress::default();
@@ -73,7 +73,7 @@ impl Router {
             }
             _ => self.run_on_follower(partition, barrier).await,
         };
-        confirmed.unwrap_or_else(|| Err(lost(true, TOO_LATE)))
+        confirmed.unwrap_or_else(|| Err(lost_outcome_error(true, TOO_LATE)))
     }
 
     /// Answers one partition's `reads` on this node. Returns `None` if they have to go to the

@@ -7,7 +7,9 @@ use flin_data::transaction::{
 };
 use flin_storage::ids::{LogIndex, PartitionId};
 
-use super::{CONFLICTS_TIME_MS, Committed, Coordinator, Failure, failure_of, not_done, pause};
+use super::{
+    CONFLICTS_TIME_MS, Committed, Coordinator, Failure, definite_failure, failure_of, pause,
+};
 use crate::routing::requests::{Batch, BatchResult, Operations, RequestError, Requests, Route};
 use crate::transaction::participants::has_committed;
 
@@ -46,7 +48,7 @@ impl<R: Requests> Coordinator<R> {
     ) -> Result<Reply, Failure> {
         let participants = &self.participants;
         // If a partition is unavailable, the flush fails here, before it has locked the others.
-        let indexes = self.applied_indexes(all).await.map_err(not_done)?;
+        let indexes = self.applied_indexes(all).await.map_err(definite_failure)?;
 
         let step = |(partition, read_index): (&PartitionId, LogIndex)| {
             let share = PrepareFlush { participants: all.to_vec(), read_index, database };

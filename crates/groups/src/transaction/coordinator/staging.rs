@@ -7,7 +7,7 @@ use bytes::Bytes;
 use flin_data::transaction::{Abort, Commit, Page, PagedCopy, Status, TransactionWrite};
 use flin_storage::ids::PartitionId;
 
-use super::{Attempt, Coordinator, Failure, Result, not_done};
+use super::{Attempt, Coordinator, Failure, Result, definite_failure};
 use crate::routing::requests::Requests;
 use crate::transaction::participants::for_all;
 
@@ -69,7 +69,7 @@ impl<R: Requests> Coordinator<R> {
 
         let statuses = self.participants.send_with_retries(attempt.id, steps, |_| true).await;
         for status in statuses.into_values() {
-            if status.map_err(not_done)? != Status::Locked {
+            if status.map_err(definite_failure)? != Status::Locked {
                 return Err(Failure::Aborted(Abort::Conflict));
             }
         }
@@ -90,7 +90,7 @@ impl<R: Requests> Coordinator<R> {
         let is_sure =
             |id: &PartitionId| locked_first.contains(id) || !commit.with_messages.contains(id);
         let partitions: Vec<_> = commit.prepares.keys().copied().filter(is_sure).collect();
-        let indexes = self.applied_indexes(&partitions).await.map_err(not_done)?;
+        let indexes = self.applied_indexes(&partitions).await.map_err(definite_failure)?;
         for (partition, index) in partitions.into_iter().zip(indexes) {
             commit.prepares.entry(partition).and_modify(|share| share.read_index = index);
         }

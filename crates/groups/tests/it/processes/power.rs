@@ -10,7 +10,7 @@ use flin_data::operation::{Read, Reply, Write};
 use flin_engine::disk::RealDisk;
 use flin_engine::log::{LogOptions, SharedLog};
 use flin_engine::rocks::{RocksEngine, RocksOptions};
-use flin_engine::table::{Table, TableOptions};
+use flin_engine::row_cache::{RowCache, RowCacheOptions};
 use flin_groups::Input;
 use flin_groups::routing::requests::ReplySender;
 use flin_powercut::{CrashPoints, CrashTest, recorded_dir, scratch_dir, step_begun, step_durable};
@@ -36,34 +36,34 @@ struct Node {
 }
 
 impl Node {
-    /// Opens the data in `folder` as a node does at startup, and runs the node until it is the
+    /// Opens the data in `dir` as a node does at startup, and runs the node until it is the
     /// leader.
-    fn open(folder: &Path) -> Node {
+    fn open(dir: &Path) -> Node {
         let options = LogOptions {
             segment_bytes: LOG_SEGMENT_BYTES,
             budget_bytes: LOG_BUDGET_BYTES,
             ..LogOptions::default()
         };
-        let log = SharedLog::open(RealDisk, &folder.join("log"), options).expect("open the log");
+        let log = SharedLog::open(RealDisk, &dir.join("log"), options).expect("open the log");
 
         let options =
             RocksOptions { write_buffer_bytes: MEMTABLE_BYTES, ..RocksOptions::default() };
-        let engine = RocksEngine::open(folder.join("state"), options).expect("open the engine");
-        let options = TableOptions { dirty_bytes: MEMTABLE_BYTES / 8, cache_bytes: 1 << 20 };
-        let engine = Table::new(engine, options);
+        let engine = RocksEngine::open(dir.join("state"), options).expect("open the engine");
+        let options = RowCacheOptions { dirty_bytes: MEMTABLE_BYTES / 8, cache_bytes: 1 << 20 };
+        let engine = RowCache::new(engine, options);
 
         let log: Arc<dyn Log> = Arc::new(log);
         let engine: Arc<dyn Engine> = Arc::new(engine);
         let mut node = TestNode::with(NodeId(1), 1, log, engine);
-        node.tell(Input::Cluster(node.state().into()));
+        node.send(Input::Cluster(node.state().into()));
         node.run_seconds(3);
         Node { node }
     }
 
     /// Sends one request and returns its reply.
-    fn ask(&mut self, input: impl FnOnce(ReplySender) -> Input) -> Reply {
+    fn query(&mut self, input: impl FnOnce(ReplySender) -> Input) -> Reply {
         let (sender, mut result) = tokio::sync::oneshot::channel();
-        self.node.tell(input(sender));
+        self.node.send(input(sender));
         self.node.run_seconds(1);
         let replies = result.try_recv();
         let replies = replies.expect("a node without peers can answer on its own");
@@ -83,7 +83,7 @@ impl Node {
     /// the state after any write.
     fn last_write(&mut self) -> Result<usize, String> {
         let reads = vec![Read::GetMany { keys: (0..KEYS).map(key).collect() }];
-        let found = self.ask(|answer| Input::Read { partition: PARTITION, reads, answer });
+        let found = self.query(|answer| Input::Read { partition: PARTITION, reads, answer });
         let Reply::Array(values) = &found else { return Err(format!("{found:?}")) };
         let numbers: Vec<usize> = values.iter().map(number_in).collect();
         let last = numbers.iter().copied().max().unwrap_or(0);
@@ -110,8 +110,8 @@ fn number_in(value: &Reply) -> usize {
 
 #[test]
 fn recorded_process_writes_to_a_node() {
-    let Some(folder) = recorded_dir() else { return };
-    let mut node = Node::open(&folder);
+    let Some(dir) = recorded_dir() else { return };
+    let mut node = Node::open(&dir);
     for write in 1..=WRITES {
         step_begun(write);
         node.write(write);
@@ -123,13 +123,13 @@ fn recorded_process_writes_to_a_node() {
 }
 
 fn check(crashes: CrashPoints) {
-    let folder = scratch_dir();
+    let dir = scratch_dir();
     // Create the groups before recording starts. Crashes during group creation are tested
     // separately.
-    drop(Node::open(folder.path()));
+    drop(Node::open(dir.path()));
     let trial =
-        CrashTest::record("processes::power::recorded_process_writes_to_a_node", folder.path());
-    trial.check(crashes, |folder| Node::open(folder).last_write());
+        CrashTest::record("processes::power::recorded_process_writes_to_a_node", dir.path());
+    trial.check(crashes, |dir| Node::open(dir).last_write());
 }
 
 #[test]
@@ -147,26 +147,26 @@ fn power_failure_after_any_change_loses_no_acknowledged_write() {
 #[test]
 #[should_panic(expected = "StateBehindLog")]
 fn node_does_not_start_without_a_flush_that_its_log_was_shortened_after() {
-    let folder = scratch_dir();
-    let mut node = Node::open(folder.path());
+    let dir = scratch_dir();
+    let mut node = Node::open(dir.path());
     node.write(1);
     node.node.compact_log();
 
     // Close the engine, so that no compaction replaces files while they are being copied.
     drop(node);
-    let db = folder.path().join("state/db");
-    let earlier = folder.path().join("earlier");
+    let db = dir.path().join("state/db");
+    let earlier = dir.path().join("earlier");
     fs::create_dir(&earlier).expect("a folder");
     for file in fs::read_dir(&db).expect("list").flatten() {
         fs::copy(file.path(), earlier.join(file.file_name())).expect("copy");
     }
 
-    let mut node = Node::open(folder.path());
+    let mut node = Node::open(dir.path());
     node.write(2);
     node.node.compact_log();
     drop(node);
 
     // Simulate RocksDB losing the second flush.
     fs::remove_dir_all(&db).and_then(|()| fs::rename(earlier, db)).expect("replace");
-    Node::open(folder.path());
+    Node::open(dir.path());
 }

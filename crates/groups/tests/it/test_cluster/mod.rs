@@ -52,7 +52,7 @@ impl TestCluster {
     /// Works like `with_partitions`, but uses the given nodes.
     pub fn of(mut nodes: Vec<TestNode>, count: u16) -> (TestCluster, usize, usize) {
         nodes.iter_mut().for_each(|node| node.genesis.partitions = count);
-        nodes.iter().for_each(|node| node.tell(Input::Cluster(node.state().into())));
+        nodes.iter().for_each(|node| node.send(Input::Cluster(node.state().into())));
         let mut cluster = TestCluster {
             nodes,
             isolated: None,
@@ -75,7 +75,7 @@ impl TestCluster {
     pub fn step_down(&self, at: usize, undo: bool) {
         let node = NodeId(at as u64 + 1);
         for (index, receiver) in self.nodes.iter().enumerate() {
-            receiver.tell(match index == at {
+            receiver.send(match index == at {
                 true => Input::StepDown { undo },
                 false => Input::Leaving { node, leaving: !undo },
             });
@@ -116,7 +116,7 @@ impl TestCluster {
                     let bytes = messages.iter().map(|message| message.bytes.len()).sum();
                     self.burst_bytes = self.burst_bytes.max(bytes);
                     if ![Some(at), Some(to)].contains(&self.isolated) {
-                        self.nodes[to].tell(Input::Messages(messages));
+                        self.nodes[to].send(Input::Messages(messages));
                         busy = true;
                     }
                 }

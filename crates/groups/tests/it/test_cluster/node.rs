@@ -11,7 +11,7 @@ use bytes::Bytes;
 use flin_data::handover::Ownership;
 use flin_data::operation::{Read, Reply, Write};
 use flin_engine::log::{LogOptions, SharedLog};
-use flin_engine::table::{Table, TableOptions};
+use flin_engine::row_cache::{RowCache, RowCacheOptions};
 use flin_fakes::{MemoryDisk, MemoryEngine};
 use flin_groups::clock::{Clock, Sleep};
 use flin_groups::eviction_policy::EvictionPolicy;
@@ -229,9 +229,10 @@ impl TestNode {
     /// used.
     pub fn cache_with_last_uses(policy: &str, bytes: u64, last_uses_bytes: usize) -> Self {
         Self::configured(NodeId(1), 1, |deps| {
-            let options = TableOptions { dirty_bytes: 1 << 16, cache_bytes: 1 << 20 };
-            deps.engine =
-                Arc::new(Table::new(MemoryEngine::new(), options).with_last_uses(last_uses_bytes));
+            let options = RowCacheOptions { dirty_bytes: 1 << 16, cache_bytes: 1 << 20 };
+            deps.engine = Arc::new(
+                RowCache::new(MemoryEngine::new(), options).with_last_uses(last_uses_bytes),
+            );
             deps.eviction = Some(EvictionPolicy::new(policy, bytes));
         })
     }
@@ -249,7 +250,7 @@ impl TestNode {
         if let Some(durable) =
             flush(&*self.engine, &*self.log, self.log_budget_bytes).expect("flush")
         {
-            self.tell(Input::Durable(durable));
+            self.send(Input::Durable(durable));
             self.turn();
         }
     }
@@ -288,11 +289,11 @@ impl TestNode {
 
     /// Sends an input to the worker. A meta state is also published to the view, from which the
     /// executor reads the feature level.
-    pub fn tell(&self, input: Input) {
+    pub fn send(&self, input: Input) {
         if let Input::Cluster(state) = &input {
             self.cluster_view.set_cluster(state.clone());
         }
-        assert!(self.groups.tell(input), "the mailbox has room");
+        assert!(self.groups.send(input), "the mailbox has room");
     }
 
     /// Applies a report from another node.
@@ -307,7 +308,7 @@ impl TestNode {
 
     /// Publishes a meta state to both the view and the worker.
     pub fn set_cluster(&self, state: &ClusterState) {
-        self.tell(Input::Cluster(state.clone().into()));
+        self.send(Input::Cluster(state.clone().into()));
     }
 
     /// Flushes the engine as a real node does every second, but without dropping log entries.

@@ -47,7 +47,7 @@ pub fn stage(
 /// Delivers a snapshot to `follower` and reports the success to `leader`.
 pub fn deliver(cluster: &mut TestCluster, transfer: &Transfer, leader: usize, follower: usize) {
     let (message, content) = stage(transfer, &cluster.nodes[leader], &cluster.nodes[follower]);
-    cluster.nodes[follower].tell(Input::Staged { message, content, done: oneshot::channel().0 });
+    cluster.nodes[follower].send(Input::Staged { message, content, done: oneshot::channel().0 });
     cluster.settle();
     report(cluster, leader, transfer, Ok(()));
 }
@@ -61,6 +61,6 @@ pub fn report(
 ) {
     let group = transfer.message.group;
     let result = result.map_err(str::to_owned);
-    cluster.nodes[leader].tell(Input::SnapshotSent { group, transfer: transfer.id, result });
+    cluster.nodes[leader].send(Input::SnapshotSent { group, transfer: transfer.id, result });
     cluster.settle();
 }

@@ -1,6 +1,6 @@
 //! Models the part of the meta state that concerns one Raft group: its placement and its move job.
 
-use flin_meta::{Job, Placement};
+use flin_meta::{MoveJob, Placement};
 use flin_storage::ids::{NodeId, ReplicaId};
 use flin_storage::membership::Configuration;
 
@@ -12,7 +12,7 @@ pub const NODES: u64 = 5;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetaState {
     pub placement: Vec<Placement>,
-    pub job: Option<Job>,
+    pub job: Option<MoveJob>,
     next_replica: u64,
     next_job: u64,
 }
@@ -69,7 +69,7 @@ impl MetaState {
 
         let mut next = self.clone();
         let add = add.map(|node| Placement { replica: ReplicaId(next.next_replica), node });
-        next.job = Some(Job { id: next.next_job, add, remove, undo: false });
+        next.job = Some(MoveJob { id: next.next_job, add, remove, undo: false });
         next.next_replica += 1;
         next.next_job += 1;
         Some(next)
@@ -78,7 +78,7 @@ impl MetaState {
     /// Returns the state that results from requesting a rollback of the job.
     pub fn undo(&self) -> Option<MetaState> {
         let job = self.job.filter(|job| !job.undo)?;
-        Some(MetaState { job: Some(Job { undo: true, ..job }), ..self.clone() })
+        Some(MetaState { job: Some(MoveJob { undo: true, ..job }), ..self.clone() })
     }
 
     /// Returns the state that results from completing the job, or from rolling it back if `undone`

@@ -30,7 +30,7 @@ async fn names(server: &mut Connection, request: &str) -> BTreeSet<String> {
         Value::Bulk(name) => String::from_utf8_lossy(&name).into_owned(),
         other => panic!("{request}: {other:?}"),
     };
-    match server.ask(&words(request)).await {
+    match server.query(&words(request)).await {
         Value::Array(values) => values.into_iter().map(name).collect(),
         other => panic!("{request}: {other:?}"),
     }
@@ -127,19 +127,19 @@ fn verdict(reply: &Value) -> &str {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a Redis server"]
-async fn users_have_the_rights_that_redis_gives_them() {
+async fn users_have_the_permissions_that_redis_gives_them() {
     // Redis 8 puts these commands in `@blocking`. In Flin they never block, so users keep their
     // permission to run them.
-    compare_rights(RedisServer::start().await, &["wait", "waitaof"]).await;
+    compare_permissions(RedisServer::start().await, &["wait", "waitaof"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a Redis server"]
-async fn users_have_the_rights_that_redis_7_gives_them() {
-    compare_rights(RedisServer::start_with("").await, &[]).await;
+async fn users_have_the_permissions_that_redis_7_gives_them() {
+    compare_permissions(RedisServer::start_with("").await, &[]).await;
 }
 
-async fn compare_rights(server: RedisServer, left_out: &[&str]) {
+async fn compare_permissions(server: RedisServer, left_out: &[&str]) {
     let cluster = Cluster::start(1, 1, &[]).await;
     let mut redis = server.connect().await;
     let mut flin = Connection::tcp(&cluster.resp_address(0)).await;
@@ -165,7 +165,8 @@ async fn compare_rights(server: RedisServer, left_out: &[&str]) {
         let mut requests = vec![generator.user()];
         let compared = commands.iter().filter(|info| !STRICTER.contains(&info.name.as_str()));
         requests.extend(compared.map(|info| generator.dry_run(info)));
-        let (expected, replies) = tokio::join!(redis.ask_all(&requests), flin.ask_all(&requests));
+        let (expected, replies) =
+            tokio::join!(redis.query_all(&requests), flin.query_all(&requests));
         for ((request, expected), reply) in requests.iter().zip(expected).zip(replies) {
             verdicts.insert(verdict(&reply).to_owned());
             if verdict(&expected) != verdict(&reply) {

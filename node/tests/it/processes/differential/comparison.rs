@@ -12,7 +12,7 @@ use super::connection::Connection;
 use super::differences::{Difference, REQUESTS};
 use super::requests::{KEYS, Requests, Step, request};
 use super::server::RedisServer;
-use super::streams::{blurred, consumer_creation};
+use super::streams::{consumer_creation, masked};
 use super::{Request, integer, name, shown};
 use crate::processes::cluster::TIMEOUT;
 
@@ -119,7 +119,7 @@ impl Comparison {
         let which = self.requests.rng.random_range(0..self.pairs.len());
         let pair = &mut self.pairs[which];
         let (expected, answers) =
-            tokio::join!(pair.redis.ask_all(&requests), pair.flin.ask_all(&requests));
+            tokio::join!(pair.redis.query_all(&requests), pair.flin.query_all(&requests));
 
         let mut differ = false;
         for ((request, expected), answer) in requests.iter().zip(expected).zip(answers) {
@@ -159,7 +159,7 @@ impl Comparison {
         };
         let pair = &mut self.pairs[0];
         let (redis_reply, flin_reply) =
-            tokio::join!(pair.redis.ask(&forget), pair.flin.ask(&forget));
+            tokio::join!(pair.redis.query(&forget), pair.flin.query(&forget));
         assert!(
             !redis_reply.is_error() && !flin_reply.is_error(),
             "{redis_reply:?} {flin_reply:?}"
@@ -174,7 +174,7 @@ impl Comparison {
         let left = [Bytes::from("PTTL"), key];
         let deadline = Instant::now() + TIMEOUT;
         for connection in [&mut self.pairs[0].redis, &mut self.pairs[0].flin] {
-            while let ms @ 0..SHORT_LIFE_MS = integer(&connection.ask(&left).await).unwrap_or(0) {
+            while let ms @ 0..SHORT_LIFE_MS = integer(&connection.query(&left).await).unwrap_or(0) {
                 assert!(Instant::now() < deadline, "{ms} ms remain");
                 let rest = Duration::from_millis(ms.unsigned_abs() + 1);
                 tokio::time::sleep(rest).await;
@@ -184,11 +184,11 @@ impl Comparison {
 
     /// Runs a full `SCAN` on both servers and checks that they return the same keys, in any order.
     async fn walk(&mut self, options: &[Bytes]) {
-        self.look_at_every_key().await;
+        self.touch_all_keys().await;
         let which = self.requests.rng.random_range(0..self.pairs.len());
         let Pair { redis, flin } = &mut self.pairs[which];
-        let expected = walked(redis, options).await;
-        let found = walked(flin, options).await;
+        let expected = scan_all(redis, options).await;
+        let found = scan_all(flin, options).await;
         self.compared += 1;
         if expected != found {
             let options = shown(options);
@@ -198,12 +198,12 @@ impl Comparison {
     }
 
     async fn count(&mut self) {
-        self.look_at_every_key().await;
+        self.touch_all_keys().await;
         self.compare(vec![request(&["DBSIZE"])]).await;
     }
 
     /// Accesses every key, because Redis keeps counting expired keys until they are accessed.
-    async fn look_at_every_key(&mut self) {
+    async fn touch_all_keys(&mut self) {
         let keys = KEYS.iter().map(|key| Bytes::from_static(key));
         let all = [Bytes::from("EXISTS")].into_iter().chain(keys).collect();
         self.compare(vec![all]).await;
@@ -221,7 +221,7 @@ fn alike(request: &[Bytes], redis: &Value, flin: &Value) -> bool {
     let apart = match name(request).as_str() {
         "ttl" | "expiretime" => MS_APART_MAX / 1_000,
         "pttl" | "pexpiretime" => MS_APART_MAX,
-        "xinfo" | "xpending" => return blurred(redis) == blurred(flin),
+        "xinfo" | "xpending" => return masked(redis) == masked(flin),
         name if WITHOUT_ORDER.contains(&name) => return sorted(redis) == sorted(flin),
         _ => return redis == flin,
     };
@@ -263,12 +263,12 @@ fn sorted(value: &Value) -> Value {
     }
 }
 
-async fn walked(connection: &mut Connection, options: &[Bytes]) -> Vec<Value> {
+async fn scan_all(connection: &mut Connection, options: &[Bytes]) -> Vec<Value> {
     let mut found = Vec::new();
     let mut cursor = Bytes::from("0");
     loop {
         let scan = [&[Bytes::from("SCAN"), cursor], options].concat();
-        let (next, keys) = match connection.ask(&scan).await {
+        let (next, keys) = match connection.query(&scan).await {
             Value::Array(parts) => match <[Value; 2]>::try_from(parts) {
                 Ok([Value::Bulk(next), Value::Array(keys)]) => (next, keys),
                 other => panic!("not a scan page: {other:?}"),

@@ -29,7 +29,7 @@ impl Connection {
     /// Selects the protocol version.
     pub async fn speak(&mut self, protocol: Protocol) {
         let version = if protocol == Protocol::Resp3 { "3" } else { "2" };
-        let greeting = self.ask(&[Bytes::from("HELLO"), Bytes::from(version)]).await;
+        let greeting = self.query(&[Bytes::from("HELLO"), Bytes::from(version)]).await;
         assert!(!greeting.is_error(), "{greeting:?}");
     }
 
@@ -54,7 +54,7 @@ impl Connection {
     }
 
     /// Sends requests as a pipeline and returns their replies.
-    pub async fn ask_all(&mut self, requests: &[Request]) -> Vec<Value> {
+    pub async fn query_all(&mut self, requests: &[Request]) -> Vec<Value> {
         self.send(requests).await;
         let mut replies = Vec::with_capacity(requests.len());
         for request in requests {
@@ -63,8 +63,8 @@ impl Connection {
         replies
     }
 
-    pub async fn ask(&mut self, request: &[Bytes]) -> Value {
-        self.ask_all(&[request.to_vec()]).await.remove(0)
+    pub async fn query(&mut self, request: &[Bytes]) -> Value {
+        self.query_all(&[request.to_vec()]).await.remove(0)
     }
 
     /// Reads the next reply or message. `request` is only used in the panic message if that fails.

@@ -44,7 +44,7 @@ fn names(commands: &Value) -> BTreeSet<String> {
 
 async fn documented(mut server: Connection) -> BTreeSet<String> {
     server.speak(Protocol::Resp3).await;
-    names(&server.ask(&words("COMMAND DOCS")).await)
+    names(&server.query(&words("COMMAND DOCS")).await)
 }
 
 #[tokio::test]

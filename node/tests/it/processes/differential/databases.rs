@@ -13,14 +13,14 @@ async fn compare(script: &str) {
     let mut flin = Connection::tcp(&cluster.resp_address(1)).await;
     for line in script.split([';', '\n']) {
         let request = request(&line.split_whitespace().collect::<Vec<_>>());
-        let expected = match redis.ask(&request).await {
+        let expected = match redis.query(&request).await {
             // Flin does not count hashes that have expiring fields.
             Value::Bulk(text) if request[0] == "INFO" => {
                 Value::bulk(String::from_utf8_lossy(&text).replace(",subexpiry=0", ""))
             }
             reply => reply,
         };
-        assert_eq!(flin.ask(&request).await, expected, "{line}");
+        assert_eq!(flin.query(&request).await, expected, "{line}");
     }
 }
 
@@ -57,12 +57,14 @@ async fn keys_are_renamed_copied_and_sorted_as_in_redis() {
 
 /// Copies a key from one server to the other with `DUMP` and `RESTORE`.
 async fn transfer(from: &mut Connection, to: &mut Connection) {
-    let Value::Bulk(payload) = from.ask(&request(&["DUMP", "k"])).await else { panic!("no dump") };
+    let Value::Bulk(payload) = from.query(&request(&["DUMP", "k"])).await else {
+        panic!("no dump")
+    };
     let restore =
         |payload| [request(&["RESTORE", "k", "0"]), vec![payload, "REPLACE".into()]].concat();
-    let corrupted = to.ask(&restore(payload.slice(1..))).await;
+    let corrupted = to.query(&restore(payload.slice(1..))).await;
     assert!(corrupted.is_error());
-    assert_eq!(to.ask(&restore(payload)).await, Value::OK);
+    assert_eq!(to.query(&restore(payload)).await, Value::OK);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -86,10 +88,10 @@ async fn values_travel_from_redis_and_back() {
         ("ZADD k 1.5 a -inf b 3 c", "ZRANGE k 0 -1 WITHSCORES"),
         ("ZADD k 1.5 LONG inf b", "ZRANGE k 0 -1 WITHSCORES"),
     ] {
-        let expected = redis.ask_all(&["DEL k", write, read].map(words)).await.remove(2);
+        let expected = redis.query_all(&["DEL k", write, read].map(words)).await.remove(2);
         transfer(&mut redis, &mut flin).await;
-        assert_eq!(flin.ask(&words(read)).await, expected, "{write}");
+        assert_eq!(flin.query(&words(read)).await, expected, "{write}");
         transfer(&mut flin, &mut redis).await;
-        assert_eq!(redis.ask(&words(read)).await, expected, "{write}");
+        assert_eq!(redis.query(&words(read)).await, expected, "{write}");
     }
 }

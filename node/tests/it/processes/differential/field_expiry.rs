@@ -70,6 +70,10 @@ async fn fields_expire_as_in_redis() {
     let requests = std::iter::repeat_with(|| random_request(&mut rng)).take(3_000);
     for line in ["SET text 1".to_owned()].into_iter().chain(requests) {
         let request = words(&line);
-        assert_eq!(shown(&flin.ask(&request).await), shown(&redis.ask(&request).await), "{line}");
+        assert_eq!(
+            shown(&flin.query(&request).await),
+            shown(&redis.query(&request).await),
+            "{line}"
+        );
     }
 }

@@ -20,7 +20,7 @@ async fn compare(script: &str) {
             let words = line.split_whitespace().map(|word| Bytes::copy_from_slice(word.as_bytes()));
             let requests: [Request; 1] = [words.collect()];
             let (expected, replies) =
-                tokio::join!(redis.ask_all(&requests), flin.ask_all(&requests));
+                tokio::join!(redis.query_all(&requests), flin.query_all(&requests));
             assert_eq!(replies, expected, "{line} in {protocol:?}");
         }
     }

@@ -70,7 +70,7 @@ impl Clients {
 
     async fn write(&mut self, prefix: &str, lines: &[&str]) {
         let requests: Vec<_> = lines.iter().map(|line| words(&line.replace('#', prefix))).collect();
-        self.writer.ask_all(&requests).await;
+        self.writer.query_all(&requests).await;
     }
 }
 
@@ -88,7 +88,7 @@ async fn keyspace_events_are_those_of_redis() {
     let mut servers = Clients::connect(&redis, &cluster).await;
     for clients in &mut servers {
         clients.write("", &["CONFIG SET notify-keyspace-events KA"]).await;
-        clients.listener.ask(&words("PSUBSCRIBE *")).await;
+        clients.listener.query(&words("PSUBSCRIBE *")).await;
     }
 
     let mut wrong = Vec::new();
@@ -129,7 +129,7 @@ async fn every_key_that_redis_invalidates_is_invalidated() {
     let mut servers = Clients::connect(&redis, &cluster).await;
     for clients in &mut servers {
         clients.listener.speak(Protocol::Resp3).await;
-        assert_eq!(clients.listener.ask(&words("CLIENT TRACKING ON")).await, Value::OK);
+        assert_eq!(clients.listener.query(&words("CLIENT TRACKING ON")).await, Value::OK);
     }
 
     let mut invalidations = 0;
@@ -180,7 +180,7 @@ async fn monitor_shows_what_that_of_redis_shows() {
     let (redis, cluster) = tokio::join!(RedisServer::start(), Cluster::start(1, 8, &[]));
     let mut lines = Vec::new();
     for mut clients in Clients::connect(&redis, &cluster).await {
-        assert_eq!(clients.listener.ask(&words("MONITOR")).await, Value::OK);
+        assert_eq!(clients.listener.query(&words("MONITOR")).await, Value::OK);
         for request in requests {
             clients.write("", &[request]).await;
         }

@@ -187,7 +187,7 @@ impl Requests {
             50..70 => self.about_streams(),
             70..90 => self.about_keys(),
             90 => return self.about_all_keys(),
-            _ => return self.about_nothing(),
+            _ => return self.keyless_request(),
         };
 
         match self.rng.random_range(0..60) {
@@ -288,7 +288,7 @@ impl Requests {
         request(FIXED.choose(&mut self.rng).expect("there are some"))
     }
 
-    fn about_nothing(&mut self) -> Request {
+    fn keyless_request(&mut self) -> Request {
         /// A word that is longer than the part of a request that an error message echoes.
         const LONG: &str = "nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense";
         const FIXED: &[&[&str]] = &[
@@ -445,7 +445,7 @@ impl Requests {
 
     /// Returns a TTL in seconds that is far from all other TTLs in this comparison and well beyond
     /// its end, so that both servers order the TTLs the same way despite their clocks.
-    fn far_s(&mut self) -> i64 {
+    fn distinct_ttl_s(&mut self) -> i64 {
         const STEPS: i64 = 10_007;
         self.lives += 1;
         // Multiplying by a prime visits every step before any step repeats.
@@ -460,18 +460,18 @@ impl Requests {
     }
 
     fn life_s(&mut self) -> Bytes {
-        self.time(Self::far_s)
+        self.time(Self::distinct_ttl_s)
     }
 
     fn life_ms(&mut self) -> Bytes {
-        self.time(|this| this.far_s() * 1_000)
+        self.time(|this| this.distinct_ttl_s() * 1_000)
     }
 
     fn moment_s(&mut self) -> Bytes {
-        self.time(|this| 4_000_000_000 + this.far_s())
+        self.time(|this| 4_000_000_000 + this.distinct_ttl_s())
     }
 
     fn moment_ms(&mut self) -> Bytes {
-        self.time(|this| (4_000_000_000 + this.far_s()) * 1_000)
+        self.time(|this| (4_000_000_000 + this.distinct_ttl_s()) * 1_000)
     }
 }

@@ -22,7 +22,8 @@ async fn compare(requests: Vec<Request>) {
     for (protocol, pipeline_depth) in [(Protocol::Resp2, 1), (Protocol::Resp3, 100)] {
         tokio::join!(redis.speak(protocol), flin.speak(protocol));
         for requests in requests.chunks(pipeline_depth) {
-            let (expected, replies) = tokio::join!(redis.ask_all(requests), flin.ask_all(requests));
+            let (expected, replies) =
+                tokio::join!(redis.query_all(requests), flin.query_all(requests));
             for ((request, expected), reply) in requests.iter().zip(expected).zip(replies) {
                 if reply != expected {
                     wrong.push(format!(

@@ -88,7 +88,7 @@ impl RedisServer {
 
     /// Returns whether the server supports the commands of Redis 8.
     pub async fn is_recent(&self) -> bool {
-        !self.connect().await.ask(&["DIGEST".into(), "none".into()]).await.is_error()
+        !self.connect().await.query(&["DIGEST".into(), "none".into()]).await.is_error()
     }
 }
 

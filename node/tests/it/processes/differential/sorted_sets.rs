@@ -114,7 +114,7 @@ async fn compare(fill: &str, templates: &str) {
         requests.extend((0..30 * lines.len()).map(|_| request(lines.choose(rng).unwrap(), rng)));
 
         for batch in requests.chunks(20) {
-            let (expected, replies) = tokio::join!(redis.ask_all(batch), flin.ask_all(batch));
+            let (expected, replies) = tokio::join!(redis.query_all(batch), flin.query_all(batch));
             for ((request, expected), reply) in batch.iter().zip(expected).zip(replies) {
                 assert_eq!(
                     normalized(reply),

@@ -193,21 +193,21 @@ pub fn is_about_producers(name: &Value) -> bool {
 const BLURRED: &[&str] = &["idle", "radix-tree-keys", "radix-tree-nodes", "entries-read", "lag"];
 
 /// Returns a stream reply with the fields that cannot be compared masked out.
-pub fn blurred(value: &Value) -> Value {
+pub fn masked(value: &Value) -> Value {
     let is_blurred = |name: Option<&Value>| matches!(name, Some(Value::Bulk(name)) if BLURRED.iter().any(|word| name == word));
     let pair = |(name, value): &(Value, Value)| match is_blurred(Some(name)) {
         true => (name.clone(), Value::Null),
-        false => (name.clone(), blurred(value)),
+        false => (name.clone(), masked(value)),
     };
 
     match value {
         // Redis 7.0 does not have `inactive`.
         Value::Array(items) if items.iter().nth_back(1) == Some(&Value::text("inactive")) => {
-            blurred(&Value::Array(items[..items.len() - 2].to_vec()))
+            masked(&Value::Array(items[..items.len() - 2].to_vec()))
         }
         Value::Array(items) if items.iter().any(is_about_producers) => {
             let fields = items.chunks(2).filter(|field| !is_about_producers(&field[0]));
-            blurred(&Value::Array(fields.flatten().cloned().collect()))
+            masked(&Value::Array(fields.flatten().cloned().collect()))
         }
         Value::Map(pairs) => Value::Map(
             pairs
@@ -226,7 +226,7 @@ pub fn blurred(value: &Value) -> Value {
                 let before = std::iter::once(None).chain(items.iter().map(Some));
                 let item = |(before, item)| match is_blurred(before) {
                     true => Value::Null,
-                    false => blurred(item),
+                    false => masked(item),
                 };
                 Value::Array(before.zip(items).map(item).collect())
             }

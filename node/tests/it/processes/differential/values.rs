@@ -47,7 +47,7 @@ impl Servers {
             Bytes::copy_from_slice(choices.choose(&mut self.rng).unwrap().as_bytes())
         };
         let request: Request = template.split_whitespace().map(word).collect();
-        let (expected, reply) = tokio::join!(self.redis.ask(&request), self.flin.ask(&request));
+        let (expected, reply) = tokio::join!(self.redis.query(&request), self.flin.query(&request));
         assert_eq!(comparable(reply), comparable(expected), "{}", shown(&request));
     }
 }
@@ -259,11 +259,11 @@ async fn members_and_fields_may_be_longer_than_keys() {
         for request in requests.split(';').chain(["SADD t @a @b"]) {
             servers.compare(&request.replace('@', &head)).await;
         }
-        let Value::Bulk(popped) = servers.flin.ask(&["SPOP".into(), "t".into()]).await else {
+        let Value::Bulk(popped) = servers.flin.query(&["SPOP".into(), "t".into()]).await else {
             panic!("no member")
         };
         assert_eq!(
-            servers.redis.ask(&["SREM".into(), "t".into(), popped]).await,
+            servers.redis.query(&["SREM".into(), "t".into(), popped]).await,
             Value::Integer(1)
         );
         servers.compare("SMEMBERS t").await;

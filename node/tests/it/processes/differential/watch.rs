@@ -52,7 +52,7 @@ async fn commits(
 async fn send_all(connection: &mut Connection, requests: &str) -> Value {
     let mut last = Value::Null;
     for request in requests.split("; ") {
-        last = connection.ask(&words(request)).await;
+        last = connection.query(&words(request)).await;
     }
     last
 }

@@ -3,14 +3,14 @@
 
 use std::path::Path;
 
-use flin_backup::{Archiver, Folder, Passphrase, Repository, Selection};
+use flin_backup::{Archiver, DirectoryStore, Passphrase, Repository, Selection};
 use redis::aio::MultiplexedConnection;
 use redis::{Cmd, Value};
 use tempfile::TempDir;
 use tokio::task::block_in_place;
 
 use super::dev_cluster::DevCluster;
-use super::{FOLDER, fifo_groups, format_3, format_4, format_of, new_sample};
+use super::{DIRECTORY, fifo_groups, format_3, format_4, format_of, new_sample};
 
 /// Writes that create one of every kind of data. A `~` stands for a space.
 pub const WRITES: [&str; 22] = [
@@ -74,11 +74,11 @@ pub fn command(line: &str) -> Cmd {
     command
 }
 
-/// Opens the backup repository in `folder` with the samples' passphrase.
-pub fn encrypted(folder: &Path) -> Repository {
+/// Opens the backup repository in `dir` with the samples' passphrase.
+pub fn encrypted(dir: &Path) -> Repository {
     let passphrase =
         Passphrase::new("a passphrase for tests").expect("it is long enough").without_stretching();
-    Repository { passphrase: Some(passphrase), ..Repository::new(Folder::new(folder)) }
+    Repository { passphrase: Some(passphrase), ..Repository::new(DirectoryStore::new(dir)) }
 }
 
 /// Sends the requests and returns one line for each, with its reply.
@@ -96,10 +96,10 @@ async fn transcript(redis: &mut MultiplexedConnection, lines: &[&str]) -> String
 #[ignore = "needs running nodes"]
 async fn new_backup_is_complete() {
     let directory = TempDir::new().expect("a temporary directory");
-    let data = directory.path().join(FOLDER);
+    let data = directory.path().join(DIRECTORY);
     let cluster = DevCluster::start_small(&data).await;
-    let folder = new_sample(format_of(&data)).unwrap_or_else(|| directory.path().join("backup"));
-    let repository = encrypted(&folder);
+    let dir = new_sample(format_of(&data)).unwrap_or_else(|| directory.path().join("backup"));
+    let repository = encrypted(&dir);
     let source = cluster.remote();
 
     let mut redis = cluster.redis().await;
@@ -127,7 +127,7 @@ async fn new_backup_is_complete() {
         reads.extend(format_4::STORED_READS);
         reads.extend(fifo_groups::DRAIN);
     }
-    std::fs::write(folder.with_extension("txt"), transcript(&mut redis, &reads).await).unwrap();
+    std::fs::write(dir.with_extension("txt"), transcript(&mut redis, &reads).await).unwrap();
     cluster.stop();
 
     assert_eq!(repository.verify(&Selection::default()).unwrap().keys, keys);

@@ -15,16 +15,16 @@ pub const FAR_MS: u64 = 4_102_444_800_000;
 const TEXT_BYTES_MAX: usize = 2_000;
 
 /// Sends a request that must succeed.
-pub async fn ask<T: FromRedisValue>(redis: &mut MultiplexedConnection, request: &Cmd) -> T {
+pub async fn query<T: FromRedisValue>(redis: &mut MultiplexedConnection, request: &Cmd) -> T {
     let reply = request.query_async(redis).await;
     reply.unwrap_or_else(|error| panic!("{:?}: {error}", request.args_iter().next()))
 }
 
 /// Sends a request that is given as space-separated words.
-pub async fn say(redis: &mut MultiplexedConnection, request: &str) -> Value {
+pub async fn send(redis: &mut MultiplexedConnection, request: &str) -> Value {
     let mut words = request.split(' ');
     let mut command = cmd(words.next().unwrap_or_default());
-    ask(redis, command.arg(words.collect::<Vec<_>>())).await
+    query(redis, command.arg(words.collect::<Vec<_>>())).await
 }
 
 /// Writes all the content of format 1 to a new cluster.
@@ -32,47 +32,47 @@ pub async fn write(redis: &mut MultiplexedConnection) {
     write_strings(redis).await;
     write_collections(redis).await;
     write_queues(redis).await;
-    say(redis, "T.CREATE topic 4").await;
-    say(redis, "T.CREATE compact 2 COMPACT 1").await;
+    send(redis, "T.CREATE topic 4").await;
+    send(redis, "T.CREATE compact 2 COMPACT 1").await;
     for i in 0..100 {
         let customer = i % 10;
         let once = i + 1;
-        say(redis, &format!("T.PUBLISH topic key{customer} ONCE producer {once} n {i}")).await;
-        say(redis, &format!("T.PUBLISH compact key{} n {i}", i % 5)).await;
+        send(redis, &format!("T.PUBLISH topic key{customer} ONCE producer {once} n {i}")).await;
+        send(redis, &format!("T.PUBLISH compact key{} n {i}", i % 5)).await;
     }
 }
 
 async fn write_strings(redis: &mut MultiplexedConnection) {
     for i in 0..1_000 {
         let text = format!("value {i} {}", "x".repeat(i % 200));
-        ask::<()>(redis, cmd("SET").arg(format!("str:{i}")).arg(text)).await;
+        query::<()>(redis, cmd("SET").arg(format!("str:{i}")).arg(text)).await;
     }
     let binary: Vec<u8> = (0..=255).collect();
-    ask::<()>(redis, cmd("SET").arg("str:binary").arg(binary)).await;
-    ask::<()>(redis, cmd("SET").arg("str:large").arg("L".repeat(300_000))).await;
-    ask::<()>(redis, cmd("SET").arg("str:empty").arg("")).await;
-    say(redis, &format!("SET ttl:far later PXAT {FAR_MS}")).await;
-    say(redis, "INCRBY counter 42").await;
-    say(redis, "DECRBY counter 2").await;
+    query::<()>(redis, cmd("SET").arg("str:binary").arg(binary)).await;
+    query::<()>(redis, cmd("SET").arg("str:large").arg("L".repeat(300_000))).await;
+    query::<()>(redis, cmd("SET").arg("str:empty").arg("")).await;
+    send(redis, &format!("SET ttl:far later PXAT {FAR_MS}")).await;
+    send(redis, "INCRBY counter 42").await;
+    send(redis, "DECRBY counter 2").await;
 }
 
 async fn write_collections(redis: &mut MultiplexedConnection) {
     for i in 0..300 {
-        say(redis, &format!("HSET hash f{i} v{i}")).await;
-        say(redis, &format!("SADD set m{i}")).await;
-        say(redis, &format!("RPUSH list e{i}")).await;
+        send(redis, &format!("HSET hash f{i} v{i}")).await;
+        send(redis, &format!("SADD set m{i}")).await;
+        send(redis, &format!("RPUSH list e{i}")).await;
     }
     for request in ["HSET hash f0 changed", "HDEL hash f1", "SREM set m7"] {
-        say(redis, request).await;
+        send(redis, request).await;
     }
     for request in ["LPOP list", "LINSERT list BEFORE e9 between", "LSET list -1 last"] {
-        say(redis, request).await;
+        send(redis, request).await;
     }
 
     for i in 0..200 {
         let mut add = cmd("XADD");
         add.arg("stream").arg(format!("{}-0", i + 1)).arg("n").arg(i);
-        ask::<Value>(redis, add.arg("text").arg("s".repeat(i % 50))).await;
+        query::<Value>(redis, add.arg("text").arg("s".repeat(i % 50))).await;
     }
     for request in [
         "XGROUP CREATE stream group 0",
@@ -81,44 +81,44 @@ async fn write_collections(redis: &mut MultiplexedConnection) {
         "XDEL stream 5-0",
         "XTRIM stream MAXLEN 190",
     ] {
-        say(redis, request).await;
+        send(redis, request).await;
     }
 }
 
 async fn write_queues(redis: &mut MultiplexedConnection) {
-    say(redis, "Q.CONFIG queue max-deliveries 2 visibility-ms 1000").await;
+    send(redis, "Q.CONFIG queue max-deliveries 2 visibility-ms 1000").await;
     for i in 0..50 {
         let mut push = cmd("Q.PUSH");
         push.arg("queue").arg("PRIORITY").arg(i % 10).arg("ID").arg(format!("id{i}"));
         push.arg("HEADER").arg("h").arg(i).arg("VALUES").arg(format!("message {i}"));
-        ask::<Value>(redis, &push).await;
+        query::<Value>(redis, &push).await;
     }
 
     for _ in 0..2 {
-        let taken = say(redis, "Q.TAKE queue COUNT 1").await;
+        let taken = send(redis, "Q.TAKE queue COUNT 1").await;
         let receipt = text(&items(&items(&taken)[0])[1]).to_owned();
         let mut fail = cmd("Q.NACK");
         fail.arg(&["queue", "DELAY", "0", "REASON", "broken", "RECEIPTS"]).arg(receipt);
-        ask::<Value>(redis, &fail).await;
+        query::<Value>(redis, &fail).await;
     }
 
     let delay_ms = 100_000_000_000_u64;
     let mut push = cmd("Q.PUSH");
     push.arg("queue").arg("DELAY").arg(delay_ms).arg("VALUES").arg(DELAYED);
-    ask::<Value>(redis, &push).await;
+    query::<Value>(redis, &push).await;
 
-    say(redis, "Q.CONFIG spread shards 4").await;
+    send(redis, "Q.CONFIG spread shards 4").await;
     for i in 0..40 {
         let mut push = cmd("Q.PUSH");
         push.arg("spread").arg("ID").arg(format!("s{i}"));
-        ask::<Value>(redis, push.arg("VALUES").arg(format!("spread {i}"))).await;
+        query::<Value>(redis, push.arg("VALUES").arg(format!("spread {i}"))).await;
     }
 }
 
 /// Sets `late:N` to `vN` for each number.
 pub async fn write_late(redis: &mut MultiplexedConnection, numbers: impl Iterator<Item = u32>) {
     for i in numbers {
-        say(redis, &format!("SET late:{i} v{i}")).await;
+        send(redis, &format!("SET late:{i} v{i}")).await;
     }
 }
 
@@ -128,7 +128,7 @@ pub async fn read(redis: &mut MultiplexedConnection) -> Vec<String> {
     let mut cursor = 0_u64;
     loop {
         let page: (u64, Vec<Vec<u8>>) =
-            ask(redis, cmd("SCAN").arg(cursor).arg("COUNT").arg(500)).await;
+            query(redis, cmd("SCAN").arg(cursor).arg("COUNT").arg(500)).await;
         keys.extend(page.1);
         cursor = page.0;
         if cursor == 0 {
@@ -139,23 +139,23 @@ pub async fn read(redis: &mut MultiplexedConnection) -> Vec<String> {
 
     let mut lines = Vec::new();
     for key in keys {
-        let kind: String = ask(redis, cmd("TYPE").arg(&key)).await;
-        let expires_ms: i64 = ask(redis, cmd("PEXPIRETIME").arg(&key)).await;
+        let kind: String = query(redis, cmd("TYPE").arg(&key)).await;
+        let expires_ms: i64 = query(redis, cmd("PEXPIRETIME").arg(&key)).await;
         let content = match kind.as_str() {
-            "string" => value(&ask(redis, cmd("GET").arg(&key)).await),
-            "hash" => pairs(&ask(redis, cmd("HGETALL").arg(&key)).await),
+            "string" => value(&query(redis, cmd("GET").arg(&key)).await),
+            "hash" => pairs(&query(redis, cmd("HGETALL").arg(&key)).await),
             "set" => {
-                let mut members: Vec<Vec<u8>> = ask(redis, cmd("SMEMBERS").arg(&key)).await;
+                let mut members: Vec<Vec<u8>> = query(redis, cmd("SMEMBERS").arg(&key)).await;
                 members.sort();
                 list(members.iter().map(|member| bytes(member)))
             }
-            "list" => value(&ask(redis, cmd("LRANGE").arg(&key).arg(0).arg(-1)).await),
+            "list" => value(&query(redis, cmd("LRANGE").arg(&key).arg(0).arg(-1)).await),
             "zset" => {
-                value(&ask(redis, cmd("ZRANGE").arg(&key).arg(&["0", "-1", "WITHSCORES"])).await)
+                value(&query(redis, cmd("ZRANGE").arg(&key).arg(&["0", "-1", "WITHSCORES"])).await)
             }
             "stream" => read_stream(redis, &key).await,
             "queue" => read_queue(redis, &key).await,
-            "topic" => value(&ask(redis, cmd("T.SHARDS").arg(&key)).await),
+            "topic" => value(&query(redis, cmd("T.SHARDS").arg(&key)).await),
             other => panic!("unexpected key type {other}"),
         };
         lines.push(line(&key, kind.as_bytes(), expires_ms, &content));
@@ -177,7 +177,7 @@ pub fn line(key: &[u8], kind: &[u8], expires_ms: i64, content: &str) -> String {
 /// Describes a stream: its entries, its consumer groups with their pending counts and last
 /// delivered IDs, and each group's pending entries.
 async fn read_stream(redis: &mut MultiplexedConnection, key: &[u8]) -> String {
-    let entries: Value = ask(redis, cmd("XRANGE").arg(key).arg("-").arg("+")).await;
+    let entries: Value = query(redis, cmd("XRANGE").arg(key).arg("-").arg("+")).await;
     let entries = list(items(&entries).iter().map(|entry| {
         let [id, fields] = items(entry) else { panic!("{entry:?} is not an entry") };
         let mut fields: Vec<_> = items(fields).chunks(2).collect();
@@ -187,7 +187,7 @@ async fn read_stream(redis: &mut MultiplexedConnection, key: &[u8]) -> String {
         list([value(id), list(fields)])
     }));
 
-    let groups: Value = ask(redis, cmd("XINFO").arg("GROUPS").arg(key)).await;
+    let groups: Value = query(redis, cmd("XINFO").arg("GROUPS").arg(key)).await;
     let mut about = Vec::new();
     let mut pending = Vec::new();
     for group in items(&groups) {
@@ -199,7 +199,7 @@ async fn read_stream(redis: &mut MultiplexedConnection, key: &[u8]) -> String {
         about.push(list(["name", "pending", "last-delivered-id"].map(|name| value(&field(name)))));
         let mut request = cmd("XPENDING");
         request.arg(key).arg(text(&name)).arg(&["-", "+", "1000"]);
-        let reply: Value = ask(redis, &request).await;
+        let reply: Value = query(redis, &request).await;
         let entries = items(&reply).iter().map(|entry| list(items(entry)[..2].iter().map(value)));
         pending.push(list(entries));
     }
@@ -211,8 +211,8 @@ const DELAYED: &str = "delayed for years";
 
 /// Describes a queue: its message counts by state, its payloads, its dead letters and its settings.
 async fn read_queue(redis: &mut MultiplexedConnection, key: &[u8]) -> String {
-    let mut lengths: BTreeMap<String, i64> = ask(redis, cmd("Q.LEN").arg(key)).await;
-    let messages: Value = ask(redis, cmd("Q.PEEK").arg(key).arg("COUNT").arg(1_000)).await;
+    let mut lengths: BTreeMap<String, i64> = query(redis, cmd("Q.LEN").arg(key)).await;
+    let messages: Value = query(redis, cmd("Q.PEEK").arg(key).arg("COUNT").arg(1_000)).await;
     let mut payloads: Vec<&[u8]> =
         items(&messages).iter().map(|message| text(&items(message)[2])).collect();
     // From 2030 onward the delayed message is ready, but it is still counted as delayed here so
@@ -225,9 +225,9 @@ async fn read_queue(redis: &mut MultiplexedConnection, key: &[u8]) -> String {
 
     let lengths =
         lengths.iter().map(|(state, count)| list([bytes(state.as_bytes()), count.to_string()]));
-    let dead: Value = ask(redis, cmd("Q.DEAD").arg(key).arg("COUNT").arg(1_000)).await;
+    let dead: Value = query(redis, cmd("Q.DEAD").arg(key).arg("COUNT").arg(1_000)).await;
     let dead = items(&dead).iter().map(|message| list(items(message)[1..].iter().map(value)));
-    let settings: Value = ask(redis, cmd("Q.CONFIG").arg(key)).await;
+    let settings: Value = query(redis, cmd("Q.CONFIG").arg(key)).await;
     // Use only the first seven settings, which the samples of all formats have.
     let settings = Value::Array(items(&settings)[..14].to_vec());
     list([list(lengths), list(payloads.into_iter().map(bytes)), list(dead), pairs(&settings)])

@@ -6,7 +6,7 @@ use std::time::Instant;
 use redis::aio::MultiplexedConnection;
 use redis::{Value, cmd, from_redis_value_ref};
 
-use super::content::{ask, say};
+use super::content::{query, send};
 use super::dev_cluster::TIMEOUT;
 use super::notation::items;
 
@@ -32,56 +32,56 @@ pub async fn write(redis: &mut MultiplexedConnection) {
     write_ready_groups(redis).await;
     write_waiting_groups(redis).await;
 
-    say(redis, "Q.CONFIG sharded shards 4").await;
+    send(redis, "Q.CONFIG sharded shards 4").await;
     for group in 0..SHARDED_GROUPS {
-        say(redis, &format!("Q.PUSH sharded GROUP g{group} VALUES {group}-1 {group}-2")).await;
+        send(redis, &format!("Q.PUSH sharded GROUP g{group} VALUES {group}-1 {group}-2")).await;
     }
 }
 
 /// Writes FIFO groups whose active message is ready. The priorities increase, so each take returns
 /// a message from the group that was pushed last.
 async fn write_ready_groups(redis: &mut MultiplexedConnection) {
-    say(redis, "Q.CONFIG groups max-deliveries 2").await;
-    say(redis, "Q.PUSH groups GROUP dead PRIORITY 1 VALUES dead-1 dead-2 dead-3").await;
+    send(redis, "Q.CONFIG groups max-deliveries 2").await;
+    send(redis, "Q.PUSH groups GROUP dead PRIORITY 1 VALUES dead-1 dead-2 dead-3").await;
     for _ in 0..2 {
         fail_next(redis, "groups", "broken").await;
     }
 
-    say(redis, "Q.PUSH groups GROUP retried PRIORITY 2 VALUES retried-1 retried-2").await;
+    send(redis, "Q.PUSH groups GROUP retried PRIORITY 2 VALUES retried-1 retried-2").await;
     fail_next(redis, "groups", "busy").await;
 
-    say(redis, "Q.PUSH groups GROUP redriven PRIORITY 3 VALUES redriven-1 redriven-2").await;
+    send(redis, "Q.PUSH groups GROUP redriven PRIORITY 3 VALUES redriven-1 redriven-2").await;
     for _ in 0..2 {
         fail_next(redis, "groups", "offline").await;
     }
-    say(redis, "Q.REDRIVE groups REASON offline").await;
+    send(redis, "Q.REDRIVE groups REASON offline").await;
 
-    say(redis, "Q.PUSH groups GROUP done PRIORITY 4 VALUES done-1").await;
-    say(redis, "Q.POP groups").await;
+    send(redis, "Q.PUSH groups GROUP done PRIORITY 4 VALUES done-1").await;
+    send(redis, "Q.POP groups").await;
 
-    let ids = say(redis, "Q.PUSH groups GROUP removed VALUES removed-1 removed-2 removed-3").await;
+    let ids = send(redis, "Q.PUSH groups GROUP removed VALUES removed-1 removed-2 removed-3").await;
     let blocked: u64 = from_redis_value_ref(&items(&ids)[1]).expect("an id");
-    say(redis, &format!("Q.REMOVE groups {blocked}")).await;
+    send(redis, &format!("Q.REMOVE groups {blocked}")).await;
 
-    say(redis, "Q.PUSH groups GROUP urgent VALUES urgent-1").await;
-    say(redis, "Q.PUSH groups GROUP urgent PRIORITY 9 VALUES urgent-2").await;
-    say(redis, "Q.PUSH groups VALUES ungrouped").await;
+    send(redis, "Q.PUSH groups GROUP urgent VALUES urgent-1").await;
+    send(redis, "Q.PUSH groups GROUP urgent PRIORITY 9 VALUES urgent-2").await;
+    send(redis, "Q.PUSH groups VALUES ungrouped").await;
 }
 
 /// Writes FIFO groups whose active message is leased, waiting for a retry, or delayed.
 async fn write_waiting_groups(redis: &mut MultiplexedConnection) {
-    say(redis, &format!("Q.CONFIG waiting retry-delay-ms {TEN_YEARS_MS}")).await;
-    say(redis, "Q.PUSH waiting GROUP leased VALUES leased-1 leased-2").await;
+    send(redis, &format!("Q.CONFIG waiting retry-delay-ms {TEN_YEARS_MS}")).await;
+    send(redis, "Q.PUSH waiting GROUP leased VALUES leased-1 leased-2").await;
     let receipt = lease_next(redis, "waiting", TEN_YEARS_MS).await;
     // This key expires shortly before the lease and the delays end.
-    say(redis, &format!("SET waiting:receipt {receipt} PX {}", TEN_YEARS_MS - DAY_MS)).await;
+    send(redis, &format!("SET waiting:receipt {receipt} PX {}", TEN_YEARS_MS - DAY_MS)).await;
 
-    say(redis, "Q.PUSH waiting GROUP retried VALUES retried-1 retried-2").await;
+    send(redis, "Q.PUSH waiting GROUP retried VALUES retried-1 retried-2").await;
     fail_next(redis, "waiting", "busy").await;
 
     let delayed = format!("Q.PUSH waiting GROUP delayed DELAY {TEN_YEARS_MS} VALUES delayed-1");
-    say(redis, &delayed).await;
-    say(redis, "Q.PUSH waiting GROUP delayed VALUES delayed-2").await;
+    send(redis, &delayed).await;
+    send(redis, "Q.PUSH waiting GROUP delayed VALUES delayed-2").await;
 }
 
 /// Checks the queues in the selected database, and consumes their messages.
@@ -100,9 +100,9 @@ async fn check_ready_groups(redis: &mut MultiplexedConnection) {
     );
 
     // A new message must join its stored group, unless that group has already been emptied.
-    say(redis, "Q.PUSH groups GROUP removed VALUES removed-4").await;
-    say(redis, "Q.PUSH groups GROUP done VALUES done-2").await;
-    say(redis, "Q.REDRIVE groups").await;
+    send(redis, "Q.PUSH groups GROUP removed VALUES removed-4").await;
+    send(redis, "Q.PUSH groups GROUP done VALUES done-2").await;
+    send(redis, "Q.REDRIVE groups").await;
 
     for expected in [
         "redriven-2 retried-1 dead-2 removed-1 urgent-1 ungrouped done-2",
@@ -115,17 +115,17 @@ async fn check_ready_groups(redis: &mut MultiplexedConnection) {
 }
 
 async fn check_waiting_groups(redis: &mut MultiplexedConnection) {
-    let receipt: Option<String> = ask(redis, cmd("GET").arg("waiting:receipt")).await;
+    let receipt: Option<String> = query(redis, cmd("GET").arg("waiting:receipt")).await;
     let Some(receipt) = receipt else {
         // The sample is ten years old, so its leases and delays are expiring. The messages must
         // still exist.
-        let lengths: BTreeMap<String, u64> = ask(redis, cmd("Q.LEN").arg("waiting")).await;
+        let lengths: BTreeMap<String, u64> = query(redis, cmd("Q.LEN").arg("waiting")).await;
         assert_eq!(lengths.values().sum::<u64>(), 6);
         return;
     };
 
     assert_eq!(lengths(redis, "waiting").await, "dead 0, delayed 5, leased 1, ready 0");
-    assert_eq!(say(redis, &format!("Q.ACK waiting {receipt}")).await, Value::Int(1));
+    assert_eq!(send(redis, &format!("Q.ACK waiting {receipt}")).await, Value::Int(1));
 
     // The stored retry delay also applies to a new failure.
     assert_eq!(messages(redis, "Q.PEEK waiting COUNT 100").await, ["leased-2 (0)"]);
@@ -141,7 +141,7 @@ async fn check_sharded_groups(redis: &mut MultiplexedConnection) {
     // If a message landed in a different shard than the rest of its group, its priority would let
     // it overtake them.
     for group in 0..SHARDED_GROUPS {
-        say(redis, &format!("Q.PUSH sharded GROUP g{group} PRIORITY 9 VALUES {group}-3")).await;
+        send(redis, &format!("Q.PUSH sharded GROUP g{group} PRIORITY 9 VALUES {group}-3")).await;
     }
     assert_eq!(lengths(redis, "sharded").await, "dead 0, delayed 16, leased 0, ready 8");
 
@@ -162,14 +162,14 @@ async fn check_sharded_groups(redis: &mut MultiplexedConnection) {
 
 /// Leases the next message from a queue and returns its receipt.
 pub async fn lease_next(redis: &mut MultiplexedConnection, queue: &str, lease_ms: u64) -> String {
-    let taken = say(redis, &format!("Q.TAKE {queue} VISIBLE {lease_ms}")).await;
+    let taken = send(redis, &format!("Q.TAKE {queue} VISIBLE {lease_ms}")).await;
     from_redis_value_ref(&items(&items(&taken)[0])[1]).expect("a receipt")
 }
 
 /// Leases the next message from a queue and returns it to the queue as failed.
 pub async fn fail_next(redis: &mut MultiplexedConnection, queue: &str, reason: &str) {
     let receipt = lease_next(redis, queue, DAY_MS).await;
-    let returned = say(redis, &format!("Q.NACK {queue} REASON {reason} RECEIPTS {receipt}")).await;
+    let returned = send(redis, &format!("Q.NACK {queue} REASON {reason} RECEIPTS {receipt}")).await;
     assert_eq!(returned, Value::Int(1));
 }
 
@@ -180,12 +180,12 @@ pub async fn messages(redis: &mut MultiplexedConnection, request: &str) -> Vec<S
         let deliveries: u32 = from_redis_value_ref(&items(message)[3]).expect("a number");
         format!("{} ({deliveries})", payload(message))
     };
-    items(&say(redis, request).await).iter().map(describe).collect()
+    items(&send(redis, request).await).iter().map(describe).collect()
 }
 
 /// Removes the messages that are ready, and returns their payloads.
 async fn pop_ready(redis: &mut MultiplexedConnection, queue: &str) -> Vec<String> {
-    let popped = say(redis, &format!("Q.POP {queue} COUNT 100")).await;
+    let popped = send(redis, &format!("Q.POP {queue} COUNT 100")).await;
     items(&popped).iter().map(payload).collect()
 }
 
@@ -195,7 +195,7 @@ fn payload(message: &Value) -> String {
 
 /// Returns the number of messages in each state. Blocked messages count as delayed.
 async fn lengths(redis: &mut MultiplexedConnection, queue: &str) -> String {
-    let lengths: BTreeMap<String, u64> = ask(redis, cmd("Q.LEN").arg(queue)).await;
+    let lengths: BTreeMap<String, u64> = query(redis, cmd("Q.LEN").arg(queue)).await;
     let lengths: Vec<_> = lengths.iter().map(|(state, count)| format!("{state} {count}")).collect();
     lengths.join(", ")
 }

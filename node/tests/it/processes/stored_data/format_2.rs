@@ -6,7 +6,7 @@ use redis::aio::MultiplexedConnection;
 use redis::{Cmd, Value, cmd};
 use tokio::task::JoinSet;
 
-use super::content::{self, FAR_MS, ask, say};
+use super::content::{self, FAR_MS, query, send};
 use super::dev_cluster::DevCluster;
 use super::notation::value;
 
@@ -39,61 +39,61 @@ const COMMITTED_MIN: u64 = 5;
 /// Writes the content of format 2 to a cluster that already has the content of format 1.
 pub async fn write(redis: &mut MultiplexedConnection) {
     for database in [0].into_iter().chain(DATABASES) {
-        say(redis, &format!("SELECT {database}")).await;
-        say(redis, &format!("SET database {database} PXAT {FAR_MS}")).await;
+        send(redis, &format!("SELECT {database}")).await;
+        send(redis, &format!("SET database {database} PXAT {FAR_MS}")).await;
         write_sorted_sets(redis).await;
         write_hashes_and_strings(redis).await;
         write_over_partitions(redis).await;
     }
-    say(redis, "XADD stream 7-7 f v").await;
+    send(redis, "XADD stream 7-7 f v").await;
 
-    ask::<Value>(redis, cmd("SCRIPT").arg("LOAD").arg(SCRIPT)).await;
-    ask::<Value>(redis, cmd("FUNCTION").arg("LOAD").arg(LIBRARY)).await;
-    say(redis, "ACL SETUSER reader on >sample-password +@read +@connection ~str:*").await;
+    query::<Value>(redis, cmd("SCRIPT").arg("LOAD").arg(SCRIPT)).await;
+    query::<Value>(redis, cmd("FUNCTION").arg("LOAD").arg(LIBRARY)).await;
+    send(redis, "ACL SETUSER reader on >sample-password +@read +@connection ~str:*").await;
 }
 
 async fn write_sorted_sets(redis: &mut MultiplexedConnection) {
-    say(redis, "ZADD ranks:small -inf first -1.5 a 0 b 0 c 2.25 d inf last").await;
+    send(redis, "ZADD ranks:small -inf first -1.5 a 0 b 0 c 2.25 d inf last").await;
     let large: Vec<_> = (0..5_000).map(|i| (i * 7_919 % 5_003, format!("member{i}"))).collect();
-    ask::<()>(redis, cmd("ZADD").arg("ranks:large").arg(large)).await;
-    say(redis, "ZREMRANGEBYRANK ranks:large 100 300").await;
+    query::<()>(redis, cmd("ZADD").arg("ranks:large").arg(large)).await;
+    send(redis, "ZREMRANGEBYRANK ranks:large 100 300").await;
     let long: Vec<_> = (0..200).map(|i| (i, format!("{}{i}", "j".repeat(500)))).collect();
-    ask::<()>(redis, cmd("ZADD").arg("ranks:long").arg(long)).await;
-    say(redis, "GEOADD places 13.4 52.5 a 2.35 48.85 b").await;
+    query::<()>(redis, cmd("ZADD").arg("ranks:long").arg(long)).await;
+    send(redis, "GEOADD places 13.4 52.5 a 2.35 48.85 b").await;
 }
 
 async fn write_hashes_and_strings(redis: &mut MultiplexedConnection) {
     let fields: Vec<_> = (0..100).map(|i| (format!("f{i}"), i)).collect();
-    ask::<()>(redis, cmd("HSET").arg("fields").arg(fields)).await;
-    say(redis, &format!("HPEXPIREAT fields {FAR_MS} FIELDS 3 f1 f2 f3")).await;
-    say(redis, "HPERSIST fields FIELDS 1 f3").await;
-    say(redis, &format!("HSET long:field {} v", "k".repeat(100_000))).await;
-    say(redis, &format!("SADD long:member {}", "m".repeat(100_000))).await;
-    say(redis, "SETBIT bits 1000003 1").await;
-    say(redis, "INCRBYFLOAT float 1.25").await;
-    ask::<()>(redis, cmd("PFADD").arg("unique").arg((0..3_000).collect::<Vec<u32>>())).await;
+    query::<()>(redis, cmd("HSET").arg("fields").arg(fields)).await;
+    send(redis, &format!("HPEXPIREAT fields {FAR_MS} FIELDS 3 f1 f2 f3")).await;
+    send(redis, "HPERSIST fields FIELDS 1 f3").await;
+    send(redis, &format!("HSET long:field {} v", "k".repeat(100_000))).await;
+    send(redis, &format!("SADD long:member {}", "m".repeat(100_000))).await;
+    send(redis, "SETBIT bits 1000003 1").await;
+    send(redis, "INCRBYFLOAT float 1.25").await;
+    query::<()>(redis, cmd("PFADD").arg("unique").arg((0..3_000).collect::<Vec<u32>>())).await;
 }
 
 async fn write_over_partitions(redis: &mut MultiplexedConnection) {
     let many: Vec<_> = (0..30).map(|i| (format!("many:{i}"), i)).collect();
-    ask::<()>(redis, cmd("MSET").arg(many)).await;
-    say(redis, "RENAME many:0 renamed").await;
-    say(redis, "COPY ranks:small copied").await;
+    query::<()>(redis, cmd("MSET").arg(many)).await;
+    send(redis, "RENAME many:0 renamed").await;
+    send(redis, "COPY ranks:small copied").await;
     let script = "for i = 1, 10 do redis.call('LPUSH', 'scripted:' .. i, i) end";
-    ask::<()>(redis, cmd("EVAL").arg(script).arg(0)).await;
+    query::<()>(redis, cmd("EVAL").arg(script).arg(0)).await;
 }
 
 /// Returns one line for each piece of content that the keys in database 0 do not show.
 pub async fn read(redis: &mut MultiplexedConnection) -> Vec<String> {
     let mut lines = replies(redis, &[&READS[..], &CLUSTER_READS].concat()).await;
     for database in DATABASES {
-        say(redis, &format!("SELECT {database}")).await;
+        send(redis, &format!("SELECT {database}")).await;
         let found = [content::read(redis).await, replies(redis, &READS).await].concat();
         lines.extend(found.iter().map(|line| format!("database {database}: {line}")));
     }
 
-    say(redis, "SELECT 0").await;
-    say(redis, "AUTH reader sample-password").await;
+    send(redis, "SELECT 0").await;
+    send(redis, "AUTH reader sample-password").await;
     for request in ["GET str:1", "GET counter", "DEL str:absent"] {
         let mut command = Cmd::new();
         let reply = command.arg(request.split(' ').collect::<Vec<_>>()).query_async(redis).await;
@@ -110,7 +110,7 @@ pub async fn read(redis: &mut MultiplexedConnection) -> Vec<String> {
 pub async fn replies(redis: &mut MultiplexedConnection, requests: &[&str]) -> Vec<String> {
     let mut lines = Vec::new();
     for request in requests {
-        lines.push(format!("{request}: {}", value(&say(redis, request).await)));
+        lines.push(format!("{request}: {}", value(&send(redis, request).await)));
     }
     lines
 }
@@ -126,9 +126,9 @@ pub async fn start_transactions(cluster: &DevCluster) -> JoinSet<()> {
         };
 
         let mut redis = cluster.redis().await;
-        say(&mut redis, &format!("SELECT {INTERRUPTED_DATABASE}")).await;
+        send(&mut redis, &format!("SELECT {INTERRUPTED_DATABASE}")).await;
         for number in 1..=COMMITTED_MIN {
-            ask::<()>(&mut redis, &set_all(number)).await;
+            query::<()>(&mut redis, &set_all(number)).await;
         }
 
         clients.spawn(async move {
@@ -144,11 +144,11 @@ pub async fn start_transactions(cluster: &DevCluster) -> JoinSet<()> {
 /// Asserts that each transaction from [`start_transactions`] was applied either completely or not
 /// at all, and left no locks behind.
 pub async fn assert_transactions_are_whole(redis: &mut MultiplexedConnection) {
-    say(redis, &format!("SELECT {INTERRUPTED_DATABASE}")).await;
+    send(redis, &format!("SELECT {INTERRUPTED_DATABASE}")).await;
     for keys in (0..INTERRUPTED_CLIENTS).map(keys_of) {
-        let numbers: BTreeSet<u64> = ask(redis, cmd("MGET").arg(&keys)).await;
+        let numbers: BTreeSet<u64> = query(redis, cmd("MGET").arg(&keys)).await;
         assert!(numbers.len() == 1 && numbers.first() >= Some(&COMMITTED_MIN), "{numbers:?}");
-        assert_eq!(ask::<usize>(redis, cmd("DEL").arg(&keys)).await, keys.len());
+        assert_eq!(query::<usize>(redis, cmd("DEL").arg(&keys)).await, keys.len());
     }
 }
 

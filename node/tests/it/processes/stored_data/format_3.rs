@@ -4,7 +4,7 @@
 use redis::aio::MultiplexedConnection;
 use redis::{Value, cmd};
 
-use super::content::{self, FAR_MS, ask, say};
+use super::content::{self, FAR_MS, query, send};
 use super::dev_cluster::DevCluster;
 use super::format_2::replies;
 
@@ -43,7 +43,7 @@ pub const READS: [&str; 15] = [
 /// Writes the content of format 3 to a cluster that already has the content of format 2.
 pub async fn write(cluster: &DevCluster) {
     let mut redis = cluster.redis().await;
-    say(&mut redis, &format!("SELECT {DATABASE}")).await;
+    send(&mut redis, &format!("SELECT {DATABASE}")).await;
     create(&mut redis).await;
     cluster.regroup(GROUPS).await;
     change(&mut redis, DATABASE).await;
@@ -53,8 +53,8 @@ pub async fn write(cluster: &DevCluster) {
 pub async fn write_late(cluster: &DevCluster) {
     cluster.regroup(GROUPS_AFTER_MERGE).await;
     let mut redis = cluster.redis().await;
-    say(&mut redis, &format!("SELECT {DATABASE}")).await;
-    say(&mut redis, "HSETEX expiring:small PX 5000 FIELDS 1 gone soon").await;
+    send(&mut redis, &format!("SELECT {DATABASE}")).await;
+    send(&mut redis, "HSETEX expiring:small PX 5000 FIELDS 1 gone soon").await;
 }
 
 /// Creates keys of every layout in the selected database.
@@ -63,11 +63,11 @@ pub async fn create(redis: &mut MultiplexedConnection) {
     create_lists(redis).await;
     create_strings(redis).await;
     for number in 1..=60 {
-        say(redis, &format!("XADD stream:late {number}-0 n {number}")).await;
+        send(redis, &format!("XADD stream:late {number}-0 n {number}")).await;
     }
-    say(redis, "XGROUP CREATE stream:late late 20-0 ENTRIESREAD 20").await;
-    say(redis, "XREADGROUP GROUP late ada COUNT 10 STREAMS stream:late >").await;
-    say(redis, "ACL SETUSER taker on >sample-password +hgetex +@connection ~hash:*").await;
+    send(redis, "XGROUP CREATE stream:late late 20-0 ENTRIESREAD 20").await;
+    send(redis, "XREADGROUP GROUP late ada COUNT 10 STREAMS stream:late >").await;
+    send(redis, "ACL SETUSER taker on >sample-password +hgetex +@connection ~hash:*").await;
 }
 
 /// Returns `count` member names in an order that differs from their byte order.
@@ -77,41 +77,41 @@ fn members(count: u32) -> Vec<String> {
 
 async fn add_fields(redis: &mut MultiplexedConnection, key: &str, count: u32) {
     let fields: Vec<_> = members(count).into_iter().zip(0..count).collect();
-    ask::<()>(redis, cmd("HSET").arg(key).arg(fields)).await;
+    query::<()>(redis, cmd("HSET").arg(key).arg(fields)).await;
 }
 
 async fn create_hashes_and_sets(redis: &mut MultiplexedConnection) {
     for count in SIZES {
         add_fields(redis, &format!("hash:{count}"), count).await;
-        ask::<()>(redis, cmd("SADD").arg(format!("set:{count}")).arg(members(count))).await;
+        query::<()>(redis, cmd("SADD").arg(format!("set:{count}")).arg(members(count))).await;
     }
     add_fields(redis, "hash:shrunk", 200).await;
-    ask::<()>(redis, cmd("HDEL").arg("hash:shrunk").arg(members(170))).await;
-    ask::<()>(redis, cmd("SADD").arg("set:churned").arg(members(200))).await;
+    query::<()>(redis, cmd("HDEL").arg("hash:shrunk").arg(members(170))).await;
+    query::<()>(redis, cmd("SADD").arg("set:churned").arg(members(200))).await;
     add_fields(redis, "{near}:before", 150).await;
 
     add_fields(redis, "expiring:small", 5).await;
-    say(redis, &format!("HSETEX expiring:small PXAT {FAR_MS} FIELDS 2 f1 later new too")).await;
+    send(redis, &format!("HSETEX expiring:small PXAT {FAR_MS} FIELDS 2 f1 later new too")).await;
     add_fields(redis, "expiring:large", 500).await;
     let expiring = members(250).join(" ");
-    say(redis, &format!("HPEXPIREAT expiring:large {FAR_MS} FIELDS 250 {expiring}")).await;
+    send(redis, &format!("HPEXPIREAT expiring:large {FAR_MS} FIELDS 250 {expiring}")).await;
 }
 
 async fn create_lists(redis: &mut MultiplexedConnection) {
-    say(redis, "RPUSH list:small a b c").await;
+    send(redis, "RPUSH list:small a b c").await;
     let many: Vec<_> = (0..6_000).map(|i| format!("{i:040}")).collect();
-    ask::<()>(redis, cmd("RPUSH").arg("list:tree").arg(many)).await;
+    query::<()>(redis, cmd("RPUSH").arg("list:tree").arg(many)).await;
     let long: Vec<_> = (0..9).map(|i| i.to_string().repeat(5_000)).collect();
-    ask::<()>(redis, cmd("RPUSH").arg("list:long-values").arg(long)).await;
+    query::<()>(redis, cmd("RPUSH").arg("list:long-values").arg(long)).await;
     // This list exceeds 1 MiB, so it is copied in pages.
     let paged: Vec<_> = (0..300).map(|i| format!("{i:04}").repeat(1_000)).collect();
-    ask::<()>(redis, cmd("RPUSH").arg("pages:old").arg(paged)).await;
+    query::<()>(redis, cmd("RPUSH").arg("pages:old").arg(paged)).await;
 }
 
 async fn create_strings(redis: &mut MultiplexedConnection) {
-    say(redis, "SET string:appended start;").await;
+    send(redis, "SET string:appended start;").await;
     for i in 0..40 {
-        say(redis, &format!("APPEND string:appended {}", format!("{i};").repeat(400))).await;
+        send(redis, &format!("APPEND string:appended {}", format!("{i};").repeat(400))).await;
     }
     for request in [
         "SETRANGE string:holes 100000 middle",
@@ -120,7 +120,7 @@ async fn create_strings(redis: &mut MultiplexedConnection) {
         "SETBIT bitmap:sparse 4000000 1",
         "SET removed soon",
     ] {
-        say(redis, request).await;
+        send(redis, request).await;
     }
 }
 
@@ -151,17 +151,17 @@ pub async fn change(redis: &mut MultiplexedConnection, database: u8) {
         "COPY pages:new pages:copy",
         "DEL removed",
     ] {
-        say(redis, request).await;
+        send(redis, request).await;
     }
     churn_set(redis).await;
     let script = "for i = 1, 30 do redis.call('HSET', 'spanning:' .. i, 'by', 'script') end";
-    ask::<()>(redis, cmd("EVAL").arg(script).arg(0)).await;
+    query::<()>(redis, cmd("EVAL").arg(script).arg(0)).await;
 
-    say(redis, &format!("SELECT {FLUSHED_DATABASE}")).await;
+    send(redis, &format!("SELECT {FLUSHED_DATABASE}")).await;
     let flushed: Vec<_> = (0..100).map(|i| (format!("flushed:{i}"), i)).collect();
-    ask::<()>(redis, cmd("MSET").arg(flushed)).await;
+    query::<()>(redis, cmd("MSET").arg(flushed)).await;
     for request in ["FLUSHDB", "SET after flush", &format!("SELECT {database}")] {
-        say(redis, request).await;
+        send(redis, request).await;
     }
 }
 
@@ -169,8 +169,8 @@ pub async fn change(redis: &mut MultiplexedConnection, database: u8) {
 async fn churn_set(redis: &mut MultiplexedConnection) {
     let hundred = |first: u32| (first..first + 100).map(|i| format!("f{i}")).collect::<Vec<_>>();
     for first in (200..1_400).step_by(100) {
-        ask::<Value>(redis, cmd("SADD").arg("set:churned").arg(hundred(first))).await;
-        ask::<Value>(redis, cmd("SREM").arg("set:churned").arg(hundred(first - 200))).await;
+        query::<Value>(redis, cmd("SADD").arg("set:churned").arg(hundred(first))).await;
+        query::<Value>(redis, cmd("SREM").arg("set:churned").arg(hundred(first - 200))).await;
     }
 }
 
@@ -179,13 +179,13 @@ async fn churn_set(redis: &mut MultiplexedConnection) {
 pub async fn read(redis: &mut MultiplexedConnection) -> Vec<String> {
     let mut lines = Vec::new();
     for database in [FLUSHED_DATABASE, DATABASE] {
-        say(redis, &format!("SELECT {database}")).await;
+        send(redis, &format!("SELECT {database}")).await;
         let found = content::read(redis).await;
         lines.extend(found.iter().map(|line| format!("database {database}: {line}")));
     }
     lines.extend(replies(redis, &READS).await);
 
-    say(redis, "AUTH taker sample-password").await;
+    send(redis, "AUTH taker sample-password").await;
     lines.extend(replies(redis, &["HGETEX hash:5 FIELDS 1 last"]).await);
     lines
 }

@@ -7,7 +7,7 @@ use flin_proto::admin::{ResetTimeRequest, UpdateDrainingRequest, UpdateRebalance
 use redis::aio::MultiplexedConnection;
 use redis::{Value, pipe};
 
-use super::content::say;
+use super::content::send;
 use super::dev_cluster::DevCluster;
 use super::format_2::replies;
 use super::{fifo_groups, timers};
@@ -54,7 +54,7 @@ pub const STORED_READS: [&str; 8] = [
 /// Writes the content of format 4, except for the pending timers, to a cluster that already has the
 /// content of format 3.
 pub async fn write(redis: &mut MultiplexedConnection) {
-    say(redis, &format!("SELECT {DATABASE}")).await;
+    send(redis, &format!("SELECT {DATABASE}")).await;
     create(redis).await;
 }
 
@@ -66,13 +66,13 @@ pub async fn write_timers(cluster: &DevCluster, delay_ms: u64) {
 /// Creates the keys in the selected database.
 pub async fn create(redis: &mut MultiplexedConnection) {
     for request in WRITES {
-        say(redis, request).await;
+        send(redis, request).await;
     }
     fifo_groups::write(redis).await;
 
-    say(redis, "SETRANGE string:long 16777212 over-16-MiB").await;
-    say(redis, "SETRANGE string:long 17000000 far").await;
-    say(redis, "APPEND string:long -appended").await;
+    send(redis, "SETRANGE string:long 16777212 over-16-MiB").await;
+    send(redis, "SETRANGE string:long 17000000 far").await;
+    send(redis, "APPEND string:long -appended").await;
 
     add_and_trim(redis, "trimmed", TRIMMED_ENTRIES).await;
 }
@@ -88,9 +88,9 @@ async fn add_and_trim(redis: &mut MultiplexedConnection, key: &str, count: usize
         adds.exec_async(redis).await.expect("the entries are added");
     }
 
-    say(redis, &format!("XADD {key} 2-0 n 1")).await;
-    say(redis, &format!("XADD {key} 3-0 n 2")).await;
-    assert_eq!(say(redis, &format!("XTRIM {key} MAXLEN 2")).await, Value::Int(count as i64));
+    send(redis, &format!("XADD {key} 2-0 n 1")).await;
+    send(redis, &format!("XADD {key} 3-0 n 2")).await;
+    assert_eq!(send(redis, &format!("XTRIM {key} MAXLEN 2")).await, Value::Int(count as i64));
 }
 
 /// Leaves the entry types that format 4 adds in the logs of the partitions and the meta group.
@@ -129,7 +129,7 @@ async fn change_cluster(cluster: &DevCluster) {
 
 /// Returns one line for each request in [`STORED_READS`].
 pub async fn read(redis: &mut MultiplexedConnection) -> Vec<String> {
-    say(redis, &format!("SELECT {DATABASE}")).await;
+    send(redis, &format!("SELECT {DATABASE}")).await;
     replies(redis, &STORED_READS).await
 }
 
@@ -148,9 +148,9 @@ pub async fn check_late(cluster: &DevCluster) {
     fifo_groups::check(&mut redis).await;
     assert_eq!(replies(&mut redis, &STORED_READS).await, read(&mut cluster.redis().await).await);
 
-    assert_eq!(say(&mut redis, "XLEN trimmed:long").await, Value::Int(2));
-    let kept = say(&mut redis, "XRANGE trimmed:long - +").await;
-    assert_eq!(kept, say(&mut redis, "XRANGE trimmed - +").await);
+    assert_eq!(send(&mut redis, "XLEN trimmed:long").await, Value::Int(2));
+    let kept = send(&mut redis, "XRANGE trimmed:long - +").await;
+    assert_eq!(kept, send(&mut redis, "XRANGE trimmed - +").await);
 
     let rebalance = cluster.overview().await.rebalance.expect("the state of the balancer");
     assert_eq!(rebalance.settings.expect("its settings").bytes_per_second, LATE_BYTES_PER_SECOND);
@@ -158,6 +158,6 @@ pub async fn check_late(cluster: &DevCluster) {
 
 async fn select(cluster: &DevCluster, database: u8) -> MultiplexedConnection {
     let mut redis = cluster.redis().await;
-    say(&mut redis, &format!("SELECT {database}")).await;
+    send(&mut redis, &format!("SELECT {database}")).await;
     redis
 }

@@ -30,7 +30,7 @@ use tempfile::TempDir;
 use dev_cluster::DevCluster;
 
 /// The top-level directory in each archive.
-pub const FOLDER: &str = "compat";
+pub const DIRECTORY: &str = "compat";
 /// The keys that were written just before the nodes were killed. `late:1` has the value `v1`, and
 /// so on.
 const LATE_KEYS: std::ops::RangeInclusive<u32> = 1..=300;
@@ -74,10 +74,10 @@ pub fn format_of(data: &Path) -> u32 {
 }
 
 /// Runs `tar` with `arguments` on the archive `file` and its `members`, which are relative to
-/// `folder`.
-fn tar(arguments: &[&str], file: &Path, folder: &Path, members: &[&str]) {
+/// `dir`.
+fn tar(arguments: &[&str], file: &Path, dir: &Path, members: &[&str]) {
     let mut tar = Command::new("tar");
-    tar.args(arguments).arg("--file").arg(file).arg("--directory").arg(folder);
+    tar.args(arguments).arg("--file").arg(file).arg("--directory").arg(dir);
     if arguments.contains(&"--create") {
         // Exclude the log messages of the nodes and of RocksDB, because they identify the host.
         tar.args(["--exclude=node-?.log*", "--exclude=LOG*"]);
@@ -118,7 +118,7 @@ async fn read(cluster: &DevCluster, format: u32) -> Vec<String> {
     lines
 }
 
-/// Extracts a sample into the [`FOLDER`] subdirectory of a new temporary directory, and returns
+/// Extracts a sample into the [`DIRECTORY`] subdirectory of a new temporary directory, and returns
 /// that directory.
 pub fn extract(format: u32, is_killed: bool) -> TempDir {
     let archive = format!("format-{format}{}.tar.zst", if is_killed { "-killed" } else { "" });
@@ -129,14 +129,14 @@ pub fn extract(format: u32, is_killed: bool) -> TempDir {
 }
 
 /// Asserts that nodes of this version can read all of a format's content from an extracted sample.
-pub async fn assert_all_there(directory: &TempDir, format: u32) {
+pub async fn assert_content_is_complete(directory: &TempDir, format: u32) {
     assert_same(&read_stored(directory, format, false).await, &expected(format));
 }
 
 /// Opens an extracted sample with nodes of this version, and returns the content that a client
 /// sees.
 async fn read_stored(directory: &TempDir, format: u32, is_killed: bool) -> Vec<String> {
-    let data = directory.path().join(FOLDER);
+    let data = directory.path().join(DIRECTORY);
     let cluster = DevCluster::start(&data).await;
     let found = read(&cluster, format).await;
 
@@ -183,7 +183,7 @@ fn assert_same(found: &[String], expected: &[String]) {
 #[ignore = "needs running nodes"]
 async fn data_of_every_format_are_all_there() {
     for format in stored_formats() {
-        assert_all_there(&extract(format, false), format).await;
+        assert_content_is_complete(&extract(format, false), format).await;
     }
 }
 
@@ -211,7 +211,7 @@ async fn data_of_every_format_are_all_there_after_the_nodes_were_killed() {
 #[ignore = "needs running nodes"]
 async fn new_data_have_the_content_of_stored_data() {
     let directory = TempDir::new().expect("a temporary directory");
-    let data = directory.path().join(FOLDER);
+    let data = directory.path().join(DIRECTORY);
     let cluster = DevCluster::start(&data).await;
     let newest = format_of(&data);
 
@@ -238,23 +238,23 @@ async fn new_data_have_the_content_of_stored_data() {
 /// Writes a sample's files from the cluster whose data is in `directory`.
 async fn keep_sample(cluster: DevCluster, directory: &Path, sample: &Path) {
     let file = |suffix: &str| PathBuf::from(format!("{}{suffix}", sample.display()));
-    let data = directory.join(FOLDER);
+    let data = directory.join(DIRECTORY);
     let lines = read(&cluster, format_of(&data)).await;
     let text = format!("{}\n{} lines\n", lines.join("\n"), lines.len());
     fs::write(file(".txt"), text).expect("written");
     format_4::write_timers(&cluster, timers::SAMPLE_DELAY_MS).await;
     cluster.stop();
-    tar(&CREATE, &file(".tar.zst"), directory, &[FOLDER]);
+    tar(&CREATE, &file(".tar.zst"), directory, &[DIRECTORY]);
 
     let cluster = DevCluster::start(&data).await;
     let mut redis = cluster.redis().await;
-    content::say(&mut redis, "SET ready 1").await;
+    content::send(&mut redis, "SET ready 1").await;
     content::write_late(&mut redis, LATE_KEYS).await;
     format_4::write_late(&cluster).await;
     format_3::write_late(&cluster).await;
     let _clients = format_2::start_transactions(&cluster).await;
     cluster.kill();
-    tar(&CREATE, &file("-killed.tar.zst"), directory, &[FOLDER]);
+    tar(&CREATE, &file("-killed.tar.zst"), directory, &[DIRECTORY]);
 
     standby::write(directory, timers::SAMPLE_DELAY_MS).await;
     tar(&CREATE, &file("-standby.tar.zst"), directory, &standby::DIRECTORIES);

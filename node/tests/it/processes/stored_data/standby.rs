@@ -32,7 +32,7 @@ use tempfile::TempDir;
 use tokio::task::block_in_place;
 
 use super::backup::{command, encrypted};
-use super::content::{ask, say};
+use super::content::{query, send};
 use super::dev_cluster::DevCluster;
 use super::{fifo_groups, stored_data, stored_formats, tar, timers};
 
@@ -77,21 +77,21 @@ async fn write_source(directory: &Path, copies: &Path, timer_delay_ms: u64) {
     let repository = encrypted(&archive);
     let mut archiver = Archiver::new(&repository, &source);
 
-    say(&mut redis, "RPUSH phases loaded").await;
+    send(&mut redis, "RPUSH phases loaded").await;
     fifo_groups::write(&mut redis).await;
     timers::write(&mut redis, timer_delay_ms).await;
     block_in_place(|| repository.create(&source, Some("sample"))).expect("a backup");
     copy(&archive, &copies.join("loaded"));
 
-    say(&mut redis, "RPUSH phases staged").await;
-    say(&mut redis, "ACL SETUSER shop on >sample-password allkeys +lrange").await;
-    say(&mut redis, &format!("SELECT {STAGED_DATABASE}")).await;
+    send(&mut redis, "RPUSH phases staged").await;
+    send(&mut redis, "ACL SETUSER shop on >sample-password allkeys +lrange").await;
+    send(&mut redis, &format!("SELECT {STAGED_DATABASE}")).await;
     fifo_groups::write(&mut redis).await;
     block_in_place(|| archiver.round(|gap| panic!("{gap}"))).expect("the log is archived");
     copy(&archive, &copies.join("staged"));
 
-    say(&mut redis, "SELECT 0").await;
-    say(&mut redis, "RPUSH phases archived").await;
+    send(&mut redis, "SELECT 0").await;
+    send(&mut redis, "RPUSH phases archived").await;
     set_demoted(&cluster, true).await;
     block_in_place(|| archiver.round(|gap| panic!("{gap}"))).expect("the log is archived");
     cluster.stop();
@@ -154,12 +154,12 @@ async fn assert_serves(cluster: DevCluster, phases: &[&str]) {
     let mut redis = cluster.redis().await;
     timers::assert_all_fire(&mut redis).await;
     for database in [STAGED_DATABASE, 0] {
-        say(&mut redis, &format!("SELECT {database}")).await;
+        send(&mut redis, &format!("SELECT {database}")).await;
         fifo_groups::check(&mut redis).await;
     }
 
-    assert_eq!(say(&mut redis, "AUTH shop sample-password").await, Value::Okay);
-    let found: Vec<String> = ask(&mut redis, cmd("LRANGE").arg(&["phases", "0", "-1"])).await;
+    assert_eq!(send(&mut redis, "AUTH shop sample-password").await, Value::Okay);
+    let found: Vec<String> = query(&mut redis, cmd("LRANGE").arg(&["phases", "0", "-1"])).await;
     assert_eq!(found, phases);
     cluster.stop();
 }

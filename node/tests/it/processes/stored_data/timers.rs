@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use redis::aio::MultiplexedConnection;
 
-use super::content::{FAR_MS, say};
+use super::content::{FAR_MS, send};
 use super::dev_cluster::TIMEOUT;
 use super::fifo_groups::{fail_next, lease_next, messages};
 use super::notation::value;
@@ -17,12 +17,12 @@ pub const SHORT_DELAY_MS: u64 = 100;
 
 /// Sets a timer of each kind in the selected database.
 pub async fn write(redis: &mut MultiplexedConnection, delay_ms: u64) {
-    say(redis, "Q.CONFIG timer:lease max-deliveries 1").await;
-    say(redis, "Q.PUSH timer:lease GROUP ada VALUES first second").await;
+    send(redis, "Q.CONFIG timer:lease max-deliveries 1").await;
+    send(redis, "Q.PUSH timer:lease GROUP ada VALUES first second").await;
     lease_next(redis, "timer:lease", delay_ms).await;
 
-    say(redis, &format!("Q.CONFIG timer:retry retry-delay-ms {delay_ms}")).await;
-    say(redis, "Q.PUSH timer:retry GROUP ada VALUES first second").await;
+    send(redis, &format!("Q.CONFIG timer:retry retry-delay-ms {delay_ms}")).await;
+    send(redis, "Q.PUSH timer:retry GROUP ada VALUES first second").await;
     fail_next(redis, "timer:retry", "busy").await;
 
     for request in [
@@ -34,7 +34,7 @@ pub async fn write(redis: &mut MultiplexedConnection, delay_ms: u64) {
         &format!("XADD timer:retention {FAR_MS}-0 n 2"),
         &format!("T.CONFIG timer:retention RETENTION-MS {delay_ms}"),
     ] {
-        say(redis, request).await;
+        send(redis, request).await;
     }
 }
 
@@ -54,7 +54,7 @@ pub async fn assert_all_fire(redis: &mut MultiplexedConnection) {
     }
 
     let retained = format!("[[b'{FAR_MS}-0', [b'n', b'2']]]");
-    let has_fired = async || value(&say(redis, "XRANGE timer:retention - +").await) == retained;
+    let has_fired = async || value(&send(redis, "XRANGE timer:retention - +").await) == retained;
     wait_until(deadline, "the retention removes the first entry", has_fired).await;
 }
 

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
 
+use crate::processes::chaos::clients::Client;
+use crate::processes::chaos::recorder::HistoryRecorder;
 use crate::processes::cluster::TIMEOUT;
-use crate::processes::storm::clients::Client;
-use crate::processes::storm::recorder::HistoryRecorder;
 
 const CLIENTS: usize = 4;
 /// The number of objects in each period. Short histories are faster to check.

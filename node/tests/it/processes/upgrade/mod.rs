@@ -24,11 +24,11 @@ use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use tokio::time::timeout;
 
+use crate::processes::chaos::clients::Client;
+use crate::processes::chaos::recorder::HistoryRecorder;
+use crate::processes::chaos::replicas;
 use crate::processes::cluster::{Cluster, wait_for_exit};
 use crate::processes::place::Place;
-use crate::processes::storm::clients::Client;
-use crate::processes::storm::recorder::HistoryRecorder;
-use crate::processes::storm::replicas;
 use crate::processes::version::{Release, Version};
 use crate::processes::{RETIRED, UNUSABLE_DATA, settled};
 use crate::resp::wire::Wire;
@@ -112,7 +112,7 @@ impl Upgrade {
     /// the release's level and nothing newer.
     async fn assert_level_stays(&self, older: usize) {
         let mut wire = Wire::connect(self.cluster.resp_address(JOINING).parse().unwrap()).await;
-        let reply = wire.ask("ACL SETUSER ada").await;
+        let reply = wire.query("ACL SETUSER ada").await;
         assert_eq!(reply, "OK");
 
         let finalized = self.cluster.finalize_upgrade(JOINING).await;
@@ -135,15 +135,17 @@ impl Upgrade {
         self.all_settled().await;
 
         let (queues, streams) = self.start_clients("finalized").await;
-        self.cluster.ask(JOINING, |answer| answer.feature_level == self.release.level().0).await;
+        self.cluster
+            .poll_status(JOINING, |answer| answer.feature_level == self.release.level().0)
+            .await;
         let level = self.cluster.finalize_upgrade(self.random.random_range(0..NODES)).await;
         assert_eq!(level.expect("all nodes run this version"), FeatureLevel::NEWEST);
         for node in 0..NODES {
             let newest = FeatureLevel::NEWEST.0;
-            self.cluster.ask(node, |answer| answer.feature_level == newest).await;
+            self.cluster.poll_status(node, |answer| answer.feature_level == newest).await;
         }
 
-        self.cluster.ask(JOINING, |answer| settled(answer, NODES)).await;
+        self.cluster.poll_status(JOINING, |answer| settled(answer, NODES)).await;
         self.keys.renew(&mut || client(&self.cluster, &mut self.random, &self.recorder)).await;
         self.stop_clients(queues, streams).await;
     }
@@ -227,7 +229,7 @@ impl Upgrade {
             let is_whole = |answer: &flin_proto::admin::Cluster| {
                 answer.leaderless == 0 && answer.under_replicated == 0
             };
-            self.cluster.ask(node, is_whole).await;
+            self.cluster.poll_status(node, is_whole).await;
         }
 
         self.keys.renew(&mut || client(&self.cluster, &mut self.random, &self.recorder)).await;
@@ -242,7 +244,7 @@ impl Upgrade {
         let is_empty = |answer: &flin_proto::admin::Cluster| {
             answer.members.iter().any(|m| m.node_id == member.node_id && m.holds == 0)
         };
-        self.cluster.ask(JOINING, is_empty).await;
+        self.cluster.poll_status(JOINING, is_empty).await;
         self.cluster.remove(JOINING, member.node_id).await;
         assert_eq!(self.cluster.ended(node).await.code(), Some(RETIRED));
 
@@ -263,7 +265,7 @@ impl Upgrade {
     async fn all_settled(&self) {
         self.cluster.ready().await;
         for node in 0..NODES {
-            self.cluster.ask(node, |answer| settled(answer, NODES)).await;
+            self.cluster.poll_status(node, |answer| settled(answer, NODES)).await;
         }
     }
 
@@ -315,9 +317,9 @@ fn restarts(release: &'static Release, random: &mut StdRng) -> Vec<(usize, Versi
 }
 
 /// Returns the contents of all files under a directory, keyed by path.
-fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut files = BTreeMap::new();
-    for entry in fs::read_dir(folder).expect("a folder") {
+    for entry in fs::read_dir(dir).expect("a folder") {
         let path = entry.expect("an entry").path();
         if path.is_dir() {
             files.extend(self::files(&path));

@@ -12,7 +12,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use flin_kit::{Process, node};
 use flin_proto::admin::admin_client::AdminClient;
 use flin_proto::admin::{
-    Cluster as Answer, FinalizeUpgradeRequest, GetClusterRequest, GetNodeRequest,
+    Cluster as ClusterStatus, FinalizeUpgradeRequest, GetClusterRequest, GetNodeRequest,
     UpdateDrainingRequest, UpdateRebalanceRequest,
 };
 use flin_proto::peer::peer_client::PeerClient;
@@ -28,7 +28,7 @@ use tonic::{Code, Request, Status};
 use crate::processes::cluster::{ANSWER_TIME, poll_exit};
 use crate::processes::settled;
 use crate::processes::stored_data::dev_cluster::{FIRST_PORT, PORTS};
-use crate::processes::stored_data::{FOLDER, assert_all_there, extract, format_of};
+use crate::processes::stored_data::{DIRECTORY, assert_content_is_complete, extract, format_of};
 use crate::processes::version::{Release, Version};
 use crate::resp::wire::Wire;
 use crate::test_cluster::wait_until;
@@ -55,7 +55,11 @@ impl StoredNodes {
         // The same test may be using the ports in another checkout.
         let is_free = |node| TcpListener::bind(address(node, 0)).is_ok();
         wait_until(async || (0..NODES).all(is_free)).await;
-        StoredNodes { data: directory.join(FOLDER), processes: Default::default(), _ports: ports }
+        StoredNodes {
+            data: directory.join(DIRECTORY),
+            processes: Default::default(),
+            _ports: ports,
+        }
     }
 
     fn launch(&mut self, node: usize, version: Version) {
@@ -161,7 +165,7 @@ async fn wait_until_all_are_ready() {
 }
 
 /// Waits until the first node's view of the cluster satisfies `is_wanted`.
-async fn wait_for_cluster(is_wanted: impl Fn(&Answer) -> bool) {
+async fn wait_for_cluster(is_wanted: impl Fn(&ClusterStatus) -> bool) {
     let is_true = async || {
         let answer = admin(0).get_cluster(GetClusterRequest {}).await;
         answer.is_ok_and(|answer| is_wanted(answer.get_ref()))
@@ -170,13 +174,13 @@ async fn wait_for_cluster(is_wanted: impl Fn(&Answer) -> bool) {
 }
 
 /// Returns whether every Raft group has a leader.
-fn is_led(answer: &Answer) -> bool {
+fn is_led(answer: &ClusterStatus) -> bool {
     answer.formed && answer.meta_led && answer.leaderless == 0
 }
 
 /// Sends a request to a node and returns the reply.
-async fn ask(node: usize, request: &str) -> String {
-    Wire::connect(address(node, 0).parse().expect("an address")).await.ask(request).await
+async fn query(node: usize, request: &str) -> String {
+    Wire::connect(address(node, 0).parse().expect("an address")).await.query(request).await
 }
 
 /// Writes keys in all Raft groups through each node, and reads them back through the next node.
@@ -188,8 +192,8 @@ async fn assert_all_nodes_serve(phase: &str) {
             let get = format!("GET {key}");
 
             // Retry, because leadership may still change after a restart.
-            wait_until(async || ask(node, &set).await == "OK").await;
-            wait_until(async || ask((node + 1) % NODES, &get).await == r#""1""#).await;
+            wait_until(async || query(node, &set).await == "OK").await;
+            wait_until(async || query((node + 1) % NODES, &get).await == r#""1""#).await;
         }
     }
 }
@@ -243,14 +247,14 @@ async fn old_cluster_serves_once_its_lost_member_is_replaced() {
         (0..2).for_each(|node| nodes.launch(node, Version::Current));
 
         wait_for_cluster(is_led).await;
-        let reply = ask(0, "SET early 1").await;
+        let reply = query(0, "SET early 1").await;
         assert!(reply.starts_with("-LOADING"), "{reply}");
         assert!(!is_ready(0).await);
         assert_eq!(format_of(&nodes.data), format);
 
         // The node joins with a new ID and replaces its former member.
         nodes.launch(2, Version::Current);
-        let is_repaired = |answer: &Answer| {
+        let is_repaired = |answer: &ClusterStatus| {
             answer.feature_level == FeatureLevel::NEWEST.0
                 && answer.members.iter().all(|member| member.node_id != 3)
                 && settled(answer, NODES)
@@ -259,7 +263,7 @@ async fn old_cluster_serves_once_its_lost_member_is_replaced() {
         wait_until_all_are_ready().await;
 
         drop(nodes);
-        assert_all_there(&directory, format).await;
+        assert_content_is_complete(&directory, format).await;
     }
 }
 
@@ -291,7 +295,7 @@ async fn node_rejects_a_rolling_upgrade_that_skips_0_4_0_and_leaves_its_data_int
 
         // The other remedy is to stop all nodes and start them all with this version.
         drop(nodes);
-        assert_all_there(&directory, format).await;
+        assert_content_is_complete(&directory, format).await;
     }
 }
 
@@ -311,7 +315,7 @@ async fn old_member_that_starts_later_does_not_stop_the_nodes_that_serve() {
     };
     wait_until(has_warned).await;
 
-    wait_until(async || ask(0, "SET late 1").await == "OK").await;
+    wait_until(async || query(0, "SET late 1").await == "OK").await;
     assert!(!nodes.has_ended(0));
 }
 
@@ -394,5 +398,5 @@ async fn release_that_was_never_finalized_is_upgraded_node_by_node() {
     finalize(&nodes.cluster_id()).await;
     assert_eq!(format_of(&nodes.data), FeatureLevel::NEWEST.0);
     assert_all_nodes_serve("finalized").await;
-    wait_until(async || ask(0, "GET step-0:0:0").await == r#""1""#).await;
+    wait_until(async || query(0, "GET step-0:0:0").await == r#""1""#).await;
 }

@@ -8,7 +8,7 @@ use flin_check::queue::{Action, Delivery, History, Record, check};
 use redis::{Cmd, Value, from_redis_value};
 use tokio::task::JoinSet;
 
-use crate::processes::storm::clients::{Client, Reply};
+use crate::processes::chaos::clients::{Client, Reply};
 
 const QUEUES: usize = 2;
 /// The maximum number of messages that a worker takes at a time.
@@ -110,7 +110,7 @@ impl RecordingClient {
                 id: ids
                     .map(|ids| from_redis_value::<[u64; 1]>(ids).expect("the id of a message")[0]),
             };
-            self.repeat(&request, &message, action).await;
+            self.retry(&request, &message, action).await;
             self.client.pause().await;
         }
         self
@@ -148,14 +148,14 @@ impl RecordingClient {
                     delivery: Delivery { id, number },
                     accepted: count.map(|count| count == Value::Int(1)),
                 };
-                self.repeat(&request, &payload, action).await;
+                self.retry(&request, &payload, action).await;
             }
         }
         self
     }
 
     /// Retries a request until it is answered, and records each attempt that may have taken effect.
-    async fn repeat(
+    async fn retry(
         &mut self,
         request: &Cmd,
         message: &str,

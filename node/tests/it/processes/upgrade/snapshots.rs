@@ -4,11 +4,11 @@
 use redis::AsyncCommands as _;
 
 use super::SETTINGS;
+use crate::processes::chaos::replicas;
 use crate::processes::cluster::Cluster;
 use crate::processes::place::Place;
-use crate::processes::storm::replicas;
 use crate::processes::version::{Release, Version};
-use crate::processes::{retried, settled, write_keys};
+use crate::processes::{retry_until_ok, settled, write_keys};
 
 const PARTITIONS: u16 = 4;
 /// The number of values. Their total size is several times the log's budget.
@@ -38,7 +38,7 @@ async fn start(versions: &[Version]) -> Cluster {
 async fn wait_until_settled(cluster: &Cluster, nodes: usize) {
     cluster.ready().await;
     for node in 0..nodes {
-        cluster.ask(node, |answer| settled(answer, nodes)).await;
+        cluster.poll_status(node, |answer| settled(answer, nodes)).await;
     }
 }
 
@@ -52,7 +52,7 @@ async fn write_values(cluster: &Cluster) {
             0 => redis::cmd("HSET").arg("hash").arg(number).arg(value).to_owned(),
             _ => redis::cmd("SET").arg(number).arg(value).to_owned(),
         };
-        retried(|| async { write.exec_async(&mut redis.clone()).await }).await;
+        retry_until_ok(|| async { write.exec_async(&mut redis.clone()).await }).await;
     }
 }
 
@@ -66,7 +66,8 @@ async fn assert_transferred(cluster: &mut Cluster, senders: &[usize]) {
     }
     assert!(sent >= (VALUES * VALUE_BYTES / 2) as f64, "the snapshots totalled only {sent} bytes");
     cluster.terminate_all().await;
-    let records = replicas::assert_alike(&[0, 1, 2].map(|node| cluster.data(node)), PARTITIONS);
+    let records =
+        replicas::assert_replicas_equal(&[0, 1, 2].map(|node| cluster.data(node)), PARTITIONS);
     assert!(records >= VALUES, "{records} records");
 }
 
@@ -83,10 +84,10 @@ async fn new_replicas_get_snapshots_from_the_other_version() {
             cluster.set_version(node, receiver);
             cluster.launch(node);
         }
-        cluster.ask(0, |answer| answer.members.len() == 3).await;
+        cluster.poll_status(0, |answer| answer.members.len() == 3).await;
         cluster.replicate(0, 3).await;
         for node in 0..3 {
-            cluster.ask(node, |answer| answer.replication_factor == 3).await;
+            cluster.poll_status(node, |answer| answer.replication_factor == 3).await;
         }
         assert_transferred(&mut cluster, &[0]).await;
     }
@@ -103,7 +104,7 @@ async fn outdated_replica_is_replaced_by_a_snapshot_from_the_other_version() {
 
         let redis = cluster.redis(0).await;
         let outdated: Vec<_> = (0..100).map(|number| format!("outdated{number}")).collect();
-        retried(|| async { redis.clone().del::<_, ()>(&outdated).await }).await;
+        retry_until_ok(|| async { redis.clone().del::<_, ()>(&outdated).await }).await;
         write_values(&cluster).await;
         cluster.wait_until_old_entries_are_dropped(&[0, 1]).await;
         cluster.launch(2);

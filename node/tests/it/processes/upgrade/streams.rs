@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use redis::{Cmd, Value, from_redis_value};
 use tokio::task::JoinSet;
 
-use crate::processes::storm::clients::{Client, Reply};
+use crate::processes::chaos::clients::{Client, Reply};
 
 /// The number of topics. Each topic has one shard, which is a stream.
 const TOPICS: usize = 2;
@@ -53,14 +53,14 @@ async fn publish(
     last: Arc<AtomicU64>,
     is_stopped: Arc<AtomicBool>,
 ) -> u64 {
-    repeat(&mut client, redis::cmd("T.CREATE").arg(&topic).arg(1)).await;
+    retry(&mut client, redis::cmd("T.CREATE").arg(&topic).arg(1)).await;
     let mut number = 0;
     while !is_stopped.load(Ordering::Relaxed) {
         number += 1;
         // The sequence number lets the stream deduplicate a retried request.
         let mut request = redis::cmd("T.PUBLISH");
         request.arg(&topic).arg(&["key", "ONCE", "publisher"]).arg(number);
-        repeat(&mut client, request.arg("number").arg(number)).await;
+        retry(&mut client, request.arg("number").arg(number)).await;
         client.pause().await;
     }
     last.store(number, Ordering::Relaxed);
@@ -74,7 +74,7 @@ async fn read(mut client: Client, stream: String, last: Arc<AtomicU64>) -> u64 {
     while seen != last.load(Ordering::Relaxed) {
         let mut request = redis::cmd("XREAD");
         request.arg(&["COUNT", "100", "BLOCK", "200", "STREAMS"]).arg(&stream).arg(&position);
-        let reply = repeat(&mut client, &request).await;
+        let reply = retry(&mut client, &request).await;
         let streams: Option<Streamed> = from_redis_value(reply).expect("streams with entries");
         for (id, fields) in streams.into_iter().flatten().flat_map(|(_, entries)| entries) {
             seen += 1;
@@ -86,7 +86,7 @@ async fn read(mut client: Client, stream: String, last: Arc<AtomicU64>) -> u64 {
 }
 
 /// Retries a request until it is answered.
-async fn repeat(client: &mut Client, request: &Cmd) -> Value {
+async fn retry(client: &mut Client, request: &Cmd) -> Value {
     loop {
         if let Reply::Said(reply) = client.send(request).await {
             return reply;

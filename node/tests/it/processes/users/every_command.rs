@@ -116,16 +116,16 @@ async fn seed(admin: &mut Wire, owner: &str, placeholder: &str) {
     let removal = if placeholder == "t" { "T.DELETE KEY" } else { "DEL KEY" };
     let seeds = SEEDS.iter().filter(|(letter, _)| placeholder.starts_with(letter));
     for request in [removal].iter().chain(seeds.flat_map(|(_, requests)| *requests)) {
-        let reply = admin.ask(&request.replace("KEY", &key).replace("VALUE", owner)).await;
+        let reply = admin.query(&request.replace("KEY", &key).replace("VALUE", owner)).await;
         assert!(!reply.starts_with('-'), "{request} for {key}: {reply}");
     }
 }
 
 async fn forbidden_data(admin: &mut Wire) -> Vec<String> {
-    let mut data = vec![admin.ask("KEYS s*").await];
+    let mut data = vec![admin.query("KEYS s*").await];
     for (letter, _) in SEEDS {
         for command in ["DUMP", "PTTL", "Q.PEEK", "T.INFO"] {
-            data.push(admin.ask(&format!("{command} {FORBIDDEN}:{letter}")).await);
+            data.push(admin.query(&format!("{command} {FORBIDDEN}:{letter}")).await);
         }
     }
     data
@@ -133,7 +133,7 @@ async fn forbidden_data(admin: &mut Wire) -> Vec<String> {
 
 /// Puts forbidden names into the hot keys, the ACL log and the subscriptions. Returns the
 /// subscriber.
-async fn leave_traces(cluster: &Cluster, admin: &mut Wire) -> Wire {
+async fn plant_forbidden_names(cluster: &Cluster, admin: &mut Wire) -> Wire {
     const READS: usize = 6_000;
     admin.send(format!("EXISTS {FORBIDDEN}:s\r\n").repeat(READS)).await;
     for _ in 0..READS {
@@ -146,7 +146,7 @@ async fn leave_traces(cluster: &Cluster, admin: &mut Wire) -> Wire {
 
     let mut subscriber = connect(cluster, 0).await;
     for request in ["SUBSCRIBE ", "SSUBSCRIBE ", "SUBSCRIBE __keyspace@0__:"] {
-        subscriber.ask(&format!("{request}{FORBIDDEN}:c")).await;
+        subscriber.query(&format!("{request}{FORBIDDEN}:c")).await;
     }
     subscriber
 }
@@ -163,7 +163,7 @@ async fn listen(cluster: &Cluster) -> Wire {
         "SUBSCRIBE __keyevent@0__:set",
         "PSUBSCRIBE [^s]*",
     ] {
-        ada.ask(request).await;
+        ada.query(request).await;
     }
     ada
 }
@@ -193,13 +193,13 @@ async fn no_command_shows_or_changes_what_its_user_has_no_right_to() {
         seed(&mut admin, ALLOWED, letter).await;
     }
     let before = forbidden_data(&mut admin).await;
-    let _subscriber = leave_traces(&cluster, &mut admin).await;
+    let _subscriber = plant_forbidden_names(&cluster, &mut admin).await;
 
     let mut faults = Vec::new();
     for sample in Sample::all() {
         if sample.is_revealing {
-            admin.ask(&format!("GET {FORBIDDEN}:s")).await;
-            let reply = admin.ask(sample.request).await;
+            admin.query(&format!("GET {FORBIDDEN}:s")).await;
+            let reply = admin.query(sample.request).await;
             assert!(reply.contains(FORBIDDEN), "{} has nothing to hide: {reply}", sample.request);
         }
         for placeholder in sample.placeholders() {
@@ -210,8 +210,8 @@ async fn no_command_shows_or_changes_what_its_user_has_no_right_to() {
     }
     assert_eq!(forbidden_data(&mut admin).await, before);
 
-    admin.ask(&format!("PUBLISH {FORBIDDEN}:c {FORBIDDEN}")).await;
-    admin.ask("SET own:last a").await;
+    admin.query(&format!("PUBLISH {FORBIDDEN}:c {FORBIDDEN}")).await;
+    admin.query("SET own:last a").await;
     loop {
         match shown(&listener.reply().await.expect("it stays connected")) {
             message if message.contains(FORBIDDEN) => faults.push(message),

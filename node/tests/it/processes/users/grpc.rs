@@ -161,7 +161,7 @@ async fn managed_user_is_changed_only_by_its_manager() {
     log_in(&cluster, 0, "ada", "next").await;
 
     for request in ["ACL SETUSER ada +@all", "ACL DELUSER ada"] {
-        assert!(admin.ask(request).await.contains("managed by FlinUser shop/ada"));
+        assert!(admin.query(request).await.contains("managed by FlinUser shop/ada"));
     }
     let invalid = PutUserRequest { keys: vec!["a +@all".into()], ..managed.clone() };
     assert_eq!(code(users.put_user(invalid).await), Code::InvalidArgument);

@@ -43,7 +43,7 @@ async fn set_user(admin: &mut Wire, arguments: &str) {
 async fn wait_for_reply(wire: &mut Wire, request: &str, part: &str) {
     let deadline = Instant::now() + TIMEOUT;
     loop {
-        match wire.ask(request).await {
+        match wire.query(request).await {
             reply if reply.contains(part) => return,
             reply => assert!(Instant::now() < deadline, "{request}: {reply}"),
         }
@@ -56,7 +56,7 @@ async fn wait_for_reply(wire: &mut Wire, request: &str, part: &str) {
 async fn expect(wire: &mut Wire, script: &str) {
     for line in script.lines() {
         let (request, expected) = line.trim().split_once(" => ").unwrap();
-        let reply = wire.ask(request).await;
+        let reply = wire.query(request).await;
         assert!(reply.starts_with(expected), "{request}: {reply}");
     }
 }

@@ -119,19 +119,19 @@ async fn monitor_without_all_channels_sees_no_messages() {
     let mut line = next(&mut ada).await;
     assert!(line.ends_with(r#""GET" "a""#), "{line}");
     set_user(&mut admin, "ada allchannels").await;
-    admin.ask("PUBLISH salary 1").await;
+    admin.query("PUBLISH salary 1").await;
     line = next(&mut ada).await;
     assert!(line.ends_with(r#""PUBLISH" "salary" "1""#), "{line}");
 }
 
 #[tokio::test]
 #[ignore = "needs running nodes"]
-async fn notifications_follow_the_rights_and_the_login_of_their_connection() {
+async fn notifications_follow_the_permissions_and_the_login_of_their_connection() {
     let (_cluster, mut admin, mut ada) = with_user("role:read ~a ~b &*").await;
     wait_for_reply(&mut admin, "CONFIG SET notify-keyspace-events E$", "OK").await;
     expect(&mut ada, "HELLO 3 => {\nCLIENT TRACKING ON => OK\nGET a => nil").await;
     set_user(&mut admin, "ada resetkeys ~b").await;
-    admin.ask("SET a 1").await;
+    admin.query("SET a 1").await;
     assert_eq!(next(&mut ada).await, r#">["invalidate" nil]"#);
 
     expect(&mut ada, "CLIENT TRACKING OFF => OK\nSUBSCRIBE __keyevent@0__:set => >").await;

@@ -7,7 +7,7 @@ use crate::resp::wire::shown;
 
 #[tokio::test]
 #[ignore = "needs running nodes"]
-async fn rights_hold_in_transactions_scripts_and_pipelines() {
+async fn permissions_hold_in_transactions_scripts_and_pipelines() {
     let (_cluster, mut admin, mut ada) = with_user("role:write ~a* &a").await;
     let script = r#"ACL WHOAMI => "ada"
         SET a 1 => OK
@@ -30,7 +30,7 @@ async fn rights_hold_in_transactions_scripts_and_pipelines() {
     set_user(&mut admin, "ada -incr").await;
     expect(&mut ada, "EXEC => -NOPERM").await;
     let script_then_login = "EVAL \"return redis.call('set', 'b', 1)\" 0\r\nAUTH default any";
-    assert!(ada.ask(script_then_login).await.starts_with("-ERR ACL failure"));
+    assert!(ada.query(script_then_login).await.starts_with("-ERR ACL failure"));
     expect(&mut admin, r#"MGET a b => ["1" nil]"#).await;
 }
 
@@ -45,7 +45,7 @@ async fn waiting_clients_get_nothing_after_they_lose_the_right() {
         set_user(&mut admin, "ada resetkeys").await;
         assert!(shown(&ada.reply().await.unwrap()).starts_with("-NOPERM"), "{request}");
     }
-    ada.ask("SUBSCRIBE a").await;
+    ada.query("SUBSCRIBE a").await;
     set_user(&mut admin, "ada resetchannels &a").await;
     expect(&mut ada, r#"PING => ["pong""#).await;
     set_user(&mut admin, "ada resetchannels").await;
@@ -62,7 +62,7 @@ async fn monitor_needs_its_right_and_is_disconnected_without_it() {
     set_user(&mut admin, "ada allkeys").await;
     expect(&mut ada, "MONITOR => OK").await;
     set_user(&mut admin, "ada >hunter2 -monitor").await;
-    admin.ask("SET a secret").await;
+    admin.query("SET a secret").await;
     assert_eq!(ada.reply().await, None);
 }
 
@@ -95,10 +95,10 @@ async fn users_are_described_and_bad_changes_refused() {
         COMMAND GETKEYSANDFLAGS SORT a STORE b => [["a" [RO access]] ["b" [OW update]]]"#;
     expect(&mut admin, script).await;
 
-    assert_eq!(admin.ask("ACL GENPASS 9").await.trim_matches('"').len(), 3);
+    assert_eq!(admin.query("ACL GENPASS 9").await.trim_matches('"').len(), 3);
     let mut reply = String::new();
     for number in 0..18 {
-        reply = admin.ask(&format!("ACL SETUSER u{number} ~{}", "k".repeat(30_000))).await;
+        reply = admin.query(&format!("ACL SETUSER u{number} ~{}", "k".repeat(30_000))).await;
     }
     assert!(reply.contains("delete users first"), "{reply}");
 }

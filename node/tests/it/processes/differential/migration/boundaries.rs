@@ -62,7 +62,7 @@ async fn fill(server: &mut Server) {
     server.run(&format!("XADD wide 1-1 {}", "f v ".repeat(32_768))).await;
     let entries: Vec<_> =
         (2..=202).map(|ms| request!["XADD", "wide", ms as u64, "g", "v"]).collect();
-    server.connection.ask_all(&entries).await;
+    server.connection.query_all(&entries).await;
 }
 
 async fn travel(product: Product) {

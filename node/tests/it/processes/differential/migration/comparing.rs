@@ -7,7 +7,7 @@ use tokio::task::JoinSet;
 use super::*;
 
 /// Proxies requests to `server`, replacing every `!` in them with `?`.
-async fn falsify(mut client: TcpStream, server: String) -> std::io::Result<()> {
+async fn corrupting_proxy(mut client: TcpStream, server: String) -> std::io::Result<()> {
     let mut server = TcpStream::connect(server).await?;
     let (mut requests, mut to_client) = client.split();
     let (mut replies, mut to_server) = server.split();
@@ -45,7 +45,7 @@ async fn values_that_change_on_their_way_are_named() {
     let mut connections = JoinSet::new();
     let serve = async {
         while let Ok((client, _)) = proxy.accept().await {
-            connections.spawn(falsify(client, flin.endpoint.address.clone()));
+            connections.spawn(corrupting_proxy(client, flin.endpoint.address.clone()));
         }
     };
 

@@ -110,7 +110,7 @@ async fn streams_travel_with_dump_and_restore() {
         let mut payload = redis.run(&format!("DUMP {key}")).await;
         for server in [&mut flin, &mut redis] {
             let restore = request!["RESTORE", key, "0", reply::string(payload).unwrap(), "REPLACE"];
-            assert_eq!(server.connection.ask(&restore).await, Value::OK);
+            assert_eq!(server.connection.query(&restore).await, Value::OK);
             payload = server.run(&format!("DUMP {key}")).await;
         }
     }
@@ -130,7 +130,7 @@ async fn fields_keep_their_expiry_through_files_and_payloads() {
     Migration::import(directory.path(), flin.target()).complete().await;
     let payload = reply::string(flin.run("DUMP h").await).unwrap();
     assert_eq!(
-        flin.connection.ask(&request!["RESTORE", "h", "0", payload, "REPLACE"]).await,
+        flin.connection.query(&request!["RESTORE", "h", "0", payload, "REPLACE"]).await,
         Value::OK
     );
     assert_eq!(flin.run(read).await, before);
@@ -225,7 +225,7 @@ async fn another_library_of_the_same_name_is_overwritten_only_with_replace() {
     let (mut redis, mut flin) = tokio::join!(Server::redis_in(directory.path()), Server::flin());
     redis.run("FUNCTION LOAD LIBRARY | SAVE").await;
     let own = Bytes::from(LIBRARY.replace("return 1", "return 2"));
-    assert!(!flin.connection.ask(&request!["FUNCTION", "LOAD", own]).await.is_error());
+    assert!(!flin.connection.query(&request!["FUNCTION", "LOAD", own]).await.is_error());
     for migration in [
         Migration::import(directory.path(), flin.target()),
         Migration::copy(&redis, flin.target(), Method::Snapshot),

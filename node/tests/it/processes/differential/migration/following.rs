@@ -18,7 +18,7 @@ async fn writes_until_the_cut_over_arrive_once_despite_lost_connections() {
     flin.wait_for("GET counter", "1").await;
     let pending = redis.run("XPENDING stream group").await;
     let read = flin_rdb::request!["XPENDING", "stream", "group"];
-    wait_until(async || flin.connection.ask(&read).await == pending).await;
+    wait_until(async || flin.connection.query(&read).await == pending).await;
 
     redis.run("INCR counter | CLIENT KILL TYPE replica | INCR counter").await;
     flin.wait_for("GET counter", "3").await;
@@ -141,7 +141,7 @@ async fn key_that_is_copied_again_under_writes_gets_each_of_them_once() {
 async fn trim_beyond_the_limit_of_flin_is_complete() {
     let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
     let fill = "for n = 1, 100100 do redis.call('XADD', 'log', n, 'f', 'v') end";
-    redis.connection.ask(&flin_rdb::request!["EVAL", fill, "0"]).await;
+    redis.connection.query(&flin_rdb::request!["EVAL", fill, "0"]).await;
     let migration = Migration::follow(&redis, Target { compare: false, ..flin.target() }).await;
     redis.run("XADD log MINID 100098 200000 f v | XADD log 200001 f v").await;
     migration.cut_over().await;

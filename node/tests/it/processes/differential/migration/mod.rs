@@ -95,9 +95,9 @@ impl Server {
         server
     }
 
-    /// Starts a Redis that loads and saves `dump.rdb` in `folder`.
-    async fn redis_in(folder: &Path) -> Self {
-        Self::redis(&format!("--dir {}", folder.display())).await
+    /// Starts a Redis that loads and saves `dump.rdb` in `dir`.
+    async fn redis_in(dir: &Path) -> Self {
+        Self::redis(&format!("--dir {}", dir.display())).await
     }
 
     async fn at(address: String, process: Box<dyn Send>) -> Self {
@@ -121,7 +121,7 @@ impl Server {
         let lines = script.trim().split(['|', '\n']);
         let requests: Vec<Request> =
             lines.map(|line| line.split_whitespace().map(word).collect()).collect();
-        let mut replies = self.connection.ask_all(&requests).await;
+        let mut replies = self.connection.query_all(&requests).await;
         for (request, reply) in requests.iter().zip(&replies) {
             assert!(!reply.is_error(), "{}: {reply:?}", shown(request));
         }
@@ -224,13 +224,13 @@ impl Migration {
         self.complete().await;
     }
 
-    fn import(folder: &Path, target: Target) -> Self {
-        let file = folder.join("dump.rdb");
+    fn import(dir: &Path, target: Target) -> Self {
+        let file = dir.join("dump.rdb");
         Self::start(move |monitor| import_file(&file, &target, monitor))
     }
 
-    fn export(flin: &Server, folder: &Path, flavor: Flavor, replace: bool) -> Self {
-        let file = FileTarget { path: folder.join("dump.rdb"), flavor, replace, compare: true };
+    fn export(flin: &Server, dir: &Path, flavor: Flavor, replace: bool) -> Self {
+        let file = FileTarget { path: dir.join("dump.rdb"), flavor, replace, compare: true };
         let source = flin.endpoint.clone();
         Self::start(move |monitor| export_file(&source, &file, monitor))
     }

@@ -29,7 +29,7 @@ const PREPARED: [(&str, &str); 11] = [
 
 /// Writes that may abort an import and therefore have their own test. Each entry has the server,
 /// the command, the server options that the command needs, and a script that runs the command.
-const OF_WHOLE_DATABASES: [(Product, &str, &str, &str); 3] = [
+const WHOLE_DATABASE_WRITES: [(Product, &str, &str, &str); 3] = [
     (Product::Redis7, "swapdb", "", "SWAPDB 0 1"),
     (Product::Redis8, "trimslots", CLUSTER, "CLUSTER DELSLOTS 7629 | TRIMSLOTS RANGES 1 7629 7629"),
     (Product::Valkey, "cluster|flushslot", CLUSTER, "CLUSTER FLUSHSLOT 7629"),
@@ -87,7 +87,7 @@ async fn follow_every_write(product: Product) {
     source.run("FUNCTION DELETE greetings | FUNCTION FLUSH").await;
     source
         .connection
-        .ask(&request!["FUNCTION", "RESTORE", reply::string(functions).unwrap()])
+        .query(&request!["FUNCTION", "RESTORE", reply::string(functions).unwrap()])
         .await;
 
     for (preparation, write) in lines(product) {
@@ -98,7 +98,7 @@ async fn follow_every_write(product: Product) {
     let statistics = source.info("commandstats").await;
     let mut uncovered = source.write_commands().await;
     uncovered.retain(|name| !statistics.contains(&format!("cmdstat_{name}:")));
-    uncovered.retain(|name| OF_WHOLE_DATABASES.iter().all(|(_, other, ..)| name != other));
+    uncovered.retain(|name| WHOLE_DATABASE_WRITES.iter().all(|(_, other, ..)| name != other));
     assert_eq!(uncovered, BTreeSet::new(), "add these commands to writes.txt");
 
     // All writes must reach Flin without waiting for the cut-over.
@@ -144,7 +144,7 @@ async fn every_write_of_valkey_is_followed() {
 #[ignore = "needs a Redis server"]
 async fn write_of_a_whole_database_or_slot_is_followed_or_ends_the_import() {
     let mut flin = Server::flin().await;
-    for (product, name, options, script) in OF_WHOLE_DATABASES {
+    for (product, name, options, script) in WHOLE_DATABASE_WRITES {
         let mut source = Server::start(product, options).await;
         if options == CLUSTER {
             source.run("CLUSTER ADDSLOTSRANGE 0 16383").await;

@@ -11,7 +11,7 @@
 //!                  index: key -> newest version           get, peek
 //!                  /          |            \
 //!   write ->  active rows   sealed rows   clean records
-//!                  \__ seal __/ \__ drain __/    \__ evict
+//!                  \__ seal __/ \__ flush __/    \__ evict
 //!                                   |
 //!                                   v
 //!                    engine: rows, and indexes for SCAN and expiry
@@ -19,9 +19,9 @@
 //!
 //! A row is *dirty* until it has been written to the engine. A write adds the row to the [index]
 //! and to the *active* [dirty rows](dirty), which share the row's memory. When the active rows are
-//! full they are *sealed*, and a thread [*flushes*](drain) them to the engine (the code calls this
-//! a drain). After the flush, the records of user keys stay in the index as *clean* rows until they
-//! are evicted. All other rows are removed from the index.
+//! full they are *sealed*, and a thread [*flushes*](flush) them to the engine. After the flush,
+//! the records of user keys stay in the index as *clean* rows until they are evicted. All other
+//! rows are removed from the index.
 //!
 //! For example, consider a session that is created with a time to live, refreshed a hundred times,
 //! and then deleted. Each write replaces one row in memory. The session's rows in the `SCAN` and
@@ -45,7 +45,7 @@
 //!   and no range of records has been deleted since the lookup began.
 
 mod dirty;
-mod drain;
+mod flush;
 mod generations;
 mod index;
 mod key_filter;
@@ -89,64 +89,64 @@ const DIRTY_BYTES_MAX: usize = 64 << 20;
 
 type StateOf<'a> = (PartitionId, &'a PartitionState);
 
-/// The memory limits of a [`Table`].
+/// The memory limits of a [`RowCache`].
 #[derive(Clone, Copy, Debug)]
-pub struct TableOptions {
+pub struct RowCacheOptions {
     /// The size at which the active rows are sealed.
     pub dirty_bytes: usize,
     /// The maximum memory for clean records. Up to half of it is freed up to hold the sealed rows.
     pub cache_bytes: usize,
 }
 
-impl TableOptions {
+impl RowCacheOptions {
     /// Divides up the memory of four write buffers and a cache. Dirty rows can be in memory in up
     /// to four forms: active, sealed, in a RocksDB batch, and in a RocksDB memtable. They may take
     /// more than one write buffer, because the cache frees up space for the sealed rows.
     pub fn beside_rocksdb(write_buffer_bytes: usize, cache_bytes: usize) -> Self {
         let borrowed = (write_buffer_bytes / 2).min(cache_bytes / 8);
         let dirty_bytes = write_buffer_bytes.saturating_add(borrowed).min(DIRTY_BYTES_MAX);
-        TableOptions { dirty_bytes, cache_bytes: cache_bytes - borrowed }
+        RowCacheOptions { dirty_bytes, cache_bytes: cache_bytes - borrowed }
     }
 }
 
 /// An engine with the row cache in front of it.
 #[derive(Debug)]
-pub struct Table<E: Engine> {
+pub struct RowCache<E: Engine> {
     shared: Arc<Shared<E>>,
     dirty_bytes_max: usize,
     flusher: Option<JoinHandle<()>>,
 }
 
-impl<E: Engine> Table<E> {
+impl<E: Engine> RowCache<E> {
     /// Puts a row cache in front of `engine`. All writes must go through the row cache. The thread
-    /// that fills the active rows also flushes the sealed rows. Dropping the table loses both sets
-    /// of rows, just as a crash would.
-    pub fn new(engine: E, options: TableOptions) -> Self {
+    /// that fills the active rows also flushes the sealed rows. Dropping the row cache loses both
+    /// sets of rows, just as a crash would.
+    pub fn new(engine: E, options: RowCacheOptions) -> Self {
         let shared = Arc::new(Shared::new(engine, options.cache_bytes));
-        Table { shared, dirty_bytes_max: options.dirty_bytes, flusher: None }
+        RowCache { shared, dirty_bytes_max: options.dirty_bytes, flusher: None }
     }
 
-    /// Creates a table like `new`, but with a dedicated thread that flushes the rows. The thread
-    /// flushes any remaining rows when the table is dropped.
+    /// Creates a row cache like `new`, but with a dedicated thread that flushes the rows. The
+    /// thread flushes any remaining rows when the row cache is dropped.
     ///
     /// # Errors
     /// Fails if the operating system cannot create the thread.
-    pub fn with_flusher(engine: E, options: TableOptions) -> io::Result<Self> {
-        let mut table = Table::new(engine, options);
-        let shared = table.shared.clone();
+    pub fn with_flusher(engine: E, options: RowCacheOptions) -> io::Result<Self> {
+        let mut row_cache = RowCache::new(engine, options);
+        let shared = row_cache.shared.clone();
         shared.dirty_mut().sealed_at = Some(Instant::now());
-        let flusher = thread::Builder::new().name("flin-drain".to_owned());
-        table.flusher = Some(flusher.spawn(move || shared.run())?);
-        Ok(table)
+        let flusher = thread::Builder::new().name("flin-flush".to_owned());
+        row_cache.flusher = Some(flusher.spawn(move || shared.run())?);
+        Ok(row_cache)
     }
 
-    /// Disables the hash index. Use this only on a new table whose readers never run `SCAN`.
+    /// Disables the hash index. Use this only on a new row cache whose readers never run `SCAN`.
     pub fn without_hash_index(self) -> Self {
         self.shared.dirty().active.write().lacks_hash_index = true;
         self
     }
 
-    /// Enables a [filter](key_filter) that uses `bytes` of memory. Use this only on a new table
+    /// Enables a [filter](key_filter) that uses `bytes` of memory. Use this only on a new row cache
     /// that has a single `partition` and never installs a stage.
     pub fn with_key_filter(self, partition: PartitionId, bytes: usize) -> Self {
         self.shared.key_filter.get_or_init(|| KeyFilter::new(partition, bytes));
@@ -166,11 +166,11 @@ impl<E: Engine> Table<E> {
 
     /// Registers `prepare` to be called before any rows are written to the engine. The callback
     /// makes the data that the rows point to durable.
-    pub fn before_each_drain(
+    pub fn before_each_flush(
         self,
         prepare: impl Fn() -> Result<()> + Send + Sync + 'static,
     ) -> Self {
-        self.shared.before_drain.get_or_init(|| Box::new(prepare));
+        self.shared.before_flush.get_or_init(|| Box::new(prepare));
         self
     }
 
@@ -187,7 +187,7 @@ impl<E: Engine> Table<E> {
         self.shared.index.release(self.shared.index.hash(key), key);
     }
 
-    /// Writes a batch like [`Engine::write`], and also saves the `state` of the table's only
+    /// Writes a batch like [`Engine::write`], and also saves the `state` of the row cache's only
     /// partition. A caller that uses this method must always save the state this way. Writing the
     /// state's row would double the cost of a single write, so the row is only built for a flush or
     /// for a lookup in a snapshot.
@@ -203,7 +203,7 @@ impl<E: Engine> Table<E> {
     ///
     /// # Errors
     /// Returns any error from the engine.
-    pub fn flush_drained(&self) -> Result<()> {
+    pub fn flush_engine(&self) -> Result<()> {
         self.shared.engine.flush()
     }
 
@@ -260,24 +260,24 @@ impl<E: Engine> Table<E> {
     fn wait_for_room(&self) -> Result<()> {
         let bytes = self.shared.dirty().active.read().size_bytes();
         while !self.seal_if_full() {
-            self.finish_drain()?;
+            self.finish_flush()?;
         }
 
         // Flush an oversized batch right away, so that its large values are not in memory at the
         // same time as the next batch's.
-        if bytes >= self.dirty_bytes_max.saturating_mul(2) { self.finish_drain() } else { Ok(()) }
+        if bytes >= self.dirty_bytes_max.saturating_mul(2) { self.finish_flush() } else { Ok(()) }
     }
 
     fn flusher(&self) -> Option<&Thread> {
         self.flusher.as_ref().map(JoinHandle::thread)
     }
 
-    fn finish_drain(&self) -> Result<()> {
-        self.shared.finish_drain(self.flusher())
+    fn finish_flush(&self) -> Result<()> {
+        self.shared.finish_flush(self.flusher())
     }
 
-    fn drain(&self) -> Result<()> {
-        self.shared.drain(self.flusher())
+    fn flush_rows(&self) -> Result<()> {
+        self.shared.flush_rows(self.flusher())
     }
 
     /// Calls `read` with a snapshot of the row cache, layered on the engine view that `with_view`
@@ -309,7 +309,7 @@ impl<E: Engine> Table<E> {
     }
 }
 
-impl<E: Engine> Drop for Table<E> {
+impl<E: Engine> Drop for RowCache<E> {
     fn drop(&mut self) {
         if let Some(flusher) = self.flusher.take() {
             self.shared.closed.store(true, Ordering::Release);
@@ -319,7 +319,7 @@ impl<E: Engine> Drop for Table<E> {
     }
 }
 
-impl<E: Engine> Reader for Table<E> {
+impl<E: Engine> Reader for RowCache<E> {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
         let hash = self.shared.index.hash(key);
         self.shared.note_use(hash, key);
@@ -344,7 +344,7 @@ impl<E: Engine> Reader for Table<E> {
     }
 }
 
-impl<E: Engine> Engine for Table<E> {
+impl<E: Engine> Engine for RowCache<E> {
     fn write(&self, batch: WriteBatch) -> Result<()> {
         self.write_on_loop(batch, Blocking::DIRECT)
     }
@@ -365,8 +365,8 @@ impl<E: Engine> Engine for Table<E> {
     }
 
     fn flush(&self) -> Result<()> {
-        self.drain()?;
-        self.flush_drained()
+        self.flush_rows()?;
+        self.flush_engine()
     }
 
     fn get_persisted(&self, key: &[u8]) -> Result<Option<Bytes>> {
@@ -411,7 +411,7 @@ impl<E: Engine> Engine for Table<E> {
     }
 
     fn with_lasting_snapshot(&self, read: ReadView<'_>) -> Result<()> {
-        self.drain()?;
+        self.flush_rows()?;
         self.shared.engine.with_lasting_snapshot(read)
     }
 
@@ -421,7 +421,7 @@ impl<E: Engine> Engine for Table<E> {
 
     fn reclaim(&self, from: &[u8], to: &[u8]) {
         // If this fails, the next writer receives the error.
-        let _ = self.drain();
+        let _ = self.flush_rows();
         self.shared.engine.reclaim(from, to);
     }
 
@@ -456,7 +456,7 @@ impl<E: Engine> Engine for Table<E> {
         let shared = &*self.shared;
         // The ranges receive no new dirty rows, so later flushes can run concurrently with the
         // install.
-        self.drain()?;
+        self.flush_rows()?;
         let result = shared.engine.install(name, ranges);
 
         // Count the install as an edit, so that earlier snapshots ignore rows that are cached after

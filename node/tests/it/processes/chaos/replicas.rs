@@ -23,7 +23,7 @@ type Records = BTreeMap<Vec<u8>, Vec<u8>>;
 /// Asserts that the replicas in the given data directories are identical, and returns the number of
 /// records. The applied index is not compared, because it may differ by the no-op entries that new
 /// leaders append.
-pub fn assert_alike(data: &[PathBuf], partitions: u16) -> usize {
+pub fn assert_replicas_equal(data: &[PathBuf], partitions: u16) -> usize {
     let engines: Vec<RocksEngine> = data.iter().map(open).collect();
     let mut count = 0;
 
@@ -70,12 +70,12 @@ pub async fn stop_and_compare(cluster: &mut Cluster, nodes: usize, partitions: u
             (0..nodes).for_each(|node| cluster.launch(node));
             cluster.ready().await;
             for node in 0..nodes {
-                cluster.ask(node, |answer| settled(answer, nodes)).await;
+                cluster.poll_status(node, |answer| settled(answer, nodes)).await;
             }
             cluster.terminate_all().await;
         }
     }
-    assert_alike(&data, partitions)
+    assert_replicas_equal(&data, partitions)
 }
 
 fn have_same_last_write(data: &[PathBuf], partitions: u16) -> bool {

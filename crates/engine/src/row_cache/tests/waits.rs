@@ -4,13 +4,13 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::task::{Wake, Waker};
 
 use super::*;
-use crate::table::generations::Generations;
+use crate::row_cache::generations::Generations;
 
 #[test]
-fn only_ordinary_writes_wait_for_a_drain_that_is_late() {
-    let engine = Table::with_flusher(MemoryEngine::new(), sealing_at(ROW_OVERHEAD_BYTES));
+fn only_ordinary_writes_wait_for_a_flush_that_is_late() {
+    let engine = RowCache::with_flusher(MemoryEngine::new(), sealing_at(ROW_OVERHEAD_BYTES));
     let engine = engine.expect("a thread");
-    let late = engine.shared.begin_drain();
+    let late = engine.shared.begin_flush();
     for name in ["sealed", "full", "overfull"] {
         engine.write_at_once(WriteBatch { edits: vec![put(name, "1")] }).unwrap();
     }
@@ -33,11 +33,12 @@ fn writer_on_an_event_loop_leaves_it_only_to_wait() {
         wait();
     });
     let batch = |name| WriteBatch { edits: vec![put(name, "1")] };
-    table_with_room().write_on_loop(batch("a"), blocking).unwrap();
+    large_row_cache().write_on_loop(batch("a"), blocking).unwrap();
     assert_eq!(LEFT.load(Ordering::SeqCst), 0);
 
-    let engine = Table::with_flusher(MemoryEngine::new(), sealing_at(ROW_OVERHEAD_BYTES)).unwrap();
-    let late = engine.shared.begin_drain();
+    let engine =
+        RowCache::with_flusher(MemoryEngine::new(), sealing_at(ROW_OVERHEAD_BYTES)).unwrap();
+    let late = engine.shared.begin_flush();
     ["sealed", "full"].into_iter().for_each(|name| engine.write_at_once(batch(name)).unwrap());
     thread::scope(|scope| {
         let writer = scope.spawn(|| engine.write_on_loop(batch("a"), blocking).unwrap());
@@ -50,7 +51,7 @@ fn writer_on_an_event_loop_leaves_it_only_to_wait() {
 }
 
 #[test]
-fn writer_pauses_only_while_a_drain_is_late_and_the_active_rows_are_half_full() {
+fn writer_pauses_only_while_a_flush_is_late_and_the_active_rows_are_half_full() {
     let index = Index::new(0);
     let mut dirty = Generations::default();
     let batch = || WriteBatch { edits: vec![Edit::Put { key: "a".into(), value: "1".into() }] };
@@ -70,7 +71,7 @@ fn writer_pauses_only_while_a_drain_is_late_and_the_active_rows_are_half_full() 
 }
 
 #[test]
-fn end_of_a_drain_wakes_the_task_that_waits_while_the_table_is_behind() {
+fn end_of_a_flush_wakes_the_task_that_waits_while_the_row_cache_is_behind() {
     struct Task(AtomicBool);
     impl Wake for Task {
         fn wake(self: Arc<Self>) {
@@ -79,11 +80,12 @@ fn end_of_a_drain_wakes_the_task_that_waits_while_the_table_is_behind() {
     }
     let task = Arc::new(Task(false.into()));
     let waker = Waker::from(task.clone());
-    let engine = Table::with_flusher(MemoryEngine::new(), sealing_at(ROW_OVERHEAD_BYTES)).unwrap();
+    let engine =
+        RowCache::with_flusher(MemoryEngine::new(), sealing_at(ROW_OVERHEAD_BYTES)).unwrap();
     let poll = || engine.poll_caught_up(&mut Context::from_waker(&waker));
     let add = |name| engine.write_at_once(WriteBatch { edits: vec![put(name, "1")] }).unwrap();
 
-    let late = engine.shared.begin_drain();
+    let late = engine.shared.begin_flush();
     add("sealed");
     assert_eq!(poll(), Poll::Ready(()));
     add("active");

@@ -32,7 +32,7 @@ const PAGE_KEYS: usize = 16;
 const SORTED_KEY_OVERHEAD_BYTES: usize = 64;
 
 /// The approximate cost of flushing a row, measured in tombstones skipped by a scan.
-const TOMBSTONES_PER_DRAINED_ROW: usize = 32;
+const TOMBSTONES_PER_FLUSHED_ROW: usize = 32;
 /// The minimum number of skipped tombstones that justifies a flush. Below this number, scans have
 /// lost too little time to matter.
 const PASSED_TOMBSTONES_MIN: usize = 1 << 16;
@@ -160,8 +160,8 @@ impl Content {
     /// Returns whether scans have spent more time skipping deleted rows than a flush would take, or
     /// a range tombstone is keeping records out of the cache.
     pub(super) fn slows_down_reads(&self) -> bool {
-        let drain = self.histories.len() * TOMBSTONES_PER_DRAINED_ROW;
-        self.passed_tombstones.load(Ordering::Relaxed) >= drain.max(PASSED_TOMBSTONES_MIN)
+        let flush_cost = self.histories.len() * TOMBSTONES_PER_FLUSHED_ROW;
+        self.passed_tombstones.load(Ordering::Relaxed) >= flush_cost.max(PASSED_TOMBSTONES_MIN)
             || self.hides_records()
     }
 
@@ -186,7 +186,7 @@ impl Content {
 
             let history = &mut self.histories[position as usize];
             let overwritten = mem::replace(&mut history.newest, version);
-            if writer.has_snapshots || is_active(Bug::DrainOldValue) {
+            if writer.has_snapshots || is_active(Bug::FlushOldValue) {
                 history.older.push(overwritten);
             } else {
                 self.bytes -= overwritten.row.weight_bytes();
@@ -333,7 +333,7 @@ impl Content {
 impl History {
     /// Returns the row to write to the engine.
     pub(super) fn last(&self) -> &Row {
-        let older = self.older.last().filter(|_| is_active(Bug::DrainOldValue));
+        let older = self.older.last().filter(|_| is_active(Bug::FlushOldValue));
         &older.unwrap_or(&self.newest).row
     }
 

@@ -30,14 +30,14 @@ pub(crate) fn require(source: &Endpoint, method: Method) -> Result {
     }
 
     let commands = needed(&info("INFO")?, method);
-    complaint(&mut client, &commands).map_or(Ok(()), |reason| Err(source.refused(reason)))
+    describe_denied(&mut client, &commands).map_or(Ok(()), |reason| Err(source.refused(reason)))
 }
 
 /// Warns at the start about missing permissions that could otherwise make a follower fail hours
 /// later.
 pub(crate) fn warn_follower(client: &mut Client, monitor: &Monitor) {
-    if let Some(reason) = complaint(client, &FOLLOWER_MAY_NEED) {
-        monitor.notify(Notice::LacksRights(reason));
+    if let Some(reason) = describe_denied(client, &FOLLOWER_MAY_NEED) {
+        monitor.notify(Notice::LacksPermissions(reason));
     }
 }
 
@@ -66,7 +66,7 @@ fn needed(info: &str, method: Method) -> Vec<&'static str> {
 
 /// Returns a message that lists the commands that the user may not run and explains how to allow
 /// them, or `None` if none are denied.
-fn complaint(client: &mut Client, commands: &[&'static str]) -> Option<String> {
+fn describe_denied(client: &mut Client, commands: &[&'static str]) -> Option<String> {
     let probes: Vec<Request> = commands.iter().copied().map(probe).collect();
     // Ignore connection errors. A proxy may close the connection on an unknown command, which says
     // nothing about permissions.

@@ -48,7 +48,7 @@ impl Client {
             }
             let object = self.rng.random_range(objects.clone());
             let action = self.any();
-            self.ask(object, action).await;
+            self.perform(object, action).await;
             self.pause().await;
         }
     }
@@ -56,7 +56,7 @@ impl Client {
     /// Reads every key of `objects`, retrying each read until it succeeds.
     pub async fn read_all(mut self, objects: Range<u32>) {
         for object in objects {
-            while !self.ask(object, Action::Get(KEYS.collect())).await {
+            while !self.perform(object, Action::Get(KEYS.collect())).await {
                 self.pause().await;
             }
         }
@@ -86,7 +86,7 @@ impl Client {
     }
 
     /// Performs an action and records its outcome. Returns whether the client received a reply.
-    async fn ask(&mut self, object: u32, action: Action) -> bool {
+    async fn perform(&mut self, object: u32, action: Action) -> bool {
         let from_us = self.recorder.now_us();
         let reply = self.send(&request(object, &action)).await;
         let to_us = self.recorder.now_us();
@@ -162,7 +162,7 @@ async fn connect(address: &str) -> Option<MultiplexedConnection> {
 
 /// Translates an action into a Redis command.
 fn request(object: u32, action: &Action) -> Cmd {
-    let name = |key: &Key| format!("{{storm-{object}}}{key}");
+    let name = |key: &Key| format!("{{chaos-{object}}}{key}");
     let mut request = Cmd::new();
     match action {
         Action::Get(keys) => request.arg("MGET").arg(keys.iter().map(name).collect::<Vec<_>>()),

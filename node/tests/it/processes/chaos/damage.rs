@@ -24,9 +24,9 @@ pub enum Extent {
 /// Corrupts the log or the table files in a node's data directory, and returns a description of the
 /// corruption.
 pub fn damage(data: &Path, extent: Extent, rng: &mut StdRng) -> String {
-    let (folder, ending) =
+    let (dir, ending) =
         *[("log", ".log"), ("state/db", ".sst")].choose(rng).expect("there are two");
-    let files = files(&data.join(folder), ending);
+    let files = files(&data.join(dir), ending);
     match extent {
         Extent::AllOver => {
             for file in &files {
@@ -35,7 +35,7 @@ pub fn damage(data: &Path, extent: Extent, rng: &mut StdRng) -> String {
                     flip(file, from, length.min(from + DISTANCE_BYTES), rng);
                 }
             }
-            format!("{} files {folder}/*{ending} all over", files.len())
+            format!("{} files {dir}/*{ending} all over", files.len())
         }
         Extent::OneBit => {
             let file = files.choose(rng).expect("there are files");
@@ -46,11 +46,11 @@ pub fn damage(data: &Path, extent: Extent, rng: &mut StdRng) -> String {
     }
 }
 
-fn files(folder: &Path, ending: &str) -> Vec<PathBuf> {
-    let entries = fs::read_dir(folder).expect("a folder");
+fn files(dir: &Path, ending: &str) -> Vec<PathBuf> {
+    let entries = fs::read_dir(dir).expect("a folder");
     let paths = entries.map(|entry| entry.expect("an entry").path());
     let mut files: Vec<_> = paths.filter(|path| path.to_string_lossy().ends_with(ending)).collect();
-    assert!(!files.is_empty(), "{} holds no *{ending}", folder.display());
+    assert!(!files.is_empty(), "{} holds no *{ending}", dir.display());
     // Directory order is unspecified, so sort the files to make the same seed pick the same file.
     files.sort();
     files

@@ -92,7 +92,7 @@ impl Slot {
         Slot { hash, version, position, was_read: false, is_released: false }
     }
 
-    fn stays_when_clean(&self, room_bytes: usize) -> bool {
+    fn is_retained_when_clean(&self, room_bytes: usize) -> bool {
         let Slot { version: Version { row, .. }, was_read, is_released, .. } = self;
         is_cacheable(row) && (*was_read || !is_released || row.size_bytes() <= room_bytes)
     }
@@ -258,17 +258,17 @@ impl Index {
 
     /// Records that these versions have been written to the engine. Each version that is still its
     /// key's newest either becomes clean or is removed from the index.
-    pub(super) fn mark_clean(&self, drained: impl Iterator<Item = (KeyHash, Sequence)>) {
+    pub(super) fn mark_clean(&self, flushed: impl Iterator<Item = (KeyHash, Sequence)>) {
         self.begin_epoch();
         let own_bytes = self.shard_own_bytes();
 
-        for (hash, since) in drained {
+        for (hash, since) in flushed {
             let Shard { slots, clean_bytes, .. } = &mut *self.shard(hash);
             // The sequence number identifies the version, because no two edits share one.
-            let is_drained = |slot: &Slot| slot.position.is_some() && slot.version.since == since;
+            let is_flushed = |slot: &Slot| slot.position.is_some() && slot.version.since == since;
             let room_bytes = own_bytes.saturating_sub(*clean_bytes);
-            match slots.find_entry(hash.0, is_drained) {
-                Ok(entry) if entry.get().stays_when_clean(room_bytes) => {
+            match slots.find_entry(hash.0, is_flushed) {
+                Ok(entry) if entry.get().is_retained_when_clean(room_bytes) => {
                     let slot = entry.into_mut();
                     (slot.position, slot.is_released) = (None, false);
                     *clean_bytes += slot.clean_bytes();

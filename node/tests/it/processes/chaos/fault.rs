@@ -9,7 +9,7 @@ use redis::AsyncCommands as _;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::Storm;
+use super::ChaosTest;
 use super::damage::{Extent, damage};
 use super::disk::stall;
 use crate::processes::cluster::TIMEOUT;
@@ -76,7 +76,7 @@ impl Fault {
     ];
 }
 
-impl Storm {
+impl ChaosTest {
     /// Injects a fault, checks that the cluster keeps serving if it can, and heals the fault.
     pub(super) async fn strike(&mut self, fault: Fault) {
         let mut nodes: Vec<usize> = (0..self.nodes()).collect();
@@ -88,8 +88,8 @@ impl Storm {
                 self.outlast().await;
                 self.launch(*node);
             }
-            Fault::KillOfMajority => self.darken(&nodes[..nodes.len() / 2 + 1]).await,
-            Fault::KillOfAll => self.darken(&nodes).await,
+            Fault::KillOfMajority => self.kill_and_restart(&nodes[..nodes.len() / 2 + 1]).await,
+            Fault::KillOfAll => self.kill_and_restart(&nodes).await,
             Fault::Suspension => {
                 self.cluster.suspend(*node);
                 self.outlast().await;
@@ -117,7 +117,7 @@ impl Storm {
     }
 
     /// Kills enough nodes to break the quorum, and restarts them after a pause.
-    async fn darken(&mut self, nodes: &[usize]) {
+    async fn kill_and_restart(&mut self, nodes: &[usize]) {
         nodes.iter().for_each(|node| self.cluster.kill(*node));
         tokio::time::sleep(DARKNESS).await;
         nodes.iter().for_each(|node| self.launch(*node));

@@ -57,7 +57,7 @@ const LIMIT: Duration = Duration::from_secs(60);
 const SETTINGS: [(&str, &str); 2] = [("log-segment-bytes", "1MiB"), ("log-budget-bytes", "4MiB")];
 
 /// A chaos test: a cluster, its clients, and the means to inject faults.
-struct Storm {
+struct ChaosTest {
     clients: JoinSet<()>,
     /// A flag that tells the clients to stop.
     stop: Arc<AtomicBool>,
@@ -74,7 +74,7 @@ struct Storm {
     logged: Vec<usize>,
 }
 
-impl Storm {
+impl ChaosTest {
     async fn begin(network: Network, nodes: usize, seed: u64) -> Self {
         let disks: Vec<Disk> = (0..nodes).map(|_| Disk::make()).collect();
         let places = disks.iter().enumerate().map(|(node, disk)| Place {
@@ -83,7 +83,7 @@ impl Storm {
             data: Some(disk.data()),
         });
         let cluster = Cluster::start_at(places.collect(), PARTITIONS, &SETTINGS).await;
-        Storm {
+        ChaosTest {
             clients: JoinSet::new(),
             stop: Arc::default(),
             cluster,
@@ -102,7 +102,7 @@ impl Storm {
     }
 
     /// Runs all rounds of faults, with a full check after each round.
-    async fn rage(&mut self, rounds: &[Vec<Fault>]) {
+    async fn run_rounds(&mut self, rounds: &[Vec<Fault>]) {
         for (number, faults) in rounds.iter().enumerate() {
             if number > 0 {
                 (0..self.nodes()).for_each(|node| self.launch(node));
@@ -111,7 +111,7 @@ impl Storm {
             for fault in faults {
                 self.endure(*fault).await;
             }
-            self.reckon().await;
+            self.check_after_round().await;
         }
     }
 
@@ -139,7 +139,7 @@ impl Storm {
 
     /// Checks that every acknowledged write survives killing all processes at the same time, and
     /// that all replicas contain the same data. No process is running afterwards.
-    async fn reckon(&mut self) {
+    async fn check_after_round(&mut self) {
         let started = Instant::now();
         (0..self.nodes()).for_each(|node| self.cluster.kill(node));
         self.excuses.clear();
@@ -220,7 +220,7 @@ impl Storm {
     async fn all_well(&self) {
         self.cluster.ready().await;
         for node in 0..self.nodes() {
-            self.cluster.ask(node, |answer| settled(answer, self.nodes())).await;
+            self.cluster.poll_status(node, |answer| settled(answer, self.nodes())).await;
         }
     }
 
@@ -261,10 +261,16 @@ impl Storm {
 
 /// Runs real processes through `rounds` rounds of faults. Every kind in `faults` occurs once before
 /// any kind repeats.
-fn storm(nodes: usize, seed: u64, faults: &[Fault], rounds: usize, faults_per_round: usize) {
+fn run_chaos_test(
+    nodes: usize,
+    seed: u64,
+    faults: &[Fault],
+    rounds: usize,
+    faults_per_round: usize,
+) {
     prerequisites::require();
     println!("the seed is {seed}");
-    let rounds = forecast(seed, faults, rounds, faults_per_round);
+    let rounds = plan_rounds(seed, faults, rounds, faults_per_round);
     let limit = LIMIT * u32::try_from(rounds.len() * (faults_per_round + 1)).expect("a few");
 
     let network = Network::make(nodes);
@@ -272,8 +278,8 @@ fn storm(nodes: usize, seed: u64, faults: &[Fault], rounds: usize, faults_per_ro
     let runtime = network.runtime();
 
     let test = runtime.spawn(async move {
-        let mut storm = Storm::begin(network, nodes, seed).await;
-        timeout(limit, storm.rage(&rounds)).await.expect("the chaos test finishes in time");
+        let mut chaos = ChaosTest::begin(network, nodes, seed).await;
+        timeout(limit, chaos.run_rounds(&rounds)).await.expect("the chaos test ends in time");
     });
     if let Err(error) = runtime.block_on(test) {
         std::panic::resume_unwind(error.into_panic());
@@ -281,7 +287,7 @@ fn storm(nodes: usize, seed: u64, faults: &[Fault], rounds: usize, faults_per_ro
 }
 
 /// Returns the faults for each round.
-fn forecast(seed: u64, kinds: &[Fault], rounds: usize, length: usize) -> Vec<Vec<Fault>> {
+fn plan_rounds(seed: u64, kinds: &[Fault], rounds: usize, length: usize) -> Vec<Vec<Fault>> {
     let mut rng = StdRng::seed_from_u64(seed);
     let mut all = Vec::new();
     while all.len() < rounds * length {
@@ -298,7 +304,7 @@ fn number(variable: &str) -> Option<u64> {
 
 #[test]
 #[ignore = "needs root"]
-fn three_processes_keep_their_word_in_a_short_storm() {
+fn three_processes_keep_their_word_in_a_short_chaos_test() {
     let faults = [
         Fault::KillOfMajority,
         Fault::Suspension,
@@ -307,14 +313,14 @@ fn three_processes_keep_their_word_in_a_short_storm() {
         Fault::FullDisk,
         Fault::Damage,
     ];
-    storm(3, 1, &faults, 2, 3);
+    run_chaos_test(3, 1, &faults, 2, 3);
 }
 
 #[test]
-#[ignore = "long: many rounds; STORM_ROUNDS and STORM_SEED choose how many rounds of faults, and \
+#[ignore = "long: many rounds; CHAOS_ROUNDS and CHAOS_SEED choose how many rounds of faults, and \
             which"]
-fn five_processes_keep_their_word_in_a_long_storm() {
-    let seed = number("STORM_SEED").unwrap_or_else(rand::random);
-    let rounds = number("STORM_ROUNDS").unwrap_or(12);
-    storm(5, seed, &Fault::ALL, usize::try_from(rounds).expect("a few"), 6);
+fn five_processes_keep_their_word_in_a_long_chaos_test() {
+    let seed = number("CHAOS_SEED").unwrap_or_else(rand::random);
+    let rounds = number("CHAOS_ROUNDS").unwrap_or(12);
+    run_chaos_test(5, seed, &Fault::ALL, usize::try_from(rounds).expect("a few"), 6);
 }

@@ -20,7 +20,7 @@ pub(super) struct Snapshot<'a> {
     pub(super) last_uses: Option<&'a LastUses>,
     pub(super) active: &'a DirtyRows,
     pub(super) sealed: Option<&'a DirtyRows>,
-    /// See [`super::Table::write_with_state`].
+    /// See [`super::RowCache::write_with_state`].
     pub(super) state: Option<&'a PartitionState>,
     pub(super) engine: &'a dyn Reader,
     pub(super) as_of: Sequence,

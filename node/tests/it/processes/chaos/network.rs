@@ -15,7 +15,7 @@ use super::shell::{shell, try_shell};
 
 /// The prefix of every namespace's name. It is followed by the ID of the process that created the
 /// namespace.
-pub const PREFIX: &str = "flin-storm-";
+pub const PREFIX: &str = "flin-chaos-";
 
 /// A script that kills the processes in the given namespaces and then deletes the namespaces.
 const REMOVE: &str = r#"
@@ -119,14 +119,16 @@ pub fn address(node: usize) -> Ipv4Addr {
 fn remove_leftovers() {
     let entries = fs::read_dir("/run/netns").into_iter().flatten().flatten();
     let names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
-    for name in names.filter(|name| name.strip_prefix(PREFIX).is_some_and(is_of_the_dead)) {
+    for name in
+        names.filter(|name| name.strip_prefix(PREFIX).is_some_and(belongs_to_exited_process))
+    {
         // Another run may be removing it too.
         let _ = try_shell(REMOVE, &[&name]);
     }
 }
 
 /// Returns whether `name` starts with the ID of a process that has exited.
-pub fn is_of_the_dead(name: &str) -> bool {
+pub fn belongs_to_exited_process(name: &str) -> bool {
     let process = name.split('-').next().and_then(|id| id.parse::<u32>().ok());
     process.is_some_and(|id| !fs::exists(format!("/proc/{id}")).unwrap_or(true))
 }

@@ -17,7 +17,7 @@ use super::row::{Row, Sequence};
 
 /// How long a flush can run before writers start to pause for it. An engine that is keeping up
 /// takes about this long.
-const DRAIN_TIME: Duration = Duration::from_millis(500);
+const FLUSH_TIME: Duration = Duration::from_millis(500);
 /// The longest that a writer pauses while the active rows are not yet full.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
@@ -29,7 +29,7 @@ pub(super) struct Generations {
     /// The time at which rows were last sealed, or `None` if there is no flusher thread.
     pub(super) sealed_at: Option<Instant>,
     /// The partition's record after the last batch, if that record has no row yet. See
-    /// [`super::Table::write_with_state`].
+    /// [`super::RowCache::write_with_state`].
     pub(super) state: Option<(PartitionId, PartitionState)>,
     /// Preallocated space for the next generation. The flusher thread allocates it, because
     /// otherwise the allocator would retain this much memory for every thread that has ever sealed
@@ -147,7 +147,7 @@ impl Generations {
             return Duration::ZERO;
         };
         let added = self.active.read().size_bytes().saturating_sub(from_bytes.max(bytes_max / 2));
-        let late = since.elapsed().saturating_sub(DRAIN_TIME);
+        let late = since.elapsed().saturating_sub(FLUSH_TIME);
         late.mul_f64(4.0 * added as f64 / bytes_max.max(1) as f64).min(PAUSE_MAX)
     }
 }

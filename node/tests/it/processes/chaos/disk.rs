@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
 
-use super::network::is_of_the_dead;
+use super::network::belongs_to_exited_process;
 use super::shell::{shell, try_shell};
 
 /// The prefix of every disk's directory name. It is followed by the ID of the process that created
 /// the disk.
-const PREFIX: &str = "flin-storm-disk-";
+const PREFIX: &str = "flin-chaos-disk-";
 /// The size of a disk.
 const SIZE: &str = "96M";
 
@@ -45,7 +45,7 @@ impl Disk {
         let entries = fs::read_dir(std::env::temp_dir()).into_iter().flatten().flatten();
         for entry in entries {
             let name = entry.file_name().to_string_lossy().into_owned();
-            if name.strip_prefix(PREFIX).is_some_and(is_of_the_dead) {
+            if name.strip_prefix(PREFIX).is_some_and(belongs_to_exited_process) {
                 let root = entry.path().join("root").to_string_lossy().into_owned();
                 // The disk may have been frozen when its test run was killed.
                 let _ = try_shell(r#"mountpoint -q "$1" && fsfreeze --unfreeze "$1""#, &[&root]);

@@ -101,7 +101,7 @@ impl Row {
     }
 }
 
-/// The number of edits that a table had received at a given moment. A reader at that sequence
+/// The number of edits that a row cache had received at a given moment. A reader at that sequence
 /// number sees those edits and no later ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Sequence(pub(super) u64);

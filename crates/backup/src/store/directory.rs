@@ -20,12 +20,12 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 /// A store that keeps each object in its own file. The directory is created when the first object
 /// is written.
 #[derive(Clone, Debug)]
-pub struct Folder(PathBuf);
+pub struct DirectoryStore(PathBuf);
 
-impl Folder {
+impl DirectoryStore {
     /// Creates a store at `path`.
-    pub fn new(path: impl Into<PathBuf>) -> Folder {
-        Folder(path.into())
+    pub fn new(path: impl Into<PathBuf>) -> DirectoryStore {
+        DirectoryStore(path.into())
     }
 
     /// Calls `work` with the path of `name`. Returns `None` if there is no such file or directory.
@@ -36,7 +36,7 @@ impl Folder {
         work: impl FnOnce(PathBuf) -> io::Result<T> + Send + 'static,
     ) -> Result<Option<T>> {
         let path = self.0.join(name);
-        match within(TIMEOUT, move || work(path)) {
+        match with_timeout(TIMEOUT, move || work(path)) {
             Err(error)
                 if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) =>
             {
@@ -51,7 +51,7 @@ impl Folder {
     }
 }
 
-impl Store for Folder {
+impl Store for DirectoryStore {
     fn check_exists(&self) -> Result<()> {
         self.at("list", "", |path| fs::read_dir(path).map(drop))?.ok_or_else(|| {
             Error::Refused(format!(
@@ -64,7 +64,7 @@ impl Store for Folder {
 
     fn put(&self, name: &str, content: Bytes) -> Result<()> {
         let path = self.0.join(name);
-        let written = within(TIMEOUT, move || write(&std::path::absolute(path)?, &content));
+        let written = with_timeout(TIMEOUT, move || write(&std::path::absolute(path)?, &content));
         written.map_err(|error| self.failed("write", name, &error))
     }
 
@@ -74,11 +74,11 @@ impl Store for Folder {
         Ok(self.at("read", name, fs::read)?.map(Bytes::from))
     }
 
-    fn list(&self, folder: &str) -> Result<Vec<String>> {
+    fn list(&self, dir: &str) -> Result<Vec<String>> {
         let name =
             |entry: io::Result<fs::DirEntry>| Ok(entry?.file_name().to_string_lossy().into_owned());
         Ok(self
-            .at("list", folder, move |path| fs::read_dir(path)?.map(name).collect())?
+            .at("list", dir, move |path| fs::read_dir(path)?.map(name).collect())?
             .unwrap_or_default())
     }
 
@@ -87,22 +87,22 @@ impl Store for Folder {
             .map(drop)
     }
 
-    fn delete_folder(&self, folder: &str) -> Result<()> {
-        if !self.at("delete", folder, fs::symlink_metadata)?.is_some_and(|found| found.is_dir()) {
-            return self.at("delete", folder, fs::remove_file).map(drop);
+    fn delete_dir(&self, dir: &str) -> Result<()> {
+        if !self.at("delete", dir, fs::symlink_metadata)?.is_some_and(|found| found.is_dir()) {
+            return self.at("delete", dir, fs::remove_file).map(drop);
         }
         // Delete the files one by one, because a long log has too many files to delete within one
         // timeout.
-        for name in self.list(folder)? {
-            self.delete_folder(&format!("{folder}/{name}"))?;
+        for name in self.list(dir)? {
+            self.delete_dir(&format!("{dir}/{name}"))?;
         }
-        self.at("delete", folder, fs::remove_dir_all).map(drop)
+        self.at("delete", dir, fs::remove_dir_all).map(drop)
     }
 }
 
 /// Runs `work` with a timeout. File system calls cannot be cancelled, so `work` runs on a separate
 /// thread that is abandoned after `timeout`.
-fn within<T: Send + 'static>(
+fn with_timeout<T: Send + 'static>(
     timeout: Duration,
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
@@ -143,22 +143,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn deleted_folder_is_gone_and_what_it_links_to_is_not() {
+    fn deleted_directory_is_gone_and_what_it_links_to_is_not() {
         let directory = tempfile::tempdir().unwrap();
         let root = directory.path();
-        let store = Folder::new(directory.path());
+        let store = DirectoryStore::new(directory.path());
         for name in ["old/log/a", "old/b", "other/c"] {
             store.put(name, Bytes::new()).unwrap();
         }
         std::os::unix::fs::symlink(root.join("other"), root.join("old/link")).unwrap();
-        store.delete_folder("old").unwrap();
+        store.delete_dir("old").unwrap();
         assert_eq!([store.list("").unwrap(), store.list("other").unwrap()], [["other"], ["c"]]);
     }
 
     #[test]
     fn call_that_blocks_ends_with_an_error() {
         let (_never, blocked) = sync_channel::<()>(0);
-        let result = within(Duration::ZERO, move || blocked.recv().map_err(io::Error::other));
+        let result = with_timeout(Duration::ZERO, move || blocked.recv().map_err(io::Error::other));
         assert_eq!(result.unwrap_err().kind(), ErrorKind::TimedOut);
     }
 }

@@ -18,8 +18,8 @@ use super::*;
 
 /// Returns options with a cache that holds about two records per shard, so that records are
 /// constantly evicted.
-fn sealing_at(dirty_bytes: usize) -> TableOptions {
-    TableOptions { dirty_bytes, cache_bytes: SHARDS * 2 * (ROW_OVERHEAD_BYTES + 20) }
+fn sealing_at(dirty_bytes: usize) -> RowCacheOptions {
+    RowCacheOptions { dirty_bytes, cache_bytes: SHARDS * 2 * (ROW_OVERHEAD_BYTES + 20) }
 }
 
 type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
@@ -66,7 +66,7 @@ proptest! {
     /// Checks that all reads return the same results as without the row cache, and that a crash
     /// leaves the state as it was after one of the batches.
     #[test]
-    fn table_changes_nothing_but_the_time_at_which_the_engine_is_written(
+    fn row_cache_changes_nothing_but_the_time_at_which_the_engine_is_written(
         steps in prop::collection::vec(any_step(), 1..40),
         dirty_bytes in prop_oneof![Just(1_usize), 200..2_000_usize, Just(usize::MAX)],
         has_flusher: bool,
@@ -75,9 +75,9 @@ proptest! {
         let plain = MemoryEngine::new();
         let below = MemoryEngine::new();
         let engine = if has_flusher {
-            Table::with_flusher(below.clone(), sealing_at(dirty_bytes)).expect("a thread")
+            RowCache::with_flusher(below.clone(), sealing_at(dirty_bytes)).expect("a thread")
         } else {
-            Table::new(below.clone(), sealing_at(dirty_bytes))
+            RowCache::new(below.clone(), sealing_at(dirty_bytes))
         };
         let mut states = vec![content(&plain)];
         let mut flushed = 0;
@@ -113,21 +113,21 @@ proptest! {
 
         // Only the underlying engine survives a crash, regardless of what the row cache still
         // holds.
-        let _stopped = engine.shared.begin_drain();
+        let _stopped = engine.shared.begin_flush();
         below.crash(lost.index(below.unflushed_batches() + 1));
         let left = content(&below);
         prop_assert!(states[flushed..].contains(&left), "bad state {left:?} after {flushed}");
     }
 
     #[test]
-    fn snapshot_scans_any_range_as_it_was_while_rows_are_written_and_drained(
+    fn snapshot_scans_any_range_as_it_was_while_rows_are_written_and_flushed(
         before in prop::collection::vec(any_edit(), 0..200),
         after in prop::collection::vec(any_edit(), 0..40),
         dirty_bytes in 200..20_000_usize,
         scans in prop::collection::vec((any_key(), any_key(), 1..60_usize), 8),
     ) {
         let plain = MemoryEngine::new();
-        let engine = Table::new(MemoryEngine::new(), sealing_at(dirty_bytes));
+        let engine = RowCache::new(MemoryEngine::new(), sealing_at(dirty_bytes));
         let write = |edit: &Edit| engine.write(WriteBatch { edits: vec![edit.clone()] });
         before.iter().try_for_each(write).unwrap();
         plain.write(WriteBatch { edits: before }).unwrap();
@@ -154,9 +154,9 @@ proptest! {
 }
 
 #[test]
-fn readers_see_whole_batches_in_order_while_rows_are_drained() {
+fn readers_see_whole_batches_in_order_while_rows_are_flushed() {
     const BATCHES: u32 = 20_000;
-    let engine = Table::with_flusher(MemoryEngine::new(), sealing_at(2 * ROW_OVERHEAD_BYTES))
+    let engine = RowCache::with_flusher(MemoryEngine::new(), sealing_at(2 * ROW_OVERHEAD_BYTES))
         .expect("a thread");
     let number =
         |value: &[u8]| -> u32 { String::from_utf8_lossy(value).parse().expect("a number") };
@@ -196,7 +196,7 @@ fn readers_see_whole_batches_in_order_while_rows_are_drained() {
 #[test]
 fn what_the_engine_does_not_take_stays_readable_and_stops_later_writes() {
     let below = MemoryEngine::new();
-    let engine = Table::new(below.clone(), sealing_at(usize::MAX));
+    let engine = RowCache::new(below.clone(), sealing_at(usize::MAX));
     let put =
         |key, value| Edit::Put { key: Bytes::from_static(key), value: Bytes::from_static(value) };
     engine.write(WriteBatch { edits: vec![put(b"a", b"1")] }).unwrap();
@@ -207,8 +207,11 @@ fn what_the_engine_does_not_take_stays_readable_and_stops_later_writes() {
     assert_eq!(engine.get(b"a").unwrap().as_deref(), Some(&b"1"[..]));
 }
 
-fn table_with_room() -> Table<MemoryEngine> {
-    Table::new(MemoryEngine::new(), TableOptions { dirty_bytes: 1 << 20, cache_bytes: 1 << 20 })
+fn large_row_cache() -> RowCache<MemoryEngine> {
+    RowCache::new(
+        MemoryEngine::new(),
+        RowCacheOptions { dirty_bytes: 1 << 20, cache_bytes: 1 << 20 },
+    )
 }
 
 fn key(name: &str) -> Bytes {
@@ -233,7 +236,7 @@ fn text(value: &str) -> Option<Bytes> {
 
 #[test]
 fn cache_has_the_current_record_after_a_read_or_write() {
-    let engine = table_with_room();
+    let engine = large_row_cache();
     assert_eq!(engine.peek(&key("a")), None, "it was not read yet");
     assert_eq!(get(&engine, "a"), None);
     assert_eq!(engine.peek(&key("a")), Some(None), "it is known to be absent");
@@ -252,8 +255,8 @@ fn cache_has_the_current_record_after_a_read_or_write() {
 }
 
 #[test]
-fn released_record_leaves_a_full_cache_with_its_drain_and_evicts_no_other() {
-    let engine = table_with_room();
+fn released_record_leaves_a_full_cache_with_its_flush_and_evicts_no_other() {
+    let engine = large_row_cache();
     let mut names = (0..).map(|number: u32| number.to_string());
     let mut add = |count, is_released: bool| {
         let keys: Vec<_> = names
@@ -280,7 +283,7 @@ fn released_record_leaves_a_full_cache_with_its_drain_and_evicts_no_other() {
 
 #[test]
 fn released_record_that_is_read_stays_in_a_full_cache() {
-    let engine = table_with_room();
+    let engine = large_row_cache();
     let names: Vec<_> = (0..25_000).map(|number| number.to_string()).collect();
     let (earlier, released) = names.split_at(20_000);
     earlier.iter().for_each(|name| write(&engine, vec![put(name, "1")]));
@@ -298,7 +301,7 @@ fn released_record_that_is_read_stays_in_a_full_cache() {
 
 #[test]
 fn record_read_before_a_write_does_not_fill_the_cache_after_it() {
-    let engine = table_with_room();
+    let engine = large_row_cache();
     write(&engine, vec![put("a", "1")]);
     engine
         .with_snapshot(&mut |view| {
@@ -312,7 +315,7 @@ fn record_read_before_a_write_does_not_fill_the_cache_after_it() {
 
 #[test]
 fn every_lookup_of_a_record_is_its_last_use_whatever_its_size_and_a_scan_is_none() {
-    let engine = table_with_room().with_last_uses(1 << 10);
+    let engine = large_row_cache().with_last_uses(1 << 10);
     write(&engine, vec![put("a", "1"), put("b", &"long".repeat(SMALL_VALUE_BYTES_MAX))]);
     engine.flush().unwrap();
     let last_uses = || ["a", "b"].map(|name| engine.last_use(&key(name)));
@@ -329,7 +332,7 @@ fn every_lookup_of_a_record_is_its_last_use_whatever_its_size_and_a_scan_is_none
 
 #[test]
 fn range_of_elements_is_deleted_with_one_edit_and_never_reaches_the_engine() {
-    let engine = table_with_room();
+    let engine = large_row_cache();
     let element = |number: u32| Bytes::from(format!("aaE{number:04}"));
     let put = |number| Edit::Put { key: element(number), value: "1".into() };
     write(&engine, (0..1_000).map(put).collect());
@@ -351,7 +354,7 @@ fn range_of_elements_is_deleted_with_one_edit_and_never_reaches_the_engine() {
 #[test]
 fn readers_never_go_back_in_time_nor_see_a_part_of_a_batch() {
     const WRITES: u32 = 20_000;
-    let engine = Table::with_flusher(MemoryEngine::new(), sealing_at(2 * ROW_OVERHEAD_BYTES))
+    let engine = RowCache::with_flusher(MemoryEngine::new(), sealing_at(2 * ROW_OVERHEAD_BYTES))
         .expect("a thread");
     let number = |name| -> u32 {
         let found = get(&engine, name).map(|value| String::from_utf8_lossy(&value).into_owned());
@@ -395,7 +398,7 @@ fn readers_never_go_back_in_time_nor_see_a_part_of_a_batch() {
 
 #[test]
 fn snapshot_reads_from_the_cache_what_has_not_changed_since_it_was_taken() {
-    let engine = table_with_room();
+    let engine = large_row_cache();
     write(&engine, vec![put("a", "cached")]);
     engine.flush().unwrap();
     write(&engine.shared.engine, vec![put("a", "stored")]);
@@ -411,16 +414,16 @@ fn snapshot_reads_from_the_cache_what_has_not_changed_since_it_was_taken() {
 #[test]
 fn record_that_is_loaded_while_it_changes_is_not_cached() {
     let deleted = Edit::DeleteRange { from: key(""), to: key("z") };
-    for (edit, is_drained) in [(put("a", "new"), false), (put("a", "new"), true), (deleted, false)]
+    for (edit, is_flushed) in [(put("a", "new"), false), (put("a", "new"), true), (deleted, false)]
     {
-        let engine = table_with_room();
+        let engine = large_row_cache();
         let index = &engine.shared.index;
         let old = Bytes::from("old");
         let as_of = engine.shared.published();
         let epoch = index.epoch();
 
         write(&engine, vec![edit]);
-        if is_drained {
+        if is_flushed {
             engine.flush().unwrap();
             // Drop the row as a normal eviction would, without starting a new epoch.
             index.evict_all();
@@ -439,7 +442,7 @@ fn record_that_is_loaded_while_it_changes_is_not_cached() {
 
 #[test]
 fn installed_range_replaces_cached_records_but_not_those_of_a_snapshot() {
-    let engine = table_with_room();
+    let engine = large_row_cache();
     write(&engine, vec![put("a", "old")]);
     engine.flush().unwrap();
     let mut read = |view: &dyn Reader| {
@@ -458,7 +461,7 @@ fn installed_range_replaces_cached_records_but_not_those_of_a_snapshot() {
 
 #[test]
 fn elements_cannot_be_read_without_a_snapshot_by_peeking() {
-    let engine = table_with_room();
+    let engine = large_row_cache();
     let element = EngineKey::Element(b"a", b"field").to_bytes(PartitionId(0));
     write(&engine, vec![Edit::Put { key: element.clone(), value: "1".into() }]);
     assert_eq!((engine.peek(&element), engine.get(&element).unwrap()), (None, text("1")));
@@ -467,7 +470,7 @@ fn elements_cannot_be_read_without_a_snapshot_by_peeking() {
 #[test]
 fn row_that_is_overwritten_takes_its_memory_once() {
     let below = MemoryEngine::new();
-    let engine = Table::new(below.clone(), sealing_at(3 * ROW_OVERHEAD_BYTES));
+    let engine = RowCache::new(below.clone(), sealing_at(3 * ROW_OVERHEAD_BYTES));
     (0..1_000).for_each(|number| write(&engine, vec![put("a", &number.to_string())]));
     assert_eq!(below.unflushed_batches(), 0);
 }
@@ -475,7 +478,8 @@ fn row_that_is_overwritten_takes_its_memory_once() {
 #[test]
 fn records_that_are_read_survive_eviction() {
     let cache_bytes = SHARDS * 10 * (ROW_OVERHEAD_BYTES + 20);
-    let engine = Table::new(MemoryEngine::new(), TableOptions { dirty_bytes: 0, cache_bytes });
+    let engine =
+        RowCache::new(MemoryEngine::new(), RowCacheOptions { dirty_bytes: 0, cache_bytes });
     write(&engine, vec![put("used", "1")]);
     for number in 0..10_000 {
         assert_eq!(engine.peek(&key("used")), Some(text("1")), "before {number}");
@@ -487,7 +491,7 @@ fn records_that_are_read_survive_eviction() {
 
 #[test]
 fn lasting_snapshot_has_all_writes_and_keeps_no_dirty_rows() {
-    let engine = table_with_room();
+    let engine = large_row_cache();
     write(&engine, vec![put("a", "1")]);
     let mut read = |view: &dyn Reader| {
         write(&engine, vec![put("a", "2")]);

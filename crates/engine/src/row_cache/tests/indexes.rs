@@ -6,7 +6,7 @@ use flin_data::keys::{Kind, Record, Space, expiry_range, indexes, partition_rang
 use flin_storage::ids::Timestamp;
 
 use super::*;
-use crate::table::drain::DrainedRows;
+use crate::row_cache::flush::FlushedRows;
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -15,7 +15,7 @@ enum Step {
     Flush(PartitionId),
     RemovePartition(PartitionId),
     Seal,
-    Drain,
+    FlushRows,
     /// Scans the expiry index up to the given time, which sorts part of the index.
     Expired(PartitionId, u64),
     Compare,
@@ -45,7 +45,7 @@ fn any_step() -> impl Strategy<Value = Step> {
         1 => partition().prop_map(Step::Flush),
         1 => partition().prop_map(Step::RemovePartition),
         1 => Just(Step::Seal),
-        1 => Just(Step::Drain),
+        1 => Just(Step::FlushRows),
         2 => (partition(), 0..4_u64).prop_map(|(partition, now)| Step::Expired(partition, now)),
         1 => Just(Step::Compare),
     ]
@@ -61,7 +61,7 @@ fn assert_same_rows(one: &dyn Reader, other: &dyn Reader, record_key: &[u8]) {
     }
 }
 
-fn run(step: &Step, table: &Table<MemoryEngine>, plain: &MemoryEngine) {
+fn run(step: &Step, row_cache: &RowCache<MemoryEngine>, plain: &MemoryEngine) {
     let edits = match step {
         Step::Write(key, value) => {
             let replaced = indexes::entry_of(plain.get(key).unwrap().as_deref());
@@ -72,22 +72,22 @@ fn run(step: &Step, table: &Table<MemoryEngine>, plain: &MemoryEngine) {
             .into(),
         Step::RemovePartition(partition) => vec![Edit::delete_range(partition_range(*partition))],
         Step::Seal => {
-            table.shared.dirty_mut().seal(table.shared.published());
+            row_cache.shared.dirty_mut().seal(row_cache.shared.published());
             return;
         }
-        Step::Drain => return table.flush().unwrap(),
+        Step::FlushRows => return row_cache.flush().unwrap(),
         Step::Expired(partition, now) => {
             let (from, to) = expiry_range(*partition, Timestamp(0), Timestamp(*now));
             let expired = |reader| scan(reader, (&from, &to), Direction::Descending, usize::MAX);
-            return assert_eq!(expired(table as &dyn Reader), expired(plain));
+            return assert_eq!(expired(row_cache as &dyn Reader), expired(plain));
         }
-        Step::Compare => return assert_eq!(content(table), content(plain)),
+        Step::Compare => return assert_eq!(content(row_cache), content(plain)),
     };
 
     write(plain, edits.clone());
-    write(table, edits);
+    write(row_cache, edits);
     if let Step::Write(key, _) = step {
-        assert_same_rows(table, plain, key);
+        assert_same_rows(row_cache, plain, key);
     }
 }
 
@@ -99,16 +99,16 @@ proptest! {
     ) {
         let plain = MemoryEngine::new();
         let below = MemoryEngine::new();
-        let table = Table::new(below.clone(), sealing_at(usize::MAX));
-        before.iter().for_each(|step| run(step, &table, &plain));
+        let row_cache = RowCache::new(below.clone(), sealing_at(usize::MAX));
+        before.iter().for_each(|step| run(step, &row_cache, &plain));
 
         plain.with_snapshot(&mut |expected| {
-            table.with_snapshot(&mut |view| {
-                after.iter().for_each(|step| run(step, &table, &plain));
+            row_cache.with_snapshot(&mut |view| {
+                after.iter().for_each(|step| run(step, &row_cache, &plain));
                 for step in before.iter().chain(&after) {
                     if let Step::Write(key, _) = step {
                         assert_same_rows(view, expected, key);
-                        assert_same_rows(&table, &plain, key);
+                        assert_same_rows(&row_cache, &plain, key);
                     }
                 }
                 assert_eq!(content(view), content(expected));
@@ -116,15 +116,15 @@ proptest! {
             })
         }).unwrap();
 
-        prop_assert_eq!(content(&table), content(&plain));
-        table.flush().unwrap();
+        prop_assert_eq!(content(&row_cache), content(&plain));
+        row_cache.flush().unwrap();
         prop_assert_eq!(content(&below), content(&plain));
     }
 }
 
 #[test]
-fn key_that_comes_and_goes_between_two_drains_never_reaches_the_engine() {
-    let table = table_with_room();
+fn key_that_comes_and_goes_between_two_flushes_never_reaches_the_engine() {
+    let row_cache = large_row_cache();
     let plain = MemoryEngine::new();
     for expires in [Some(1), Some(2), None] {
         let record = expires.map(|at| {
@@ -132,11 +132,11 @@ fn key_that_comes_and_goes_between_two_drains_never_reaches_the_engine() {
             Record::string(Some(Timestamp(at)), "value").write(&mut bytes);
             bytes.into()
         });
-        run(&Step::Write(key("session"), record), &table, &plain);
+        run(&Step::Write(key("session"), record), &row_cache, &plain);
     }
 
-    let dirty = table.shared.dirty();
+    let dirty = row_cache.shared.dirty();
     let rows = dirty.active.read();
     assert_eq!(rows.histories().len(), 1);
-    assert_eq!(flin_storage::engine::Rows::size(&DrainedRows::of(&rows)), (0, 0));
+    assert_eq!(flin_storage::engine::Rows::size(&FlushedRows::of(&rows)), (0, 0));
 }

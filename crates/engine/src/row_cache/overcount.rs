@@ -15,7 +15,7 @@ use flin_data::keys::{PartitionState, Space, space_range};
 use flin_storage::engine::{Edit, Engine, IndexEntry, Reader, Result, WriteBatch};
 use flin_storage::ids::PartitionId;
 
-use super::Table;
+use super::RowCache;
 use super::dirty::{Content, History};
 use super::index::PREFETCHED_KEYS;
 use super::row::Sequence;
@@ -61,7 +61,7 @@ fn counted(view: &dyn Reader, partition: PartitionId) -> Result<u64> {
     Ok(PartitionState::load(view, partition)?.map_or(0, |state| state.keys))
 }
 
-impl<E: Engine> Table<E> {
+impl<E: Engine> RowCache<E> {
     /// Returns whether the flushed rows may have counted a key twice.
     ///
     /// # Errors
@@ -77,8 +77,8 @@ impl<E: Engine> Table<E> {
     /// Returns any error from the engine.
     pub fn recount(&self, partition: PartitionId) -> Result<()> {
         let shared = &*self.shared;
-        self.drain()?;
-        let drains = shared.drains();
+        self.flush_rows()?;
+        let flushes = shared.flushes();
         let mut found = 0_u64;
         if stored(&shared.engine)? != UNKNOWN {
             return Ok(());
@@ -87,8 +87,8 @@ impl<E: Engine> Table<E> {
         let mut scan = |view: &dyn Reader| overcount(view, partition).map(|count| found = count);
         shared.engine.with_lasting_snapshot(&mut scan)?;
 
-        let _no_drain = shared.begin_drain();
-        if shared.drains() != drains {
+        let _no_flush = shared.begin_flush();
+        if shared.flushes() != flushes {
             return Ok(());
         }
 

@@ -129,7 +129,7 @@ mod tests {
     use flin_storage::engine::{Edit, Engine, WriteBatch};
 
     use super::*;
-    use crate::table::{Table, TableOptions};
+    use crate::row_cache::{RowCache, RowCacheOptions};
 
     fn key(number: u32) -> Bytes {
         EngineKey::Data(&number.to_be_bytes()).to_bytes(PartitionId(0))
@@ -141,46 +141,46 @@ mod tests {
         engine.write(WriteBatch { edits }).unwrap();
     }
 
-    /// Creates a table without a cache on top of an engine that contains `keys` keys.
-    fn table(keys: u32, filter_bytes: usize) -> Table<MemoryEngine> {
+    /// Creates a row cache that keeps no clean rows, on top of an engine that contains `keys` keys.
+    fn row_cache(keys: u32, filter_bytes: usize) -> RowCache<MemoryEngine> {
         let engine = MemoryEngine::new();
         write(&engine, 0..keys, true);
-        Table::new(engine, TableOptions { dirty_bytes: 0, cache_bytes: 0 })
+        RowCache::new(engine, RowCacheOptions { dirty_bytes: 0, cache_bytes: 0 })
             .with_key_filter(PartitionId(0), filter_bytes)
     }
 
     /// Returns how many of 1,000 absent keys the filter rules out without an engine lookup.
-    fn spared(table: &Table<MemoryEngine>) -> usize {
+    fn spared(row_cache: &RowCache<MemoryEngine>) -> usize {
         (0..1_000_u32)
-            .filter(|number| table.shared.lacks(table.shared.index.hash(&key(!number))))
+            .filter(|number| row_cache.shared.lacks(row_cache.shared.index.hash(&key(!number))))
             .count()
     }
 
     #[test]
     fn every_key_is_found_at_each_step_of_the_scan_and_if_there_are_too_many() {
         for (filter_bytes, spared_in_the_end) in [(64 << 10, 900..=1_000), (1 << 10, 0..=0)] {
-            let table = table(20_000, filter_bytes);
+            let row_cache = row_cache(20_000, filter_bytes);
             for _ in 0..3 {
-                assert!((0..20_000).all(|number| table.get(&key(number)).unwrap().is_some()));
-                table.shared.build_filter();
+                assert!((0..20_000).all(|number| row_cache.get(&key(number)).unwrap().is_some()));
+                row_cache.shared.build_filter();
             }
-            assert!(spared_in_the_end.contains(&spared(&table)));
+            assert!(spared_in_the_end.contains(&spared(&row_cache)));
         }
     }
 
     #[test]
     fn filter_stays_useful_while_keys_come_and_go() {
-        let table = table(100, 1 << 10);
+        let row_cache = row_cache(100, 1 << 10);
         for first in (100..10_000).step_by(100) {
-            write(&table, first..first + 100, true);
-            table.shared.build_filter();
+            write(&row_cache, first..first + 100, true);
+            row_cache.shared.build_filter();
             assert!(
                 (0..100)
                     .chain(first..first + 100)
-                    .all(|number| table.get(&key(number)).unwrap().is_some())
+                    .all(|number| row_cache.get(&key(number)).unwrap().is_some())
             );
-            write(&table, first..first + 100, false);
+            write(&row_cache, first..first + 100, false);
         }
-        assert!(spared(&table) > 700);
+        assert!(spared(&row_cache) > 700);
     }
 }

@@ -14,7 +14,7 @@ use flin_data::keys::{indexes, is_user_record};
 use flin_storage::engine::{Edit, Engine, EngineError, Result, WriteBatch};
 
 use super::dirty::{Content, DirtyRows};
-use super::drain::DrainedRows;
+use super::flush::FlushedRows;
 use super::generations::Generations;
 use super::index::{Index, KeyHash, Reuse, Slot};
 use super::key_filter::KeyFilter;
@@ -39,11 +39,11 @@ pub(super) struct Shared<E> {
     /// `dirty` is locked.
     pub(super) published: AtomicU64,
     /// The lock that is held during a flush, so that rows reach the engine in order. It must be
-    /// acquired before `drains`.
-    draining: Mutex<()>,
+    /// acquired before `flushes`.
+    flushing: Mutex<()>,
     /// The number of finished flushes. This lock must be acquired before `dirty`.
-    drains: Mutex<u64>,
-    drained: Condvar,
+    flushes: Mutex<u64>,
+    flushed: Condvar,
     /// The tasks that are waiting for a flush to finish. This lock must be acquired before `dirty`.
     waiting: Mutex<Vec<Waker>>,
     /// The reason why the engine failed to write a batch. Once it is set, no more batches are sent
@@ -51,12 +51,12 @@ pub(super) struct Shared<E> {
     failure: OnceLock<String>,
     pub(super) closed: AtomicBool,
     #[debug(skip)]
-    pub(super) before_drain: OnceLock<BeforeDrain>,
+    pub(super) before_flush: OnceLock<BeforeFlush>,
     pub(super) key_filter: OnceLock<KeyFilter>,
     pub(super) last_uses: OnceLock<LastUses>,
 }
 
-type BeforeDrain = Box<dyn Fn() -> Result<()> + Send + Sync>;
+type BeforeFlush = Box<dyn Fn() -> Result<()> + Send + Sync>;
 
 impl<E: Engine> Shared<E> {
     pub(super) fn new(engine: E, cache_bytes: usize) -> Self {
@@ -65,13 +65,13 @@ impl<E: Engine> Shared<E> {
             index: Index::new(cache_bytes),
             dirty: RwLock::default(),
             published: AtomicU64::new(0),
-            draining: Mutex::default(),
-            drains: Mutex::default(),
-            drained: Condvar::new(),
+            flushing: Mutex::default(),
+            flushes: Mutex::default(),
+            flushed: Condvar::new(),
             waiting: Mutex::default(),
             failure: OnceLock::new(),
             closed: AtomicBool::new(false),
-            before_drain: OnceLock::new(),
+            before_flush: OnceLock::new(),
             key_filter: OnceLock::new(),
             last_uses: OnceLock::new(),
         }
@@ -112,13 +112,13 @@ impl<E: Engine> Shared<E> {
         dirty.seal(self.published())
     }
 
-    pub(super) fn begin_drain(&self) -> MutexGuard<'_, ()> {
-        self.draining.lock().expect(POISONED)
+    pub(super) fn begin_flush(&self) -> MutexGuard<'_, ()> {
+        self.flushing.lock().expect(POISONED)
     }
 
     /// Returns the number of finished flushes.
-    pub(super) fn drains(&self) -> u64 {
-        *self.drains.lock().expect(POISONED)
+    pub(super) fn flushes(&self) -> u64 {
+        *self.flushes.lock().expect(POISONED)
     }
 
     /// See [`Engine::poll_caught_up`].
@@ -148,7 +148,8 @@ impl<E: Engine> Shared<E> {
         (version.since <= published && !self.index.may_be_hidden(&version)).then_some(version.row)
     }
 
-    /// Records the lookup of a record, if the table [tracks uses](super::Table::with_last_uses).
+    /// Records the lookup of a record, if the row cache [tracks
+    /// uses](super::RowCache::with_last_uses).
     pub(super) fn note_use(&self, hash: KeyHash, key: &[u8]) {
         if let Some(uses) = self.last_uses.get().filter(|_| is_user_record(key)) {
             uses.note(hash, self.published());
@@ -203,7 +204,7 @@ impl<E: Engine> Shared<E> {
     /// steps remain.
     pub(super) fn build_filter(&self) -> bool {
         self.key_filter.get().is_some_and(|filter| {
-            let _no_drain = self.begin_drain();
+            let _no_flush = self.begin_flush();
             filter.reset_if_full(|| drop(self.dirty_mut()));
             filter.scan(&self.engine, &self.index)
         })
@@ -251,8 +252,8 @@ impl<E: Engine> Shared<E> {
         Ok(short.map(|(key, _)| *key).collect())
     }
 
-    /// Runs the flusher thread until the table is closed. It flushes the sealed rows, and also the
-    /// active rows if their deletions slow down reads.
+    /// Runs the flusher thread until the row cache is closed. It flushes the sealed rows, and also
+    /// the active rows if their deletions slow down reads.
     pub(super) fn run(&self) {
         let mut next_loan = Instant::now();
         while !self.closed.load(Ordering::Acquire) {
@@ -266,16 +267,16 @@ impl<E: Engine> Shared<E> {
             thread::park_timeout(if self.build_filter() { STEP_INTERVAL } else { CHECK_INTERVAL });
             let slows_down_reads = self.dirty().active.read().slows_down_reads();
             // If this fails, the next writer receives the error.
-            let _ = if slows_down_reads { self.drain(None) } else { self.drain_sealed() };
+            let _ = if slows_down_reads { self.flush_rows(None) } else { self.flush_sealed() };
         }
 
         // Ignore a failure, because any rows that the engine does not accept are still in the log.
-        let _ = self.drain(None);
+        let _ = self.flush_rows(None);
     }
 
     /// Writes the sealed rows to the engine, if there are any.
-    fn drain_sealed(&self) -> Result<()> {
-        let _in_order = self.begin_drain();
+    fn flush_sealed(&self) -> Result<()> {
+        let _in_order = self.begin_flush();
         self.check()?;
 
         // Holding this reference means that the rows are freed only after the lock is released.
@@ -291,7 +292,7 @@ impl<E: Engine> Shared<E> {
 
         // Clear the sealed rows while holding this lock. Otherwise a thread that is waiting for the
         // next sealed rows could mistake this flush for the one it is waiting for.
-        let mut drains = self.drains.lock().expect(POISONED);
+        let mut flushes = self.flushes.lock().expect(POISONED);
         match &written {
             Ok(()) => {
                 let mut dirty = self.dirty_mut();
@@ -300,42 +301,42 @@ impl<E: Engine> Shared<E> {
             Err(error) => _ = self.failure.set(format!("{error}: {}", error.source)),
         }
 
-        *drains += 1;
-        self.drained.notify_all();
+        *flushes += 1;
+        self.flushed.notify_all();
         self.waiting.lock().expect(POISONED).drain(..).for_each(Waker::wake);
         written
     }
 
     fn write_rows(&self, sealed: &Content) -> Result<()> {
-        let mut rows = DrainedRows::of(sealed);
+        let mut rows = FlushedRows::of(sealed);
         if let Some(filter) = self.key_filter.get() {
             rows.count_blind_writes(&self.engine, filter.partition)?;
             sealed.records().for_each(|(hash, record)| filter.add(hash, record));
         }
-        self.before_drain.get().map_or(Ok(()), |prepare| prepare())?;
+        self.before_flush.get().map_or(Ok(()), |prepare| prepare())?;
         self.engine.write_rows(&rows)
     }
 
     /// Blocks until everything that was written before the call has reached the engine. If there is
     /// a `flusher` thread, it does the work, because the allocator retains a flush's buffers for
     /// every thread that has ever run one.
-    pub(super) fn drain(&self, flusher: Option<&Thread>) -> Result<()> {
-        self.finish_drain(flusher)?;
+    pub(super) fn flush_rows(&self, flusher: Option<&Thread>) -> Result<()> {
+        self.finish_flush(flusher)?;
         // If a writer has sealed the active rows in the meantime, it sealed the same rows that this
         // call needs flushed.
         self.seal(&mut self.dirty_mut());
-        self.finish_drain(flusher)
+        self.finish_flush(flusher)
     }
 
     /// Blocks until the currently sealed rows have been flushed, either by the `flusher` or, if
     /// there is none, by this thread.
-    pub(super) fn finish_drain(&self, flusher: Option<&Thread>) -> Result<()> {
-        let Some(flusher) = flusher else { return self.drain_sealed() };
+    pub(super) fn finish_flush(&self, flusher: Option<&Thread>) -> Result<()> {
+        let Some(flusher) = flusher else { return self.flush_sealed() };
         flusher.unpark();
-        let drains = self.drains.lock().expect(POISONED);
-        let before = *drains;
+        let flushes = self.flushes.lock().expect(POISONED);
+        let before = *flushes;
         if self.failure.get().is_none() && self.dirty().sealed.is_some() {
-            drop(self.drained.wait_while(drains, |drains| *drains == before).expect(POISONED));
+            drop(self.flushed.wait_while(flushes, |flushes| *flushes == before).expect(POISONED));
         }
         self.check()
     }

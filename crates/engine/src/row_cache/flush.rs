@@ -13,7 +13,7 @@ use super::row::Sequence;
 /// The net effect of all edits in a generation of dirty rows. It consists of the range tombstones,
 /// then the last version of each key, then the index changes. The last two are sorted, because
 /// RocksDB inserts a key several times faster if it is adjacent to the previous key.
-pub(super) struct DrainedRows<'a> {
+pub(super) struct FlushedRows<'a> {
     content: &'a Content,
     /// The concatenated keys and values of the index rows.
     index_bytes: Vec<u8>,
@@ -31,9 +31,9 @@ struct IndexRow {
     value_length: Option<u8>,
 }
 
-impl<'a> DrainedRows<'a> {
+impl<'a> FlushedRows<'a> {
     pub(super) fn of(content: &'a Content) -> Self {
-        let mut drained = DrainedRows {
+        let mut flushed = FlushedRows {
             content,
             index_bytes: Vec::new(),
             index_rows: Vec::new(),
@@ -57,17 +57,17 @@ impl<'a> DrainedRows<'a> {
                 continue;
             }
 
-            drained.rows.push((head_of(key), position));
-            drained.bytes += key.len() + value.map_or(0, <[u8]>::len);
+            flushed.rows.push((head_of(key), position));
+            flushed.bytes += key.len() + value.map_or(0, <[u8]>::len);
             if let Some(old) = &history.indexed {
-                let add = &mut |edit: RowEdit<'_>| drained.add_index_row(edit);
+                let add = &mut |edit: RowEdit<'_>| flushed.add_index_row(edit);
                 indexes::for_each_change(key, (old, &indexes::entry_of(value)), &mut scratch, add);
             }
         }
 
-        sort_by_heads(&mut drained.rows, |position| content.histories()[*position].last().key());
-        sort_by_heads(&mut drained.index_rows, |row| row.pair(&drained.index_bytes).0);
-        drained
+        sort_by_heads(&mut flushed.rows, |position| content.histories()[*position].last().key());
+        sort_by_heads(&mut flushed.index_rows, |row| row.pair(&flushed.index_bytes).0);
+        flushed
     }
 
     /// Adds the [overcount](super::overcount) row. This must be called before the rows are written
@@ -101,7 +101,7 @@ impl<'a> DrainedRows<'a> {
     }
 }
 
-impl Rows for DrainedRows<'_> {
+impl Rows for FlushedRows<'_> {
     fn size(&self) -> (usize, usize) {
         (self.rows.len() + self.index_rows.len(), self.bytes + self.index_bytes.len())
     }
@@ -132,6 +132,6 @@ impl IndexRow {
 
 /// Returns whether a deliberate bug drops this row.
 fn is_lost(key: &[u8]) -> bool {
-    is_active(Bug::DrainWithoutAppliedIndex)
+    is_active(Bug::FlushWithoutAppliedIndex)
         && matches!(EngineKey::parse(key), Some((_, EngineKey::Meta)))
 }
