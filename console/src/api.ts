@@ -1,4 +1,4 @@
-// The client for the node's API (node/src/console), and the types of its replies.
+// The client for the node's API (node/src/api/console), and the types of its replies.
 
 /**
  * A prefix of a value. Each byte that is not valid UTF-8 is encoded as the character U+F700 plus

@@ -10,9 +10,9 @@ use clap::{Arg, ArgAction, ArgMatches, Args as _, Command, FromArgMatches as _};
 use tracing::error;
 use tracing_subscriber::EnvFilter;
 
-use crate::cluster::JoinError;
 use crate::dev::{self, DevError, DevOptions};
 use crate::error_chain::error_chain;
+use crate::peer::cluster::JoinError;
 use crate::server::{self, ServerError, Signals};
 use crate::settings::{self, Given, Settings, SettingsError};
 

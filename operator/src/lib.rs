@@ -28,6 +28,7 @@
 pub mod apply;
 pub mod backup;
 pub mod cache;
+pub mod capacity;
 pub mod collection;
 mod concurrency;
 pub mod controller;
@@ -46,6 +47,7 @@ pub mod platform;
 pub mod pod_config;
 pub mod pod_template;
 pub mod reconcile;
+pub mod rejection;
 mod requests;
 mod run;
 pub mod secrets;

@@ -14,10 +14,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::{Resource, ResourceExt};
 use serde_json::json;
 
-use crate::plan::Rejection;
 use crate::platform::Platform;
 use crate::pod_config::{PodConfig, VolumeTemplate};
 use crate::pod_template::PodPatch;
+use crate::rejection::Rejection;
 
 /// The defaults that come from the operator's settings.
 #[derive(Clone, Debug)]

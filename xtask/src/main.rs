@@ -85,7 +85,7 @@ enum Command {
     /// Simulate whole clusters under faults, one cluster per seed
     Sim(command::sim::Options),
     /// Check the project rules that the compiler does not enforce
-    Tidy(command::tidy::Options),
+    Tidy,
     /// Write the generated files: the console bundle, the resource definition and the chart
     /// snapshots
     Generate,
@@ -117,7 +117,7 @@ fn act(command: Command) -> Result<ExitCode> {
             command::dev::dev(&workspace.in_mode(BuildMode::FullSpeed), options)
                 .map(|()| ExitCode::SUCCESS)
         }
-        Command::Tidy(options) => command::tidy::tidy(&workspace, &options),
+        Command::Tidy => Ok(command::tidy::tidy(&workspace)),
         Command::WithServer(options) => {
             command::with_server::with_server(&workspace, &options).map(|()| ExitCode::SUCCESS)
         }
@@ -159,9 +159,7 @@ fn act(command: Command) -> Result<ExitCode> {
                     .map(|()| ExitCode::SUCCESS),
                 Command::Images => command::images::images(&workspace.in_mode(BuildMode::Release))
                     .map(|()| ExitCode::SUCCESS),
-                Command::Dev(_) | Command::Tidy(_) | Command::WithServer(_) => {
-                    Ok(ExitCode::SUCCESS)
-                }
+                Command::Dev(_) | Command::Tidy | Command::WithServer(_) => Ok(ExitCode::SUCCESS),
             }
         }
     }

@@ -15,7 +15,7 @@ mod forks;
 #[path = "it/store.rs"]
 pub mod store;
 
-use flin_mutant::{Bug, activate};
+use flin_storage::mutant::{Bug, activate};
 
 #[test]
 fn position_that_does_not_prove_its_history_is_detected() {

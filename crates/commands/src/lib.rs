@@ -19,10 +19,13 @@
 //! Some commands cannot finish in one transaction, because they block or loop over shards or
 //! partitions. For these commands, a [dry run](Call::procedure) of the same handler tells the
 //! client's node what to do.
+//!
+//! [`acl`] uses the same table to decide whether a user may run a request.
 
 // Tests may unwrap, because the panic reports the failing line and a test needs nothing more.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+pub mod acl;
 mod call;
 mod command;
 pub mod errors;

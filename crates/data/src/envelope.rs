@@ -14,9 +14,9 @@
 
 use bytes::Bytes;
 
-use crate::apply::Digest;
 use crate::codec::{Decoder, Encoder, Malformed, Wire, decode_to_end, put_bytes, wire};
 use crate::command::VERSION;
+use crate::digest::Digest;
 use crate::handover::HandoverStep;
 use crate::operation::Write;
 use flin_storage::ids::{FeatureLevel, LogIndex, PARTITIONS_MAX, PartitionId, Timestamp};

@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use flin_mutant::{Bug, is_active};
 use flin_storage::ids::{GroupId, HandoverId, PARTITIONS_MAX, PartitionId, ReplicaId};
 use flin_storage::membership::Configuration;
+use flin_storage::mutant::{Bug, is_active};
 
 use crate::codec::{Decoder, Encoder, Malformed, Wire, wire};
 

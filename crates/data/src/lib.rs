@@ -16,6 +16,7 @@ mod codec;
 mod collection;
 pub mod command;
 pub mod database;
+pub mod digest;
 pub mod envelope;
 pub mod event;
 mod glob;

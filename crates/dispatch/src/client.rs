@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_acl::User;
 use flin_commands::Command;
+use flin_commands::acl::User;
 use flin_resp::Value;
 use futures::future::BoxFuture;
 

@@ -18,9 +18,9 @@ use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 
 use flin_data::keys::{GroupState, PartitionState, group_key, group_range, partition_range};
-use flin_mutant::{Bug, is_active};
 use flin_storage::engine::{Engine, KeyRange, WriteBatch};
 use flin_storage::ids::{GroupId, LogIndex, PartitionId, Term};
+use flin_storage::mutant::{Bug, is_active};
 use flin_storage::mutex::lock;
 
 use crate::error::{Fatal, Result};

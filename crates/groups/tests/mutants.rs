@@ -12,7 +12,7 @@ mod rare_faults;
 #[path = "it/test_cluster/mod.rs"]
 pub mod test_cluster;
 
-use flin_mutant::{Bug, activate};
+use flin_storage::mutant::{Bug, activate};
 
 #[test]
 #[should_panic(expected = "was read")]

@@ -11,10 +11,10 @@ use flin_groups::routing::cluster_view::{ClusterView, LIVENESS_TIMEOUT_MS};
 use flin_groups::routing::requests::RequestError;
 use flin_groups::routing::router::Router;
 use flin_meta::{Change, ClusterState, MemberState};
-use flin_mutant::{Bug, is_active};
 use flin_proto::peer::{JoinRequest, JoinResponse, QuorumProof};
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{GroupId, NodeId};
+use flin_storage::mutant::{Bug, is_active};
 use futures::future::join_all;
 use tracing::{info, warn};
 

@@ -20,9 +20,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use flin_meta::{ClusterState, Genesis};
-use flin_mutant::{Bug, is_active};
 use flin_proto::peer::JoinRequest;
 use flin_storage::ids::NodeId;
+use flin_storage::mutant::{Bug, is_active};
 use futures::future::join_all;
 
 use crate::network::{Network, state_in};

@@ -5,10 +5,10 @@ use std::io::{self, ErrorKind};
 use std::iter::successors;
 
 use flin_groups::{Fatal, HostError};
-use flin_mutant::{Bug, is_active};
 use flin_replica::Error as ReplicaError;
 use flin_storage::engine::EngineError;
 use flin_storage::log::LogError;
+use flin_storage::mutant::{Bug, is_active};
 
 // RocksDB only reports the cause of an error in the message text.
 const CORRUPTION: &str = "Corruption: ";

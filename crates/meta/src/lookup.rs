@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
 
-use flin_mutant::{Bug, is_active};
+use flin_storage::mutant::{Bug, is_active};
 
 use crate::groups::{DataGroup, FIRST_LATER_GROUP, NO_GROUP, Origin};
 use crate::workload::Peak;

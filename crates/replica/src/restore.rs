@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use flin_mutant::{Bug, is_active};
 use flin_storage::ids::{GroupId, LogIndex, ReplicaId, Term};
 use flin_storage::log::{EntryKind, GroupRecord, HardState, Log, LogEdit, LogError};
 use flin_storage::membership::Configuration;
+use flin_storage::mutant::{Bug, is_active};
 
 use crate::conf_change_tracker::ConfChangeTracker;
 use crate::convert;

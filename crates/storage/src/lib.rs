@@ -5,6 +5,8 @@
 //! that results from applying them. `flin-engine` implements both. [`membership`] defines a group's
 //! configuration, which is kept in both stores, and [`feature_level`] determines which formats a
 //! node may write. A [`disk::Disk`] stores the log's files.
+//!
+//! [`mutant`] lists the deliberate bugs that mutation tests can activate in the layers above.
 
 pub mod blocking;
 pub mod disk;
@@ -15,5 +17,6 @@ pub mod ids;
 pub mod log;
 pub mod membership;
 pub mod merge;
+pub mod mutant;
 pub mod mutex;
 pub mod overlay;

@@ -11,8 +11,8 @@ use tonic::{Code, Status};
 
 use super::DevError;
 use super::plan::{NodePlan, Plan};
+use crate::api::listener::PortKind;
 use crate::bootstrap::Phase;
-use crate::listener::PortKind;
 
 /// How often the nodes are polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -16,8 +16,8 @@ use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 
 use super::{DevError, DevOptions, PORTS_PER_NODE};
+use crate::api::listener::PortKind;
 use crate::bootstrap::{self, Phase};
-use crate::listener::PortKind;
 use crate::procfs::machine_bytes;
 
 /// The name of the bootstrap file, which is stored next to the nodes' directories.

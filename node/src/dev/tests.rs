@@ -19,8 +19,8 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
+use crate::api::grpc::admin::{AdminError, AdminService, Administration};
 use crate::bootstrap::{Phase, read_genesis};
-use crate::grpc::admin::{AdminError, AdminService, Administration};
 use crate::procfs::bytes_in;
 
 fn options(dir: &TempDir, nodes: u16, base_port: u16) -> DevOptions {

@@ -12,7 +12,7 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
 
 use super::Metrics;
-use crate::resp::{LATENCY_BOUNDS_US, Stats, percentile_us};
+use crate::api::resp::{LATENCY_BOUNDS_US, Stats, percentile_us};
 
 type Buckets = [u64; LATENCY_BOUNDS_US.len() + 1];
 

@@ -21,9 +21,9 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
 
-use crate::auth::AuthMetrics;
-use crate::listener::TlsMetrics;
-use crate::resp::Stats;
+use crate::api::auth::AuthMetrics;
+use crate::api::listener::TlsMetrics;
+use crate::api::resp::Stats;
 
 /// All of a node's metrics, and the registry that encodes them.
 pub struct Metrics {
@@ -37,7 +37,7 @@ pub struct Metrics {
     pub resp: Arc<Stats>,
     /// The memory that clients use.
     pub client_memory: Arc<ClientMemory>,
-    /// The registry that [`crate::http::routes`] serves.
+    /// The registry that [`crate::api::http::routes`] serves.
     pub registry: Arc<Registry>,
     pub(crate) tls: TlsMetrics,
     pub(crate) running: running::RunningCollector,

@@ -10,7 +10,7 @@ use prometheus_client::metrics::MetricType::{Counter, Gauge, Histogram};
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 
-use crate::resp::{LATENCY_BOUNDS_US, LatencyCounts, Stats};
+use crate::api::resp::{LATENCY_BOUNDS_US, LatencyCounts, Stats};
 
 /// A collector for the RESP ports' counters and for client memory usage.
 #[derive(Debug)]
@@ -66,7 +66,7 @@ impl Collector for RespCollector {
 
 impl RespCollector {
     fn encode_commands(&self, encoder: &mut DescriptorEncoder) -> fmt::Result {
-        type Count = fn(&crate::resp::CommandCounts) -> u64;
+        type Count = fn(&crate::api::resp::CommandCounts) -> u64;
         let families: [(&str, &str, Count); 2] = [
             ("front_command_calls", "Calls by command", |counts| counts.calls),
             ("front_command_errors", "Calls that returned an error", |counts| counts.errors),

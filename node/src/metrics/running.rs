@@ -10,7 +10,7 @@ use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
 
-use crate::pubsub::Broker;
+use crate::api::pubsub::Broker;
 
 /// A collector whose metrics have no values until [`RunningCollector::attach`] is called, because a
 /// value of zero would look like a full disk.

@@ -11,7 +11,7 @@ use flin_storage::ids::NodeId;
 use tokio::task::spawn_blocking;
 use tracing::{info, warn};
 
-use crate::cluster::load_cached;
+use crate::peer::cluster::load_cached;
 
 /// The interval between checks of the cluster state and free space. It grows slowly because each
 /// check walks the old data, which may be kept indefinitely.

@@ -15,8 +15,8 @@ use tracing::{error, warn};
 use super::blocking::run_blocking;
 use super::readiness::{Readiness, Stage};
 use super::{NodeContext, ServerError};
-use crate::cluster::{PeerNetwork, applicant, load_cached, random_nonce};
 use crate::error_chain::error_chain;
+use crate::peer::cluster::{PeerNetwork, applicant, load_cached, random_nonce};
 use crate::self_repair::{BadBlockWatch, Scrubber, Verdict, save_mark};
 
 /// The delay before retrying a failed start or read.

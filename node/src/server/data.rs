@@ -31,8 +31,8 @@ use tracing::info;
 
 use super::{disk_space, open_files};
 use crate::bootstrap::Bootstrap;
-use crate::cluster::{load_cached, store_cached, try_load_cached};
-use crate::recovery::{ForceRecoverError, force_recover};
+use crate::peer::cluster::{load_cached, store_cached, try_load_cached};
+use crate::peer::recovery::{ForceRecoverError, force_recover};
 use crate::settings::Settings;
 
 /// The rate limit for the data that the engine's flushes and compactions write and delete. A higher

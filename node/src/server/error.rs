@@ -8,7 +8,7 @@ use flin_storage::engine::EngineError;
 
 use super::data::DataError;
 use crate::bootstrap::BootstrapError;
-use crate::cluster::JoinError;
+use crate::peer::cluster::JoinError;
 
 /// The reason why a node stopped without being asked to.
 #[derive(Debug, thiserror::Error)]

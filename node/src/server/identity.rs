@@ -10,7 +10,7 @@ use super::data::LockedDataDir;
 use super::readiness::Stage;
 use super::{NodeContext, ServerError, copy};
 use crate::bootstrap::Phase;
-use crate::cluster::{PeerNetwork, applicant, random_nonce};
+use crate::peer::cluster::{PeerNetwork, applicant, random_nonce};
 
 /// How a node starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -12,8 +12,8 @@ use prometheus_client::metrics::gauge::Gauge;
 use tracing::{info, warn};
 
 use super::readiness::Readiness;
-use crate::cluster::has_leader;
-use crate::transport::peers::Peers;
+use crate::peer::cluster::has_leader;
+use crate::peer::transport::peers::Peers;
 
 /// How often the partitions are checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -22,20 +22,20 @@ use tonic::{Request, Status};
 use tracing::error;
 
 use super::{Node, NodeContext, ServerError};
-use crate::administration::AdminHandler;
-use crate::auth::{self, UserStore};
-use crate::backup::{BackupService, LocalReplicas};
-use crate::console::{self, Console, ConsoleSlot};
-use crate::grpc::{self, GrpcOptions};
-use crate::http;
-use crate::listener::{CONNECTIONS_MAX, Listener, Origin, PortKind};
+use crate::api::auth::{self, UserStore};
+use crate::api::console::{self, Console, ConsoleSlot};
+use crate::api::grpc::{self, GrpcOptions};
+use crate::api::http;
+use crate::api::listener::{CONNECTIONS_MAX, Listener, Origin, PortKind};
+use crate::api::resp::{self, RespOptions};
 use crate::metrics;
-use crate::resp::{self, RespOptions};
-use crate::transport::inbox::Inbox;
-use crate::transport::link::LINK_BYTE;
-use crate::transport::server::PeerService;
-use crate::transport::snapshot::{self, SnapshotReceiver};
-use crate::transport::{
+use crate::peer::administration::AdminHandler;
+use crate::peer::backup::{BackupService, LocalReplicas};
+use crate::peer::transport::inbox::Inbox;
+use crate::peer::transport::link::LINK_BYTE;
+use crate::peer::transport::server::PeerService;
+use crate::peer::transport::snapshot::{self, SnapshotReceiver};
+use crate::peer::transport::{
     CONNECTION_WINDOW_BYTES, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MESSAGE_BYTES_MAX,
     STREAM_WINDOW_BYTES,
 };

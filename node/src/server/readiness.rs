@@ -6,8 +6,8 @@ use std::time::Instant;
 
 use flin_groups::routing::cluster_view::ClusterView;
 
-use crate::auth::Auth;
-use crate::http::Health;
+use crate::api::auth::Auth;
+use crate::api::http::Health;
 
 /// The node's startup progress and health. The HTTP port responds from the very start, because a
 /// node that is slow to join the cluster or read its log is still alive.

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::NodeContext;
-use crate::listener::TlsMetrics;
+use crate::api::listener::TlsMetrics;
 use crate::settings::{Rotation, Settings};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -15,8 +15,8 @@ use super::data::{LockedDataDir, check_identity};
 use super::identity::determine_identity;
 use super::{NodeContext, ServerError, copy};
 use crate::bootstrap::Bootstrap;
-use crate::cluster::{PeerNetwork, load_cached};
 use crate::error_chain::error_chain;
+use crate::peer::cluster::{PeerNetwork, load_cached};
 use crate::settings::Settings;
 
 /// A node that is ready to open its data.

@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 
 use super::log_budget::mark_log_end;
 use super::{Node, disk_space, leaders};
-use crate::cluster::{self, AdvertisedMember};
+use crate::peer::cluster::{self, AdvertisedMember};
 use crate::self_repair::{BadBlockWatch, Scrubber, delete_set_aside, save_marks};
 
 impl Node {

@@ -21,8 +21,8 @@ use tokio::task::{JoinSet, spawn_blocking, yield_now};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::error;
 
-use crate::resp::bursts;
-use crate::transport::peers::Peers;
+use crate::api::resp::bursts;
+use crate::peer::transport::peers::Peers;
 
 /// The number of CPUs per executor. Each executor needs about three additional CPUs for Raft,
 /// sockets and the engine.

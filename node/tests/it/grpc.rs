@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use flin_dispatch::client_memory::ClientMemory;
-use flin_node::auth::Auth;
-use flin_node::grpc::{GrpcOptions, serve};
+use flin_node::api::auth::Auth;
+use flin_node::api::grpc::{GrpcOptions, serve};
 use flin_node::settings::Secret;
 use flin_proto::admin::admin_client::AdminClient;
 use flin_proto::admin::{

@@ -3,7 +3,6 @@
 
 mod advertise;
 mod bootstrap;
-mod capacity;
 mod changes;
 mod copy;
 mod disruptions;
@@ -13,22 +12,20 @@ mod maintenance;
 mod mode;
 mod ownership;
 mod raft_groups;
-mod rejection;
 pub mod rollout;
 pub mod scale;
 pub mod upgrade;
+mod versions;
 mod volumes;
 mod zones;
 
 pub use advertise::Advertisements;
 pub use bootstrap::Abandoned;
-pub use capacity::DiskShortage;
 pub use disruptions::Disruptions;
 pub use leader_service::LeaderSelection;
 pub use maintenance::Maintenance;
 pub use mode::Mode;
 pub use raft_groups::RaftGroupsPlan;
-pub use rejection::{Rejection, SkippedUpgrade};
 pub use rollout::{PodAction, PodRef, Rollout};
 pub use scale::Scale;
 pub use upgrade::Upgrade;
@@ -42,10 +39,12 @@ use flin_crds::{
 use flin_proto::admin::member::State;
 use k8s_openapi::jiff::Timestamp;
 
+use crate::capacity;
 use crate::nodes::{AdminCommand, Report};
 use crate::not_ready::NotReady;
 use crate::observe::{Observed, ObservedPasswords, SecretProblem};
 use crate::pod_config::{self, HTTP_AUTH_SETTING, Origin, PodConfig, VolumeTemplate};
+use crate::rejection::Rejection;
 use crate::validate::{PasswordSource, ValidatedCluster};
 use crate::version::Version;
 use input::PlanInput;
@@ -338,7 +337,8 @@ fn plan_pod_config(input: PlanInput<'_>, default_image: &str) -> (PodConfig, Opt
     // No node would start with a rejected image, so all nodes keep their current image.
     let current_image = set.and_then(pod_config::image);
     let oldest_version = oldest_version(input);
-    let mut image_rejection = rejection::of_image(&pod_config.image, current_image, oldest_version);
+    let mut image_rejection =
+        versions::check_image(&pod_config.image, current_image, oldest_version);
     if image_rejection.is_some() {
         current_image.unwrap_or(&cluster.defaults.node_image).clone_into(&mut pod_config.image);
     }
@@ -347,7 +347,7 @@ fn plan_pod_config(input: PlanInput<'_>, default_image: &str) -> (PodConfig, Opt
     // running. If it has not, starting all nodes with a newer version could finalize the upgrade
     // immediately, with no way back.
     let recorded_version = cluster.recorded.version.as_deref().and_then(Version::parse);
-    let versions = rejection::ClusterVersions {
+    let versions = versions::ClusterVersions {
         current: current_image.map_or(recorded_version, Version::of_image),
         oldest_running: report.and_then(oldest_running_version).or(recorded_version),
         feature_level: feature_level(cluster, report),

@@ -4,10 +4,10 @@
 use flin_proto::admin::member::State;
 use flin_proto::raft_groups::FEATURE_LEVEL;
 
-use super::capacity::{self, Distribution};
 use super::input::PlanInput;
-use super::rejection::Rejection;
+use crate::capacity::{self, Distribution};
 use crate::nodes::{AdminCommand, Report};
+use crate::rejection::Rejection;
 
 /// The plan for `spec.raftGroups` in this pass. It is empty if the nodes already have that setting.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -24,10 +24,10 @@ use flin_crds::{ScalePhase, ScaleStatus, names};
 use flin_proto::admin::Member;
 use flin_proto::admin::member::State;
 
-use super::rejection::Rejection;
 use super::zones::{self, SharedZones};
 use crate::nodes::{AdminCommand, Report, UPDATES_FEATURE_LEVEL};
 use crate::observe::Pod;
+use crate::rejection::Rejection;
 use crate::units::{self, as_i32, as_i64, join_names};
 use joining_nodes::JoiningNodes;
 use preconditions::UnmetPrecondition;

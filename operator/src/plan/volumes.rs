@@ -9,9 +9,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::core::ObjectMeta;
 
 use super::input::PlanInput;
-use super::rejection::Rejection;
 use crate::observe::{Observed, VolumeClaim};
 use crate::pod_config::VolumeTemplate;
+use crate::rejection::Rejection;
 use crate::units::{join_names, quantity};
 use crate::validate::ValidatedCluster;
 

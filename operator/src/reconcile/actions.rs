@@ -19,8 +19,9 @@ use crate::error_chain::error_chain;
 use crate::failpoint::Failpoint;
 use crate::nodes::{self, AdminCommand, ClusterEndpoint, Report};
 use crate::observe::{Observed, address};
-use crate::plan::{DesiredState, PodAction, PodRef, Rejection};
+use crate::plan::{DesiredState, PodAction, PodRef};
 use crate::pod_config::revision;
+use crate::rejection::Rejection;
 use crate::validate::{RecordedProgress, ValidatedCluster};
 
 /// How long a node may take to transfer its leaderships. After that, its pod is deleted anyway, and

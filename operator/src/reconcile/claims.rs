@@ -7,7 +7,8 @@ use serde_json::json;
 use super::Pass;
 use crate::apply::{Applier, Result};
 use crate::desired::volume_claim;
-use crate::plan::{Abandoned, DesiredState, Rejection};
+use crate::plan::{Abandoned, DesiredState};
+use crate::rejection::Rejection;
 
 impl Pass<'_> {
     /// Sets the owners and labels of the claims. Neither a pause nor a rejected object delays this,

@@ -7,7 +7,8 @@ use super::Pass;
 use super::actions::execute;
 use crate::backup::standby::FEATURE_LEVEL_MIN;
 use crate::nodes::AdminCommand;
-use crate::plan::{DesiredState, Mode, Rejection};
+use crate::plan::{DesiredState, Mode};
+use crate::rejection::Rejection;
 
 impl Pass<'_> {
     /// Demotes the cluster or reverts its demotion, and returns how far the demotion has

@@ -9,7 +9,8 @@ use super::defects;
 use super::rebalancing::{self, with_transfer_problem};
 use crate::nodes::Report;
 use crate::observe::{Observed, Pod};
-use crate::plan::{DesiredState, Mode, Rejection};
+use crate::plan::{DesiredState, Mode};
+use crate::rejection::Rejection;
 use crate::units::join_names;
 
 /// The health of a cluster.

@@ -24,7 +24,8 @@ use flin_crds::{
 use k8s_openapi::jiff::Timestamp;
 
 use crate::observe::Observed;
-use crate::plan::{Blocker, DesiredState, Rejection};
+use crate::plan::{Blocker, DesiredState};
+use crate::rejection::Rejection;
 use crate::units::as_i32;
 use crate::validate::ValidatedCluster;
 use health::Health;

@@ -9,8 +9,8 @@ use std::path::Path;
 
 use bytes::{Bytes, BytesMut};
 use flin_batch::{Batch, Entry, Field};
-use flin_data::apply::Digest;
 use flin_data::command::Command;
+use flin_data::digest::Digest;
 use flin_data::envelope::{Envelope, Section};
 use flin_data::keys::{EngineKey, Owner, PartitionState, Record};
 use flin_data::operation::{

@@ -7,7 +7,7 @@
 #![no_main]
 
 use bytes::Bytes;
-use flin_acl::User;
+use flin_commands::acl::User;
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|data: &[u8]| {

@@ -198,8 +198,8 @@ impl Partition {
     /// Executes a read and returns its reply. If the read requires it, expired keys are removed
     /// first.
     fn execute_read(&mut self, now: Timestamp, read: &Read) -> Reply {
-        let answer = |it: &Partition| {
-            let outcome = read_partition(&it.engine, PARTITION, &it.state, now, read);
+        let answer = |partition: &Partition| {
+            let outcome = read_partition(&partition.engine, PARTITION, &partition.state, now, read);
             outcome.expect("memory does not fail")
         };
         if let ReadOutcome::Reply(reply) = answer(self) {

@@ -5,10 +5,10 @@
 
 use std::panic;
 
-use flin_mutant::{Bug, activate};
 use flin_sim::fault::{Fault, Role};
 use flin_sim::plan::{Plan, PlanSize};
 use flin_sim::run::run;
+use flin_storage::mutant::{Bug, activate};
 
 /// The number of seeds that a normal test runs.
 const SEEDS: u64 = 150;

@@ -9,23 +9,21 @@ use super::source::{code, line_with};
 
 /// The parts (package directories) that each part may depend on.
 const LAYERS: &[(&str, &[&str])] = &[
-    ("mutant", &[]),
     ("powercut", &[]),
     ("kit", &[]),
     ("batch", &[]),
     ("storage", &[]),
     ("data-macros", &[]),
     ("families", &[]),
-    ("data", &["storage", "mutant", "batch", "data-macros", "families"]),
+    ("data", &["storage", "batch", "data-macros", "families"]),
     ("fakes", &["storage", "data"]),
     ("shares", &[]),
-    ("meta", &["storage", "data", "shares", "mutant"]),
+    ("meta", &["storage", "data", "shares"]),
     ("resp", &[]),
-    ("acl", &["commands", "data"]),
     ("script", &["resp"]),
     ("rdb", &["resp"]),
     ("resp-client", &["resp", "tls"]),
-    ("migrate", &["acl", "rdb", "resp", "resp-client", "tls"]),
+    ("migrate", &["commands", "rdb", "resp", "resp-client", "tls"]),
     ("check", &[]),
     ("proto", &[]),
     ("tls", &[]),
@@ -36,27 +34,18 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "fuzz",
         &[
-            "acl", "batch", "storage", "data", "meta", "replica", "engine", "resp", "check",
-            "crds", "settings", "tls", "fakes", "commands",
+            "batch", "storage", "data", "meta", "replica", "engine", "resp", "check", "crds",
+            "settings", "tls", "fakes", "commands",
         ],
     ),
-    ("replica", &["storage", "meta", "mutant"]),
-    ("engine", &["storage", "data", "mutant", "powercut", "fakes"]),
+    ("replica", &["storage", "meta"]),
+    ("engine", &["storage", "data", "powercut", "fakes"]),
     ("baseline", &[]),
-    (
-        "groups",
-        &["storage", "data", "meta", "replica", "proto", "engine", "mutant", "powercut", "fakes"],
-    ),
-    (
-        "membership",
-        &["storage", "data", "meta", "replica", "groups", "proto", "engine", "mutant", "fakes"],
-    ),
+    ("groups", &["storage", "data", "meta", "replica", "proto", "engine", "powercut", "fakes"]),
+    ("membership", &["storage", "data", "meta", "replica", "groups", "proto", "engine", "fakes"]),
     ("commands", &["storage", "data", "proto", "resp", "script", "rdb", "batch"]),
-    (
-        "dispatch",
-        &["storage", "data", "groups", "proto", "resp", "acl", "commands", "batch", "mutant"],
-    ),
-    ("backup", &["storage", "data", "engine", "proto", "tls", "mutant", "fakes", "kit"]),
+    ("dispatch", &["storage", "data", "groups", "proto", "resp", "commands", "batch"]),
+    ("backup", &["storage", "data", "engine", "proto", "tls", "fakes", "kit"]),
     ("flin", &["storage", "data", "engine", "backup", "fakes", "baseline", "powercut"]),
     (
         "node",
@@ -78,7 +67,6 @@ const LAYERS: &[(&str, &[&str])] = &[
             "migrate",
             "script",
             "backup",
-            "acl",
             "tls",
             "commands",
             "dispatch",
@@ -98,12 +86,10 @@ const LAYERS: &[(&str, &[&str])] = &[
             "engine",
             "proto",
             "check",
-            "mutant",
             "batch",
             "commands",
             "dispatch",
             "resp",
-            "acl",
             "script",
             "fakes",
             "membership",
@@ -215,7 +201,7 @@ mod tests {
     #[test]
     fn data_imports_none_of_ours_that_knows_more_than_bytes() {
         assert_eq!(check_manifest("data", &manifest("bytes")).unwrap(), [""; 0]);
-        assert_eq!(check_manifest("data", &manifest("flin-mutant")).unwrap(), [""; 0]);
+        assert_eq!(check_manifest("data", &manifest("flin-storage")).unwrap(), [""; 0]);
         let problems = check_manifest("data", &manifest("flin-engine")).unwrap();
         assert_eq!(problems, ["data/Cargo.toml: data must not depend on engine"]);
     }

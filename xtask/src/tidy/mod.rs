@@ -1,23 +1,20 @@
-//! Checks the rules that the compiler cannot check: which packages may import which, what pure code
-//! must not use, how long files may be, and that there are no import cycles.
+//! Rules that no compiler checks: which packages and modules may import each other, what pure code
+//! may not use, how long files may be, and a few points of style.
 
-mod cycles;
 #[cfg(test)]
 mod docs;
 mod imports;
+mod module_order;
 mod purity;
 mod shape;
 mod source;
+mod style;
 
 use std::path::Path;
 
 use anyhow::{Result, bail};
 
 use crate::workspace::files_below;
-
-/// The crates that must not use clocks, randomness, I/O or unordered maps.
-const PURE: [&str; 10] =
-    ["rdb", "acl", "batch", "storage", "data", "meta", "replica", "resp", "check", "settings"];
 
 /// A Rust source file, and its location in the repository.
 pub(crate) struct SourceFile {
@@ -26,16 +23,6 @@ pub(crate) struct SourceFile {
     /// The part (package directory) that the file belongs to, such as `data`, `node` or `xtask`.
     part: String,
     text: String,
-}
-
-/// Prints the remaining import cycles of each crate.
-pub(crate) fn print_cycles(root: &Path) -> Result<()> {
-    for (name, cycles) in cycles::find(&source_files(root)?) {
-        if !cycles.is_empty() {
-            println!("{name}: {} import cycles\n{}\n", cycles.len(), cycles.join("\n"));
-        }
-    }
-    Ok(())
 }
 
 /// Checks the repository, and fails with one line for each rule violation.
@@ -49,13 +36,14 @@ pub(crate) fn check(root: &Path) -> Result<()> {
     let files = source_files(root)?;
     for file in &files {
         problems.extend(imports::check_source(file));
+        problems.extend(module_order::check(file));
         problems.extend(purity::check(file));
         problems.extend(shape::check(file));
+        problems.extend(style::check(file));
     }
     if files.is_empty() {
         bail!("{} holds no Rust to look at", root.display());
     }
-    problems.extend(cycles::check(&files));
     if problems.is_empty() {
         return Ok(());
     }

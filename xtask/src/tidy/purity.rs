@@ -5,8 +5,23 @@
 //! to reproduce a whole cluster's behavior from a single seed. Neither is possible if the code
 //! depends on the host.
 
+use super::SourceFile;
 use super::source::{code, line_with};
-use super::{PURE, SourceFile};
+
+/// The directories that contain pure code. Integration tests are not listed, because they may read
+/// their scripts from files.
+const PURE: [&str; 10] = [
+    "crates/batch/src/",
+    "crates/commands/src/acl/",
+    "crates/data/src/",
+    "crates/meta/src/",
+    "crates/rdb/src/",
+    "crates/replica/src/",
+    "crates/resp/src/",
+    "crates/settings/src/",
+    "crates/storage/src/",
+    "testing/check/src/",
+];
 
 /// The names that pure code must not use, each with a description of what it would introduce.
 const FORBIDDEN: &[(&str, &str)] = &[
@@ -30,8 +45,7 @@ const FORBIDDEN: &[(&str, &str)] = &[
 const ALLOWED: &[(&str, &str)] = &[("crates/data/src/key_map.rs", "RandomState")];
 
 pub(super) fn check(file: &SourceFile) -> Vec<String> {
-    // The tests of pure code may read their scripts from files.
-    if !PURE.contains(&file.part.as_str()) || !file.path.contains("/src/") {
+    if !PURE.iter().any(|directory| file.path.starts_with(directory)) {
         return Vec::new();
     }
 
@@ -91,15 +105,25 @@ mod tests {
 
     #[test]
     fn unordered_map_in_pure_code_is_found() {
-        let found = problems("check", "\nuse std::collections::{BTreeMap, HashMap};\n");
+        let found = problems("meta", "\nuse std::collections::{BTreeMap, HashMap};\n");
         assert_eq!(found.len(), 1);
-        assert!(found[0].starts_with("crates/check/src/a.rs:2:"), "{found:?}");
+        assert!(found[0].starts_with("crates/meta/src/a.rs:2:"), "{found:?}");
         assert_eq!(problems("data", "let a = std::collections::HashMap::new();\n").len(), 1);
     }
 
     #[test]
     fn shell_may_use_what_pure_code_may_not() {
         assert!(problems("node", "use std::time::Instant;\nuse std::fs;\n").is_empty());
+    }
+
+    #[test]
+    fn module_can_be_pure_in_a_crate_that_is_not() {
+        let problems = |path: &str| {
+            let text = "use rand::Rng;\n".into();
+            check(&SourceFile { path: path.into(), part: "commands".into(), text })
+        };
+        assert_eq!(problems("crates/commands/src/acl/user.rs").len(), 1);
+        assert!(problems("crates/commands/src/call.rs").is_empty());
     }
 
     #[test]

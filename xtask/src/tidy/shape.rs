@@ -1,9 +1,9 @@
 //! Checks the lengths and names of files.
 
 use super::SourceFile;
-use super::source::lines_without_tests;
+use super::source::lines_of_code;
 
-/// The maximum number of lines in a file, excluding tests. Longer files should be split.
+/// A longer file should be split. Tests, comments and blank lines do not count.
 const LINES_MAX: usize = 500;
 
 /// The files that may exceed the limit, each with the reason.
@@ -14,11 +14,11 @@ const VAGUE_NAMES: [&str; 5] = ["utils", "util", "common", "helpers", "misc"];
 
 pub(super) fn check(file: &SourceFile) -> Vec<String> {
     let mut problems = Vec::new();
-    let lines = lines_without_tests(&file.text);
+    let lines = lines_of_code(&file.text);
     if lines > LINES_MAX && !LONG_FILES.iter().any(|(path, _)| *path == file.path) {
         problems.push(format!(
-            "{}: {lines} lines without tests, more than {LINES_MAX}: split it, or say why not in \
-             LONG in xtask/src/tidy/shape.rs",
+            "{}: {lines} lines of code, more than {LINES_MAX}: split it, or say why not in \
+             LONG_FILES in xtask/src/tidy/shape.rs",
             file.path
         ));
     }
@@ -44,6 +44,11 @@ mod tests {
         let tested =
             "x\n".repeat(400) + "\n#[cfg(test)]\nmod tests {\n" + &"x\n".repeat(400) + "}\n";
         assert!(problems("node/src/a.rs", tested).is_empty());
+    }
+
+    #[test]
+    fn comments_and_blank_lines_do_not_count() {
+        assert!(problems("node/src/a.rs", "    /// x\n    x\n\n".repeat(500)).is_empty());
     }
 
     #[test]

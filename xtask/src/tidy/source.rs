@@ -4,9 +4,13 @@
 ///
 /// Line breaks are preserved, so that line numbers remain correct.
 pub(super) fn code(text: &str) -> String {
-    let body = &text[..tests_start(text).unwrap_or(text.len())];
-    let mut out = String::with_capacity(body.len());
-    let mut rest = body;
+    code_with_tests(without_tests(text))
+}
+
+/// Like [`code`], but includes the module of tests.
+pub(super) fn code_with_tests(text: &str) -> String {
+    let mut out = String::with_capacity(text.len());
+    let mut rest = text;
     while let Some(c) = rest.chars().next() {
         let skipped = skip(rest, out.chars().next_back());
         if skipped == 0 {
@@ -21,9 +25,14 @@ pub(super) fn code(text: &str) -> String {
     out
 }
 
-/// Returns the number of lines before a file's test module.
-pub(super) fn lines_without_tests(text: &str) -> usize {
-    text[..tests_start(text).unwrap_or(text.len())].lines().count()
+/// Counts the lines before a file's module of tests, except for blank lines and comments.
+pub(super) fn lines_of_code(text: &str) -> usize {
+    let lines = without_tests(text).lines().map(str::trim_start);
+    lines.filter(|line| !line.is_empty() && !line.starts_with("//")).count()
+}
+
+fn without_tests(text: &str) -> &str {
+    &text[..tests_start(text).unwrap_or(text.len())]
 }
 
 /// Returns the offset of the first inline module that is marked with `#[cfg(test)]` at the start of
@@ -56,7 +65,7 @@ fn skip(rest: &str, before: Option<char>) -> usize {
     }
 
     // A raw string, such as `r#"..."#`.
-    let in_word = before.is_some_and(|c| c.is_alphanumeric() || c == '_');
+    let in_word = before.is_some_and(is_name_char);
     if rest.starts_with('r') && !in_word {
         let hashes = rest[1..].chars().take_while(|&c| c == '#').count();
         if rest[1 + hashes..].starts_with('"') {
@@ -98,14 +107,18 @@ pub(super) fn line_with(code: &str, word: &str) -> Option<usize> {
 }
 
 fn has_word(line: &str, word: &str) -> bool {
-    let part_of_name = |c: char| c.is_alphanumeric() || c == '_';
     line.match_indices(word).any(|(at, _)| {
         let before = &line[..at];
         let after = &line[at + word.len()..];
-        let alone = !before.ends_with(part_of_name) && !before.ends_with("::");
-        let complete = word.ends_with("::") || !after.starts_with(part_of_name);
+        let alone = !before.ends_with(is_name_char) && !before.ends_with("::");
+        let complete = word.ends_with("::") || !after.starts_with(is_name_char);
         alone && complete
     })
+}
+
+/// Returns whether `character` can be part of an identifier.
+pub(super) fn is_name_char(character: char) -> bool {
+    character.is_alphanumeric() || character == '_'
 }
 
 #[cfg(test)]
@@ -127,7 +140,7 @@ mod tests {
     fn module_of_tests_is_left_out() {
         let text = "fn a() {}\n\n#[cfg(test)]\nmod tests {\n    use std::fs;\n}\n";
         assert_eq!(line_with(&code(text), "std::fs"), None);
-        assert_eq!(lines_without_tests(text), 2);
+        assert_eq!(lines_of_code(text), 1);
     }
 
     #[test]

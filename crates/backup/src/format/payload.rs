@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use bytes::Bytes;
-use flin_mutant::{Bug, is_active};
+use flin_storage::mutant::{Bug, is_active};
 use prost::Message;
 
 /// The size at which a part or chunk is considered full.

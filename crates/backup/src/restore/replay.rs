@@ -14,12 +14,13 @@ use std::collections::BTreeSet;
 use std::mem;
 
 use bytes::Bytes;
+use flin_data::apply::finishing_writes;
 use flin_data::command::Command;
 use flin_data::database::Database;
 use flin_data::keys::{EngineKey, PartitionState, partition_range};
 use flin_data::operation::{DatabaseWrite, Write};
 use flin_data::restore::{RestoreState, RestoreWrite, Row, read_pages};
-use flin_data::standby::{ArchivedEntry, finishing_writes};
+use flin_data::standby::ArchivedEntry;
 use flin_data::transaction::{Phase, TransactionId, TransactionWrite};
 use flin_storage::engine::{Edit, Engine, WriteBatch};
 use flin_storage::ids::{FeatureLevel, PartitionId, Timestamp};

@@ -4,7 +4,8 @@
 use std::mem;
 
 use bytes::Bytes;
-use flin_data::standby::{StandbyWrite, append_staged_entry};
+use flin_data::apply::append_staged_entry;
+use flin_data::standby::StandbyWrite;
 use flin_storage::ids::PartitionId;
 use prost::Message;
 

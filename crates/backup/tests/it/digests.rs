@@ -1,7 +1,7 @@
 //! Tests that a restore checks the digest of every section that contains a `Prepare`.
 
 use flin_backup::{Archiver, DirectoryStore, Error, Repository, Until};
-use flin_data::apply::Digest;
+use flin_data::digest::Digest;
 use flin_data::envelope::{Envelope, Section};
 use flin_data::operation::{Read, Reply, Write};
 use flin_data::transaction::TransactionId;

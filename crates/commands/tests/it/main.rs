@@ -1,5 +1,6 @@
 //! Tests that run commands without a server.
 
+mod acl;
 mod golden;
 #[path = "../../examples/commands/page.rs"]
 mod page;

@@ -6,10 +6,10 @@ use bytes::Bytes;
 
 use crate::apply::buffered_key::{KeyEntry, KeyEntryWithoutValue};
 use crate::apply::collection::Collection;
-use crate::apply::digest::Digest;
 use crate::apply::ledger::Ledger;
 use crate::apply::unique_ids::UniqueIds;
 use crate::apply::write_buffer::{PartitionBuffer, PartitionKeys, WriteBuffer};
+use crate::digest::Digest;
 use crate::event::{EventLog, KeyEvent};
 use crate::keys::removals::absent_mark;
 use crate::keys::{Kind, PartitionState, Record};

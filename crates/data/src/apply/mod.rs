@@ -19,7 +19,6 @@
 pub(crate) mod buffered_key;
 pub(crate) mod collection;
 pub(crate) mod context;
-mod digest;
 pub(crate) mod element_changes;
 pub(crate) mod expiry;
 mod install;
@@ -30,18 +29,20 @@ mod open_entry;
 mod record_edits;
 mod removal_size;
 mod replace;
+mod standby;
 mod unchanged;
 pub(crate) mod unique_ids;
 pub(crate) mod write_buffer;
 
 use std::mem;
 
-use flin_mutant::{Bug, is_active};
+use flin_storage::mutant::{Bug, is_active};
 
 use crate::apply::context::{ApplyContext, PartitionRun, WriteResult, reply_of};
 use crate::apply::write_buffer::WriteBuffer;
 use crate::command::{Command, Committed, Content};
 use crate::database::operation::DatabaseWrite;
+use crate::digest::Digest;
 use crate::envelope::Section;
 use crate::event::{EventLog, of_write};
 use crate::keys::{Owner, PartitionState};
@@ -51,17 +52,18 @@ use crate::read::read_buffered;
 use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::restore::{self, RestoreWrite};
-use crate::standby::{self, StandbyWrite};
+use crate::standby::StandbyWrite;
 use crate::{list, members, queue, sorted_set, stream, string, timers, topic, transaction};
 use flin_storage::engine::{Reader, Result, WriteBatch};
 use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Term, Timestamp};
 
 pub use context::CommandEffects;
-pub use digest::Digest;
 pub use expiry::resolve_expiry;
 pub use meter::MeteredReader;
 pub use open_entry::{ExecutedEntry, ExecutedSection, OpenEntry, PartitionStates};
 pub use replace::replace_record;
+pub use standby::replay::finishing_writes;
+pub use standby::staged::append_staged_entry;
 
 /// The memory usage above which a run is full. The caller must then finish it and begin a new run.
 pub const RUN_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -225,7 +227,7 @@ impl ApplyContext<'_> {
         self.end_entry(self.state.applied.next(), self.state.applied_term);
     }
 
-    pub(crate) fn end_entry(&mut self, index: LogIndex, term: Term) {
+    fn end_entry(&mut self, index: LogIndex, term: Term) {
         (self.state.applied, self.state.applied_term) = (index, term);
         self.buffer.save_key_counts(self.state);
     }
@@ -233,7 +235,7 @@ impl ApplyContext<'_> {
     /// Applies the next write of a command. Once a write hits a lock, the later writes are rejected
     /// too, because they may come from the same client and must not overtake it. Only leaders
     /// running 0.2.0 log such writes.
-    pub(crate) fn next_write(&mut self, write: Write) -> Result<Reply> {
+    fn next_write(&mut self, write: Write) -> Result<Reply> {
         if obeys_locks(&write) {
             self.command.has_hit_lock = self.command.has_hit_lock || is_locked(self.state, &write);
             if self.command.has_hit_lock {
@@ -363,7 +365,7 @@ impl ApplyContext<'_> {
             }
             // A standby's status reply does not count towards the command's size limit.
             Write::Restore { id, write: RestoreWrite::Standby(write) } => {
-                return Ok(standby::apply::apply(self, id, write)?);
+                return Ok(standby::apply(self, id, write)?);
             }
             Write::Restore { id, write } => restore::apply::apply(self, id, write)?,
             Write::IndexTimers => timers::apply::index_older(self).map(|()| Reply::Ok)?,

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use bytes::Bytes;
-use flin_mutant::{Bug, is_active};
+use flin_storage::mutant::{Bug, is_active};
 
 use crate::apply::context::{ApplyContext, CommandEffects};
 use crate::apply::meter::{MeteredReader, STEP_BYTES};

@@ -4,9 +4,9 @@ use bytes::Bytes;
 use flin_storage::ids::{FeatureLevel, PartitionId};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::apply::Digest;
 use crate::codec::Malformed;
 use crate::command::Command;
+use crate::digest::Digest;
 use crate::envelope::Envelope;
 use crate::operation::Write;
 use crate::transaction::TransactionWrite;

@@ -1,5 +1,6 @@
-//! Implements a standby's partition, which applies the archived log of the corresponding partition
-//! in another cluster, the source (docs/internals/backup-design.md).
+//! The state and the steps of a standby's partition, which applies the archived log of the
+//! corresponding partition in another cluster, the source (docs/internals/backup-design.md).
+//! [`apply`](crate::apply) executes the steps.
 //!
 //! The source's log entries are nested inside the partition's own entries. While a nested entry is
 //! applied, the source's partition record temporarily replaces the standby's own record, so the
@@ -18,15 +19,10 @@
 //! run.** As a result, nested entries see the same state on every replica that they saw in the
 //! source.
 
-pub(crate) mod apply;
 mod entry;
 mod operation;
-mod replay;
 mod role;
-mod staged;
 
 pub use entry::{ArchivedEntry, UnreadableEntry};
 pub use operation::{StandbyStatus, StandbyWrite};
-pub use replay::finishing_writes;
 pub use role::{Role, StagedLog, Standby, StandbyPhase};
-pub use staged::append_staged_entry;

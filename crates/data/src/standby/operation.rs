@@ -66,7 +66,7 @@ impl StandbyStatus {
         codec::decode(bytes).ok()
     }
 
-    pub(super) fn into_reply(self) -> Reply {
+    pub(crate) fn into_reply(self) -> Reply {
         Reply::Bytes(codec::encode(&self))
     }
 }

@@ -60,9 +60,9 @@ pub enum StandbyPhase {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StagedLog {
     /// The offset of the first row.
-    pub(super) first_row: u64,
+    pub(crate) first_row: u64,
     /// The offset of the next entry to apply.
-    pub(super) applied: u64,
+    pub(crate) applied: u64,
     /// The offset of the next byte to store.
     pub end: u64,
 }

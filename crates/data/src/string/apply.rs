@@ -1,7 +1,7 @@
 //! Applies the writes that set, remove, increment and patch strings.
 
 use bytes::{Bytes, BytesMut};
-use flin_mutant::{Bug, is_active};
+use flin_storage::mutant::{Bug, is_active};
 
 use crate::apply::context::{ApplyContext, WriteResult};
 use crate::apply::expiry::resolve_expiry;

@@ -1,7 +1,7 @@
 //! A partition's side of the commit protocol.
 
 use bytes::Bytes;
-use flin_mutant::{Bug, is_active};
+use flin_storage::mutant::{Bug, is_active};
 
 use crate::apply::context::ApplyContext;
 use crate::reply::Reply;

@@ -14,7 +14,7 @@
 
 use std::cmp::Ordering;
 
-use flin_mutant::{Bug, is_active};
+use flin_storage::mutant::{Bug, is_active};
 
 use crate::apply::context::ApplyContext;
 use crate::database::Database;

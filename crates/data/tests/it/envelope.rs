@@ -2,8 +2,9 @@
 //! followers compute.
 
 use bytes::Bytes;
-use flin_data::apply::{Apply, Digest, MeteredReader, OpenEntry};
+use flin_data::apply::{Apply, MeteredReader, OpenEntry};
 use flin_data::command::Command;
+use flin_data::digest::Digest;
 use flin_data::envelope::{Envelope, Section};
 use flin_data::handover::{HandoverStep, Outcome};
 use flin_data::operation::{Condition, Expiry, Read, Reply, Write};

@@ -1,7 +1,7 @@
 //! Provides operations on whole partitions, restricted to the keys that a user may see.
 
 use bytes::Bytes;
-use flin_acl::User;
+use flin_commands::acl::User;
 use flin_commands::procedure::Filter;
 use flin_commands::redis::databases::{Partitions, names};
 use flin_data::database::Database;

@@ -10,7 +10,7 @@ use flin_commands::Mode;
 use flin_groups::clock::yield_now;
 use flin_groups::routing::requests::{RequestError, Requests, Route};
 use flin_groups::routing::router::LeaderSearch;
-use flin_mutant::{Bug, is_active};
+use flin_storage::mutant::{Bug, is_active};
 use futures::future::join_all;
 
 use super::request::Content;

@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use flin_acl::User;
+use flin_commands::acl::User;
 use flin_commands::{Call, Command, Exec, Group, Mode, Step};
 use flin_data::database::Database;
 use flin_data::operation::{PREPARE_BYTES_MAX, Reply};

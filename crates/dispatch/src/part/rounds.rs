@@ -22,8 +22,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use flin_commands::Group;
 use flin_data::partitioner::Partitioner;
-use flin_mutant::{Bug, is_active};
 use flin_storage::ids::GroupId;
+use flin_storage::mutant::{Bug, is_active};
 
 use super::request::{Content, PartRequest};
 

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use flin_acl::User;
+use flin_commands::acl::User;
 use flin_commands::{Interrupt, Mode};
 use flin_data::transaction::Abort;
 

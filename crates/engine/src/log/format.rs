@@ -13,7 +13,7 @@
 //! Every future format must keep the header's length, its first 16 bytes and its checksum, because
 //! that checksum is the only way to distinguish a newer format from a corrupted format field.
 
-use flin_mutant::{Bug, is_active};
+use flin_storage::mutant::{Bug, is_active};
 
 /// The format that this version writes, which is also the newest format that it can read.
 pub(super) const FORMAT: u32 = 1;

@@ -46,10 +46,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use flin_mutant::{Bug, is_active};
 use flin_storage::disk::{Disk, DiskFile};
 use flin_storage::ids::{GroupId, LogIndex, Term};
 use flin_storage::log::{Entry, GroupRecord, HardState, Log, LogEdit, LogError, Result};
+use flin_storage::mutant::{Bug, is_active};
 
 use self::end_marker::{EndMarker, Position};
 use self::index::Index;

@@ -25,9 +25,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, RwLock};
 
-use flin_mutant::{Bug, is_active};
 use flin_storage::disk::{Disk, DiskFile};
 use flin_storage::log::{LogError, Result};
+use flin_storage::mutant::{Bug, is_active};
 
 use super::end_marker::{EndMarker, Position};
 use super::format::{

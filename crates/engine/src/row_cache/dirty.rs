@@ -12,9 +12,9 @@ use std::{iter, mem};
 
 use bytes::Bytes;
 use flin_data::keys::{indexes, is_user_record, may_hold_user_records};
-use flin_mutant::{Bug, is_active};
 use flin_storage::engine::IndexEntry;
 use flin_storage::merge::Direction;
+use flin_storage::mutant::{Bug, is_active};
 
 use super::index::{Index, KeyHash};
 use super::order::Order;

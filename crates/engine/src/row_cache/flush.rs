@@ -1,9 +1,9 @@
 //! Converts sealed rows into a single batch for the engine.
 
 use flin_data::keys::{EngineKey, Space, indexes};
-use flin_mutant::{Bug, is_active};
 use flin_storage::engine::{Engine, IndexEntry, Result, RowEdit, Rows};
 use flin_storage::ids::PartitionId;
+use flin_storage::mutant::{Bug, is_active};
 
 use super::dirty::Content;
 use super::order::{head_of, sort_by_heads};

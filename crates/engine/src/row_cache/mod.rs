@@ -67,12 +67,12 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use flin_data::keys::{PartitionState, is_user_record};
-use flin_mutant::{Bug, is_active};
 use flin_storage::blocking::Blocking;
 use flin_storage::engine::{
     DiskBytes, Edit, Engine, KeyRange, ReadView, Reader, Result, Stage, Visit, WriteBatch, contains,
 };
 use flin_storage::ids::PartitionId;
+use flin_storage::mutant::{Bug, is_active};
 
 use self::index::PREFETCHED_KEYS;
 use self::key_filter::KeyFilter;

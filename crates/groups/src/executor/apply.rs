@@ -10,11 +10,11 @@ use flin_data::envelope::Envelope;
 use flin_data::keys::GroupState;
 use flin_data::operation::Write;
 use flin_meta::{Change, ClusterState, apply_cluster};
-use flin_mutant::{Bug, is_active};
 use flin_storage::engine::WriteBatch;
 use flin_storage::ids::{GroupId, LogIndex, PartitionId};
 use flin_storage::log::{Entry, EntryKind};
 use flin_storage::membership::Configuration;
+use flin_storage::mutant::{Bug, is_active};
 use tracing::error;
 
 use super::change_feed::ChangeFeeds;

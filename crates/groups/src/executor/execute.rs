@@ -11,8 +11,8 @@ use flin_data::apply::{ExecutedEntry, MeteredReader, OpenEntry};
 use flin_data::event::KeyEvent;
 use flin_data::operation::{PREPARE_BYTES_MAX, Write};
 use flin_data::transaction::{Abort, Transaction};
-use flin_mutant::{Bug, is_active};
 use flin_storage::ids::{FeatureLevel, GroupId, PartitionId};
+use flin_storage::mutant::{Bug, is_active};
 use flin_storage::mutex::lock;
 use tokio::sync::oneshot;
 

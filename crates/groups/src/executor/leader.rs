@@ -6,8 +6,8 @@ use std::mem;
 
 use flin_data::event::KeyEvent;
 use flin_data::operation::{Refusal, Reply};
-use flin_mutant::{Bug, is_active};
 use flin_storage::ids::{LogIndex, PartitionId};
+use flin_storage::mutant::{Bug, is_active};
 use flin_storage::mutex::lock;
 
 use crate::executor::event_sink::EventSink;

@@ -9,10 +9,10 @@ use std::sync::Arc;
 use flin_data::envelope::Envelope;
 use flin_data::handover::{HandoverStep, Ownership};
 use flin_data::keys::{GroupState, Owner, PartitionState, group_range};
-use flin_mutant::{Bug, is_active};
 use flin_storage::engine::{Edit, WriteBatch};
 use flin_storage::ids::{GroupId, PartitionId};
 use flin_storage::log::Entry;
+use flin_storage::mutant::{Bug, is_active};
 
 use super::effects::Effects;
 use super::progress::GroupProgress;

@@ -11,10 +11,10 @@ use std::ops::{Bound, Range};
 use bytes::Bytes;
 use flin_data::apply::ExecutedSection;
 use flin_data::keys::{PartitionState, holds_only_elements, indexes, is_user_record};
-use flin_mutant::{Bug, is_active};
 use flin_storage::engine::{Edit, Reader, RowEdit, WriteBatch};
 use flin_storage::ids::{LogIndex, PartitionId, Term};
 use flin_storage::merge::Direction;
+use flin_storage::mutant::{Bug, is_active};
 use flin_storage::overlay::{Changes, Overlay};
 
 /// A group stops executing when its uncommitted writes, rows and replies reach this size.

@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use flin_data::envelope::Envelope;
 use flin_data::handover::{Frozen, HandoverStep};
 use flin_meta::ClusterState;
-use flin_mutant::{Bug, is_active};
 use flin_proto::peer::FreezeConfirmation;
 use flin_storage::ids::{GroupId, HandoverId};
+use flin_storage::mutant::{Bug, is_active};
 use tracing::debug;
 
 use super::steps::{Observation, next_step};

@@ -9,9 +9,9 @@ use std::sync::{Mutex, MutexGuard};
 
 use flin_data::handover::Ownership;
 use flin_data::keys::{GroupState, Owner, PartitionState, PartitionVersion, partition_range};
-use flin_mutant::{Bug, is_active};
 use flin_storage::engine::{Edit, Engine, Reader, Result, WriteBatch};
 use flin_storage::ids::{GroupId, PARTITIONS_MAX, PartitionId};
+use flin_storage::mutant::{Bug, is_active};
 use flin_storage::mutex::lock;
 
 /// The lock that protects a node's [`OwnershipTable`].

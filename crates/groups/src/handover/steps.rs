@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use flin_data::handover::{HandoverStep, Outcome, Ownership};
 use flin_meta::{ClusterState, Handover};
-use flin_mutant::{Bug, is_active};
 use flin_storage::ids::{GroupId, HandoverId, ReplicaId};
+use flin_storage::mutant::{Bug, is_active};
 
 use crate::routing::cluster_view::Leadership;
 

@@ -20,9 +20,9 @@
 //! tombstone and deletes the remaining state.
 
 use flin_data::keys::GroupState;
-use flin_mutant::{Bug, is_active};
 use flin_storage::ids::{GroupId, ReplicaId};
 use flin_storage::log::LogEdit;
+use flin_storage::mutant::{Bug, is_active};
 use tracing::info;
 
 use crate::error::Result;

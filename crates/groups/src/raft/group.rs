@@ -8,12 +8,12 @@ use std::sync::mpsc::Receiver;
 use flin_data::handover::Ownership;
 use flin_data::keys::GroupState;
 use flin_meta::Change;
-use flin_mutant::{Bug, is_active};
 use flin_proto::peer::{GroupMember, JobReport};
 use flin_replica::{Message, Ready, Replica, Status};
 use flin_storage::ids::{GroupId, LogIndex, NodeId, ReplicaId, Timestamp};
 use flin_storage::log::INITIAL_TERM;
 use flin_storage::membership::Configuration;
+use flin_storage::mutant::{Bug, is_active};
 use tokio::sync::oneshot;
 
 use crate::executor::progress::Proposal;

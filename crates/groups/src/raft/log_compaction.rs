@@ -14,11 +14,11 @@ use std::collections::BTreeMap;
 
 use flin_data::handover::Ownership;
 use flin_data::keys::GroupState;
-use flin_mutant::{Bug, is_active};
 use flin_replica::PeerProgress;
 use flin_storage::engine::{Engine, EngineError};
 use flin_storage::ids::{GroupId, LogIndex};
 use flin_storage::log::{GroupRecord, Log, LogEdit, compacted_bytes};
+use flin_storage::mutant::{Bug, is_active};
 use tracing::info;
 
 use crate::error::Result;

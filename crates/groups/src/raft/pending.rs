@@ -8,8 +8,8 @@
 
 use std::collections::BTreeMap;
 
-use flin_mutant::{Bug, is_active};
 use flin_storage::ids::{LogIndex, Term};
+use flin_storage::mutant::{Bug, is_active};
 
 /// The reasons why a proposal's outcome can remain unknown.
 pub(crate) const UNKNOWN_AFTER_REMOVAL: &str =

@@ -48,10 +48,10 @@
 //! A round neither runs commands nor installs snapshots. Those are the jobs of the
 //! [executor](crate::executor) and the [installer](crate::installer).
 
-use flin_mutant::{Bug, is_active};
 use flin_replica::{Message, Ready, RoleChange};
 use flin_storage::ids::{GroupId, LogIndex};
 use flin_storage::log::{Entry, EntryKind, LogEdit};
+use flin_storage::mutant::{Bug, is_active};
 use tracing::debug;
 
 use crate::error::{Fatal, Result};

@@ -14,10 +14,10 @@
 //!   but was ignored also counts as an attempt.
 
 use flin_meta::Placement;
-use flin_mutant::{Bug, is_active};
 use flin_proto::peer::TransferReport;
 use flin_replica::{Message, PeerProgress, Status};
 use flin_storage::ids::{GroupId, LogIndex, NodeId, ReplicaId};
+use flin_storage::mutant::{Bug, is_active};
 use tokio_util::sync::CancellationToken;
 
 use crate::raft::group::RaftGroup;

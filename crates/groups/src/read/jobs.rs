@@ -17,9 +17,9 @@ use flin_data::keys::PartitionState;
 use flin_data::operation::{Read, Reply};
 use flin_data::read::{ReadOutcome, read_partition};
 use flin_data::transaction::{Abort, is_locked, run_on_snapshot};
-use flin_mutant::{Bug, is_active};
 use flin_storage::engine::{Reader, Result as EngineResult};
 use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
+use flin_storage::mutant::{Bug, is_active};
 
 use crate::job::{Job, JobProgress, STEP_BYTES_MAX};
 use crate::prefetch::Prefetch;

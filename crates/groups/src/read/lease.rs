@@ -32,7 +32,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use flin_mutant::{Bug, is_active};
+use flin_storage::mutant::{Bug, is_active};
 
 use crate::dependencies::Timing;
 use crate::read::freshness::Freshness;

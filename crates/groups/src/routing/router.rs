@@ -16,8 +16,8 @@ use std::time::Duration;
 use flin_data::operation::{Read, Reply, Write};
 use flin_data::transaction::TransactionTable;
 use flin_meta::Change;
-use flin_mutant::{Bug, is_active};
 use flin_storage::ids::{GroupId, NodeId, PartitionId};
+use flin_storage::mutant::{Bug, is_active};
 use tokio::sync::oneshot;
 
 use self::follower_reads::FollowerReads;

@@ -1,12 +1,12 @@
 //! The receiving side of a transfer, which writes the snapshot to a staging area in the engine. The
 //! snapshot can be installed only once it is complete, verified and durable.
 
-use flin_mutant::{Bug, is_active};
 use flin_proto::peer::snapshot_frame::Frame;
 use flin_proto::peer::{SnapshotFrame, SnapshotPairs};
 use flin_replica::Message;
 use flin_storage::engine::{Engine, EngineError, Stage};
 use flin_storage::ids::{GroupId, NodeId};
+use flin_storage::mutant::{Bug, is_active};
 
 use super::FORMAT;
 use super::content::{ContentReader, SnapshotContent};

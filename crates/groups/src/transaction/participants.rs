@@ -8,8 +8,8 @@ use std::time::Duration;
 use flin_data::operation::Write;
 use flin_data::partitioner::Partitioner;
 use flin_data::transaction::{Status, TransactionId, TransactionWrite, Vote};
-use flin_mutant::{Bug, is_active};
 use flin_storage::ids::{LogIndex, PartitionId};
+use flin_storage::mutant::{Bug, is_active};
 use flin_storage::mutex::lock;
 
 use crate::clock::Clock;

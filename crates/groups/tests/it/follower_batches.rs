@@ -4,7 +4,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_data::apply::{Digest, RUN_BYTES_MAX};
+use flin_data::apply::RUN_BYTES_MAX;
+use flin_data::digest::Digest;
 use flin_data::envelope::{Envelope, Section};
 use flin_data::keys::{EngineKey, GroupState, PartitionState, Record};
 use flin_data::operation::{ExpireCondition, ExpireTime, Write};

@@ -1,7 +1,7 @@
 //! Tests of what a leader logs at each feature level, and how followers apply it.
 
-use flin_data::apply::Digest;
 use flin_data::command::Command;
+use flin_data::digest::Digest;
 use flin_data::envelope::{Envelope, Section};
 use flin_data::keys::{EngineKey, GroupState, Record};
 use flin_data::operation::{Condition, Expiry, Reply, Write};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use flin_mutant::{Bug, is_active};
+use flin_storage::mutant::{Bug, is_active};
 
 use crate::apply::{Effect, Result, set};
 use crate::genesis::is_address;

@@ -9,7 +9,7 @@ mod settings;
 mod users;
 mod workload;
 
-use flin_mutant::{Bug, is_active};
+use flin_storage::mutant::{Bug, is_active};
 
 use crate::apply::members::Description;
 use crate::{Change, ClusterState, Genesis, Rejected};

@@ -1,9 +1,9 @@
 //! The ready loop, in which the replica hands its caller work to persist, send and apply, and the
 //! caller reports back.
 
-use flin_mutant::{Bug, is_active};
 use flin_storage::ids::{LogIndex, Term};
 use flin_storage::log::{Entry, EntryKind, LogEdit};
+use flin_storage::mutant::{Bug, is_active};
 use raft::eraftpb;
 
 use super::queries::replica_id;

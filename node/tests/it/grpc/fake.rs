@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Mutex;
 
 use flin_meta::Change;
-use flin_node::grpc::admin::{AdminError, Administration};
-use flin_node::http::Health;
+use flin_node::api::grpc::admin::{AdminError, Administration};
+use flin_node::api::http::Health;
 use flin_proto::admin::{
     Cluster, ListPartitionsResponse, Node, RecoverResponse, ResetTimeResponse,
 };

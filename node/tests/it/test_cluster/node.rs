@@ -20,7 +20,7 @@ use flin_groups::{
     Build, CatchUpWindow, Dependencies, ExecutorLoop, Fatal, Groups, Input, Mailbox, RaftLoop,
     RaftStore, Timing, Workers,
 };
-use flin_node::pubsub::Broker;
+use flin_node::api::pubsub::Broker;
 use flin_storage::blocking::Blocking;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::registry::Registry;

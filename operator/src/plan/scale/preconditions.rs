@@ -3,9 +3,9 @@
 use flin_proto::admin::member::State;
 
 use super::{Planner, is_under_way};
+use crate::capacity::{self, Distribution};
 use crate::nodes::Report;
-use crate::plan::capacity::{self, Distribution};
-use crate::plan::rejection::Rejection;
+use crate::rejection::Rejection;
 use crate::units::join_names;
 
 /// The reason why a change cannot start.

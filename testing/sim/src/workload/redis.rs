@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use flin_acl::User;
 use flin_commands::Command;
 use flin_commands::Mode;
+use flin_commands::acl::User;
 use flin_commands::{Call, Exec, Step};
 use flin_data::database::Database;
 use flin_dispatch::client_memory::ClientMemory;

@@ -63,7 +63,9 @@ fn splits_merges_and_moves_pause_no_request_for_50_ms() {
         let outcome = run(&plan, false);
         assert_eq!(outcome.violations, [""; 0], "seed {seed}");
         assert!(outcome.counts.handovers >= 5, "seed {seed}: {:?}", outcome.counts);
-        let is_slow = |it: &&Operation| it.to_us.is_none_or(|to_us| to_us - it.from_us >= 50_000);
+        let is_slow = |operation: &&Operation| {
+            operation.to_us.is_none_or(|to_us| to_us - operation.from_us >= 50_000)
+        };
         let slow: Vec<_> = outcome.history.iter().filter(is_slow).collect();
         assert!(slow.is_empty(), "seed {seed}: {slow:?}");
     }

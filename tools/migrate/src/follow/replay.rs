@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::{mem, thread};
 
 use bytes::Bytes;
-use flin_acl::{CommandInfo, keys_of};
+use flin_commands::acl::{CommandInfo, keys_of};
 use flin_rdb::commands::{Request, reply};
 use flin_rdb::{parse_number, request};
 use flin_resp::Value;

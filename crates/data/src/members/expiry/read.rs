@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use flin_mutant::{Bug, is_active};
+use flin_storage::mutant::{Bug, is_active};
 
 use super::layout::{RESERVED, expiry_of, expiry_time_key, split_by_time};
 use crate::collection::{Elements, continue_if};

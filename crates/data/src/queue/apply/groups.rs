@@ -7,7 +7,7 @@
 use std::mem;
 
 use bytes::Bytes;
-use flin_mutant::{Bug, is_active};
+use flin_storage::mutant::{Bug, is_active};
 
 use super::Queue;
 use crate::collection::{Elements, Stored, continue_if, load};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use flin_data::apply::Digest;
+use flin_data::digest::Digest;
 use flin_data::envelope::{Envelope, Section};
 use flin_data::handover::{Frozen, HandoverStep, Outcome, Ownership};
 use flin_data::keys::{GroupState, PartitionState};

@@ -13,9 +13,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::sync::Arc;
 
-use flin_mutant::{Bug, is_active};
 use flin_proto::peer::PositionsQuestion;
 use flin_storage::ids::{NodeId, PartitionId};
+use flin_storage::mutant::{Bug, is_active};
 use flin_storage::mutex::lock;
 
 use super::{Attempt, Destination, Encoded, REPLICA_TIME, Router};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use flin_acl::CommandInfo;
 use flin_commands::Keys;
+use flin_commands::acl::CommandInfo;
 use flin_resp::Value;
 use rand::prelude::*;
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use flin_acl::CommandInfo;
+use flin_commands::acl::CommandInfo;
 
 use super::{PASSWORD, connect, expect, log_in, set_user, wait_for_reply};
 use crate::processes::cluster::Cluster;

@@ -1,6 +1,6 @@
 //! Tests the permissions of Redis clients.
 
-use flin_acl::PasswordHash;
+use flin_commands::acl::PasswordHash;
 
 use super::{PASSWORD, expect, log_in, set_user, wait_for_reply, with_user};
 use crate::resp::wire::shown;

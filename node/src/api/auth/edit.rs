@@ -1,0 +1,177 @@
+//! Edits users. The node applies the rules, and the meta group stores the result unless the user
+//! has changed in the meantime.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use flin_commands::acl::{RuleError, User};
+use flin_data::operation::Refusal;
+use flin_groups::routing::cluster_view::UPGRADING;
+use flin_groups::routing::requests::RequestError;
+use flin_meta::{Change, ClusterState, Rejected, StoredUser};
+use flin_storage::ids::FeatureLevel;
+
+use super::accounts::{Account, RESERVED_USERS};
+use super::audit::Kind;
+use super::login::Login;
+use super::store::UserStore;
+
+/// The rules that require feature level 4. An older node would drop a user that has any of them.
+const COMMANDS_OF_LEVEL_4: [&str; 6] =
+    ["+q.list", "-q.list", "+q.remove", "-q.remove", "+t.list", "-t.list"];
+
+const NAME_BYTES_MAX: usize = 256;
+/// The maximum number of attempts at an edit that keeps conflicting with concurrent edits.
+const ATTEMPTS_MAX: usize = 32;
+
+/// A change to a user.
+pub(crate) enum Edit {
+    /// Applies rules to a user, creating the user if it does not exist.
+    Set(Vec<Bytes>),
+    /// Applies rules to an existing user.
+    Update(Vec<Bytes>),
+    Delete,
+}
+
+/// The reason that a user was not changed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum EditError {
+    #[error(
+        "Usernames can't contain spaces or control characters, and are 1 to {NAME_BYTES_MAX} bytes \
+         of UTF-8"
+    )]
+    BadName,
+    #[error("The user '{0}' is built in and cannot be changed; choose another name")]
+    Reserved(String),
+    #[error(transparent)]
+    Rule(#[from] RuleError),
+    #[error("User '{0}' not found")]
+    NotFound(String),
+    #[error("The user '{name}' is managed by {manager}; change it there")]
+    Managed { name: String, manager: String },
+    #[error(transparent)]
+    Request(#[from] RequestError),
+}
+
+/// The result of an [`Edit`].
+pub(crate) struct Edited {
+    pub(crate) has_changed: bool,
+    pub(crate) account: Option<Account>,
+}
+
+impl Login {
+    /// Changes a user cluster-wide on behalf of `manager`, which may be empty. The caller must
+    /// already have checked the client's permission to do so.
+    pub(crate) async fn edit_user(
+        &self,
+        name: &[u8],
+        manager: &str,
+        edit: &Edit,
+    ) -> Result<Edited, EditError> {
+        let name = parse_name(name)?;
+        for _ in 0..ATTEMPTS_MAX {
+            if let Some(edited) = self.try_edit(name, manager, edit).await? {
+                // Wait until the users are current, because a newly started node would otherwise
+                // reject the client's next login.
+                self.auth.caught_up().await;
+                return Ok(edited);
+            }
+        }
+        Err(RequestError::TryLater(Rejected::UserChanged.to_string()).into())
+    }
+
+    /// Makes one attempt at the edit. Returns `None` if a concurrent change won the race.
+    async fn try_edit(
+        &self,
+        name: &str,
+        manager: &str,
+        edit: &Edit,
+    ) -> Result<Option<Edited>, EditError> {
+        let (store, state) = self.writable_store()?;
+        let account = |stored| Account::new(name, stored, &self.auth.secrets);
+        let expected = state.users.get(name);
+        let user = edit.apply(name, manager, account(expected))?;
+
+        let mut rules = user.iter().flat_map(|user| &user.rules);
+        if !state.allows(FeatureLevel::FOURTH)
+            && rules.any(|rule| COMMANDS_OF_LEVEL_4.iter().any(|name| rule.contains(name)))
+        {
+            return Err(RequestError::Refused(Refusal::NeedsUpgrade.to_string()).into());
+        }
+
+        let edited =
+            Edited { has_changed: user.as_ref() != expected, account: account(user.as_ref()) };
+        // Commit the change even if it appears to have no effect, because this node's state may be
+        // stale.
+        let change = Change::SetUser { name: name.to_owned(), expected: expected.cloned(), user };
+        let committed = store.commit(change, edited.has_changed).await;
+        if committed == Err(RequestError::Refused(Rejected::UserChanged.to_string())) {
+            store.fetch().await;
+            return Ok(None);
+        }
+
+        match &committed {
+            Ok(()) if edited.has_changed => self.record_change(name, &edited, ""),
+            Err(RequestError::Unknown(_)) => {
+                self.record_change(name, &edited, " (outcome unknown)")
+            }
+            _ => {}
+        }
+        committed?;
+        Ok(Some(edited))
+    }
+
+    fn writable_store(&self) -> Result<(&UserStore, Arc<ClusterState>), RequestError> {
+        let known = self.auth.store.get().and_then(|store| Some((&**store, store.state()?)));
+        match known.filter(|(_, state)| state.formed) {
+            None => Err(RequestError::TryLater(Rejected::NotFormed.to_string())),
+            Some((_, state)) if !state.allows(FeatureLevel::OLDEST_SERVED) => {
+                Err(RequestError::TryLater(UPGRADING.into()))
+            }
+            Some(known) => Ok(known),
+        }
+    }
+
+    fn record_change(&self, name: &str, edited: &Edited, remark: &str) {
+        let Some(Account { user, .. }) = &edited.account else {
+            return self.record(Kind::UserChanged, &format!("delete {name}{remark}"), "");
+        };
+        let flags = user.flags().join(" ");
+        let permissions = user.permissions().join(" ");
+        let detail = format!("{flags} passwords={} {permissions}", user.passwords().len());
+        self.record(Kind::UserChanged, &format!("set {name}{remark}"), &detail);
+    }
+}
+
+impl Edit {
+    /// Returns the user to store after this edit, or `None` if the user is deleted.
+    fn apply(
+        &self,
+        name: &str,
+        manager: &str,
+        current: Option<Account>,
+    ) -> Result<Option<StoredUser>, EditError> {
+        let owner = current.as_ref().map_or("", Account::managed_by);
+        let takes_over = !manager.is_empty() && !matches!(self, Edit::Delete);
+        if !owner.is_empty() && owner != manager && !takes_over {
+            return Err(EditError::Managed { name: name.to_owned(), manager: owner.to_owned() });
+        }
+
+        let user = match (self, current) {
+            (Edit::Delete, _) => return Ok(None),
+            (Edit::Update(_), None) => return Err(EditError::NotFound(name.to_owned())),
+            (Edit::Set(rules), None) => User::default().with(rules)?,
+            (Edit::Set(rules) | Edit::Update(rules), Some(current)) => current.user.with(rules)?,
+        };
+        Ok(Some(StoredUser { rules: user.rules(), managed_by: manager.to_owned() }))
+    }
+}
+
+fn parse_name(name: &[u8]) -> Result<&str, EditError> {
+    let is_visible = |name: &str| !name.contains(|c: char| c.is_whitespace() || c.is_control());
+    match str::from_utf8(name) {
+        Ok(name) if RESERVED_USERS.contains(&name) => Err(EditError::Reserved(name.to_owned())),
+        Ok(name) if (1..=NAME_BYTES_MAX).contains(&name.len()) && is_visible(name) => Ok(name),
+        _ => Err(EditError::BadName),
+    }
+}

@@ -1,0 +1,172 @@
+//! API calls about slow requests, clients and users. Each node knows only its own clients, so the
+//! console queries all nodes.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use flin_meta::MemberState;
+use flin_proto::peer::{DiagnoseRequest, Diagnostics};
+use flin_storage::ids::NodeId;
+use serde::Deserialize;
+use serde_json::json;
+use tokio::time::timeout;
+use tonic::Status;
+
+use super::Dependencies;
+use super::call::Call;
+use super::error::ApiResult;
+use super::reader::run_buffered;
+use super::text::text;
+use crate::api::resp;
+
+/// How long another node may take to respond.
+const PEER_TIME: Duration = Duration::from_secs(2);
+/// The maximum number of rows in each list.
+const SLOW_REQUESTS_MAX: usize = 200;
+const HOT_KEYS_MAX: usize = 20;
+const CLIENTS_MAX: usize = 600;
+const REFUSALS_MAX: usize = 50;
+
+#[derive(Deserialize)]
+pub(super) struct ClientsRequest {
+    /// A substring that a client's `CLIENT LIST` line must contain.
+    #[serde(default)]
+    filter: String,
+}
+
+pub(super) async fn slow_log(call: &Call) -> ApiResult {
+    call.check(&[b"slowlog", b"get"])?;
+    let (nodes, gaps) = ask_all(call, |_| DiagnoseRequest::default()).await;
+
+    let user = call.login.user();
+    let mut slow = Vec::new();
+    let mut hot = BTreeMap::<_, u64>::new();
+    for (node, diagnostics) in &nodes {
+        slow.extend(diagnostics.slow_log.iter().map(|request| (node, request)));
+        for key in diagnostics
+            .hot_keys
+            .iter()
+            .filter(|hot_key| resp::sees_recorded_key(user, &hot_key.key))
+        {
+            *hot.entry((key.database, &key.key)).or_default() += key.requests;
+        }
+    }
+
+    slow.sort_by_key(|(_, request)| Reverse(request.unix_seconds));
+    let slow = slow.into_iter().take(SLOW_REQUESTS_MAX).map(|(node, request)| {
+        json!({
+            "node": node,
+            "timeMs": request.unix_seconds * 1_000,
+            "durationUs": request.duration_us,
+            "words": resp::redacted_words(user, &request.words).iter().map(|word| text(word)).collect::<Vec<_>>(),
+            "address": request.address,
+            "clientName": request.client_name,
+        })
+    });
+
+    let mut hot = if call.allows(&[b"flin.hotkeys"]) {
+        hot.into_iter().collect::<Vec<_>>()
+    } else {
+        Vec::new()
+    };
+    hot.sort_by_key(|(_, requests)| Reverse(*requests));
+    let hot = hot.into_iter().take(HOT_KEYS_MAX).map(|((database, key), requests)| {
+        json!({ "database": database, "name": text(key), "requests": requests })
+    });
+
+    Ok(
+        json!({ "slow": slow.into_iter().collect::<Vec<_>>(), "hotKeys": hot.into_iter().collect::<Vec<_>>(), "gaps": gaps }),
+    )
+}
+
+pub(super) async fn clients(call: &Call, request: ClientsRequest) -> ApiResult {
+    call.check(&[b"client", b"list"])?;
+    let share = |nodes: usize| DiagnoseRequest {
+        clients_max: CLIENTS_MAX.div_ceil(nodes) as u32,
+        client_filter: request.filter.clone(),
+    };
+    let (nodes, gaps) = ask_all(call, share).await;
+    let total: u64 = nodes.iter().map(|(_, diagnostics)| diagnostics.clients_matching).sum();
+    let rows = nodes.iter().flat_map(|(node, diagnostics)| {
+        diagnostics.clients.iter().map(move |line| json!({ "node": node, "line": line }))
+    });
+    Ok(json!({ "rows": rows.into_iter().collect::<Vec<_>>(), "total": total, "gaps": gaps }))
+}
+
+/// Returns the users, without their password hashes, and this node's recent denials.
+pub(super) fn users(call: &Call) -> ApiResult {
+    call.check(&[b"acl", b"list"])?;
+    let auth = &call.console.node.auth;
+    let users = auth.list().into_iter().map(|account| {
+        json!({
+            "name": account.name,
+            "isEnabled": account.user.is_enabled(),
+            "passwords": account.user.needs_password().then(|| account.user.passwords().len()),
+            "rights": account.user.permissions().join(" "),
+            "managedBy": account.managed_by(),
+        })
+    });
+
+    let count = if call.allows(&[b"acl", b"log"]) { REFUSALS_MAX } else { 0 };
+    let refusals = auth.refusals.latest(call.login.user(), count).into_iter().map(|logged| {
+        json!({
+            "timeMs": logged.last_ms,
+            "count": logged.count,
+            "user": logged.refusal.user,
+            "reason": logged.refusal.reason,
+            "object": logged.refusal.object,
+            "address": logged.client.address.to_string(),
+        })
+    });
+
+    Ok(
+        json!({ "users": users.into_iter().collect::<Vec<_>>(), "refusals": refusals.into_iter().collect::<Vec<_>>() }),
+    )
+}
+
+/// Queries all members. Returns their diagnostics by name, and a message that lists the members
+/// that did not respond. `request` is called with the number of members.
+async fn ask_all(
+    call: &Call,
+    request: impl FnOnce(usize) -> DiagnoseRequest,
+) -> (Vec<(String, Diagnostics)>, Vec<String>) {
+    let node = &call.console.node;
+    let topology = node.admin.cluster_view.topology();
+    let members = topology.cluster.iter().flat_map(|cluster| &cluster.members);
+    let members: Vec<_> =
+        members.filter(|(_, member)| member.state != MemberState::Replaced).collect();
+    let request = request(members.len().max(1));
+
+    let _turn = call.console.scans.acquire().await;
+    let replies =
+        run_buffered(members.iter().map(|(id, _)| ask(node, **id, &request)).collect()).await;
+
+    let mut answered = Vec::new();
+    let mut silent = Vec::new();
+    for ((_, member), reply) in members.into_iter().zip(replies) {
+        match reply {
+            Some(diagnostics) => answered.push((member.name.clone(), diagnostics)),
+            None => silent.push(member.name.as_str()),
+        }
+    }
+    let gap = (!silent.is_empty()).then(|| format!("No response from {}.", silent.join(", ")));
+    (answered, gap.into_iter().collect::<Vec<_>>())
+}
+
+async fn ask(own: &Dependencies, node: NodeId, request: &DiagnoseRequest) -> Option<Diagnostics> {
+    let view = &own.admin.cluster_view;
+    let now_ms = own.admin.clock.monotonic_ms();
+    if node == view.node() {
+        return Some(resp::diagnose(&own.metrics.resp, request, now_ms));
+    }
+    if !view.is_alive(node, now_ms) {
+        return None;
+    }
+
+    let call = async {
+        let request = own.peers.credentials.request(node, request.clone());
+        Ok::<_, Status>(own.peers.client(node).await?.diagnose(request).await?.into_inner())
+    };
+    timeout(PEER_TIME, call).await.ok()?.ok()
+}

@@ -1,0 +1,232 @@
+//! The CLUSTER command, which describes the topology in Redis Cluster's terms.
+//!
+//! All reported addresses use port 6384, regardless of which port received the request. A partition
+//! without a known leader is reported with its preferred leader, because clients treat a missing
+//! slot as a broken cluster.
+//!
+//! On port 6380, SLOTS and SHARDS only include replicas after READONLY, because `flin-client`
+//! queries that port and expects only leaders. On port 6384 they always include replicas, because
+//! Redis Cluster clients query the topology before they send READONLY. NODES never lists replicas,
+//! because each line marks a node as either a master or a replica, and every Flin node is both.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use flin_commands::Mode;
+use flin_commands::errors::{self, SYNTAX};
+use flin_data::slot::{SLOTS, slot_of, slots_of};
+use flin_groups::routing::requests::Topology;
+use flin_meta::{ClusterState, Member};
+use flin_resp::Value;
+use flin_storage::ids::{NodeId, PartitionId};
+
+use super::server;
+use crate::api::resp::session::Session;
+
+/// Executes `CLUSTER name`. `arguments` starts with the subcommand name, and the argument count has
+/// already been checked.
+pub(super) fn answer(
+    topology: &Topology,
+    mode: Mode,
+    session: &Session,
+    name: &str,
+    arguments: &[Bytes],
+) -> Value {
+    match name {
+        "keyslot" => return Value::Integer(i64::from(slot_of(&arguments[1]))),
+        "myid" => return Value::bulk(id(topology.node)),
+        "countkeysinslot" => {
+            return errors::constant("ERR keys are not counted by slot; DBSIZE counts all of them");
+        }
+        "getkeysinslot" => return errors::constant("ERR keys are not listed by slot; use SCAN"),
+        _ => {}
+    }
+
+    let Some(cluster) = &topology.cluster else { return errors::LOADING };
+    let seats = || match mode == Mode::Redirect || session.stale_reads.is_allowed {
+        true => leaders_first(ranges(topology, cluster, true)),
+        false => ranges(topology, cluster, false),
+    };
+    match name {
+        "info" => info(topology, cluster),
+        "nodes" => nodes(topology, cluster),
+        "shards" => shards(cluster, seats()),
+        "slots" => slots(cluster, seats()),
+        _ => SYNTAX,
+    }
+}
+
+/// A range of consecutive slots and the node that leads them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Range {
+    first: u16,
+    last: u16,
+    node: NodeId,
+    /// The other nodes that hold these slots, in ascending order. Empty if replicas are not
+    /// reported.
+    replicas: Vec<NodeId>,
+}
+
+/// Returns all slots in ascending order, merged into as few ranges as possible.
+fn ranges(topology: &Topology, cluster: &ClusterState, with_replicas: bool) -> Vec<Range> {
+    let mut ranges: Vec<Range> = Vec::new();
+    for partition in (0..cluster.partitions).map(PartitionId) {
+        let known = topology.leader_of(partition);
+        let group = cluster.group_of(partition);
+        let Some(node) = known.or_else(|| cluster.preferred_leader(group)) else { continue };
+        let placed = if with_replicas { cluster.replicas_of(group) } else { &[] };
+        let others = placed.iter().map(|placed| placed.node).filter(|other| *other != node);
+        let replicas: Vec<NodeId> = others.collect::<BTreeSet<_>>().into_iter().collect();
+
+        let slots = slots_of(partition, cluster.partitions);
+        match ranges.last_mut() {
+            Some(range)
+                if (range.node, &range.replicas) == (node, &replicas)
+                    && range.last + 1 == slots.start =>
+            {
+                range.last = slots.end - 1;
+            }
+            _ => ranges.push(Range { first: slots.start, last: slots.end - 1, node, replicas }),
+        }
+    }
+    ranges
+}
+
+/// Rearranges the ranges so that every leader first appears alone, for a single slot, before any
+/// node appears as a replica. Some clients (redis-py) assign a node the role in which it first
+/// appears. A client that mistook a leader for a replica would skip it when counting or scanning
+/// all keys.
+fn leaders_first(ranges: Vec<Range>) -> Vec<Range> {
+    let mut alone = Vec::new();
+    let mut rest = Vec::new();
+    let mut named = BTreeSet::new();
+    for mut range in ranges {
+        if named.insert(range.node) {
+            let first = range.first;
+            alone.push(Range { first, last: first, node: range.node, replicas: Vec::new() });
+            range.first += 1;
+        }
+        if range.first <= range.last {
+            rest.push(range);
+        }
+    }
+
+    alone.extend(rest);
+    alone
+}
+
+fn ranges_by_node(topology: &Topology, cluster: &ClusterState) -> BTreeMap<NodeId, Vec<Range>> {
+    let mut by_node: BTreeMap<NodeId, Vec<Range>> = BTreeMap::new();
+    for range in ranges(topology, cluster, false) {
+        by_node.entry(range.node).or_default().push(range);
+    }
+    by_node
+}
+
+fn slots(cluster: &ClusterState, ranges: Vec<Range>) -> Value {
+    let node = |node: &NodeId| {
+        let (host, port) = split_address(&cluster.members.get(node)?.client_address);
+        Some(Value::Array(vec![
+            Value::bulk(host),
+            Value::Integer(port),
+            Value::bulk(id(*node)),
+            Value::Map(Vec::new()),
+        ]))
+    };
+
+    let entry = |range: Range| {
+        let mut entry = vec![Value::Integer(range.first.into()), Value::Integer(range.last.into())];
+        entry.push(node(&range.node)?);
+        entry.extend(range.replicas.iter().filter_map(node));
+        Some(Value::Array(entry))
+    };
+    Value::Array(ranges.into_iter().filter_map(entry).collect())
+}
+
+/// Builds the CLUSTER SHARDS reply. A shard consists of the slots that have the same leader and the
+/// same replicas.
+fn shards(cluster: &ClusterState, ranges: Vec<Range>) -> Value {
+    // The key sorts by replicas first, so leaders that appear alone come first here too.
+    let mut shards: BTreeMap<(Vec<NodeId>, NodeId), Vec<Value>> = BTreeMap::new();
+    for range in ranges {
+        let ends = [range.first, range.last].map(|slot| Value::Integer(slot.into()));
+        shards.entry((range.replicas, range.node)).or_default().extend(ends);
+    }
+
+    let shard = |((replicas, leader), slots): ((Vec<NodeId>, NodeId), Vec<Value>)| {
+        let mut nodes = vec![shard_node(leader, cluster.members.get(&leader)?, "master")];
+        let known = replicas.iter().filter_map(|node| Some((*node, cluster.members.get(node)?)));
+        nodes.extend(known.map(|(node, member)| shard_node(node, member, "replica")));
+        Some(Value::map([("slots", Value::Array(slots)), ("nodes", Value::Array(nodes))]))
+    };
+    Value::Array(shards.into_iter().filter_map(shard).collect())
+}
+
+fn shard_node(node: NodeId, member: &Member, role: &'static str) -> Value {
+    let (host, port) = split_address(&member.client_address);
+    let fields = [
+        ("id", Value::bulk(id(node))),
+        ("port", Value::Integer(port)),
+        ("ip", Value::bulk(host.clone())),
+        ("endpoint", Value::bulk(host)),
+        ("role", Value::text(role)),
+        ("replication-offset", Value::Integer(0)),
+        ("health", Value::text("online")),
+    ];
+    Value::map(fields)
+}
+
+/// Builds the CLUSTER NODES reply, with one line per node: `id host:port@peer-port flags master
+/// ping pong epoch link slots...`
+fn nodes(topology: &Topology, cluster: &ClusterState) -> Value {
+    let by_node = ranges_by_node(topology, cluster);
+    let mut lines = String::new();
+    for (node, member) in &cluster.members {
+        let (host, port) = split_address(&member.client_address);
+        let (_, peer_port) = split_address(&member.peer_address);
+        let flags = if *node == topology.node { "myself,master" } else { "master" };
+        let id = id(*node);
+        let epoch = cluster.revision;
+        lines += &format!("{id} {host}:{port}@{peer_port} {flags} - 0 0 {epoch} connected");
+        for range in by_node.get(node).into_iter().flatten() {
+            lines += &format!(" {}-{}", range.first, range.last);
+        }
+        lines.push('\n');
+    }
+    Value::Verbatim(lines.into())
+}
+
+fn info(topology: &Topology, cluster: &ClusterState) -> Value {
+    let covered: u32 = (0..cluster.partitions)
+        .filter(|p| topology.leaders.get(usize::from(*p)).copied().flatten().is_some())
+        .map(|p| slots_of(PartitionId(p), cluster.partitions).len() as u32)
+        .sum();
+    let all = u32::from(SLOTS);
+    let state = if topology.serving.is_ok() && covered == all { "ok" } else { "fail" };
+
+    let fields = [
+        ("cluster_enabled", "1".to_owned()),
+        ("cluster_state", state.to_owned()),
+        ("cluster_slots_assigned", all.to_string()),
+        ("cluster_slots_ok", covered.to_string()),
+        ("cluster_slots_pfail", "0".to_owned()),
+        ("cluster_slots_fail", (all - covered).to_string()),
+        ("cluster_known_nodes", cluster.members.len().to_string()),
+        ("cluster_size", ranges_by_node(topology, cluster).len().to_string()),
+        ("cluster_current_epoch", cluster.revision.to_string()),
+        ("cluster_my_epoch", cluster.revision.to_string()),
+    ];
+    Value::Verbatim(server::lines(fields).into())
+}
+
+/// Formats a node id like Redis Cluster does, as 40 hexadecimal digits.
+fn id(node: NodeId) -> String {
+    format!("{:040x}", node.0)
+}
+
+/// Splits `host:port` into the host and port, removing the brackets around an IPv6 address.
+fn split_address(address: &str) -> (String, i64) {
+    let (host, port) = address.rsplit_once(':').unwrap_or((address, ""));
+    let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+    (host.to_owned(), port.parse().unwrap_or(0))
+}

@@ -1,0 +1,412 @@
+//! Handles one client connection: reads, decodes and executes requests and sends the replies, until
+//! either side closes the connection.
+//!
+//! A connection's memory usage is bounded. A single request is limited by [`flin_resp::Limits`],
+//! and a pipeline by the constants below. No further requests are executed until the client has
+//! accepted the pipeline's replies, and requests are only read ahead while memory is available. The
+//! total for all connections is limited by
+//! [`ClientMemory`](flin_dispatch::client_memory::ClientMemory). A request that does not fit is
+//! rejected immediately, and the rest of it is discarded as it arrives.
+
+mod dispatch;
+mod input;
+mod monitor;
+mod output;
+mod pause;
+mod pubsub;
+mod tracking;
+
+use std::collections::BTreeSet;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{io, mem};
+
+use bytes::{Bytes, BytesMut};
+use flin_commands::errors;
+use flin_dispatch::client_memory::{MemoryReservation, progress_timeout};
+use flin_dispatch::pipeline::Pipeline;
+use flin_groups::routing::requests::Requests;
+use flin_groups::snapshot::ProgressTimeout;
+use flin_proto::peer::Publication;
+use flin_resp::{RequestDecoder, Value};
+use rustix::net::sockopt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::task::coop;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::bursts;
+use super::client::ConnectedClient;
+use super::clients::{Blocking, ConnectionInfo, connection_id};
+use super::commands::LaterReply;
+use super::diagnostics::sampler::Sampler;
+use super::session::Session;
+use super::stats::Latency;
+use super::{INPUT_BYTES_MIN, Port};
+use crate::api::listener::Socket;
+
+/// The maximum number of requests in one pipeline.
+const PIPELINE_REQUESTS_MAX: usize = 1_024;
+/// A pipeline preallocates space for as many requests as the previous pipeline had, up to this
+/// limit.
+const RESERVED_REQUESTS_MAX: usize = 64;
+/// A pipeline stops accepting requests once it holds this many bytes of arguments.
+const PIPELINE_BYTES_MAX: usize = 4 << 20;
+/// The initial limit on reads per pipeline. Value sizes are not known in advance, so the limit
+/// grows while replies are small and shrinks when they are large.
+const READS_MIN: usize = 8;
+/// If a pipeline's replies exceed this size, the number of reads per pipeline is halved.
+const REPLIES_BYTES_GOAL: usize = 1 << 20;
+/// Encoded replies are flushed when they reach this size, and at the end of the pipeline.
+const OUTPUT_BYTES: usize = 256 << 10;
+/// How long a client that is being disconnected may keep sending.
+const LINGER_TIME: Duration = Duration::from_secs(1);
+/// How long a stopping node waits for a client's next request. A busy client has already sent that
+/// request, and is disconnected together with the reply.
+const LAST_REQUEST_TIME: Duration = Duration::from_millis(200);
+
+/// Serves one client until it disconnects or violates the protocol, or until `close` is cancelled.
+pub(super) async fn run(port: Arc<Port>, stream: Socket, close: CancellationToken) {
+    let stats = port.options.stats.clone();
+    let peer = stream.origin().address;
+    let id = connection_id(port.services.router().topology().node, stats.connection_opened());
+    let local = stream.tcp().local_addr().unwrap_or(port.address);
+    let info = Arc::new(ConnectionInfo::new(id, peer, local, close));
+    port.connections.insert(info.clone());
+
+    let mut connection = Connection {
+        session: Session::new(info, &port.options),
+        decoder: RequestDecoder::new(port.options.limits),
+        input: BytesMut::new(),
+        output: BytesMut::new(),
+        postponed: None,
+        sampler: Sampler::new(),
+        muted: Vec::new(),
+        may_block: false,
+        transaction_keys: BTreeSet::new(),
+        publications: Vec::new(),
+        has_changed_subscriptions: false,
+        after_exec: Vec::new(),
+        is_paused: false,
+        reads_max: READS_MIN,
+        last_pipeline_len: 0,
+        reservation: port.options.memory.reservation_above(INPUT_BYTES_MIN as u64),
+        backlog: None,
+        progress_timeout: progress_timeout(port.options.stall),
+        stream,
+        port: &port,
+    };
+    if let Err(error) = connection.serve().await {
+        tracing::debug!(%peer, %error, "connection broke");
+    }
+
+    port.connections.remove(id);
+    stats.connection_closed();
+}
+
+struct Connection<'a> {
+    port: &'a Arc<Port>,
+    stream: Socket,
+    session: Session,
+    decoder: RequestDecoder,
+    input: BytesMut,
+    output: BytesMut,
+    reads_max: usize,
+    last_pipeline_len: usize,
+    sampler: Sampler,
+    /// A request that was received together with earlier requests but must wait for the next
+    /// pipeline.
+    postponed: Option<Vec<Bytes>>,
+    /// The messages to publish after the pipeline has run, each with the index of its reply.
+    publications: Vec<(usize, Publication)>,
+    has_changed_subscriptions: bool,
+    /// The cluster-wide commands in the EXEC that ends the pipeline, each with its index in the
+    /// EXEC reply.
+    after_exec: Vec<(usize, LaterReply)>,
+    /// Whether the postponed request is delayed by CLIENT PAUSE.
+    is_paused: bool,
+    /// The indexes of the replies that CLIENT REPLY suppresses, in ascending order.
+    muted: Vec<usize>,
+    /// Whether the pipeline begins with a blocking command.
+    may_block: bool,
+    /// The hashes of the keys that the connection's recent transactions accessed.
+    transaction_keys: BTreeSet<u64>,
+    /// The memory reserved for the request that is being received or answered.
+    reservation: MemoryReservation,
+    /// The memory reserved for an input buffer that has grown to hold a long pipeline.
+    backlog: Option<MemoryReservation>,
+    /// The time left for the rest of a request to arrive.
+    progress_timeout: ProgressTimeout,
+}
+
+/// How a connection proceeds after a request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Flow {
+    Go,
+    /// The request may have to wait, so it is processed on its own after the preceding requests
+    /// have been answered.
+    Alone,
+    /// The pending replies are sent, and then the connection is closed.
+    Close,
+    /// The connection is closed without sending anything else.
+    Drop,
+}
+
+impl Connection<'_> {
+    async fn serve(&mut self) -> io::Result<()> {
+        let close = self.session.info.close.clone();
+        let shutdown = &self.port.shutdown;
+        let mut closed = pin!(async {
+            close.cancelled().await;
+            if shutdown.is_cancelled() {
+                sleep(LAST_REQUEST_TIME).await;
+            }
+        });
+
+        loop {
+            // Wait for input or pub/sub messages. The progress timeout only applies while a partial
+            // request holds memory.
+            let waiting_since = self.reservation.is_open().then(Instant::now);
+            let progress_timeout = self.progress_timeout.left();
+            tokio::select! {
+                biased;
+                () = &mut closed => return Ok(()),
+                received = input::receive(&mut self.stream, &mut self.input, &self.decoder) => {
+                    let received = received?;
+                    if received == 0 {
+                        return Ok(());
+                    }
+                    self.port.options.stats.input_bytes.inc_by(received as u64);
+                    if let Some(since) = waiting_since {
+                        self.progress_timeout.waited(since.elapsed());
+                        self.progress_timeout.sent(received as u64);
+                        self.progress_timeout.acknowledged(received as u64);
+                    }
+                }
+                () = async { sleep(progress_timeout).await }, if waiting_since.is_some() => {
+                    return Err(self.record_slow_client("it has not finished sending its request"));
+                }
+                () = pubsub::messages(&self.session) => {
+                    if let Some(since) = waiting_since {
+                        self.progress_timeout.waited(since.elapsed());
+                    }
+                }
+            }
+
+            self.receive_backlog();
+            self.send_messages().await?;
+
+            while !self.input.is_empty() || self.postponed.is_some() {
+                let began = Instant::now();
+                self.session.info.received(began);
+                let (mut pipeline, flow) = self.decode();
+                if flow == Flow::Drop {
+                    return Ok(());
+                }
+
+                let has_requests = !pipeline.is_empty();
+                let has_reads = pipeline.reads() > 0;
+                if has_requests {
+                    self.answer(&mut pipeline, began).await?;
+                }
+                if has_reads {
+                    bursts::join().await;
+                }
+
+                let is_last = flow == Flow::Close || self.is_closing();
+                if is_last {
+                    // Cork the socket so that the last replies and the FIN go out in one packet. A
+                    // client that has read the replies then knows that it must not send another
+                    // request.
+                    sockopt::set_tcp_cork(self.stream.tcp(), true)?;
+                }
+                self.send().await?;
+                if has_requests {
+                    self.port.options.stats.record_pipeline_latency(began.elapsed());
+                }
+                if is_last {
+                    return self.close_gracefully().await;
+                }
+
+                if mem::take(&mut self.is_paused) {
+                    if !Box::pin(self.wait_out_pause()).await? {
+                        return Ok(());
+                    }
+                } else if !has_requests {
+                    break;
+                }
+
+                // Reads served from memory never yield, so a long backlog of them would monopolize
+                // the thread.
+                coop::consume_budget().await;
+            }
+
+            self.reserve_request_memory().await?;
+            self.release_input();
+        }
+    }
+
+    /// Returns whether to close the connection now. A stopping node first answers all requests that
+    /// it has received.
+    fn is_closing(&self) -> bool {
+        let has_answered_all = || self.input.is_empty() && self.postponed.is_none();
+        self.session.info.close.is_cancelled()
+            && (!self.port.shutdown.is_cancelled() || has_answered_all())
+    }
+
+    /// Decodes requests from the input until no complete request is left or a pipeline limit is
+    /// reached.
+    fn decode(&mut self) -> (Pipeline, Flow) {
+        let options = &self.port.options;
+        let mut pipeline = Pipeline::new(options.mode, self.port.services.clone());
+        if !self.session.renew(&options.auth, pipeline.topology()) {
+            return (pipeline, Flow::Drop);
+        }
+        pipeline.reserve(self.last_pipeline_len.min(RESERVED_REQUESTS_MAX));
+
+        let mut bytes = 0;
+        while pipeline.len() < PIPELINE_REQUESTS_MAX
+            && pipeline.reads() < self.reads_max
+            && bytes < PIPELINE_BYTES_MAX
+            && !pipeline.is_closed()
+            && self.after_exec.is_empty()
+            && !self.session.tracking.as_ref().is_some_and(|tracking| tracking.is_starting)
+        {
+            self.decoder.set_limits(self.session.limits(options));
+            let next = match self.postponed.take() {
+                Some(arguments) => Ok(Some(arguments)),
+                None => self.decoder.decode(&mut self.input),
+            };
+
+            match next {
+                Ok(None) => break,
+                Ok(Some(mut arguments)) => {
+                    bytes += arguments.iter().map(Bytes::len).sum::<usize>();
+                    let is_client_command = arguments[0].eq_ignore_ascii_case(b"client");
+                    match self.take(&mut pipeline, &mut arguments) {
+                        Flow::Go if self.end_request(is_client_command) => {
+                            self.muted.push(pipeline.len() - 1)
+                        }
+                        Flow::Go => {}
+                        Flow::Alone => {
+                            self.postponed = Some(arguments);
+                            break;
+                        }
+                        flow => return (pipeline, flow),
+                    }
+                }
+                Err(error) => {
+                    options.stats.protocol_errors.inc();
+                    tracing::info!(
+                        peer = %self.session.info.peer,
+                        %error,
+                        "a client violated the protocol"
+                    );
+                    pipeline.push_reply(None, self.session.protocol, errors::protocol(&error));
+                    return (pipeline, Flow::Close);
+                }
+            }
+        }
+        (pipeline, Flow::Go)
+    }
+
+    /// Runs a pipeline and encodes its replies. The output is flushed whenever the buffer fills up,
+    /// and the caller sends the remainder.
+    async fn answer(&mut self, pipeline: &mut Pipeline, began: Instant) -> io::Result<()> {
+        self.begin_pipeline(pipeline).await;
+        let stats = &self.port.options.stats;
+        let reads = pipeline.reads();
+        let requests = pipeline.len();
+        self.last_pipeline_len = requests;
+
+        // The reservation is held until the last reply is sent.
+        let reservation = self.port.options.memory.reservation_above(INPUT_BYTES_MIN as u64);
+        let client =
+            &ConnectedClient { port: self.port, stream: self.stream.tcp(), session: &self.session };
+        let replies = pipeline.run(&reservation, client).await;
+
+        let may_block = mem::take(&mut self.may_block);
+        let is_unblocked =
+            may_block && self.session.info.blocking.send_replace(Blocking::No) == Blocking::Failed;
+        let blocking_request = mem::take(&mut self.session.blocking_request);
+        let muted = mem::take(&mut self.muted);
+        let mut receivers = self.publish().await.into_iter().peekable();
+        self.session.stale_reads.note_replies();
+
+        let elapsed = began.elapsed();
+        let duration = (!may_block).then_some(elapsed);
+        self.sampler.finish(&self.port.options, &self.session.info, duration);
+        let latency = Latency::new(elapsed);
+
+        let mut sent = 0;
+        let mut has_failed = false;
+        for (index, mut reply) in replies.enumerate() {
+            let after_exec =
+                if index + 1 == requests { mem::take(&mut self.after_exec) } else { Vec::new() };
+            if let Some(value) = reply.value() {
+                if let Some((_, count)) = receivers.next_if(|(published, _)| *published == index) {
+                    *value = Value::Integer(count.cast_signed());
+                }
+                if may_block && index == 0 {
+                    self.session.finish_blocking(&blocking_request, value);
+                }
+                if is_unblocked && index == 0 && matches!(value, Value::Null | Value::NullArray) {
+                    *value = errors::constant("UNBLOCKED client unblocked via CLIENT UNBLOCK");
+                }
+                if !after_exec.is_empty() {
+                    Box::pin(dispatch::finish_exec(after_exec, value, &reservation)).await;
+                }
+            }
+
+            let is_error = reply.error().inspect(|text| stats.replied_error(text)).is_some();
+            has_failed |= is_error;
+            if let Some(position) = reply.command {
+                stats.called(position, is_error, latency);
+            }
+            if muted.binary_search(&index).is_err() || matches!(reply.value(), Some(Value::Push(_)))
+            {
+                reply.encode(&mut self.output);
+            }
+            self.session.transaction.watch(reply.watched);
+            if self.output.len() >= OUTPUT_BYTES {
+                sent += self.send().await?;
+            }
+        }
+        self.end_pipeline(has_failed).await;
+
+        // Adapt the next pipeline's read limit to the size of these replies.
+        if sent + self.output.len() > REPLIES_BYTES_GOAL {
+            self.reads_max = (reads / 2).max(1);
+        } else if reads >= self.reads_max {
+            self.reads_max = (self.reads_max * 2).min(PIPELINE_REQUESTS_MAX);
+        }
+        Ok(())
+    }
+
+    /// Closes the connection after the last reply. Further input is read and discarded for a short
+    /// time, because closing a socket with unread input resets the connection and the client would
+    /// never see the reply.
+    async fn close_gracefully(&mut self) -> io::Result<()> {
+        timeout(LINGER_TIME, self.stream.shutdown()).await??;
+        let discard = async {
+            loop {
+                self.input.clear();
+                self.input.reserve(INPUT_BYTES_MIN);
+                if !matches!(self.stream.read_buf(&mut self.input).await, Ok(1..)) {
+                    return;
+                }
+            }
+        };
+        let _ = timeout(LINGER_TIME, discard).await;
+        Ok(())
+    }
+
+    /// Records that a client is being disconnected for being too slow, and returns the error that
+    /// closes the connection.
+    fn record_slow_client(&self, reason: &'static str) -> io::Error {
+        tracing::info!(peer = %self.session.info.peer, reason, "disconnected a client");
+        self.port.options.memory.record_slow_client();
+        io::ErrorKind::TimedOut.into()
+    }
+}

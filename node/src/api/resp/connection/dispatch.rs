@@ -1,0 +1,232 @@
+//! Decides how each request is handled: it is rejected, queued for EXEC, answered immediately or
+//! added to the pipeline.
+
+use std::mem;
+
+use bytes::Bytes;
+use flin_commands::errors::{self, NOAUTH};
+use flin_commands::{Call, Command, Exec, Flag, Step};
+use flin_dispatch::client_memory::MemoryReservation;
+use flin_dispatch::pipeline::Pipeline;
+use flin_resp::Value;
+
+use super::{Connection, Flow};
+use crate::api::resp::clients::Blocking;
+use crate::api::resp::commands::local::{self, Reply};
+use crate::api::resp::commands::{LaterReply, server};
+use crate::api::resp::transaction::QueuedRequests;
+
+impl Connection<'_> {
+    /// Adds one request to the pipeline, or answers it immediately. `arguments` is left unchanged
+    /// if the request has to be processed [alone](Flow::Alone).
+    pub(super) fn take(&mut self, pipeline: &mut Pipeline, arguments: &mut Vec<Bytes>) -> Flow {
+        let name = &arguments[0];
+        // Drop HTTP requests. Otherwise a browser that is tricked into posting to this port would
+        // execute the commands in the request body.
+        if name.eq_ignore_ascii_case(b"post") || name.eq_ignore_ascii_case(b"host:") {
+            tracing::warn!(
+                peer = %self.session.info.peer,
+                "closed a connection that sent an HTTP request to a RESP port"
+            );
+            return Flow::Drop;
+        }
+
+        let position = Command::position(name);
+        let command = position.map(|index| &Command::all()[index]);
+        if self.port.options.stats.pause.is_set()
+            && command.is_some_and(|known| self.is_held_back(known, arguments))
+        {
+            self.is_paused = true;
+            return Flow::Alone;
+        }
+
+        let flags = command.map_or(&[][..], |command| command.flags);
+        let is_queued = self.session.transaction.is_open()
+            && command.is_none_or(|command| !command.has(Flag::NoMulti));
+
+        // A blocking command starts a new pipeline so that it does not delay the replies to earlier
+        // requests.
+        if flags.contains(&Flag::Blocking) && !is_queued {
+            if !pipeline.is_empty() {
+                return Flow::Alone;
+            }
+            self.may_block = true;
+            self.session.info.blocking.send_replace(Blocking::Waiting);
+        }
+
+        if !is_queued && command.is_some_and(|known| pipeline.would_overtake(known)) {
+            return Flow::Alone;
+        }
+
+        // Earlier requests must run with the permissions of the user who sent them.
+        if !pipeline.is_empty()
+            && command.is_some_and(|known| matches!(known.name, "auth" | "hello" | "reset"))
+        {
+            return Flow::Alone;
+        }
+
+        self.session.info.requested(position);
+        let protocol = self.session.protocol;
+        let rejection = match command {
+            _ if !self.session.admits(flags) => Some(NOAUTH),
+            None => {
+                self.port.options.stats.unknown_commands.inc();
+                self.session.transaction.abort();
+                pipeline.push_reply(None, protocol, errors::unknown_command(arguments));
+                return Flow::Go;
+            }
+            Some(command) if !command.accepts(arguments.len()) => {
+                Some(errors::wrong_arity(command, None))
+            }
+            Some(command) if is_queued && !fits_transaction(command, arguments) => {
+                Some(errors::not_in_transaction(command.name))
+            }
+            Some(command) if !command.has(Flag::Loading) => {
+                let serving = &pipeline.topology().serving;
+                serving.as_ref().err().map(|why| Value::error(format!("LOADING {why}")))
+            }
+            Some(_) => None,
+        };
+        if let Some(rejection) =
+            rejection.or_else(|| self.session.authorize(command?, arguments).err())
+        {
+            self.session.transaction.abort();
+            pipeline.push_reply(position, protocol, rejection);
+            return Flow::Go;
+        }
+
+        let command = command.expect("unknown commands were rejected above");
+        self.sampler.request(&self.port.options, self.session.database, command, arguments);
+
+        if is_queued {
+            let reply = self.session.transaction.queue(arguments);
+            self.session.update_labels();
+            pipeline.push_reply(position, protocol, reply);
+            return Flow::Go;
+        }
+
+        let flow = self.take_if_local(pipeline, position, command, arguments);
+        if flow != Some(Flow::Alone) {
+            self.feed_monitors(command, arguments);
+        }
+        if let Some(flow) = flow {
+            return flow;
+        }
+
+        let stale_reads = self.note_request(command, arguments, pipeline.topology());
+        let call = Call::new(command, self.session.database, mem::take(arguments));
+        pipeline.push_call(position, protocol, call, stale_reads);
+        Flow::Go
+    }
+
+    /// Processes an authorized request if this node handles it locally, such as `PING` or `EXEC`.
+    /// Returns `None` for a command on keys, which the partition's leader executes.
+    fn take_if_local(
+        &mut self,
+        pipeline: &mut Pipeline,
+        position: Option<usize>,
+        command: &'static Command,
+        arguments: &[Bytes],
+    ) -> Option<Flow> {
+        let protocol = self.session.protocol;
+        let rest = &arguments[1..];
+        if let Some(flow) = self.take_pubsub(pipeline, position, command, rest) {
+            return Some(flow);
+        }
+
+        if command.name == "monitor" {
+            self.start_monitor(pipeline, position);
+            return Some(Flow::Go);
+        }
+
+        if command.name == "exec" {
+            match self.session.take_transaction() {
+                Err(error) => pipeline.push_reply(position, protocol, error),
+                Ok(queued) => self.execute(pipeline, position, queued),
+            }
+            self.session.update_labels();
+            return Some(Flow::Go);
+        }
+
+        let topology = pipeline.topology();
+        let reply = local::reply(self.port, &mut self.session, topology, command, arguments);
+        match reply.unwrap_or_else(Reply::Now) {
+            Reply::Now(Value::Verbatim(sections))
+                if command.name == "info" && server::is_wanted("Keyspace", rest) =>
+            {
+                pipeline.push_info(position, command, protocol, sections);
+            }
+            Reply::Now(value) => {
+                self.session.update_labels();
+                pipeline.push_reply(position, self.session.protocol, value);
+            }
+            Reply::Later(reply) => pipeline.push_future(position, protocol, reply),
+            Reply::FromLeaders => return None,
+        }
+        Some(if command.name == "quit" { Flow::Close } else { Flow::Go })
+    }
+
+    /// Appends the requests queued since MULTI to the pipeline.
+    fn execute(
+        &mut self,
+        pipeline: &mut Pipeline,
+        position: Option<usize>,
+        queued: QueuedRequests,
+    ) {
+        let QueuedRequests { requests, watched } = queued;
+        let mut steps = Vec::with_capacity(requests.len());
+        for arguments in requests {
+            let Some(command) = Command::find(&arguments[0]) else { continue };
+            // A transaction always runs on the leader, so the result is unused, but its writes must
+            // still be recorded.
+            self.note_request(command, &arguments, pipeline.topology());
+            self.feed_monitors(command, &arguments);
+
+            let session = &mut self.session;
+            let topology = pipeline.topology();
+            let step = match local::reply(self.port, session, topology, command, &arguments) {
+                Ok(Reply::Now(reply)) | Err(reply) => Step::Known(reply),
+                Ok(Reply::Later(reply)) => {
+                    self.after_exec.push((steps.len(), reply));
+                    Step::Known(Value::Null)
+                }
+                Ok(Reply::FromLeaders) => {
+                    Step::Call(Call::new(command, session.database, arguments))
+                }
+            };
+            steps.push(step);
+        }
+
+        pipeline.push_exec(position, self.session.protocol, Exec { steps, watched });
+    }
+}
+
+/// Returns whether a request can take effect atomically with other requests. A request that cannot
+/// aborts its transaction before anything has run.
+fn fits_transaction(command: &Command, arguments: &[Bytes]) -> bool {
+    let innermost = command.innermost(arguments).map(|subcommand| subcommand.name);
+    match command.name {
+        "acl" => !matches!(innermost, Some("setuser" | "deluser")),
+        "export" | "monitor" => false,
+        name => !name.ends_with("subscribe"),
+    }
+}
+
+/// Runs `commands` on all nodes if their transaction has committed, and inserts their replies into
+/// the EXEC reply.
+pub(super) async fn finish_exec(
+    commands: Vec<(usize, LaterReply)>,
+    reply: &mut Value,
+    reservation: &MemoryReservation,
+) {
+    let Value::Array(replies) = reply else { return };
+    for (index, command) in commands {
+        let reply = command.await;
+        let is_listing = matches!(reply, Value::Verbatim(_) | Value::Array(_));
+        replies[index] =
+            match reservation.try_resize(reservation.bytes() + reply.approximate_bytes() as u64) {
+                Err(error) if is_listing => flin_dispatch::errors::exhausted(error),
+                _ => reply,
+            };
+    }
+}

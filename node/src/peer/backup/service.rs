@@ -1,0 +1,318 @@
+//! The backup service, which `flin backup` can call on any node.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use flin_data::operation::{Refusal, Reply, Write};
+use flin_data::partitioner::{KeyFamilies, Partitioner};
+use flin_data::restore::{RestoreWrite, Row};
+use flin_data::standby::{Role, StandbyPhase, StandbyStatus, StandbyWrite};
+use flin_dispatch::keyspace::OperationError;
+use flin_groups::clock::Clock;
+use flin_groups::routing::requests::{Batch, Operations, Requests, Route};
+use flin_groups::routing::router::Router;
+use flin_membership::copy::AddressBook;
+use flin_meta::ClusterState;
+use flin_proto::admin::backup_server::{Backup, BackupServer};
+use flin_proto::admin::{
+    AdoptKeyFamiliesRequest, AdoptKeyFamiliesResponse, AdoptTiesRequest, AdoptTiesResponse,
+    GetPositionRequest, GetPositionsRequest, GetPositionsResponse, ReadLogRequest, ReadLogResponse,
+    ReadSnapshotRequest, ReadSnapshotResponse, ReadUsersRequest, ReadUsersResponse, RestoreRequest,
+    RestoreResponse, SetDemotedRequest, SetDemotedResponse, StoredUser,
+};
+use flin_storage::ids::{ClusterId, FeatureLevel, NodeId, PartitionId};
+use futures::{StreamExt, TryStreamExt, stream};
+use tonic::service::Routes;
+use tonic::{Code, Request, Response, Status};
+
+use super::layout::Layout;
+use super::relay::Relay;
+use super::replica::{LocalReplicas, partition_id, unavailable};
+use crate::answer::GrpcResult;
+use crate::api::auth::Auth;
+use crate::peer::transport::peers::Peers;
+
+/// The maximum number of concurrent position requests.
+const POSITION_CONCURRENCY: usize = 64;
+/// The maximum request size. It leaves space for a page that ends with a field and a value of the
+/// maximum length.
+const REQUEST_BYTES_MAX: usize = 64 << 20;
+
+/// The service that backs up and restores the whole cluster.
+pub(crate) struct BackupService {
+    router: Router,
+    relay: Relay,
+    layout: Layout,
+    address_book: Arc<AddressBook>,
+    auth: Arc<Auth>,
+    clock: Arc<dyn Clock>,
+}
+
+impl BackupService {
+    /// Returns the service's routes for the gRPC port. `has_fixed_families` is true if the
+    /// `key_families` setting is set.
+    pub(crate) fn routes(
+        local: Arc<LocalReplicas>,
+        peers: Arc<Peers>,
+        auth: Arc<Auth>,
+        clock: Arc<dyn Clock>,
+        has_fixed_families: bool,
+    ) -> Routes {
+        let router = local.router.clone();
+        let layout =
+            Layout { router, cluster_view: peers.cluster_view.clone(), has_fixed_families };
+        let service = BackupService {
+            router: local.router.clone(),
+            layout,
+            address_book: peers.address_book.clone(),
+            relay: Relay::new(local, peers),
+            auth,
+            clock,
+        };
+        Routes::new(BackupServer::new(service).max_decoding_message_size(REQUEST_BYTES_MAX))
+    }
+
+    fn cluster(&self) -> Result<Arc<ClusterState>, Status> {
+        self.router.topology().cluster.clone().ok_or_else(|| unavailable("the node is starting"))
+    }
+
+    /// Returns the id under which the backups of `cluster` are stored.
+    fn backup_id(&self, cluster: &ClusterState) -> Result<ClusterId, Status> {
+        let own = cluster.members.get(&self.router.topology().node);
+        if own.is_some_and(|member| self.address_book.is_foreign(&member.peer_address)) {
+            return Err(unavailable("this copy of a cluster is not independent yet"));
+        }
+        Ok(cluster.backup_id.unwrap_or(cluster.cluster_id))
+    }
+
+    fn leader(&self, partition: u32) -> Result<NodeId, Status> {
+        let leader = self.router.topology().leaders.get(partition as usize).copied().flatten();
+        leader.ok_or_else(|| unavailable(format!("partition {partition} has no leader")))
+    }
+
+    /// Returns whether every partition is an emptied standby that is waiting for its snapshot.
+    async fn is_loading(&self) -> Result<bool, Status> {
+        let replies = self.send(1, RestoreWrite::Standby(StandbyWrite::Inquire), None).await?;
+        let is_loading = |reply| match StandbyStatus::from_reply(reply).map(|status| status.role) {
+            Some(Role::Standby(standby)) => standby.phase == StandbyPhase::Loading,
+            _ => false,
+        };
+        Ok(replies.into_iter().all(is_loading))
+    }
+
+    /// Applies a step of the restore `id`, either to the partition `only` or to all partitions that
+    /// the step concerns.
+    async fn send(
+        &self,
+        id: u64,
+        write: RestoreWrite,
+        only: Option<u32>,
+    ) -> Result<Vec<Reply>, Status> {
+        // The key families are not final until the cluster has formed.
+        let cluster = self.cluster()?;
+        if !cluster.formed {
+            return Err(unavailable("the cluster is still forming"));
+        }
+
+        // A leader running 0.3.0 would be unable to decode these steps.
+        let is_new = matches!(write, RestoreWrite::InquireFormat4 | RestoreWrite::Standby(_));
+        if is_new && !cluster.allows(FeatureLevel::FOURTH) {
+            return Ok(vec![Refusal::NeedsUpgrade.into()]);
+        }
+
+        let shares = match only {
+            None => by_partition(write, &cluster.partitioner())?,
+            Some(number) if number < cluster.partitions.into() => {
+                vec![(partition_id(number)?, write)]
+            }
+            Some(number) => {
+                return Err(Status::invalid_argument(format!("there is no partition {number}")));
+            }
+        };
+
+        let batch = |(partition, write)| Batch {
+            partition,
+            operations: Operations::Writes(vec![Write::Restore { id, write }]),
+            route: Route::LEADER,
+        };
+        let mut replies = Vec::new();
+        for result in self.router.run_all(shares.into_iter().map(batch).collect()).await {
+            replies
+                .extend(result.map_err(|error| OperationError::Failed { error, is_write: true })?);
+        }
+        Ok(replies)
+    }
+}
+
+#[tonic::async_trait]
+impl Backup for BackupService {
+    async fn get_positions(
+        &self,
+        _: Request<GetPositionsRequest>,
+    ) -> GrpcResult<GetPositionsResponse> {
+        let cluster = self.cluster()?;
+        let time_ms = self.clock.now().0;
+        let position = |partition| async move {
+            let answer =
+                self.relay.get_position(self.leader(partition)?, GetPositionRequest { partition });
+            answer.await.map(Response::into_inner)
+        };
+        let positions = stream::iter(0..u32::from(cluster.partitions))
+            .map(position)
+            .buffered(POSITION_CONCURRENCY);
+
+        // Older tools reject a feature level that they do not know, even if they could read the
+        // data. That is intentional when there are key families, which those tools would omit.
+        let feature_level = match cluster.key_families.is_empty() {
+            true => cluster.feature_level.of_data(),
+            false => cluster.feature_level.of_data().max(FeatureLevel::FIFTH),
+        };
+        Ok(Response::new(GetPositionsResponse {
+            cluster_id: self.backup_id(&cluster)?.to_string(),
+            feature_level: feature_level.0,
+            key_families: cluster.key_families.patterns(),
+            may_adopt_key_families: self.layout.may_adopt_families(&cluster),
+            tied_partitions: cluster.workload.tied().iter().map(|id| id.0.into()).collect(),
+            time_ms,
+            positions: positions.try_collect().await?,
+        }))
+    }
+
+    async fn read_snapshot(
+        &self,
+        request: Request<ReadSnapshotRequest>,
+    ) -> GrpcResult<ReadSnapshotResponse> {
+        let request = request.into_inner();
+        let node = match request.cursor {
+            Some(cursor) => NodeId(cursor.node_id),
+            None => self.leader(request.partition)?,
+        };
+        self.relay.read_snapshot(node, request).await
+    }
+
+    async fn read_log(&self, request: Request<ReadLogRequest>) -> GrpcResult<ReadLogResponse> {
+        let request = request.into_inner();
+        let leader = self.leader(request.partition)?;
+        let gone = match self.relay.read_log(leader, request).await {
+            Err(status) if status.code() == Code::OutOfRange => status,
+            answer => return answer,
+        };
+
+        // The leader's log may start after a snapshot, so try the other replicas.
+        let cluster = self.cluster()?;
+        let partition = partition_id(request.partition)?;
+        for replica in cluster.replicas_of(cluster.group_of(partition)) {
+            if replica.node != leader
+                && let Ok(answer) = self.relay.read_log(replica.node, request).await
+            {
+                return Ok(answer);
+            }
+        }
+        Err(gone)
+    }
+
+    async fn read_users(&self, _: Request<ReadUsersRequest>) -> GrpcResult<ReadUsersResponse> {
+        if self.auth.is_stale() {
+            return Err(unavailable("the node may not know the latest users"));
+        }
+        let cluster = self.cluster()?;
+        let users = cluster.users.iter().map(|(name, user)| StoredUser {
+            name: name.clone(),
+            rules: user.rules.clone(),
+            managed_by: user.managed_by.clone(),
+        });
+        Ok(Response::new(ReadUsersResponse { users: users.collect() }))
+    }
+
+    async fn restore(&self, request: Request<RestoreRequest>) -> GrpcResult<RestoreResponse> {
+        let RestoreRequest { write, partition, checks_key_families } = request.into_inner();
+        let writes = Write::decode_all(write).unwrap_or_default();
+        let Ok([Write::Restore { id: id @ 1.., write }]) = <[Write; 1]>::try_from(writes) else {
+            return Err(Status::invalid_argument(
+                "this is not a step of a restore that the node knows",
+            ));
+        };
+
+        let begins_standby = matches!(write, RestoreWrite::Standby(StandbyWrite::Begin { .. }));
+        if begins_standby && !checks_key_families && !self.cluster()?.key_families.is_empty() {
+            return Err(Status::invalid_argument(
+                "this cluster has key families, so its follower must be of version 0.5.0 or later",
+            ));
+        }
+
+        let replies = Reply::encode_all(&self.send(id, write, partition).await?);
+        Ok(Response::new(RestoreResponse { replies }))
+    }
+
+    async fn set_demoted(
+        &self,
+        request: Request<SetDemotedRequest>,
+    ) -> GrpcResult<SetDemotedResponse> {
+        let is_demoted = request.into_inner().demoted;
+        let step = if is_demoted { StandbyWrite::Demote } else { StandbyWrite::Resume };
+        let id = rand::random::<u64>().max(1);
+        for reply in self.send(id, RestoreWrite::Standby(step), None).await? {
+            let reason = match StandbyStatus::from_reply(reply).map(|status| status.role) {
+                None => Refusal::NeedsUpgrade,
+                Some(Role::Standby(_)) => Refusal::Standby,
+                Some(Role::Primary | Role::Promoted { .. }) if is_demoted => Refusal::Restoring,
+                Some(_) => continue,
+            };
+            return Err(Status::failed_precondition(reason.to_string()));
+        }
+        Ok(Response::new(SetDemotedResponse {}))
+    }
+
+    async fn adopt_key_families(
+        &self,
+        request: Request<AdoptKeyFamiliesRequest>,
+    ) -> GrpcResult<AdoptKeyFamiliesResponse> {
+        let families = KeyFamilies::new(&request.get_ref().key_families)
+            .map_err(|error| Status::invalid_argument(error.to_string()))?;
+
+        let cluster = self.cluster()?;
+        if cluster.key_families != families {
+            if !self.layout.may_adopt_families(&cluster) || !self.is_loading().await? {
+                return Err(Status::invalid_argument(format!(
+                    "this cluster keeps its key families, {}: only an empty standby whose \
+                     key_families is unset can take {families}",
+                    cluster.key_families
+                )));
+            }
+            self.layout.set_families(&families).await?;
+        }
+
+        self.layout.confirm_families(&families).await?;
+        Ok(Response::new(AdoptKeyFamiliesResponse {}))
+    }
+
+    async fn adopt_ties(
+        &self,
+        request: Request<AdoptTiesRequest>,
+    ) -> GrpcResult<AdoptTiesResponse> {
+        let now_s = self.clock.now().0 / 1_000;
+        self.layout.adopt_ties(&*self.cluster()?, request.get_ref(), now_s).await?;
+        Ok(Response::new(AdoptTiesResponse {}))
+    }
+}
+
+/// Splits a restore step by partition. Rows go to their keys' partitions, and all other steps go to
+/// every partition.
+fn by_partition(
+    write: RestoreWrite,
+    partitioner: &Partitioner,
+) -> Result<Vec<(PartitionId, RestoreWrite)>, Status> {
+    let RestoreWrite::Rows(rows) = write else {
+        return Ok((0..partitioner.partitions())
+            .map(|partition| (PartitionId(partition), write.clone()))
+            .collect());
+    };
+
+    let mut shares: BTreeMap<PartitionId, Vec<Row>> = BTreeMap::new();
+    for row in rows {
+        let key =
+            row.user_key().ok_or_else(|| Status::invalid_argument("a row belongs to no key"))?;
+        shares.entry(partitioner.partition_of(key)).or_default().push(row);
+    }
+    Ok(shares.into_iter().map(|(partition, rows)| (partition, RestoreWrite::Rows(rows))).collect())
+}

@@ -1,0 +1,198 @@
+//! Manages the other nodes' addresses and the tasks that send to them.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, RwLock};
+
+use flin_groups::Groups;
+use flin_groups::routing::cluster_view::ClusterView;
+use flin_groups::routing::forward::{Forward, Forwarded};
+use flin_membership::copy::AddressBook;
+use flin_meta::{ClusterState, MemberState};
+use flin_proto::peer::peer_client::PeerClient;
+use flin_replica::Message;
+use flin_storage::ids::NodeId;
+use tokio::runtime::Handle;
+use tokio::sync::{Semaphore, mpsc};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use tonic::Status;
+use tonic::transport::Channel;
+use tracing::info;
+
+use super::connecting::PeerAddress;
+use super::dialer::PeerConnection;
+use super::forward;
+use super::handshake::Credentials;
+use super::link::Links;
+use super::peer::{Peer, PeerContext, Round};
+use super::{pubsub, raft};
+use crate::api::pubsub::Broker;
+
+/// The maximum number of rounds of Raft messages queued for one peer. If the queue is full,
+/// messages are dropped and Raft resends them.
+const OUTBOX_ROUNDS_MAX: usize = 256;
+
+/// A node's peers. Each peer has sender tasks, which run from the time it becomes a member until it
+/// is removed or `stop` is cancelled.
+pub(crate) struct Peers {
+    pub(crate) credentials: Arc<Credentials>,
+    pub(crate) address_book: Arc<AddressBook>,
+    /// The pub/sub broker, whose messages go to all peers.
+    pub(crate) broker: Arc<Broker>,
+    pub(crate) links: Arc<Links>,
+    /// The maximum size of the Raft messages queued for one peer. A round counts as at most half of
+    /// this size, so that a large round can be queued alongside small ones.
+    outbox_bytes_max: usize,
+    pub(crate) cluster_view: Arc<ClusterView>,
+    pub(crate) groups: Groups,
+    known: RwLock<BTreeMap<NodeId, Arc<Peer>>>,
+    runtime: Handle,
+    /// The event loops. Requests are forwarded from their clients' event loops to avoid switching
+    /// threads.
+    loops: Handle,
+    tasks: TaskTracker,
+    pub(super) stop: CancellationToken,
+}
+
+impl Peers {
+    #[expect(clippy::too_many_arguments, reason = "each is a separate part of the node")]
+    pub(crate) fn new(
+        credentials: Arc<Credentials>,
+        address_book: Arc<AddressBook>,
+        outbox_bytes_max: usize,
+        cluster_view: Arc<ClusterView>,
+        groups: Groups,
+        loops: Handle,
+        tasks: TaskTracker,
+        stop: CancellationToken,
+    ) -> Arc<Self> {
+        Arc::new(Peers {
+            credentials,
+            address_book,
+            outbox_bytes_max,
+            cluster_view,
+            groups,
+            broker: Arc::default(),
+            links: Arc::default(),
+            known: RwLock::default(),
+            runtime: Handle::current(),
+            loops,
+            tasks,
+            stop,
+        })
+    }
+
+    /// Updates the addresses of `members`, and starts tasks for new members.
+    pub(crate) fn update_addresses(&self, members: impl IntoIterator<Item = (NodeId, String)>) {
+        for (node, address) in members {
+            if node == self.credentials.node {
+                continue;
+            }
+
+            let mut known = self.known.write().expect(POISON);
+            if let Some(peer) = known.get(&node) {
+                peer.address.set(address);
+                continue;
+            }
+
+            let (outbox, messages) = mpsc::channel(OUTBOX_ROUNDS_MAX);
+            let (forward, requests) = mpsc::channel(forward::WAITING_MAX);
+            let stop = self.stop.child_token();
+            let address = PeerAddress::new(address, self.credentials.dialer.clone());
+            let room = Arc::new(Semaphore::new(self.outbox_bytes_max));
+            let (link, is_forwarding) = Default::default();
+            let peer =
+                Arc::new(Peer { node, address, link, outbox, room, forward, is_forwarding, stop });
+            known.insert(node, peer.clone());
+
+            let context = PeerContext {
+                peer,
+                credentials: self.credentials.clone(),
+                cluster_view: self.cluster_view.clone(),
+                groups: self.groups.clone(),
+                links: self.links.clone(),
+            };
+            self.tasks.spawn_on(raft::send_loop(context.clone(), messages), &self.runtime);
+            self.tasks
+                .spawn_on(pubsub::send_loop(context.clone(), self.broker.clone()), &self.runtime);
+            self.tasks.spawn_on(forward::send_loop(context, requests), &self.loops);
+        }
+    }
+
+    /// Updates the peers from the meta group's state, and disconnects from every node that is no
+    /// longer a member. That includes replaced nodes, because another node is now listening at
+    /// their address.
+    pub(crate) fn update_members(&self, state: &ClusterState) {
+        let stays = |node: &NodeId| {
+            state.members.get(node).is_some_and(|member| member.state != MemberState::Replaced)
+        };
+        self.known.write().expect(POISON).retain(|node, peer| {
+            let stays = stays(node);
+            if !stays {
+                info!(peer = %node, "disconnected from a node that is no longer a member");
+                peer.stop.cancel();
+            }
+            stays
+        });
+
+        let members = state.members.iter().filter(|(node, _)| stays(node));
+        self.update_addresses(members.filter_map(|(node, member)| {
+            let address = self.address_book.address_of(&member.name, &member.peer_address)?;
+            Some((*node, address.to_owned()))
+        }));
+    }
+
+    /// Runs `task` on the general runtime until the node stops. Any thread may call this.
+    pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.tasks.spawn_on(self.stop.clone().run_until_cancelled_owned(task), &self.runtime);
+    }
+
+    pub(crate) fn get(&self, node: NodeId) -> Option<Arc<Peer>> {
+        self.known.read().expect(POISON).get(&node).cloned()
+    }
+
+    /// Returns whether requests can currently be forwarded to `node`.
+    pub(crate) fn can_forward(&self, node: NodeId) -> bool {
+        self.get(node).is_some_and(|peer| peer.is_forwarding.load(Ordering::Relaxed))
+    }
+
+    /// Returns a client for the peer service of `node`.
+    pub(crate) async fn client(&self, node: NodeId) -> Result<PeerClient<Channel>, Status> {
+        Ok(self.connect(node).await?.1.client())
+    }
+
+    /// Returns the peer `node` and a new connection to it.
+    pub(crate) async fn connect(
+        &self,
+        node: NodeId,
+    ) -> Result<(Arc<Peer>, PeerConnection), Status> {
+        let peer = self.get(node).ok_or_else(|| Status::unavailable("its address is not known"))?;
+        let connection = peer.address.connect().await;
+        Ok((peer, connection.map_err(|error| Status::unavailable(error.to_string()))?))
+    }
+
+    /// Sends or queues a round of Raft messages for `node`. Returns false if they were dropped.
+    pub(crate) fn post(&self, node: NodeId, messages: Vec<Message>) -> bool {
+        let Some(peer) = self.get(node) else { return false };
+        let messages = match peer.link.post(messages, self.outbox_bytes_max) {
+            Ok(is_sent) => return is_sent,
+            Err(messages) => messages,
+        };
+
+        // There is no link, so queue the messages for the gRPC stream.
+        let bytes = messages.iter().map(|message| message.bytes.len()).sum::<usize>();
+        let bytes = bytes.min(self.outbox_bytes_max / 2) as u32;
+        let Ok(room) = peer.room.clone().try_acquire_many_owned(bytes) else { return false };
+        peer.outbox.try_send(Round { messages, _room: room }).is_ok()
+    }
+}
+
+impl Forward for Peers {
+    fn forward(&self, node: NodeId, request: Forwarded) -> Result<(), Forwarded> {
+        let Some(peer) = self.get(node) else { return Err(request) };
+        peer.forward.try_send(request).map_err(mpsc::error::TrySendError::into_inner)
+    }
+}
+
+const POISON: &str = "no thread panics while it holds the peers";

@@ -1,0 +1,215 @@
+//! The gRPC service that other nodes call.
+
+use std::sync::Arc;
+
+use flin_dispatch::Services;
+use flin_dispatch::part::serve_part;
+use flin_groups::agreed_clock::AgreedClock;
+use flin_groups::clock::Clock as _;
+use flin_groups::{Groups, Input, routing::forward};
+use flin_membership::answer::{Refusal, Responder};
+use flin_membership::network::wire_state;
+use flin_proto::peer::peer_server::Peer;
+use flin_proto::peer::{
+    BrokerBatch, BrokerResponses, ClusterState as WireState, DiagnoseRequest, Diagnostics,
+    ForceRecoverRequest, ForceRecoverResponse, ForwardBatch, ForwardRequest, ForwardResult,
+    ForwardResults, JoinRequest, JoinResponse, PrepareFeatureLevelRequest,
+    PrepareFeatureLevelResponse, RaftBatch, RaftEnd, SnapshotFrame, SurveyRequest, SurveyResponse,
+    WatchClusterRequest,
+};
+use flin_storage::feature_level::FeatureLevel;
+use flin_storage::ids::NodeId;
+use futures::StreamExt;
+use futures::stream::{BoxStream, FuturesUnordered};
+use prost::Message as _;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::{ReceiverStream, WatchStream};
+use tonic::{Request, Response, Status, Streaming};
+
+use super::inbox::Inbox;
+use super::link;
+use super::peers::Peers;
+use super::snapshot::{self, SnapshotReceiver};
+use crate::answer::GrpcResult;
+use crate::api::resp::{self, Stats};
+use crate::peer::cluster::UpgradeCoordinator;
+use crate::peer::recovery::RecoveryCoordinator;
+
+/// The maximum number of requests from one peer that are in progress. The stream is not read while
+/// this limit is reached.
+const FORWARDED_MAX: usize = 16_384;
+/// The maximum number of results in one response.
+const RESULTS_MAX: usize = 256;
+/// The size at which a response is full.
+const RESULTS_BYTES: usize = 1 << 20;
+/// The maximum number of responses queued for the connection.
+const ANSWERS_MAX: usize = 8;
+
+/// The service on the peer port. It ends its streams when the node stops, because a graceful
+/// shutdown would otherwise wait for them.
+pub(crate) struct PeerService {
+    pub(crate) peers: Arc<Peers>,
+    pub(crate) services: Arc<Services>,
+    pub(crate) inbox: Inbox,
+    pub(crate) stats: Arc<Stats>,
+    pub(crate) responder: Responder,
+    pub(crate) snapshots: Arc<SnapshotReceiver>,
+    pub(crate) clock: Arc<AgreedClock>,
+    pub(crate) recovery: Arc<RecoveryCoordinator>,
+    pub(crate) upgrade: Arc<UpgradeCoordinator>,
+}
+
+type RpcStream<T> = BoxStream<'static, Result<T, Status>>;
+
+#[tonic::async_trait]
+impl Peer for PeerService {
+    type ForwardStream = RpcStream<ForwardResults>;
+    type InstallSnapshotStream = snapshot::ResponseStream;
+    type WatchClusterStream = RpcStream<WireState>;
+
+    async fn raft(&self, request: Request<Streaming<RaftBatch>>) -> GrpcResult<RaftEnd> {
+        let from = self.peers.credentials.check(request.metadata())?;
+        let token =
+            request.metadata().get(link::TOKEN).and_then(|token| token.to_str().ok()?.parse().ok());
+
+        let mut stream = request.into_inner();
+        let mut expected_link = None;
+        loop {
+            tokio::select! {
+                () = self.peers.stop.cancelled() => return Err(Status::unavailable("the node is stopping")),
+                batch = stream.message() => match batch? {
+                    Some(batch) => self.take(from, batch),
+                    None => return Ok(Response::new(RaftEnd {})),
+                }
+            }
+
+            // Admit the link only after the first report, which must precede all messages.
+            expected_link =
+                expected_link.or_else(|| token.map(|token| self.peers.links.expect(token)));
+        }
+    }
+
+    async fn forward(
+        &self,
+        request: Request<Streaming<ForwardBatch>>,
+    ) -> GrpcResult<Self::ForwardStream> {
+        self.peers.credentials.check(request.metadata())?;
+        let (answers, stream) = mpsc::channel(ANSWERS_MAX);
+        let groups = self.peers.groups.clone();
+        let services = self.services.clone();
+        // The task ends when either stream does. The peer ends one of them, and stopping this node
+        // ends the other.
+        self.peers.spawn(serve_forwarded(groups, services, request.into_inner(), answers));
+        Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
+    }
+
+    async fn publish(&self, request: Request<BrokerBatch>) -> GrpcResult<BrokerResponses> {
+        let from = self.peers.credentials.check(request.metadata())?;
+        Ok(Response::new(self.peers.broker.receive(from, request.get_ref())))
+    }
+
+    async fn diagnose(&self, request: Request<DiagnoseRequest>) -> GrpcResult<Diagnostics> {
+        self.peers.credentials.check(request.metadata())?;
+        Ok(Response::new(resp::diagnose(&self.stats, request.get_ref(), self.clock.monotonic_ms())))
+    }
+
+    async fn install_snapshot(
+        &self,
+        request: Request<Streaming<SnapshotFrame>>,
+    ) -> GrpcResult<Self::InstallSnapshotStream> {
+        let from = self.peers.credentials.check(request.metadata())?;
+        let answers = self.snapshots.receive(from, request.into_inner()).await?;
+        Ok(Response::new(answers))
+    }
+
+    async fn watch_cluster(
+        &self,
+        request: Request<WatchClusterRequest>,
+    ) -> GrpcResult<Self::WatchClusterStream> {
+        self.peers.credentials.check(request.metadata())?;
+        let states = WatchStream::new(self.peers.cluster_view.cluster())
+            .filter_map(async |state| state.map(|state| Ok(wire_state(&state))));
+        let stopped = self.peers.stop.clone().cancelled_owned();
+        Ok(Response::new(Box::pin(states.take_until(stopped))))
+    }
+
+    async fn join(&self, request: Request<JoinRequest>) -> GrpcResult<JoinResponse> {
+        self.peers.credentials.check_unjoined(request.metadata())?;
+        match self.responder.answer(request.into_inner()).await {
+            Ok(answer) => Ok(Response::new(answer)),
+            Err(Refusal::Rejected(reason)) => Err(Status::failed_precondition(reason)),
+            Err(Refusal::Unavailable(reason)) => Err(Status::unavailable(reason)),
+        }
+    }
+
+    async fn survey(&self, request: Request<SurveyRequest>) -> GrpcResult<SurveyResponse> {
+        self.peers.credentials.check(request.metadata())?;
+        Ok(Response::new(self.recovery.answer_survey().await?))
+    }
+
+    async fn go_on_alone(
+        &self,
+        request: Request<ForceRecoverRequest>,
+    ) -> GrpcResult<ForceRecoverResponse> {
+        self.peers.credentials.check(request.metadata())?;
+        self.recovery.take_order(&request.get_ref().order).await?;
+        Ok(Response::new(ForceRecoverResponse {}))
+    }
+
+    async fn prepare_feature_level(
+        &self,
+        request: Request<PrepareFeatureLevelRequest>,
+    ) -> GrpcResult<PrepareFeatureLevelResponse> {
+        self.peers.credentials.check(request.metadata())?;
+        self.upgrade.prepare(FeatureLevel(request.get_ref().level)).await?;
+        Ok(Response::new(PrepareFeatureLevelResponse {}))
+    }
+}
+
+impl PeerService {
+    fn take(&self, from: NodeId, batch: RaftBatch) {
+        if let Some(report) = &batch.report
+            && report.node_id == from.0
+        {
+            self.clock.observe(from, report.clock_ms);
+            self.peers.cluster_view.apply_report(report, self.clock.monotonic_ms());
+            self.peers.groups.send(Input::Leaving { node: from, leaving: report.leaving });
+        }
+        self.inbox.take(batch.messages);
+    }
+}
+
+async fn serve_forwarded(
+    groups: Groups,
+    services: Arc<Services>,
+    mut requests: Streaming<ForwardBatch>,
+    answers: mpsc::Sender<Result<ForwardResults, Status>>,
+) {
+    let serve = async |ForwardRequest { id, group, request }| {
+        // Box this future so that the futures of plain operations stay small.
+        let run_part = |message| Box::pin(serve_part(&services, message));
+        ForwardResult { id, result: Some(forward::serve(&groups, group, request, run_part).await) }
+    };
+
+    let mut working = FuturesUnordered::new();
+    let mut results = Vec::new();
+    let mut bytes = 0;
+    loop {
+        tokio::select! {
+            biased;
+            Some(result) = working.next(), if results.len() < RESULTS_MAX && bytes < RESULTS_BYTES => {
+                bytes += ForwardResult::encoded_len(&result);
+                results.push(result);
+            }
+            permit = answers.reserve(), if !results.is_empty() => {
+                let Ok(permit) = permit else { return };
+                permit.send(Ok(ForwardResults { results: std::mem::take(&mut results) }));
+                bytes = 0;
+            }
+            batch = requests.message(), if working.len() < FORWARDED_MAX => match batch {
+                Ok(Some(batch)) => working.extend(batch.requests.into_iter().map(serve)),
+                Ok(None) | Err(_) => return,
+            },
+        }
+    }
+}
