@@ -42,7 +42,7 @@ pub mod reason {
     pub const DISKS_NEARLY_FULL: &str = "DisksNearlyFull";
     /// Some nodes cannot start because their volumes are full.
     pub const DISKS_FULL: &str = "DisksFull";
-    /// A replica has computed a different result than its leader.
+    /// A replica has computed a different result from its leader's.
     pub const REPLICA_DIFFERS: &str = "ReplicaDiffers";
     /// A running node has found a file that it cannot read.
     pub const DATA_DAMAGED: &str = "DataDamaged";
@@ -204,8 +204,8 @@ pub mod reason {
     pub const BACKUP_STALLED: &str = "BackupStalled";
     /// A restore has hit a problem and is retrying.
     pub const RESTORE_STALLED: &str = "RestoreStalled";
-    /// A FlinBackup is a re-creation of an earlier one, so it either takes no backup or deletes no
-    /// backups.
+    /// A FlinBackup is a recreated copy of an earlier FlinBackup, so it either skips the backup or
+    /// does not delete any old backups.
     pub const BACKUP_RECREATED: &str = "BackupRecreated";
     /// The log archive is missing recent writes.
     pub const ARCHIVE_BEHIND: &str = "ArchiveBehind";

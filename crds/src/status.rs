@@ -46,8 +46,8 @@ pub struct FlinClusterStatus {
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     pub conditions: Vec<Condition>,
 
-    /// The cluster's bootstrap record, written before any object is created. If lost, it is
-    /// recovered from the bootstrap ConfigMap or the volume claims.
+    /// The cluster's bootstrap record, written before any object is created. If the record is lost,
+    /// it is recovered from the bootstrap ConfigMap or the volume claims.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bootstrap: Option<Bootstrap>,
 
@@ -177,8 +177,8 @@ pub struct Bootstrap {
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
     pub members: Vec<BootstrapMember>,
 
-    /// The id of an earlier attempt with more nodes that never served clients. Its StatefulSet and
-    /// volume claims are deleted.
+    /// The id of an earlier bootstrap attempt that had more nodes and never served clients. That
+    /// attempt's StatefulSet and volume claims are deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub abandoned_cluster_id: Option<String>,
 }
@@ -264,7 +264,8 @@ pub struct ScaleStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub joining: Vec<String>,
 
-    /// The number of replicas left to move. While Draining, the number on the departing nodes.
+    /// The number of replicas left to move. In the Draining phase, this is the number of replicas
+    /// on the departing nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replicas_left: Option<i64>,
 

@@ -81,14 +81,14 @@ pub struct MetricsEndpoint {
     pub authentication: bool,
 }
 
-/// The TLS configuration given to the nodes. The TLSReady condition shows whether all use it.
+/// The TLS configuration given to the nodes. The TLSReady condition shows whether all nodes use it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct TlsStatus {
     /// The current mode. It moves toward the spec's mode in steps.
     pub mode: TlsMode,
 
-    /// Whether all nodes accept TLS, so that backups and user Secrets switch to it.
+    /// Whether all nodes accept TLS. Once they do, backups and user Secrets switch to TLS.
     #[serde(default)]
     pub available: bool,
 

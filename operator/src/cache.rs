@@ -115,8 +115,8 @@ impl Responses {
     }
 }
 
-/// Returns the response without `managedFields` if it can be cached, which requires that the
-/// watches attribute every change to its objects to this cluster.
+/// Returns the response without `managedFields`, or `None` if it cannot be cached. A response can
+/// only be cached if the watches attribute every change to its objects to this cluster.
 fn cacheable_json(cluster: &str, uri: &Uri, body: &[u8]) -> Option<Bytes> {
     let mut json: Value = serde_json::from_slice(body).ok()?;
     let kind = json["kind"].as_str()?;

@@ -1,5 +1,5 @@
-//! The code that all controllers share, and the FlinCluster controller, which determines the
-//! changes that trigger a reconcile pass.
+//! The code shared by all controllers, and the FlinCluster controller, which determines the changes
+//! that trigger a reconcile pass.
 //!
 //! Only the metadata of a cluster's objects is watched. A change invalidates the
 //! [cache](crate::cache), and the next pass reads the full objects. Secrets are not watched,
@@ -33,7 +33,7 @@ const PAGE_SIZE: u32 = 100;
 /// The window within which multiple changes trigger only one pass.
 const DEBOUNCE: std::time::Duration = std::time::Duration::from_millis(100);
 
-/// The options that all controllers share.
+/// The options shared by all controllers.
 #[derive(Clone, Debug)]
 pub struct ControllerOptions {
     /// The namespace to watch, or `None` to watch all namespaces.
@@ -93,8 +93,8 @@ impl ControllerOptions {
     }
 }
 
-/// Runs the FlinCluster controller until the future is dropped. The controller's watch is also used
-/// to find users that have no FlinUser.
+/// Runs the FlinCluster controller until the future is dropped. The clusters that the controller
+/// watches are also checked for users that have no FlinUser.
 pub async fn run(context: Arc<Context>, options: ControllerOptions) {
     let (store, clusters) = options.watch::<FlinCluster>(&context.client);
     context.metrics.report_clusters(options.namespace.clone(), store.clone());

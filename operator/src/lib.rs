@@ -22,8 +22,8 @@
 //! - A change that takes many passes is planned from scratch in each pass, based on the observed
 //!   state. Anything that cannot be observed, such as who started a drain, is written to the status
 //!   before the change starts.
-//! - A pass that finds the cluster in the desired state writes nothing. A pass that does write has
-//!   read every object from the API server and none from the [`cache`].
+//! - A pass that finds the cluster in the desired state writes nothing. A pass that does write
+//!   always reads its objects from the API server, never from the [`cache`].
 
 pub mod apply;
 pub mod backup;

@@ -60,8 +60,8 @@ pub struct PodConfig {
 }
 
 impl PodConfig {
-    /// Adopts the units in which `set` records its resources if the amounts are equal, so that
-    /// writing `1024Mi` instead of `1Gi` does not create a new revision.
+    /// Adopts the units in which `set` records its resources, provided that the amounts are equal.
+    /// Writing `1024Mi` instead of `1Gi` therefore does not create a new revision.
     pub fn adopt_resource_units(&mut self, set: &StatefulSet) {
         let amounts = |resources: &Resources| {
             [&resources.requests, &resources.limits].map(|all| -> Vec<_> {
@@ -76,9 +76,9 @@ impl PodConfig {
         }
     }
 
-    /// Picks up a restart that a user has requested on `set` since its `origin`. The annotation is
-    /// ignored if it comes from `spec.podTemplate`, because then it is already part of the
-    /// revision.
+    /// Picks up a restart that a user has requested on `set` since `origin` was recorded. The
+    /// restart annotation is ignored if it comes from `spec.podTemplate`, because then it is
+    /// already part of the revision.
     pub fn adopt_restart_request(&mut self, set: &StatefulSet, origin: &Origin) {
         let is_own = json!(self.pod_template)["metadata"]["annotations"]
             .get(ANNOTATION_RESTARTED_AT)

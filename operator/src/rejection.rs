@@ -97,8 +97,8 @@ pub enum Rejection {
     VersionTooNew {
         /// The rejected image.
         image: String,
-        /// Whether a StatefulSet exists to say which image the nodes should keep. The status does
-        /// not record the image.
+        /// Whether a StatefulSet exists that shows which image the nodes should keep. The status
+        /// does not record the image.
         has_statefulset: bool,
         /// The upgrade steps that must come first.
         skipped: SkippedUpgrade,

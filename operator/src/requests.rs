@@ -1,4 +1,4 @@
-//! Helpers that all requests to the API server share.
+//! Helpers shared by all requests to the API server.
 
 use std::fmt::Debug;
 

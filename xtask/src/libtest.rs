@@ -18,8 +18,8 @@ use crate::shell::Run;
 /// other stages can run.
 const SILENCE: Duration = Duration::from_secs(600);
 
-/// The silence timeout for a test binary that only gets idle CPU time. The `fuzz` stage leaves no
-/// idle time for 20 minutes.
+/// The silence timeout for a test binary that only runs while the CPU is otherwise idle. The `fuzz`
+/// stage keeps the CPU busy for 20 minutes.
 const SILENCE_WHEN_IDLE: Duration = Duration::from_secs(3_600);
 
 /// The prefix of a skipped test's panic message.
@@ -136,8 +136,8 @@ pub(crate) fn read(log: &str) -> Tests {
 /// Extracts the reason why the test `name` failed from the output of its test binary.
 fn cause(program: &str, name: &str) -> String {
     // Use the last panic on the test's thread, because a property test panics for each input that
-    // it shrinks. A doc test or a test that returns an error has no such panic, so use its captured
-    // output instead.
+    // it tries while shrinking. Doc tests and tests that return an error have no such panic, so use
+    // their captured output instead.
     let panic = program.rsplit_once(&format!("thread '{name}' "));
     let output = program.split_once(&format!("---- {name} stdout ----"));
     let details = match (panic, output) {

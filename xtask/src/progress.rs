@@ -170,7 +170,8 @@ impl Progress {
         let mut stdout = std::io::stdout().lock();
         write!(stdout, "\x1b[?7l{line} \x1b[?7h").and_then(|()| stdout.flush()).ok();
 
-        // Don't flush this. It stays in the buffer and erases the line just before the next output.
+        // Don't flush the escape sequence. It stays in the buffer and erases the line just before
+        // the next output.
         write!(stdout, "{ERASE_LINE}").ok();
     }
 

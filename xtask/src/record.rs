@@ -35,7 +35,7 @@ pub(crate) struct Record {
     /// Whether to skip units that have already passed.
     resumes: bool,
     started: Instant,
-    /// The time after `started` beyond which no new unit is started.
+    /// The time limit, measured from `started`. No new unit is started after it has elapsed.
     stop_after: Option<Duration>,
 }
 

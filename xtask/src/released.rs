@@ -39,8 +39,8 @@ pub(crate) struct Release {
     pub(crate) format: u32,
     /// The release's backup format, if it supports backups.
     pub(crate) backup_format: Option<u32>,
-    /// The intermediate release that clusters on this release must upgrade to before a rolling
-    /// upgrade to the current version.
+    /// The release that clusters on this release must upgrade to first, before they can do a
+    /// rolling upgrade to the current version.
     pub(crate) upgrades_through: Option<String>,
 }
 

@@ -57,7 +57,7 @@ pub struct Layout {
     pub key_families: KeyFamilies,
     /// Whether the cluster may adopt different key families when it becomes a standby.
     pub may_adopt_key_families: bool,
-    /// The partitions that the cluster's transactions use together.
+    /// The tied partitions, which are the ones that the cluster's transactions use together.
     pub tied_partitions: Vec<u32>,
 }
 
@@ -84,8 +84,8 @@ pub trait Target: Sync {
         Err(Error::Refused("the target has no users".into()))
     }
 
-    /// Keeps the keys that were tied in `backup` together. This does nothing for an embedded
-    /// database, which has no Raft groups.
+    /// Ensures that the keys that were tied in `backup` stay together in the target. This does
+    /// nothing for an embedded database, which has no Raft groups.
     fn adopt_ties(&self, _backup: &Manifest) -> Result<()> {
         Ok(())
     }

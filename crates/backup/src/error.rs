@@ -52,8 +52,8 @@ pub enum Error {
         /// A description of the problem.
         what: String,
     },
-    /// Replaying a section that contains a `Prepare` did not produce the digest that its leader
-    /// logged.
+    /// Replaying a log section that contains a `Prepare` did not produce the digest that the leader
+    /// logged for that section.
     #[error(
         "entry {index} of partition {partition} gives another result than it did in the cluster, \
          so the restore could lose a transaction: restore a time before {time}, or another \
@@ -67,8 +67,8 @@ pub enum Error {
         /// The time at which the section was proposed, in RFC 3339 format.
         time: String,
     },
-    /// Replaying a section on a standby produced a different digest, which leaves the standby's
-    /// partitions without a common point in time.
+    /// Replaying a log section on a standby did not produce the logged digest, which leaves the
+    /// standby's partitions without a common point in time.
     #[error(
         "partition {0} of the standby computed a different result from the source, so the standby \
          cannot be promoted: take a full backup, from which the standby starts over, or restore an \

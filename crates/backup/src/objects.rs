@@ -64,8 +64,9 @@ pub(crate) struct LogSpan {
 }
 
 /// Returns the position and time of each checkpoint in `chunks`. Checkpoints that a wrong clock
-/// dated in the future are excluded, because they lack writes from before their claimed time. They
-/// are recognized by a forward jump in time before them and a backward jump after them.
+/// dated in the future are excluded, because they lack writes from before their claimed time. Such
+/// checkpoints can be recognized because the time jumps forward before them and back again after
+/// them.
 pub(crate) fn checkpoints(chunks: &[ChunkName]) -> Vec<(usize, u64)> {
     let jumps = |from_ms: u64, to_ms: u64| to_ms.saturating_sub(from_ms) > CLOCK_SKEW_MS_MAX;
     let mut kept: Vec<(usize, u64)> = Vec::new();

@@ -5,8 +5,8 @@
 //!
 //! - The newest intact backup, and the newest backup that can be restored with the given encryption
 //!   key.
-//! - The same two among the backups that contain data, because the backups of an emptied cluster
-//!   are intact too.
+//! - The newest intact backup and the newest restorable backup among those that contain data,
+//!   because the backups of an emptied cluster are intact too.
 //! - If no backup contains data, the backup with the most entries in its archived log, which may be
 //!   the only copy of the data.
 //! - The backup that reaches furthest into the log, and the backup that was just created, because

@@ -169,8 +169,8 @@ fn count(entries: &[Entry]) -> Result<NonZeroU32, BatchError> {
 /// is invalid.
 pub fn unpack(frame: &Bytes) -> Result<Vec<Entry>, BatchError> {
     let mut content = Vec::new();
-    // The decoder accepts a truncated frame if the input ends there too. Append one extra byte,
-    // which is left unread only if the frame is complete.
+    // The decoder accepts a truncated frame if its input ends at the point of truncation. Append
+    // one extra byte, which is left unread only if the frame is complete.
     let mut decoder = FrameDecoder::new(Buf::chain(&frame[..], &[0][..]).reader());
 
     // Limit the output, because a small frame can decompress to gigabytes.

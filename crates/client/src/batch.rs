@@ -19,15 +19,15 @@ const BATCH_BYTES: usize = 256 * 1024;
 /// An entry, paired with its index in the caller's list.
 type Numbered = (usize, Entry);
 
-/// The places of published entries, each paired with the entry's index. The place is `None` if the
-/// entry had already been published.
+/// The locations of published entries, each paired with the entry's index. The location is `None`
+/// if the entry had already been published.
 type Placed = Vec<(usize, Option<Place>)>;
 
 impl Topic {
-    /// Publishes entries, each consisting of a key and its fields, and returns their places.
-    /// Entries with the same key go to the same shard, in order. All entries without a key go
-    /// together to one arbitrary shard. The client compresses the entries, and they are stored and
-    /// read in compressed form.
+    /// Publishes entries, each consisting of a key and its fields, and returns where each entry was
+    /// stored. Entries with the same key go to the same shard, in order. All entries without a key
+    /// go together to one arbitrary shard. The client compresses the entries, and they are stored
+    /// and read in compressed form.
     ///
     /// # Errors
     /// After [`Error::Unknown`], some of the entries may have been added, and a retry may add them

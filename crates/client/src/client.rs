@@ -21,16 +21,16 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects to a URL such as `redis://:password@host:6380`, which names port 6380 of any node
-    /// or of the cluster's Service. You can list several hosts, separated by commas. They share the
-    /// password, and the client switches to another host when one is unavailable.
+    /// Connects to a URL such as `redis://:password@host:6380`, which must point to port 6380 of
+    /// any node or of the cluster's Service. You can list several hosts, separated by commas. They
+    /// share the password, and the client switches to another host when one is unavailable.
     ///
     /// `rediss://user:password@host:6380` connects over TLS as the given user. The client trusts
     /// the CAs in the file named by the `FLIN_CA_FILE` environment variable, or the system's CAs if
     /// the variable is not set.
     ///
-    /// The client asks that host which node leads which keys, and then sends requests directly to
-    /// the leaders that it can reach.
+    /// The client asks the host that it connects to which node leads which keys, and then sends
+    /// requests directly to the leaders that it can reach.
     ///
     /// # Errors
     /// Returns [`Error::Address`] for an unusable address, [`Error::NotLetIn`] if authentication

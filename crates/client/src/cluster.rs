@@ -45,7 +45,7 @@ pub(crate) struct Cluster {
     refreshing: tokio::sync::Mutex<()>,
 }
 
-/// The leader of each slot, addressed by its port for Redis Cluster clients.
+/// The leader of each slot, identified by the address at which it serves Redis Cluster clients.
 #[derive(Default)]
 struct SlotMap {
     nodes: HashMap<(String, u16), Arc<Node>>,

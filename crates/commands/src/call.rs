@@ -94,8 +94,8 @@ impl Call {
     pub fn kind(&self, partitioner: &Partitioner) -> u64 {
         let script = self.arguments.get(1).filter(|_| self.command.group == Group::Scripting);
 
-        // A rename within one partition runs in the executor, so it must not share a backoff with
-        // renames that have to copy the value.
+        // A rename within one partition runs in the executor. Give it a separate hash, so that it
+        // does not share a backoff with renames that have to copy the value.
         let renames_in_place = matches!(self.command.name, "rename" | "renamenx")
             && self.keys().map(|key| partitioner.partition_of(&key)).is_sorted_by(PartialEq::eq);
 

@@ -28,8 +28,8 @@ pub(crate) fn one_or_zero(reply: Reply) -> Value {
     Value::Integer(i64::from(reply == Reply::Ok))
 }
 
-/// Returns `OK` if the operation was applied. Otherwise returns null, regardless of which value
-/// prevented it.
+/// Returns `OK` if the operation was applied. Otherwise returns null, even if the reply contains
+/// the value that prevented the operation.
 pub(crate) fn ok_or_null(reply: Reply) -> Value {
     if reply == Reply::Ok { Value::OK } else { Value::Null }
 }

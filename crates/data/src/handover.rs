@@ -57,8 +57,8 @@ pub struct Outcome {
 pub enum HandoverStep {
     /// Makes the source group stop serving the partitions.
     Freeze { id: HandoverId, target: GroupId, partitions: BTreeSet<PartitionId> },
-    /// Makes the target group start serving the partitions, provided that all its members are among
-    /// the replicas that have `confirmed` the freeze.
+    /// Makes the target group start serving the partitions, provided that all its members are in
+    /// `confirmed`, the set of replicas that have confirmed the freeze.
     TakeOver { id: HandoverId, partitions: BTreeSet<PartitionId>, confirmed: BTreeSet<ReplicaId> },
     /// Records in the target group that it will never serve the partitions in this handover.
     CallOff { id: HandoverId },

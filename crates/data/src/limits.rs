@@ -32,12 +32,12 @@ pub const PAGE_BYTES_MAX: usize = 1024 * 1024;
 /// The maximum total size of the values in the reply to a multi-key read.
 pub const REPLY_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Once the replies to a run of reads contain more than this many bytes of values, the remaining
+/// Once the replies to a batch of reads contain more than this many bytes of values, the remaining
 /// reads are rejected. The client can retry those reads individually.
 pub const RUN_REPLY_BYTES: usize = 4 * 1024 * 1024;
 
-/// The maximum number of value bytes that a command's writes can keep in memory beyond their own
-/// size. This bounds the cost of a batch of small appends to large values.
+/// The maximum number of value bytes that a command can keep in memory, in addition to the size of
+/// its own writes. This bounds the cost of a batch of small appends to large values.
 pub const COMMAND_BYTES_MAX: usize = 128 * 1024 * 1024;
 
 /// The maximum number of bytes that a transaction keeps in memory on its coordinator.

@@ -63,7 +63,7 @@ impl Partitioner {
         self.family_prefix(key, hash_tag(key)).is_some()
     }
 
-    /// Returns the family prefix or hash tag of a stored key. Keys for which this part is equal
+    /// Returns the family prefix or hash tag of a stored key. Keys with the same prefix or tag
     /// share a partition in every layout.
     pub fn shared_part<'k>(&self, key: &'k [u8]) -> Option<&'k [u8]> {
         let tag = hash_tag(key);

@@ -135,7 +135,7 @@ pub enum Refusal {
          delete it with Q.DELETE first"
     )]
     FewerShards = 35,
-    /// A message is addressed to a shard of a queue that no longer has shards.
+    /// A message is addressed to a shard, but the queue is not sharded any more.
     #[error("the queue was deleted meanwhile, send the message again")]
     NoShard = 36,
     /// The operation would affect only the first shard of a queue that has several.

@@ -100,7 +100,8 @@ pub enum UnexpectedReply {
     /// The operation was rejected.
     #[error(transparent)]
     Refused(Refusal),
-    /// The reply has this form instead, because its sender runs a different version or has a bug.
+    /// The reply has an unexpected form, which the value describes. Its sender runs a different
+    /// version or has a bug.
     #[error("the partition answered with {0}")]
     Form(&'static str),
 }

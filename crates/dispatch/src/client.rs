@@ -18,8 +18,8 @@ pub trait Client: Sync {
     fn gone(&self) -> BoxFuture<'_, ()>;
 }
 
-/// A client's authenticated user. The node has already authorized the requests themselves. This
-/// trait authorizes what they do while they run, such as the commands that a script calls.
+/// A client's authenticated user. The node has already authorized the client's requests. This trait
+/// authorizes what those requests do while they run, such as the commands that a script calls.
 pub trait Caller: Send + Sync {
     /// Returns the user's permissions.
     fn user(&self) -> &User;

@@ -16,7 +16,7 @@ use flin_groups::snapshot::ProgressTimeout;
 /// ones, so that they are still served while other clients transfer large values.
 const SMALL_BYTES: u64 = 64 << 10;
 
-/// The number of bytes of write replies that a pipeline may always hold, even when memory is
+/// The total size of the replies to writes that a pipeline may always hold, even when memory is
 /// exhausted.
 const REPLIES_BYTES_MIN: u64 = 1 << 20;
 

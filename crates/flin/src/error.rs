@@ -106,7 +106,7 @@ fn is_caused_by(error: &(dyn std::error::Error + 'static), code: Errno) -> bool 
 }
 
 /// Prepares an error for the application by replacing pinned directory paths, which mean nothing to
-/// its users.
+/// users, with the real paths.
 fn cause(error: BoxedError) -> Cause {
     let has_pinned_path = chain(&*error).any(|cause| {
         let message = cause.to_string();

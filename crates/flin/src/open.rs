@@ -30,8 +30,8 @@ const WRITE_BUFFER_BYTES: usize = 8 << 20;
 const FILTER_BYTES_MAX: usize = 64 << 20;
 /// The estimated cache space for one key with a short value.
 const CACHED_KEY_BYTES: usize = 3 << 10;
-/// RocksDB may use at most the process's file descriptor limit divided by this number, clamped to
-/// `OPEN_FILES`.
+/// RocksDB may open at most as many files as the process's file descriptor limit divided by this
+/// number. The result is clamped to `OPEN_FILES`.
 const OPEN_FILES_DIVISOR: u64 = 4;
 const OPEN_FILES: RangeInclusive<u64> = 20..=1_024;
 

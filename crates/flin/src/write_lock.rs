@@ -3,9 +3,9 @@
 use std::sync::{LockResult, Mutex, MutexGuard};
 use std::thread;
 
-/// The write size from which a waiting thread polls the lock instead of sleeping. Between writes
-/// this large, the lock would sit idle while the next thread wakes up. After a smaller write, the
-/// previous holder comes back for the lock sooner than that.
+/// The minimum write size for which a waiting thread polls the lock instead of sleeping. With
+/// writes this large, the lock would otherwise sit idle while the next thread wakes up. After a
+/// smaller write, the previous holder takes the lock again before a sleeping thread could wake up.
 const LONG_WRITE_BYTES: usize = 16 << 10;
 /// The maximum number of polls. They take about a millisecond if no other thread wants the CPU.
 const POLLS_MAX: u32 = 1_000;

@@ -45,7 +45,8 @@ const _: () = assert!(PARTITION_TOLERANCE_MS > 2 * TOLERANCE_MS);
 /// How long a clock must be off before it counts as skewed. If all clocks are adjusted together,
 /// the peers' reports reveal that within this time.
 const SKEWED_AFTER_MS: u64 = 2_000;
-/// How long a peer's clock that appears to have gone backwards is attributed to delayed reports.
+/// How long a peer's clock may appear to have gone backwards before that is accepted as real. Until
+/// then, delayed reports are assumed to be the cause.
 const LATE_REPORTS_MS: u64 = 3_000;
 /// How long a peer's clock still counts after the peer has gone silent.
 const PEER_SILENCE_MS: u64 = 10_000;
@@ -78,8 +79,8 @@ struct PeerClocks {
 struct PeerClock {
     boot_time_ms: i64,
     heard_ms: u64,
-    /// If recent reports all imply an earlier boot time: when the first of them arrived, and the
-    /// latest boot time among them.
+    /// Set while all recent reports imply an earlier boot time. Holds the time at which the first
+    /// of those reports arrived, and the latest boot time among them.
     earlier: Option<(u64, i64)>,
 }
 
@@ -156,7 +157,7 @@ impl Clock for AgreedClock {
 
 impl PeerClocks {
     /// Returns the median of the peers' boot times and this node's `own`. Without a majority,
-    /// returns the value between the two middle times that is closest to the `last` agreed time.
+    /// returns the `last` agreed time, clamped to the range between the two middle times.
     fn agree(&mut self, own: i64, last: Option<i64>, now_ms: u64) -> Option<i64> {
         self.clocks.retain(|_, clock| now_ms <= clock.heard_ms + PEER_SILENCE_MS);
         if self.clocks.is_empty() {

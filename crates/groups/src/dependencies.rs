@@ -46,10 +46,10 @@ pub struct Dependencies {
     /// Until its commit, each write has several copies in memory. A Raft round takes at most four
     /// times this amount.
     pub write_bytes_max: u64,
-    /// The number of bytes of entries that may wait for the executor before the node stops
-    /// accepting new entries.
+    /// The maximum number of bytes of entries that may wait for the executor. Beyond it, the node
+    /// stops accepting new entries.
     pub apply_bytes_max: u64,
-    /// The limit on old entries that the node's leaders, taken together, have in flight to
+    /// The combined limit on the old entries that all leaders on this node have in flight to
     /// followers.
     pub catch_up_window: CatchUpWindow,
     /// The size above which the log is compacted, unless followers need it.

@@ -34,7 +34,7 @@ const OWN_STAGE: &str = "installer";
 pub(crate) enum NewState {
     /// The staged snapshot, whose partitions are reserved for the group.
     Snapshot(BTreeSet<PartitionId>),
-    /// No data, until a snapshot that includes this entry arrives.
+    /// An empty state, which the group keeps until a snapshot that includes this entry arrives.
     Discarded((LogIndex, Term)),
 }
 

@@ -31,8 +31,8 @@ use crate::wait::queue::WaitQueues;
 /// rejected and Raft messages are dropped.
 pub const INPUTS_MAX: usize = 16_384;
 
-/// The maximum time for which a staged page yields to other writes. It is far shorter than the
-/// lifetime of the transaction's locks.
+/// The maximum time for which a write that stages a page of a large value yields to other writes.
+/// It is far shorter than the lifetime of the transaction's locks.
 const PAGE_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// A unit of work for the Raft worker.
@@ -148,8 +148,8 @@ impl Groups {
         self.run(partition, Operations::Writes(writes)).await
     }
 
-    /// Waits while the engine is behind. Pages arrive faster than the engine flushes them, and if
-    /// they waited in the executor they would block all other writes.
+    /// Waits while the engine is behind. The staged pages of a large value arrive faster than the
+    /// engine flushes them, and if they waited in the executor they would block all other writes.
     async fn await_engine(&self) {
         let Some(reader) = self.partitions.reader() else { return };
         let caught_up = poll_fn(|context| reader.engine.poll_caught_up(context));

@@ -13,10 +13,11 @@ use flin_storage::ids::PartitionId;
 
 use crate::job::Job;
 
-/// The number of records that is enough to overlap their memory fetches. On a busy CPU, hundreds of
-/// records would not stay in the cache until they are used.
+/// The number of records to aim for, which is enough for their memory fetches to overlap. On a busy
+/// CPU, hundreds of records would be evicted from the cache before they are used.
 const RECORDS_GOAL: usize = 32;
-/// The maximum number of records. Only the requests of a single client or partition can reach it.
+/// The maximum number of records. The limit is only reached if a single client's or partition's
+/// requests have this many.
 const RECORDS_MAX: usize = 1_024;
 /// The maximum number of records that are loaded from disk together.
 const PRELOADED_MAX: usize = 128;

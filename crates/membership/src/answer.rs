@@ -25,8 +25,8 @@ use crate::network::wire_state;
 /// How long to wait for a committed change to reach this node.
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The reply to a corrupted node that runs 0.4.0, which would otherwise delete its data without a
-/// proof.
+/// The reply to a corrupted node that runs 0.4.0. Without this reply, that node would delete its
+/// data without a proof.
 const NO_REPAIR_OF_0_4_0: &str =
     "the other nodes are newer: upgrade this node to let it repair itself";
 
@@ -168,8 +168,8 @@ impl Responder {
             .map_err(|unsupported| Refusal::Rejected(unsupported.to_string()))
     }
 
-    /// Repeats the checks in [`crate::copy`], to catch callers that run 0.4.0 or cannot reach their
-    /// original.
+    /// Repeats the checks in [`crate::copy`], to catch copies that run 0.4.0 or that cannot reach
+    /// the node that they were copied from.
     fn check_not_a_copy(&self, state: &ClusterState, request: &JoinRequest) -> Result<(), Refusal> {
         if is_active(Bug::AdmitCopies) {
             return Ok(());

@@ -81,8 +81,8 @@ impl Original {
     }
 }
 
-/// Returns whether a process that responds at `recorded` is an earlier pod with the same address as
-/// this node, `own`.
+/// Returns whether a process that responds at `recorded` is an earlier pod that had this node's
+/// address, `own`.
 ///
 /// Such a process may outlive the forced deletion of its pod. The new pod is not a copy, and waits
 /// for the old process to exit.
@@ -124,7 +124,8 @@ impl AddressBook {
         candidates.find(|address| !self.is_foreign(address))
     }
 
-    /// Returns one of the original cluster's addresses if this node must stay out of Raft.
+    /// Returns one of the original cluster's addresses if this node must stay out of Raft, and
+    /// `None` otherwise.
     ///
     /// `recorded` is this node's address in its stored cluster state, or `None` if the node has no
     /// data.
@@ -141,9 +142,9 @@ impl AddressBook {
         !self.original.0.is_empty()
     }
 
-    /// Returns whether this node has seen its original and the bootstrap file does not yet list the
-    /// node's own `address` for the member `name`. An outdated file does not count as the
-    /// administrator's consent to form an independent cluster.
+    /// Returns whether this node has seen its original running while the bootstrap file does not
+    /// yet list the node's own `address` for the member `name`. An outdated file does not count as
+    /// the administrator's consent to form an independent cluster.
     pub fn lacks_consent(&self, name: &str, address: Option<&str>) -> bool {
         let listed = self.bootstrap.get(name).map(String::as_str);
         self.has_seen_original() && (listed.is_none() || listed != address)

@@ -62,8 +62,8 @@ pub enum Change {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         feature_level: Option<FeatureLevel>,
     },
-    /// Sets which members are draining. Among the members that are serving or draining, exactly the
-    /// listed ones are draining afterwards.
+    /// Sets which members are draining. The listed members start or keep draining, and any other
+    /// draining member returns to service. Only serving and draining members are affected.
     SetDraining {
         /// The members to drain.
         nodes: BTreeSet<NodeId>,
@@ -120,7 +120,7 @@ pub enum Change {
         as_of: Position,
     },
     /// Records the voters of a group that has no job, as reported by its leader. The group's
-    /// configuration is authoritative. It only differs from the placement if a leader continued a
+    /// configuration is authoritative, and only differs from the placement if a leader continued a
     /// job without knowing that the job had ended. A report that is older than the recorded
     /// placement is ignored without an error.
     AdoptVoters {
@@ -150,8 +150,8 @@ pub enum Change {
         /// The new settings.
         settings: RebalanceSettings,
     },
-    /// Raises the feature level. The change is rejected if any member is not prepared, and is
-    /// idempotent.
+    /// Raises the feature level. The change is idempotent, and is rejected if any member is not
+    /// prepared.
     ///
     /// If a cluster reaches level 3 before it has formed, new groups replace the groups from the
     /// genesis.
@@ -161,12 +161,13 @@ pub enum Change {
         /// The members that support the level and have recorded it in their data directories.
         prepared: BTreeSet<NodeId>,
     },
-    /// Creates, replaces or deletes a user. The change is rejected if the user was modified in the
-    /// meantime, and is idempotent.
+    /// Creates, replaces or deletes a user. The change is idempotent, and is rejected if the user
+    /// was modified in the meantime.
     SetUser {
         /// The user's name.
         name: String,
-        /// The user as it was when the change was proposed, or `None` if it did not exist.
+        /// The user's definition at the time that the change was proposed, or `None` if the user
+        /// did not exist.
         expected: Option<StoredUser>,
         /// The new definition of the user, or `None` to delete it.
         user: Option<StoredUser>,
@@ -316,8 +317,8 @@ impl Change {
     /// Decodes a change that was encoded by [`Change::encode`].
     ///
     /// # Errors
-    /// Returns [`Malformed`] for an unknown version, change or field. This stops the node, since it
-    /// means that a newer build wrote the change.
+    /// Returns [`Malformed`] for an unknown version, change or field. That error stops the node,
+    /// because it means that a newer build wrote the change.
     pub fn decode(bytes: &[u8]) -> Result<Change, Malformed> {
         let malformed = |what, offset| Malformed { what, offset };
         match bytes.split_first() {

@@ -49,7 +49,8 @@ pub(super) struct DataGroup {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) enum Origin {
-    /// The group comes from the genesis, and owns the partition whose id is one less than its own.
+    /// The group comes from the genesis, and owns the partition whose id is the group's id minus
+    /// one.
     #[default]
     Genesis,
     /// The group comes from the genesis, but has since taken part in a handover.

@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::collections::VecDeque;
 use std::{iter, mem};
 
-/// Gives each leaderless replica set the member that has the least leader load so far, and then
-/// [balances](balance) all leaders.
+/// Picks a leader for each leaderless replica set, choosing the member with the least leader load
+/// so far, and then [balances](balance) all leaders.
 pub(super) fn elect(
     elsewhere: &[usize],
     sets: &mut [Vec<usize>],

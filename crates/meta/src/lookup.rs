@@ -32,8 +32,8 @@ pub struct Birth {
 }
 
 impl ClusterState {
-    /// Returns whether the features of `level` may be used. If so, every node can read their
-    /// formats, and a node that cannot will not start.
+    /// Returns whether the features of `level` may be used. If so, every running node can read
+    /// their formats, because a node that cannot read them does not start.
     pub fn allows(&self, level: FeatureLevel) -> bool {
         self.feature_level >= level || is_active(Bug::IgnoreFeatureLevel)
     }
@@ -205,9 +205,9 @@ impl ClusterState {
         Configuration::of_voters(self.replicas_of(group).iter().map(|p| (p.replica, p.node)))
     }
 
-    /// Returns the initial state for a new replica of `group`. This requires that the replica is
-    /// one of the group's first replicas, and that the group still has exactly those replicas. A
-    /// group from the genesis has no such state once it has taken part in a finished handover.
+    /// Returns the initial state for a new replica of `group`, provided that the replica is one of
+    /// the group's first replicas and that the group still has exactly those replicas. A group from
+    /// the genesis has no such state once it has taken part in a finished handover.
     ///
     /// If this returns `None`, the replica starts empty and without a vote, and waits for a
     /// snapshot from the group's leader.

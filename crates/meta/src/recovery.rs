@@ -1,10 +1,10 @@
 //! Decides how to recover from the permanent loss of nodes: which groups still have a majority, and
 //! which replica takes over a group that does not.
 //!
-//! The surviving replica with the most recent last entry (by term, then index) has every entry that
-//! any survivor knows to be committed, because a leader of that term had those entries. This
-//! replica therefore becomes the group's only voter. Entries that only the lost nodes had
-//! acknowledged are lost, which the administrator must accept.
+//! The surviving replica whose log is most up to date (by last term, then last index) has every
+//! entry that any survivor knows to be committed, because the leader of that last term had those
+//! entries. This replica therefore becomes the group's only voter. Entries that only the lost nodes
+//! had acknowledged are lost, which the administrator must accept.
 
 use std::collections::{BTreeMap, BTreeSet};
 

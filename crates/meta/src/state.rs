@@ -88,7 +88,8 @@ pub struct ClusterState {
     /// backups.
     #[serde(default, skip_serializing_if = "is_default")]
     pub backup_id: Option<ClusterId>,
-    /// The patterns of keys that share a partition. They never change while the cluster has keys.
+    /// The key families, which are patterns that make matching keys share a partition. They never
+    /// change while the cluster has keys.
     #[serde(default, skip_serializing_if = "is_default")]
     pub key_families: KeyFamilies,
     /// Whether `key_families` was changed on an empty standby and some members may not have seen

@@ -14,7 +14,7 @@ use crate::partition_ranges;
 /// A duration that is longer than any daily cycle. No unused tie lasts longer than this.
 pub(crate) const DAY_S: u64 = 25 * 3_600;
 
-/// The ratio between how long an unused tie lasts and how long it was in use.
+/// An unused tie expires after this many times as long as it was in use.
 const TIE_IDLE_FACTOR: u64 = 10;
 
 /// The facts about the workload that guide the placement of partitions.
@@ -34,7 +34,7 @@ pub struct Workload {
     pub weights: Vec<u16>,
     /// The time at which the layout was last changed because of load.
     pub load_balanced_s: u64,
-    /// The last time that a single leader was too slow for the tied partitions. Only set if
+    /// The last time that a single leader could not keep up with the tied partitions. Only set if
     /// partitions were released from the home group for that reason.
     pub overloaded_s: Option<u64>,
 }

@@ -21,7 +21,8 @@ impl Cluster {
     /// Returns advice about the cluster's layout, in lower case. Hints do not mean that the cluster
     /// is unhealthy.
     pub fn hints(&self) -> Vec<String> {
-        // If the last scale-up could not help, its description already includes this reason.
+        // If the last scale-up did not help, its description already includes the reason for the
+        // uneven layout.
         let uneven = Some(&self.uneven).filter(|uneven| !self.last_scale_up.contains(*uneven));
         uneven.into_iter().chain(&self.advice).cloned().collect()
     }

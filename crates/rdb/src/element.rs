@@ -13,7 +13,7 @@ pub enum Event {
     /// The end of the current key.
     EndOfKey,
     /// The current key cannot be transferred, for the given reason, and any elements emitted for it
-    /// must be discarded. Outside of a key, this event describes other unsupported data.
+    /// must be discarded. If there is no current key, this event describes other unsupported data.
     Unsupported(String),
     /// The source code of a function library.
     Library(Bytes),

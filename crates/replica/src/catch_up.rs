@@ -1,4 +1,5 @@
-//! Limits the total size of old entries in flight to followers, across all leaders on a node.
+//! Limits the total size of the old (already applied) entries that all leaders on a node have in
+//! flight to followers.
 //!
 //! raft-rs limits the messages in flight per follower and per group, and sends until that window is
 //! full. When a node comes back, all groups would therefore read, copy and encode hundreds of
@@ -36,7 +37,7 @@ impl CatchUpWindow {
 pub(crate) struct CatchUpMessages {
     window: CatchUpWindow,
     in_flight: Vec<InFlight>,
-    /// The remainder of the caller's limit.
+    /// The number of bytes that the caller's limit still allows.
     credit_bytes: u64,
     /// The number of ticks since Raft last asked for old entries.
     idle_ticks: u32,
@@ -74,11 +75,11 @@ impl CatchUpMessages {
     }
 
     /// Returns the maximum size of the next message, or `None` if the message has to wait. Raft
-    /// tries again on the follower's next response, which is the response to a heartbeat at the
+    /// tries again when the follower next responds, which happens at the next heartbeat at the
     /// latest.
     pub fn allowed_bytes(&mut self) -> Option<u64> {
         self.idle_ticks = 0;
-        // A smaller remainder would only be enough for a tiny message.
+        // Less credit than this would only be enough for a tiny message.
         let has_credit = self.credit_bytes >= SMALL_MESSAGE_BYTES;
         Some(self.available_bytes().filter(|_| has_credit)?.min(self.credit_bytes))
     }

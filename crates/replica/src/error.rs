@@ -35,7 +35,7 @@ pub enum Error {
     /// has to be called first.
     #[error("group {group}: the log ends at {last}, but {known} was committed")]
     LogBehindState { group: GroupId, known: LogIndex, last: LogIndex },
-    /// The log could not be read. Everything that Raft has decided since the failure is discarded.
+    /// The log could not be read. Any output that Raft has produced since the failure is discarded.
     #[error("read the log of group {group}")]
     Log { group: GroupId, source: Arc<LogError> },
 }
@@ -92,9 +92,9 @@ pub enum StepError {
     /// This replica cannot answer a read index request at the moment. The sender will retry.
     #[error("a read request cannot be answered: {0}")]
     ReadNotReady(&'static str),
-    /// The leader has committed entries that this replica acknowledged but does not have in its
-    /// log, which means that the disk has lost synced data. The replica must not continue, and the
-    /// node stops.
+    /// The leader has committed entries that this replica acknowledged, but they are missing from
+    /// this replica's log. This means that the disk has lost synced data. The replica must not
+    /// continue, and the node stops.
     #[error("the leader committed {commit} here, but the log ends at {last}: entries were lost")]
     LostLog {
         /// The leader's commit index for this replica.

@@ -1,8 +1,8 @@
 //! The storage that raft-rs reads from, which is one group's part of the shared log.
 //!
 //! raft-rs panics if its storage fails. When the log fails, this storage therefore returns a
-//! harmless result and records the error. The replica checks for that error before it returns
-//! anything that Raft has decided since.
+//! harmless result and records the error. The replica checks for that error before it returns any
+//! output that Raft has produced since the failure.
 
 use std::cell::RefCell;
 use std::sync::{Arc, OnceLock};
@@ -84,8 +84,8 @@ impl GroupLog {
     }
 }
 
-/// Converts as many entries as fit into `bytes_max`, but at least one. The log may return one entry
-/// beyond the limit, but messages have a maximum size.
+/// Converts as many entries as fit into `bytes_max`, but at least one. The limit is enforced here
+/// because the log may return one entry too many, and messages have a maximum size.
 fn entries_that_fit(entries: Vec<Entry>, bytes_max: u64) -> Vec<eraftpb::Entry> {
     let mut bytes = 0;
     let fits = entries.into_iter().enumerate().take_while(|(position, entry)| {
@@ -161,7 +161,8 @@ impl Storage for GroupLog {
             return unavailable;
         }
 
-        // Only entries before the applied one are compacted, so its term is known.
+        // Compaction only removes entries before the last applied entry, so that entry's term is
+        // known.
         match self.log.term(self.group, self.applied) {
             Ok(term) if term.0 > 0 => {
                 let configuration = self.configuration.clone();

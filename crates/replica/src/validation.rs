@@ -191,7 +191,8 @@ fn check_commit(inner: &eraftpb::Message, raft: &Raft<GroupLog>) -> Result<(), S
 }
 
 /// Checks a heartbeat. A leader's heartbeat commits only entries that this replica has
-/// acknowledged. If they are not in the log, the log has lost entries and Raft would panic.
+/// acknowledged. If those entries are missing from the log, the disk has lost them and Raft would
+/// panic.
 fn check_heartbeat(inner: &eraftpb::Message, raft: &Raft<GroupLog>) -> Result<(), StepError> {
     let commit = LogIndex(inner.commit);
     let last = LogIndex(raft.raft_log.last_index());

@@ -10,7 +10,8 @@ use crate::value::Value;
 
 /// The maximum nesting depth of a reply.
 const DEPTH_MAX: usize = 16;
-/// The input size from which an array is checked for completeness before it is decoded.
+/// An array is checked for completeness before it is decoded if the input has at least this many
+/// bytes.
 const LONG_BYTES: usize = 64 << 10;
 
 /// An error for input that is not a valid RESP2 or RESP3 reply, or that exceeds the limits.

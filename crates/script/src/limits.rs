@@ -16,8 +16,8 @@ pub const MEMORY_BYTES_MAX: usize = 128 << 20;
 /// megabytes.
 pub(crate) const INSTRUCTIONS_PER_CHECK: i32 = 200;
 const STEPS_PER_CHECK: usize = 4_096;
-/// The length from which reading a string triggers a check. With shorter strings, all the calls
-/// between two checks by the hook finish within a few milliseconds.
+/// Reading a string of at least this length triggers a check. With shorter strings, all the calls
+/// that run between two of the hook's checks finish within a few milliseconds.
 const LONG_STRING_BYTES: usize = 64 << 10;
 /// The initial capacity of a buffer. Most strings that scripts build fit in it, so their buffer
 /// never has to grow.

@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 use std::ops::RangeInclusive;
 
-/// The minimum share at which a node may hold one replica more or less than its share.
+/// A node whose share is at least this large may hold one replica more or less than its share.
 const TOLERANT_FROM: usize = 8;
 
 /// A division of all partition replicas among the nodes.
@@ -76,8 +76,8 @@ impl Shares {
     }
 
     /// Returns the range of loads that are less than two replicas away from the node's share. The
-    /// tolerance exists because a single partition is not worth its own group, unless the node
-    /// holds only a few partitions.
+    /// tolerance exists because moving a single partition does not justify creating a group for it,
+    /// unless the node holds only a few partitions.
     pub fn tolerated(&self, node: usize) -> RangeInclusive<usize> {
         let each = self.each[node];
         let slack = usize::from(each >= TOLERANT_FROM);
@@ -104,8 +104,8 @@ impl Shares {
         crowded + further.iter().take(self.fuller).sum::<usize>()
     }
 
-    /// Returns the loads that satisfy the shares while requiring the fewest moves from `loads` and
-    /// changing the fewest nodes.
+    /// Returns the target load of each node. The targets satisfy the shares, and need the fewest
+    /// moves from the current `loads` while changing the fewest nodes.
     pub fn targets(&self, loads: &[usize]) -> Vec<usize> {
         let has_room = |node: &usize| self.each[*node] < self.partitions;
         let mut nodes: Vec<usize> = (0..loads.len()).filter(has_room).collect();

@@ -107,8 +107,8 @@ impl IndexEntry {
     /// The maximum length of an entry.
     pub const BYTES_MAX: usize = 13;
 
-    /// The placeholder for the unknown entry that a [blind write](Engine::allows_blind_write)
-    /// replaces.
+    /// A placeholder for the index entry of a record that a [blind
+    /// write](Engine::allows_blind_write) replaces without reading it.
     pub const UNKNOWN: IndexEntry = IndexEntry { bytes: [0; IndexEntry::BYTES_MAX], length: 1 };
 
     /// Creates an entry, which must be between 1 and [`IndexEntry::BYTES_MAX`] bytes long.
@@ -307,7 +307,7 @@ pub trait Engine: Reader + Send + Sync + 'static {
     fn with_snapshot(&self, read: ReadView<'_>) -> Result<()>;
 
     /// Works like [`Engine::with_snapshot`], but for a snapshot that stays open for seconds or
-    /// longer. The snapshot may take just as long to open, but does not pin recent writes in
+    /// longer. Opening the snapshot may also take seconds, but it does not pin recent writes in
     /// memory. Reads may fail in a range that [`Engine::install`] has replaced in the meantime.
     fn with_lasting_snapshot(&self, read: ReadView<'_>) -> Result<()> {
         self.with_snapshot(read)

@@ -175,8 +175,8 @@ pub trait Log: Send + Sync + 'static {
     /// Works like [`Log::reclaim`], but with `bytes_max` as the size limit.
     fn reclaim_within(&self, bytes_max: u64) -> Result<()>;
 
-    /// Returns the entries that must be compacted so that only the newest segments, totaling at
-    /// most `kept_bytes`, are still needed. For each group, this is its last entry in an older
-    /// segment.
+    /// Returns how far each group's log must be compacted so that only the newest segments,
+    /// totaling at most `kept_bytes`, are still needed. For each group, this is the index of its
+    /// last entry in an older segment.
     fn older_than(&self, kept_bytes: u64) -> Vec<(GroupId, LogIndex)>;
 }

@@ -13,8 +13,8 @@ use crate::{NodeTls, Protocol, Refusal, Stream};
 
 /// The maximum number of concurrent handshakes on one port. Additional handshakes wait.
 const HANDSHAKES_MAX: usize = 1_024;
-/// The maximum number of handshakes that compute their keys and signature before all other tasks
-/// get a turn to run.
+/// The maximum number of handshakes that may compute their keys and signature before all other
+/// tasks get a turn to run.
 const HANDSHAKES_PER_TURN: usize = 4;
 /// How long a rejected client is given to read the alert.
 const LINGER_TIME: Duration = Duration::from_millis(200);

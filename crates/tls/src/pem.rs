@@ -38,7 +38,7 @@ impl Pem {
         hex::encode(digest(&SHA256, text.as_bytes()))
     }
 
-    /// Checks that the key belongs to the certificate, and that nodes that trust these CAs would
+    /// Checks that the key belongs to the certificate, and that a node which trusts these CAs would
     /// accept the certificate during its validity period.
     ///
     /// # Errors

@@ -4,7 +4,7 @@ use flin_crds::{FlinQueue, FlinTopic, RetainPolicy};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-/// Builds an object as the API server would store it from a spec as a user would write it.
+/// Builds an object from a user-written spec, in the form in which the API server would store it.
 fn object<K: DeserializeOwned>(kind: &str, spec: Value) -> K {
     let json = json!({
         "apiVersion": "flin.io/v1alpha1", "kind": kind,

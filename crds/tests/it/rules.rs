@@ -1,7 +1,8 @@
 use flin_crds::{FlinCluster, ServiceType};
 use serde_json::{Value, json};
 
-/// Builds a FlinCluster as the API server would store it from a spec as a user would write it.
+/// Builds a FlinCluster from a user-written spec, in the form in which the API server would store
+/// it.
 fn cluster_named(name: &str, spec: Value) -> FlinCluster {
     let json = json!({
         "apiVersion": "flin.io/v1alpha1", "kind": "FlinCluster",

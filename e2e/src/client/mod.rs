@@ -2,9 +2,9 @@
 //! connection and never retries on its own. Its result says whether a write was applied, was
 //! definitely not applied, or has an unknown outcome.
 //!
-//! The `redis` crate does the encoding and parsing, so that a bug in Flin's codec cannot mask
-//! itself. The crate's connections are not used, because they do not report whether a failed
-//! request was sent.
+//! The `redis` crate does the encoding and parsing, so that a bug in Flin's codec cannot go
+//! unnoticed by affecting both the client and the server. The crate's connections are not used,
+//! because they do not report whether a failed request was sent.
 
 mod answer;
 mod connection;

@@ -29,8 +29,8 @@ pub(crate) async fn describe(namespace: &TestNamespace) -> String {
     let label = ListParams::default().labels(&format!("app.kubernetes.io/name={OPERATOR}"));
     let mut pods = operator.list(&label).await.map(|list| list.items).unwrap_or_default();
     if pods.is_empty() {
-        // No pod has the label, so assume that every pod in the operator's namespace is the
-        // operator.
+        // No pod has the operator's label, so assume that all pods in the operator's namespace are
+        // operator pods.
         let all = operator.list(&ListParams::default()).await;
         pods = all.map(|list| list.items).unwrap_or_default();
     }

@@ -127,7 +127,8 @@ impl Failpoints {
         .await
     }
 
-    /// Waits until an operator with these failpoints holds the lease, and returns its pod.
+    /// Waits until an operator that is configured with the failpoints in `at` holds the lease, and
+    /// returns its pod.
     async fn await_operator(&self, at: Option<&str>) -> Result<Pod> {
         let what = format!("an operator runs with the failpoints {}", at.unwrap_or("none"));
         await_condition(&what, OPERATOR_TIMEOUT, async || {

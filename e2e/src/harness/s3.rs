@@ -40,8 +40,8 @@ impl S3Server {
         Ok(server)
     }
 
-    /// Returns the `s3` field for a store that uses the bucket and reads its keys from the Secret
-    /// `secret`.
+    /// Returns the `s3` field of a backup store's spec. The store uses this server's bucket, and
+    /// reads its keys from the Secret named `secret`.
     pub(crate) fn store(&self, secret: &str) -> Value {
         let endpoint = format!("http://{}", self.address);
         json!({"bucket": BUCKET, "endpoint": endpoint, "credentialsSecretName": secret})

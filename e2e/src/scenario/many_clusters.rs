@@ -60,8 +60,8 @@ async fn create_clusters(namespace: &TestNamespace) -> Result<()> {
 }
 
 /// Creates a hibernated cluster and scales its StatefulSet to 0, because the cluster would
-/// otherwise form before hibernating. Merely rejecting its pod is not enough to make the cluster
-/// idle, because every reconcile pass would retry that pod.
+/// otherwise form before hibernating. Rejecting the cluster's pod instead would not make the
+/// cluster idle, because every reconcile pass would try to create that pod again.
 async fn create_hibernated(namespace: &TestNamespace, number: u64) -> Result<()> {
     let name = format!("c{number}");
     let cluster = json!({

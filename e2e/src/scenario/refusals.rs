@@ -18,8 +18,8 @@ use crate::harness::{
 
 /// The namespace label that holds the kind to reject.
 const LABEL: &str = "refused";
-/// The kinds that are written while a cluster forms, in the order in which they are needed. The
-/// lists below do the same for scaling and rollouts.
+/// The kinds of objects that are written while a cluster forms, in the order in which they are
+/// needed. The lists below name the kinds for scaling and for rollouts.
 const FORMING: [&str; 8] = [
     "secrets",
     "serviceaccounts",
@@ -113,8 +113,8 @@ async fn label(namespace: &TestNamespace, kind: &str) -> Result<Namespace> {
     Ok(namespaces.patch(&namespace.name, &PatchParams::default(), &patch).await?)
 }
 
-/// Installs the admission policy. It always rejects ResourceQuotas, so that the rejection message
-/// for a probe shows which label value the policy has seen.
+/// Installs the admission policy. The policy always rejects ResourceQuotas, so that creating one
+/// serves as a probe: the rejection message shows which label value the policy has seen.
 async fn install_policy(namespace: &TestNamespace) -> Result<()> {
     let name = &namespace.name;
     let uid = label(namespace, "nothing").await?.uid();

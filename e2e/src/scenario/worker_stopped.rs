@@ -97,7 +97,8 @@ async fn free_pod(cluster: &FlinCluster, victim: &Machine) -> Result<String> {
     let name = pod.name_any();
 
     victim.stop().await?;
-    // Wait like an administrator would, who learns about the failure from the cluster's status.
+    // Wait for the cluster's status to report the failure, which is how an administrator would
+    // learn about it.
     cluster
         .await_status("a node is missing", TIMEOUT, |object| object["status"]["readyReplicas"] == 2)
         .await?;

@@ -34,8 +34,8 @@ pub(crate) enum Note {
     Second(Second),
     /// The result of checking that all acknowledged writes were still present at the end.
     DurabilityResult(DurabilityResult),
-    /// A signal that writes to every partition are running, so faults may be injected. It names the
-    /// leader if the harness can only learn that from the store.
+    /// A signal that every partition is receiving writes, so faults may be injected. It includes
+    /// the leader's name if the harness can only learn that name from the store.
     Steady { leader: Option<String> },
     /// The measurements of how long writes were unavailable.
     Outage(Outage),

@@ -186,7 +186,8 @@ impl Member {
                         state.note(std::str::from_utf8(number)?.parse()?, name);
                         delivery.done();
                     }
-                    // The shard was released, but the reply to the release was lost.
+                    // The member has released the shard, but the reply to its release request was
+                    // lost.
                     Err(Error::ShardLost { .. }) => {}
                     Err(error) => bail!("a member: {error}"),
                 }

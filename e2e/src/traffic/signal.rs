@@ -46,8 +46,8 @@ pub(super) fn run(options: &Options) -> Result<()> {
         let groups = std::fs::read_to_string(path.join("cgroup")).unwrap_or_default();
         let program = program(&path);
         if names.iter().any(|name| groups.contains(name.as_str())) && program != "pause" {
-            // A sandbox with a different name runs as another user and cannot be signalled, so
-            // ignore failures.
+            // Ignore failures. If the sandbox process has an unexpected name, it is not skipped,
+            // but it runs as another user and cannot be signalled.
             if send(options.signal, pid).is_ok() {
                 note::print(&Note::Signalled { pid, program });
                 reached += 1;

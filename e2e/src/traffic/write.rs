@@ -15,12 +15,13 @@ use crate::client::{Answer, Client, Topology};
 
 /// How long to wait after an attempt that definitely failed.
 const PAUSE: Duration = Duration::from_millis(50);
-/// The number of keys between overwrites of an earlier key. A lost overwrite shows up as an old
-/// value.
+/// The number of keys that are written between two overwrites of an earlier key. A lost overwrite
+/// shows up as an old value.
 const OVERWRITE_EVERY: usize = 10;
-/// The number of keys between removals of an earlier key. A lost removal makes the key reappear.
+/// The number of keys that are written between two removals of an earlier key. A lost removal makes
+/// the key reappear.
 const REMOVE_EVERY: usize = 25;
-/// How many keys back the target of an overwrite or removal was written.
+/// The distance, in keys, from the current key back to the key that is overwritten or removed.
 const LOOK_BACK: usize = 7;
 
 /// Writes all keys from all connections and prints the history.

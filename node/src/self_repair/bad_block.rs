@@ -23,7 +23,8 @@ const BLOCK_BYTES: usize = 256 << 10;
 pub(crate) enum Verdict {
     /// The file is readable, or the error does not name a file.
     Readable,
-    /// A block is failing, but either not for long enough yet or together with other reads.
+    /// A block is failing, but either it has not been failing for long enough, or other reads are
+    /// failing too.
     Failing,
     /// One block has failed for minutes while other reads succeeded, and has just failed again.
     Bad,
@@ -71,8 +72,8 @@ impl BadBlockWatch {
         self.suspect = None;
     }
 
-    /// Updates the state and returns the verdict. `failure` contains whether other reads succeed
-    /// and the block that currently fails, or is `None` if no block fails.
+    /// Updates the state and returns the verdict. `failure` is `None` if no block fails. Otherwise,
+    /// it holds a flag that is true if other reads succeed, and the failing block.
     fn judge(&mut self, failure: Option<(bool, Block)>, now: Instant) -> Verdict {
         let earlier = self.suspect.take();
         let Some((is_disk_readable, block)) = failure else { return Verdict::Readable };

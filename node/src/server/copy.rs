@@ -63,8 +63,8 @@ pub(super) fn fence(
     Some(reason)
 }
 
-/// Records that the node that this one was copied from is running, so that the next process is
-/// fenced.
+/// Records that this node's original is running, so that this node stays out of Raft after a
+/// restart.
 pub(super) async fn mark(directory: Arc<DataDir>, original: Original) -> ServerError {
     let save = move || {
         let addresses: Vec<_> = original.0.iter().map(String::as_str).collect();

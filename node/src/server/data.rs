@@ -86,8 +86,8 @@ pub enum DataError {
     /// A forced recovery failed.
     #[error("recover")]
     Recovery(#[from] ForceRecoverError),
-    /// A write failed, either of the marker for an unfinished first start or of the cluster state
-    /// that the node received when it joined.
+    /// A write failed. The node was writing either the marker for an unfinished first start, or the
+    /// cluster state that it received when it joined.
     #[error("write {path}")]
     Mark { path: PathBuf, source: io::Error },
 }
@@ -205,8 +205,8 @@ impl LockedDataDir {
         Ok(())
     }
 
-    /// Writes the identity. A marker file exists from before this write until the log has its first
-    /// entries, so that a crash in between can be distinguished from a lost log.
+    /// Writes the identity. A marker file is created before this write and removed once the log has
+    /// its first entries, so that a crash in between can be distinguished from a lost log.
     fn write_identity(
         &mut self,
         cluster: ClusterId,

@@ -81,8 +81,8 @@ pub(super) async fn reclaim_space(engine: Arc<dyn Engine>, cluster_view: Arc<Clu
         let is_requested = usage.is_some_and(|usage| garbage.is_due(usage)) || is_asked;
 
         if is_requested {
-            // An old version of a large cluster state would prevent all newer blob files from being
-            // deleted.
+            // Compact the meta group's range, because an old version of a large cluster state would
+            // prevent all newer blob files from being deleted.
             let (from, to) = group_range(GroupId::META);
             let _ = with_engine(&engine, disk(), move |engine| engine.reclaim(&from, &to)).await;
         }
@@ -140,9 +140,9 @@ pub(super) fn free_for_snapshots(path: &Path, reserve_bytes: Option<u64>, is_sho
     measure(path).map_or(0, free)
 }
 
-/// Returns the space available for snapshots. They stop slightly before the reserve so that they do
-/// not cause a space shortage. If space is already short, they may use half of the reserve, because
-/// the follower may need a snapshot to learn which data was deleted.
+/// Returns the space available for snapshots. Snapshots must stop slightly short of the reserve, so
+/// that they do not cause a space shortage. If space is already short, they may use half of the
+/// reserve, because the follower may need a snapshot to learn which data was deleted.
 fn free_outside_reserve(disk: DiskSpace, reserve_bytes: Option<u64>) -> u64 {
     let reserve = reserve_of(disk, reserve_bytes);
     let margin = (reserve / 32).max(STAGING_MARGIN_BYTES_MIN);

@@ -7,7 +7,7 @@ use flin_groups::disk_usage::DiskUsage;
 
 /// The sizes are checked once per this many calls. Calls are one second apart.
 const CALLS_PER_CHECK: u32 = 30;
-/// The amount of file space that is too small to be worth a compaction.
+/// The amount of dead file space that is tolerated because it is not worth a compaction.
 const MARGIN_BYTES: u64 = 256 << 20;
 /// A node counts as idle if its total file size changes by less than this between two checks.
 const IDLE_BYTES_MAX: u64 = 16 << 20;

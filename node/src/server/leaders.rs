@@ -22,8 +22,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const ELECTION_TIME: Duration = Duration::from_secs(3);
 /// How often an ongoing outage is logged.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
-/// The number of consecutive checks without a connection to any leader after which the node is not
-/// ready. A dead leader is forgotten sooner than that.
+/// The node reports that it is not ready after this many consecutive checks without a connection to
+/// any leader. A leader that has died is forgotten before that many checks have passed.
 const CUT_OFF_CHECKS: u32 = 5;
 /// The maximum number of partitions listed in a log message.
 const NAMED_MAX: usize = 8;

@@ -78,7 +78,7 @@ pub(super) async fn enforce_log_budget(
 }
 
 /// Periodically records how far the log is durable. This lets the node detect that its log was
-/// replaced by an older copy, unless the copy was taken at the very last moment.
+/// replaced by an older copy, unless the copy was taken after the last such record.
 pub(super) async fn mark_log_end(log: Arc<SharedLog<RealDisk>>) {
     loop {
         sleep(CHECK_INTERVAL).await;

@@ -54,7 +54,7 @@ impl Settings {
         let total = self.memory_bytes.or_else(allowed).unwrap_or(UNLIMITED_BYTES);
 
         // Size the table for three times as many 100-byte keys as the cache holds, because lookups
-        // of other keys are recorded too.
+        // of keys that are not in the cache are recorded too.
         let is_lru = ["lru", "lfu"].iter().any(|order| self.eviction_policy.ends_with(order));
         let limit = self.evict_above_bytes.filter(|_| is_lru);
         let last_uses_bytes =

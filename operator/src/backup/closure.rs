@@ -6,15 +6,15 @@ use crate::observe::Observed;
 
 const LABEL: &str = "app.kubernetes.io/component";
 
-/// The reason why the client Services select no node. It is a value of [`LABEL`] that the Services
-/// select and that no pod has.
+/// The reason why the client Services are closed to clients. It is represented as a value of
+/// [`LABEL`] that no pod has, so a Service that selects this value matches no node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ClientBlock(&'static str);
 
 impl ClientBlock {
     pub(crate) const UNTIL_RESTORED: Self = Self("none-until-restored");
-    /// The block for a standby. Once a standby is loaded, its nodes reject clients themselves and
-    /// explain why.
+    /// Blocks clients while a standby is loading. Once a standby is loaded, its nodes reject
+    /// clients themselves and explain why.
     pub(crate) const UNTIL_LOADED: Self = Self("none-until-loaded");
 
     pub(crate) fn apply(self, objects: &mut DesiredObjects) {

@@ -1,4 +1,4 @@
-//! The context that passes over FlinBackups and FlinBackupSchedules share.
+//! The context shared by the reconcile passes for FlinBackups and FlinBackupSchedules.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::reconcile::{self, Failures, Result, publish, replace_status};
 use crate::requests::Namespaced;
 use crate::status::ClusterEvent;
 
-/// The state that all passes over one kind of resource share.
+/// The state shared by all reconcile passes for one kind of resource.
 pub struct Context {
     pub(super) operator: Arc<reconcile::Context>,
     pub(super) failures: Failures,

@@ -35,16 +35,16 @@ const ANNOTATION_RESULT: &str = "flin.io/backup-result";
 /// The maximum number of names in the ConfigMap, which keeps it well below its size limit. The
 /// oldest names are removed first.
 const NAMES_MAX: usize = 5000;
-/// How long after the creation of an adopting FlinCluster a new FlinBackup counts as possibly
-/// recreated. A FlinCluster that adopts volumes has lost the ConfigMap, and FlinBackups created
-/// this soon afterwards may have been restored along with it.
+/// The period after the creation of a FlinCluster that adopts volumes, during which a new
+/// FlinBackup counts as possibly recreated. Such a FlinCluster has lost the history ConfigMap, and
+/// FlinBackups created this soon afterwards may have been restored along with the FlinCluster.
 const ADOPTION_SECONDS: i64 = 86_400;
 
 /// The result of a FlinBackup. Records are persisted, so the fields must not be renamed.
 #[derive(Serialize, Deserialize)]
 struct Record {
-    /// A hash of the name, cluster and store. Users copy an object to create a different backup,
-    /// and the record must not apply to that backup.
+    /// A hash of the name, cluster and store. A user may copy the object in order to create a
+    /// different backup, and the record must not apply to that backup.
     subject: String,
     uid: Option<String>,
     status: TransferStatus,
@@ -89,13 +89,14 @@ pub(super) async fn may_be_repeated(
     Ok(is_listed || follows_adoption || earlier_result(backup).is_some())
 }
 
-/// Leaves the traces of a finished FlinBackup, unless it already has the annotation.
+/// Records a finished FlinBackup in its annotation and, if necessary, in the ConfigMap. Does
+/// nothing if it already has the annotation.
 pub(super) async fn remember(
     applier: Applier<'_>,
     backup: &FlinBackup,
     status: &TransferStatus,
 ) -> Result<()> {
-    // A copy keeps its original's record, unless the copy has run itself.
+    // A copy keeps its original's record, unless the copy itself has run.
     let is_recorded = record(backup).is_some_and(|record| {
         record.uid == backup.uid() || record.status.phase == TransferPhase::Succeeded
     });

@@ -56,7 +56,7 @@ pub(crate) async fn reconcile(step: ClusterStep<'_>) -> Result<Option<StandbySta
 
     let running = read::<Deployment>(step.source(), name(cluster)).await?;
     let initial_phase = if is_new(state, observed) { Loading } else { Pending };
-    // A promoted cluster becomes a standby again only after it has been demoted itself.
+    // A promoted cluster becomes a standby again only after it has in turn been demoted.
     let follows_again = state.demotion == Some(Demotion::Complete)
         && spec.is_some_and(|spec| spec.promote.is_none());
     let status = prior.filter(|prior| prior.phase != Promoted || !follows_again).cloned();
@@ -75,7 +75,7 @@ pub(crate) async fn reconcile(step: ClusterStep<'_>) -> Result<Option<StandbySta
         (Some(spec), ..) => return follow(step, spec, running.as_ref(), status).await.map(Some),
     };
 
-    // Every case that gets here needs no follower.
+    // None of the cases that reach this point needs a follower.
     if let Some(running) = running {
         applier.delete_observed::<Deployment>(&running.metadata).await?;
     }

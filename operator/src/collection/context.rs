@@ -1,4 +1,4 @@
-//! The context that all passes over one kind of collection share.
+//! The context shared by all reconcile passes for one kind of collection.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::observe;
 use crate::reconcile::{Error, Failures};
 use crate::secrets;
 
-/// The state that all passes over one kind of collection share.
+/// The state shared by all reconcile passes for one kind of collection.
 pub struct Context<K: Collection> {
     /// The API server client.
     pub client: Client,

@@ -1,6 +1,6 @@
-//! Manages the finalizer that delays a resource's deletion until its data has been deleted. Only
-//! users, and collections with the `Delete` deletion policy, get the finalizer, so that other
-//! resources can be deleted without a running operator.
+//! Manages the finalizer that delays a resource's deletion until its data has been deleted. The
+//! finalizer is only added to FlinUsers and to collections with the `Delete` deletion policy, so
+//! that other resources can be deleted without a running operator.
 
 use flin_crds::names::FINALIZER;
 use kube::api::Patch;

@@ -73,8 +73,8 @@ pub enum Plan<K: Collection> {
     Change(K::Change),
 }
 
-/// The cluster calls for one kind of collection. All calls are idempotent. Tests substitute a fake
-/// implementation.
+/// The calls to a cluster that manage one kind of collection. All calls are idempotent. Tests
+/// substitute a fake implementation.
 #[tonic::async_trait]
 pub trait Collections<K: Collection>: Send + Sync {
     /// Fetches the collection, or returns `None` if it does not exist.

@@ -15,8 +15,8 @@ pub(super) fn disruption_budget(
     state: &DesiredState,
 ) -> PodDisruptionBudget {
     let Disruptions { allows_one, exempt } = &state.disruptions;
-    // Kubernetes expects all of the StatefulSet's pods and counts the exempt ones as unavailable,
-    // so raise the budget by their number.
+    // Kubernetes counts all of the StatefulSet's pods as expected, and the exempt pods as
+    // unavailable, so raise the budget by the number of exempt pods.
     let unavailable = i32::from(*allows_one) + i32::try_from(exempt.len()).unwrap_or_default();
     let not_exempt = LabelSelectorRequirement {
         key: names::LABEL_POD_NAME.to_owned(),

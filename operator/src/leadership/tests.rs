@@ -17,7 +17,8 @@ const SECOND: Duration = Duration::from_secs(1);
 struct ApiServer(Arc<Mutex<(u64, serde_json::Map<String, Value>)>>);
 
 struct Operator {
-    /// A token that the operator's work holds a clone of while it runs.
+    /// A token whose reference count shows whether the operator's work is running, because the work
+    /// holds a clone of it.
     work: Arc<()>,
     cut_off: CancellationToken,
     stop: CancellationToken,

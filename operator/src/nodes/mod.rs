@@ -50,8 +50,8 @@ pub struct Report {
     pub key_families: Vec<String>,
     /// The version of the reporting node.
     pub version: String,
-    /// The cluster's feature level. A node of the first release reports 0, although that release
-    /// has level 1.
+    /// The cluster's feature level. A node running the first release reports 0, although that
+    /// release has level 1.
     pub feature_level: u32,
     /// The oldest version that can read the cluster's data, or an empty string if it is unknown.
     pub oldest_version: String,

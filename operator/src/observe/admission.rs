@@ -12,8 +12,8 @@ use super::{Error, Pod, Result};
 use crate::object_parts::claim_volume;
 use crate::requests::{self, Namespaced, api_of};
 
-/// Returns why the API server would reject the pod of `set` with this ordinal once `replaced` is
-/// gone, or `None` if it would accept the pod.
+/// Returns why the API server would reject the pod with this ordinal in `set` once the pod
+/// `replaced` is gone, or `None` if it would accept the pod.
 pub(crate) async fn try_pod(
     client: &Client,
     set: &StatefulSet,

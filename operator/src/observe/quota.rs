@@ -29,9 +29,9 @@ pub(super) fn quota_usage(spec: &PodSpec) -> QuotaUsage {
     usage
 }
 
-/// Returns whether a quota rejected a pod only because the pod that it replaces still counts
-/// against the quota. Quotas are checked after all other admission, so the pod has passed
-/// everything else.
+/// Returns whether a quota rejected a new pod only because the pod being replaced still counts
+/// against that quota. Quotas are checked last during admission, so the new pod has passed all
+/// other checks.
 pub(super) fn fits_after_replacement(refusal: &str, freed: &QuotaUsage) -> bool {
     let Some((_, numbers)) = refusal.split_once("exceeded quota: ") else { return false };
     let amounts = |title: &str| {

@@ -55,8 +55,8 @@ pub(super) async fn query(
     Some(best)
 }
 
-/// Returns the first report. Nodes of the first release report neither the feature level nor
-/// versions, so those are filled in from the next report that has them.
+/// Returns the first report. Nodes running the first release report neither the feature level nor
+/// versions, so those fields are filled in from the next report that has them.
 fn with_versions(reports: Vec<Report>) -> Option<Report> {
     let informed = reports.iter().find(|report| report.feature_level > 0).cloned();
     let mut best = reports.into_iter().next()?;

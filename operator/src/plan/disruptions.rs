@@ -39,8 +39,8 @@ pub(super) fn plan(input: PlanInput<'_>, scale: &Scale, is_reserved: bool) -> Di
         );
     }
 
-    // Evictions wait for a change that will finish on its own. A halted change must not block the
-    // drain of a Kubernetes node as well.
+    // Evictions are delayed by a change that will finish on its own. A halted change does not delay
+    // them, because it must not also block the drain of a Kubernetes node.
     let progress = &report.rebalance;
     let is_quiet = match scale.status.phase {
         _ if cluster.spec.paused => true,

@@ -119,11 +119,11 @@ pub struct DesiredState {
     /// Whether to tell the nodes that the cluster is recorded as formed. The pass plans again
     /// afterwards.
     pub needs_confirmation: bool,
-    /// Whether to create the Secret with random passwords. This only happens if no node was ever
-    /// created with other passwords.
+    /// Whether to create the Secret with random passwords. This only happens if no node has ever
+    /// been given other passwords.
     pub generate_passwords: bool,
-    /// Whether pods must not start without a certificate. The pass sets this when it writes their
-    /// Secret.
+    /// Whether pods must be prevented from starting without a certificate. The pass sets this when
+    /// it writes their Secret.
     pub requires_tls: bool,
     /// Why the nodes cannot start with the existing Secret.
     pub passwords_problem: Option<NotReady>,
@@ -262,8 +262,8 @@ fn desired_state(input: PlanInput<'_>, bootstrap: &Bootstrap) -> DesiredState {
     let is_settled =
         mode == Mode::Active && is_idle && !is_reserved && report.is_some_and(is_healthy);
 
-    // An image that is too new is waiting for the current upgrade to be finalized, so its rejection
-    // must not block finalization.
+    // An image that is too new can only be used once the current upgrade is finalized, so rejecting
+    // that image must not block finalization.
     let wants_older_image = matches!(
         image_rejection,
         Some(Rejection::VersionTooOld { .. } | Rejection::SkippedDowngrade { .. })
@@ -295,8 +295,8 @@ fn desired_state(input: PlanInput<'_>, bootstrap: &Bootstrap) -> DesiredState {
         disruptions: disruptions::plan(input, &scale, is_reserved),
         advertisements: advertise::plan(input, scale.replicas),
         leader_selection: leader_service::plan(input, &rollout, &maintenance),
-        // If pods have already run with these ids, the platform has granted the ids and they own
-        // the files, so keep them.
+        // If pods have already run with these ids, keep them, because the platform has allowed
+        // these ids and the existing files are owned by them.
         sets_user_ids: !cluster.defaults.platform.assigns_user_ids
             || (bootstrap.phase == BootstrapPhase::Formed
                 && set.and_then(pod_config::user_id).is_some()),
@@ -344,8 +344,8 @@ fn plan_pod_config(input: PlanInput<'_>, default_image: &str) -> (PodConfig, Opt
     }
 
     // Fall back to the recorded version, because a deleted StatefulSet may have left its pods
-    // running. If it has not, starting all nodes with a newer version could finalize the upgrade
-    // immediately, with no way back.
+    // running. Even if the pods are gone, starting all nodes with a newer version could finalize
+    // the upgrade immediately, with no way back.
     let recorded_version = cluster.recorded.version.as_deref().and_then(Version::parse);
     let versions = versions::ClusterVersions {
         current: current_image.map_or(recorded_version, Version::of_image),
@@ -385,7 +385,7 @@ fn oldest_version(input: PlanInput<'_>) -> Option<&str> {
 }
 
 /// Returns the cluster's feature level as reported or recorded, or `None` if it is unknown. Nodes
-/// of the first release report 0, which means level 1.
+/// running the first release report 0, which means level 1.
 fn feature_level(cluster: &ValidatedCluster, report: Option<&Report>) -> Option<u32> {
     let recorded = u32::try_from(cluster.recorded.upgrade.feature_level).ok();
     let reported = report.map(|report| report.feature_level.max(1));

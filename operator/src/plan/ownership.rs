@@ -1,4 +1,4 @@
-//! Checks that the objects that have a cluster's names actually belong to its FlinCluster.
+//! Checks that the existing objects whose names a cluster needs actually belong to its FlinCluster.
 
 use flin_crds::{Phase, names, reason};
 use kube::core::ObjectMeta;

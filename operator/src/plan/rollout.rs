@@ -181,7 +181,8 @@ impl Input<'_> {
         since.map_or(0, |since| self.now.as_second() - since.as_second())
     }
 
-    /// Returns an outdated pod that serves no clients, so restarting it cannot make anything worse.
+    /// Returns an outdated pod that serves no clients, so that restarting it cannot make anything
+    /// worse.
     fn broken(&self) -> Option<&Pod> {
         self.outdated().filter(|pod| !pod.ready).find(|pod| {
             if pod.node_problem().is_some() || self.is_forming_with_mixed_versions {

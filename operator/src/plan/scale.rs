@@ -132,7 +132,7 @@ fn without_report(input: &Input<'_>) -> Scale {
     Scale { replicas, status, expected_nodes, ..Scale::default() }
 }
 
-/// The names of the first `count` pods.
+/// Returns the names of the first `count` pods.
 fn pod_names(cluster: &str, count: u32) -> impl Iterator<Item = String> {
     (0..count).map(move |ordinal| names::pod(cluster, ordinal))
 }
@@ -197,8 +197,8 @@ impl<'a> Planner<'a> {
             .collect();
 
         let before = match phase {
-            // The operator may have exited before it recorded the scale-up. The scale-up started
-            // from the nodes that are not joining.
+            // The operator may have exited before it recorded the scale-up, so derive the original
+            // node count from the nodes that are not joining.
             ScalePhase::Joining => u32::try_from(expected_nodes.len()).unwrap_or(u32::MAX),
             _ => current,
         };

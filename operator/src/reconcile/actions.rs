@@ -55,7 +55,8 @@ pub(super) async fn send_commands(
 
         failed = true;
         if *command == AdminCommand::FinalizeUpgrade {
-            // This is not a rejected spec change, and the next pass tries again.
+            // A failure to finalize does not count as a rejected spec change, and the next pass
+            // tries again.
             if let Some(reason) = error.rejection() {
                 state.upgrade.refuse(reason);
             }

@@ -1,4 +1,4 @@
-//! Deadlines, metrics and retries for reconcile passes over any kind of resource.
+//! Deadlines, metrics and retries for the reconcile passes of every kind of resource.
 //!
 //! Retries back off exponentially. Each object has its own delay, so an object that keeps failing
 //! does not delay the rest.

@@ -29,8 +29,8 @@ impl Pass<'_> {
             (Some(StandbyPhase::Following | StandbyPhase::Promoting), ..) => return None,
             (Some(StandbyPhase::Loading), ..) => return recorded,
             (_, true, None | Some(Demotion::Partial)) => true,
-            // Revert the demotion, unless the cluster is going to become a standby. In that case
-            // its own former standby has replaced it.
+            // Revert the demotion, unless the cluster is about to become a standby, which means
+            // that its own former standby has taken over from it.
             (_, false, Some(_)) if !will_follow => false,
             _ => return recorded,
         };

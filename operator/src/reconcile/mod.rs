@@ -57,10 +57,10 @@ use crate::status::{self, StatusInput};
 use crate::validate::{Defaults, ValidatedCluster, last_valid, validate};
 use requeue::{REQUEUE_CHANGING, REQUEUE_HEALTHY, REQUEUE_UNHEALTHY, requeue_delay};
 
-/// The maximum number of times that one pass plans.
+/// The maximum number of planning rounds in one pass.
 const PLANS_MAX: usize = 8;
 
-/// The state that all passes over FlinClusters share.
+/// The state shared by all reconcile passes for FlinClusters.
 #[derive(Clone)]
 pub struct Context {
     /// The API server client.

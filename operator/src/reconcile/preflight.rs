@@ -41,9 +41,9 @@ impl Pass<'_> {
         refusal.map_or(Ok(()), |words| Err(Error::SpecRefused(words)))
     }
 
-    /// Checks whether the rejection that holds back a rollout still applies. A held rollout leaves
-    /// the disruption budget open, so if it was the closed budget that was rejected, only this dry
-    /// run can tell whether it still would be.
+    /// Checks whether the rejection that holds back a rollout still applies. A rollout that is on
+    /// hold does not lower the disruption budget to zero. If the rejected write was that zero
+    /// budget, only this dry run can tell whether it would still be rejected.
     ///
     /// # Errors
     /// Returns the error from the request.

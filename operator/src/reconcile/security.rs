@@ -37,8 +37,8 @@ pub(super) struct TlsProgress {
 
 impl Pass<'_> {
     /// Advances the Secrets by one step. This runs even for a paused cluster, because certificates
-    /// expire. Records in `desired` if nodes must not be created because they would start without
-    /// TLS.
+    /// expire. If new nodes would start without TLS, records in `desired` that they must not be
+    /// created.
     pub(super) async fn secure(&self, desired: &mut DesiredState) -> Result<TlsProgress> {
         let has_metrics = self.cluster.tls.mode != TlsMode::Off || desired.pod_config.http_auth;
         let progress = match self.sync_secrets(has_metrics).await {

@@ -35,7 +35,8 @@ pub fn events(old: Option<&FlinClusterStatus>, new: &FlinClusterStatus) -> Vec<C
     let mut events: Vec<_> = bootstrap_event(old, new).into_iter().collect();
     if let Some(old) = old {
         events.extend(change_events::between(old, new));
-        // Skip these while forming, because a new cluster starts with one Raft group per partition.
+        // Skip the Raft group events while the cluster is forming, because a new cluster starts
+        // with one Raft group per partition.
         if old.phase != Some(Phase::Forming) {
             events.extend(raft_groups::events(old, new));
         }

@@ -30,8 +30,8 @@ use crate::units::as_i32;
 use crate::validate::ValidatedCluster;
 use health::Health;
 
-/// How long after a new cluster becomes available its never-ready nodes count as starting. After
-/// that, they count as missing.
+/// The period after a new cluster becomes available during which nodes that have never been ready
+/// count as starting. After that, they count as missing.
 const FIRST_START_SECONDS_MAX: i64 = 60;
 
 /// The input that every status is built from.
@@ -162,9 +162,10 @@ impl ServiceHistory {
     }
 }
 
-/// Returns the spec to record as the last valid one. A spec counts as valid once it has passed the
-/// dry run. Falling back after a later rejection could remove the cause of that rejection, such as
-/// a full quota, and the operator would then alternate between the two specs forever.
+/// Returns the spec to record as the last valid spec. A spec counts as valid once it has passed the
+/// dry run, even if Kubernetes rejects one of its objects later. Falling back to the earlier spec
+/// at that point could remove the cause of the rejection, such as a full quota, and the operator
+/// would then alternate between the two specs forever.
 fn last_valid_spec(input: StatusInput<'_>, cluster: &ValidatedCluster) -> Option<String> {
     match cluster.spec.paused {
         true => input.prior?.last_valid_spec.clone(),

@@ -13,8 +13,8 @@ use super::conditions::{ConditionState, ConditionStates};
 use crate::observe::Observed;
 use crate::plan::{DesiredState, Mode};
 
-/// How long a cluster may take to wake up before it counts as having failed to. The alert for an
-/// unavailable cluster waits for the same time.
+/// How long a cluster may take to wake up before the wake-up counts as failed. The alert for an
+/// unavailable cluster uses the same delay.
 const WAKING_SECONDS_MAX: i64 = 120;
 
 /// The `Degraded` reasons that a healthy cluster passes through while its nodes start. Other

@@ -27,9 +27,9 @@ pub(super) fn status(
     })
 }
 
-/// Returns the key families as last reported. Reports below the feature level for key families are
-/// ignored, because a standby could not yet report the families that it will have, and older nodes
-/// would not start with the setting.
+/// Returns the key families as last reported. Reports from below the feature level that introduces
+/// key families are ignored. At such a level, a standby cannot yet report the families that it will
+/// have, and older nodes would not start with the setting.
 pub(super) fn key_families(
     prior: Option<&FlinClusterStatus>,
     report: Option<&Report>,

@@ -32,7 +32,7 @@ pub struct Input<'a> {
     pub names: &'a [String],
     /// The certificate from `spec.tls.secretName`, if it is usable.
     pub given: Option<&'a Pem>,
-    /// Whether the cluster has nodes. A new cluster does not need to change in steps.
+    /// Whether the cluster has nodes. A new cluster without nodes can skip the intermediate steps.
     pub has_nodes: bool,
     /// Whether the cluster is past the point of downgrading to a version without TLS.
     pub is_upgrade_final: bool,

@@ -35,7 +35,7 @@ const REQUEUE_READY: Duration = Duration::from_secs(30);
 /// The delay before the next attempt. It is short because pods are waiting for the Secret.
 const REQUEUE_NOT_READY: Duration = Duration::from_secs(3);
 
-/// The state that all passes over FlinUsers share.
+/// The state shared by all reconcile passes for FlinUsers.
 pub struct Context {
     /// The API server client.
     pub client: Client,

@@ -6,7 +6,7 @@ use tonic::Code;
 
 use crate::nodes::{ClusterEndpoint, RemoteNodes, Result};
 
-/// The cluster calls for managing users. All calls are idempotent. Tests substitute a fake
+/// The calls to a cluster that manage users. All calls are idempotent. Tests substitute a fake
 /// implementation.
 #[tonic::async_trait]
 pub trait Users: Send + Sync {

@@ -1,5 +1,5 @@
-//! Tests that a mistake in the spec or in the operator's settings blocks only that change, and can
-//! be corrected.
+//! Tests that a mistake in the spec or in the operator's settings blocks only the change that
+//! contains it, and can be corrected.
 
 use flin_crds::{Phase, ScalePhase};
 use k8s_openapi::jiff::Timestamp;

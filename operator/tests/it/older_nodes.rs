@@ -1,8 +1,9 @@
 //! Tests what the operator passes to nodes that may be older than the operator.
 //!
 //! A node exits if it encounters an unknown `FLIN_*` variable, configuration key or bootstrap file
-//! field. The operator is upgraded first, so it also writes these for older nodes. It may therefore
-//! set a new one only once the nodes' reported feature level shows that all of them support it.
+//! field. The operator is upgraded before the nodes, so it also writes this configuration for older
+//! nodes. It may therefore add a new variable, key or field only once the nodes' reported feature
+//! level shows that all nodes support it.
 
 use std::collections::BTreeSet;
 

@@ -112,8 +112,8 @@ impl<'a> Key<'a> {
 struct Register<'a> {
     puts: BTreeMap<&'a str, VisibleWrite>,
     deletes: Vec<VisibleWrite>,
-    /// Pairs of a settle time and the latest invocation among the writes that had settled by then,
-    /// sorted by settle time.
+    /// One pair for each settle time, in ascending order: the settle time, and the latest
+    /// invocation time among the writes that had settled by then.
     settled: Vec<(u64, u64)>,
 }
 

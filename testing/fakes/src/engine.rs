@@ -25,7 +25,7 @@ pub struct MemoryEngine(Arc<Mutex<State>>);
 #[derive(Debug, Default)]
 struct State {
     pairs: Arc<Pairs>,
-    /// The pairs without the batches in `unflushed`, which is the data that survives a crash.
+    /// The key-value pairs that survive a crash. They exclude the batches in `unflushed`.
     flushed: Pairs,
     unflushed: Vec<WriteBatch>,
     stages: BTreeMap<String, StagedPairs>,

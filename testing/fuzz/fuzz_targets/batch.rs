@@ -1,5 +1,6 @@
-//! Fuzzes batches of entries. Every frame and every content must either be rejected or open within
-//! the limits, and an opened batch must survive being packed again.
+//! Fuzzes batches of entries. Each input is tried both as a frame and as the content of a valid
+//! frame. It must either be rejected or decode to a batch within the limits, and that batch must
+//! survive being packed again.
 
 #![no_main]
 

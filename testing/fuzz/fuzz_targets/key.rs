@@ -29,7 +29,8 @@ fuzz_target!(|data: &[u8]| {
     }
 });
 
-/// Checks that bytes that parse as a key are that key's only encoding.
+/// Checks that each key has only one encoding: if `bytes` parse as a key, that key must encode to
+/// the same bytes.
 fn parsed_key(bytes: &[u8]) {
     let Some((partition, key)) = EngineKey::parse(bytes) else { return };
     assert_eq!(key.to_bytes(partition), bytes);

@@ -20,8 +20,9 @@ use settings::{Given, Settings, SettingsError, effective, flags};
 #[path = "../../../node/src/settings/mod.rs"]
 mod settings;
 
-/// The settings that name files to read. The target clears them, because a path could point to an
-/// endless device, and because a default path is optional only as long as it is not set explicitly.
+/// The settings that name files to read. The fuzz target clears them, because a path could point to
+/// a device that never reaches end of file, and because the file at a default path may only be
+/// missing if the path is not set explicitly.
 const FILES_READ: [&str; 5] = [
     "client_password_file",
     "peer_secret_file",

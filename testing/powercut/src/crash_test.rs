@@ -138,8 +138,8 @@ impl CrashTest {
 }
 
 impl CrashPoints {
-    /// Returns what survives in each crash to simulate after change `number`, out of `changes`
-    /// changes in total.
+    /// Returns the crashes to simulate after change `number`, out of `changes` changes in total.
+    /// Each crash is described by the data that survives it.
     fn at(self, number: usize, changes: usize) -> Vec<Persisted> {
         let seed = number as u64;
         let ways = [

@@ -70,7 +70,8 @@ async fn try_to_join(caller: &Caller, network: &impl Network, peer_address: Stri
 }
 
 /// The network of a copied machine. It stalls the copy whenever the original node does not respond,
-/// because outside Kubernetes such a copy is indistinguishable from a replacement.
+/// because outside Kubernetes a copy of an unresponsive node is indistinguishable from a
+/// replacement for that node.
 #[derive(Clone)]
 struct CopyNetwork {
     caller: Caller,
@@ -98,8 +99,8 @@ impl Network for CopyNetwork {
         self.caller.seeds().await
     }
 
-    /// Sends a join request, but discards the response of a seed that does not know the original as
-    /// a member, because such a seed would admit the copy as a new node.
+    /// Sends a join request, but discards the response if the seed node does not know that the
+    /// original is a member. Such a seed node would admit the copy as a new node.
     async fn ask(
         &self,
         address: &str,

@@ -1,8 +1,8 @@
 //! The nemesis, which injects the plan's faults and later ends them.
 //!
-//! It observes two limits, because no cluster could survive without them. Every Raft group keeps a
-//! majority of voters with intact disks, and the last bytes of a log, which a power failure may
-//! truncate anyway, are never corrupted ([`damage`](crate::damage)).
+//! It observes two limits, because no cluster could survive otherwise. First, every Raft group
+//! keeps a majority of voters with intact disks. Second, the last bytes of a log are never
+//! corrupted, because a power failure may truncate them anyway ([`damage`](crate::damage)).
 
 use std::collections::BTreeSet;
 

@@ -31,8 +31,8 @@ pub(crate) fn level_of_entry(group: GroupId, entry: &Entry) -> FeatureLevel {
     }
 }
 
-/// Returns whether an entry contains a time reset. This is the only level 4 write that a leader
-/// logs before it knows about that level.
+/// Returns whether an entry contains a time reset. This is the only level 4 write that a leader may
+/// log before it has learned that the cluster is at level 4.
 fn resets_time(entry: &Entry) -> bool {
     let Ok(envelope) = Envelope::decode(entry.data.clone()) else { return false };
     let mut writes =

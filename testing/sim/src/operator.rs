@@ -24,7 +24,8 @@ const RECONCILE_US: u64 = 300_000;
 /// The percentage of reconciliations that change the number of Raft groups, in runs that regroup.
 const REGROUP_PERCENT: u64 = 30;
 
-/// The percentage of regrouping reconciliations that tie partitions instead.
+/// The percentage of those reconciliations that tie partitions instead of changing the number of
+/// Raft groups.
 const TIE_PERCENT: u64 = 30;
 
 /// The operator of one cluster.

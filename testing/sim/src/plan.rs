@@ -63,8 +63,8 @@ pub struct Plan {
     pub regroups: bool,
     /// The percentage of handover steps that are followed by an extra fault, if `regroups` is set.
     pub handover_fault_percent: u64,
-    /// The maximum time that each snapshot frame takes, and likewise the snapshot's installation.
-    /// If this is on the order of seconds, snapshot transfers outlast leaders.
+    /// The maximum time that it takes to send one snapshot frame or to install a snapshot. If this
+    /// is on the order of seconds, a snapshot transfer outlasts its leader's term.
     pub snapshot_step_us: u64,
     /// The percentage of snapshots for which the receiver has no free space alongside its old data.
     pub no_room_percent: u64,
@@ -170,8 +170,9 @@ impl Plan {
         self.faults.sort_by_key(|planned| planned.at_us);
     }
 
-    /// In half of the plans, adds faults that could mislead a node into discarding its data: read
-    /// errors that outlast a restart, and corruption while another node is paused and lagging.
+    /// In half of the plans, adds faults that could mislead a node into discarding its data. These
+    /// are read errors that persist across a restart, and corruption that occurs while another node
+    /// is paused and lagging.
     fn add_repair_faults(&mut self) {
         let mut prng = Prng::new(self.seed ^ 0xd15c);
         if self.faults.is_empty() || prng.percent(50) {

@@ -97,8 +97,8 @@ pub(crate) fn run() -> Result<()> {
     }
 }
 
-/// Parses the command line. Giving both `--address` and a list of servers to `bench` is an error,
-/// because the load could otherwise go to a server that the user did not intend.
+/// Parses the command line. It is an error to give `bench` both `--address` and a list of servers,
+/// because the load could then go to a server that the user did not intend.
 fn parse(matches: &ArgMatches) -> Result<Flin, clap::Error> {
     let flin = Flin::from_arg_matches(matches)?;
     let has_address = matches.value_source("address") == Some(ValueSource::CommandLine);

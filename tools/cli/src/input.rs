@@ -81,8 +81,8 @@ pub(crate) fn text(input: impl Read) -> impl Read {
     DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(input)
 }
 
-/// An iterator over the non-blank lines of a [`text`], without their line endings. A line longer
-/// than [`LINE_BYTES_MAX`] is an error.
+/// An iterator over the non-blank lines of input that is decoded with [`text`], without their line
+/// endings. A line longer than [`LINE_BYTES_MAX`] is an error.
 pub(crate) struct Lines<'a> {
     input: BufReader<Box<dyn Read + 'a>>,
     number: u64,

@@ -11,8 +11,8 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tonic::Code;
 
-/// How long to wait for a port to reply. The timeout is short because the port has already
-/// responded once.
+/// How long to wait for a port to reply. The timeout is short because the port is already known to
+/// be reachable.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A node port other than the gRPC port. The discriminant is the offset from this port to the gRPC

@@ -80,8 +80,8 @@ pub enum Stage {
 }
 
 impl Plan {
-    /// Returns the condition that ends a stage at the latest. The fill ends earlier, once every key
-    /// has been written.
+    /// Returns the condition that ends a stage, unless the stage finishes earlier. The fill stage
+    /// finishes as soon as every key has been written.
     pub(crate) fn end_of(&self, stage: Stage) -> End {
         match stage {
             Stage::Fill => End::Requests(u64::MAX),
@@ -137,8 +137,8 @@ impl Plan {
             ));
         }
 
-        // A key can only have one write in flight, so there must be enough keys that most attempts
-        // find an idle one.
+        // A key can only have one write in flight, so there must be enough keys for most attempts
+        // to find an idle key.
         if self.keys < 2 * in_flight || self.keys > VERIFIED_KEYS_MAX {
             return Err(format!(
                 "with {in_flight} requests in flight, {} to {VERIFIED_KEYS_MAX} keys can be \

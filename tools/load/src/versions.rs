@@ -35,8 +35,8 @@ struct Key {
     acknowledged: AtomicU32,
 }
 
-/// A problem with a value that was read. It converts into the name of its kind, which is used to
-/// group anomalies in the counts.
+/// A problem with a value that was read. An anomaly can be converted into the name of its kind,
+/// under which it is counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, strum::IntoStaticStr)]
 pub(crate) enum ReadAnomaly {
     /// The value has no valid header, or its checksum is wrong.
@@ -56,7 +56,8 @@ pub(crate) enum ReadAnomaly {
         /// The version that was acknowledged before the read was sent.
         acknowledged: u32,
     },
-    /// The key is missing, even though this version was acknowledged before the read was sent.
+    /// The key is missing, even though this version of its value was acknowledged before the read
+    /// was sent.
     #[error("absent, after version {0} was acknowledged")]
     #[strum(serialize = "lost")]
     Lost(u32),

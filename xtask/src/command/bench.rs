@@ -29,7 +29,7 @@ const ETCD: &str = "go.etcd.io/etcd/server/v3";
 /// The default duration of a measurement. The benchmark or the user can override it.
 const SECONDS: u32 = 5;
 
-/// The benchmarks that do not accept the options of `--scaling`.
+/// The benchmarks other than `--scaling`, none of which accept its options.
 const OTHER_THAN_SCALING: [&str; 10] = [
     "kind",
     "local",

@@ -1,10 +1,10 @@
 //! `cargo xtask record-release`: performs all the bookkeeping that follows a release (see
 //! docs/internals/formats.md).
 //!
-//! The stored-data tests write the samples. These tests are taken from this checkout and compiled
-//! against the release's crates, so that the release's code writes every byte, while the content is
-//! what the current tests expect to read. The release is added to the list last, so that the
-//! command can be rerun after a failure.
+//! The samples are written by the stored-data tests. These tests are taken from this checkout and
+//! compiled against the release's crates. As a result, the release's code writes every byte, but
+//! the content is what the current tests expect to read. The release is added to the list last, so
+//! that the command can be rerun after a failure.
 
 use std::fs;
 use std::path::Path;

@@ -134,7 +134,7 @@ fn run_page(workspace: &Workspace, step: &Step, shell: Run, text: &str) -> Resul
     script.compare(&output)
 }
 
-/// The commands that a page tells the reader to type, and the output that it says to expect.
+/// The commands that a page tells the reader to type, and the output that the page shows for them.
 #[derive(Debug, Default)]
 struct Script {
     commands: String,

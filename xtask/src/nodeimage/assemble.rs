@@ -18,7 +18,7 @@ use crate::progress::Step;
 use crate::shell::{Run, run};
 use crate::workspace::{Workspace, files_below};
 
-/// The command names under which the packet filter is invoked.
+/// The names under which the packet filter's binary can be invoked.
 const PACKET_FILTER_NAMES: [&str; 6] = [
     "iptables",
     "iptables-save",

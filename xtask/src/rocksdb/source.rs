@@ -55,7 +55,7 @@ pub(crate) fn ensure(workspace: &Workspace, step: &Step, architecture: Architect
     }
 
     // Use a separate directory for each run, because the compiler of a killed run may still be
-    // writing to its own.
+    // writing to that run's directory.
     let libraries = workspace.cache.join("rocksdb");
     let build = libraries.join(format!("build-{}", std::process::id()));
     remove_older(&libraries, "build", &libraries).ok();

@@ -35,8 +35,8 @@ impl Language {
         }
     }
 
-    /// Returns the examples that the workers page shows. Rust's consumer example is run by the
-    /// tests of `flin-client` instead.
+    /// Returns the examples that are shown on the manual's workers page. Rust's consumer example is
+    /// run by the tests of `flin-client` instead.
     pub(super) fn examples(self) -> &'static [&'static str] {
         if self == Self::Rust { &["worker"] } else { &["worker", "consumer"] }
     }

@@ -42,7 +42,8 @@ pub(crate) struct Run {
     pub commands: Vec<Bytes>,
 }
 
-/// A marker that the chunks so far can be restored up to the time in the last chunk's name.
+/// A marker indicating that the chunks written so far are enough to restore up to the time in the
+/// last chunk's name.
 #[derive(Clone, Message)]
 pub(crate) struct Checkpoint {
     /// For each partition, the last index that such a restore may include. The ceilings are read

@@ -16,9 +16,9 @@ use crate::restore::log::{Log, ScratchTable};
 /// Moves the cut back until no partition commits a transaction that another partition prepares
 /// after the cut. This situation can arise when clocks differ.
 ///
-/// The cut never moves back past a snapshot. The floors were read after all snapshots, so a
-/// `Prepare` beyond the floors is later than every snapshot, and so is everything that is cut off
-/// because of it.
+/// The cut never moves back past a snapshot. The manifest's `floors` were read after all snapshots
+/// were taken. A `Prepare` beyond those indexes is therefore later than every snapshot, and so is
+/// everything that is cut off because of it.
 pub(crate) fn make_consistent(log: &mut Log<'_>) -> Result<()> {
     let mut late = BTreeSet::new();
     loop {

@@ -28,7 +28,7 @@ pub(crate) struct Log<'a> {
 }
 
 /// The tables in the scratch engine, which are keyed by partition and index. One table holds the
-/// commands, and the others record the transactions that take each kind of step.
+/// commands. The other three record which entries prepare, commit and forget transactions.
 #[derive(Clone, Copy)]
 pub(super) enum ScratchTable {
     Commands,

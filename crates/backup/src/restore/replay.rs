@@ -168,8 +168,8 @@ impl Replay<'_> {
                         || state.transactions.is_locked(key);
                     if is_needed { needed.push(row) } else { others.push(row) }
                 }
-                // An entry only removes a limited number of expired keys, so every due key affects
-                // what happens to the other due keys.
+                // A log entry removes only a limited number of expired keys, so every key that is
+                // due to expire affects which of the other due keys are removed.
                 Some(EngineKey::Expiry(at, key) | EngineKey::Timer(at, key))
                     if at <= last_stamp.max(state.last_time) =>
                 {

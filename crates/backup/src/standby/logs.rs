@@ -26,7 +26,7 @@ const STALLED_MS: u64 = 60_000;
 pub(super) struct Backups<'a> {
     repository: &'a Repository,
     names: Vec<(String, String)>,
-    /// The backups with these names, provided that they can all be read.
+    /// The manifests of the backups in `names`, provided that they can all be read.
     catalog: Catalog,
     /// The most recently opened backup, which is cached because deriving its key is slow.
     open: Option<(String, Arc<Objects<'a>>)>,
@@ -85,7 +85,7 @@ impl<'a> Backups<'a> {
         Ok(news.into_iter().rev().collect())
     }
 
-    /// Returns the backup from which the standby can start over if none of the latest
+    /// Returns the backup from which the standby can start over if none of the most recently found
     /// [log spans](Backups::new_log_spans) continues from `cursor`.
     pub fn replacement(&self, cursor: &Cursor) -> Option<Manifest> {
         self.newest_with_news.clone().filter(|backup| backup.time_ms > cursor.time_ms)

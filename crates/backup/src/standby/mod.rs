@@ -162,9 +162,9 @@ impl<'a> Follower<'a> {
         self.next_round(OnGap::Reload)
     }
 
-    /// Completes the round of `cursor`, unless it is already known to be complete. This clears
-    /// `current`, because a later step may fail after its round has been decided, so the next round
-    /// has to query the standby.
+    /// Completes the round of `cursor`, unless it is already known to be complete. This also clears
+    /// `current`, which makes the next round query the standby. That is necessary because a later
+    /// step may fail after its round has already been decided.
     fn reach(&mut self, partitions: &Partitions<'a>, cursor: &Cursor) -> Result<()> {
         let complete =
             self.current.take().map(|(partitions, cursor)| (partitions.id, cursor.round));

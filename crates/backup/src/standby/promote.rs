@@ -15,9 +15,9 @@ use super::{Follower, Found, Moment, OnGap, Round};
 use crate::error::{Error, Result};
 use crate::restore::cut;
 
-/// The number of indexes that a promotion skips in each partition, because the source may have
-/// issued ids and versions after the standby's moment. This corresponds to an hour of continuous
-/// writes.
+/// The number of log indexes that a promotion skips in each partition, because the source may have
+/// issued more ids and versions after the point in time that the standby has reached. This
+/// corresponds to an hour of continuous writes.
 const SKIPPED_INDEXES: u64 = 1 << 24;
 
 impl Follower<'_> {
@@ -33,9 +33,9 @@ impl Follower<'_> {
         }
     }
 
-    /// Returns whether the source was demoted as of the standby's moment, in which case the standby
-    /// has all of the source's writes. A moment before `since_ms` does not count, because that
-    /// demotion may have been rolled back.
+    /// Returns whether the source had been demoted at the point in time that the standby has
+    /// reached, in which case the standby has all of the source's writes. A point in time before
+    /// `since_ms` does not count, because that demotion may have been rolled back.
     ///
     /// # Errors
     /// Returns any error from the cluster.
@@ -64,8 +64,8 @@ impl Follower<'_> {
     /// data. This does not access the store, and can safely be retried.
     ///
     /// # Errors
-    /// Returns [`Error::Refused`] if the cluster has not reached a complete moment of any source,
-    /// or any error from the cluster.
+    /// Returns [`Error::Refused`] if the cluster has not yet caught up to any consistent point in a
+    /// source's history, or any error from the cluster.
     pub fn promote(&mut self) -> Result<Moment> {
         let (partitions, cursor) = loop {
             match self.inquire()? {
@@ -93,8 +93,8 @@ impl Follower<'_> {
     }
 }
 
-/// Returns the source's record for each partition. A partition that is already open has none of the
-/// source's transactions left.
+/// Returns the source's record for each partition. A partition that has already been opened to
+/// clients gets a blank record, because it has no unfinished transactions from the source.
 fn sources(statuses: &[StandbyStatus]) -> Result<Vec<PartitionState>> {
     let source = |status: &StandbyStatus| match &status.role {
         Role::Standby(standby) => source_of(standby),

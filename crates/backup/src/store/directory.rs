@@ -125,8 +125,8 @@ fn write(path: &Path, content: &[u8]) -> io::Result<()> {
     file.as_file_mut().write_all(content)?;
     file.as_file().sync_all()?;
 
-    // The file will not be read soon, and its cached pages would displace the pages of a node on
-    // the same host.
+    // The file will not be read soon, and its pages in the page cache would displace the pages of a
+    // Flin node on the same host.
     #[cfg(target_os = "linux")]
     let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
 

@@ -91,8 +91,8 @@ impl Assignments {
         lost.into_iter().map(|assignment| assignment.stream).collect()
     }
 
-    /// Returns the positions to fetch from. Returns none while fetched entries are still waiting to
-    /// be delivered.
+    /// Returns the positions to fetch from. The list is empty while fetched entries are still
+    /// waiting to be delivered.
     pub(super) fn to_read(&self) -> Vec<(Bytes, EntryId)> {
         if self.has_waiting() {
             return Vec::new();

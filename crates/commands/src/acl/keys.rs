@@ -105,8 +105,9 @@ fn uses(command: &CommandInfo, request: &[Bytes]) -> (KeyUse, KeyUse) {
     }
 }
 
-/// Returns the key use of a command that treats all its keys alike. An unlisted write requires both
-/// read and write permission, so that a new command is never granted too much by default.
+/// Returns the key use of a command that treats all its keys alike. A write command that is not
+/// listed here requires both read and write permission, so that a new command is never granted too
+/// much by default.
 fn uniform_key_use(command: &CommandInfo, request: &[Bytes]) -> KeyUse {
     let has_option =
         |first, names| request.iter().skip(first).any(|word| one_of(names, word).is_some());

@@ -1,5 +1,5 @@
-//! Defines what a command needs in addition to its rows: access to its client, and to its node's
-//! caches and message delivery.
+//! Defines what a command needs in addition to its rows: access to its client, to the node's
+//! caches, and to message delivery.
 
 use std::sync::Arc;
 
@@ -34,8 +34,8 @@ pub trait Environment {
     /// another node.
     fn is_forwarded(&self) -> bool;
 
-    /// Returns whether this node's cache may still contain scripts that a client of the forwarding
-    /// node has flushed.
+    /// Returns whether this node's cache may still contain scripts that have been flushed by a
+    /// client of the forwarding node.
     fn has_flushed_scripts(&self) -> bool;
 
     /// Returns the time at which the request arrived, on the clock that [`Scripting`] uses.
@@ -60,7 +60,8 @@ pub trait Environment {
     fn reads_everything(&self) -> bool;
 
     /// Authorizes a `request` made by the client's script, and logs the request if it is denied.
-    /// Returns `None` if only the client's node can do this.
+    /// Returns `None` if the request can only be authorized on the node that the client is
+    /// connected to.
     fn authorize(&self, command: &'static Command, request: &[Bytes]) -> Option<Result<(), Value>>;
 
     /// Records that a `command` called by a script uses `key`.

@@ -13,8 +13,8 @@ use flin_data::operation::{
 use super::environment::Scheduling;
 use super::tx::{Result, SHARED_ELEMENTS_MAX, Stop, Tx};
 
-/// The time after which a pop makes no further attempts on a dedicated thread. A slower attempt
-/// would outlast its locks.
+/// The time since a pop's arrival after which it makes no further attempts on a dedicated thread.
+/// An attempt that took longer would outlast its locks.
 const ATTEMPTS_MS_MAX: u64 = 1_000;
 
 impl Tx<'_, '_> {

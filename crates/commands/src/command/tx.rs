@@ -52,8 +52,8 @@ pub struct Tx<'a, 't> {
     pub(crate) database: Database,
     /// See [`Call::shard`](crate::Call::shard).
     pub(crate) shard: Option<u32>,
-    /// Whether the running commands are steps of an outer command, which renames their keyspace
-    /// events.
+    /// Whether the running commands are steps of an outer command, which replaces their keyspace
+    /// events with its own.
     pub(crate) renames_events: bool,
     /// The total size of the `MONITOR` lines that are waiting for the commit.
     pub(crate) monitored_bytes: usize,
@@ -130,8 +130,8 @@ impl Stop {
         }
     }
 
-    /// Turns a rejection into a rollback of the whole request if an earlier step `has_changed`
-    /// data.
+    /// Turns a rejection into a rollback of the whole request if `has_changed` is set, which means
+    /// that an earlier step has changed data.
     pub(crate) fn after_steps(self, has_changed: bool) -> Stop {
         match self {
             Stop::Refused(refusal) if has_changed => Stop::Rollback(errors::refused(refusal)),
@@ -398,9 +398,9 @@ impl<'a, 't> Tx<'a, 't> {
         }
     }
 
-    /// Declares that about `count` elements will be read or written. If that many would block the
-    /// other requests in an executor or a batch, the request is stopped so that it can move to a
-    /// dedicated thread. Discovering this afterwards would mean doing all the work twice.
+    /// Declares that about `count` elements will be read or written. If that much work would block
+    /// the other requests in an executor or a batch, the request is stopped so that it can move to
+    /// a dedicated thread. Finding out only after the work is done would mean doing it all twice.
     pub(crate) fn expect_elements(&self, count: usize) -> Result<()> {
         let is_bulk = self.environment()?.scheduling() == Scheduling::Bulk;
         if count <= SHARED_ELEMENTS_MAX || is_bulk { Ok(()) } else { self.require_own_thread() }

@@ -148,8 +148,8 @@ fn bitop(tx: &mut Tx, args: &mut Args) -> Result {
     Ok(Value::Integer(length as i64))
 }
 
-/// For one byte position, the bits that are set in all, any, more than one, or an odd number of the
-/// values after the first.
+/// Bit masks for one byte position. They hold the bits that are set in all, in any, in more than
+/// one, and in an odd number of the operands, excluding the first operand.
 #[derive(Clone, Copy)]
 struct OtherBits {
     all: u8,

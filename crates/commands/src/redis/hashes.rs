@@ -403,8 +403,7 @@ struct Update<'a> {
 }
 
 impl<'a> Update<'a> {
-    /// Parses the arguments of `HSETEX` if the command `sets` values, and the arguments of `HGETEX`
-    /// otherwise.
+    /// Parses the arguments of `HSETEX` if `sets` is true, and the arguments of `HGETEX` otherwise.
     fn parse(args: &mut Args<'a>, sets: bool) -> Result<Self, Value> {
         let (ttl_flag, width) = if sets { ("KEEPTTL", 2) } else { ("PERSIST", 1) };
         let only_one = |names: &str| {
@@ -475,8 +474,8 @@ fn has_passed(tx: &mut Tx, at: Option<ExpireTime>) -> Result<bool> {
     if at_ms > EXPIRY_MS_MAX { Err(Refusal::InvalidExpire.into()) } else { Ok(at_ms <= now_ms) }
 }
 
-/// Returns the values of `fields`. If the command `removes` the fields, a field that is listed
-/// twice is reported as missing the second time.
+/// Returns the values of `fields`. If `removes` is true, the command also removes the fields, so a
+/// field that is listed twice is reported as missing the second time.
 fn get(tx: &mut Tx, key: &Bytes, fields: &[Bytes], removes: bool) -> Result<Vec<Reply>> {
     let values = tx.read_hash(key, MembersRead::GetMany { members: fields.to_vec() })?;
     let mut seen = BTreeSet::new();

@@ -1,4 +1,5 @@
-//! Pops from the first non-empty key out of several. List and sorted set commands share this code.
+//! Implements pops that take several keys and pop from the first non-empty one. List and sorted set
+//! commands share this code.
 
 use std::time::Duration;
 

@@ -141,9 +141,9 @@ impl<S: Store> Queues<S> {
         Ok(Reply::of_count(counts.sum::<Result<u64, _>>()?))
     }
 
-    /// Adds messages to the queue. Messages that a shard rejects because they belong elsewhere are
-    /// redistributed: first using the current shard count, and as a last resort to the first shard.
-    /// That last attempt recreates a queue that has just been deleted.
+    /// Adds messages to the queue. If a shard rejects messages because they belong elsewhere, they
+    /// are redistributed using the current shard count. If that fails too, they are sent to the
+    /// first shard, which recreates the queue if it has just been deleted.
     async fn push(
         &self,
         queue: &Bytes,

@@ -14,8 +14,9 @@ pub trait Store {
     /// Returns the rejection that `error` represents, if any.
     fn refusal_in(error: &Self::Error) -> Option<Refusal>;
 
-    /// Returns the error for a command in which one step failed with `error`. If an earlier step
-    /// `has_changed` data, the returned error must not claim that the command had no effect.
+    /// Returns the error for a command in which one step failed with `error`. If `has_changed` is
+    /// set, an earlier step has changed data, so the returned error must not claim that the command
+    /// had no effect.
     fn step_failed(error: Self::Error, has_changed: bool) -> Self::Error;
 
     /// Combines the results of the writes that make up one command. Returns all their values, or

@@ -42,8 +42,9 @@ struct Destination {
     if_present: bool,
 }
 
-/// Returns the turn number that selects the shard for entries without a key. With a `producer`, the
-/// turn is its sequence number, so that a retry reaches the shard that remembers that number.
+/// Returns the round-robin number that selects the shard for entries without a key. If there is a
+/// `producer`, its sequence number is used, so that a retry reaches the shard that remembers that
+/// number.
 pub fn next_turn(topic: &[u8], producer: Option<&Producer>) -> u64 {
     /// Round-robin counters, indexed by a hash of the topic. With a single counter, a client that
     /// alternates between two topics would reach only every other shard of each.
@@ -109,7 +110,8 @@ pub struct Topic {
     pub limits: [u64; STREAM_LIMITS.len()],
     /// The key and size of each shard, ordered by shard number.
     pub shards: Vec<(Bytes, StreamSummary)>,
-    /// Whether it supports consumer groups, which is true for a topic and false for a plain stream.
+    /// Whether consumer groups are supported, which is true for a topic and false for a plain
+    /// stream.
     pub has_groups: bool,
 }
 
@@ -348,8 +350,9 @@ impl<S: Store> Topics<S> {
         let mut beyond = positions.clone();
         beyond.retain(|position| ends.get(&position.shard).is_some_and(|end| position.id > *end));
 
-        // A position beyond the end is not an error in two cases: the member has lost the shard,
-        // which the reply tells it, or a seek has already put the group at that position.
+        // A position beyond the end is not an error in two cases. Either the member has lost the
+        // shard, in which case the reply says so, or a seek has already put the group at that
+        // position.
         if !beyond.is_empty() {
             let unmoved = |position: &Position| Position {
                 id: EntryId::default(),

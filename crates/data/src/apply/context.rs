@@ -67,7 +67,8 @@ pub(crate) struct PartitionRun {
 pub(crate) struct CommandState {
     /// The command's timestamp, which may be behind the partition's time.
     stamp: Timestamp,
-    /// The number of value bytes that the command keeps in memory beyond its own size.
+    /// The number of value bytes that the command keeps in memory, in addition to the size of the
+    /// command itself.
     pub value_bytes: usize,
     /// The sizes of the values in `value_bytes` that are counted only once per key.
     replaced_bytes: BTreeMap<Bytes, usize>,
@@ -82,8 +83,8 @@ pub(crate) struct CommandState {
     pub effects: CommandEffects,
 }
 
-/// The effects of a command on its partition that blocked clients and client-side caches need to
-/// know about.
+/// A command's effects on its partition, as far as they concern blocked clients and client-side
+/// caches.
 #[derive(Default)]
 pub struct CommandEffects {
     /// The keys that may have data for blocked clients, each with the number of clients that can be

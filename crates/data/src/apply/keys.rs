@@ -150,8 +150,8 @@ impl ApplyContext<'_> {
     }
 }
 
-/// Returns the bytes that changing a record's expiry counts towards the command's limit. A record
-/// in the block layout is short, so writes to it never count.
+/// Returns how many bytes count towards the command's limit when a record's expiry is changed. A
+/// record in the block layout is short, so writes to it never count.
 fn counted_bytes(record: &Record) -> usize {
     if record.layout == Layout::Blocks { 0 } else { record.value.len() }
 }

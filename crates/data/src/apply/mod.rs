@@ -179,8 +179,8 @@ impl<'a> Apply<'a> {
     }
 
     /// Returns whether the run must be finished before the next entry. That is the case if it holds
-    /// more than [`RUN_BYTES_MAX`] in memory, or if it has restored rows, which later entries can
-    /// only find in the engine.
+    /// more than [`RUN_BYTES_MAX`] in memory, or if it has written rows from a restore, because
+    /// later entries can only find those rows in the engine.
     pub fn is_full(&self) -> bool {
         self.buffer.memory_bytes() > RUN_BYTES_MAX || self.buffer.has_restored
     }
@@ -220,8 +220,8 @@ impl<'a> Apply<'a> {
 impl ApplyContext<'_> {
     fn end_section(&mut self, is_linked: bool) {
         self.state.separate();
-        // This counter tells a reader that spans several partitions that it may have seen only part
-        // of a transaction.
+        // This counter lets a reader that spans several partitions detect that it may have seen
+        // only part of a transaction.
         let is_counted = is_linked && !is_active(Bug::HideLinkedSections);
         self.state.transactions.commits += u64::from(is_counted);
         self.end_entry(self.state.applied.next(), self.state.applied_term);
@@ -292,8 +292,8 @@ impl ApplyContext<'_> {
     /// Applies a single write that is not a batch.
     fn single(&mut self, write: Write) -> Result<Reply> {
         self.buffer.ledger.begin_write();
-        // A standby's cursor is not included in backups, so replaying an inquiry produces a
-        // different reply. Like a read, the inquiry is therefore left out of the digest.
+        // A standby's cursor is not included in backups, so replaying a standby's `Inquire`
+        // produces a different reply. Like a read, `Inquire` is therefore left out of the digest.
         let is_read = matches!(
             write,
             Write::Ask(_)

@@ -57,8 +57,8 @@ pub struct OpenEntry<'a> {
     /// The writes to all partitions, in execution order.
     writes: Vec<LoggedWrite>,
     encoded: Vec<u8>,
-    /// Whether the entry accepts no more requests. One reason is that its writes were replayed,
-    /// which costs as much as executing all of them.
+    /// Whether the entry accepts no more requests. For example, an entry is closed after its writes
+    /// have been replayed, because a replay costs as much as executing all of them.
     is_closed: bool,
 }
 
@@ -140,8 +140,8 @@ impl<'a> OpenEntry<'a> {
             || self.is_closed
     }
 
-    /// Returns whether the next request must go into a new entry even if its client has other
-    /// requests in this entry and will then have to wait for them to commit.
+    /// Returns whether the next request must go into a new entry, even if its client has other
+    /// requests in this entry and would then have to wait for them to commit.
     pub fn is_exhausted(&self) -> bool {
         self.reader.steps() >= 8 * STEPS_MAX
             || self.encoded.len() >= 2 * WRITE_BYTES_MAX

@@ -53,9 +53,9 @@ impl ApplyContext<'_> {
         }
     }
 
-    /// Removes the keys that have no record from a deletion. Job queues delete several such keys
-    /// for every job. Dropping them saves space in the buffer and the log, and saves followers a
-    /// lookup. None of the `keys` may be locked.
+    /// Drops the keys that have no record from the list of keys to delete. Job queues delete
+    /// several such keys for every job. Dropping them saves space in the buffer and the log, and
+    /// saves followers a lookup. None of the `keys` may be locked.
     pub(crate) fn drop_absent_keys(&mut self, keys: &mut Vec<Bytes>) -> Result<()> {
         if !self.accepts_writes() {
             return Ok(());

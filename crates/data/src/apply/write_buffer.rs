@@ -42,7 +42,8 @@ pub(crate) struct WriteBuffer {
     memory_bytes: usize,
     /// A reusable buffer for building engine keys.
     scratch: Vec<u8>,
-    /// Whether the run has restored rows, which later entries can only find in the engine.
+    /// Whether the run has written rows from a restore. Later entries can only find those rows in
+    /// the engine.
     pub has_restored: bool,
 }
 
@@ -86,8 +87,8 @@ pub(crate) struct PartitionKeys {
     versions_all_kinds: bool,
     /// See [`crate::restore::RestoreState::index_offset`].
     index_offset: u64,
-    /// Restored elements whose records arrive later, and a standby's rows. Reads in this run do not
-    /// see them.
+    /// A standby's rows, and restored elements whose records have not arrived yet. Reads in this
+    /// run do not see them.
     orphans: Vec<Edit>,
 }
 
@@ -225,7 +226,7 @@ impl PartitionBuffer<'_> {
         self.own.index_offset = index_offset;
     }
 
-    /// Records that this entry has restored rows, which ends the run after the entry.
+    /// Records that this entry has written rows from a restore, which ends the run after the entry.
     pub fn note_restored(&mut self) {
         self.shared.has_restored = true;
     }

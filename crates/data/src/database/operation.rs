@@ -7,8 +7,8 @@ use crate::database::Database;
 use crate::keys::Kind;
 use crate::refusal::{Refusal, check_key, check_pattern};
 
-/// How far a partition's time may be ahead of the clock before it has to be
-/// [reset](DatabaseWrite::ResetTime).
+/// The amount by which a partition's time may run ahead of the clock. If it gets further ahead, it
+/// has to be [reset](DatabaseWrite::ResetTime).
 pub const CLOCK_TOLERANCE_MS: u64 = 5_000;
 
 /// A read of the contents of a partition's databases.

@@ -1,4 +1,4 @@
-//! The messages with which a node asks a partition's leader which keys were written. None of this
+//! The messages that a node uses to ask a partition's leader which keys were written. None of this
 //! is persisted (docs/internals/execution.md).
 
 use bytes::Bytes;

@@ -14,7 +14,8 @@ use flin_storage::ids::{GroupId, HandoverId, LogIndex, PartitionId, Term};
 use flin_storage::log::{INITIAL_INDEX, INITIAL_TERM};
 use flin_storage::membership::Configuration;
 
-/// The first byte of a separate record. A lower first byte starts a [`PartitionState`].
+/// The first byte of a separately stored group record. A record with a lower first byte is a
+/// [`PartitionState`].
 const VERSION: u8 = 64;
 
 /// The persisted state of a Raft group, apart from its partitions. It is written in the same batch
@@ -34,9 +35,9 @@ pub struct GroupState {
     /// at feature level 3, a [first group](PartitionId::first_group) is stored in its partition's
     /// record, where older versions look for it. The meta group always keeps that encoding.
     pub is_separate: bool,
-    /// The index and term of a committed entry that the replica's log lacks. It is set while the
-    /// replica has discarded its partitions' data to free space for a snapshot, which leaves only
-    /// their state records. It requires a separate record and feature level 4.
+    /// The index and term of a committed entry that the replica's log lacks. It is set after the
+    /// replica has discarded its partitions' data to free space for a snapshot, keeping only their
+    /// state records. Setting it requires a separate group record and feature level 4.
     pub needed_snapshot: Option<(LogIndex, Term)>,
 }
 
@@ -158,8 +159,8 @@ impl GroupState {
         out.into()
     }
 
-    /// Decodes the output of [`GroupState::encode`]. A record that is not separate does not
-    /// identify its partition.
+    /// Decodes the output of [`GroupState::encode`]. If the state is embedded in a partition's
+    /// record, the encoding does not say which partition that is.
     ///
     /// # Errors
     /// Returns [`Malformed`] for any input that the encoder does not produce, including input from

@@ -139,7 +139,7 @@ impl PartitionState {
         })
     }
 
-    /// Makes this record describe only the partition, and not its Raft group as well.
+    /// Separates this record from the Raft group's record, so that it describes only the partition.
     pub fn separate(&mut self) {
         if !self.is_separate() {
             self.owner = Owner::Listed { epoch: HandoverId(0) };
@@ -151,8 +151,8 @@ impl PartitionState {
         !matches!(self.owner, Owner::FirstGroup(_))
     }
 
-    /// Returns whether the partition accepts client writes, as well as the writes that a leader
-    /// uses to remove or index keys.
+    /// Returns whether the partition accepts writes. This covers both client writes and the writes
+    /// that a leader uses to remove or index keys.
     pub fn is_writable(&self) -> bool {
         !self.restore.is_running && self.role.refusal().is_none()
     }

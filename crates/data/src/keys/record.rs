@@ -317,7 +317,7 @@ impl Record {
     }
 }
 
-/// Returns the error for a record that was written by a newer build or by no build at all.
+/// Returns the error for a record that is corrupted or was written by a newer build.
 pub(crate) fn unreadable_record(partition: PartitionId) -> EngineError {
     EngineError::new(format!("read a record of partition {partition}"), "unknown record format")
 }

@@ -2,8 +2,8 @@
 //!
 //! An absent key has no record that could hold a version. Instead, a partition's keys are divided
 //! into buckets, and from feature level 3, each removal writes a new stamp to its bucket's row. The
-//! version of an absent key is derived from that stamp and the stamp of the last flush. It
-//! therefore also changes when another key in the same bucket is removed, which applies to one in
+//! version of an absent key is derived from that stamp and the stamp of the last flush. The version
+//! therefore also changes when another key in the same bucket is removed. Each bucket holds one in
 //! 4,096 of the partition's keys.
 
 use std::collections::BTreeMap;

@@ -15,8 +15,8 @@ use flin_storage::engine::{EngineError, Result};
 /// In collections of up to this size, every member is equally likely to be chosen.
 const UNIFORM_MAX: u64 = 64;
 
-/// In a larger collection, the member is chosen from this many members that follow a random hash.
-/// This evens out most of the variation in the gaps between hashes.
+/// In a larger collection, a random hash is drawn, and the member is chosen from among this many
+/// members that follow it. This evens out most of the variation in the gaps between hashes.
 const NEIGHBOURS: u64 = 16;
 
 /// Returns the elements of `count` distinct random members. The collection must have more than

@@ -83,7 +83,7 @@ pub(super) fn split(slots: &[u8], height: u8) -> Result<Vec<(&[u8], u64)>> {
     Ok(nodes)
 }
 
-/// Returns the error for rows that no build would write.
+/// Returns the error for corrupted rows.
 pub(super) fn corrupt() -> EngineError {
     EngineError::new("read a list", "the list's nodes are inconsistent")
 }

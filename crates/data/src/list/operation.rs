@@ -26,9 +26,9 @@ pub enum ListWrite {
     /// Removes at most `count` values from one end. Returns an `Array` of the values, outermost
     /// first, or `Nil` if the list does not exist.
     Pop { count: u32, end: End } = 2,
-    /// Moves a value from the end `from` of this list to the end `into` of the list `to`, which
-    /// must be in the same partition. If `to` is the same list, the list is rotated. Returns the
-    /// value as `Bytes`, or `Nil`.
+    /// Moves a value from this list to the list `to`, which must be in the same partition. `from`
+    /// is the end to pop from, and `into` is the end to push to. If `to` is the same list, the list
+    /// is rotated. Returns the value as `Bytes`, or `Nil`.
     Move { to: Bytes, from: End, into: End } = 3,
     /// Removes at most `count` values that equal `value`, starting from the front, or from the back
     /// if `count` is negative. A `count` of 0 removes all matches. Returns `Int`: the number of

@@ -12,8 +12,8 @@ use flin_storage::engine::{EngineError, Result};
 /// The limits that Redis uses for a small hash.
 pub(super) const MEMBERS_MAX: usize = 128;
 const SHORT_BYTES_MAX: usize = 64;
-/// The size up to which longer members and values are packed too. The row cache still caches a
-/// record of this size.
+/// The total size up to which a collection is packed even if it has longer members or values. A
+/// record of this size is still small enough for the row cache.
 pub(super) const BYTES_MAX: usize = 4_000;
 
 pub(super) struct Packed {

@@ -4,10 +4,10 @@
 //! Rows are ordered by hash, but the gaps between hashes vary, so this module uses rejection
 //! sampling. The hash space is divided into equal ranges. Each draw picks a range and a slot within
 //! it, and is retried if the range has no member in that slot. All members are equally likely as
-//! long as no range has more members than slots. One range in a million does, and the number of
-//! slots is increased when a draw hits such a range. An empty or overfull range may also mean that
-//! a client has removed members in scan order, so the ranges are then recomputed to start at the
-//! first member.
+//! long as no range has more members than slots. About one range in a million is overfull, and the
+//! number of slots is increased when a draw hits such a range. An empty or overfull range may also
+//! mean that a client has removed members in scan order, so the ranges are then recomputed to start
+//! at the first member.
 
 use std::collections::BTreeSet;
 

@@ -168,8 +168,8 @@ impl Write {
         }
     }
 
-    /// Calls `note` with each key where this write may provide items for blocked clients, along
-    /// with the number of clients that can be served.
+    /// Calls `note` for each key at which this write may make items available to blocked clients,
+    /// passing the key and the number of clients that can be served.
     pub fn each_filled(&self, note: &mut dyn FnMut(&Bytes, usize)) {
         match self {
             Write::List { key, write: ListWrite::Push { values, .. } } => note(key, values.len()),
@@ -302,7 +302,8 @@ impl Write {
 }
 
 impl Nesting for Write {
-    /// A nested batch is rejected regardless of its contents.
+    /// Returns a placeholder for a batch that is nested too deeply. Its contents do not matter,
+    /// because a nested batch is always rejected.
     fn stand_in(&self) -> Option<Write> {
         let has_list = matches!(self, Write::Atomic(_) | Write::IfUnchanged { .. });
         has_list.then(|| Write::Delete { keys: Vec::new() })

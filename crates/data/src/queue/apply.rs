@@ -280,8 +280,8 @@ impl Queue<'_> {
                 Reply::of_count(removed)
             }
             QueueWrite::Delete => {
-                // A queue with default settings no longer exists if its last messages have just
-                // expired.
+                // If the queue has default settings and its last messages have just expired, it
+                // counts as not having existed.
                 let has_settings = self.state.settings != QueueSettings::default();
                 let existed = self.elements.extent.count > 0 || has_settings;
                 self.elements.clear();

@@ -203,8 +203,8 @@ pub(super) fn next_ready(
     Ok(found)
 }
 
-/// Returns the ids of a rank's first `count` ready messages that are not in its head. At least
-/// `count` such messages must exist.
+/// Returns the ids of the first `count` ready messages of a rank that are stored as elements rather
+/// than in the record's head list. At least `count` such messages must exist.
 pub(super) fn first_behind_head(
     queue: &dyn Elements,
     state: &QueueState,

@@ -41,8 +41,8 @@ pub enum QueueSetting {
     /// The delay after the first failed delivery, in milliseconds. The delay doubles with each
     /// further failure.
     RetryDelayMs = 7,
-    /// The upper limit on the retry delay, in milliseconds. It has no effect on an initial delay
-    /// that is longer.
+    /// The upper limit on the retry delay, in milliseconds. It does not shorten an initial delay
+    /// that already exceeds it.
     RetryDelayMaxMs = 8,
 }
 

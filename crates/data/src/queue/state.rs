@@ -186,7 +186,8 @@ mod tests {
         state.ready[9] = ReadyMessages { count: 5, head: vec![], first: 1 << 20 };
         state.settings.set(QueueSetting::MaxLength, 7);
         let mut bytes = state.encode(false).to_vec();
-        // Drop the count of settings that were added later, and the single such setting.
+        // Drop the last two bytes, which hold the number of settings added by later builds and the
+        // value of the only such setting.
         bytes.truncate(bytes.len() - 2);
         assert_eq!(QueueState::decode(&bytes.into()).unwrap(), state);
     }

@@ -65,8 +65,8 @@ pub fn read_pages<E>(
         pages.add_space(space)?;
     }
 
-    // Copy the key spaces verbatim if no record has a namespace, or if a restore is running,
-    // because its elements may not be reachable from a record yet.
+    // Copy the key spaces verbatim if no record has a namespace. Do the same if a restore is
+    // running, because the restored elements may not be reachable from a record yet.
     let state = PartitionState::load(reader, partition)?;
     if state.is_some_and(|state| state.is_separate() && !state.restore.is_running) {
         pages.add_keys()?;

@@ -133,7 +133,7 @@ pub(super) fn node_element(id: u64) -> Bytes {
     [&[NODE][..], &id.to_be_bytes()].concat().into()
 }
 
-/// Returns the error for elements that no build of Flin could have written.
+/// Returns the error for corrupted elements.
 pub(super) fn corrupt() -> EngineError {
     EngineError::new("read a sorted set", "the elements are inconsistent")
 }

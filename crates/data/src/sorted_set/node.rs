@@ -44,8 +44,8 @@ impl Node {
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Node> {
-        // Copy the bytes first, because otherwise the search for slots would stall on memory at
-        // each slot.
+        // Copy the bytes first, which brings them into the CPU cache. Otherwise the search for
+        // slots would stall on a memory access at each slot.
         let (&height, stored) = bytes.split_first().ok_or_else(corrupt)?;
         let mut slots = Vec::with_capacity(stored.len() + SPARE_BYTES);
         slots.extend_from_slice(stored);

@@ -15,8 +15,8 @@ use crate::sorted_set::tree::Tree;
 use flin_storage::engine::Result;
 use flin_storage::merge::Direction;
 
-/// The minimum size at which removing all members clears the set in a single step. Clearing scans
-/// the engine, so a set that is used as a short queue must avoid it.
+/// The minimum set size at which removing all members clears the set in a single step. Clearing
+/// scans the engine, which is too expensive for a small set that is used as a queue.
 const CLEAR_COUNT_MIN: u64 = 1024;
 
 pub(super) struct SortedSet<E> {

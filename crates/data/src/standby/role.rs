@@ -18,8 +18,8 @@ pub enum Role {
     Demoted { token: u64 } = 1,
     /// The partition follows another cluster.
     Standby(Box<Standby>) = 2,
-    /// The partition serves clients again. A nonzero `token` means that it has all the data that
-    /// its source had at the demotion with that token.
+    /// The partition serves clients again. A nonzero `token` identifies a demotion of the source,
+    /// and means that this partition has all the data that the source had when it was demoted.
     Promoted { token: u64 } = 3,
 }
 

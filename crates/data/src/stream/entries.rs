@@ -153,7 +153,7 @@ pub(super) fn visit_ids(
     failed.map_or(Ok(()), Err)
 }
 
-/// Returns the ids that are at least `from` in the first element that has any such ids.
+/// Finds the first element that contains ids at or after `from`, and returns those ids.
 pub(super) fn first_ids(stream: &dyn Elements, from: EntryId) -> Result<Option<IdRange>> {
     let mut found = None;
     visit_ids(stream, from, &mut |ids, _| {
@@ -211,8 +211,8 @@ pub(super) fn entries_around(
     found
 }
 
-/// Returns the first element key that cannot belong to a batch containing the entry `id`, given
-/// that a batch has at most [`BATCH_ENTRIES_MAX`] entries.
+/// Returns the exclusive upper bound on the element key of any batch that contains the entry `id`.
+/// The bound follows from a batch having at most [`BATCH_ENTRIES_MAX`] entries.
 pub(super) fn end_of_batches(id: EntryId) -> Bytes {
     let sequence = id.sequence.saturating_add(BATCH_ENTRIES_MAX as u64);
     entry(EntryId { sequence, ..id })

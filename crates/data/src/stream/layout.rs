@@ -43,7 +43,7 @@ pub(crate) struct StreamState {
     /// The size of the entries in bytes.
     pub bytes: u64,
     pub groups: u64,
-    /// The number of keys that have a latest entry, if the stream is compacted.
+    /// The number of distinct compaction keys, if the stream is compacted.
     pub keys: u64,
     /// The values of [`STREAM_LIMITS`].
     pub limits: [u64; STREAM_LIMITS.len()],

@@ -229,7 +229,7 @@ impl<'a> Stream<'a> {
         Ok(Lag { entries: if is_exact { entries } else { lag.entries }, is_exact, ..lag })
     }
 
-    /// Returns the ids after `id` in the first element that has any.
+    /// Finds the first element that contains ids after `id`, and returns those ids.
     fn ids_after(&self, id: EntryId) -> Result<Option<IdRange>> {
         id.next().map_or(Ok(None), |from| first_ids(&self.elements, from.max(self.state.first)))
     }

@@ -12,7 +12,7 @@ use crate::refusal::Refusal;
 const TEXT_BYTES_MAX: usize = 5 * 1024 - 1;
 /// The number of decimal places that sums are rounded to.
 const DECIMALS: usize = 17;
-/// The stored exponent of a number that equals its significand.
+/// The biased exponent at which a number's value equals its significand, read as an integer.
 const INTEGER_EXPONENT: u32 = 16_383 + 63;
 
 /// A number that may be infinite, but not NaN.

@@ -16,7 +16,8 @@ pub(crate) fn indexed_time(ms: u64) -> Option<Timestamp> {
     ms.checked_next_multiple_of(STEP_MS).map(Timestamp)
 }
 
-/// Returns a timer time that is already due at `now_ms`, even after it is rounded for the index.
+/// Returns a time for a timer that should fire immediately. It is due at `now_ms` even after it has
+/// been rounded for the index.
 pub(crate) fn at_once(now_ms: u64) -> u64 {
     now_ms - now_ms % STEP_MS
 }

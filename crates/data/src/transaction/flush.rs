@@ -1,10 +1,10 @@
 //! Implements `FLUSHALL` and `FLUSHDB` as a transaction across all partitions
 //! (docs/internals/transactions.md).
 //!
-//! A flush reads nothing, so it has nothing to validate and never conflicts. It prepares behind the
-//! transactions that are already prepared, and locks all keys in its databases. It may need to
-//! remove more keys than a single entry should, so `Finish` is repeated until the flush is
-//! complete.
+//! A flush reads nothing, so it has nothing to validate and never conflicts. When it prepares, it
+//! is ordered after the transactions that are already prepared, and it locks all keys in its
+//! databases. It may need to remove more keys than a single entry should, so `Finish` is repeated
+//! until the flush is complete.
 //!
 //! The invariant is that **any other transaction is ordered either before the flush in all of its
 //! partitions, or after the flush in all of them.** A transaction that prepared before the flush in

@@ -207,7 +207,7 @@ impl Scope for InEntry<'_, '_> {
     ) -> Result<Reply, Abort> {
         match (self.entry.has(partition), read.names_its_keys() && !read.keys().is_empty()) {
             (false, _) => call.source.read(partition, read),
-            // It has to see the earlier requests of the same client, which are not committed yet.
+            // The read has to see the same client's earlier requests, which are not committed yet.
             (true, true) => Ok(self.read_here(&read)?.1),
             (true, false) => Err(Abort::Declined),
         }

@@ -28,8 +28,8 @@ pub enum TransactionWrite {
     Prepare(Box<Prepare>) = 2,
     /// Locks entire databases in order to flush them. This step is only sent once for each id.
     PrepareFlush(Box<PrepareFlush>) = 7,
-    /// Returns whether the transaction has prepared, and guarantees that it never will if it has
-    /// not. `after` is a log index that precedes its `Prepare`.
+    /// Returns whether the transaction has prepared. If it has not, this step guarantees that it
+    /// never will. `after` is a log index that precedes the transaction's `Prepare`.
     Inquire { after: LogIndex } = 3,
     /// Applies the changes if all participants have prepared (`commit`) or discards them otherwise,
     /// and then releases the locks. For a flush, this step must be repeated as long as it returns
@@ -51,7 +51,8 @@ pub struct Page {
     pub elements: Vec<(Bytes, Bytes)>,
 }
 
-/// The value that represents a watched key's version 0 in a [`Prepare`].
+/// The version that a [`Prepare`] carries for a watched key whose actual version is 0. In a
+/// `Prepare`, 0 only means that the key must still be absent.
 pub(super) const NEVER_REMOVED: u64 = 1;
 
 /// One partition's share of a transaction.

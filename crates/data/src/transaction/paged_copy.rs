@@ -29,8 +29,9 @@
 //!   aborts a transaction that has stopped sending pages.
 //!
 //! An interrupted copy is not resumed, so the next attempt starts again with the first page. A
-//! transaction can have at most one paged copy. If the transaction uses the target again, it
-//! fetches the elements after all, and is subject to the same limits as any other change.
+//! transaction can have at most one paged copy. If the transaction accesses the target key after
+//! the copy, it has to fetch the elements itself, and the copy is then subject to the same limits
+//! as any other change.
 //!
 //! A large value that the transaction computes, as `SUNIONSTORE` does, is staged in the same way,
 //! except that its pages come from the transaction's own changes. Each partition has one staging
@@ -115,8 +116,8 @@ pub struct PagedResult {
 }
 
 impl PagedResult {
-    /// Takes the elements out of the largest of `changes` that creates a new value of more than one
-    /// page, if there is one.
+    /// Finds the largest of `changes` that creates a new value of more than one page, and takes the
+    /// elements out of it. Returns `None` if there is no such change.
     pub(super) fn take(changes: &mut [KeyChange], page_elements: u32) -> Option<Self> {
         let is_large = |change: &&mut KeyChange| {
             let record = change.record.as_ref().filter(|record| is_staged(record, page_elements));

@@ -23,9 +23,9 @@ use flin_storage::ids::LogIndex;
 /// already know that it has committed.
 pub fn is_locked(table: &TransactionTable, reads: &[Read], arrived: LogIndex) -> bool {
     // A single-key read can be ordered before all transactions that prepared after it arrived,
-    // which keeps them from starving it. That is not safe with a second key, where the read might
-    // see a write that followed those transactions, or during a multi-step flush, where it might
-    // see a partial flush.
+    // which keeps those transactions from starving it. That is not safe for a read of several keys,
+    // which might see a write that followed those transactions. It is not safe during a multi-step
+    // flush either, because the read might see a partial flush.
     let ignores_later = || reads.iter().map(|read| read.keys().len()).sum::<usize>() <= 1;
     !is_active(Bug::ReadThroughLocks)
         && table.entries.values().any(|entry| {
@@ -47,8 +47,8 @@ fn blocks(transaction: &Participation, read: &Read) -> bool {
 }
 
 impl Prepare {
-    /// Returns reads that validate this share, along with the replies they produce as long as all
-    /// keys are unchanged since the transaction read them.
+    /// Returns the reads that validate this `Prepare`, along with the replies that they produce if
+    /// no key has changed since the transaction read it.
     pub fn checks(&self) -> (Vec<Read>, Vec<Reply>) {
         let check = |(key, mark): (Bytes, u64)| match mark {
             0 => (Read::Exists { keys: vec![key] }, Reply::Int(0)),

@@ -76,8 +76,8 @@ pub(super) trait Scope {
     fn fetched_keys(&self) -> usize {
         0
     }
-    /// Checks for expiring fields. Only optimistic transactions support this, because its caller is
-    /// `DUMP`, which reads a whole key and may take a long time.
+    /// Checks for expiring fields. Only optimistic transactions support this, because it is only
+    /// used by `DUMP`, which reads a whole key and may take a long time.
     fn has_expiring_fields(&mut self, _key: &Bytes, _: Call<'_>) -> Result<bool, Abort> {
         Err(Abort::Declined)
     }

@@ -42,7 +42,7 @@ pub struct Workspace {
     /// See [`Workspace::at_level`].
     level: FeatureLevel,
     shares: BTreeMap<PartitionId, Share>,
-    /// The memory usage of all shares.
+    /// The total memory usage of the transaction's state for all partitions.
     bytes: usize,
     fetched_keys: usize,
     /// See [`Transaction::expect`].

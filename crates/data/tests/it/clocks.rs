@@ -1,6 +1,6 @@
-//! Tests writes whose timestamp is earlier than the key's previous write. This happens when a
-//! transaction whose coordinator's clock is ahead writes a key before the leader does, or after the
-//! partition's time has been reset.
+//! Tests writes whose timestamp is earlier than the key's previous write. This happens when the
+//! previous write came from a transaction whose coordinator's clock is ahead of the leader's. It
+//! also happens after the partition's time has been reset.
 
 use flin_data::operation::{
     Condition, DatabaseWrite, Expiry, Message, QueueWrite, Read, Receipt, Reply, Write,

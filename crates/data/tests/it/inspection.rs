@@ -1,5 +1,5 @@
-//! Tests that the reads for administrators find everything while doing a bounded amount of work
-//! each.
+//! Tests that the reads for administrators find everything, and that each read does a bounded
+//! amount of work.
 
 use std::collections::BTreeSet;
 

@@ -25,7 +25,8 @@ fn trim() -> impl Strategy<Value = Trim> {
     let keep =
         prop_oneof![(0..8_u64).prop_map(TrimStrategy::Length), id().prop_map(TrimStrategy::From)];
     (keep, any::<bool>(), 0..4_u64).prop_map(|(keep, roughly, most)| {
-        // A separate test covers which of a batch's entries an approximate trim by id keeps.
+        // A separate test covers approximate trims by id, including which entries of a batch they
+        // keep.
         let roughly = roughly && matches!(keep, TrimStrategy::Length(_));
         Trim { keep, roughly, most }
     })

@@ -1,5 +1,5 @@
 //! Tests that timers fire in queues and streams that receive no writes, and that a write never
-//! replies with success while it destroys a message.
+//! reports success if it has destroyed a message.
 
 use bytes::Bytes;
 use flin_data::operation::{

@@ -2,9 +2,9 @@
 //! transaction either completely or not at all.
 //!
 //! Each partition counts the transactions that have changed it, and returns that count with the
-//! read. If every count equals the count that this node knew before the read began, then every
-//! transaction that the read saw had already committed at that point. All the other partitions
-//! therefore showed the transaction too.
+//! read. If no count differs from the one that this node knew before the read began, then every
+//! transaction that the read saw had committed before the read began. The read therefore saw that
+//! transaction in all other partitions too.
 
 use std::sync::atomic::AtomicI64;
 use std::sync::atomic::Ordering::{Acquire, Release};

@@ -248,7 +248,7 @@ impl<'a> Keyspace<'a> {
         let mode = if forward { Mode::Proxy } else { Mode::Redirect };
         let submission = Submission::new(self.services.clone(), Origin::Client(None), mode);
 
-        // The callers charge the replies to their own clients' memory, so do not count them here.
+        // Each caller charges the replies to its own client's memory, so do not count them here.
         let uncounted = self.services.memory.reservation_above(u64::MAX);
         let part = Part::new(Arc::new(submission), topology, requests);
         // Box the future so that it does not inflate every future that loops over shards.

@@ -16,7 +16,8 @@ use super::{Keyspace, OperationError, Result};
 pub(crate) struct VisiblePartitions<'a> {
     pub(crate) keyspace: Keyspace<'a>,
     pub(crate) user: Option<&'a User>,
-    /// If set, only the partitions that this node leads in this topology are included.
+    /// If set, the only partitions included are those that this node leads according to this
+    /// topology.
     pub(crate) only_led: Option<&'a Topology>,
 }
 

@@ -16,8 +16,8 @@ use super::reply::array;
 use super::{Deadline, Keyspace, OperationError, Result};
 
 /// How long each shard of a multi-shard queue is asked to wait per round. The time is short because
-/// a client waits on all shards concurrently. A shard may wake this client, and no other, for a new
-/// message even though the client has already taken a message from another shard.
+/// a client waits on all shards concurrently. When a new message arrives, a shard may wake only
+/// this client, even though the client has already taken a message from another shard.
 const SLICE_OF_SEVERAL: Duration = Duration::from_millis(500);
 
 /// The extra time that a shard gets to reply, on top of the requested wait. It is short because
@@ -60,7 +60,7 @@ impl Keyspace<'_> {
         let first = pick_shard(shards);
         let mut among = first..first + 1;
         let mut slice = Duration::ZERO;
-        // A shard may report a message when it merely has an expired lease to process.
+        // A shard may report that it has a message when all it has is an expired lease to process.
         let mut false_alarms_left = shards;
 
         loop {

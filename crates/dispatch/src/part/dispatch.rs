@@ -141,7 +141,8 @@ impl Part {
         reserve(&mut self.finished[earlier..], reservation);
     }
 
-    /// Makes one attempt to run the requests at the front of the batch, wherever they can run best.
+    /// Makes one attempt to run the requests at the front of the batch, on the node that is best
+    /// suited to them.
     async fn step(&mut self) -> Result<(), StepError> {
         let count = self.step_len();
         let location = self.requests[0].location;
@@ -199,7 +200,8 @@ impl Part {
     /// Fails the first `count` requests with `error`.
     ///
     /// If the outcome is unknown, the reads after the last write stay in the batch and are retried.
-    /// Earlier reads fail too, because a retry could let them see a write that comes after them.
+    /// The reads before that write fail along with it, because a retry could let them see a write
+    /// that comes later in the pipeline.
     pub(super) fn fail(&mut self, count: usize, error: &RequestError) {
         let last_write = self.requests.iter().take(count).rposition(|request| !request.only_reads);
         let count = match (error, last_write) {

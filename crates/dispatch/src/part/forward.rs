@@ -33,11 +33,12 @@ use crate::client_memory::MemoryReservation;
 use crate::transaction::submission::{Origin, Submission};
 
 /// The maximum encoded size of a forwarded batch. A larger batch would not fit into a message, so
-/// it runs on the client's node, which rejects it unless it writes less data than this.
+/// it runs on the client's node. That node rejects the batch unless the data that it writes is
+/// smaller than this limit.
 const MESSAGE_BYTES_MAX: usize = PREPARE_BYTES_MAX + (3 << 20);
 
 /// The time after which a leader starts no further steps for a forwarded batch. The next step could
-/// be a slow script, which would need the rest of the sender's timeout.
+/// be a slow script, which would need all the time that is left until the sender times out.
 const SERVING_US_GOAL: u64 = 500_000;
 
 /// The maximum size of a forwarded request. A larger request might not fit into one message

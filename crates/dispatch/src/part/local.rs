@@ -188,8 +188,8 @@ impl WorkspaceJob for Part {
         });
 
         match submission.is_handed_back() {
-            // Restart the transaction, so that the other clients' requests in it commit without
-            // these.
+            // Restart the transaction, so that the other clients' requests in it can commit without
+            // this batch's requests.
             true => Err(Abort::Restart.into()),
             false => result.map(|()| done),
         }

@@ -92,7 +92,7 @@ pub(crate) struct Finished {
     only_reads: bool,
 }
 
-/// The reason why a step made no progress, or none that is known.
+/// The reason why a step made no progress, or why its outcome is unknown.
 enum StepError {
     /// The Raft group may have a different leader, so the step should be retried. Contains the
     /// reason.

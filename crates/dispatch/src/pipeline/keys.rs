@@ -58,8 +58,9 @@ impl Pipeline {
         Some(operations)
     }
 
-    /// Returns whether `command` has to start a new pipeline. Otherwise it could pop a value that a
-    /// transaction in this pipeline pushes, ahead of the clients that are blocked on the key.
+    /// Returns whether `command` has to start a new pipeline. If it joined this pipeline, it could
+    /// pop a value that one of the pipeline's transactions pushes, ahead of the clients that are
+    /// blocked on the key.
     pub fn would_overtake(&self, command: &Command) -> bool {
         self.may_push_unawaited && is_awaitable(command) && command.has(Flag::Write)
     }

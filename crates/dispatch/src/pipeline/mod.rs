@@ -46,8 +46,8 @@ pub struct Pipeline {
     replies: Vec<PipelineReply>,
     /// The requests that are sent in request batches.
     requests: VecDeque<PartRequest>,
-    /// The requests that still need a shard, as their pipeline position and the result of their dry
-    /// run.
+    /// The requests that still need a shard. Each item is the request's position in the pipeline
+    /// and the result of its dry run.
     unplaced: VecDeque<(usize, Procedure)>,
     /// The request that closes the pipeline and produces its last reply, if there is one.
     last_request: Option<Box<LastRequest>>,

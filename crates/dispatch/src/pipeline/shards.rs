@@ -42,8 +42,9 @@ impl Pipeline {
             }
     }
 
-    /// Returns whether `procedure` only involves one shard, which this node can choose up front. A
-    /// cluster-aware client is redirected to the queue's leader instead.
+    /// Returns whether `procedure` involves only one shard, which this node can choose up front. No
+    /// shard is chosen for a cluster-aware client, which is redirected to the queue's leader
+    /// instead.
     pub(super) fn can_choose_shard(&self, procedure: &Procedure, request: &PartRequest) -> bool {
         let is_redirected = self.mode == Mode::Redirect
             && !request.location.has_family

@@ -23,7 +23,7 @@ use crate::keyspace::{Deadline, Keyspace, OperationError, Result};
 /// How long to wait for the remaining keys once one key has returned data.
 const GRACE: Duration = Duration::from_millis(100);
 
-/// The pause before retrying after a leader failed to wait.
+/// The pause before retrying after a wait request to a leader has failed.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// The state of a running blocking command.

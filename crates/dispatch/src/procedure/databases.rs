@@ -19,8 +19,8 @@ pub(super) async fn run(context: &Context<'_>, action: DatabaseAction) -> Result
             Ok(Value::OK)
         }
         action => {
-            // On port 6384, a client queries each node for that node's own keys. Listing queues and
-            // topics is the exception, because cluster clients do not know these commands.
+            // On port 6384, a client queries each node for that node's own keys. The commands that
+            // list queues and topics are the exception, because cluster clients do not know them.
             let asks_each =
                 context.mode == Mode::Redirect && !matches!(action, DatabaseAction::Names(_));
             let partitions = VisiblePartitions {

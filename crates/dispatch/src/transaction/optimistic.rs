@@ -33,8 +33,9 @@ const WAITING_MAX: usize = 4_096;
 
 /// The maximum number of transactions in one batch.
 const BATCH_MAX: usize = 256;
-/// How long a batch waits for the previous batch to finish. Overlapping batches conflict with each
-/// other, but a batch that takes longer than this is probably waiting for an election.
+/// How long a batch waits for the previous batch to finish. Batches wait because they conflict if
+/// they overlap. The wait is limited because a batch that takes longer than this is probably
+/// waiting for an election.
 const BATCH_TIME: Duration = Duration::from_secs(1);
 /// The maximum number of concurrent batches. The same limit applies separately to transactions that
 /// run alone.

@@ -12,8 +12,8 @@ use super::{
 };
 use crate::disk::sync_dir;
 
-/// The format of a directory that this version has written to. In this format, values may be stored
-/// in the log and there is no hash index.
+/// The format that a directory has once this version has written to it. In this format, values may
+/// be stored in the log and there is no hash index.
 const FORMAT: FeatureLevel = FeatureLevel::FOURTH;
 
 /// An embedded database's directory, locked by this process. Dropping the value unlocks the

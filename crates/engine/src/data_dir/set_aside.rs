@@ -1,5 +1,5 @@
-//! Keeps the data from before a repair, as long as there is enough free space, in case the other
-//! replicas fail too.
+//! Keeps the data from before a repair in case the other replicas fail too. The data is kept only
+//! while there is enough free space.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};

@@ -57,8 +57,8 @@ pub(super) enum BadHeader {
 }
 
 impl Header {
-    /// Creates the header for the segment that follows segment `previous`, whose records end at
-    /// `previous_end`. The caller sets the length later.
+    /// Creates the header for the segment that follows segment `previous`. The records of that
+    /// previous segment end at `previous_end`. The caller sets the length later.
     pub fn after(previous: u64, previous_end: u32) -> Header {
         Header { sequence: previous + 1, previous, previous_end, length: 0 }
     }
@@ -97,8 +97,9 @@ impl Header {
     }
 }
 
-/// Computes the CRC-32 of the header bytes that follow the checksum field. The format is covered
-/// through the CRC's initial value, which is the standard initial value for format 1.
+/// Computes the CRC-32 of the header bytes that follow the checksum field. The checksum also covers
+/// the format, which determines the CRC's initial value. For format 1, that is the standard initial
+/// value.
 fn header_checksum(bytes: &[u8; HEADER_BYTES]) -> u32 {
     let mut hasher = crc32fast::Hasher::new_with_initial(read_u32(bytes, 8).wrapping_sub(1));
     hasher.update(&bytes[16..]);

@@ -15,8 +15,8 @@ use super::segment::Segment;
 /// The memory overhead of a cached entry, in addition to its data.
 const CACHED_ENTRY_BYTES: u64 = 64;
 
-/// The number of runs that the eviction queue may hold, on top of two per cached entry, before the
-/// stale runs are removed.
+/// The eviction queue may hold two runs per cached entry plus this many additional runs. Beyond
+/// that, its stale runs are removed.
 const STALE_RUNS_MAX: usize = 1_024;
 
 /// A segment and the amount of live data in it. An entry is live until it is compacted, truncated

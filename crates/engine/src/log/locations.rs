@@ -12,8 +12,8 @@ use flin_storage::ids::{LogIndex, Term};
 
 use super::payload::ENTRY_HEADER_BYTES;
 
-/// The location of an entry on disk. The index stores one of these, 24 bytes, for every entry in
-/// the log.
+/// The location of an entry on disk. The index stores a 24-byte location for every entry in the
+/// log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct EntryLocation {
     pub term: Term,

@@ -64,8 +64,8 @@ impl<F: DiskFile> PageCache<F> {
         PageCache { running: OnceLock::new() }
     }
 
-    /// Evicts the segment that has just dropped out of the most recent segments. If there is no
-    /// thread or its queue is full, eviction is left to the kernel.
+    /// Evicts the segment that has just ceased to be one of the most recent segments. If there is
+    /// no thread or its queue is full, eviction is left to the kernel.
     pub fn evict_old(&self, index: &Index<F>) {
         if let Some(old) = index.segments.values().nth_back(CACHED_SEGMENTS)
             && let Some(Running { queue, .. }) = self.running.get_or_init(Running::start)

@@ -219,8 +219,8 @@ mod tests {
     use super::*;
     use crate::log::index::SegmentUsage;
 
-    /// Returns the last segment worth moving in an over-budget log whose 100-byte segments have the
-    /// given `live_bytes`.
+    /// Returns the last segment worth moving in a log that is over its budget. The log's segments
+    /// are 100 bytes long and have the given `live_bytes`.
     fn prefix(live_bytes: &[u64]) -> Option<u64> {
         let mut index = Index::new(0);
         for (&live_bytes, sequence) in live_bytes.iter().zip(1..) {

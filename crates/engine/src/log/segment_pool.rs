@@ -51,8 +51,8 @@ pub(super) enum Sizing {
     /// All segments have the usual length.
     Fixed,
     /// The log starts with a short segment each time it is opened, and its segments then grow to
-    /// the usual length. It has no free files until then, and leaves no free files behind when it
-    /// is closed.
+    /// the usual length. It keeps no free files until its segments reach that length, and leaves
+    /// none behind when it is closed.
     Growing,
 }
 
@@ -347,9 +347,9 @@ impl<D: Disk> Shared<D> {
         }
     }
 
-    /// Returns the number of retired segments to process now, which covers all that can be recycled
-    /// plus one to remove. Segments of an unusual length do not count towards this limit. They are
-    /// never recycled, so pacing their removal would let them pile up.
+    /// Returns the number of retired segments to process now: all the segments that can be
+    /// recycled, plus one to remove. Segments of an unusual length do not count towards this limit.
+    /// They are never recycled, so pacing their removal would let them pile up.
     fn due(&self, state: &State<D::File>) -> usize {
         let lengths = state.retired.iter().map(|segment| segment.length).enumerate();
         let mut usual = lengths.filter(|(_, length)| *length == self.segment_bytes);

@@ -47,8 +47,9 @@ impl BlockCache {
         if !is_user_record(key) || is_sampled() { &self.filling } else { &self.bypassing }
     }
 
-    /// Resizes the cache so that it holds the indexes and filters while leaving half of its own
-    /// size for data, borrowing at most `bytes_max`. Returns the number of bytes borrowed.
+    /// Resizes the cache so that it holds the indexes and filters and still has half of its
+    /// configured size left for data. Borrows at most `bytes_max`, and returns the number of bytes
+    /// borrowed.
     pub(super) fn grow_for_metadata(&self, db: &DB, bytes_max: usize) -> usize {
         // Estimate the sizes. To get exact sizes, RocksDB would open every file while holding the
         // lock that snapshots need.

@@ -8,8 +8,9 @@
 use librocksdb_sys as ffi;
 use rocksdb::{AsRawPtr, Env, Error, Options};
 
-/// The fraction of all bytes that may be trash before files are deleted immediately. With the
-/// default of 25%, every compaction of a small database would exceed the limit.
+/// The fraction of the database's size that trash files may reach before files are deleted
+/// immediately. With the default of 25%, every compaction of a small database would exceed the
+/// limit.
 const TRASH_RATIO_MAX: f64 = 0.9;
 
 /// Limits the number of bytes per second that a database opened with `options` deletes.

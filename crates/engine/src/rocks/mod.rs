@@ -91,8 +91,8 @@ const MANIFEST_ALLOCATION_BYTES: usize = 64 << 10;
 
 /// The refill period of the rate limiter.
 const RATE_LIMIT_REFILL_US: i64 = 10_000;
-/// The rate limiter's fairness setting. Flushes take priority over compactions, except for one in
-/// this many times.
+/// The rate limiter's fairness setting. Flushes normally take priority over compactions, but once
+/// in this many times a compaction goes first.
 const RATE_LIMIT_FAIRNESS: i32 = 10;
 
 /// The target size of the tables that compactions write. With larger files, RocksDB would free 64

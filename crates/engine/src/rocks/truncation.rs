@@ -6,9 +6,9 @@
 //! since compactions delete those most often. Deleting an open table frees no space, and the thread
 //! then truncates it step by step.
 //!
-//! Invariant: **a file is only truncated if it has no name left.** Both the directory listing and
-//! the link count must confirm this, because some file systems do not maintain link counts. A crash
-//! leaves nothing to clean up.
+//! Invariant: **a file is only truncated once it has been unlinked.** Both the directory listing
+//! and the link count must confirm this, because some file systems do not maintain link counts. A
+//! crash leaves nothing to clean up.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
@@ -29,9 +29,9 @@ const FREE_BYTES_MIN: u64 = 2 << 30;
 /// How often the thread checks for new and deleted tables.
 const SCAN_INTERVAL: Duration = Duration::from_millis(500);
 const STEP_BYTES: u64 = 2 << 20;
-/// The pause after each step, which is divided by the number of files waiting to be truncated. It
-/// spreads the freeing of a compaction's inputs over several seconds, so that new tables can reuse
-/// their pages in the page cache.
+/// The pause after each step. The actual pause is this value divided by the number of files waiting
+/// to be truncated. Pausing frees a compaction's input files gradually over several seconds, so
+/// that new tables can reuse their pages in the page cache.
 const PAUSE: Duration = Duration::from_millis(256);
 
 /// A handle to the truncation thread, which stops when the handle is dropped.

@@ -42,12 +42,12 @@ pub(super) struct DirtyRows(RwLock<Content>);
 
 #[derive(Debug, Default)]
 pub(super) struct Content {
-    /// The sequence number after which all versions in these rows were written.
+    /// A lower bound: every version in these rows was written after this sequence number.
     after: Sequence,
     /// One history per key, ordered by the key's first edit.
     histories: Vec<History>,
     /// The range tombstones. Each one hides the rows in lower layers and the earlier rows in this
-    /// generation. Records in its range are instead deleted one by one.
+    /// generation. Records are the exception: those in a tombstone's range are deleted one by one.
     range_tombstones: Vec<(Sequence, Range<Bytes>)>,
     order: Order,
     /// The total [weight](Row::weight_bytes) of the rows.
@@ -64,7 +64,8 @@ pub(super) struct History {
     newest: Version,
     /// The versions that were overwritten while a snapshot was open, oldest first.
     older: Vec<Version>,
-    /// For a record, its entry in the indexes of the layers below these rows.
+    /// If the key is a record, the entry that the record has in the indexes of the layers below
+    /// these rows.
     pub(super) indexed: Option<IndexEntry>,
     /// Whether the record's hash index row has been added to the order.
     is_hashed: bool,
@@ -224,8 +225,8 @@ impl Content {
                 self.order.add_hash(key, position);
                 added += 1;
             }
-            // Only the first change needs this. For later changes, the replaced row has already
-            // been added here.
+            // Only the record's first change has to add the expiry row of the record that it
+            // replaced. For later changes, an earlier call has already added that row.
             added += usize::from(self.order.add_expiry(key, &replaced, position));
         }
         added += usize::from(self.order.add_expiry(key, &entry, position));

@@ -18,7 +18,7 @@ pub(super) struct FlushedRows<'a> {
     /// The concatenated keys and values of the index rows.
     index_bytes: Vec<u8>,
     index_rows: Vec<(u128, IndexRow)>,
-    /// The head of each key, with the position of its row.
+    /// The first 16 bytes (the head) of each key, with the position of its row.
     rows: Vec<(u128, usize)>,
     bytes: usize,
     overcount: Option<u64>,

@@ -22,8 +22,8 @@ use super::index::{Index, KeyHash};
 /// The maximum number of keys per word. At this load the false positive rate is 10%, or higher if
 /// keys have an expiry. A scan gives up at half of this load.
 const KEYS_PER_WORD_MAX: usize = 12;
-/// The number of value bytes that a scan counts as one additional key, so that it gives up early if
-/// the values are large.
+/// A scan counts this many bytes of values as one additional key, so that it gives up early if the
+/// values are large.
 const BYTES_PER_KEY: usize = 256;
 /// The number of keys that one step of a scan adds. Flushes are blocked during a step.
 const STEP_KEYS: usize = 16_384;

@@ -12,7 +12,7 @@ use super::index::KeyHash;
 use super::row::Sequence;
 
 /// The number of low bits in a slot that distinguish the keys in a bucket. The remaining bits store
-/// the sequence number, and last for years at a million edits per second.
+/// the sequence number, which takes years to overflow at a million edits per second.
 const TAG_BITS: u32 = 16;
 
 /// A bucket, which fills one CPU cache line.
@@ -36,8 +36,8 @@ impl LastUses {
         }
     }
 
-    /// Frees the slot of a removed key. Removing the key involved a lookup, so its slot would
-    /// otherwise outlive the slots of keys that are still in use.
+    /// Frees the slot of a removed key. The removal looked the key up, which counted as a use, so
+    /// its slot would otherwise outlive the slots of keys that are still in use.
     pub(super) fn forget(&self, hash: KeyHash) {
         self.slot(hash).inspect(|slot| slot.store(0, Relaxed));
     }

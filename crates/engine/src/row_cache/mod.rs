@@ -82,9 +82,9 @@ use self::row::Row;
 use self::shared::Shared;
 use self::snapshot::Snapshot;
 
-/// The upper bound on the size of the active rows. It limits how long other threads wait while a
-/// first scan sorts the dirty rows of its key space, or while a command such as `FLUSHALL` deletes
-/// them one by one.
+/// The upper bound on the size of the active rows. It limits how long other threads wait while the
+/// first scan of a key space sorts that key space's dirty rows, or while a command such as
+/// `FLUSHALL` deletes dirty rows one by one.
 const DIRTY_BYTES_MAX: usize = 64 << 20;
 
 type StateOf<'a> = (PartitionId, &'a PartitionState);
@@ -99,9 +99,10 @@ pub struct RowCacheOptions {
 }
 
 impl RowCacheOptions {
-    /// Divides up the memory of four write buffers and a cache. Dirty rows can be in memory in up
-    /// to four forms: active, sealed, in a RocksDB batch, and in a RocksDB memtable. They may take
-    /// more than one write buffer, because the cache frees up space for the sealed rows.
+    /// Divides the memory of four write buffers and a cache between dirty rows and clean records.
+    /// Dirty rows can be in memory in up to four forms: active, sealed, in a RocksDB batch, and in
+    /// a RocksDB memtable. The dirty rows may take more than one write buffer, because the cache
+    /// frees up space for the sealed rows.
     pub fn beside_rocksdb(write_buffer_bytes: usize, cache_bytes: usize) -> Self {
         let borrowed = (write_buffer_bytes / 2).min(cache_bytes / 8);
         let dirty_bytes = write_buffer_bytes.saturating_add(borrowed).min(DIRTY_BYTES_MAX);
@@ -327,8 +328,8 @@ impl<E: Engine> Reader for RowCache<E> {
         found.map_or_else(|| self.shared.load(hash, key), |row| Ok(row.into_value()))
     }
 
-    /// Returns only small records of user keys. Callers have no snapshot, so if elements were
-    /// returned, they could combine an element with a different version of its record.
+    /// Returns only small records of user keys. Elements are not returned because callers have no
+    /// snapshot, and could end up combining an element with a different version of its record.
     fn peek(&self, key: &[u8]) -> Option<Option<Bytes>> {
         let hash = is_user_record(key).then(|| self.shared.index.hash(key))?;
         self.shared.note_use(hash, key);

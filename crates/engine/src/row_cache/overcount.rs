@@ -1,5 +1,5 @@
-//! Tracks the number of keys that [blind writes](Engine::allows_blind_write) counted as new even
-//! though they already existed.
+//! Tracks the overcount, which is the number of keys that [blind
+//! writes](Engine::allows_blind_write) counted as new even though they already existed.
 //!
 //! A flush looks up the blindly written keys in sorted order, which costs a fraction of what
 //! individual lookups would, and stores the overcount together with its rows. In every state of the

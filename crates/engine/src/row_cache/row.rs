@@ -12,14 +12,14 @@ pub(super) const SMALL_VALUE_BYTES_MAX: usize = 4 << 10;
 /// a batch's rows share one allocation, and a single value would keep all of them in memory.
 const SHARED_VALUE_BYTES_MIN: usize = 256 << 10;
 
-/// The factor by which a large value's size is multiplied when it counts towards a flush. Large
-/// values gain little from waiting, and are copied twice on their way to disk.
+/// The factor by which a large value's size is multiplied when it counts towards a flush. Delaying
+/// the flush of large values gains little, and they are copied twice on their way to disk.
 const LARGE_VALUE_WEIGHT: usize = 12;
 
 /// The approximate memory overhead of a row, in addition to its key and value.
 pub(super) const ROW_OVERHEAD_BYTES: usize = 160;
 
-/// A key and its value, or a key without a value if it is absent. A row is cheap to clone.
+/// A key and its value, or only the key if the key is absent. A row is cheap to clone.
 #[derive(Clone, Debug)]
 pub(super) enum Row {
     /// A key and value in a single allocation, so that the value is already in the CPU cache once a
@@ -110,7 +110,7 @@ impl Sequence {
     pub(super) const LATEST: Sequence = Sequence(u64::MAX);
 }
 
-/// A row and the sequence number since which its key has had this value.
+/// A row and the sequence number at which its key was given this value.
 #[derive(Clone, Debug)]
 pub(super) struct Version {
     pub(super) row: Row,

@@ -276,7 +276,8 @@ fn released_record_leaves_a_full_cache_with_its_flush_and_evicts_no_other() {
 
     assert_eq!(add(100, true), 100, "there is room");
     add(20_000, false);
-    // The sealed rows freed up space for themselves, which is at most half of the cache.
+    // The cache evicted records to free up space for the sealed rows, but at most half of its
+    // capacity.
     assert!(add(5_000, true) < 3_300);
     assert!(add(5_000, false) > 3_300);
 }

@@ -77,8 +77,8 @@ impl Census {
         self.scanned_bytes += row_bytes;
         self.engine_bytes += row_bytes + element_bytes(record);
 
-        // Records without a pointer make a census slower, so they count too, which makes censuses
-        // less frequent.
+        // Records without a pointer make a census slower. They are therefore counted too, which
+        // makes censuses less frequent.
         self.live_bytes += match ValuePointer::of(record) {
             Some(pointer) => key.len() as u64 + u64::from(pointer.length),
             None => row_bytes / 2,

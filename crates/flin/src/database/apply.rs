@@ -26,9 +26,9 @@ const PAGE_BYTES: u64 = 1 << 20;
 /// The minimum size of a value that stays in the log. Shorter values are stored in their records,
 /// because a pointer would save little and cost a second read.
 const LOGGED_VALUE_BYTES_MIN: usize = 256;
-/// Values below this size are also stored in their records if writers wait for a sync anyway and
-/// [all keys fit](super::Dependencies::cached_keys_max) in the cache. They can then be read from
-/// the cache without a copy.
+/// Values below this size are also stored in their records, provided that writers wait for a sync
+/// anyway and [all keys fit](super::Dependencies::cached_keys_max) in the cache. Such values can
+/// then be read from the cache without a copy.
 const CACHED_VALUE_BYTES_MAX: usize = 4 << 10;
 
 /// An entry that has been appended to the log.
@@ -40,7 +40,8 @@ pub(super) enum LoggedWrite {
 pub(super) struct LoggedBatch {
     /// The writes, at most one per key.
     pub writes: Vec<KeyWrite>,
-    /// The encoded entry. In the value ranges of `writes`, its first byte is at position `start`.
+    /// The encoded entry. The value ranges in `writes` use offsets in which the entry's first byte
+    /// is at `start`.
     pub data: Bytes,
     pub start: usize,
     pub stamp: Timestamp,

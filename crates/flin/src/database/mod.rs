@@ -57,8 +57,8 @@ pub(crate) struct Database<D: ValueDisk = RealDisk> {
     group_commit: GroupCommit<Request>,
     /// The writer's state, or the error that stopped the database from accepting writes.
     writer: WriteLock<Result<Writer>>,
-    /// Held during a checkpoint, so that no other checkpoint is still renaming segments when one
-    /// returns.
+    /// Held during a checkpoint. This guarantees that when a checkpoint returns, no other
+    /// checkpoint is still renaming segments.
     checkpointing: Mutex<()>,
     durability: Durability,
     cached_keys_max: u64,

@@ -106,13 +106,13 @@ pub(crate) struct Space {
     collected: Condvar,
 }
 
-/// The waiting writers' request to the collector for free space.
+/// A request for free space that waiting writers make to the collector.
 #[derive(Default)]
 struct Demand {
     /// The free space that the largest waiting write needs, or `None` if no write is waiting.
     bytes: Option<u64>,
-    /// The index of the last write before a collection that freed nothing, and the time of that
-    /// collection. Another collection is unlikely to help until there is a newer write.
+    /// If a collection freed nothing, the index of the last write before it and the time at which
+    /// it ran. Another collection is unlikely to help until there is a newer write.
     exhausted: Option<(LogIndex, Instant)>,
 }
 

@@ -115,8 +115,9 @@ impl<D: ValueDisk> Database<D> {
         Ok(self.submit(Request::Operation(write))?.accepted()?)
     }
 
-    /// Rewrites each value whose record, at the given engine key, still contains the given pointer.
-    /// Afterwards, none of the records contains its old pointer.
+    /// Rewrites values. Each item has the engine key of a record, the value's old pointer and the
+    /// value, which is rewritten only if the record still contains that pointer. Afterwards, none
+    /// of the records contains its old pointer.
     pub fn rewrite(&self, values: &[(Bytes, ValuePointer, Bytes)]) -> Result<()> {
         self.engine.preload(&mut values.iter().map(|(key, ..)| &key[..]))?;
 

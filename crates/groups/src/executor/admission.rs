@@ -13,9 +13,9 @@ use super::Executor;
 use crate::eviction_policy::CACHE_IS_FULL;
 use crate::routing::requests::RequestError;
 
-/// The number of bytes of the large-write budget per row that a request may remove. A removed row
+/// A request may remove one row per this many bytes of the large-write budget. A removed row
 /// occupies about 512 bytes until the removal reaches the engine, and the budget is 1/32 of the
-/// node's memory. A request that removed rows at this ratio would therefore use all of the memory.
+/// node's memory. A request at the limit would therefore use all of the memory.
 const BUDGET_BYTES_PER_REMOVED_ROW: u64 = 512 / 32;
 
 /// The maximum number of bytes that one request may write, including an allowance for framing.
@@ -28,7 +28,7 @@ pub(super) struct JobAdmission<'a> {
     is_cache_full: bool,
     /// The resources that the current request has used so far.
     request: RequestUsage,
-    /// The keys with blocked clients that earlier requests have pushed to. Pushes inside
+    /// The keys that earlier requests have pushed to and that have blocked clients. Pushes inside
     /// transactions are not included (docs/internals/execution.md).
     pushes: Vec<(PartitionId, Bytes)>,
 }
@@ -156,8 +156,8 @@ pub(super) fn too_large() -> RequestError {
 }
 
 impl Executor {
-    /// Rejects the removal of `rows` rows if it would exhaust the memory. That would happen on
-    /// every replica, and again after each restart.
+    /// Rejects the removal of `rows` rows if it would exhaust the memory. Such a removal would
+    /// exhaust the memory on every replica, and would do so again after each restart.
     pub(super) fn check_removals(&self, rows: u64) -> Result<(), RequestError> {
         let executors = self.worker.executors.queues().len() as u64;
         let rows_max =

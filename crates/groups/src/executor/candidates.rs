@@ -61,8 +61,9 @@ pub(super) struct Search<'a> {
 struct Sample {
     keys: Vec<Candidate>,
     bytes: usize,
-    /// The expiry time up to which the sample is complete. Some partition has more keys that expire
-    /// after this time, but possibly before the keys sampled from other partitions.
+    /// The expiry time up to which the sample is complete. At least one partition has unsampled
+    /// keys that expire after this time, and they may expire sooner than keys sampled from other
+    /// partitions.
     complete_until: Option<u64>,
 }
 
@@ -107,8 +108,9 @@ impl Candidates {
         self.best.is_empty()
     }
 
-    /// Discards the knowledge that newer keys may have invalidated: which keys expire soonest and,
-    /// unless the search `goes_on`, which hash ranges had no candidates.
+    /// Resets the search state that newer keys may have invalidated. This always forgets which keys
+    /// expire soonest. Unless `goes_on` is set, it also forgets which hash ranges had no
+    /// candidates.
     pub(super) fn forget(&mut self, goes_on: bool) {
         if !goes_on {
             self.searched = 0;

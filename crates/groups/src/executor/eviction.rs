@@ -213,10 +213,10 @@ impl Eviction {
                     entry.write_all(partition, vec![write])?;
                 }
 
-                // Evicting a key looks it up, which records a use. For keys without a known use,
-                // these records would accumulate until the commit and displace the uses of keys
-                // that stay, so forget them. For other keys, the new use needs no extra space and
-                // keeps them from being candidates in the next sample.
+                // Evicting a key looks it up, which records a use. If the key had no recorded use,
+                // forget the new one, because such uses would accumulate until the commit and
+                // displace the uses of keys that stay. If the key had one, the new use needs no
+                // extra space and keeps the key from being a candidate in the next sample.
                 if last_use == Some(0) {
                     search.forget_use(partition, &key);
                 }

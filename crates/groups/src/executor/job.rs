@@ -31,8 +31,8 @@ pub(crate) struct JobOutcome {
     pub(crate) progress: JobProgress,
     /// A read from another Raft group that the next request needs before it can run.
     pub(crate) needed: Option<Box<(PartitionId, Read)>>,
-    /// The keys that the batch pushed to and that have blocked clients. Those clients may take the
-    /// pushed items before the batch replies.
+    /// The keys that the batch pushed to and that have blocked clients. Those clients get a chance
+    /// to take the pushed items before the batch replies.
     pub(crate) awaited: Vec<(PartitionId, Bytes)>,
 }
 

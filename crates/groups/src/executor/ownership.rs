@@ -132,8 +132,8 @@ impl Executor {
                     let owner = Owner::Listed { epoch };
                     gained.insert(*partition, PartitionState { owner, ..record });
                 }
-                // This node confirmed the freeze, and nodes keep a frozen partition for its target,
-                // so the partition must have been lost.
+                // This node confirmed the freeze, and a node keeps a frozen partition for the
+                // handover's target, so the partition must have been lost.
                 None if !table.is_listed(*partition) => {
                     return Err(Fatal::LostPartition { group, partition: *partition });
                 }

@@ -42,8 +42,8 @@ pub(crate) struct Proposal {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TransactionStep {
     None,
-    /// The prepare step of a transaction with several partitions, which `Finish` follows
-    /// immediately.
+    /// The prepare step of a transaction with several partitions. It is immediately followed by
+    /// `Finish`.
     Prepare,
     Other,
 }

@@ -26,7 +26,7 @@ use crate::routing::requests::RequestError;
 const TASKS_MAX: usize = 4 * BACKLOG_ENTRIES_MAX as usize;
 /// The maximum number of queued requests. Further requests are rejected.
 const REQUESTS_MAX: usize = 16_384;
-/// How long entries that no request is waiting for may accumulate before they are applied.
+/// How long entries may accumulate before they are applied, if no request is waiting for them.
 const GATHER_MS: u64 = 20;
 
 /// The queues of all executors. Clones share the same queues.

@@ -18,8 +18,8 @@ use crate::executor::task::Request;
 
 /// The maximum number of expired keys that one command removes.
 pub(super) const EXPIRED_PER_COMMAND: u32 = 1_000;
-/// The maximum number of partitions with uncounted keys for which one sweep estimates the size and
-/// advances the count.
+/// One sweep estimates the size and advances the count of at most this many partitions with
+/// uncounted keys.
 const ESTIMATES_PER_SWEEP: usize = 16;
 
 impl Executor {

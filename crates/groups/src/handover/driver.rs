@@ -18,8 +18,8 @@ use crate::raft::worker::Worker;
 /// How long partitions may stay frozen before the handover is called off. Clients notice this only
 /// as a pause.
 const FROZEN_MS_MAX: u64 = 1_000;
-/// How long a handover may stay open without freezing before it is called off. The limit exists
-/// because its groups cannot be repaired while the handover is open.
+/// How long a handover may stay open before its partitions are frozen. After that, it is called
+/// off, because its groups cannot be repaired while it is open.
 const OPEN_MS_MAX: u64 = 10_000;
 
 impl Worker {

@@ -41,12 +41,12 @@ pub(super) fn next_step(
     })
 }
 
-/// Returns a step of a finished handover that the group is missing. This happens because recovering
-/// from a lost quorum can roll back committed entries. In every other case the log already contains
-/// the step, and the duplicate is ignored.
+/// Returns a step of a finished handover that the group is missing. A step can go missing because
+/// recovering from a lost quorum can roll back committed entries. In every other case the log
+/// already contains the step, and the duplicate is ignored.
 fn lost_step(cluster: &ClusterState, group: GroupId, seen: &Observation) -> Option<HandoverStep> {
     let Ownership { partitions, frozen, decided, .. } = seen.ownership;
-    // A handover is also missing from a meta state that predates it, so check its id too.
+    // Check the id too, because a meta state that predates a handover does not list it either.
     let is_finished = |id| id < cluster.next_handover_id && !cluster.handovers.contains_key(&id);
     if let Some(frozen) = frozen.as_ref().filter(|frozen| is_finished(frozen.id)) {
         let is_taken = !frozen.partitions.is_subset(cluster.partitions_of(group));

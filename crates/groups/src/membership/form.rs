@@ -12,7 +12,7 @@ use crate::mailbox::Groups;
 use crate::routing::cluster_view::ClusterView;
 use crate::routing::requests::RequestError;
 
-/// The interval at which the initial state is proposed until this node learns of a state.
+/// The interval at which this node proposes the initial state, until it receives a cluster state.
 const FORM_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Proposes the cluster's initial state until the cluster has a state. Every node in the meta group

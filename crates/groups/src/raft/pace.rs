@@ -41,7 +41,7 @@ const SLOW_COMMIT_US: u64 = 10_000;
 /// maximum, the rate is unlimited.
 const PACE_PERCENT_MIN: u64 = 150;
 const PACE_PERCENT_MAX: u64 = 25_600;
-/// The minimum number of bytes of new entries that is assumed for each tick.
+/// Each tick is assumed to have written at least this many bytes of new entries.
 const WRITTEN_BYTES_MIN: u64 = 256 << 10;
 /// How long a group's write may wait before the group's limit is lifted, because the group may need
 /// the follower for its majority.

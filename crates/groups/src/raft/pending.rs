@@ -17,8 +17,8 @@ pub(crate) const UNKNOWN_AFTER_REMOVAL: &str =
 pub(crate) const UNKNOWN_AFTER_SNAPSHOT: &str =
     "the leader changed, and a snapshot hides whether this write took effect";
 
-/// The waiters for each proposed entry. An entry has one waiter for each batch of writes that was
-/// coalesced into it.
+/// The waiters for each proposed entry. An entry has one waiter for each batch of writes that it
+/// contains.
 #[derive(Debug)]
 pub(crate) struct Pending<W> {
     waiting: BTreeMap<(LogIndex, Term), Vec<W>>,
@@ -30,7 +30,7 @@ impl<W> Default for Pending<W> {
     }
 }
 
-/// The proposals whose outcome a committed entry decides.
+/// The proposals whose outcome is decided by a committed entry.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Decided<W> {
     /// The waiters for the committed entry itself.

@@ -19,11 +19,12 @@ use crate::routing::requests::RequestError;
 pub(crate) const READ_INDEX_TICKS_MAX: u64 = 10;
 
 /// The number of ticks within which a replica must apply a read index to count as caught up. A
-/// slower replica has fallen behind again by then, and requests a new read index.
+/// replica that takes longer has fallen behind again in the meantime, and requests a new read
+/// index.
 const CAUGHT_UP_TICKS_MAX: u64 = 20;
 
-/// How long after a transaction step a leader announces commits immediately. It does so because
-/// coordinators read from followers.
+/// How long a leader keeps announcing commits immediately after it has proposed a transaction step.
+/// It announces them because coordinators read from followers.
 pub(crate) const EAGER_COMMIT_MS: u64 = 1_000;
 
 impl RaftGroup {

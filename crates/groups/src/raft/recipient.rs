@@ -14,7 +14,7 @@ use crate::snapshot::{MeterReading, Transfer, TransferId, TransferMeter};
 /// The delay before the second attempt. It doubles with each further attempt, up to the maximum.
 const RETRY_DELAY_MS: u64 = 250;
 const RETRY_DELAY_MS_MAX: u64 = 16_000;
-/// The number of attempts for which any transferred data counts as progress. Later attempts make
+/// During this many initial attempts, any transferred data counts as progress. Later attempts make
 /// progress only once they get further than every earlier attempt.
 const LENIENT_ATTEMPTS_MAX: u32 = 2;
 /// The window over which rates are measured.

@@ -80,8 +80,8 @@ impl Worker {
         let bytes_max = round_bytes_max(self.deps.write_bytes_max);
 
         for group in dirty {
-            // Never postpone a group with a staged snapshot, which counts as ignored unless this
-            // round takes it.
+            // Never postpone a group with a staged snapshot, because the snapshot is treated as
+            // ignored by Raft unless this round processes it.
             if bytes >= bytes_max && !self.staged.contains_key(&group) {
                 self.dirty.insert(group);
                 continue;
@@ -124,8 +124,8 @@ impl Worker {
             return Ok(());
         }
 
-        // If a follower learned of the commit along with new entries, no client is waiting for it,
-        // so the executor can apply the entries later.
+        // If a follower learned of the commit along with new entries, no client is waiting for that
+        // commit, so the executor can apply the committed entries later.
         let is_follower = self.groups.get(&group).is_some_and(|hosted| !hosted.is_leader());
         let may_wait = is_follower && ready.must_sync && group != GroupId::META;
         self.apply_committed(group, std::mem::take(&mut ready.committed), may_wait)
@@ -152,8 +152,8 @@ impl Worker {
         }
         self.flush_messages();
 
-        // Nodes without a replica hold back their requests until they learn of the new leader, so
-        // report it immediately.
+        // Nodes without a replica of the group hold back their requests until they learn of the new
+        // leader, so report the election immediately.
         if !elected.is_empty() {
             self.report_elected(&elected);
         }

@@ -97,7 +97,8 @@ impl Worker {
             self.traffic().for_each(|traffic| traffic.measure(now_ms));
         }
 
-        // A handover starts only once the leaders of both groups have reported them as healthy.
+        // A handover starts only once the leaders of both groups have reported their groups as
+        // healthy.
         self.report_due |= self.has_handovers();
         let is_short = self.deps.cluster_view.disk(self.deps.cluster_view.node()).is_short;
         self.report_due |= is_short != std::mem::replace(&mut self.reported_short, is_short);
@@ -194,8 +195,8 @@ impl Worker {
         }
     }
 
-    /// Returns the length of this node's leases, which is no longer than any node's election
-    /// timeout allows.
+    /// Returns the length of this node's leases. It never exceeds the length that any node's
+    /// election timeout allows.
     pub(crate) fn lease_us(&self) -> u64 {
         let own = if self.deps.lease_reads { lease::length_us(self.deps.timing) } else { 0 };
         self.deps.cluster_view.shortest_lease_us().map_or(own, |shortest| shortest.min(own))

@@ -10,7 +10,8 @@ use flin_storage::mutex::lock;
 
 use crate::job::Job;
 
-/// How long reports keep stating that a script needs a tie, so that a lost report does no harm.
+/// How long reports keep stating that a script needs its partitions tied together. The statement is
+/// repeated so that a lost report does no harm.
 const REQUIRED_MS: u64 = 10_000;
 
 /// One in this many requests is sampled to vote for the dominant name.

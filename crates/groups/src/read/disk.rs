@@ -24,8 +24,8 @@ use crate::prefetch::Prefetch;
 /// The time allowed per key for a read to count as quick. Any excess accumulates as a debt, which
 /// faster reads pay off.
 const QUICK_US: u64 = 100;
-/// After this many consecutive requests that need nothing loaded, further requests skip the check
-/// until the disk is read again.
+/// After this many consecutive requests that find all their records cached, further requests skip
+/// the cache check until the disk is read again.
 const HITS_MAX: u64 = 10_000;
 /// The maximum debt. The disk counts as slow while the debt exceeds half of this value.
 const DEBT_US_MAX: u64 = 40_000;
@@ -59,8 +59,8 @@ struct Readers {
 
 impl Disk {
     /// Creates the disk state with as many permits as fit into `answer_bytes_max`. Each read may
-    /// return a value of the maximum size, which is in memory twice before it is counted as an
-    /// unsent reply.
+    /// return a value of the maximum size, and two copies of that value are in memory before it is
+    /// counted as an unsent reply.
     pub(crate) fn new(deps: &Dependencies) -> Self {
         let engine = deps.engine.clone();
         let clock = deps.clock.clone();

@@ -17,8 +17,8 @@ pub const STALENESS_MAX: Duration = Duration::from_secs(3);
 /// The interval between freshness checks while a follower is serving reads.
 const REFRESH_AFTER_US: u64 = 500_000;
 
-/// Returns the time up to which a follower must have applied all commits to serve a read at
-/// `now_us`. Both times are measured by [`crate::clock::Clock::boot_us`].
+/// Returns the time up to which a follower must have applied all commits in order to serve a read
+/// at `now_us`. Both times are measured by [`crate::clock::Clock::boot_us`].
 pub(crate) fn oldest_allowed_us(now_us: u64) -> u64 {
     let staleness_us = u64::try_from(STALENESS_MAX.as_micros()).unwrap_or(u64::MAX);
     // Zero means unknown, so it must never qualify, even if the host has just booted.

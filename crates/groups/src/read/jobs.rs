@@ -33,7 +33,7 @@ use crate::routing::requests::RequestError;
 /// event loop.
 const STEP_US: u64 = 2_000;
 
-/// The reason why this node's replica may answer reads.
+/// The grounds on which this node's replica may answer reads.
 pub(crate) enum ReadAccess {
     /// The replica is the leader and holds the lease.
     Lease,

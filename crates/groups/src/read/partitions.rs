@@ -73,8 +73,8 @@ impl LocalPartition {
     /// releases remain in effect for readers.
     pub(crate) fn announce(&self, state: &PartitionState) {
         *lock(&self.position) = None;
-        // A reader that still has the time from before a reset would consider keys written after
-        // the reset to be expired.
+        // A reader that is still using the partition time from before a reset would treat keys
+        // written after the reset as expired.
         let is_reset = self.last_time.swap(state.last_time.0, Ordering::AcqRel) > state.last_time.0;
         // A reader that saw no locks could miss this transaction but see a write that follows it.
         let locks = readers_need_record(state) && !self.has_locks.swap(true, Ordering::AcqRel);

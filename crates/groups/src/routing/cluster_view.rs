@@ -350,9 +350,9 @@ impl ClusterView {
         (known.term == reported.as_of.term).then(|| reported.settled(now_ms))?
     }
 
-    /// Works like [`ClusterView::members`], but accepts a report from any leader of `term` or
-    /// later. This node may know of a later term than that leader's, because a removed replica
-    /// campaigns forever, in terms that no other member knows about.
+    /// Works like [`ClusterView::members`], but accepts a report from any leader whose term is at
+    /// least `term`. This node may know of a later term than that leader's, because a removed
+    /// replica campaigns forever, in terms that no other member knows about.
     pub fn members_since(
         &self,
         group: GroupId,

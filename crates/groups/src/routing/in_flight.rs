@@ -14,8 +14,8 @@ use flin_storage::guarded_bytes::attach_guard;
 
 use crate::routing::requests::{BatchResult, RequestError};
 
-/// The size from which items are counted. For smaller items, the queues' limits on item count are
-/// sufficient.
+/// The minimum size of an item that is counted. For smaller items, the queues' limits on item count
+/// are sufficient.
 pub(crate) const LARGE_BYTES: usize = 64 << 10;
 
 /// Counts bytes in flight against a limit. Clones share one count.

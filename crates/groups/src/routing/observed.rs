@@ -15,7 +15,7 @@ use flin_storage::ids::{GroupId, NodeId, PartitionId, Term};
 use crate::membership::build::Build;
 
 /// The time without a report after which a node counts as down in reports and health checks. This
-/// timeout does not cause anything to be moved.
+/// timeout does not trigger any replica moves.
 pub const LIVENESS_TIMEOUT_MS: u64 = 3_000;
 
 /// A group's leader and the contents of its last report.

@@ -6,8 +6,7 @@ use flin_storage::ids::{GroupId, PARTITIONS_MAX, PartitionId};
 
 use crate::disk_usage::{DiskUsage, live_bytes};
 
-/// The minimum on-disk size of a range for the position in its files to be a useful measure of
-/// progress.
+/// Below this on-disk size, the position in a range's files is not a useful measure of progress.
 const POSITION_BYTES_MIN: u64 = 1 << 20;
 
 /// Estimates how much disk space the replica of `group` would free by discarding its data.

@@ -283,8 +283,8 @@ impl<R: Requests> Coordinator<R> {
         }
 
         let output = body(&mut workspace.transaction(&replicas));
-        // A restart leaves out the script that caused it, so prefetching that script's keys would
-        // be wasted work.
+        // The restarted transaction omits the script that caused the restart, so prefetching that
+        // script's keys would be wasted work.
         if !matches!(output, Err(Abort::Restart)) {
             keys.extend(workspace.keys().cloned());
         }

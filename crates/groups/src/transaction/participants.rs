@@ -115,7 +115,8 @@ impl<R: Requests> Participants<R> {
 
             let now_ms = self.clock.monotonic_ms();
             if steps.keys().any(|partition| statuses[partition] == Ok(Status::Prepared)) {
-                // A flush has removed some of its keys, which counts as progress.
+                // A database flush has removed another portion of its keys, which counts as
+                // progress.
                 deadline_ms = now_ms + RETRY_TIME_MS;
             } else if steps.is_empty() || now_ms >= deadline_ms {
                 return statuses;
@@ -126,7 +127,7 @@ impl<R: Requests> Participants<R> {
     }
 
     /// Sends each prepare step once, and then inquires about any replies that were lost. Each step
-    /// is paired with a log index from before that step.
+    /// is paired with a log index that precedes the step.
     pub async fn prepare(
         &self,
         id: TransactionId,
@@ -154,7 +155,7 @@ impl<R: Requests> Participants<R> {
         partitions: &[PartitionId],
         commit: bool,
     ) -> bool {
-        // A flush takes many steps and waits for the transactions that precede it.
+        // A database flush takes many steps and waits for the transactions that precede it.
         let is_final = |status| !matches!(status, Status::Prepared | Status::Busy);
         let steps = for_all(partitions, &TransactionWrite::Finish { commit });
         let statuses = self.send_with_retries(id, steps, is_final).await;

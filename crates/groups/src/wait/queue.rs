@@ -67,8 +67,8 @@ struct Waiter {
 struct Turn {
     /// The sequence number of the push that granted the turn.
     push: u64,
-    /// The latest push that did not grant a turn of its own, because this turn will be passed on
-    /// instead.
+    /// The latest push that relies on this turn being passed on, instead of granting a turn of its
+    /// own.
     last_push: u64,
     /// Whether the turn represents a single item. If not, it passes from waiter to waiter until one
     /// of them finds nothing.
@@ -287,8 +287,8 @@ impl WaitQueue {
         self.waiters.iter().filter(|(_, waiter)| has_turn(waiter)).map(|(id, _)| *id).collect()
     }
 
-    /// Removes all waiters of any node that has not used a turn granted by `pushes`. If the node is
-    /// still alive, its waiters rejoin.
+    /// Removes all waiters of every node that has left a turn granted by `pushes` unused. If the
+    /// node is still alive, its waiters rejoin.
     pub(crate) fn evict(&mut self, pushes: &Range<u64>) {
         let late = self.in_turn(pushes);
         self.remove_if(|id, _| late.iter().any(|late| late.node == id.node));

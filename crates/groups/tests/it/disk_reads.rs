@@ -188,8 +188,8 @@ async fn slow_disk_is_never_read_on_the_loop_however_many_reads_hit() {
     disk.lookup_us.store(30_000, Relaxed);
     assert_eq!(lookups(&node, &disk, 1).await, [(1, true)]);
 
-    // A cache miss goes to a reader thread. After a long run of hits, it leaves the event loop
-    // instead.
+    // A read that misses the cache goes to a reader thread. After a long run of hits, such a read
+    // leaves the event loop instead.
     let router = node.router();
     for (hits, has_left) in [(9_000, false), (30_000, true), (0, false)] {
         for _ in 0..hits {

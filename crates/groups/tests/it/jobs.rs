@@ -81,7 +81,8 @@ fn requests_of_several_partitions_run_in_their_order_in_one_entry() {
     assert_eq!(leader(cluster).log.last_index(GROUP), last.next());
 }
 
-/// The count tells a reader of several partitions that it may have seen a partial transaction.
+/// A partition's transaction count tells a reader of several partitions that it may have seen a
+/// partial transaction.
 #[test]
 fn only_a_request_that_writes_several_partitions_counts_as_their_transaction() {
     let cluster = &mut Regrouping::merged().cluster;

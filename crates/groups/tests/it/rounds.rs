@@ -6,7 +6,8 @@ use flin_storage::ids::{NodeId, PartitionId};
 
 use crate::test_cluster::node::{TestNode, poll};
 
-/// A round is full at four times this size, which is more than one value but less than two.
+/// A round is full at four times this size. That is more than one of the test's values but less
+/// than two.
 const WRITE_BYTES_MAX: u64 = 16 << 10;
 /// A write of this size does not count as large, so the executor does not hold any of the writes
 /// back.

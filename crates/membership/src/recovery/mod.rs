@@ -28,8 +28,9 @@ pub struct Order {
     /// The groups in which the node's replica becomes the only voter.
     #[serde(rename = "alone")]
     replicas: BTreeMap<GroupId, ForcedReplica>,
-    /// The newest cluster state that any node has. Only set if this node is to host the meta group,
-    /// which then uses its replica in `replicas`, or a new replica if there is none.
+    /// The newest cluster state that any node has. It is only set if this node is to host the meta
+    /// group. The meta group then uses its replica in `replicas`, or a new replica if `replicas`
+    /// has none.
     meta: Option<ClusterState>,
 }
 

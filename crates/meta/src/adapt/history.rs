@@ -20,13 +20,13 @@ pub(super) const WINDOW_S: u64 = PERIOD_S * PERIODS_MAX as u64;
 
 /// The number of periods in which joint work must reach its threshold to count as steady.
 const STEADY_PERIODS: usize = 4;
-/// The minimum time that joint work has lasted when it counts as steady.
+/// The minimum time for which joint work must have lasted in order to count as steady.
 pub(super) const STEADY_S: u64 = PERIOD_S * STEADY_PERIODS as u64;
 
 /// The steadiness threshold for a single partition, in joint requests per second.
 const STEADY_RATE: f64 = 2.0;
-/// The steadiness threshold for all remaining partitions combined. Each request is counted in at
-/// least two partitions.
+/// The steadiness threshold for the combined joint work of all partitions that are not steady on
+/// their own. Each request is counted in at least two partitions.
 const SCATTERED_STEADY_RATE: f64 = 4.0;
 
 const SATURATED_PERCENT: f64 = 85.0;

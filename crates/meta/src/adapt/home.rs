@@ -20,7 +20,7 @@ const TARGET_FULL_SHARE: f64 = 0.5;
 
 /// The share of joint work below which a split helps more clients than it hurts.
 const JOINT_SHARE_MIN: f64 = 0.1;
-/// The maximum utilization of a single leader under the load of all gathered partitions.
+/// The maximum utilization that a single leader may reach if it serves all gathered partitions.
 const GATHERED_BUSY_PERCENT: f64 = 50.0;
 /// The interval at which an ongoing overload is recorded again.
 const OVERLOAD_RENEWAL_S: u64 = 1_800;
@@ -28,7 +28,7 @@ const OVERLOAD_RENEWAL_S: u64 = 1_800;
 /// Partitions are gathered once their ties have lasted this many times longer than the moves would
 /// take.
 const GATHERING_FACTOR: u64 = 10;
-/// The lowest expected speed of moves when no setting limits them.
+/// The assumed speed of moves when no setting limits them. It is a low estimate.
 const MOVE_BYTES_PER_SECOND: u64 = 32 << 20;
 /// The approximate duration of the splits and merges that gathering requires.
 const REGROUPING_S: u64 = 2;
@@ -105,8 +105,8 @@ fn is_too_busy(
     let is_too_busy = usage.sum(tied).joint_share() < JOINT_SHARE_MIN
         && busy_percent_of(tied, state, usage) > GATHERED_BUSY_PERCENT;
 
-    // After an overload, one quiet night does not justify gathering again. It takes a whole quiet
-    // day.
+    // After an overload, one quiet night does not justify gathering the partitions again. The load
+    // must stay low for a whole day.
     let age_s = workload.overloaded_s.map(|overloaded_s| usage.now_s.abs_diff(overloaded_s));
     match age_s {
         Some(OVERLOAD_RENEWAL_S..) if is_too_busy => workload.overloaded_s = Some(usage.now_s),

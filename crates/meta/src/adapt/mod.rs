@@ -28,8 +28,8 @@ use crate::{ClusterState, Workload};
 
 /// Returns the workload that `state` should record, or `None` if it is unchanged.
 ///
-/// `is_balanced` indicates that the planner has nothing left to do. The measurements only reflect
-/// the results of earlier decisions once that is the case.
+/// `is_balanced` indicates that the planner has nothing left to do. Until then, the measurements do
+/// not reflect the results of earlier decisions.
 pub fn adapt(state: &ClusterState, usage: &Usage, is_balanced: bool) -> Option<Workload> {
     if !state.allows(FeatureLevel::FIFTH) || usage.observed_s == 0 {
         return None;

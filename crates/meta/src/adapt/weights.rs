@@ -11,11 +11,12 @@ use crate::{ClusterState, Workload, leadership};
 const OPERATIONS_MIN: f64 = 200.0;
 const OBSERVED_MIN_S: u64 = 30;
 
-/// The maximum share of its load that the busiest leader may retain for new weights to be adopted.
+/// New weights are only adopted if they reduce the busiest leader's load to at most this share of
+/// its current load.
 const REMAINING_LOAD_MAX: f64 = 0.8;
 
-/// The weight that load adds to an average partition. Every partition also has a base weight of 1,
-/// so that idle partitions are still spread by count.
+/// The weight that a partition with average load gets for that load. Every partition also has a
+/// base weight of 1, so that idle partitions are still spread by count.
 const LOAD_WEIGHT: f64 = 9.0;
 
 pub(super) fn update(workload: &mut Workload, state: &ClusterState, usage: &Usage) {

@@ -87,8 +87,8 @@ fn set<T: PartialEq>(place: &mut T, value: T) -> Effect {
 
 /// Applies a change to an existing cluster. Every change is validated before it modifies anything.
 fn apply_to(cluster: &mut ClusterState, change: &Change) -> Result {
-    // Level 2 changes are exempt from this check, because one of them is the change that raises the
-    // level, and 0.2.0 replicas apply them at any level.
+    // Changes of feature level 2 are exempt from this check, because one of them is the change that
+    // raises the level, and replicas that run 0.2.0 apply them at any level.
     let needed = change.feature_level();
     let actual = cluster.feature_level;
     if needed >= FeatureLevel::THIRD && actual < needed {
@@ -197,7 +197,7 @@ pub(super) mod tests {
     }
 
     /// Applies `change` and returns whether it had an effect. Checks that the revision increases by
-    /// one exactly if it did.
+    /// one if it did, and stays the same otherwise.
     pub fn run(cluster: &mut ClusterState, change: Change) -> Result<bool> {
         let before = cluster.clone();
         let mut after = Some(before.clone());

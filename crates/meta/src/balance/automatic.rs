@@ -1,8 +1,8 @@
 //! Plans the layout when the number of groups is derived from the nodes.
 //!
-//! All partitions that are on the same set of nodes form one group. If that is more than one node
-//! should lead, they form several groups, unless every node stores every partition anyway. The
-//! [home set](super::home) and each hot partition get their own group.
+//! All partitions that are on the same set of nodes form one group. If a single node should not
+//! lead that many partitions, they form several groups, unless every node stores every partition
+//! anyway. The [home set](super::home) and each hot partition get their own group.
 //!
 //! While there are replicas to move, a group is split if its partitions should end up on different
 //! nodes. Groups are only merged once the layout is good enough, so a merge never reverts a split

@@ -2,8 +2,8 @@
 //! small.
 //!
 //! Whole groups are moved first, as long as a group fits into both one node's surplus and another
-//! node's deficit. Only then are groups cut, and each cut brings one node to its share. Scaling
-//! therefore cuts about as many groups as there are nodes, and the piece that a split produces
+//! node's deficit. Only then are groups split, and each split brings one node to its share. Scaling
+//! therefore splits about as many groups as there are nodes, and the piece that a split produces
 //! moves as a whole in the next plan.
 //!
 //! This search is greedy. Its result is only the starting point for the exact search in `cycle`.
@@ -15,8 +15,8 @@ use std::ops::Range;
 use super::layout::{CROWDED, Exchange, Layout};
 use flin_shares::Shares;
 
-/// The number of partitions in a bundle that justifies moving one extra partition to keep the
-/// bundle whole.
+/// To keep a bundle whole, the search accepts one extra partition move per this many partitions in
+/// the bundle.
 pub(super) const PARTITIONS_PER_NEEDLESS_MOVE: usize = 10;
 
 /// A range of partitions in one group that are on the same nodes.

@@ -20,8 +20,7 @@ struct Edge {
     /// The source of the edge, which is either a node or the virtual surplus node.
     from: usize,
     /// The partition whose replica moves. Edges to and from the surplus node move nothing. They
-    /// model the fact that, if the replicas do not divide evenly, any nodes may be the ones to hold
-    /// an extra replica.
+    /// model the fact that any node may hold an extra replica if the replicas do not divide evenly.
     partition: Option<usize>,
 }
 

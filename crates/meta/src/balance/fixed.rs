@@ -4,9 +4,9 @@
 //! Only the first stage that has work to do is planned:
 //! 1. Groups with missing replicas, or with replicas on non-serving nodes, are moved as a whole.
 //! 2. Groups that are too large are split.
-//! 3. Groups that are too small and on the same nodes fill each other up.
-//! 4. The surplus groups, which are the smallest ones, each move to the nearest group with spare
-//!    capacity and fill it up.
+//! 3. Groups that are too small and are on the same nodes hand partitions over to each other.
+//! 4. The surplus groups, which are the smallest ones, each move to the nodes of the nearest group
+//!    with spare capacity, and hand partitions over to that group.
 //! 5. The groups are spread over the nodes as if they were partitions of equal size.
 //!
 //! Stages 3 and 4 never make a group too large, and partitions only go to a group that is at least
@@ -66,9 +66,9 @@ pub(super) fn outline(state: &ClusterState, count: u16) -> Outline {
     Outline { handovers, handovers_waiting, groups: count, ..Outline::whole(&groups, goals) }
 }
 
-/// Runs stage 5. A node that has its share of the groups may still have many of the larger ones,
-/// which matters when groups are small. In that case, the two sizes are spread separately, so that
-/// nodes differ by at most one group of each size.
+/// Runs stage 5. Groups come in two sizes, and a node that has its share of the groups may still
+/// have too many of the larger ones. That matters when groups are small. In that case, the two
+/// sizes are spread separately, so that nodes differ by at most one group of each size.
 fn place(state: &ClusterState, groups: &[Expected], sizes: Sizes) -> Goals {
     let candidates = Candidates::serving(state);
     let per_node = sizes.groups * candidates.replicas / candidates.nodes.len().max(1);

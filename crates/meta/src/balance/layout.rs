@@ -1,5 +1,5 @@
-//! Searches for the best layout of partitions on nodes, choosing the one that needs the fewest
-//! moves.
+//! Searches for the best layout of partitions on nodes. Among equally good layouts, it chooses the
+//! one that needs the fewest moves.
 //!
 //! The goals, in order of importance, are:
 //!
@@ -252,7 +252,7 @@ impl<'a> Layout<'a> {
             if found.is_some_and(|(cost, _)| cheapest.is_none_or(|(least, _)| cost < least)) {
                 cheapest = found;
             }
-            // Settle for this taker. Another one may be slightly better, but searching is
+            // Settle for this target node. Another one may be slightly better, but searching is
             // expensive.
             if cheapest.is_some_and(|(cost, _)| cost < CROWDED) {
                 break;
@@ -263,9 +263,9 @@ impl<'a> Layout<'a> {
             return Some(vec![exchange]);
         }
 
-        // There is no direct exchange if a taker with a larger share already has all the partitions
-        // of `from`. Go through a third node instead: any partition that the taker lacks is on a
-        // node that lacks one of the partitions of `from`.
+        // There is no direct exchange if a target node with a larger share already has all the
+        // partitions of `from`. Go through a third node instead: any partition that the target
+        // lacks is on a node that lacks one of the partitions of `from`.
         let to = *takers.first()?;
         let through = |third: usize| {
             let first = self.cheapest_between(from, third)?;

@@ -25,7 +25,7 @@ pub(super) struct Piece {
     pub(super) set: Vec<usize>,
     /// The number of partitions.
     pub(super) size: usize,
-    /// The number of these partitions that are on different nodes in the cheapest layout.
+    /// The number of these partitions that the cheapest layout would put on other nodes.
     followers: usize,
     /// A representative partition that is not one of the followers.
     sample: usize,

@@ -11,8 +11,8 @@ use crate::element::{Consumer, ConsumerGroup, Element, EntryId, PendingEntry, St
 use crate::format::parse_number;
 use crate::request;
 
-/// The number of elements in the first page. This many elements fit in a reply even if they all
-/// have the maximum size.
+/// The number of elements in the first page. It is small enough that the page fits in a reply even
+/// if every element has the maximum size.
 const PAGE_ELEMENTS_FIRST: usize = 3;
 const PAGE_ELEMENTS_MAX: usize = 1_000;
 const PAGE_BYTES_GOAL: usize = 1 << 20;
@@ -229,7 +229,7 @@ impl<'a, S: ValueSource> ValueReader<'a, S> {
     }
 
     /// Reads one page, calling `request` to build the command from the key and an element count.
-    /// Adjusts the size of the next page to the size of this page's elements.
+    /// Adjusts the next page's element count based on how large this page's elements were.
     fn page<T>(
         &mut self,
         mut request: impl FnMut(&Bytes, usize) -> Request,

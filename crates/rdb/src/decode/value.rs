@@ -61,8 +61,8 @@ fn plain_element(tag: u8, input: &mut Input<'_>) -> Result<Element, Error> {
     }
 }
 
-/// Reads a hash field with an expiry. The expiry is stored as 0 if there is none, and otherwise as
-/// its offset from the earliest expiry plus 1.
+/// Reads a hash field with an expiry. A stored value of 0 means no expiry. Any other value is 1
+/// plus the expiry's offset from the earliest expiry.
 fn expiring_field(earliest_ms: u64, input: &mut Input<'_>) -> Result<Element, Error> {
     let expiry_ms = input.length()?.checked_sub(1).map(|ms| earliest_ms.saturating_add(ms));
     Ok(Element::Field { name: input.string()?, value: input.string()?, expiry_ms })

@@ -60,8 +60,8 @@ impl<F: Write + Seek> FileWriter<F> {
         Ok(writer)
     }
 
-    /// Writes the next event, and returns any data loss that this causes for the current key.
-    /// Properties, empty keys and unsupported keys are omitted.
+    /// Writes the next event, and returns a description of any data in the current key that the
+    /// file cannot represent. Properties, empty keys and unsupported keys are omitted.
     pub fn write(&mut self, event: Event) -> io::Result<Option<Loss>> {
         match event {
             Event::Key(key) => (self.key, self.is_discarded) = (key, false),

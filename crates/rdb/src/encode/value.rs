@@ -83,8 +83,8 @@ impl ValueEncoder {
 
     pub(super) fn put_header(&self, put_count: fn(u64, &mut Vec<u8>), out: &mut Vec<u8>) {
         if self.tag == tag::EXPIRING_HASH {
-            // Expiries are stored as their offset from this base time plus 1, so a base of 1 lets
-            // them be stored unchanged.
+            // An expiry is stored as `expiry - base + 1`, so a base time of 1 lets expiries be
+            // stored unchanged.
             out.put_u64_le(1);
         }
         if self.tag != tag::STRING {

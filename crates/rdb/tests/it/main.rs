@@ -1,6 +1,6 @@
-//! Tests with intact and corrupted copies of files that Redis and Valkey releases saved after
-//! running `files/commands.txt`. The `flin-node` tests check that Redis can load what this crate
-//! writes.
+//! Tests that read intact and corrupted copies of RDB files. Redis and Valkey releases saved these
+//! files after running `files/commands.txt`. The `flin-node` tests check that Redis can load what
+//! this crate writes.
 
 #![allow(clippy::unwrap_used)]
 

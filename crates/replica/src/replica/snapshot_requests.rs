@@ -1,10 +1,11 @@
 //! Lets a follower that has discarded its state request a snapshot, regardless of which entries its
 //! log contains.
 //!
-//! A follower may do this only if it is missing a committed entry, which identifies its [needed
-//! snapshot](crate::Options::needed_snapshot). This has two consequences. First, the follower
-//! cannot win an election, so it can vote and campaign like any other replica. Second, a snapshot
-//! that covers that entry does not replace anything that the follower has helped to commit.
+//! A follower may do this only if it is missing a committed entry. That entry identifies the
+//! follower's [needed snapshot](crate::Options::needed_snapshot). The rule has two consequences.
+//! First, the follower cannot win an election, so it is safe for it to vote and campaign like any
+//! other replica. Second, a snapshot that covers that entry does not replace anything that the
+//! follower has helped to commit.
 //!
 //! raft-rs supports snapshot requests, but it remembers them on both sides and clears them only on
 //! some code paths. This module therefore keeps a request pending only while a single message is

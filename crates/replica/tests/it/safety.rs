@@ -105,8 +105,8 @@ impl SafetyChecker {
 }
 
 /// Checks the log matching property: if two logs contain the same entry, then all earlier entries
-/// are identical too. Also checks that no log could forget the commits of two configuration
-/// changes.
+/// are identical too. Also checks that a crash could make each replica forget at most one
+/// configuration change's commit.
 pub fn check_logs(cluster: &Cluster) {
     let logs: Vec<BTreeMap<LogIndex, Entry>> =
         cluster.members.values().map(|member| entries(&member.log)).collect();

@@ -6,18 +6,19 @@
 //! error instead:
 //!
 //! 1. **No allocation fails while Rust code is running.** When the memory limit is reached, the
-//!    allocator stops the script, but it only rejects allocations made by Lua code. For Rust code
-//!    it lets the current operation complete, and that operation and all later ones then return an
-//!    error. This also keeps tables far below the size at which they overflow.
+//!    allocator stops the script, but it only rejects allocations made by Lua code. If Rust code
+//!    made the allocation, the current operation is allowed to complete, and then returns an error,
+//!    as do all later operations. This also keeps tables far below the size at which they overflow.
 //! 2. **The garbage collector runs no code.** Only full userdata can have finalizers. This module
 //!    never creates any, and the sandbox does not expose `newproxy`.
 //! 3. **Operations are raw and are checked in advance.** They call no metamethods, reserve their
 //!    stack slots first, and reject nil and NaN as keys. No table is modified during a traversal.
 //! 4. **Lua code only runs inside a protected call**, which is either [`Lua::call`] or
 //!    [`Lua::compile`].
-//! 5. **Rust code only raises an error where it owns nothing.** That is in the trampoline, after
-//!    the native function has returned, and in the hook. Panics are caught in the same places. A
-//!    panic stops the script, and is resumed once no C frames are left on the stack.
+//! 5. **Rust code only raises an error where it has no destructors to run.** There are two such
+//!    places: the trampoline, after the native function has returned, and the hook. Panics are
+//!    caught in the same places. A panic stops the script, and is resumed once no C frames are left
+//!    on the stack.
 //! 6. **A borrowed value stays on the stack**, where the garbage collector can see it. A [`Value`]
 //!    borrows from an argument or from a guard, and only the slots above those can be popped.
 //!

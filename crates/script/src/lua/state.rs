@@ -12,12 +12,12 @@ use super::{Lua, Shared};
 use crate::errors::Result;
 use crate::limits::{INSTRUCTIONS_PER_CHECK, Limits, MEMORY_BYTES_MAX, Stopped};
 
-/// The amount of allocated memory that one garbage collector step compensates for.
+/// The garbage collector should take one step per this many allocated bytes.
 const COLLECTOR_STEP_BYTES: usize = 1_024;
 
-/// Strings that are interned in advance. Lua creates them outside of any protected call, either
-/// after one has ended or in a coroutine that has not started. A failed allocation at that point
-/// would jump over Rust frames or abort the process.
+/// Strings that are interned in advance. Otherwise Lua would create them outside of any protected
+/// call, either after such a call has ended or in a coroutine that has not started. A failed
+/// allocation at that point would jump over Rust frames or abort the process.
 const UNPROTECTED_TEXTS: [&str; 2] = ["error in error handling", "C stack overflow"];
 
 /// A Lua state with only those standard libraries that cannot access the outside world.

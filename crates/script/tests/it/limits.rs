@@ -107,7 +107,8 @@ fn stack_overflow_cannot_be_caught() {
     }
 }
 
-/// A finalizer would raise an error while `cjson.decode` allocates and the stack is full.
+/// Guards against a finalizer that raises an error while `cjson.decode` is allocating and the stack
+/// is full.
 #[test]
 fn finalizer_on_a_full_stack_leaves_no_lock_behind() {
     for (depth, tables) in (194..200).flat_map(|depth| (0..20).map(move |tables| (depth, tables))) {

@@ -209,8 +209,8 @@ async fn follow_budget(cluster: &FlinCluster, observer: &Observer) -> Result<Inf
     follow(cluster.namespace.api::<PodDisruptionBudget>(), selector, |event| {
         let disruptions = match event {
             Event::Apply(budget) | Event::InitApply(budget) => {
-                // `maxUnavailable` also counts the pods without replicas, which the selector
-                // excludes, so subtract them.
+                // `maxUnavailable` includes the pods that have no replicas. The selector excludes
+                // those pods, so subtract them.
                 let spec = budget.spec.unwrap_or_default();
                 let exempt = &json!(spec.selector)["matchExpressions"][0]["values"];
                 let exempt = i32::try_from(exempt.as_array().map_or(0, Vec::len));

@@ -22,7 +22,7 @@ pub(crate) struct Observation {
     pub(crate) probe: ProbeResult,
 }
 
-/// The phases that the status changed to at some point in time.
+/// A change of the phases in the status: the new phases, and when they were first seen.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PhaseChange {
     /// When these phases were first seen, in microseconds since the Unix epoch.

@@ -88,7 +88,8 @@ async fn back_up_under_load(
     }
 }
 
-/// Returns a millisecond during which nothing is written. The nodes share this host's clock.
+/// Returns a timestamp such that no write happens in the same millisecond. The nodes share this
+/// host's clock.
 async fn moment_between_writes() -> Timestamp {
     let margin = || tokio::time::sleep(Duration::from_millis(50));
     margin().await;

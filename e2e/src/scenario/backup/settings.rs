@@ -1,6 +1,7 @@
-//! Changes each of a schedule's Secrets and its store in turn while writes continue. The store
-//! changes from a volume to S3, and the S3 keys are later revoked. The cluster and the volume are
-//! then deleted, and the latest settings alone must restore all data up to the last write.
+//! Changes each of a backup schedule's Secrets in turn, and also its store, while writes continue.
+//! The store changes from a volume to S3, and the S3 keys are later revoked. The cluster and the
+//! volume are then deleted, and the latest settings alone must be enough to restore all data up to
+//! the last write.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -36,8 +37,8 @@ pub(in crate::scenario) async fn run(kubernetes: &Kubernetes) -> Result<String> 
         let cluster = FlinCluster::create_available(namespace, CLUSTER, spec()).await?;
         let schedule = Resource::new(kubernetes, &namespace.name, "FlinBackupSchedule", "yearly");
 
-        // Connect as the test user, because connections of `default` are closed when its old
-        // password expires.
+        // Connect as the test user, because the `default` user's connections are closed when its
+        // old password expires.
         let mut session = Session::open_as(&cluster, &cluster.user().credentials().await?).await?;
         let is_done = Cell::new(false);
         let changes = async {

@@ -1,5 +1,5 @@
-//! Checks that running nodes learn their zones the way they do on Kubernetes versions before 1.35,
-//! and that they advertise node ports.
+//! Checks that running nodes learn their zones by the mechanism that is used on Kubernetes versions
+//! before 1.35, and that they advertise node ports.
 
 use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::core::v1::{Pod, Service};

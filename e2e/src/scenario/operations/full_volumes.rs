@@ -157,8 +157,8 @@ fn has_run_out_of_space(pod: &Pod) -> bool {
         && (has_exited("state") || (node["state"]["running"].is_null() && has_exited("lastState")))
 }
 
-/// Checks that data loss was never reported. Every reason of the `Degraded` condition leaves an
-/// event, even if it lasted too briefly for a poll to see it.
+/// Checks that data loss was never reported. An event is emitted for every reason that the
+/// `Degraded` condition has had, even if that reason was set too briefly for a poll to see it.
 async fn ensure_no_loss_was_reported(namespace: &TestNamespace) -> Result<()> {
     let events = namespace.api::<Event>().list(&ListParams::default()).await?.items;
     let find = |reason: &str| events.iter().find(|event| event.reason.as_deref() == Some(reason));

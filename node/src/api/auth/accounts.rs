@@ -1,4 +1,4 @@
-//! This node's view of the users, which includes those in the cluster state and the built-in users.
+//! This node's view of the users, both the users in the cluster state and the built-in users.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

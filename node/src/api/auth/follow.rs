@@ -1,4 +1,5 @@
-//! Keeps a node's users up to date, and suspends them while that is not possible.
+//! Keeps a node's users up to date, and suspends the users whenever the node may be missing
+//! changes.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -172,8 +172,8 @@ impl Login {
         Denied { user, denial }
     }
 
-    /// Counts the login and writes it to the audit log, unless it is the default user and needs no
-    /// password.
+    /// Counts the login and writes it to the audit log, unless the client logged in as the default
+    /// user without needing a password.
     pub(crate) fn record_login(&self) {
         if self.name() == DEFAULT_USER && !self.account.user.needs_password() {
             return;

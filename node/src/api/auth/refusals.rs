@@ -77,7 +77,8 @@ impl RefusalLog {
     }
 
     /// Returns up to `count` of the latest entries that `reader` may see. Key and channel names are
-    /// truncated and sanitized in this log, so only a match-all pattern is certain to cover them.
+    /// truncated and sanitized in this log, so they cannot be matched against the reader's
+    /// patterns. Such entries are only shown to a reader who may see all keys or all channels.
     pub(crate) fn latest(&self, reader: &User, count: usize) -> Vec<LoggedRefusal> {
         let is_visible = |entry: &&LoggedRefusal| match entry.refusal.reason {
             "key" => reader.sees_all_under(b""),

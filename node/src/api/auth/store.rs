@@ -67,8 +67,8 @@ impl UserStore {
     /// succeeded.
     ///
     /// Newly started nodes may not have applied their logs yet, and that can include a majority of
-    /// the nodes or even a leader. This therefore trusts only the leader's state, and only after
-    /// the leader has applied a no-op change.
+    /// the nodes or even a leader. This method therefore trusts only the leader's state, and only
+    /// after the leader has applied a no-op change.
     pub(super) async fn catch_up(&self) -> bool {
         if !self.fetch().await {
             return false;

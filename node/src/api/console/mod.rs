@@ -1,8 +1,8 @@
 //! The web console's static files and the API behind them (see docs/internals/console-design.md).
 //!
 //! Every call is a JSON `POST` to `/api/<name>`, and requires the same permissions as the
-//! equivalent Redis command. Work that would otherwise load the cluster once per viewer is done
-//! once for all viewers, in [`history`] and [`catalog`]. The pages are in the repository's
+//! equivalent Redis command. Work that would otherwise put load on the cluster for each viewer is
+//! done once for all viewers, in [`history`] and [`catalog`]. The pages are in the repository's
 //! `console` directory.
 
 mod assets;

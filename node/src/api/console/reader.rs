@@ -1,5 +1,5 @@
-//! Reads on behalf of console users, who would rather see a gap than wait for a partition that has
-//! no leader.
+//! Reads data on behalf of console users. If a partition has no leader, its data is reported as
+//! missing (a *gap*) instead of making the user wait.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 
 const ESCAPE: u32 = 0xF700;
 
-/// The number of bytes of a value that a page receives until the user asks for the whole value.
+/// The number of bytes of a value that the browser receives, unless the user asks for the whole
+/// value.
 pub(super) const EXCERPT_BYTES: usize = 4 << 10;
 
 /// Bytes that are encoded as text in a request.

@@ -78,7 +78,8 @@ pub(super) async fn describe(call: &Call, topic: Target) -> ApiResult {
         .map(|result| gaps.note(result).map(Option::unwrap_or_default))
         .collect();
     let groups = match call.login.allows(&groups::needed_request(&topic.name.0, is_topic)) {
-        // The summaries have already reported the shards that cannot be read.
+        // Discard these gaps, because reading the summaries has already reported the unreadable
+        // shards.
         true => Some(groups::read(reader, &key, is_topic, &mut Gaps::default()).await?),
         false => None,
     };

@@ -120,8 +120,8 @@ fn method_of(request: &http::Request<Body>) -> &str {
     if method.len() > PATH_BYTES_MAX { "(unknown)" } else { method }
 }
 
-/// Records the failure of an administrative call, and makes its response fail if the login is
-/// revoked.
+/// Records an administrative call in the audit log if it failed, and makes its response stream fail
+/// if the login is revoked.
 fn finish(response: http::Response<Body>, login: Login, method: &str) -> http::Response<Body> {
     if let Some(status) =
         Status::from_header_map(response.headers()).filter(|status| status.code() != Code::Ok)

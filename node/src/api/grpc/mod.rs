@@ -67,7 +67,7 @@ pub struct GrpcOptions {
     pub request_bytes_max: usize,
     /// The maximum number of connected clients. Further clients wait to be accepted.
     pub connections_max: usize,
-    /// How long a client may keep the node waiting while it holds memory. See
+    /// How long a client that holds memory may keep the node waiting. See
     /// [`flin_dispatch::client_memory::progress_timeout`].
     pub stall: Duration,
     /// The memory budget that requests and replies are charged to.

@@ -88,7 +88,8 @@ pub(super) async fn names<T>(
 }
 
 /// Validates and returns the settings that the request specifies. The check happens here because
-/// the state machine's rejection is only a number, and cannot name the invalid setting.
+/// the state machine reports a rejection only as a numeric code, which cannot name the invalid
+/// setting.
 fn settings(given: QueueSettings) -> Result<Vec<(QueueSetting, u64)>, Status> {
     let given = [
         (QueueSetting::MaxDeliveries, given.max_deliveries),

@@ -23,7 +23,8 @@ const BUSY_MESSAGES: usize = 4;
 const BUSY_SUBSCRIBERS: usize = 10;
 const GATHER_TIME: Duration = Duration::from_millis(2);
 
-/// Information that a message reveals beyond what the receiver was authorized to request.
+/// The information in a message that needs its own permission check, because permission to
+/// subscribe or monitor does not cover it.
 #[derive(Clone, Copy)]
 pub(crate) enum Subject<'a> {
     /// The key name in a keyspace event.

@@ -37,8 +37,8 @@ impl Sender {
         Sender { broker, link, queue, keep_alive_interval, id: rand::random(), sequence: 0 }
     }
 
-    /// Sends batches with `call` until a call fails. The first batch is empty, so a node that runs
-    /// the first Flin release rejects it and never receives any requests.
+    /// Sends batches with `call` until a call fails. The first batch is empty, so that a node which
+    /// runs the first Flin release can reject it before receiving any requests.
     pub(crate) async fn send_batches<F>(&mut self, mut call: impl FnMut(BrokerBatch) -> F) -> Status
     where
         F: Future<Output = Result<BrokerResponses, Status>>,

@@ -1,4 +1,4 @@
-//! The view of a connection that running commands have.
+//! The interface through which running commands access their client's connection.
 
 use std::sync::Arc;
 use std::time::Duration;

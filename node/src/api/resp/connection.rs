@@ -63,7 +63,7 @@ const OUTPUT_BYTES: usize = 256 << 10;
 /// How long a client that is being disconnected may keep sending.
 const LINGER_TIME: Duration = Duration::from_secs(1);
 /// How long a stopping node waits for a client's next request. A busy client has already sent that
-/// request, and is disconnected together with the reply.
+/// request, so the node replies to it and then closes the connection.
 const LAST_REQUEST_TIME: Duration = Duration::from_millis(200);
 
 /// Serves one client until it disconnects or violates the protocol, or until `close` is cancelled.

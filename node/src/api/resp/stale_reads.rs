@@ -2,8 +2,8 @@
 //!
 //! READONLY enables stale reads, and READWRITE and RESET disable them. A connection still reads its
 //! own writes. On port 6384 this holds because the node executes writes as the leader (except for
-//! family keys), so it has already applied them. A write that another node executed for the
-//! connection may not have arrived here yet, so leaders serve the connection's reads until the
+//! keys in a key family), so it has already applied them. A write that another node executed for
+//! the connection may not have arrived here yet, so leaders serve the connection's reads until the
 //! write is certain to have arrived.
 
 use flin_commands::{Command, Flag, Mode, Scope};

@@ -118,8 +118,7 @@ impl Drop for Subscriber {
             names.iter().for_each(|name| self.broker.subscriptions().remove(kind, name, self.id));
         }
         if self.counts() != [0; 3] {
-            // Trigger a batch, since every batch carries the subscription changes to the other
-            // nodes.
+            // Trigger a batch, because batches carry the subscription changes to the other nodes.
             self.broker.send(&BrokerRequest::default());
         }
     }

@@ -252,14 +252,15 @@ fn is_ready_to_serve(cluster: &Cluster) -> bool {
         && cluster.under_replicated == 0
 }
 
-/// Returns whether replicas are missing that will appear on their own. That requires all nodes to
-/// be alive, and a node may have left since the feature level was raised.
+/// Returns whether some replicas are missing but will appear on their own. They only appear if all
+/// nodes are alive, which has to be checked because a node may have left since the feature level
+/// was raised.
 fn lacks_replicas_of_live_nodes(cluster: &Cluster) -> bool {
     cluster.under_replicated > 0 && cluster.members.iter().all(|member| member.alive)
 }
 
-/// Rejects updates to individual settings while older nodes would be unable to decode them. The
-/// error names the method to call instead.
+/// Rejects updates to individual settings as long as older nodes would be unable to decode them.
+/// The error names the method to call instead.
 fn check_allows(state: &ClusterState, change: &Change) -> AdminResult<()> {
     let instead = match change {
         _ if state.allows(FeatureLevel::FOURTH) => return Ok(()),

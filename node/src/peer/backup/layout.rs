@@ -84,7 +84,8 @@ impl Layout {
         behind.map(|(_, member)| member.name.clone())
     }
 
-    /// Ties together the partitions that hold the keys of the `source` cluster's tied partitions.
+    /// Recreates the `source` cluster's ties in this cluster, by tying together the partitions that
+    /// hold the same keys.
     pub(super) async fn adopt_ties(
         &self,
         state: &ClusterState,

@@ -167,8 +167,8 @@ fn extend(
     let mut next = pages.back().map_or(first, |page| page.entries.end().next());
     while next <= last {
         for entry in log.entries(group, next, last.next(), PAGE_BYTES)? {
-            // Start a new page at each step. A partition may leave the Raft group and return, and a
-            // page's sections must not have gaps.
+            // Start a new page at each handover step. A partition may leave the Raft group and
+            // return, and a page's sections must not have gaps.
             let is_step = entry.kind == EntryKind::Command && Envelope::is_step(&entry.data);
             if is_step || pages.back().is_none_or(|page| page.bytes >= PAGE_BYTES) {
                 let offset = pages.back().map_or(0, |page| page.offset + page.bytes);

@@ -28,8 +28,8 @@ use crate::peer::transport::connecting::{PeerAddress, resolve};
 use crate::peer::transport::handshake::Credentials;
 use crate::settings::Settings;
 
-/// How long to wait for a response from the original node that this node may be a copy of. Every
-/// startup takes this long if the node's host name still resolves to an address where no host
+/// How long a node waits for a response from its original when it checks whether it is a copy.
+/// Every startup takes this long if the node's host name still resolves to an address where no host
 /// exists any more.
 const ORIGINAL_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -63,7 +63,8 @@ impl PeerNetwork {
         }
     }
 
-    /// Returns the join address, unless it does not point to any other node of this cluster.
+    /// Returns the join address. Returns `None` if it is not set, is this node's own address, or
+    /// may point to the cluster that this node was copied from.
     pub(crate) fn join_address(&self) -> Option<&str> {
         self.join_address.as_deref()
     }

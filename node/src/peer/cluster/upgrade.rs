@@ -27,8 +27,9 @@ const PREPARE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long a new cluster waits for its nodes' reports, which arrive every second.
 const FIRST_REPORTS_TIME: Duration = Duration::from_secs(2);
-/// How long after first learning of a meta group leader a node still exits if it finds a member
-/// that is too old. Every live member reports well within this time.
+/// The length of the period, starting when a node first learns of a meta group leader, during which
+/// the node exits if it finds a member that is too old. Every live member reports well within this
+/// time.
 const VERSION_CHECK_TIME: Duration = Duration::from_secs(10);
 /// The interval between checks of a feature level that still needs to be raised.
 const INTERVAL: Duration = Duration::from_millis(250);

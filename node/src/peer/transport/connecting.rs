@@ -209,7 +209,7 @@ mod tests {
         (socket, address)
     }
 
-    /// Returns the address that a connection ends up at, for a node that was last seen at
+    /// Returns the address that a connection reaches, for a node that was last seen at
     /// `remembered`.
     async fn connected_to(
         remembered: Option<SocketAddr>,

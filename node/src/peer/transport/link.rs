@@ -66,7 +66,7 @@ pub(crate) struct Links {
     handshakes: Arc<Semaphore>,
 }
 
-/// A guard that admits the links for one call until it is dropped.
+/// A guard that allows one call's links to be accepted until the guard is dropped.
 pub(super) struct Expectation<'a> {
     links: &'a Links,
     token: u128,

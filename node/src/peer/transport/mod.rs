@@ -31,9 +31,9 @@ use std::time::Duration;
 
 use flin_data::operation::{REPLY_BYTES_MAX, RUN_REPLY_BYTES};
 
-/// The maximum size of a gRPC message between nodes. It must fit the replies to a run of reads,
-/// which is up to [`RUN_REPLY_BYTES`] followed by a final reply of up to [`REPLY_BYTES_MAX`], plus
-/// other results from the same batch.
+/// The maximum size of a gRPC message between nodes. A message must be large enough for the replies
+/// to a sequence of reads (up to [`RUN_REPLY_BYTES`], followed by a final reply of up to
+/// [`REPLY_BYTES_MAX`]), plus other results from the same batch.
 pub(crate) const MESSAGE_BYTES_MAX: usize = REPLY_BYTES_MAX + RUN_REPLY_BYTES + (4 << 20);
 
 /// The HTTP/2 flow control window for one stream. Tonic's defaults would throttle bulk transfers.

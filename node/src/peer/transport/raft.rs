@@ -104,8 +104,8 @@ async fn stream(
     reports.mark_changed();
     loop {
         let mut report = None;
-        // The first report must precede all messages, because it says how long a lease their
-        // responses allow.
+        // The first report must precede all messages, because it tells the peer the longest leader
+        // lease that the responses among those messages allow.
         tokio::select! {
             biased;
             () = context.peer.stop.cancelled() => return None,

@@ -108,7 +108,7 @@ mod tests {
     fn frequent_looks_do_not_lose_the_time_between_them() {
         let begin = Instant::now();
         let mut bucket = Bucket { debt_bytes: 10, settled: begin };
-        // One byte takes 100 ms, but the time between checks every 30 ms must still add up.
+        // Paying for one byte takes 100 ms, so the 30 ms intervals between checks must accumulate.
         let checks = (1..).map(|n| begin + Duration::from_millis(30 * n));
         let first = checks.take(100).position(|now| bucket.take(now, 10, 1).is_none());
         assert!(first.is_some_and(|checks| (33..=42).contains(&checks)), "{first:?}");

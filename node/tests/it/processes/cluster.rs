@@ -26,7 +26,7 @@ pub const TIMEOUT: Duration = Duration::from_secs(60);
 pub const ANSWER_TIME: Duration = Duration::from_secs(10);
 
 /// The nodes of one cluster, with a temporary directory that is deleted when the cluster is
-/// dropped. The initial nodes found the cluster and have the IDs `1..=n`.
+/// dropped. The initial nodes are the cluster's founding members and have the IDs `1..=n`.
 pub struct Cluster {
     pub id: &'static str,
     directory: TempDir,

@@ -130,9 +130,9 @@ async fn write(cluster: &Cluster, node: usize, prefix: &str) {
     retry_on_new_connections::<()>(cluster, node, redis::cmd("MSET").arg(pairs(prefix))).await;
 }
 
-/// Writes the keys again, which requires the node that will be corrupted. That node thereby learns
-/// that the earlier writes are committed, and its clean shutdown flushes them to table files. A
-/// read through the node would prove nothing, because the leader might answer it.
+/// Writes the keys again, which needs an acknowledgement from the node that will be corrupted. That
+/// node thereby learns that the earlier writes are committed, and its clean shutdown flushes them
+/// to table files. A read through the node would prove nothing, because the leader might answer it.
 async fn write_again(cluster: &Cluster, prefix: &str) {
     write(cluster, DAMAGED, prefix).await;
 }
@@ -266,7 +266,7 @@ async fn leader_that_cannot_read_a_snapshot_lets_an_intact_node_send_it_and_is_r
     write(&cluster, leader, "old").await;
     cluster.terminate(leader).await;
     damage(&cluster.data(leader), Path::new(""), BLOBS, Damage::Flipped);
-    // The snapshot must be the first to find the corruption. At this rate, the scrub does its first
+    // The snapshot, not the scrub, must find the corruption. At this rate, the scrub does its first
     // read after 17 minutes.
     cluster.set(leader, "scrub-bytes-per-second", "1KiB".into());
     cluster.launch(leader);

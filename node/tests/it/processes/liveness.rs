@@ -276,8 +276,8 @@ async fn command_of_seconds_causes_no_election_and_fails_no_probe() {
             assert_eq!(wire.query("LREM list 0 absent").await, "QUEUED");
         }
 
-        // After a slow turn, the executor stays off its event loop for 100 ms. The final probes
-        // continue past that period.
+        // After a slow turn on its event loop, the executor stays off that loop for 100 ms. The
+        // final probes continue past that period.
         let exec = async {
             let started = Instant::now();
             let reply = wire.query("EXEC").await;

@@ -240,8 +240,8 @@ async fn large_transaction_rejection(memory: &'static str) -> String {
     assert_eq!(wire.query("EXISTS large-1").await, ":0");
     bystander.check(address).await;
 
-    // The queued commands use their 256 MiB, but must not also retain the buffers that they arrived
-    // in.
+    // The queued commands take up 256 MiB, but must not also keep alive the buffers that they
+    // arrived in.
     assert_peak(&cluster, 1, 448.0).await;
     replies.retain(|reply| reply != "QUEUED");
     assert_eq!(replies.len(), 1, "{replies:?}");

@@ -28,8 +28,8 @@ struct Link {
 }
 
 impl Proxy {
-    /// Starts a proxy for `target` that cuts the first `cuts` connections to send more than
-    /// `cut_after` bytes.
+    /// Starts a proxy for `target` that cuts a connection once it has sent more than `cut_after`
+    /// bytes. At most `cuts` connections are cut.
     pub async fn cutting(target: String, cut_after: usize, cuts: usize) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");

@@ -37,8 +37,8 @@ async fn node_that_hears_the_leader_but_cannot_connect_to_it_is_not_ready_until_
         .await;
     write_keys(&mut cluster.redis(0).await, "k", 10).await;
 
-    // Keep replicas off the second node, because a node that leads a partition never counts as cut
-    // off.
+    // Keep replicas off the second node, because a node that leads a partition is never considered
+    // isolated.
     cluster.pause(0, true).await;
     let node = cluster.add();
     cluster.ready().await;

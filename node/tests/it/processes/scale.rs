@@ -79,7 +79,7 @@ async fn a_wiped_disk_comes_back_as_a_new_node_and_every_replica_is_made_anew() 
 
     cluster.launch(2);
     // The node's old identity is replaced, drained and removed. That leaves three members, one of
-    // which has all new replicas.
+    // which has only newly created replicas.
     let member = |answer: &ClusterStatus| answer.members.iter().find(|m| m.node_id == 4).cloned();
     let answer =
         cluster.poll_status(0, |answer| settled(answer, 3) && member(answer).is_some()).await;

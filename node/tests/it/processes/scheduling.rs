@@ -39,8 +39,8 @@ async fn bulk_script_leaves_the_only_loop_to_others_and_can_be_killed() {
     assert_eq!(busy.query(&format!(r#"FUNCTION LOAD "{library}""#)).await, r#""lib""#);
     busy.send("FCALL f 1 k\r\n").await;
 
-    // The optimistic transaction gives up on the script long before 1.5 seconds, so a run of that
-    // length must be the executor's.
+    // The optimistic transaction abandons the script long before 1.5 seconds, so a run of that
+    // length must have happened in the executor.
     let duration_ms = |stats: &str| {
         let (_, rest) = stats.split_once("duration_ms")?;
         rest.split(|c: char| !c.is_ascii_digit()).find(|run| !run.is_empty())?.parse::<u64>().ok()

@@ -140,8 +140,8 @@ async fn node_that_was_away_catches_up_from_the_log_under_steady_load() {
     let follower = (leader + 1) % 3;
     let entry = (leader + 2) % 3;
     let plan = Plan { servers: vec![cluster.resp_address(entry)], ..plan(&cluster, time, None) };
-    // At a higher rate, a stopped node would miss more entries than the log keeps with its default
-    // budget.
+    // Cap the rate, because a stopped node would otherwise miss more entries than the log keeps
+    // with its default budget.
     let rate = ((maximum_rate(plan.clone(), time).await * LOAD_SHARE) as u32).min(20_000);
 
     let begin = Instant::now();

@@ -1,5 +1,5 @@
-//! Tests that partitions that scripts use together stay in one Raft group, or are moved back into
-//! one.
+//! Tests that when scripts use several partitions together, those partitions stay in one Raft group
+//! or are moved back into one.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -65,8 +65,8 @@ async fn connect(cluster: &Cluster, node: usize) -> Wire {
     Wire::connect(cluster.resp_address(node).parse().expect("an address")).await
 }
 
-/// Returns a client that is blocked in `request`. To be sure that it is blocked, a later client on
-/// the same node blocks too and times out.
+/// Returns a client that is blocked in `request`. To make sure that it is blocked, a second client
+/// on the same node then blocks too and waits until it times out.
 async fn blocked(cluster: &Cluster, node: usize, request: &str) -> Wire {
     let mut waiter = connect(cluster, node).await;
     assert_eq!(waiter.query(&format!("PING\r\n{request}")).await, "PONG");
@@ -172,7 +172,8 @@ async fn waiter_outlasts_another_type_and_a_lost_quorum() {
 
     cluster.kill(1);
     cluster.kill(2);
-    // If the waiter timed out as these requests do, it would have done so by the third failure.
+    // If the blocked client were subject to the same timeout as these requests, it would have timed
+    // out by the third failure.
     for _ in 0..3 {
         while !other.query("EXISTS jobs").await.starts_with('-') {}
     }

@@ -237,8 +237,8 @@ async fn a_shard_that_is_away_holds_up_nobody() {
     let (cluster, port) = follower(Layout::MANY_GROUPS).await;
     let mut wire = Wire::connect(port.address).await;
     wire.query("Q.CONFIG jobs shards 4").await;
-    // A take may happen to start at the only shard that answers, so a single round might never try
-    // the other shards.
+    // Repeat the check several times. A take may happen to start at the only shard that answers, in
+    // which case it never tries the other shards.
     for word in 0..8 {
         wire.query(&format!("Q.PUSH jobs ID {word} VALUES hello")).await;
         let mut holder = "jobs";

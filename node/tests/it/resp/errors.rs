@@ -282,8 +282,8 @@ async fn shutdown_leaves_no_request_of_a_busy_client_without_an_answer() {
                     Ok(_) => panic!("more replies than requests"),
                     Err(error) => assert_eq!(error.kind(), std::io::ErrorKind::WouldBlock),
                 }
-                // Signal only after the check above, because that check must not see the shutdown
-                // in the first round.
+                // Tell the test to start the shutdown only now, so that the check above cannot see
+                // a closed connection in the first round.
                 if let Some(sender) = sender.take() {
                     sender.send(()).expect("the test waits for it");
                 }

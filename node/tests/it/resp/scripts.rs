@@ -84,14 +84,15 @@ async fn script_that_derives_thousands_of_keys_finishes_on_the_leader_in_its_tur
         GET job:1 => "11"
     "#;
     Wire::connect(port.address).await.check_pipeline(script).await;
-    // A leader replies early once a batch has taken too long, so there may be several requests. A
-    // low count shows that the follower did not fetch any keys.
+    // A leader replies early once a batch has taken too long, so the pipeline may be forwarded in
+    // several requests. A low count shows that the follower did not fetch any keys.
     let forwarded = cluster.network.forwarded_requests();
     assert!(forwarded < 10, "{forwarded}");
 }
 
 /// A script that removes 4,000 old jobs the way BullMQ does. Each job has six keys, only one of
-/// which exists. The empty loop makes the script slow enough to leave its batch on any host.
+/// which exists. The empty loop makes the script so slow that, on any host, it is taken out of its
+/// batch and run alone.
 const REMOVE_JOBS: &str = "for _ = 1, 1e7 do end local sum = 0 for n = 1, 4000 do \
     local k = KEYS[1] .. n \
     sum = sum + redis.call('DEL', k, k..'a', k..'b', k..'c', k..'d', k..'e') end";
@@ -143,8 +144,9 @@ async fn script_that_fails_as_a_bulk_script_backs_off_and_writes_nothing() {
         runs.push(cluster.node(1).transaction_runs() - before);
     }
 
-    // Each call runs in the executor, in a batch, alone, as a bulk script, and once more to produce
-    // its error. After two consecutive failures, one call skips both attempts in the executor.
+    // Each call runs five times: in the executor, in a batch, alone, as a bulk script, and once
+    // more to produce its error. After two consecutive failures, one call skips the two runs that
+    // take place in the executor, including the run as a bulk script.
     assert_eq!(runs, [5, 5, 3, 5]);
     assert_eq!(wire.query("EXISTS job:1").await, ":1");
 }

@@ -195,8 +195,9 @@ fn backup_name<'a>(
     if existing.any(|backup| backup.name_any() == name) { named("%y%m%d-%H%M%S") } else { name }
 }
 
-/// Builds a FlinBackup for the schedule. Only a backup that is due gets the retention policy,
-/// because the other occasions may follow an incident or a mistake.
+/// Builds a FlinBackup for the schedule. Only a backup that starts at its scheduled time gets the
+/// retention policy, because a backup started for any other reason may follow an incident or a
+/// mistake.
 fn new_backup(
     schedule: &FlinBackupSchedule,
     name: &str,

@@ -12,7 +12,8 @@ use crate::not_ready::NotReady;
 /// The maximum number of finished FlinBackup objects that a schedule keeps. The backups in the
 /// store are governed by the retention policy instead.
 const HISTORY_MAX: usize = 3;
-/// The bounds on the delay between retries of a backup without which no restore is possible.
+/// The minimum and maximum delay between retries of a failed backup, if no restore is possible
+/// without that backup.
 const RETRY_SECONDS_MIN: i64 = 30;
 const RETRY_SECONDS_MAX: i64 = 3600;
 

@@ -1,6 +1,6 @@
 //! Manages the Deployment that checks whether the last backup is still in the store, since
-//! something else may empty the store. A schedule with a log archive does not need it, because the
-//! archive notices that on its own.
+//! something outside Flin may empty the store. A schedule with a log archive does not need this
+//! Deployment, because the archiver notices a missing backup on its own.
 
 use flin_crds::FlinBackupSchedule;
 use k8s_openapi::api::apps::v1::Deployment;

@@ -17,8 +17,8 @@ pub(super) enum UnmetPrecondition {
 }
 
 impl Planner<'_> {
-    /// Checks the preconditions that every change has. A scale-up has no others, because it may be
-    /// needed to make up for a lost node.
+    /// Checks the preconditions common to all changes. A scale-up has no other preconditions,
+    /// because it may be needed to make up for a lost node.
     pub(super) fn check_can_begin(&self) -> Result<(), UnmetPrecondition> {
         if let Some(rollout) = self.input.rollout.filter(|_| !is_under_way(self.input.prior)) {
             return Err(self.waiting_for(&format!("the rollout: {rollout}")));

@@ -15,7 +15,7 @@
 //! - If two adjacent operations touch different keys, or are both additions to the same key, the
 //!   one with the lower index comes first. If two operations are equal, the first is used before
 //!   the second.
-//! - A target that would leave the same state without a block has no block
+//! - If the target would produce the same state with or without a block, it has no block
 //!   ([`BlockRule::Crossing`]).
 //!
 //! It is therefore enough to build blocks backwards from their targets: the values that the target
@@ -50,11 +50,12 @@ pub(super) struct Transition {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum BlockRule {
     /// Any block may be useful, because the target is impossible in the current state or would
-    /// leave a different state after a block.
+    /// produce a different state after a block.
     Any,
     /// The block must contain an operation that touches both the target's keys and other keys. The
-    /// target is possible in the current state, and any other block would not change the state that
-    /// it leaves, because it either overwrites all of its keys or has read their current values.
+    /// target is already possible in the current state, and it either overwrites all of its keys or
+    /// has read their current values. Any other block would therefore not change the state after
+    /// the target.
     Crossing,
 }
 

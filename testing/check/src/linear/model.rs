@@ -50,7 +50,8 @@ pub(super) enum Entry {
     Expiring(Value, Expiry),
 }
 
-/// The bounds that the order so far places on the time at which a value with a TTL was written.
+/// The earliest and latest times at which a value with a TTL can have been written, given the
+/// operations that have been ordered so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Expiry {
     /// The earliest time at which the value can have been written.

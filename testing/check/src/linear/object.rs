@@ -144,7 +144,7 @@ fn reads_us<'a>(key: usize, ops: impl Iterator<Item = &'a ModelOp<'a>>) -> Vec<u
     times_us
 }
 
-/// Returns whether the magnitudes of all numbers in `ops` add up to a value that fits in an `i64`.
+/// Returns whether the sum of the absolute values of all numbers in `ops` fits in an `i64`.
 fn sums_fit<'a>(ops: impl Iterator<Item = &'a ModelOp<'a>>) -> bool {
     let magnitude = |value: Option<Value>| u128::from(value.unwrap_or(0).unsigned_abs());
     let mut sum = 0_u128;

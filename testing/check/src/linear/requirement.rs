@@ -1,5 +1,5 @@
-//! Constraints on the value that a key must hold at some point in a linearization for the
-//! subsequent operations to be possible.
+//! Constraints on a key's value at some point in a linearization. The subsequent operations are
+//! only possible if the key meets these constraints.
 
 use super::model::Entry;
 use super::op::{Effect, ModelOp};

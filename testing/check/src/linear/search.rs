@@ -99,7 +99,8 @@ struct Search<'s> {
     object: &'s Object<'s>,
     model: &'s Model,
     budget: Budget,
-    /// The remaining budget below which the search looks ahead.
+    /// The threshold for looking ahead. The search looks ahead once its remaining budget falls
+    /// below this value.
     looks_ahead_below: u64,
     linearized: BitSet,
     used: BitSet,

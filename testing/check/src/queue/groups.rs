@@ -17,7 +17,7 @@ pub(super) fn anomalies(history: &History) -> Vec<Anomaly> {
 
     let mut found = Vec::new();
     for ((queue, group), messages) in groups {
-        // The latest evidence that one of the earlier messages was still in the queue.
+        // The latest record which proves that one of the earlier messages was still in the queue.
         let mut last: Option<&Record> = None;
         for records in messages.values() {
             let takes =

@@ -21,8 +21,8 @@ const SORTED_PERCENT: u64 = 25;
 /// The maximum pauses. Producers are slower than consumers, so that most pops block.
 const PRODUCER_PAUSE_US: u64 = 300_000;
 const CONSUMER_PAUSE_US: u64 = 100_000;
-/// The pop timeouts, in seconds. The last one is longer than a leader is asked to wait in a single
-/// request.
+/// The pop timeouts, in seconds. The last timeout exceeds the longest wait that a single request to
+/// a leader may ask for.
 const TIMEOUTS: [&str; 4] = ["0.05", "0.3", "0.8", "2.5"];
 /// The time after which a pop in a healthy cluster can be assumed to have found nothing and
 /// blocked.
@@ -241,8 +241,8 @@ impl PopClient {
 
     /// Immediately sends a command through a random node, and returns a future for its result.
     ///
-    /// The client has no timeout of its own, because every abandoned pop would excuse one lost
-    /// value.
+    /// The client has no timeout of its own, because the check would have to tolerate one lost
+    /// value for every abandoned pop.
     fn send(&mut self, words: &[&str]) -> impl Future<Output = CommandResult> + use<> {
         let arguments = words.iter().map(|word| Bytes::copy_from_slice(word.as_bytes()));
         let request = RedisRequest::Command(arguments.collect());

@@ -102,8 +102,8 @@ pub(super) struct FaultInjector {
     pub router: Router,
     pub time: Time,
     pub prng: Prng,
-    /// Whether a stall is still to be injected: one delay that outlasts the retention of
-    /// transaction outcomes.
+    /// Whether a stall has yet to be injected. A stall is a single delay that lasts longer than
+    /// partitions remember a transaction's outcome.
     pub stalls: Rc<Cell<bool>>,
     /// A token that is cancelled when the coordinator dies, either alone or with its node.
     pub killed: CancellationToken,

@@ -227,8 +227,8 @@ fn name(number: usize) -> Bytes {
     number.to_string().into()
 }
 
-/// Returns whether a change to a field's expiry found the field, or `None` if there was no such
-/// reply.
+/// Returns whether the request that changed a field's expiry found the field, or `None` if the
+/// request did not get a valid reply.
 fn is_found(outcome: &RequestOutcome) -> Option<bool> {
     let RequestOutcome::Ok(Reply::Array(replies)) = outcome else { return None };
     Some(replies[..] != [Reply::Int(-2)])

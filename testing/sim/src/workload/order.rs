@@ -11,8 +11,8 @@
 //! readers  GET B, GET A             while the writes commit
 //! ```
 //!
-//! A reader that finds `B` must find `A`. Either the writer finds `C` or the rival finds `A`,
-//! because both can only find nothing if a read overtook the preceding write.
+//! A reader that finds `B` must find `A`. In addition, the writer must find `C` or the rival must
+//! find `A`. If neither finds its key, a read has overtaken the write that precedes it.
 //!
 //! A pipeline is only checked if its node knows that the keys are in one Raft group and that all
 //! nodes run this version. If the first write is not acknowledged, nothing is guaranteed.
@@ -227,8 +227,8 @@ impl OrderClient {
         let has_script = history.borrow()[position].has_script;
 
         self.client.spawner.spawn(Owner::Process(machine_id), async move {
-            // The pipeline is split according to exactly this topology, because no other task runs
-            // in between.
+            // No other task runs between this check and the splitting of the pipeline, so both use
+            // exactly the same topology.
             let is_promised =
                 || promises_order(&endpoint.cluster_view.topology(), partitions, has_script);
             let was_promised = is_promised();

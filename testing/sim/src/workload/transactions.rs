@@ -116,8 +116,8 @@ impl TransactionClient {
     /// writes to different partitions.
     async fn race_reads_with_a_write(&mut self, first_key: u32) {
         let keys = first_key..first_key + BURST_KEYS;
-        // Within one Raft group, `MGET` reads a single snapshot. It only reads partition by
-        // partition, and so could see half of a log entry, when its keys span several groups.
+        // Within one Raft group, `MGET` reads a single snapshot. If its keys span several groups,
+        // it reads partition by partition instead, and only then could it see half of a log entry.
         let far_key = self.key_of_another_group(first_key).filter(|_| self.client.prng.percent(85));
 
         for round in 0..RACING_READS {
@@ -383,8 +383,8 @@ fn reply_of(value: Value) -> Reply {
     }
 }
 
-/// Checks that a transaction published its message exactly once if it committed, on the node where
-/// it ran.
+/// Checks that a committed transaction published its message exactly once on the node where the
+/// transaction ran.
 fn check_message(count: usize, outcome: Outcome) {
     let expected = match outcome {
         Outcome::Acknowledged => 1..=1,

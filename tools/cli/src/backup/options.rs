@@ -18,7 +18,8 @@ use crate::units::{parse_bytes, parse_ms};
 
 const KEY_VARIABLE: &str = "FLIN_BACKUP_KEY";
 const KEY_FILE_BYTES_MAX: usize = 4_096;
-/// The minimum rate limit. At a lower rate, nodes would close a snapshot between two page reads.
+/// The lowest allowed rate limit. At a lower rate, the pause between two page reads would be long
+/// enough for the nodes to close the snapshot.
 const RATE_MIN: u64 = 1 << 20;
 const HEADING: &str = "Options for all backup commands";
 

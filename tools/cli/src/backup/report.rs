@@ -49,8 +49,8 @@ pub(super) enum Report {
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(super) struct Standby {
     pub promoted: bool,
-    /// The source's cluster id and, in `data_time`, the point in time that a promotion would
-    /// restore. Both are `None` while the standby cannot be promoted.
+    /// The source's cluster id. Like `data_time`, which is the point in time that a promotion would
+    /// restore, it is `None` while the standby cannot be promoted.
     pub source: Option<String>,
     pub data_time: Option<String>,
     /// The reason that the standby is not making progress.

@@ -9,7 +9,8 @@ use crate::failure::Result;
 use crate::output::{Format, NONE, Printable, columns, non_empty, or_none, print};
 use crate::units::bytes;
 
-/// A [`Member`] with the stable field order, state names and nulls that scripts rely on.
+/// A [`Member`] in the form that scripts rely on, with a stable field order, state names, and
+/// `null` for missing values.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Node {

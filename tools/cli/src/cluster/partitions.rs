@@ -20,7 +20,7 @@ struct Partitions<'a> {
     cluster: &'a Cluster,
 }
 
-/// A [`Partition`] with the nulls that scripts rely on.
+/// A [`Partition`] in the form that scripts rely on, with `null` for missing values.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Row {

@@ -16,8 +16,8 @@ use crate::failure::{Failure, Result};
 
 /// The first feature level that supports partial updates.
 const FEATURE_LEVEL: u32 = 4;
-/// The maximum expected time from another command's read until its write reaches the connected
-/// node.
+/// The maximum time that is expected to pass between another command's read and the arrival of that
+/// command's write at the connected node.
 const OVERLAP_MAX: Duration = Duration::from_secs(2);
 /// The maximum number of attempts. When commands collide, at least one of them succeeds in each
 /// attempt.

@@ -274,8 +274,8 @@ pub(crate) async fn run(connection: &Connection, format: Format, task: Task) -> 
     }
 }
 
-/// Returns whether the queue exists, by reading its key as a string. That read fails if the key
-/// exists with a non-string type.
+/// Returns whether the queue exists, by reading its key as a string. If the key holds any other
+/// type, such as a queue, the read fails with a type error, which shows that the key exists.
 async fn exists(connection: &Connection, queue: &Data) -> Result<bool> {
     let request = GetRequest { key: queue.0.clone(), ..GetRequest::default() };
     match connection.keys().get(request).await {

@@ -9,7 +9,7 @@ use crate::failure::Result;
 use crate::output::Printable;
 use crate::units::{microseconds, seconds};
 
-/// The maximum number of queues to fetch, which is also the limit for consumer groups.
+/// The maximum number of queues to fetch. The same limit applies to consumer groups.
 const BACKLOG_ROWS: u32 = 200;
 
 /// The cluster state that a node reported at one point in time.
@@ -41,8 +41,8 @@ pub(super) struct Summary {
 }
 
 impl Sample {
-    /// Takes a sample. If the backlog is unavailable, for example from a 0.1.0 node, this is
-    /// recorded as a gap instead of failing.
+    /// Takes a sample. If the backlog is unavailable, for example from a 0.1.0 node, the sample
+    /// still succeeds and records that data is missing.
     pub(super) async fn take(connection: &Connection) -> Result<Sample> {
         let (cluster, partitions, backlog) = tokio::join!(
             connection.cluster(),

@@ -19,8 +19,8 @@ type RpcResult<T> = Result<Response<T>, Status>;
 /// A fake admin service that knows the versions of its cluster's nodes.
 pub struct FakeAdmin(pub Mutex<Cluster>);
 
-/// The changes requested by another command, which runs concurrently with the first change that the
-/// node receives.
+/// The changes requested by a simulated second command, which runs concurrently with the first
+/// change that the node receives.
 const OTHER_DRAINED: u64 = 5;
 const OTHER_MAX_MOVES: u32 = 9;
 

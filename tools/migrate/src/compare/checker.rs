@@ -38,7 +38,7 @@ pub(super) struct Checker<'a> {
     /// How far the fastest server clock may be ahead of the local clock.
     lead_ms: u64,
     has_exact_expiries: bool,
-    /// The server from which to recopy keys that differ only in their details.
+    /// The server from which to recopy keys that differ only in their `details` hash.
     mend_from: Option<&'a Endpoint>,
 }
 
@@ -63,7 +63,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks every key that `source` currently has. If `mends` is true, keys that differ only in
-    /// their details are copied again first.
+    /// their `details` hash are copied again first.
     pub(super) fn check_server(&self, source: &Endpoint, mends: bool) -> Result<Findings> {
         Checker { mend_from: mends.then_some(source), ..*self }.check(|expect| {
             let mut printer = Fingerprinter::default();

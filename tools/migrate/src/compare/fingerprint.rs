@@ -18,7 +18,7 @@ pub(crate) struct Fingerprint {
     pub(super) kind: usize,
     /// The key's approximate size.
     pub(super) bytes: u64,
-    /// The hash of all data except expiring fields and details.
+    /// The hash of all data except the expiring fields and the data that `details` covers.
     pub(super) content: u64,
     /// The hash of data that replaying the same writes may not reproduce exactly: a HyperLogLog's
     /// bytes, computed scores, and a stream's entry and delivery counters.
@@ -140,7 +140,8 @@ pub(super) enum Difference {
 /// The time information that a comparison uses.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Clock {
-    /// The Unix time up to which expiring data may already be gone on one side but not the other.
+    /// The Unix time up to which expiring data may already be gone from one server but not from the
+    /// other.
     pub(super) horizon_ms: u64,
     /// Whether expiry times can be compared exactly. Redis 6 only reports the remaining TTL, so in
     /// that case the comparison only checks whether a key expires at all.

@@ -18,8 +18,8 @@ use crate::source::scan::{self, Form};
 /// The delay added to key expiries. It is about 220,000 years, so that no real expiry is mistaken
 /// for a postponed one.
 const DELAY_MS: i64 = 7_000_000_000_000_000;
-/// The time from which expiries are distant enough to need no delay. The limit leaves headroom for
-/// adding the current time to a relative expiry.
+/// Expiry times from this value upward are so distant that they need no delay. The limit leaves
+/// headroom for adding the current time to a relative expiry.
 const POSTPONED_MS_MAX: i64 = 100_000_000_000_000;
 /// The delay added to hash field expiries, whose times are limited to 2^48 in Flin and 2^46 in
 /// Redis.

@@ -74,8 +74,8 @@ impl<'a> Followers<'a> {
 
             match (was_complete, is_complete) {
                 (false, true) => _ = self.complete.fetch_add(1, SeqCst),
-                // Once all shards were complete, the other followers may have stopped, so it is too
-                // late to resume.
+                // If all shards were already ready for the cut-over, the other followers may have
+                // stopped, so it is too late to resume.
                 (true, false) if self.complete.fetch_sub(1, SeqCst) == self.shards => {
                     return Err(Error::Diverged(
                         "it was written to during the cut-over".to_owned(),

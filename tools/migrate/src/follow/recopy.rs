@@ -13,13 +13,14 @@ use crate::load::load;
 use crate::monitor::Monitor;
 use crate::source::scan::{self, Description, Form, PIPELINE_BYTES};
 
-/// The time after which a round starts no more batches. The replay is paused during a round.
+/// The time limit for a round, after which it starts no new batches. The replay is paused during a
+/// round.
 const ROUND_TIME: Duration = Duration::from_millis(250);
 /// The maximum total size of the values in one batch.
 const BATCH_BYTES_MAX: u64 = 32 << 20;
 
 /// Recopies some of the keys that are due. A key that cannot be copied stays stale and is not
-/// reported, because it may be deleted before the cut-over.
+/// reported, because the source may delete it before the cut-over.
 pub(super) fn copy_due(replayer: &mut Replayer<'_>) -> Result {
     let start = Instant::now();
     let silent = Monitor::default();
@@ -70,7 +71,8 @@ fn copy(
     keys: Vec<Description>,
     monitor: &Monitor,
 ) -> Result {
-    // Ignore error replies, because the target cannot have a key whose deletion it rejects.
+    // Ignore error replies, because if the target rejects the deletion of a key, it cannot have
+    // that key.
     replayer.target.pipeline(database, &for_each_key("DEL", names))?;
     load(&replayer.target.endpoint, monitor, &|_| {}, |write| {
         let emit = &mut |event| write(replayer.expiries.postponed(event));

@@ -18,8 +18,9 @@ use crate::client::{Client, PAUSE_MAX, is_key_error, transient_error};
 use crate::error::{Error, Result};
 use crate::load::exceeds_limits;
 
-/// A multi-key write runs as a transaction, which stalls the pipeline. If there is more than one
-/// such write per this many writes, it is faster to send all writes as a single transaction.
+/// The threshold for sending all writes as a single transaction, which is faster if more than one
+/// in this many writes has multiple keys. Each multi-key write runs as a transaction, which stalls
+/// the pipeline.
 const WRITES_PER_TRANSACTION: usize = 50;
 
 pub(super) struct Replayer<'a> {
@@ -37,16 +38,16 @@ pub(super) struct Replayer<'a> {
 #[derive(Default)]
 pub(super) struct Replayed {
     pub(super) writes: u64,
-    /// The number of writes that are deletions, which a source also sends without any clients when
-    /// data expires.
+    /// The number of writes that are deletions. A source sends deletions when data expires, even if
+    /// it has no clients.
     pub(super) deletions: u64,
     /// Whether the target was unavailable for some of the writes.
     pub(super) has_failures: bool,
 }
 
 struct Write {
-    /// The keys that the write may change. Only these keys can become stale, because the target may
-    /// have its own keys with the same names as other keys.
+    /// The keys that the write may change. No other keys become stale, because the target may have
+    /// unrelated keys of its own with those names.
     written: Vec<Bytes>,
     /// The keys that the write only reads.
     read: Vec<Bytes>,

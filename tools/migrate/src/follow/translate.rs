@@ -1,15 +1,16 @@
 //! Translates a write that the source has replicated into requests that Flin supports.
 //!
 //! The source only replicates writes whose conditions were met, so conditions are dropped. Some
-//! translations only have the same effect in the common case, and their replies are checked to
-//! confirm that it applied.
+//! translations only have the same effect as the original write in the common case. Their replies
+//! are checked to confirm that the common case applied.
 
 use bytes::Bytes;
 use flin_rdb::commands::Request;
 use flin_rdb::{parse_number, request};
 use flin_resp::Value;
 
-/// The number of entries that an incomplete trim removes.
+/// The number of entries that a trim removes when it reaches its limit, in which case the trim is
+/// incomplete.
 const TRIMMED_MAX: i64 = 100_000;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -18,7 +19,8 @@ pub(super) struct Step {
     pub(super) expected: Expected,
 }
 
-/// The reply that a step must get in order to have the same effect as the write had in the source.
+/// The reply that a step must receive, which shows that it had the same effect as the original
+/// write in the source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Expected {
     Success,

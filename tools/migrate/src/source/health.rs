@@ -12,8 +12,8 @@ pub(crate) struct Health {
     /// The server's run id, which changes on restart. It is not used for Flin, where each node has
     /// its own.
     run_id: Option<String>,
-    /// A set of counters, at least one of which changes with every write, if the server has them. A
-    /// save also changes them.
+    /// The server's write counters, if it has any. Every write changes at least one of them, and so
+    /// does a save.
     write_counters: Option<Vec<String>>,
 }
 

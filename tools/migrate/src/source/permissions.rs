@@ -24,7 +24,8 @@ pub(crate) fn require(source: &Endpoint, method: Method) -> Result {
         let reply = client.attempt(0, [&probe(command)])?.remove(0);
         Ok(String::from_utf8_lossy(&reply::string(reply).unwrap_or_default()).into_owned())
     };
-    // Skip Flin, which is only a source for exports, and those need different permissions.
+    // Skip the check for Flin. It is only a source during exports, which need different
+    // permissions.
     if info_field(&info("INFO server")?, "flin_version").is_some() {
         return Ok(());
     }

@@ -138,7 +138,8 @@ fn strings_first(keys: &mut [Description]) {
     keys.sort_by_key(|key| key.kind != "string");
 }
 
-/// A key's elements, if the key can be read whole. The list is empty if the key does not exist.
+/// A key's elements, or `None` if the key cannot be read whole. The list is empty if the key does
+/// not exist.
 type Whole = Option<Vec<Element>>;
 
 struct KeyReader<'a> {

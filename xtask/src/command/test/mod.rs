@@ -23,7 +23,8 @@ use crate::stages::Stages;
 use crate::workspace::{BuildMode, Workspace};
 use crate::{cargo, cluster, conda, gotools, parallel, released, rocksdb};
 
-/// The options that select a run which never skips tests that passed earlier.
+/// The options that turn off resuming. A run with any of these options never skips tests that
+/// passed earlier.
 const NOT_RESUMED: [&str; 3] = ["fast", "scenario", "package"];
 
 /// Options of `test`.
@@ -182,8 +183,8 @@ impl TestRun<'_> {
         };
         parallel::join(|| self.run_phase(Phase::Background), foreground);
 
-        // Start the cluster last. It uses CPU time even when idle, and the low priority of the
-        // background stages has no effect relative to containers.
+        // Start the cluster last. It uses CPU time even when idle, and it would compete with the
+        // background stages, because their low priority has no effect relative to containers.
         if self.will_run(Phase::Cluster) && !self.results.group("up", || self.bring_up()) {
             return self.results.not_run("tests in kind", "there is no cluster");
         }

@@ -84,8 +84,8 @@ impl<P: Partitions> Listing<'_, P> {
 
         let mut ahead = self.partitions.included();
         if cursor > 0 {
-            // Finish the partition that the scan is in, even if its leader has changed in the
-            // meantime.
+            // Finish the partition that is currently being scanned, even if its leader has changed
+            // in the meantime.
             ahead.retain(|partition| *partition > first);
             ahead.insert(0, first);
         }

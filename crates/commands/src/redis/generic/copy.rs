@@ -74,7 +74,7 @@ fn move_value(tx: &mut Tx, from: &Bytes, to: &Bytes, replaces: bool) -> Result<b
 }
 
 /// Returns whether `from` can be copied or moved to `to`. The source must exist, and the
-/// destination may only exist if the command `replaces` it.
+/// destination may only exist if `replaces` is true.
 fn is_possible(tx: &mut Tx, from: &Bytes, to: &Bytes, replaces: bool) -> Result<bool> {
     if from == to {
         return Err(SAME_KEY.into());

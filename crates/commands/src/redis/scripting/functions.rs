@@ -135,7 +135,7 @@ fn describe_function(function: &Function) -> Value {
 
 /// Builds the reply to `FUNCTION STATS`. `running` contains the oldest slow function's running time
 /// in milliseconds, followed by its request. The arguments can reveal any user's keys, values and
-/// messages, so they are only included if the client `sees_arguments`.
+/// messages, so they are only included if `sees_arguments` is true.
 fn stats(catalog: &Catalog, running: Value, sees_arguments: bool) -> Value {
     let oldest = match running {
         Value::Array(mut words) if words.len() > 2 => {

@@ -24,13 +24,13 @@ const TIME_MAX: Duration = Duration::from_secs(5);
 /// The time limit for a bulk script. The writes that are queued behind it wait for up to 10
 /// seconds.
 const BULK_TIME_MAX: Duration = Duration::from_secs(8);
-/// The time slice for Lua code in an executor, measured in stop checks. It corresponds to 500,000
-/// instructions, or a few milliseconds.
+/// The time slice for Lua code in an executor, measured in the interpreter's periodic checks of
+/// whether to stop. It corresponds to 500,000 instructions, or a few milliseconds.
 const EXECUTOR_CHECKS_MAX: usize = 2_500;
 
 /// The same slice as a duration, which bounds scripts whose instructions copy a lot of data.
 const EXECUTOR_TIME_MAX: Duration = Duration::from_millis(10);
-/// The number of steps that the instructions between two stop checks cost. They are charged to the
+/// The cost, in steps, of the instructions between two stop checks. These steps are charged to the
 /// whole transaction's time slice, and thus to its log entry.
 const STEPS_PER_CHECK: usize = 2;
 /// The number of fetched keys above which a script that writes becomes a [bulk
@@ -178,10 +178,10 @@ impl Host for TransactionHost<'_, '_, '_> {
             _ => (usize::MAX, SLOW_TIME),
         };
 
-        // Measure CPU time, so that waiting for rows or for a CPU does not count. A script that
-        // leaves its batch conflicts with that batch, which would make a busy node even busier.
-        // Reading the CPU time takes a system call, so only start measuring halfway through the
-        // slice.
+        // Measure CPU time, so that waiting for rows or for a CPU does not count against the slice.
+        // Otherwise the script would be moved out of its batch and then conflict with that batch,
+        // which would make a busy node even busier. Reading the CPU time takes a system call, so
+        // only start measuring halfway through the slice.
         let checks = self.checks.clone();
         let used = OnceCell::new();
         Box::new(move || {

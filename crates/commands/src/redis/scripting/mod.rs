@@ -115,8 +115,8 @@ impl Scripting {
         Scripting { scripts, catalog, running, monotonic_us }
     }
 
-    /// Returns whether other nodes' caches may still contain scripts that a client of this node has
-    /// flushed.
+    /// Returns whether other nodes' caches may still contain scripts that have been flushed by a
+    /// client of this node.
     pub fn was_just_flushed(&self) -> bool {
         self.scripts.was_just_flushed(|| self.monotonic_ms())
     }

@@ -26,7 +26,7 @@ const PAGE: u64 = 100;
 /// The number of non-removable entries after which an approximate trim gives up. Without this
 /// limit, every `XADD` would have to scan all of them.
 const SKIPPED_ROUGHLY_MAX: usize = 100;
-/// The number of steps that each examined entry costs in an executor's time slice.
+/// The cost of examining one entry, in steps of an executor's time slice.
 const STEPS_PER_ENTRY: usize = 4;
 
 /// The policy for deleting an entry that consumer groups still refer to.

@@ -73,8 +73,8 @@ fn may_begin(role: &Role, id: u64, replaces: u64, is_empty: bool) -> bool {
     }
 }
 
-/// Clears the partition and starts a standby. No row may remain that could affect the result of one
-/// of the source's entries.
+/// Clears the partition and starts a standby. Every row that could affect the result of replaying
+/// the source's entries must be removed.
 fn begin(context: &mut ApplyContext<'_>, id: u64) -> Role {
     context.buffer.flush_with_orphans();
     context.buffer.ledger.removals.clear();

@@ -14,8 +14,9 @@ use crate::reply::Reply;
 use crate::standby::{ArchivedEntry, Role, Standby, StandbyPhase};
 use crate::transaction::{Phase, TransactionId, TransactionWrite};
 
-/// A step ends once its entries have changed this many records, or retain this many bytes of
-/// values. Unlike a run's memory usage, these counts are the same on all replicas.
+/// The limits on one step: the number of records that its entries change, and the size of the
+/// values that they retain. The step ends when either limit is reached. Unlike a run's memory
+/// usage, these counts are the same on all replicas.
 const STEP_RECORDS: usize = 4_000;
 const STEP_VALUE_BYTES: usize = 8 << 20;
 

@@ -15,8 +15,8 @@ use crate::keys::{
 use flin_storage::engine::Result;
 use flin_storage::ids::Timestamp;
 
-/// One counting step ends after this many keys, or after this many bytes of values that it may have
-/// had to read.
+/// The limits on one counting step: the number of keys, and the size of the values that the step
+/// may have had to read. The step ends when either limit is reached.
 const COUNTED_KEYS_MAX: usize = 128;
 const COUNTED_BYTES_MAX: u64 = 4 << 20;
 

@@ -55,8 +55,8 @@ impl Queue<'_> {
         }
     }
 
-    /// Refills the head of the highest priority that has ready messages from its first elements, if
-    /// that head is empty.
+    /// Finds the highest priority that has ready messages and, if its head is empty, refills the
+    /// head from that priority's first elements.
     pub(super) fn refill_head(&mut self) -> Result<()> {
         let Some(rank) = self.state.ready.iter().position(|ready| ready.count > 0) else {
             return Ok(());

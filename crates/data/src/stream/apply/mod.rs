@@ -196,7 +196,8 @@ impl Stream<'_> {
             None => {}
         }
 
-        // An empty stream's last id may move back before entries that have been trimmed.
+        // The last id of an empty stream may be moved back to a point before entries that have been
+        // trimmed.
         (state.last, state.first) = (id, state.first.min(id));
         if deleted != EntryId::default() {
             state.deleted = deleted;

@@ -280,7 +280,7 @@ fn steps_of_a_transaction_keep_their_bytes() {
     pin(TransactionWrite::Forget { by_coordinator: true }, "16ac02050501");
 }
 
-/// Pages and prepares have private fields, so the test constructs them by decoding.
+/// Page and prepare steps have private fields, so the test constructs them by decoding.
 #[test]
 fn pages_and_prepares_keep_their_bytes() {
     let pin = |hex: &str, fields: &[&str]| {

@@ -26,8 +26,8 @@ pub struct Stop<'a> {
 
 /// The portion of a log entry that applies to one partition.
 pub enum PartitionEntry {
-    /// An entry below level 3, where every entry of a Raft group counts towards the group's only
-    /// partition, even if the entry is empty.
+    /// An entry written below feature level 3. At those levels, every entry of a Raft group counts
+    /// towards the group's only partition, even if the entry is empty.
     Bare(Content<Command>),
     Section(Section, Timestamp),
 }

@@ -24,7 +24,7 @@ use flin::{Backups, EntryId, Flin};
 /// The number of keys that are written just before the process exits without closing the database.
 /// `late/0` has the value `0`, and so on.
 const LATE_KEYS: u64 = 300;
-/// The environment variable that tells that child process which directory to use.
+/// The environment variable that tells the child process which directory to use.
 const CHILD_DIR: &str = "FLIN_TEST_STORED_DATA_DIR";
 
 fn tar(arguments: &[&str], archive: &Path, dir: &Path) {

@@ -14,8 +14,8 @@ const HUNDRED_YEARS: Duration = Duration::from_secs(100 * YEAR.as_secs());
 /// session left a value file, and the collector has run.
 const SESSIONS: usize = 7;
 const KEYS_PER_SESSION: usize = 100;
-/// The lengths on both sides of the thresholds at which a value stays in the log, with relaxed
-/// durability and with `Fsync`, plus a length that spans many blocks.
+/// Value lengths just below and at the thresholds for staying in the log (one for relaxed
+/// durability and one for `Fsync`), plus a length that spans many blocks.
 const LENGTHS: [usize; 5] = [255, 256, 4_095, 4_096, 300_000];
 
 /// With this few overwritten keys, the database stores how many keys it counted twice.

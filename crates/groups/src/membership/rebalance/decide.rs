@@ -321,8 +321,8 @@ pub(super) mod tests {
             assert_eq!(decided(&state, &voters), [], "{voters:?}");
         }
 
-        // A replica that an earlier job placed on the same node, and a missing replica that no job
-        // removes.
+        // Two impossible cases: an earlier job placed a replica on the same node, or a replica is
+        // missing although no job removes it.
         let earlier = Placement { replica: ReplicaId(3), node: added.node };
         let undo = [Change::UndoMove { group: GROUP, job: 5 }];
         for voters in [replaced(earlier), placed[..2].to_vec()] {

@@ -17,8 +17,8 @@ use super::stall::Stall;
 
 /// How long work may go without progress before it counts as stalled.
 const STALL_MS: u64 = 30_000;
-/// The time within which a new handover follows a call-off. If none does, the balancer has stopped
-/// trying.
+/// The time within which a new handover is expected to follow one that was called off. If none
+/// follows, the balancer has stopped trying.
 const RETRY_MS_MAX: u64 = 3 * super::HANDOVER_BACKOFF_MS;
 /// How long earlier attempts are remembered after a transfer disappears from the reports. A new
 /// leader may not know immediately that a follower needs a snapshot.
@@ -49,7 +49,7 @@ pub(super) struct StallWatch {
     /// For each job, the time when it started or when its leader last reported a transfer that
     /// explains the wait.
     jobs: BTreeMap<u64, u64>,
-    /// The same time for each open handover.
+    /// For each open handover, the equivalent of the time in `jobs`.
     handovers: BTreeMap<HandoverId, u64>,
     transfers: BTreeMap<(GroupId, NodeId), WatchedTransfer>,
     /// The numbers of completed and called-off handovers as of the last sample.
@@ -203,8 +203,8 @@ impl StallWatch {
             }
         }
 
-        // Unless a move adds the node, the transfer can be stalled only for as long as the node has
-        // been up.
+        // Unless a move is adding the node, count only the time since the node came back up as
+        // stalled.
         if let Some(down_ms) = watched.down_ms.filter(|_| job.is_none()) {
             stalled_ms = stalled_ms.min(now.now_ms.saturating_sub(down_ms));
         }

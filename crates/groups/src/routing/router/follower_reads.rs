@@ -25,9 +25,9 @@ use crate::read::jobs::{ReadAccess, ReadsDone};
 use crate::read::position::Position;
 use crate::routing::forward::Run;
 
-/// How long a partition's reads are forwarded without a position query after its replica was found
-/// at a different position. This keeps the number of queries low for partitions that are written
-/// constantly.
+/// After a partition's replica is found at a different position from its leader, the partition's
+/// reads are forwarded for this long without a position query. This keeps the number of queries low
+/// for partitions that are written constantly.
 const FORWARD_MS: u64 = 20;
 
 /// The state shared by all readers on a node.

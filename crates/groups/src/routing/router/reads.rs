@@ -20,8 +20,9 @@ use crate::routing::requests::{
 };
 
 impl Router {
-    /// Runs up to `count` read-only requests from the start of `job` on this node's replica. The
-    /// next request needs the leader's executor, unless it was declined.
+    /// Runs up to `count` read-only requests from the start of `job` on this node's replica. If a
+    /// request could not be answered, it has to go to the leader's executor, unless it was
+    /// declined.
     pub async fn read_here(
         &self,
         topology: &Topology,

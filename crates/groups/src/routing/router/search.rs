@@ -11,9 +11,10 @@ use crate::routing::requests::{RequestError, Topology};
 
 /// The maximum time that a request spends looking for a leader.
 const SEARCH_TIME: Duration = Duration::from_secs(5);
-/// How long a request that is not forwarded waits while no leader is known, so that its client can
-/// be redirected to the next leader. A leadership transfer takes only milliseconds. The timer
-/// restarts whenever this node is found to be the leader, as happens during a split or merge.
+/// How long a request that may not be forwarded waits while no leader is known. It waits so that
+/// its client can be redirected to the next leader, since a leadership transfer takes only
+/// milliseconds. The timer restarts whenever this node is found to be the leader, as happens during
+/// a split or merge.
 const TRANSFER_TIME: Duration = Duration::from_millis(500);
 /// The initial pause before looking for a leader again. It doubles each time, up to the maximum.
 const PAUSE_MIN: Duration = Duration::from_millis(2);
@@ -25,7 +26,8 @@ pub struct LeaderSearch<'a> {
     is_forwarded: bool,
     begun_us: u64,
     pause: Duration,
-    /// The time since the start of the search at which a request that is not forwarded gives up.
+    /// The time, measured from the start of the search, at which the request gives up if it may not
+    /// be forwarded.
     deadline: Duration,
 }
 

@@ -31,7 +31,7 @@ fn limit(what: &str, count: usize) -> Result<(), Status> {
     Err(Status::invalid_argument(format!("{count} {what} in one call, at most {WRITES_MAX}")))
 }
 
-/// Returns the number of operations that a write from the request counts as.
+/// Returns how many operations `write` counts as.
 fn weight(write: &WireWrite) -> usize {
     match &write.write {
         Some(Body::Delete(delete)) => delete.keys.len().max(1),

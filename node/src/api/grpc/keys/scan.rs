@@ -59,8 +59,8 @@ impl Range {
 }
 
 /// Returns the first page of the pairs in `range` that `login` may `GET`. Neither the page's length
-/// nor the next page's position depends on other keys, because a caller could otherwise infer their
-/// names by varying the range.
+/// nor the next page's position depends on keys that the user may not read, because a caller could
+/// otherwise infer those keys' names by varying the range.
 pub(super) async fn readable_page(
     keyspace: &Keyspace<'_>,
     mut range: Range,

@@ -92,10 +92,10 @@ fn ranges(topology: &Topology, cluster: &ClusterState, with_replicas: bool) -> V
     ranges
 }
 
-/// Rearranges the ranges so that every leader first appears alone, for a single slot, before any
-/// node appears as a replica. Some clients (redis-py) assign a node the role in which it first
-/// appears. A client that mistook a leader for a replica would skip it when counting or scanning
-/// all keys.
+/// Rearranges the ranges so that every leader first appears without replicas, for a single slot,
+/// before any node appears as a replica. Some clients (redis-py) assign a node the role in which it
+/// first appears. A client that mistook a leader for a replica would skip it when counting or
+/// scanning all keys.
 fn leaders_first(ranges: Vec<Range>) -> Vec<Range> {
     let mut alone = Vec::new();
     let mut rest = Vec::new();
@@ -146,7 +146,8 @@ fn slots(cluster: &ClusterState, ranges: Vec<Range>) -> Value {
 /// Builds the CLUSTER SHARDS reply. A shard consists of the slots that have the same leader and the
 /// same replicas.
 fn shards(cluster: &ClusterState, ranges: Vec<Range>) -> Value {
-    // The key sorts by replicas first, so leaders that appear alone come first here too.
+    // The map key sorts by replicas first, so leaders that appear without replicas come first here
+    // too.
     let mut shards: BTreeMap<(Vec<NodeId>, NodeId), Vec<Value>> = BTreeMap::new();
     for range in ranges {
         let ends = [range.first, range.last].map(|slot| Value::Integer(slot.into()));

@@ -177,8 +177,8 @@ impl Connection<'_> {
         let mut steps = Vec::with_capacity(requests.len());
         for arguments in requests {
             let Some(command) = Command::find(&arguments[0]) else { continue };
-            // A transaction always runs on the leader, so the result is unused, but its writes must
-            // still be recorded.
+            // A transaction always runs on the leader, so it does not matter whether a follower may
+            // execute the request. The call is still needed to record the request's writes.
             self.note_request(command, &arguments, pipeline.topology());
             self.feed_monitors(command, &arguments);
 

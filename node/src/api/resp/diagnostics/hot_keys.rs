@@ -10,7 +10,8 @@ use flin_storage::mutex::lock;
 
 /// One in this many requests is sampled.
 pub(super) const SAMPLE_RATE: u32 = 256;
-/// The maximum number of counters. A count is underestimated by at most 1 per this many samples.
+/// The maximum number of counters. A key's count is too low by at most the number of samples
+/// divided by this value.
 const COUNTERS_MAX: usize = 256;
 const WINDOW_MS: u64 = 30_000;
 

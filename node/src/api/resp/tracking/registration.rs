@@ -75,8 +75,8 @@ impl Registration {
         self.tracker.catch_up(requests, &mem::take(&mut self.written)).await;
         let mut table = self.tracker.table();
         table.ignore_writes(self.connection.id, []);
-        // If one of this client's writes failed, another client's write may have been ignored in
-        // its place.
+        // If one of this client's writes failed, NOLOOP may have suppressed the invalidation for
+        // another client's write instead.
         if has_failed && self.options.ignores_own_writes {
             table.flush(self.connection.id);
         }

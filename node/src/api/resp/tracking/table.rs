@@ -30,9 +30,9 @@ struct Client {
     receiver: Arc<ConnectionInfo>,
     keys: BTreeSet<Bytes>,
     bytes: usize,
-    /// For each key, the number of upcoming writes that the client is not notified of. It does not
-    /// matter who made those writes. If there are more writes than the client's own, it is notified
-    /// of the last one.
+    /// For each key, the number of upcoming writes that the client is not notified of, regardless
+    /// of who makes them. If other clients also write the key, the count runs out early and the
+    /// client is notified of the last write.
     ignored_writes: BTreeMap<Bytes, usize>,
 }
 

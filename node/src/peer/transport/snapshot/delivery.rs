@@ -80,7 +80,8 @@ pub(super) enum SendError {
 }
 
 /// Returns whether the receiver itself rejected the snapshot. Any other error may have been caused
-/// by the connection. If it was not, the receiver returns it again on the next connection.
+/// by the connection. If the connection was not the cause, the receiver returns the same error on
+/// the next connection.
 fn is_rejection(status: &Status) -> bool {
     matches!(
         status.code(),
@@ -207,8 +208,9 @@ impl<W: Connector + Sync> Delivery<'_, W> {
         let mut is_due = false;
         let mut is_taken = true;
         loop {
-            // Time only counts against the receiver while it owes progress. That includes accepting
-            // the frame that is due, even if it has acknowledged all earlier frames.
+            // Time only counts against the receiver while the sender is waiting for it to make
+            // progress. That includes waiting for it to accept the frame that is due, even if it
+            // has acknowledged all earlier frames.
             let began = Instant::now();
             let owed = is_due || transfer.outgoing.awaits_answer();
             let (limit, deadline) = transfer.limit(self.limits);

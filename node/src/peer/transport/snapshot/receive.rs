@@ -189,7 +189,7 @@ impl GroupReceiver {
     }
 
     /// Waits for the next connection for as long as the staged data may be kept. Keeping staged
-    /// data requires a permit, so it is dropped if other groups already keep too much.
+    /// data requires a permit, so the data is dropped if other groups already hold all the permits.
     async fn hold(&mut self, has_staged_data: bool) -> Option<Connection> {
         let _permit = has_staged_data.then(|| self.context.held.try_acquire()).transpose().ok()?;
         tokio::select! {

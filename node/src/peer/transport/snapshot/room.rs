@@ -1,8 +1,9 @@
 //! Ensures that the disk has space for a snapshot, both before it is staged and after each frame.
 //!
-//! Staging stays out of the reserve, so a snapshot never causes client writes to be rejected. If
-//! both fit, a follower keeps its old data until the snapshot is complete. If only one fits, it
-//! discards the old data first (docs/internals/replication.md).
+//! Staging never uses the disk reserve, so a snapshot never causes client writes to be rejected. If
+//! the disk can hold both the follower's old data and the snapshot, the follower keeps the old data
+//! until the snapshot is complete. If only one of the two fits, the follower discards the old data
+//! first (docs/internals/replication.md).
 
 use std::sync::Arc;
 use std::time::Duration;

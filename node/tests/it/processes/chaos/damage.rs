@@ -8,8 +8,8 @@ use rand::Rng as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 
-/// The spacing of corrupted bytes in a file that is corrupted throughout. No part of a table file
-/// or log is small enough to escape.
+/// The spacing of corrupted bytes in a file that is corrupted throughout. The spacing is small
+/// enough that every part of a table file or log is hit.
 const DISTANCE_BYTES: u64 = 64;
 
 /// The extent of the corruption.

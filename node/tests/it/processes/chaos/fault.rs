@@ -110,7 +110,7 @@ impl ChaosTest {
     }
 
     /// Lets the fault persist for a fixed time, then waits until every object is being served. The
-    /// sleep does not wait for any event.
+    /// sleep only sets the fault's duration, so there is no condition to wait for instead.
     async fn outlast(&mut self) {
         tokio::time::sleep(OUTLAST).await;
         self.served().await;
@@ -188,8 +188,8 @@ impl ChaosTest {
             return;
         }
 
-        // The replicas are compared on disk later, so a flipped bit that has not been read must not
-        // remain.
+        // The node has not noticed the flipped bit. Replace its data anyway, because the replicas
+        // are compared on disk later.
         assert_eq!(extent, Extent::OneBit, "{what}: node {node} is still serving");
         self.outlast().await;
         self.cluster.kill(node);

@@ -52,8 +52,8 @@ const OBJECTS: u32 = 12;
 const LOOK_TIME: Duration = Duration::from_secs(5);
 /// The time limit of a chaos test, per fault.
 const LIMIT: Duration = Duration::from_secs(60);
-/// Settings that make the logs small enough to be truncated, and the state to be flushed to table
-/// files, during the test.
+/// Settings that keep the logs small, so that they are truncated and the state is flushed to table
+/// files during the test.
 const SETTINGS: [(&str, &str); 2] = [("log-segment-bytes", "1MiB"), ("log-budget-bytes", "4MiB")];
 
 /// A chaos test: a cluster, its clients, and the means to inject faults.

@@ -63,8 +63,8 @@ pub const READS: [&str; 21] = [
 ];
 /// The number of writes that a sample's snapshots contain. The remaining writes are in its log.
 const WRITES_IN_SNAPSHOTS: usize = 11;
-/// A request that selects the database in which a sample's log creates a second copy of the format
-/// 4 keys.
+/// A request that selects the database for a second copy of the format 4 keys. The writes in a
+/// sample's log create that copy.
 const SELECT_LOGGED: &str = "SELECT 6";
 
 /// Parses a request in the notation that [`WRITES`] uses.

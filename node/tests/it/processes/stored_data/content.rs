@@ -11,7 +11,7 @@ use super::notation::{bytes, items, list, pairs, text, value};
 
 /// The first millisecond of the year 2100.
 pub const FAR_MS: u64 = 4_102_444_800_000;
-/// The length from which a key's content is represented by its hash.
+/// The length limit for a key's content. Content of this length or more is represented by its hash.
 const TEXT_BYTES_MAX: usize = 2_000;
 
 /// Sends a request that must succeed.

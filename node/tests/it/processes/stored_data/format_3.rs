@@ -174,8 +174,8 @@ async fn churn_set(redis: &mut MultiplexedConnection) {
     }
 }
 
-/// Returns one line for each key that [`write`] created, plus lines for the details that those do
-/// not show.
+/// Returns one line for each key that [`write`] created, plus lines for the details that the
+/// per-key lines do not show.
 pub async fn read(redis: &mut MultiplexedConnection) -> Vec<String> {
     let mut lines = Vec::new();
     for database in [FLUSHED_DATABASE, DATABASE] {

@@ -93,7 +93,8 @@ async fn add_and_trim(redis: &mut MultiplexedConnection, key: &str, count: usize
     assert_eq!(send(redis, &format!("XTRIM {key} MAXLEN 2")).await, Value::Int(count as i64));
 }
 
-/// Leaves the entry types that format 4 adds in the logs of the partitions and the meta group.
+/// Writes the entry types that are new in format 4, and leaves them in the logs of the partitions
+/// and the meta group.
 pub async fn write_late(cluster: &DevCluster) {
     // Wait for the earlier timers, so that the entries that fire them end up in the log.
     timers::assert_all_fire(&mut select(cluster, DATABASE).await).await;

@@ -154,8 +154,8 @@ async fn read_stored(directory: &TempDir, format: u32, is_killed: bool) -> Vec<S
         }
     }
 
-    // Nodes only raise a feature level that they do not serve. Any other level is left unchanged,
-    // so that a rollback to the release remains possible.
+    // Nodes only raise the feature level if they cannot serve clients at the stored level. Any
+    // other level is left unchanged, so that a rollback to the release remains possible.
     let is_served = FeatureLevel(format) >= FeatureLevel::OLDEST_SERVED;
     let level = if is_served { format } else { FeatureLevel::NEWEST.0 };
     assert_eq!(cluster.overview().await.feature_level, level);

@@ -41,8 +41,8 @@ const FIRST_MEMBERS: usize = 3;
 const NODES: usize = FIRST_MEMBERS + 1;
 /// The node that joins during the upgrade.
 const JOINING: usize = FIRST_MEMBERS;
-/// Settings that make the logs small enough to be truncated, and the state to be flushed to table
-/// files, during the test.
+/// Settings that keep the logs small, so that they are truncated and the state is flushed to table
+/// files during the test.
 const SETTINGS: [(&str, &str); 2] = [("log-segment-bytes", "1MiB"), ("log-budget-bytes", "4MiB")];
 /// How long the whole upgrade may take on a busy host.
 const TIMEOUT: Duration = Duration::from_secs(600);

@@ -1,7 +1,7 @@
 //! Tests clusters that are below the newest feature level, starting from their stored data.
 //!
-//! Only the last release is built for the tests, so the tests send the reports of older nodes
-//! themselves.
+//! Only the last release is built for the tests, so the tests impersonate older nodes by sending
+//! the reports that those nodes would send.
 
 use std::fs::{self, File};
 use std::net::TcpListener;
@@ -252,7 +252,8 @@ async fn old_cluster_serves_once_its_lost_member_is_replaced() {
         assert!(!is_ready(0).await);
         assert_eq!(format_of(&nodes.data), format);
 
-        // The node joins with a new ID and replaces its former member.
+        // The node that lost its data joins with a new ID, and replaces its own former entry in the
+        // member list.
         nodes.launch(2, Version::Current);
         let is_repaired = |answer: &ClusterStatus| {
             answer.feature_level == FeatureLevel::NEWEST.0

@@ -68,8 +68,8 @@ impl Sample {
         self.request.split(' ').map(name).collect::<Vec<_>>().join(" ")
     }
 
-    /// Sends the preparation and then `requests` on a new connection, and returns everything that
-    /// the user receives after the preparation.
+    /// Sends the sample's setup requests (`preparation`) and then `requests` on a new connection.
+    /// Returns everything that the user receives after the replies to the setup requests.
     async fn run(&self, cluster: &Cluster, requests: &str) -> Vec<String> {
         let mut wire = connect(cluster, 0).await;
         let preparation: String =

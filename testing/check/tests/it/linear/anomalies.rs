@@ -1,4 +1,5 @@
-//! Tests that each detect one anomaly and accept a similar history that is linearizable.
+//! Each of these tests checks that the checker detects one anomaly, and that it accepts a similar
+//! history that is linearizable.
 
 use flin_check::linear::Action;
 use flin_check::linear::Response::{Count, Done, Found, Sum, Values};

@@ -179,7 +179,7 @@ impl Server {
         content
     }
 
-    /// A new Redis with the data of this Flin.
+    /// Exports this Flin server's data to a new Redis server, and returns that server.
     async fn exported(&self) -> Server {
         let copy = Server::redis("").await;
         Migration::copy(self, copy.target(), Method::Scan).complete().await;
