@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_the_longest_cluster_fit_into_labels() {
+    fn names_derived_from_the_longest_cluster_name_fit_into_labels() {
         let longest = "a".repeat(40);
         // A StatefulSet labels its pods with a revision, which consists of its name, '-' and up to
         // ten characters.

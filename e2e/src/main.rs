@@ -138,7 +138,7 @@ async fn run(place: Place, command: Command) -> Result<()> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn options_of_all_commands_fit_together() {
+    fn options_of_all_commands_are_consistent() {
         <super::Cli as clap::CommandFactory>::command().debug_assert();
     }
 }

@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn written_file_reads_back() {
+    fn written_file_round_trips() {
         let Bootstrap { genesis, .. } = read(GOOD, "demo-0").unwrap();
         let again = read(&to_json(&genesis, Phase::Formed), "demo-0").unwrap();
         assert_eq!(again, Bootstrap { genesis, phase: Phase::Formed, node_id: Some(NodeId(7)) });
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn error_names_the_place_and_the_rule() {
+    fn error_names_the_location_and_the_rule() {
         use std::error::Error as _;
 
         let cause = |json: &str| read(json, "demo-0").unwrap_err().source().unwrap().to_string();
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn utf16_is_refused_by_its_name() {
+    fn utf16_is_rejected_with_an_error_that_names_it() {
         let text = format!("\u{feff}{GOOD}");
         let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
         let file = tempfile::NamedTempFile::new().unwrap();

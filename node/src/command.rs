@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn mistyped_flag_is_refused_with_the_nearest_known_one() {
+    fn mistyped_flag_is_rejected_with_the_nearest_known_one() {
         let error = command().try_get_matches_from(["flin-node", "server", "--datadir=x"]);
         let text = error.unwrap_err().to_string();
         assert!(text.contains("unexpected argument '--datadir'"), "{text}");
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn full_disk_has_its_own_code_at_the_start_and_later() {
+    fn full_disk_has_its_own_exit_code_at_startup_and_at_runtime() {
         let engine = |why: &str| flin_storage::engine::EngineError::new("open", why.to_owned());
         let code = |error: ServerError| Failure::from(error).code;
         let full = io::Error::from(rustix::io::Errno::NOSPC).to_string();

@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn share_of_a_leaving_node_must_fit_without_the_reserve() {
+    fn share_of_a_leaving_node_must_fit_without_using_the_reserve() {
         assert_eq!(three_of_four(10, 2), Ok(()));
         let shortage = three_of_four(20, 2).expect_err("its reserve is 2 GiB");
         assert_eq!((shortage.needed_bytes, shortage.room_bytes), (GIB, 0));
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn only_node_of_a_zone_needs_space_for_all_data() {
+    fn sole_node_of_a_zone_needs_space_for_all_data() {
         let members = ["a", "b", "c", "a", "b", "c"]
             .map(|zone| Member { zone: zone.to_owned(), ..node(zone, 3, 10, 3) });
         let five: Vec<_> = members[..5].iter().collect();

@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn overloaded_controller_reconciles_every_object_before_any_again() {
+    async fn overloaded_controller_reconciles_every_object_before_repeating_any() {
         let objects = (0..200).map(|number| {
             let mut object = ConfigMap::default();
             object.metadata.name = Some(format!("c{number}"));

@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn mistyped_list_of_namespaces_is_refused() {
+    fn mistyped_list_of_namespaces_is_rejected() {
         for list in [",", "a,,b", "a b", "Shop", "a-"] {
             assert_eq!(watched(list), None, "{list}");
         }

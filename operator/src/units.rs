@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn rough_bytes_have_two_digits() {
+    fn approximate_byte_counts_have_two_digits() {
         let shown = [0, 999, 1_536, 15_000, 123_456_789, u64::MAX].map(bytes_roughly);
         assert_eq!(shown, ["0 B", "999 B", "1.5 KiB", "15 KiB", "120 MiB", "16 EiB"]);
     }

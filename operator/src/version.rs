@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_tags_that_are_versions_say_something() {
+    fn version_is_parsed_only_from_version_tags() {
         let known = [
             "flin-node:0.2.0",
             "flin-node:v0.2.0",
@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn versions_are_compared_by_their_numbers() {
+    fn versions_are_compared_numerically() {
         assert!(Version::parse("0.10.0") > Version::parse("0.9.1"));
     }
 }

@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn script_in_the_place_of_helm_builds_it_once_and_becomes_it() {
+    fn helm_stub_builds_helm_once_and_is_replaced_by_it() {
         let cache = std::env::temp_dir().join(format!("xtask-helm-{}", std::process::id()));
         let workspace = Workspace { cache: cache.clone(), ..Workspace::open().unwrap() };
         std::fs::create_dir_all(cache.join("bin")).unwrap();

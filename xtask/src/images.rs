@@ -247,7 +247,7 @@ mod tests {
     use crate::architecture::parse_ldd;
 
     #[test]
-    fn programs_of_an_image_are_on_its_search_path() {
+    fn binaries_of_an_image_are_on_its_search_path() {
         let path = running("flin")
             .env
             .into_iter()
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn every_program_of_an_image_is_executable_and_finds_its_libraries() {
+    fn every_binary_of_an_image_is_executable_and_finds_its_libraries() {
         let root = std::env::temp_dir().join(format!("flin-images-{}", std::process::id()));
         create_base_files(&root).unwrap();
         // Every host has `/bin/sh`, and it is linked the same way as our binaries.

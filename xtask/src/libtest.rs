@@ -329,7 +329,7 @@ test result: ok. 2 passed; 0 failed; 0 ignored; 0 measured; 0 filtered out; fini
 ";
 
     #[test]
-    fn results_of_all_programs_are_added() {
+    fn results_of_all_test_binaries_are_summed() {
         let tests = read(LOG);
         assert_eq!((tests.passed, tests.failed, tests.skipped.len(), tests.programs), (3, 1, 0, 2));
         assert_eq!(tests.failures, [Failure::new("apply::expired_key_is_absent", "")]);
@@ -416,7 +416,7 @@ error: test failed, to rerun pass `-p flin-backup --test it`
     }
 
     #[test]
-    fn skip_hides_no_program_that_crashed_or_was_killed() {
+    fn skip_does_not_hide_a_binary_that_crashed_or_was_killed() {
         assert!(only_skips_failed(&format!("{SKIP_LOG}error: 1 target failed:\n")));
         assert!(!only_skips_failed(SKIP_LOG));
         let crash = "error: test failed, to rerun pass `-p flin-node --lib`\n";
@@ -457,7 +457,7 @@ error: test failed, to rerun pass `-p flin-backup --test it`
     }
 
     #[test]
-    fn programs_that_share_a_log_are_counted_once() {
+    fn binaries_that_share_a_log_are_counted_once() {
         let progress = Progress::start(&Workspace::open().unwrap());
         let counts = progress.step("example units", |step| {
             let print = |line| run_to_end(shell::run("echo").arg(line), step, read_scenarios);
@@ -468,7 +468,7 @@ error: test failed, to rerun pass `-p flin-backup --test it`
     }
 
     #[test]
-    fn log_without_results_has_no_programs() {
+    fn log_without_results_has_no_binaries() {
         assert_eq!(read("error: could not compile `flin-data`").programs, 0);
     }
 }

@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn durations_are_short() {
+    fn durations_are_formatted_compactly() {
         assert_eq!(format_duration(Duration::from_millis(420)), "0.4s");
         assert_eq!(format_duration(Duration::from_secs(37)), "37s");
         assert_eq!(format_duration(Duration::from_secs(751)), "12m31s");

@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn next_run_skips_what_has_passed_although_the_first_never_ended() {
+    fn next_run_skips_passed_units_even_if_the_first_run_never_finished() {
         let checkout = Checkout::new("skips");
         let first = checkout.resume();
         assert!(runs(&first, "1"));
@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn stage_is_left_again_once_one_of_its_units_fails() {
+    fn passed_stage_is_pending_again_once_one_of_its_units_fails() {
         let checkout = Checkout::new("again");
         checkout.resume().units("soak").finish(pass()).unwrap();
         assert_eq!(checkout.resume().passed_earlier("soak"), Some(3));
@@ -425,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn change_that_is_undone_during_a_unit_ends_the_recording() {
+    fn change_that_is_reverted_during_a_unit_ends_the_recording() {
         let checkout = Checkout::new("undone");
         checkout.resume().units("soak").run("1", || {
             checkout.write("source", "second");

@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn failure_names_the_program_and_shows_what_it_said() {
+    fn failure_names_the_command_and_shows_its_output() {
         let error = run("sh").args(["-c", "echo broken >&2; exit 3"]).output().unwrap_err();
         let text = error.to_string();
         assert!(text.contains("`sh -c"), "{text}");
@@ -316,19 +316,19 @@ mod tests {
     }
 
     #[test]
-    fn missing_program_is_named() {
+    fn missing_binary_is_reported() {
         let error = run("no-such-program-here").quiet().unwrap_err();
         assert!(error.to_string().contains("no-such-program-here"));
     }
 
     #[test]
-    fn program_that_does_not_end_is_stopped() {
+    fn process_that_does_not_exit_is_stopped() {
         let error = run("sleep").arg("60").timeout(Duration::from_millis(50)).quiet().unwrap_err();
         assert!(error.to_string().contains("still running"));
     }
 
     #[test]
-    fn program_that_says_nothing_is_stopped_with_what_it_started() {
+    fn silent_process_is_stopped_along_with_its_children() {
         let log = std::env::temp_dir().join(format!("xtask-silence-{}", std::process::id()));
         let silence = Duration::from_millis(200);
         let script = "sleep 60 & echo $!; wait";

@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn earlier_passes_count_and_units_that_are_left_fail_the_run() {
+    fn earlier_passes_count_and_unfinished_units_fail_the_run() {
         let progress = progress();
         let stages = Stages::new(&progress);
         stages.passed_earlier("clients", 40);
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn stage_of_tests_without_any_fails() {
+    fn test_stage_without_any_tests_fails() {
         let progress = progress();
         let stages = Stages::new(&progress);
         assert!(stages.check_results(&Tests::default()).is_err());

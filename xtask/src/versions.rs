@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn peers_run_in_the_versions_that_are_built() {
+    fn peer_manifests_use_the_versions_that_are_built() {
         let workspace = Workspace::open().unwrap();
         let etcd = go_module(&workspace, "go.etcd.io/etcd/server/v3").unwrap();
         let nats = Versions::read(&workspace).unwrap().nats;

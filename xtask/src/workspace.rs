@@ -226,7 +226,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn key_depends_on_where_inputs_end() {
+    fn key_depends_on_input_boundaries() {
         assert_ne!(
             Key::default().add("ab").add("c").short(),
             Key::default().add("a").add("bc").short()

@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_wait_for_those_before_them_and_idle_time_is_not_saved_up() {
+    fn rate_limit_queues_reservations_and_does_not_accumulate_idle_time() {
         let progress = Progress::with_rate(NonZeroU64::new(100));
         let now = Instant::now();
         let wait = |second| progress.reserve(200, now + Duration::from_secs(second)).as_secs();

@@ -214,7 +214,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn backup_stays_if_either_rule_keeps_it() {
+    fn backup_is_kept_if_either_retention_rule_keeps_it() {
         for (count, window_ms, expired) in [
             (0, None, 3),
             (2, None, 2),
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn backups_after_gaps_displace_no_others() {
+    fn gap_backups_do_not_count_toward_the_retention_count() {
         let backups = [("gap-1", 1), ("monday", 2), ("gap-3", 3), ("gap-4", 4), ("tuesday", 5)];
         assert_eq!(Retention { count: 2, window_ms: None, now_ms: 5 }.expired(&backups), 1);
     }

@@ -208,7 +208,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_was_packed_comes_out(
+        fn packed_entries_round_trip(
             entries in prop::collection::vec((".{0,3}", prop::collection::vec(any::<u8>(), 0..40)), 1..40),
         ) {
             let entries: Vec<_> = entries.into_iter().map(|(key, value)| entry(&key, value)).collect();
@@ -219,7 +219,7 @@ mod tests {
         }
 
         #[test]
-        fn damage_changes_no_entry(at in any::<prop::sample::Index>(), bit in 0..8_u8) {
+        fn corruption_never_yields_altered_entries(at in any::<prop::sample::Index>(), bit in 0..8_u8) {
             let entries: Vec<_> = (0..9).map(|number| entry("ada", vec![number; 99])).collect();
             let batch = Batch::pack(entries.clone()).unwrap();
             let mut frame = batch.frame().to_vec();
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_that_is_none_says_why() {
+    fn invalid_batch_is_rejected_with_the_reason() {
         let error = |frame: Bytes| Batch::open(frame).unwrap_err();
         assert!(matches!(error("total".into()), BatchError::Frame(_)));
         assert!(matches!(error(frame_of(b"total")), BatchError::Content(_)));
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_has_limits_however_small_it_is_compressed() {
+    fn batch_limits_apply_regardless_of_compressed_size() {
         assert_eq!(
             Batch::pack(vec![entry("", vec![0; BATCH_BYTES_MAX])]),
             Err(BatchError::TooLarge)

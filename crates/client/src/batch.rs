@@ -209,7 +209,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn batches_have_limits_and_large_entries_are_alone() {
+    fn batches_respect_limits_and_large_entries_get_their_own_batch() {
         let entry = |bytes| collect([("", [("name", vec![7; bytes])])]).remove(0);
         let sizes = [10, 10, 3_000, 10, 900, 900, 900, 10];
         let entries = sizes.map(entry).into_iter().enumerate().collect();

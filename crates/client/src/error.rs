@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_requests_that_were_not_executed_are_to_be_retried() {
+    fn only_requests_that_were_not_executed_are_retryable() {
         let from_reply =
             |code: &str| Error::from_reply(&make_extension_error(code.into(), Some("x".into())));
         for code in ["MOVED", "TRYAGAIN", "CLUSTERDOWN", "LOADING"] {

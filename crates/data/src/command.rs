@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn builder_makes_the_bytes_of_the_same_command() {
+    fn builder_and_command_encode_to_the_same_bytes() {
         for (stamp, expiry) in
             [(0, Expiry::None), (1 << 40, Expiry::In(5)), (u64::MAX, Expiry::At(i64::MAX))]
         {

@@ -140,14 +140,14 @@ mod tests {
     }
 
     #[test]
-    fn many_stars_take_no_exponential_time() {
+    fn many_stars_do_not_take_exponential_time() {
         let pattern = "*a".repeat(500) + "*b";
         assert!(!matches(pattern.as_bytes(), "a".repeat(60_000).as_bytes()));
     }
 
     proptest! {
         #[test]
-        fn any_pattern_is_answered(
+        fn matching_handles_arbitrary_patterns(
             pattern in prop::collection::vec(prop::sample::select(b"*?[]^-\\ab".to_vec()), 0..12),
             text in prop::collection::vec(prop::sample::select(b"*?[]^-\\ab".to_vec()), 0..12),
         ) {
@@ -155,7 +155,7 @@ mod tests {
         }
 
         #[test]
-        fn a_text_matches_itself_escaped(text: Vec<u8>) {
+        fn escaped_text_matches_itself(text: Vec<u8>) {
             let pattern: Vec<u8> = text.iter().flat_map(|byte| [b'\\', *byte]).collect();
             prop_assert!(matches(&pattern, &text));
         }

@@ -112,7 +112,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn other_keys_follow_their_slots(key in "(bull:)?[ab:{}]{0,8}") {
+        fn other_keys_are_partitioned_by_slot(key in "(bull:)?[ab:{}]{0,8}") {
             let key = key.as_bytes();
             let by_slot = partition_of(slot_of(key), 64);
             let location = with_bull().locate(key);

@@ -158,14 +158,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn decoding_tells_a_refusal_from_another_form() {
+    fn decoding_distinguishes_a_rejection_from_an_unexpected_reply_type() {
         let refused = Reply::Refused(Refusal::WrongType);
         assert_eq!(refused.to_integer(), Err(UnexpectedReply::Refused(Refusal::WrongType)));
         assert_eq!(Reply::Nil.into_array(), Err(UnexpectedReply::Form("nothing")));
     }
 
     #[test]
-    fn parts_must_have_the_expected_number() {
+    fn into_parts_requires_the_expected_number_of_elements() {
         let one = Reply::Array(vec![Reply::Ok]);
         assert_eq!(one.clone().into_parts::<1>(), Ok([Reply::Ok]));
         assert_eq!(one.into_parts::<2>(), Err(UnexpectedReply::Form("a list")));

@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn crc_of_any_length_is_that_of_a_division_bit_by_bit() {
+    fn crc_matches_bitwise_division_for_any_length() {
         let bytes: Vec<_> = (0..1_000_u32).map(|number| (number * number / 7) as u8).collect();
         let mut expected = 0_u16;
         for (length, byte) in bytes.iter().enumerate() {
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_filled_hash_tag_counts() {
+    fn only_a_non_empty_hash_tag_counts() {
         assert_eq!(slot_of(b"{user1}.a"), slot_of(b"user1"));
         assert_eq!(slot_of(b"x{}y"), crc16(b"x{}y") % SLOTS);
         assert_eq!(slot_of(b"a{b}{c}"), slot_of(b"b"));
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn every_slot_has_the_owner_whose_range_names_it() {
+    fn every_slot_is_owned_by_the_partition_whose_range_contains_it() {
         for partitions in [1, 2, 3, 7, 64, 100, 1_000, PARTITIONS_MAX] {
             let mut next = 0;
             for partition in (0..partitions).map(PartitionId) {

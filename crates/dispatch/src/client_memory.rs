@@ -218,7 +218,7 @@ mod tests {
     const MIB: u64 = 1 << 20;
 
     #[test]
-    fn reservation_is_refused_until_enough_is_released() {
+    fn reservation_is_rejected_until_enough_is_released() {
         let memory = ClientMemory::new(16 * MIB);
         let first = memory.reservation();
         let second = memory.reservation();
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn small_requests_fit_beside_large_ones() {
+    fn small_requests_fit_alongside_large_ones() {
         let memory = ClientMemory::new(MIB);
         let large = memory.reservation();
         large.try_resize(MIB - MIB / 4).unwrap();
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn only_reservation_may_exceed_the_limit() {
+    fn sole_reservation_may_exceed_the_limit() {
         let memory = ClientMemory::new(MIB);
         let reservation = memory.reservation();
         reservation.try_resize(2 * MIB).unwrap();
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn connections_get_half_of_the_limit_and_do_not_keep_out_a_large_request() {
+    fn connections_get_half_of_the_limit_and_do_not_block_a_large_request() {
         let memory = ClientMemory::new(16 * MIB);
         let connections = memory.reserve_connection(8 * MIB).unwrap();
         assert!(memory.reserve_connection(1).is_none());

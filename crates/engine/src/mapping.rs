@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn failed_access_is_an_error_and_so_is_the_next_one() {
+    fn failed_access_and_the_next_access_return_errors() {
         let (file, writable, readable) = mapped();
         file.set_len(0).unwrap();
         assert!(Mapping::new(&file, false).unwrap().read(0, 1, &mut Vec::new()).is_err());
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn fault_of_other_code_still_ends_the_process() {
+    fn fault_in_unrelated_code_still_kills_the_process() {
         if std::env::var_os("FLIN_TEST_FAULT").is_some() {
             let (file, _, readable) = mapped();
             file.set_len(0).unwrap();

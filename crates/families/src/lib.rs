@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn text_form_is_sorted_and_has_a_word_for_the_empty_list() {
+    fn text_form_is_sorted_and_has_a_keyword_for_the_empty_list() {
         for (text, canonical) in [("none", "none"), ("rq:*:,bull:*:", "bull:*:,rq:*:")] {
             assert_eq!(text.parse::<KeyFamilies>().unwrap().to_string(), canonical);
         }

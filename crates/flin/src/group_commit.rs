@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn waiting_threads_are_written_together() {
+    fn writes_of_waiting_threads_are_committed_together() {
         let group = GroupCommit::new();
         thread::scope(|scope| {
             let first = scope.spawn(|| {

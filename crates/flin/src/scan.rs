@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn bounds_are_included_or_not_as_they_say() {
+    fn inclusive_and_exclusive_bounds_are_respected() {
         assert_eq!(range_of(&("a".."c")), Some((key("a"), Some(key("c")))));
         assert_eq!(range_of(&("a"..="c")), Some((key("a"), Some(key("c\0")))));
         assert_eq!(range_of(&("a"..)), Some((key("a"), None)));
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn longest_key_is_followed_by_one_that_is_no_longer() {
+    fn successor_of_a_maximum_length_key_stays_within_the_length_limit() {
         let mut longest = vec![0xFF; KEY_BYTES_MAX];
         assert_eq!(next_key(&longest), None);
         longest[1] = 7;
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn prefix_ends_where_its_last_byte_can_grow() {
+    fn prefix_range_ends_by_incrementing_the_last_byte_below_0xff() {
         assert_eq!(range_of_prefix(b"a\xFF"), Some((Bytes::from_static(b"a\xFF"), Some(key("b")))));
         assert_eq!(range_of_prefix(b"\xFF"), Some((Bytes::from_static(b"\xFF"), None)));
         assert_eq!(range_of_prefix(b""), Some((key(""), None)));

@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn jump_of_the_own_clock_never_shows_and_is_reported_once_it_lasts() {
+    fn local_clock_jump_is_masked_and_reported_if_it_persists() {
         for error_ms in [DAY_MS, -DAY_MS, 2_001] {
             let node = Node::with_error(0);
             assert_eq!(node.hear(1, &[0, 0]).jump(error_ms).error_ms(), 0);
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn own_clock_counts_within_the_tolerance_and_beside_one_wrong_peer() {
+    fn local_clock_is_used_within_the_tolerance_or_if_only_one_peer_is_wrong() {
         assert_eq!(Node::with_error(2_000).hear(5, &[0, 0]).error_ms(), 2_000);
         assert_eq!(Node::with_error(7).hear(5, &[DAY_MS, 0]).error_ms(), 7);
         assert_eq!(Node::with_error(7).hear(5, &[-DAY_MS, 0]).error_ms(), 7);
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn clock_that_is_before_the_data_loses_a_tie() {
+    fn clock_behind_the_data_loses_a_tie() {
         for (own_ms, other_ms) in [(0, -DAY_MS), (-DAY_MS, 0), (0, DAY_MS), (DAY_MS, 0)] {
             let node = Node::with_error(own_ms);
             node.hear(1, &[other_ms]).1.note_data_time(Timestamp(EPOCH_MS - 60_000));
@@ -312,28 +312,28 @@ mod tests {
     }
 
     #[test]
-    fn data_from_the_future_does_not_overrule_a_majority() {
+    fn future_dated_data_does_not_overrule_a_majority() {
         let node = Node::with_error(0);
         node.hear(1, &[0, 0]).1.note_data_time(Timestamp(EPOCH_MS + 3_600_000));
         assert_eq!(node.hear(100, &[DAY_MS]).error_ms(), 0);
     }
 
     #[test]
-    fn clocks_that_are_all_set_are_followed() {
+    fn time_follows_a_jump_of_all_clocks() {
         let node = Node::with_error(0);
         assert_eq!(node.hear(1, &[0, 0]).jump(DAY_MS).hear(1, &[DAY_MS; 2]).error_ms(), DAY_MS);
         assert_eq!(node.jump(0).hear(4, &[0, 0]).error_ms(), 0);
     }
 
     #[test]
-    fn reports_that_have_waited_through_a_pause_do_not_set_the_time_back() {
+    fn reports_delayed_by_a_pause_do_not_set_the_time_back() {
         let node = Node::with_error(0);
         node.hear(1, &[0, 0]).0.boot_ms.fetch_add(7_000, Relaxed);
         assert_eq!(node.hear(1, &[-7_000; 2]).error_ms(), 0);
     }
 
     #[test]
-    fn node_that_stays_alone_returns_to_its_own_clock() {
+    fn isolated_node_falls_back_to_its_local_clock() {
         let node = Node::with_error(0);
         assert_eq!(node.hear(1, &[0, 0]).jump(DAY_MS).hear(60, &[]).error_ms(), 0);
         assert_eq!(node.hear(1, &[]).error_ms(), DAY_MS);

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranges_take_their_part_of_the_shared_files_and_no_more_than_their_live_data() {
+    fn range_is_charged_its_share_of_shared_files_capped_at_its_live_data() {
         let own = |rows, shared, live_bytes| {
             DiskUsage { disk: DiskBytes { rows, shared }, live_bytes }.own_bytes(|| 1_000)
         };

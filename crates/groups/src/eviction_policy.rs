@@ -94,20 +94,20 @@ mod tests {
     }
 
     #[test]
-    fn group_may_use_the_room_that_others_leave() {
+    fn group_may_use_capacity_that_other_groups_leave_unused() {
         assert_eq!(budget("allkeys-lru", &[]), (100, 100));
         assert_eq!(budget("allkeys-lru", &[(0, 1, false), (10, 1, false)]), (90, 100));
     }
 
     #[test]
-    fn target_follows_the_partitions_and_stays_while_larger_groups_shrink() {
+    fn target_is_proportional_to_partitions_and_stable_while_larger_groups_shrink() {
         for bytes in [200, 80, 60] {
             assert_eq!(budget("allkeys-lru", &[(bytes, 2, false), (10, 1, false)]), (30, 100));
         }
     }
 
     #[test]
-    fn group_that_cannot_evict_keeps_its_room() {
+    fn group_that_cannot_evict_keeps_its_capacity() {
         assert_eq!(budget("volatile-ttl", &[(80, 1, true), (50, 1, false)]), (10, 20));
         assert_eq!(budget("volatile-ttl", &[(120, 1, true)]), (0, 0));
         assert_eq!(budget("noeviction", &[(80, 1, false)]), (20, 20));

@@ -23,7 +23,7 @@ fn read_of_a_frozen_partition_is_detected() {
 
 #[test]
 #[should_panic(expected = "never done")]
-fn lost_step_that_is_not_repeated_is_detected() {
+fn lost_step_that_is_not_retried_is_detected() {
     activate(Some(Bug::ForgetLostSteps));
     rare_faults::groups_repeat_the_steps_that_a_recovery_has_taken_back();
 }

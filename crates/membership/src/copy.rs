@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn cloned_machine_needs_a_bootstrap_file_with_new_addresses_only() {
+    fn cloned_host_needs_a_bootstrap_file_with_only_new_addresses() {
         let original = Original(["old-1:1".to_owned(), "old-2:1".to_owned()].into());
         let book = |addresses| AddressBook::new(original.clone(), None, &genesis_at(addresses));
 

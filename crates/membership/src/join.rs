@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn node_does_not_join_through_a_version_before_0_4_0() {
+    fn node_does_not_join_through_a_node_older_than_0_4_0() {
         let older = JoinResponse { formed: true, ..Default::default() };
         for (level, advice) in [(2, "to 0.3.0, run `flin cluster finalize`"), (3, "to 0.4.0 first")]
         {
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn node_with_other_key_families_never_asks_to_join() {
+    fn node_with_different_key_families_never_asks_to_join() {
         let network = TestNetwork::of_three();
         let families = KeyFamilies::of_new_cluster();
 
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn pod_waits_for_the_process_of_a_deleted_pod_and_is_no_copy() {
+    fn pod_waits_for_the_process_of_a_deleted_pod_and_is_not_treated_as_a_copy() {
         let address = "n2.db-nodes.production.svc:1";
         let mut network = TestNetwork::of_three();
         network.state.members.get_mut(&NodeId(2)).unwrap().peer_address = address.into();
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn successor_of_a_draining_member_asks_to_drain_also_when_it_retries() {
+    fn successor_of_a_draining_member_asks_to_drain_even_on_retry() {
         let mut network = TestNetwork::of_three();
         network.down.insert("n2:1");
         let mut request = request("n2");

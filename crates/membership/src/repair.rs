@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn answer_of_0_4_0_is_no_proof() {
+    fn response_from_0_4_0_does_not_count_as_proof() {
         let lacking = now(prove_redundant(&TestNetwork::of_three(), "n2")).unwrap_err();
         assert!(lacking.contains("0.4.0"), "{lacking}");
     }

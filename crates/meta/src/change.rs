@@ -344,7 +344,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_are_decoded_or_refused(mut bytes: Vec<u8>, versioned: bool) {
+        fn any_bytes_are_decoded_or_rejected(mut bytes: Vec<u8>, versioned: bool) {
             if let Some(first) = bytes.first_mut().filter(|_| versioned) {
                 *first = CHANGE_VERSION;
             }

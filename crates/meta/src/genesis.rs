@@ -245,7 +245,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_good_genesis_begins_a_cluster_that_is_not_yet_formed() {
+    fn valid_genesis_creates_a_cluster_that_is_not_yet_formed() {
         let state = genesis(64, 3, &[""; 4]).begin().expect("valid");
         assert!(!state.formed);
         assert_eq!((state.revision, state.next_node_id), (1, NodeId(5)));
@@ -264,7 +264,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn each_broken_rule_is_named() {
+    fn each_violated_rule_is_reported() {
         let broken = |change: fn(&mut Genesis)| {
             let mut genesis = genesis(64, 3, &[""; 3]);
             change(&mut genesis);

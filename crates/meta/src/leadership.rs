@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_changes_where_all_lead_their_share() {
+    fn nothing_changes_if_every_node_leads_its_share() {
         let before = vec![vec![0, 1], vec![1, 2], vec![2, 0], vec![0, 2]];
         let mut sets = before.clone();
         balance(&[0; 3], &mut sets, &[1; 4]);
@@ -252,14 +252,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_led_elsewhere_counts() {
+    fn leaderships_outside_the_sets_are_taken_into_account() {
         let mut sets = vec![vec![0, 1]; 4];
         balance(&[2, 0], &mut sets, &[1; 4]);
         assert_eq!(leads(2, &[2, 0], &sets), [3, 3]);
     }
 
     #[test]
-    fn a_large_set_is_exchanged_for_a_small_one() {
+    fn leadership_of_a_large_set_is_swapped_with_a_small_one() {
         let mut sets = vec![vec![0, 1], vec![0, 1], vec![1, 0], vec![1, 0]];
         balance(&[0, 0], &mut sets, &[9, 9, 5, 5]);
         assert_ne!(sets[0][0], sets[1][0]);

@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_added_and_what_is_removed_is_held_until_the_move_has_ended() {
+    fn added_and_removed_replicas_both_count_until_the_move_finishes() {
         let state = moving();
         let before = genesis(2, 3, &[""; 4]).begin().expect("valid");
         assert_eq!(state.holds(NodeId(4)), before.holds(NodeId(4)) + 1);
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn only_replicas_of_an_unchanged_genesis_begin_with_a_vote() {
+    fn only_replicas_of_an_unchanged_genesis_start_as_voters() {
         let mut state = moving();
         for group in state.groups() {
             for placement in state.replicas_of(group) {
@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_is_found_by_its_nonce_but_a_first_one_has_none() {
+    fn member_is_found_by_its_nonce_but_initial_members_have_none() {
         let mut state = moving();
         state.members.get_mut(&NodeId(2)).expect("a member").nonce = "x".to_owned();
         assert_eq!(state.member_of_nonce("x"), Some(NodeId(2)));
@@ -405,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_decides_while_most_of_its_replicas_are_not_given_up() {
+    fn group_has_a_quorum_while_a_majority_of_its_replicas_is_not_lost() {
         let mut state = moving();
         for (node, decides) in [(1, true), (2, false)] {
             state.members.get_mut(&NodeId(node)).expect("a member").state = MemberState::Lost;

@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn neighbours_are_written_as_ranges_and_read_again() {
+    fn consecutive_partitions_round_trip_as_ranges() {
         for (ids, text) in [(&[][..], ""), (&[7], "7"), (&[0, 1, 2, 5, 8, 9], "0-2,5,8-9")] {
             let partitions = ids.iter().copied().map(PartitionId).collect();
             assert_eq!(serialize(&partitions, serde_json::value::Serializer).unwrap(), text);
@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn other_texts_are_refused() {
+    fn malformed_text_is_rejected() {
         for text in ["x", "3-1", "1-", ",1", "0-1024", "1-2-3"] {
             assert_eq!(parse(text), None, "{text}");
         }

@@ -173,7 +173,7 @@ mod tests {
         }
 
         #[test]
-        fn zones_of_equal_size_never_share_a_partition_needlessly(
+        fn equal_zones_never_hold_two_replicas_of_a_partition_needlessly(
             partitions in 1_u16..200,
             factor in prop::sample::select(vec![1_u8, 3, 5]),
             zone_count in 1_usize..6,
@@ -198,7 +198,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(64))]
 
         #[test]
-        fn zones_within_their_share_never_share_a_partition(
+        fn partition_never_has_two_replicas_in_a_zone_that_is_within_its_share(
             partitions in 1_u16..100,
             factor in prop::sample::select(vec![1_u8, 3, 5]),
             zones in prop::collection::vec(0_usize..6, 5..16),
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_failed_node_led_is_spread_over_many() {
+    fn leaderships_of_a_failed_node_are_spread_over_many_nodes() {
         let genesis = genesis(128, 3, &[""; 8]);
         let placement = place(&genesis);
         for failed in genesis.members.iter().map(|m| m.node_id) {

@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn while_joint_both_majorities_have_to_be_left() {
+    fn joint_configuration_needs_both_majorities_to_survive() {
         let mut one = seen(1, &[1, 2, 4], 9, 7, 9);
         let mut four = seen(4, &[1, 2, 4], 9, 7, 9);
         for sighting in [&mut one, &mut four] {
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn the_greatest_log_goes_on_by_term_before_length_and_above_every_term_seen() {
+    fn best_log_is_chosen_by_term_then_length_and_continues_above_every_seen_term() {
         let five = &[1, 2, 3, 4, 5];
         let mut short = seen(1, five, 9, 8, 10);
         let long = seen(2, five, 20, 7, 30);
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_of_which_nothing_is_left_is_empty_unless_it_is_still_to_come() {
+    fn group_without_surviving_data_is_empty_unless_a_replica_may_still_appear() {
         let mut blank = seen(4, &[], 0, 1, 0);
         blank.state = GroupState::default();
         assert_eq!(verdict(&[1, 2, 3], vec![blank.clone()]), Verdict::Empty);

@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn below_level_3_the_json_is_that_of_the_last_release() {
+    fn json_below_level_3_matches_the_last_release() {
         let mut state = ClusterState { feature_level: FeatureLevel::SECOND, ..begun(2, 1, 1) };
         state.skip_group_ids();
         assert_eq!(String::from_utf8(state.to_json()).unwrap(), RELEASED);
@@ -384,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_in_which_a_partition_has_two_groups_is_not_read() {
+    fn state_with_a_partition_in_two_groups_is_rejected() {
         let json = String::from_utf8(at_level_3(64, 4).to_json()).unwrap();
         assert!(ClusterState::from_json(json.replace("0-15", "0-16").as_bytes()).is_err());
     }

@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_end_of_a_joint_configuration_has_no_changes_and_none_ends_by_itself() {
+    fn only_leave_joint_has_no_changes_and_joint_state_is_never_left_automatically() {
         for change in every_kind() {
             let raft = to_raft(&change);
             assert_eq!(raft.leave_joint(), change == ConfigurationChange::LeaveJoint);
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn entry_that_raft_would_understand_differently_is_refused() {
+    fn entry_that_raft_would_interpret_differently_is_rejected() {
         for change in every_kind() {
             for other in every_kind() {
                 let mixed = ConfChangeV2 { context: encode_context(&other), ..to_raft(&change) };
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_context_is_refused() {
+    fn corrupted_context_is_rejected() {
         for change in every_kind() {
             let context = encode_context(&change);
             for length in 0..context.len() {

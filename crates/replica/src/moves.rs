@@ -241,7 +241,7 @@ mod tests {
     const UNDONE: MoveStep = MoveStep::Finished { undone: true };
 
     #[test]
-    fn job_leads_to_one_step_at_a_time() {
+    fn job_yields_one_step_at_a_time() {
         type Case<'a> = (&'a [u64], &'a [u64], &'a [u64], &'a [u64], Option<MoveJob>, MoveStep);
         let three: &[u64] = &[1, 2, 3];
         let table: &[Case<'_>] = &[

@@ -49,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn replicas_of_one_seed_do_not_share_their_timeouts() {
+    fn replicas_with_the_same_seed_have_different_timeouts() {
         assert_ne!(timeouts(1, 64), timeouts(2, 64));
         assert_ne!(timeouts(2, 64), timeouts(3, 64));
     }

@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn replies_of_redis_are_written_alike() {
+    fn doubles_are_formatted_as_in_redis_replies() {
         let replies = "0 -0 -3 0.1 inf -inf nan 4000000000000000000 5e+18 123456789123450000000 \
             1.2345678912345678e+24 0.000001 1e-7 1.5e-6 1.2345e-4 0.0012345678 1234.12345678 \
             1.234512345678e+4 1700000000.123456 5e-324";

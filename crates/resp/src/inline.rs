@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn words_are_parted_by_any_blank() {
+    fn words_are_separated_by_any_whitespace() {
         assert_eq!(words("  SET  a\tb "), Some(vec![b"SET".into(), b"a".into(), b"b".into()]));
         assert_eq!(words(""), Some(vec![]));
     }

@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn resp3_types_have_a_form_in_resp2() {
+    fn resp3_types_have_a_resp2_encoding() {
         for (value, resp2, resp3) in [
             (Value::Null, "$-1\r\n", "_\r\n"),
             (Value::Boolean(true), ":1\r\n", "#t\r\n"),

@@ -202,13 +202,13 @@ mod tests {
     }
 
     #[test]
-    fn unknown_unit_is_refused_with_the_known_ones() {
+    fn unknown_unit_is_rejected_with_the_known_ones() {
         let words = Kind::Bytes { min: 0, max: u64::MAX }.parse("8gb").unwrap_err();
         assert!(words.contains("units KiB, MiB, GiB"), "{words}");
     }
 
     #[test]
-    fn refusal_names_the_limits() {
+    fn rejection_names_the_limits() {
         let kind = Kind::Number { min: 1, max: 10 };
         assert_eq!(kind.parse("11"), Err("must be a number from 1 to 10".to_owned()));
         let kind = Kind::Bytes { min: 1 << 20, max: 1 << 30 };
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn address_to_connect_to_needs_host_and_port() {
+    fn connect_address_needs_host_and_port() {
         for good in ["", "demo-0.demo-nodes:6383", "10.0.0.7:6383", "[::1]:6383"] {
             assert!(Kind::OptionalHostPort.parse(good).is_ok(), "{good}");
         }
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn misspelt_log_level_is_refused() {
+    fn misspelt_log_level_is_rejected() {
         assert!(Kind::LogFilter.parse("info,flin_node::groups=debug").is_ok());
         assert!(Kind::LogFilter.parse("inof").is_err());
         assert!(Kind::LogFilter.parse("info,flin_node=loud").is_err());

@@ -76,13 +76,13 @@ mod tests {
     }
 
     #[test]
-    fn fields_are_named_as_kubernetes_names_them() {
+    fn field_names_follow_kubernetes_conventions() {
         assert_eq!(field_name("max_connections"), "maxConnections");
         assert_eq!(field_name("zone"), "zone");
     }
 
     #[test]
-    fn least_and_highest_value_of_every_field_are_allowed_and_those_beyond_are_not() {
+    fn every_field_accepts_its_minimum_and_maximum_and_rejects_values_beyond() {
         for setting in in_spec().filter(|setting| setting.kind.bounds().is_some()) {
             let key = setting.key;
             let least = min_in_spec(setting).unwrap();
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn refusal_names_the_field_and_the_allowed_values() {
+    fn rejection_names_the_field_and_the_allowed_values() {
         let refused = check("max_connections", 0).unwrap_err().to_string();
         assert_eq!(refused, "maxConnections = 0: must be a number from 1 to 1000000");
     }

@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn every_highest_value_fits_the_field() {
+    fn every_maximum_fits_its_field() {
         let highest = |setting: &'static Setting| {
             let text = match setting.kind.bounds() {
                 Some((_, max)) => max.to_string(),

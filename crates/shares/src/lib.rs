@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nodes_that_hold_other_partitions_get_only_what_evens_out_the_totals() {
+    fn nodes_holding_other_partitions_get_only_enough_to_even_out_the_totals() {
         let zones = [0, 1, 2, 0, 1, 2];
         let shares = |home: usize| {
             Shares::on_top_of(&[home, home, home, 0, 0, 0], &zones, 64 - home, 3).each
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_without_a_zone_share_none() {
+    fn nodes_without_a_zone_do_not_count_as_sharing_one() {
         assert_eq!(zone_numbers(&["a", "", "b", "a", "", "b"]), [0, 1, 2, 0, 4, 2]);
     }
 

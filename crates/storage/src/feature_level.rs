@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_level_names_the_version_that_brought_it() {
+    fn each_level_names_the_version_that_introduced_it() {
         assert_eq!(FeatureLevel::FIRST.version(), Some("0.1.0"));
         assert_eq!(FeatureLevel::NEWEST.version(), LEVELS.last().map(|level| level.version));
         assert_eq!(FeatureLevel(0).version(), None);
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn data_have_the_last_level_that_changed_them_unless_the_level_is_unknown() {
+    fn data_level_is_the_last_level_that_changed_the_data_unless_it_is_unknown() {
         assert_eq!([1, 2, 3, 4, 5].map(|level| FeatureLevel(level).of_data().0), [1, 2, 3, 4, 4]);
         let unknown = FeatureLevel(FeatureLevel::NEWEST.0 + 1);
         assert_eq!(unknown.of_data(), unknown);

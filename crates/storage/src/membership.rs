@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_only_adds_or_only_removes_is_an_exchange_too() {
+    fn add_only_and_remove_only_exchanges_are_valid() {
         let more = after(&[add(7), exchange(&[7], &[]), ConfigurationChange::LeaveJoint]);
         assert_eq!(more.voters, replicas(&[1, 2, 3, 7]));
         let fewer = after(&[exchange(&[], &[2, 3]), ConfigurationChange::LeaveJoint]);
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn an_impossible_change_says_why() {
+    fn impossible_change_is_rejected_with_the_reason() {
         use ImpossibleChange::{Empty, Joint, NoLearner, NoVoter, NotJoint, NotNew};
         let joint = &[add(7), exchange(&[7], &[3])][..];
         let cases: [(&[ConfigurationChange], ConfigurationChange, ImpossibleChange); 13] = [
@@ -266,7 +266,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(128))]
 
         #[test]
-        fn two_steps_in_a_row_never_decide_apart(
+        fn consecutive_configurations_never_have_disjoint_majorities(
             changes in prop::collection::vec(any_change(), 1..60),
         ) {
             let mut current = three();

@@ -2,7 +2,7 @@ use flin_crds::{FlinBackupSchedule, FlinCluster};
 use serde_json::json;
 
 #[test]
-fn store_needs_one_place_and_one_kind_of_credentials() {
+fn store_needs_exactly_one_location_and_one_kind_of_credentials() {
     let example = include_str!("../../../examples/backup.yaml");
     let mut schedule: FlinBackupSchedule = serde_yaml::from_str(example).unwrap();
     schedule.validate_cel().unwrap();

@@ -26,7 +26,7 @@ fn message(refusal: Result<(), impl Display>) -> String {
 }
 
 #[test]
-fn smallest_queue_has_the_defaults_of_every_queue() {
+fn minimal_queue_has_the_standard_defaults() {
     let queue = queue(json!({"cluster": "demo"}));
     assert_eq!(message(queue.validate_cel()), "");
     let spec = &queue.spec;
@@ -43,7 +43,7 @@ fn data_is_retained_by_default() {
 }
 
 #[test]
-fn dropping_the_oldest_needs_a_length() {
+fn drop_oldest_needs_a_max_length() {
     let refused = queue(json!({"cluster": "demo", "dropOldest": true})).validate_cel();
     assert!(message(refused).contains("dropOldest needs a maxLength"));
     let spec = json!({"cluster": "demo", "dropOldest": true, "maxLength": 10});
@@ -51,7 +51,7 @@ fn dropping_the_oldest_needs_a_length() {
 }
 
 #[test]
-fn key_of_a_queue_is_fixed_and_its_settings_are_not() {
+fn queue_key_is_immutable_but_its_settings_are_not() {
     let old = queue(json!({"cluster": "demo", "queue": "mails:eu"}));
     for (spec, refusal) in [
         (json!({"cluster": "other", "queue": "mails:eu"}), "cluster is fixed"),
@@ -66,7 +66,7 @@ fn key_of_a_queue_is_fixed_and_its_settings_are_not() {
 }
 
 #[test]
-fn shards_of_a_topic_are_fixed_and_what_it_keeps_is_not() {
+fn topic_shards_are_immutable_but_its_retention_is_not() {
     let old = topic(json!({"cluster": "demo", "shards": 8}));
     let more = topic(json!({"cluster": "demo", "shards": 9}));
     assert!(message(more.validate_cel_update(&old)).contains("shards is fixed"));

@@ -15,12 +15,12 @@ fn committed(path: &str) -> String {
 const REMEDY: &str = "run `cargo run -p flin-crds -- --write` in the project's root";
 
 #[test]
-fn committed_manifest_is_what_the_types_say() {
+fn committed_manifest_matches_the_types() {
     assert!(committed("crds/flin.yaml") == manifest().expect("it is YAML"), "{REMEDY}");
 }
 
 #[test]
-fn committed_chart_template_is_what_the_types_say() {
+fn committed_chart_template_matches_the_types() {
     let template = chart_template().expect("it is YAML");
     assert!(committed("charts/flin/templates/crd.yaml") == template, "{REMEDY}");
     let kept = template.matches("helm.sh/resource-policy: keep").count();
@@ -59,7 +59,7 @@ fn columns(kind: &str) -> String {
 }
 
 #[test]
-fn printed_columns_are_these() {
+fn printer_columns_are_stable() {
     let of_clusters =
         "Ready Replicas Partitions Phase Scale Version Groups Status Age Lag Message Progress";
     assert_eq!(columns("FlinCluster"), of_clusters);
@@ -99,7 +99,7 @@ fn every_format_is_known_to_kubernetes() {
 
 /// Helm and Flux treat a resource that has no status as ready.
 #[test]
-fn every_resource_has_a_first_status_that_can_be_read() {
+fn every_resource_has_a_readable_initial_status() {
     fn read<Status: DeserializeOwned>(kind: &str) {
         let definition = definitions().into_iter().find(|crd| crd.spec.names.kind == kind);
         let definition = serde_json::to_value(definition).expect("it is JSON");

@@ -38,7 +38,7 @@ fn changed(change: impl FnOnce(&mut FlinCluster)) -> Option<String> {
 }
 
 #[test]
-fn smallest_spec_gets_the_defaults() {
+fn minimal_spec_gets_the_defaults() {
     let cluster = smallest();
     assert_eq!(refusal(&cluster, None), None);
     let spec = &cluster.spec;
@@ -59,7 +59,7 @@ fn empty_limits_are_kept_when_the_spec_is_written_again() {
 }
 
 #[test]
-fn fewer_nodes_than_replicas_of_a_partition_are_rejected() {
+fn fewer_nodes_than_the_replication_factor_are_rejected() {
     let message = refusal(&cluster(json!({"replicas": 2, "storage": {"size": "2Gi"}})), None);
     assert!(message.expect("refused").contains("replicas must be at least replicationFactor"));
 }
@@ -83,7 +83,7 @@ fn malformed_key_family_is_rejected() {
 }
 
 #[test]
-fn key_families_of_an_existing_cluster_can_only_be_stated_or_removed() {
+fn key_families_of_an_existing_cluster_can_only_be_restated_or_unset() {
     let mut old = smallest();
     let bootstrap = json!({
         "clusterId": "1", "phase": "Formed", "partitions": 64, "replicationFactor": 3, "members": [],
@@ -121,7 +121,7 @@ fn name_that_is_invalid_for_services_is_rejected() {
 }
 
 #[test]
-fn partitions_are_fixed_and_their_replicas_are_not() {
+fn partition_count_is_immutable_but_the_replication_factor_is_not() {
     let message = changed(|new| new.spec.partitions = 128).expect("refused");
     assert!(message.contains("partitions is fixed"), "{message}");
     assert_eq!(changed(|new| new.spec.replication_factor = 1), None);
@@ -158,7 +158,7 @@ fn class_and_size_can_be_corrected_until_the_cluster_is_formed() {
 }
 
 #[test]
-fn storage_never_shrinks_whatever_the_unit() {
+fn storage_cannot_shrink_in_any_unit() {
     let message = changed(|new| new.spec.storage.size = "2000Mi".into()).expect("refused");
     assert!(message.contains("never shrinks"), "{message}");
     assert_eq!(changed(|new| new.spec.storage.size = "2048Mi".into()), None);
@@ -172,7 +172,7 @@ fn storage_below_a_gibibyte_is_rejected() {
 }
 
 #[test]
-fn node_ports_need_a_service_that_has_them() {
+fn node_ports_need_a_service_type_that_supports_them() {
     let with = |kind: &str| {
         let service = json!({"type": kind, "nodePorts": {"resp": 30380}});
         refusal(&cluster(json!({"storage": {"size": "2Gi"}, "service": service})), None)
@@ -183,7 +183,7 @@ fn node_ports_need_a_service_that_has_them() {
 }
 
 #[test]
-fn source_of_passwords_is_fixed() {
+fn password_source_is_immutable() {
     let with = |auth: Value| cluster(json!({"storage": {"size": "2Gi"}, "auth": auth}));
     let own = with(json!({"secretName": "a"}));
     let other = with(json!({"secretName": "b"}));
@@ -224,7 +224,7 @@ fn spec_without_rebalance_gets_the_defaults() {
 }
 
 #[test]
-fn only_a_version_is_finalized_by_name() {
+fn finalize_version_must_be_a_valid_version() {
     let with = |version: &str| {
         let upgrade = json!({"finalizeVersion": version});
         refusal(&cluster(json!({"storage": {"size": "2Gi"}, "upgrade": upgrade})), None)
@@ -247,7 +247,7 @@ fn upgrade_is_finalized_after_a_day_by_default() {
 }
 
 #[test]
-fn larger_size_can_be_withdrawn_down_to_that_of_the_volumes() {
+fn size_increase_can_be_reverted_down_to_the_current_volume_size() {
     let sized = |size: &str| cluster(json!({"storage": {"size": size}}));
     let mut old = sized("9Gi");
     old.status =

@@ -118,7 +118,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn memory_and_processor_are_read_from_proc() {
+    fn memory_and_cpu_are_read_from_proc() {
         assert_eq!(memory_gib("MemTotal:       24616112 kB\nMemFree: 1 kB\n"), 23);
         assert_eq!(
             field("processor\t: 0\nmodel name\t: A CPU @ 2 GHz\n", "model name"),

@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_memory_of_a_pod_is_that_of_its_containers() {
+    fn pod_memory_is_the_sum_of_its_containers() {
         let pod = serde_json::json!({"containers": [
             {"memory": {"rssBytes": 10_485_760}}, {"memory": {"rssBytes": 1_048_576}},
         ]});

@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_tell_what_happened() {
+    fn errors_describe_the_outcome() {
         let parse = |text| redis::parse_redis_value(format!("-{text}\r\n").as_bytes());
         let of = |text| Answer::of(parse(text).expect("an error reply"));
         assert!(matches!(of("TRYAGAIN no leader yet"), Answer::NotDone(_)));

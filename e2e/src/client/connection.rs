@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn every_kind_of_reply_is_understood() {
+    async fn every_reply_type_is_parsed() {
         let mut replies = parsed(REPLIES, READ_BYTES).await;
         assert_eq!(replies.remove(1).error().as_deref(), Some("ERR no"));
         let bulk = |bytes: &[u8]| Value::BulkString(bytes.to_vec());
@@ -203,12 +203,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn replies_that_come_byte_by_byte_are_the_same() {
+    async fn replies_received_byte_by_byte_are_parsed_the_same() {
         assert_eq!(parsed(REPLIES, 1).await, parsed(REPLIES, READ_BYTES).await);
     }
 
     #[tokio::test]
-    async fn nonsense_is_refused() {
+    async fn invalid_input_is_rejected() {
         for bytes in [&b"?\r\n"[..], b"$x\r\n", b"$1\r\nabc", b"*99999999999\r\n", b"\r\n"] {
             assert_eq!(parsed(bytes, READ_BYTES).await, [], "{bytes:?}");
         }

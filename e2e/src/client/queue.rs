@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_is_understood_as_it_is_documented() {
+    fn message_is_parsed_as_documented() {
         let [id, deliveries] = [6_291_456, 1].map(Value::Int);
         let headers = Value::Array(Vec::new());
         let message =

@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_range_beyond_the_slots_is_refused() {
+    fn a_range_beyond_the_slots_is_rejected() {
         let answer = Value::Array(vec![range(0, 16_384, "a")]);
         assert!(Topology::default().learn(&answer).is_err());
     }

@@ -232,7 +232,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn operator_logs_the_words_that_are_looked_for() {
+    fn operator_logs_the_expected_messages() {
         let source = include_str!("../../../operator/src/failpoint.rs");
         assert!(source.contains(&format!("\"{WORDS}\"")));
     }
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn leftovers_of_an_earlier_run_are_no_part_of_the_original() {
+    fn leftovers_of_an_earlier_run_are_stripped_from_the_original_spec() {
         let spec = |more: Value| -> DeploymentSpec {
             let mut container = json!({"name": "operator", "env": [{"name": "A", "value": "1"}],
                                        "volumeMounts": []});

@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_begins_in_the_measured_time_is_measured() {
+    fn only_requests_that_start_in_the_measurement_window_are_measured() {
         let start = Instant::now();
         let at = |ms: u32| start + ms * MS;
         let mut tally = Tally { end: Some(at(3_000)), ..Tally::new(at(1_000)) };

@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_round_begins_with_another_system() {
+    fn each_round_starts_with_a_different_system() {
         let systems = [System::FlinRouted, System::FlinProxied, System::Etcd];
         let firsts: Vec<_> = (1..=3).map(|round| order(&systems, round)[0]).collect();
         assert_eq!(firsts, [System::FlinProxied, System::Etcd, System::FlinRouted]);

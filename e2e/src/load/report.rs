@@ -203,7 +203,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn load_has_the_figures_of_the_measured_time() {
+    fn load_report_covers_the_measurement_window() {
         let mut measurements = Measurements { misses: 1, ..Measurements::default() };
         (measurements.reads.answered, measurements.reads.in_time) = (3, 2);
         measurements.reads.latency_ns.saturating_record(10_000_000);

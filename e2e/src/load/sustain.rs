@@ -199,7 +199,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn second_has_the_longest_wait_of_each_kind() {
+    async fn each_second_records_the_longest_wait_of_each_kind() {
         let meter = Meter::default();
         let ms = Duration::from_millis;
         let routed = meter.begin(System::FlinRouted, Duration::ZERO);

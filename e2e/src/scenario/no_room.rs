@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_are_found_in_a_refusal() {
+    fn numbers_are_found_in_a_rejection() {
         let words = "spec.replicas 3 with spec.replicationFactor 3 has no room for the data, \
                      nothing was changed: on 3 nodes cramped-1 would have to take in 3.9 MiB and \
                      has room for 1.2 MiB (10 % of its disk are kept free). Ask for more nodes, or \

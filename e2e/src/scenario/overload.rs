@@ -49,7 +49,11 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         let verdict = check(&history)?;
         ensure!(verdict.is_clean(), "under overload: {verdict}");
         let keys = u64::from(MANY.keys + LARGE.keys);
-        ensure!(verdict.counts.keys_acknowledged == keys, "{} keys", verdict.counts.keys_acknowledged);
+        ensure!(
+            verdict.counts.keys_acknowledged == keys,
+            "{} keys",
+            verdict.counts.keys_acknowledged
+        );
         let restarts = restarts(&cluster).await?;
         ensure!(restarts == 0, "nodes restarted {restarts} times");
 

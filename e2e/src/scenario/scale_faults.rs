@@ -94,8 +94,12 @@ async fn scale_killing_nodes(loaded: &LoadedCluster) -> Result<()> {
     ensure!(!leader.is_empty(), "the meta group has no leader: {}", observation.summary());
     kill(loaded, &leader).await?;
 
-    let has_resumed = |observation: &Observation| observation.is_moving() && observation.probe.silent == 0;
-    loaded.observer.until("replicas keep moving without the leader", OPERATOR_TIMEOUT, has_resumed).await?;
+    let has_resumed =
+        |observation: &Observation| observation.is_moving() && observation.probe.silent == 0;
+    loaded
+        .observer
+        .until("replicas keep moving without the leader", OPERATOR_TIMEOUT, has_resumed)
+        .await?;
     let other = loaded.cluster.pods().await?.into_iter().filter_map(|pod| pod.metadata.name);
     let other =
         other.into_iter().find(|name| *name != leader).context("there are no other pods")?;

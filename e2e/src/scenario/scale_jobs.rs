@@ -54,7 +54,10 @@ pub(super) async fn spread(kubernetes: &Kubernetes) -> Result<String> {
         let spec = json!({"storage": {"size": "9Gi", "onScaleDown": "Delete"}});
         scale_up_and_down(namespace, spec, async |_, seen| {
             let last_scale_up = seen.word("/status/raftGroups/lastScaleUp");
-            ensure!(last_scale_up.contains("stores from 100% to 5"), "the cache did not spread: {last_scale_up}");
+            ensure!(
+                last_scale_up.contains("stores from 100% to 5"),
+                "the cache did not spread: {last_scale_up}"
+            );
             Ok(last_scale_up.to_owned())
         })
         .await

@@ -167,7 +167,10 @@ async fn strike(loaded: &LoadedCluster, fault: Fault) -> Result<()> {
 
     await_condition(&format!("{name} is running again"), FAULT_TIMEOUT, async || {
         let container_id = running_container(&cluster.pod(name).await?);
-        Ok(Poll::when(container_id.is_some() && container_id != running_container(&pod), format!("{container_id:?}")))
+        Ok(Poll::when(
+            container_id.is_some() && container_id != running_container(&pod),
+            format!("{container_id:?}"),
+        ))
     })
     .await
 }

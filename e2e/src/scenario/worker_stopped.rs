@@ -42,7 +42,8 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
             machine: Some(other.name.clone()),
             ..LoadOptions::modest(KEYS, PARTITIONS)
         };
-        let outcome = with_load(&cluster, &options, async |loaded| off_and_on(loaded, &victim).await);
+        let outcome =
+            with_load(&cluster, &options, async |loaded| off_and_on(loaded, &victim).await);
         let outcome = outcome.await;
 
         if outcome.is_err() {
@@ -179,7 +180,8 @@ async fn scale_up(loaded: &LoadedCluster) -> Result<()> {
     let added = format!("{}-{NODES}", loaded.cluster.name);
     let has_share = |observation: &Observation| {
         let has_replicas = observation.cluster().is_some_and(|cluster| {
-            cluster.balanced && cluster.members.iter().any(|member| member.name == added && member.replicas > 0)
+            cluster.balanced
+                && cluster.members.iter().any(|member| member.name == added && member.replicas > 0)
         });
         has_replicas && observation.is_current() && observation.scale_phase() == "Idle"
     };

@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_that_is_done_twice_late_or_never_is_found() {
+    fn entry_processed_twice_late_or_never_is_detected() {
         let refused = |numbers: &[u64], published| {
             check(&by_two(numbers), published, 1).unwrap_err().to_string()
         };

@@ -40,7 +40,7 @@ mod tests {
     }
 
     #[test]
-    fn one_changed_byte_anywhere_is_seen() {
+    fn one_changed_byte_anywhere_is_detected() {
         let value = Tagged::expand("17.3", 64);
         for at in 0..value.len() {
             let mut altered = value.clone();
@@ -50,7 +50,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_cut_short_is_seen() {
+    fn truncated_value_is_detected() {
         let value = Tagged::expand("17.3", 64);
         assert!(Tagged::recognize(&value[..60], 64).starts_with("altered: 60 bytes"));
     }

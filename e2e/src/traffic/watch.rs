@@ -54,7 +54,8 @@ pub(super) async fn run(options: &Options) -> Result<()> {
     let answered = Arc::new(answered);
     let mut probes = JoinSet::new();
     let interval = Duration::from_millis(options.probe_ms);
-    for (partition, key) in keys_of_partitions("watch:", options.partitions).into_iter().enumerate() {
+    for (partition, key) in keys_of_partitions("watch:", options.partitions).into_iter().enumerate()
+    {
         let target = options.target.in_mode(Mode::Plain);
         let client = Client::new(target, Arc::new(Topology::default()));
         probes.spawn(probe(client, key, interval, Arc::clone(&answered), partition));
@@ -71,7 +72,8 @@ pub(super) async fn run(options: &Options) -> Result<()> {
         let current = ProbeResult { at_us: now_us, silent: u32::try_from(silent)?, cluster };
 
         let since = Duration::from_micros(now_us.saturating_sub(last.at_us));
-        if since >= PRINT_INTERVAL || last != (ProbeResult { at_us: last.at_us, ..current.clone() }) {
+        if since >= PRINT_INTERVAL || last != (ProbeResult { at_us: last.at_us, ..current.clone() })
+        {
             note::print(&Note::ProbeResult(current.clone()));
             last = current;
         }

@@ -49,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn what_goes_is_moved_with_its_replicas_of_the_meta_group() {
+    fn replicas_of_leaving_nodes_are_moved_including_meta_group_replicas() {
         assert_eq!(minimum(&[48, 48, 48], &[48], 3), 48 + 1);
         assert_eq!(minimum(&[39, 39, 38], &[38, 38], 3), 76 + 2);
     }

@@ -129,7 +129,8 @@ impl LoadedCluster {
 
         let in_zone = |zone: &String| {
             let is_in_zone = |member: &&MemberInfo| member.zone == *zone;
-            let loads: Vec<_> = new.members.iter().filter(is_in_zone).map(|member| member.replicas).collect();
+            let loads: Vec<_> =
+                new.members.iter().filter(is_in_zone).map(|member| member.replicas).collect();
             let all: u32 = loads.iter().sum();
             ensure!(all == self.partitions, "zone {zone} holds {all} replicas: {loads:?}");
             Ok(minimum_moves(
@@ -310,7 +311,8 @@ impl fmt::Display for ScaleResult {
 
 impl fmt::Display for Impact {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let before = self.writes_before.map_or(String::new(), |writes| format!(" ({writes} before)"));
+        let before =
+            self.writes_before.map_or(String::new(), |writes| format!(" ({writes} before)"));
         write!(
             out,
             "longest stall {} ms routed, {} ms proxied; {} writes/s{before}, {} in the worst \
@@ -336,7 +338,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_impact_is_that_of_the_seconds_between() {
+    fn impact_covers_the_seconds_between_start_and_end() {
         let second = |at: u64, writes, routed_ms| Second {
             at_us: at * 1_000_000,
             writes,

@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn readiness_follows_the_node_and_tells_why_not() {
+    async fn readiness_reflects_the_node_and_gives_the_reason_when_not_ready() {
         let health = Arc::new(Fake(Mutex::new(Err("partition 7 has no leader".to_owned()))));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();

@@ -107,7 +107,7 @@ fn phase(data: &Path) -> Phase {
 }
 
 #[tokio::test]
-async fn cluster_is_formed_once_every_partition_is_led_and_stops_on_request() {
+async fn cluster_is_formed_once_every_partition_has_a_leader_and_stops_on_request() {
     let dir = tempfile::tempdir().unwrap();
     let end = CancellationToken::new();
     let led = Arc::new(Led::default());
@@ -144,7 +144,7 @@ async fn cluster_is_formed_once_every_partition_is_led_and_stops_on_request() {
 }
 
 #[tokio::test]
-async fn node_that_dies_while_starting_ends_it_all_and_is_quoted() {
+async fn node_that_dies_at_startup_stops_the_cluster_and_its_output_is_shown() {
     let dir = tempfile::tempdir().unwrap();
     let program = script(&dir, "echo the disk is full; exit 3");
     let (_stop, stopped) = mpsc::channel(2);
@@ -182,7 +182,7 @@ fn nodes_share_a_quarter_of_the_memory() {
 }
 
 #[test]
-fn second_start_finds_its_cluster_and_refuses_another_shape_or_a_double() {
+fn restart_reuses_the_cluster_and_rejects_different_options_or_a_second_instance() {
     let dir = tempfile::tempdir().unwrap();
     let first = Plan::make(&options(&dir, 3, 6380)).unwrap();
     first.write_bootstrap(Phase::Formed).unwrap();
@@ -203,7 +203,7 @@ fn second_start_finds_its_cluster_and_refuses_another_shape_or_a_double() {
 }
 
 #[test]
-fn ports_beyond_the_last_are_refused() {
+fn ports_beyond_the_maximum_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let error = Plan::make(&options(&dir, 3, 65_530)).unwrap_err();
     assert!(matches!(error, DevError::Ports { last: 65_554, .. }), "{error}");
@@ -224,7 +224,7 @@ fn ports_in_use_are_named() {
 }
 
 #[test]
-fn many_ports_are_counted() {
+fn long_port_list_is_abbreviated_with_a_count() {
     assert_eq!(list(&[6380]), "port 6380 is");
     assert_eq!(list(&[6380, 6381]), "ports 6380, 6381 are");
     let ports: Vec<u16> = (6380..6395).collect();

@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn percentile_lies_in_its_bucket() {
+    fn percentile_falls_within_its_bucket() {
         let p99 = |counts: &[(usize, u64)]| {
             let mut buckets = Buckets::default();
             counts.iter().for_each(|(at, count)| buckets[*at] = *count);

@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn metrics_have_their_names() {
+    fn metrics_have_the_expected_names() {
         let metrics = Metrics::new(1 << 20);
         let mut text = String::new();
         encode(&mut text, &metrics.registry).unwrap();

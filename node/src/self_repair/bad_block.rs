@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn block_is_bad_only_if_it_alone_fails_for_minutes() {
+    fn block_is_bad_only_if_it_fails_for_minutes_while_the_disk_works() {
         let fails = Some((8, true));
         assert_eq!(verdict(&[fails, fails]), Verdict::Failing);
         assert_eq!(verdict(&[fails, fails, fails]), Verdict::Bad);

@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn data_is_kept_if_another_member_has_gone_since() {
+    fn data_is_kept_if_another_member_has_gone_in_the_meantime() {
         let before = cluster(&[(1, "a"), (2, "b"), (3, "c")]);
         let mut state = cluster(&[(2, "b"), (3, "c"), (4, "a")]);
         assert!(is_replaced(&state, &before, NodeId(4)));

@@ -178,7 +178,7 @@ mod tests {
     const MIB: u64 = 1 << 20;
 
     #[test]
-    fn volume_has_space_and_not_more_free_than_there_is() {
+    fn volume_has_a_size_and_free_space_does_not_exceed_it() {
         let directory = tempfile::tempdir().unwrap();
         let disk = measure(directory.path()).unwrap();
         assert!(disk.total > 0 && disk.free <= disk.total, "{disk:?}");
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn snapshots_never_make_a_disk_short_and_get_half_the_reserve_of_one_that_is() {
+    fn snapshots_never_cause_low_disk_space_and_get_half_the_reserve_if_it_is_low() {
         let free = |free: u64, is_short| {
             let disk = DiskSpace { total: 10_000 * MIB, free: free * MIB, is_short, reserve: 0 };
             free_outside_reserve(disk, Some(640 * MIB)) / MIB
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn space_is_short_below_the_reserve_until_a_little_more_has_come_back() {
+    fn space_is_low_below_the_reserve_and_recovers_with_hysteresis() {
         let is_short = |total: u64, free: u64, reserve, was| {
             let disk =
                 DiskSpace { total: total * MIB, free: free * MIB, is_short: false, reserve: 0 };

@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn election_is_not_reported_and_an_outage_is_once_a_minute() {
+    fn election_is_not_reported_and_an_outage_is_reported_once_a_minute() {
         let mut outage = Outage::default();
         assert_eq!(outage.update(0, false), Report::Nothing);
         assert_eq!(outage.update(1_000, true), Report::Nothing);
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn node_is_cut_off_if_it_hears_of_leaders_and_reaches_none() {
+    fn node_is_cut_off_if_it_knows_leaders_but_can_reach_none() {
         let is_cut_off = |leaders: &[NodeId]| is_cut_off(leaders, |node| node == NodeId(1));
         assert!(is_cut_off(&[NodeId(2), NodeId(3)]));
         assert!(!is_cut_off(&[NodeId(2), NodeId(1)]));

@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn engine_gets_an_eighth_and_what_clients_leave() {
+    fn engine_gets_an_eighth_of_the_open_files_plus_those_unused_by_clients() {
         for (limit, connections_per_port, engine) in [
             (u64::MAX, 10_000, 16_384),
             (40_000, 10_000, 8_976),

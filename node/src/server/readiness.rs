@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn node_is_not_ready_while_it_would_refuse_logins_unless_that_lasts() {
+    fn node_is_not_ready_while_it_would_reject_logins_unless_that_persists() {
         let readiness = Readiness::default();
         let start = Instant::now();
         assert_eq!(readiness.has_users(true, start).unwrap_err(), "the node is loading the users");

@@ -166,7 +166,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stored_rotations_are_for_the_owner_alone() {
+    fn stored_rotations_are_accessible_only_to_the_owner() {
         let dir = tempfile::tempdir().unwrap();
         let rotations = Rotations::from([("password".to_owned(), Rotation::default())]);
         store(dir.path(), &rotations).unwrap();

@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn loops_follow_the_lower_of_the_limit_and_the_request() {
+    fn event_loop_count_follows_the_lower_of_the_cpu_limit_and_request() {
         for (available, requested, loops) in [
             (1, None, 1),
             (2, None, 2),

@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn version_1_of_control_groups_is_supported() {
+    fn cgroup_v1_is_supported() {
         let membership = "5:cpu,cpuacct:/pod\n4:memory:/pod\n0::/\n";
         let none = ("memory/memory.limit_in_bytes", "9223372036854771712\n");
         let some = ("memory/pod/memory.limit_in_bytes", "1073741824\n");

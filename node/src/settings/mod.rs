@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_values_are_refused_with_name_and_bounds() {
+    fn invalid_values_are_rejected_with_name_and_bounds() {
         let refused = |key, value| load(&[(key, value)]).unwrap_err().to_string();
         assert_eq!(
             refused("heartbeat_ticks", "8"),
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_secret_is_refused_without_allow_no_auth() {
+    fn missing_secret_is_rejected_without_allow_no_auth() {
         let mut given = Given::default();
         given.flag("node_name", "demo-0");
         let error = Settings::load(&given).unwrap_err();

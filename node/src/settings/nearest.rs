@@ -17,7 +17,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_near_names_are_suggested() {
+    fn only_similar_names_are_suggested() {
         let known = ["data_dir", "node_name", "tick_ms"];
         assert_eq!(nearest("datadir", known), Some("data_dir"));
         assert_eq!(nearest("tick_msec", known), Some("tick_ms"));

@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_secret_is_refused_without_its_content() {
+    fn invalid_secret_is_rejected_without_revealing_its_content() {
         assert!(matches!(read(b" \n"), Err(SecretError::Empty { .. })));
         assert!(matches!(read(&[b'x'; 5_000]), Err(SecretError::TooLong { bytes: 5_000, .. })));
         let error = read(b"two words").unwrap_err();
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn previous_value_is_valid_for_the_grace_time_also_after_a_restart() {
+    fn previous_value_is_valid_for_the_grace_period_even_after_a_restart() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("password");
         let valid =
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn huge_file_is_refused_by_its_size() {
+    fn huge_file_is_rejected_by_its_size() {
         let file = tempfile::NamedTempFile::new().unwrap();
         file.as_file().set_len(3 << 30).unwrap();
         let error = read_text(file.path()).unwrap_err().to_string();

@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_names_are_refused_with_the_nearest_known_one() {
+    fn unknown_names_are_rejected_with_the_nearest_known_one() {
         let error = gather(&[], &[("FLIN_DATADIR", "/x")]).unwrap_err().to_string();
         assert!(error.contains("unknown setting FLIN_DATADIR in the environment"), "{error}");
         assert!(error.contains("did you mean FLIN_DATA_DIR?"), "{error}");
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_in_the_manual_of_the_command_line_are_accepted() {
+    fn variables_documented_for_the_cli_are_accepted() {
         let page = include_str!("../../../docs/reference/cli.md");
         let words = page.split(|c: char| !c.is_ascii_uppercase() && c != '_');
         for name in words.filter(|word| word.starts_with("FLIN_")) {
@@ -321,14 +321,14 @@ mod tests {
     }
 
     #[test]
-    fn bad_file_is_refused_with_the_line() {
+    fn bad_file_is_rejected_with_the_line() {
         let file = file("tick_ms = 20\nlog_level = \n");
         let error = gather(&["--config-file", path(&file)], &[]).unwrap_err().to_string();
         assert!(error.contains("line 2"), "{error}");
     }
 
     #[test]
-    fn table_or_fraction_in_the_file_is_refused_with_the_setting() {
+    fn table_or_fraction_in_the_file_is_rejected_with_the_setting() {
         for content in ["tick_ms = 1.5", "[tick_ms]\nvalue = 1"] {
             let file = file(content);
             let error = gather(&["--config-file", path(&file)], &[]).unwrap_err().to_string();

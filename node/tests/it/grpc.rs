@@ -156,7 +156,7 @@ fn write(body: Body) -> Write {
 }
 
 #[tokio::test]
-async fn key_lives_as_long_as_it_was_told() {
+async fn key_expires_after_its_ttl() {
     let server = TestServer::open().await;
     let mut keys = server.keys();
     let request = SetRequest { ttl_ms: Some(1_000), ..set("k", "v") };
@@ -171,7 +171,7 @@ async fn key_lives_as_long_as_it_was_told() {
 }
 
 #[tokio::test]
-async fn conditions_hold_or_nothing_is_done() {
+async fn write_has_no_effect_unless_its_conditions_hold() {
     let server = TestServer::open().await;
     let mut keys = server.keys();
     let if_present = SetRequest { condition: Condition::IfPresent.into(), ..set("k", "x") };
@@ -193,7 +193,7 @@ async fn conditions_hold_or_nothing_is_done() {
 }
 
 #[tokio::test]
-async fn counters_count_and_what_is_no_number_is_a_failed_precondition() {
+async fn counters_increment_and_a_non_numeric_value_is_a_failed_precondition() {
     let server = TestServer::open().await;
     let mut keys = server.keys();
     let add = |key: &str, by| IncrementRequest { key: bytes(key), by };
@@ -261,7 +261,7 @@ async fn transaction_writes_to_all_partitions_only_if_its_conditions_hold() {
 }
 
 #[tokio::test]
-async fn broken_limits_are_named_and_nothing_is_written() {
+async fn exceeded_limits_are_reported_and_nothing_is_written() {
     let server = TestServer::open().await;
     let mut keys = server.keys();
     let too_many = vec![write(Body::Set(set("k", "v"))); 10_001];
@@ -326,7 +326,7 @@ async fn scan_walks_all_partitions_in_key_order_page_by_page() {
 }
 
 #[tokio::test]
-async fn replicas_are_read_from_only_when_an_older_answer_will_do() {
+async fn replicas_serve_reads_only_with_bounded_staleness() {
     let server = TestServer::on_follower(Layout::ONE_GROUP).await;
     let mut keys = server.keys();
     keys.set(set("k", "v")).await.unwrap();
@@ -355,7 +355,7 @@ async fn replicas_are_read_from_only_when_an_older_answer_will_do() {
 }
 
 #[tokio::test]
-async fn errors_tell_what_happened() {
+async fn errors_describe_the_outcome() {
     let server = TestServer::on_follower(Layout::MANY_GROUPS).await;
     let mut keys = server.keys();
     let is_in_other_partition = |key: &String| partition(key) != partition("k");
@@ -384,7 +384,7 @@ async fn errors_tell_what_happened() {
 }
 
 #[tokio::test]
-async fn a_cluster_that_is_not_formed_says_so() {
+async fn unformed_cluster_reports_that_it_is_not_formed() {
     let server = TestServer::start(Layout { is_formed: false, ..Layout::ONE_NODE }, 1, STALL).await;
     let status = server.keys().set(set("k", "v")).await.unwrap_err();
     assert_eq!(status.code(), Code::Unavailable);
@@ -393,7 +393,7 @@ async fn a_cluster_that_is_not_formed_says_so() {
 }
 
 #[tokio::test]
-async fn without_the_password_only_health_answers() {
+async fn only_health_checks_work_without_the_password() {
     let server = TestServer::open().await;
     for credentials in [None, Some("guess")] {
         let channel = InterceptedService::new(server.channel.clone(), Credentials(credentials));
@@ -435,7 +435,7 @@ async fn reflection_lists_the_services() {
 }
 
 #[tokio::test]
-async fn health_says_what_readiness_says() {
+async fn health_matches_readiness() {
     let server = TestServer::open().await;
     let mut health = HealthClient::new(server.channel.clone());
     let of = |service: &str| HealthCheckRequest { service: service.to_owned() };

@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_added_by_the_server_are_no_drift() {
+    fn fields_added_by_the_server_are_not_drift() {
         assert!(!differs(service(), |observed| {
             observed["metadata"]["resourceVersion"] = json!("7");
             observed["spec"]["clusterIP"] = json!("10.0.0.1");

@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn change_of_the_status_triggers_no_pass() {
+    async fn status_change_does_not_trigger_a_pass() {
         let seen = [queue(1, 0), queue(1, 7), queue(1, 8), queue(2, 8)];
         let spec_changes: Vec<_> = spec_changes(stream::iter(seen.map(Ok)))
             .try_collect()

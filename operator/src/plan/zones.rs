@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn as_many_equal_zones_as_replicas_are_sufficient() {
+    fn one_equal_sized_zone_per_replica_is_sufficient() {
         assert_eq!(of(&["a", "b", "c"], 3), None);
         assert_eq!(of(&["a", "b", "c", "a", "b", "c"], 3), None);
         assert_eq!(of(&["a"], 1), None, "a single replica cannot share a zone");

@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cluster_whose_pods_are_all_refused_is_looked_at_less_and_less_often() {
+    fn cluster_whose_pods_are_all_rejected_is_requeued_with_backoff() {
         let blocked = json!({
             "type": "NodesBlocked", "status": "True", "reason": "PodRefused", "message": "quota",
             "lastTransitionTime": "1970-01-01T00:00:00Z",

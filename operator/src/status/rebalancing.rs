@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn halted_moves_have_a_reason_and_no_bytes_that_change() {
+    fn halted_moves_report_a_reason_and_omit_the_changing_byte_count() {
         let paused = |bytes| {
             state_of(|rebalance| {
                 left(rebalance, 9, bytes);

@@ -57,7 +57,7 @@ async fn adopted_cluster_keeps_its_identity_and_is_formed() {
 }
 
 #[tokio::test]
-async fn copy_from_another_namespace_is_left_alone_until_a_person_makes_it_independent() {
+async fn copy_from_another_namespace_is_left_alone_until_an_admin_makes_it_independent() {
     let test = with_claims(["old", "old", "old"]);
     for ordinal in 0..3 {
         let labels = json!(names::selector("demo"));
@@ -131,7 +131,7 @@ async fn incomplete_volumes_are_not_adopted() {
 }
 
 #[tokio::test]
-async fn volumes_of_a_cluster_with_other_partitions_are_not_adopted() {
+async fn volumes_of_a_cluster_with_different_partitions_are_not_adopted() {
     let test = with_claims(["old", "old", "old"]);
     test.api.change(DEMO, |demo| demo["spec"]["partitions"] = json!(8));
     adopt(&test);
@@ -198,7 +198,7 @@ fn owned_objects(test: &TestCluster) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn pass_gives_no_orphan_back_to_a_cluster_that_was_deleted_meanwhile() {
+async fn pass_does_not_readopt_orphans_if_the_cluster_was_deleted_concurrently() {
     let is_deleted = |test: &TestCluster| {
         let since = json!("2026-01-01T00:00:00Z");
         test.api.change(DEMO, |demo| demo["metadata"]["deletionTimestamp"] = since);

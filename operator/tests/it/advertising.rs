@@ -33,7 +33,7 @@ async fn advertised(test: &TestCluster) -> Value {
 }
 
 #[tokio::test]
-async fn node_is_told_the_zone_of_its_machine() {
+async fn node_is_told_the_zone_of_its_kubernetes_node() {
     let test = with_access(Value::Null).await;
     assert_eq!(advertised(&test).await, json!({"zone": "west"}));
     let annotation = test.field(&pod_path(0), "/metadata/annotations/flin.io~1advertise");
@@ -59,7 +59,7 @@ async fn node_advertises_its_load_balancer_once_it_has_an_address() {
 }
 
 #[tokio::test]
-async fn node_port_is_advertised_with_the_address_of_the_machine_also_during_a_restart() {
+async fn node_port_is_advertised_with_the_host_address_even_during_a_restart() {
     let test = with_access(json!({"type": "NodePort"})).await;
     test.api.change(EXTERNAL, |service| service["spec"]["ports"][0]["nodePort"] = json!(30001));
     assert_eq!(advertised(&test).await["clientAddress"], "192.0.2.1:30001");

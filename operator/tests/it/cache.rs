@@ -29,7 +29,7 @@ async fn cached() -> TestCluster {
 }
 
 #[tokio::test]
-async fn pass_at_rest_reads_only_what_is_not_watched() {
+async fn idle_pass_reads_only_unwatched_objects() {
     let test = cached().await;
     pass(&test).await;
     let mut reads = test.api.reads();
@@ -39,7 +39,7 @@ async fn pass_at_rest_reads_only_what_is_not_watched() {
 }
 
 #[tokio::test]
-async fn deleted_object_is_restored_after_its_event_or_a_new_start_of_the_watch() {
+async fn deleted_object_is_restored_after_its_event_or_a_watch_restart() {
     let events: [fn(Service) -> Event<Service>; 2] = [Event::Delete, |_| Event::InitDone];
     for event in events {
         let test = cached().await;
@@ -52,7 +52,7 @@ async fn deleted_object_is_restored_after_its_event_or_a_new_start_of_the_watch(
 }
 
 #[tokio::test]
-async fn event_of_another_cluster_leaves_the_cache() {
+async fn event_for_another_cluster_does_not_invalidate_the_cache() {
     let test = cached().await;
     let metadata = json!({"namespace": "flin", "labels": {"flin.io/cluster": "other"}});
     let other: Service =
@@ -93,7 +93,7 @@ async fn replication_factor_is_not_lowered_while_a_late_event_hides_a_missing_po
 }
 
 #[tokio::test]
-async fn command_to_the_nodes_is_sent_once_and_after_reading_everything() {
+async fn node_command_is_sent_once_and_only_after_an_uncached_read() {
     let test = cached().await;
     test.change_spec(|spec| spec["rebalance"] = json!({"maxMoves": 7}));
     pass(&test).await;

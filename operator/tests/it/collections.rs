@@ -176,7 +176,7 @@ async fn nothing_is_deleted_in_another_cluster_of_the_same_name() {
 }
 
 #[tokio::test]
-async fn deletion_waits_for_an_unavailable_cluster_and_says_how_to_end_the_wait() {
+async fn deletion_waits_for_an_unavailable_cluster_and_explains_how_to_stop_waiting() {
     let test = mails_to_delete().await;
     test.refuse(Some(Status::unavailable("no leader")));
     test.delete("mails");
@@ -195,7 +195,7 @@ async fn deletion_waits_for_an_unavailable_cluster_and_says_how_to_end_the_wait(
 }
 
 #[tokio::test]
-async fn queue_of_two_resources_belongs_to_the_older_one_until_both_are_deleted() {
+async fn queue_shared_by_two_resources_belongs_to_the_older_until_both_are_deleted() {
     let test = mails_to_delete().await;
     let spec = json!({"cluster": "demo", "queue": "mails", "maxDeliveries": 2});
     test.apply("post", spec);
@@ -262,7 +262,7 @@ async fn topic_with_another_number_of_shards_is_not_changed() {
 }
 
 #[tokio::test]
-async fn stream_that_is_no_topic_is_not_changed() {
+async fn stream_that_is_not_a_topic_is_not_changed() {
     let mut stream = topic(1, StreamSettings::default());
     stream.topic.has_groups = false;
     let test = topics(Some(stream)).await;

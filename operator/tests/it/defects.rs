@@ -64,7 +64,7 @@ async fn condition_names_each_node_with_its_reason_and_members_show_all_defects(
 }
 
 #[tokio::test]
-async fn missing_replicas_rank_between_defects_of_data_and_of_clocks() {
+async fn missing_replicas_rank_between_data_defects_and_clock_defects() {
     let test = TestCluster::running().await;
     test.change_report(|report| report.under_replicated = 2);
     add_defect(&test, 0, "TimeAhead");

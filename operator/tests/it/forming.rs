@@ -139,7 +139,7 @@ async fn deleted_secret_is_reported_and_not_created_again() {
 }
 
 #[tokio::test]
-async fn secret_of_the_user_is_awaited_and_then_used() {
+async fn user_provided_secret_is_awaited_and_then_used() {
     let spec = json!({"storage": {"size": "2Gi"}, "auth": {"secretName": "mine"}});
     let test = TestCluster::with_spec(spec);
     test.passes(2).await;
@@ -162,7 +162,7 @@ async fn secret_of_the_user_is_awaited_and_then_used() {
 }
 
 #[tokio::test]
-async fn lost_confirmation_is_repeated() {
+async fn lost_confirmation_is_retried() {
     let test = TestCluster::running().await;
     test.change_report(|report| report.formed = false);
     test.passes(1).await;
@@ -179,7 +179,7 @@ async fn deleted_bootstrap_file_is_restored_as_formed() {
 }
 
 #[tokio::test]
-async fn rejected_confirmation_is_repeated_and_blocks_nothing_else() {
+async fn rejected_confirmation_is_retried_and_blocks_nothing_else() {
     let test = TestCluster::new();
     test.passes(1).await;
     test.start_pods();

@@ -45,7 +45,7 @@ async fn status_says_whether_deletion_protection_is_enforced() {
 }
 
 #[tokio::test]
-async fn objects_take_labels_without_a_restart() {
+async fn labels_are_applied_to_objects_without_a_restart() {
     let test = TestCluster::running().await;
     test.put_claim(0);
     test.change_spec(|spec| spec["labels"] = json!({"team": "shop", "flin.io/cluster": "other"}));
@@ -64,7 +64,7 @@ async fn objects_take_labels_without_a_restart() {
 }
 
 #[tokio::test]
-async fn service_takes_source_ranges_a_class_a_traffic_policy_and_both_families() {
+async fn service_supports_source_ranges_class_traffic_policy_and_dual_stack() {
     let test = TestCluster::running().await;
     let fields = json!({
         "type": "LoadBalancer", "loadBalancerSourceRanges": ["10.0.0.0/8"],
@@ -79,7 +79,7 @@ async fn service_takes_source_ranges_a_class_a_traffic_policy_and_both_families(
 }
 
 #[tokio::test]
-async fn restart_that_an_older_operator_ignored_is_not_followed() {
+async fn restart_ignored_by_an_older_operator_is_not_performed() {
     let test = TestCluster::running().await;
     test.api.change(STATEFULSET, |set| {
         set["metadata"]["annotations"].as_object_mut().unwrap().remove("flin.io/origin");

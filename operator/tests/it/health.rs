@@ -13,7 +13,7 @@ fn disruptions_allowed(test: &TestCluster) -> Value {
 }
 
 #[tokio::test]
-async fn partitions_without_a_leader_make_it_unavailable() {
+async fn leaderless_partitions_make_the_cluster_unavailable() {
     let test = TestCluster::running().await;
     test.change_report(|report| {
         report.leaderless = 3;
@@ -97,7 +97,7 @@ async fn loss_of_all_disks_is_reported_and_never_bootstraps_again() {
 }
 
 #[tokio::test]
-async fn full_volumes_are_not_lost_data() {
+async fn full_volumes_are_not_reported_as_data_loss() {
     let test = TestCluster::running().await;
     let full = json!({"ready": false, "lastState": {"terminated": {"exitCode": 73}}});
     test.put_pod(0, full.clone());
@@ -203,7 +203,7 @@ async fn meta_group_without_a_leader_has_its_own_reason() {
 }
 
 #[tokio::test]
-async fn moves_without_scaling_are_progress() {
+async fn moves_without_scaling_are_reported_as_progressing() {
     let test = TestCluster::running().await;
     assert_eq!(test.condition_summary("Rebalancing"), "False Balanced");
 

@@ -21,7 +21,7 @@ async fn shrunk_while_forming() -> TestCluster {
 }
 
 #[tokio::test]
-async fn forming_cluster_starts_over_with_fewer_nodes_wherever_the_operator_fails() {
+async fn forming_cluster_starts_over_with_fewer_nodes_despite_failures_at_any_step() {
     for after_writes in 0..10 {
         let test = shrunk_while_forming().await;
         let first = test.cluster_id();

@@ -42,7 +42,7 @@ async fn selected_pod_stays_among_equal_leaders() {
 }
 
 #[tokio::test]
-async fn pod_that_is_down_is_left_also_while_the_cluster_is_paused() {
+async fn down_pod_is_deselected_even_while_the_cluster_is_paused() {
     let test = led_by(1).await;
     test.change_spec(|spec| spec["paused"] = json!(true));
     test.put_pod(1, waiting("CrashLoopBackOff"));
@@ -51,7 +51,7 @@ async fn pod_that_is_down_is_left_also_while_the_cluster_is_paused() {
 }
 
 #[tokio::test]
-async fn pod_is_left_before_it_is_restarted() {
+async fn pod_is_deselected_before_it_is_restarted() {
     let test = led_by(2).await;
     test.change_spec(|spec| spec["restartedAt"] = json!("now"));
     test.passes(1).await;

@@ -27,7 +27,7 @@ async fn without_volumes() -> TestCluster {
 }
 
 #[tokio::test]
-async fn status_budget_and_healing_go_on_with_the_last_valid_spec() {
+async fn status_budget_and_healing_continue_with_the_last_valid_spec() {
     let test = TestCluster::running().await;
     test.change_spec(mistype);
     test.passes(2).await;
@@ -44,7 +44,7 @@ async fn status_budget_and_healing_go_on_with_the_last_valid_spec() {
 }
 
 #[tokio::test]
-async fn volumes_are_retained_although_the_spec_that_says_so_has_a_mistake() {
+async fn volumes_are_retained_even_if_the_spec_that_requests_it_is_invalid() {
     let test = TestCluster::with_spec(json!({"storage": {"size": "2Gi", "retain": "Delete"}}))
         .started()
         .await;
@@ -59,7 +59,7 @@ async fn volumes_are_retained_although_the_spec_that_says_so_has_a_mistake() {
 }
 
 #[tokio::test]
-async fn cluster_that_never_formed_takes_another_class() {
+async fn cluster_that_never_formed_accepts_a_different_storage_class() {
     let test = without_volumes().await;
     test.change_spec(|spec| spec["storage"]["storageClassName"] = json!("standard"));
     test.passes(3).await;
@@ -71,7 +71,7 @@ async fn cluster_that_never_formed_takes_another_class() {
 }
 
 #[tokio::test]
-async fn only_claims_that_never_had_data_make_way_for_a_new_cluster() {
+async fn only_claims_that_never_had_data_are_replaced_for_a_new_cluster() {
     for (source, phase) in
         [(Value::Null, Phase::Forming), (json!("pv-1"), Phase::FoundExistingData)]
     {
@@ -87,7 +87,7 @@ async fn only_claims_that_never_had_data_make_way_for_a_new_cluster() {
 }
 
 #[tokio::test]
-async fn cluster_that_never_formed_names_a_wrong_domain_and_takes_the_right_one() {
+async fn cluster_that_never_formed_reports_a_wrong_domain_and_accepts_the_correct_one() {
     let mut test = TestCluster::new();
     test.passes(2).await;
     for ordinal in 0..3 {
@@ -111,7 +111,7 @@ async fn cluster_that_never_formed_names_a_wrong_domain_and_takes_the_right_one(
 }
 
 #[tokio::test]
-async fn cluster_that_never_formed_takes_a_corrected_default_image() {
+async fn cluster_that_never_formed_accepts_a_corrected_default_image() {
     let mut test = TestCluster::new();
     test.passes(2).await;
     (0..3).for_each(|ordinal| test.put_pod(ordinal, waiting("ImagePullBackOff")));
@@ -123,7 +123,7 @@ async fn cluster_that_never_formed_takes_a_corrected_default_image() {
 }
 
 #[tokio::test]
-async fn scale_up_makes_up_for_a_lost_node_also_before_a_rollout() {
+async fn scale_up_compensates_for_a_lost_node_even_with_a_pending_rollout() {
     let test = TestCluster::running().await;
     test.put_pod(2, json!({"ready": false}));
     test.api.change(&pod_path(2), |pod| {
@@ -143,7 +143,7 @@ async fn scale_up_makes_up_for_a_lost_node_also_before_a_rollout() {
 }
 
 #[tokio::test]
-async fn scale_up_that_is_taken_back_lets_a_starting_node_join_first() {
+async fn reverted_scale_up_lets_a_starting_node_join_first() {
     let test = TestCluster::running().await;
     test.change_spec(|spec| spec["replicas"] = json!(4));
     test.passes(1).await;
@@ -162,7 +162,7 @@ async fn scale_up_that_is_taken_back_lets_a_starting_node_join_first() {
 }
 
 #[tokio::test]
-async fn mistake_in_the_spec_that_ends_a_hibernation_is_named() {
+async fn error_in_the_spec_that_ends_hibernation_is_reported() {
     let test = TestCluster::running().await;
     test.change_spec(|spec| spec["hibernated"] = json!(true));
     test.passes(2).await;

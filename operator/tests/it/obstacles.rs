@@ -9,7 +9,7 @@ const NO_PODS: Option<(&str, &str)> =
     Some(("POST /api/v1/namespaces/flin/pods", "violates PodSecurity"));
 
 #[tokio::test]
-async fn pod_that_would_be_refused_never_reaches_the_statefulset() {
+async fn pod_that_would_be_rejected_never_reaches_the_statefulset() {
     let test = TestCluster::running().await;
     let before = test.api.get(STATEFULSET);
     test.api.refuse(NO_PODS);
@@ -45,7 +45,7 @@ async fn rollout_deletes_no_pod_that_could_not_be_created_again() {
 }
 
 #[tokio::test]
-async fn refused_budget_holds_a_rollout_with_a_steady_status() {
+async fn rejected_disruption_budget_blocks_a_rollout_with_a_stable_status() {
     let test = TestCluster::running().await;
     test.api.refuse(Some(("/poddisruptionbudgets/", "no budgets")));
     test.change_spec(|spec| spec["image"] = json!("other"));
@@ -62,7 +62,7 @@ async fn refused_budget_holds_a_rollout_with_a_steady_status() {
 }
 
 #[tokio::test]
-async fn full_quota_lets_a_pod_take_the_place_of_another() {
+async fn full_quota_still_allows_a_pod_to_be_replaced() {
     let test = TestCluster::running().await;
     for ordinal in 0..3 {
         test.api.change(&pod_path(ordinal), |pod| pod["spec"] = json!({"containers": []}));
@@ -75,7 +75,7 @@ async fn full_quota_lets_a_pod_take_the_place_of_another() {
 }
 
 #[tokio::test]
-async fn refused_scale_up_is_named_blocks_no_eviction_and_is_retried_at_once() {
+async fn rejected_scale_up_is_reported_blocks_no_eviction_and_is_retried_immediately() {
     for kind in
         ["POST /api/v1/namespaces/flin/pods", "POST /api/v1/namespaces/flin/persistentvolumeclaims"]
     {
@@ -101,7 +101,7 @@ async fn refused_scale_up_is_named_blocks_no_eviction_and_is_retried_at_once() {
 }
 
 #[tokio::test]
-async fn status_goes_on_while_an_object_is_refused() {
+async fn status_updates_continue_while_an_object_is_rejected() {
     let test = TestCluster::running().await;
     test.api.refuse(Some(("poddisruptionbudgets", "budgets are frozen")));
     test.change_report(|report| report.leaderless = 64);
@@ -111,7 +111,7 @@ async fn status_goes_on_while_an_object_is_refused() {
 }
 
 #[tokio::test]
-async fn pod_that_waits_is_explained_by_its_claim_once_it_has_waited_a_while() {
+async fn pending_pod_is_explained_by_its_claim_after_a_delay() {
     let test = TestCluster::new();
     test.passes(2).await;
     test.start_pods();
@@ -160,7 +160,7 @@ async fn pod_that_does_not_stop_is_named() {
 }
 
 #[tokio::test]
-async fn refused_change_of_a_blocked_rollout_leaves_the_status_at_rest() {
+async fn rejected_change_to_a_blocked_rollout_keeps_the_status_stable() {
     let test = TestCluster::running().await;
     test.change_spec(|spec| spec["image"] = json!("other"));
     test.passes(2).await;
@@ -173,7 +173,7 @@ async fn refused_change_of_a_blocked_rollout_leaves_the_status_at_rest() {
 }
 
 #[tokio::test]
-async fn budget_follows_the_nodes_while_an_earlier_object_is_refused() {
+async fn budget_follows_the_nodes_while_an_earlier_object_is_rejected() {
     let test = TestCluster::running().await;
     test.api.remove("/api/v1/namespaces/flin/serviceaccounts/demo");
     test.api.refuse(Some(("serviceaccounts", "accounts are frozen")));

@@ -124,7 +124,7 @@ async fn paused_cluster_is_observed_and_not_changed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn pause_during_a_restart_switches_replacements_on_again() {
+async fn pause_during_a_restart_reenables_node_replacement() {
     let test = TestCluster::running().await;
     set(&test, "restartedAt", json!("now")).await;
     test.sync_pods();
@@ -135,7 +135,7 @@ async fn pause_during_a_restart_switches_replacements_on_again() {
 }
 
 #[tokio::test]
-async fn hibernated_cluster_wakes_up_with_the_nodes_that_it_had() {
+async fn hibernated_cluster_wakes_up_with_its_previous_nodes() {
     let test = TestCluster::running().await;
     test.change_spec(|spec| (spec["replicas"], spec["replicationFactor"]) = (json!(1), json!(1)));
     set(&test, "hibernated", json!(true)).await;
@@ -211,7 +211,7 @@ async fn cluster_that_does_not_wake_in_time_warns() {
 }
 
 #[tokio::test]
-async fn lost_volume_warns_at_once_in_a_cluster_that_wakes() {
+async fn lost_volume_warns_immediately_in_a_waking_cluster() {
     let test = waking().await;
     let mut refusing = waiting("CrashLoopBackOff");
     refusing["lastState"] = json!({"terminated": {"exitCode": 78, "message": "the data is gone"}});

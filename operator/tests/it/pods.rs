@@ -24,7 +24,7 @@ fn put_pod_with_sidecar(test: &TestCluster, ordinal: usize, node: Value, mut sid
 }
 
 #[tokio::test]
-async fn failures_of_node_and_sidecar_are_told_apart() {
+async fn node_and_sidecar_failures_are_distinguished() {
     let test = TestCluster::running().await;
     let ended = json!({"state": {"terminated": {"exitCode": 78, "message": "wrong volume"}}});
     put_pod_with_sidecar(&test, 0, ended, json!({"ready": true}));
@@ -90,7 +90,7 @@ async fn memory_request_is_left_to_default_to_the_limit() {
 }
 
 #[tokio::test]
-async fn equal_amounts_in_other_units_restart_no_node() {
+async fn equal_quantities_in_different_units_restart_no_node() {
     let spec = |limits: Value| {
         let sidecar = json!({"name": "log", "image": "log", "resources": {"limits": limits}});
         json!({"storage": {"size": "2Gi"}, "resources": {"limits": limits},
@@ -141,7 +141,7 @@ async fn patch_is_merged_into_the_template() {
 }
 
 #[tokio::test]
-async fn mistakes_in_the_patch_are_rejected_by_name() {
+async fn errors_in_the_patch_are_rejected_by_name() {
     let pod = |field: &str, value: Value| json!({"spec": {field: value}});
     let node =
         |field: &str, value: Value| pod("containers", json!([{"name": "node", field: value}]));
@@ -177,7 +177,7 @@ async fn mistakes_in_the_patch_are_rejected_by_name() {
 }
 
 #[tokio::test]
-async fn template_that_the_api_server_refuses_is_reported_and_restarts_no_node() {
+async fn template_that_the_api_server_rejects_is_reported_and_restarts_no_node() {
     let test = TestCluster::running().await;
     test.api.forbid(&["PATCH statefulsets"]);
     test.change_spec(|spec| spec["podTemplate"] = json!({"spec": {"dnsPolicy": "Sometimes"}}));

@@ -29,7 +29,7 @@ async fn one_node_that_leads_all_partitions_is_balanced() {
 }
 
 #[tokio::test]
-async fn number_is_set_once_and_the_cluster_is_ready_after_the_splits() {
+async fn group_count_is_set_once_and_the_cluster_is_ready_after_the_splits() {
     let test = with_one_group().await;
     test.change_spec(|spec| spec["raftGroups"] = json!(3));
     for _ in 0..2 {
@@ -53,7 +53,7 @@ async fn number_is_set_once_and_the_cluster_is_ready_after_the_splits() {
 }
 
 #[tokio::test]
-async fn removing_the_number_lets_it_follow_the_nodes() {
+async fn unsetting_the_group_count_lets_it_follow_the_node_count() {
     let test = with_one_group().await;
     for number in [json!(1), Value::Null] {
         test.change_spec(|spec| spec["raftGroups"] = number);
@@ -63,7 +63,7 @@ async fn removing_the_number_lets_it_follow_the_nodes() {
 }
 
 #[tokio::test]
-async fn number_waits_until_the_upgrade_is_finalized() {
+async fn group_count_waits_until_the_upgrade_is_finalized() {
     let test = TestCluster::running().await;
     test.change_report(|report| report.feature_level = 2);
     test.change_spec(|spec| spec["raftGroups"] = json!(2));
@@ -103,7 +103,7 @@ async fn too_few_groups_are_explained_and_the_unused_node_can_be_evicted() {
 }
 
 #[tokio::test]
-async fn status_says_why_a_scale_up_did_not_help_and_what_would() {
+async fn status_explains_why_a_scale_up_did_not_help_and_suggests_a_remedy() {
     let test = with_one_group().await;
     test.change_report(|report| {
         let groups = &mut report.raft_groups;
@@ -128,7 +128,7 @@ async fn status_says_why_a_scale_up_did_not_help_and_what_would() {
 }
 
 #[tokio::test]
-async fn key_families_reach_the_nodes_only_if_they_are_those_of_the_cluster() {
+async fn key_families_reach_the_nodes_only_if_they_match_the_cluster() {
     let test = with_one_group().await;
     let config =
         || test.field("/api/v1/namespaces/flin/configmaps/demo-config", "/data").to_string();

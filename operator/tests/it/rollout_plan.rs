@@ -165,7 +165,7 @@ fn rollout_ends_once_the_last_node_is_healthy() {
 }
 
 #[test]
-fn every_gate_delays_the_next_restart_and_is_named() {
+fn every_gate_delays_the_next_restart_and_is_reported() {
     let gates: [(&str, Case); 8] = [
         ("NoScaleUnderWay", Case { scale_under_way: true, ..running(["old"; 3]) }),
         ("NodesAnswer", Case { report: None, ..running(["old"; 3]) }),
@@ -225,7 +225,7 @@ fn advancing() -> Transfer {
 }
 
 #[test]
-fn restarted_node_that_needs_long_to_catch_up_blocks_the_rollout_only_without_progress() {
+fn restarted_node_that_catches_up_slowly_blocks_the_rollout_only_without_progress() {
     let restarted = || running(["old", "old", "new"]).restarting(2, Restarting);
     restarted().catching_up(7_200, Some(advancing())).expect_plan(Rolling, Some(2), "");
     restarted().catching_up(1_800, None).expect_plan(Rolling, Some(2), "");
@@ -241,7 +241,7 @@ fn restarted_node_that_needs_long_to_catch_up_blocks_the_rollout_only_without_pr
 }
 
 #[test]
-fn outdated_node_is_not_restarted_in_the_middle_of_a_snapshot_that_goes_well() {
+fn outdated_node_is_not_restarted_during_a_snapshot_that_is_making_progress() {
     let receiving = |transfer| running(["old"; 3]).catching_up(900, Some(transfer));
     receiving(advancing()).expect_plan(Rolling, None, "");
     // A slow or stalled transfer does not delay the restart, because the new spec may fix it.
@@ -261,7 +261,7 @@ fn reason_of_a_blocked_rollout_stays_between_attempts() {
 }
 
 #[test]
-fn reverted_spec_restarts_only_the_broken_pod_at_once() {
+fn reverted_spec_immediately_restarts_only_the_broken_pod() {
     let broken = |waiting_reason, seconds| {
         let mut case = running(["new", "new", "broken"]).unready(2, seconds, waiting_reason);
         case.prior.phase = Blocked;

@@ -124,7 +124,7 @@ fn drain(nodes: &[u64]) -> AdminCommand {
 }
 
 #[test]
-fn no_change_needs_no_commands() {
+fn unchanged_scale_needs_no_commands() {
     idle(3).expect_plan(3, ScalePhase::Idle, &[]);
     assert_eq!(idle(3).plan().status.message, None);
 }
@@ -179,7 +179,7 @@ fn scale_down_drains_removes_shrinks_and_ends() {
 }
 
 #[test]
-fn from_feature_level_4_on_a_drain_names_only_the_nodes_that_change() {
+fn drain_names_only_the_changed_nodes_from_feature_level_4() {
     let update = |drain: &[u64], undo: &[u64]| AdminCommand::UpdateDraining {
         drain: drain.iter().copied().collect(),
         undo: undo.iter().copied().collect(),
@@ -225,7 +225,7 @@ fn member_without_a_pod_is_drained_and_removed() {
 }
 
 #[test]
-fn reverted_change_is_applied_at_once() {
+fn reverted_change_is_applied_immediately() {
     use ScalePhase::{Draining as Drains, Idle, Joining, Rebalancing, Removing, Shrinking};
     let stay = [(0, Serving, 65), (1, Serving, 65), (2, Serving, 65)];
     let drained = [(3, Draining, 9), (4, Draining, 0)];
@@ -255,7 +255,7 @@ fn reverted_change_is_applied_at_once() {
 }
 
 #[test]
-fn drain_is_cancelled_although_a_node_is_missing() {
+fn drain_is_cancelled_even_if_a_node_is_missing() {
     let members = [(0, Lost, 65), (1, Serving, 65), (2, Serving, 65), (3, Draining, 9)];
     in_progress(4, 4, ScalePhase::Draining, 4, 3)
         .members(&members)
@@ -273,7 +273,7 @@ fn more_nodes_are_drained_only_after_the_status_records_it() {
 }
 
 #[test]
-fn no_change_starts_while_another_one_or_a_node_is_missing() {
+fn scaling_waits_for_a_rollout_or_an_unhealthy_cluster() {
     let rolling = Some("1 of 3 nodes are left to restart");
     let up = || Case { spec_replicas: 5, ..idle(3) };
     Case { rollout: rolling, ..up() }.expect_waiting("waiting for the rollout: 1 of 3 nodes");
@@ -342,7 +342,7 @@ fn nothing_changes_without_a_report() {
 }
 
 #[test]
-fn unrecorded_scale_up_is_reported_from_its_first_size() {
+fn unrecorded_scale_up_is_reported_from_its_initial_size() {
     let grown =
         Case { recorded_replicas: 3, spec_replicas: 5, statefulset_replicas: Some(5), ..idle(3) };
     grown.expect_plan(5, ScalePhase::Joining, &[]);
@@ -402,7 +402,7 @@ fn message_says_that_moves_are_paused() {
 }
 
 #[test]
-fn drain_counts_what_a_transfer_has_copied_and_names_a_slow_node() {
+fn drain_counts_transferred_bytes_and_names_a_slow_node() {
     let members = [(0, Serving, 9), (1, Serving, 9), (2, Serving, 9), (3, Draining, 9)];
     let case = in_progress(4, 3, ScalePhase::Draining, 4, 3).members(&members).with(|report| {
         report.members[3].data_bytes = 4 << 30;

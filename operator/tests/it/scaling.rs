@@ -33,7 +33,7 @@ async fn scaled_to_five() -> TestCluster {
 }
 
 #[tokio::test]
-async fn scale_up_adds_pods_at_once_and_ends_when_balanced() {
+async fn scale_up_adds_pods_immediately_and_ends_when_balanced() {
     let test = TestCluster::running().await;
     test.change_spec(|spec| spec["replicas"] = json!(5));
     assert_eq!(test.pass().await.expect("nothing fails here"), requeued(1));
@@ -214,7 +214,7 @@ async fn reverted_scale_down_drains_no_node() {
 }
 
 #[tokio::test]
-async fn drain_is_cancelled_although_its_status_was_lost() {
+async fn drain_is_cancelled_even_if_its_status_was_lost() {
     let mut test = scaled_to_five().await;
     test.change_spec(|spec| spec["replicas"] = json!(3));
     test.passes(1).await;

@@ -49,7 +49,7 @@ fn schema_allows(schema: &Value, value: &Value) -> bool {
 }
 
 #[test]
-fn value_refused_by_the_node_is_refused_by_schema_and_operator() {
+fn value_rejected_by_the_node_is_rejected_by_schema_and_operator() {
     let definition = serde_json::to_value(FlinCluster::crd()).expect("it is JSON");
     let fields =
         "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/config/properties";

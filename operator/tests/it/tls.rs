@@ -91,7 +91,7 @@ fn authority(name: &str) -> Authority {
 }
 
 #[tokio::test]
-async fn new_cluster_is_closed_from_its_first_start_and_then_causes_no_writes() {
+async fn new_cluster_requires_tls_from_its_first_start_and_then_causes_no_writes() {
     let test = TestCluster::with_tls(json!({"mode": "Required"}));
     test.passes(1).await;
     assert_eq!(test.node_mode(), "required");
@@ -109,7 +109,7 @@ async fn new_cluster_is_closed_from_its_first_start_and_then_causes_no_writes() 
 }
 
 #[tokio::test]
-async fn running_cluster_is_closed_step_by_step_without_a_restart() {
+async fn running_cluster_switches_to_required_tls_step_by_step_without_a_restart() {
     let test = TestCluster::running().await;
     let service = test.api.get(SERVICE);
     test.change_spec(|spec| spec["tls"] = json!({"mode": "Required"}));
@@ -148,7 +148,7 @@ async fn tls_is_switched_off_only_when_no_node_requires_it() {
 }
 
 #[tokio::test]
-async fn nodes_and_clients_trust_all_nodes_throughout_a_change_of_the_ca_although_writes_fail() {
+async fn nodes_and_clients_trust_all_nodes_throughout_a_ca_rotation_despite_failed_writes() {
     // A step writes at most two Secrets. Every second pass fails, either between the two writes or
     // after them.
     for (after_writes, takes_effect) in [(0, true), (1, true)] {
@@ -175,7 +175,7 @@ async fn nodes_and_clients_trust_all_nodes_throughout_a_change_of_the_ca_althoug
 }
 
 #[tokio::test]
-async fn damaged_internal_secret_is_kept_and_a_lost_one_does_not_open_the_cluster() {
+async fn corrupted_internal_secret_is_kept_and_a_lost_one_does_not_open_the_cluster() {
     let test = TestCluster::closed().await;
     test.api.change(&secret_path("demo-internal"), |secret| {
         secret["data"]["state.json"] = json!("YQ==")
@@ -189,7 +189,7 @@ async fn damaged_internal_secret_is_kept_and_a_lost_one_does_not_open_the_cluste
 }
 
 #[tokio::test]
-async fn secret_of_somebody_else_is_not_overwritten() {
+async fn secret_with_another_owner_is_not_overwritten() {
     let test = TestCluster::with_tls(json!({"mode": "Required"}));
     test.api.put(&secret_path("demo-ca"), json!({"data": {"ca.crt": "YQ=="}}));
     test.passes(2).await;
@@ -199,7 +199,7 @@ async fn secret_of_somebody_else_is_not_overwritten() {
 }
 
 #[tokio::test]
-async fn given_certificate_reaches_the_nodes_only_if_they_can_work_with_it() {
+async fn provided_certificate_reaches_the_nodes_only_if_it_is_usable() {
     let test = TestCluster::with_tls(json!({"mode": "Required", "secretName": "mine"}));
     test.passes(2).await;
     assert_eq!(test.condition_summary("Available"), "False CertificateUnusable");
@@ -237,7 +237,7 @@ async fn given_certificate_reaches_the_nodes_only_if_they_can_work_with_it() {
 }
 
 #[tokio::test]
-async fn changed_passwords_reach_the_pods_and_leave_that_of_the_operator() {
+async fn changed_passwords_reach_the_pods_and_the_operator_password_is_unchanged() {
     let test = TestCluster::running().await;
     let own = test.secret_text("demo-internal", "operator-password");
     let pod = test.api.get(&pod_path(2));
@@ -275,7 +275,7 @@ fn after_eleven_years(nodes_respond: bool) -> TlsState {
 }
 
 #[test]
-fn nothing_ever_expires_even_if_a_node_never_responds() {
+fn certificates_never_expire_even_if_a_node_never_responds() {
     for (nodes_respond, trusted) in [(true, 1), (false, 2)] {
         assert_eq!(
             inspect(&after_eleven_years(nodes_respond).trust_bundle).unwrap().len(),
@@ -285,7 +285,7 @@ fn nothing_ever_expires_even_if_a_node_never_responds() {
 }
 
 #[tokio::test]
-async fn certificate_that_the_old_ca_verifies_is_used_at_once_also_behind_a_mistake() {
+async fn certificate_signed_by_the_old_ca_is_used_immediately_even_with_an_invalid_spec() {
     let test = TestCluster::with_tls(
         json!({"mode": "Required", "secretName": "mine", "caGraceSeconds": 3_600}),
     );

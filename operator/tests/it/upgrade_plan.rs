@@ -90,7 +90,7 @@ impl Case {
 }
 
 #[test]
-fn upgrade_is_finalized_when_its_time_has_come_and_all_is_well() {
+fn upgrade_is_finalized_when_it_is_due_and_the_cluster_is_healthy() {
     let all = || nodes(["0.2.0"; 3]);
     let by_version = |version| all().with_settings(0, Some(version));
     let rows = [
@@ -114,7 +114,7 @@ fn upgrade_is_finalized_when_its_time_has_come_and_all_is_well() {
 }
 
 #[test]
-fn time_of_an_upgrade_is_kept_until_a_node_has_another_version() {
+fn upgrade_time_is_kept_until_a_node_changes_version() {
     let upgraded_at = |case: Case| case.upgraded().after(60).plan().status.upgraded_at;
     assert_eq!(upgraded_at(nodes(["0.2.0"; 3])), Some(time(0)));
     assert_eq!(upgraded_at(nodes(["0.2.0"; 3]).unsettled()), Some(time(0)));
@@ -131,7 +131,7 @@ fn time_of_an_upgrade_is_kept_until_a_node_has_another_version() {
 }
 
 #[test]
-fn status_says_how_to_go_back_and_until_when() {
+fn status_explains_how_to_downgrade_and_until_when() {
     let status = nodes(["0.2.0"; 3]).plan().status;
     assert_eq!((status.feature_level, status.pending_version.as_deref()), (1, Some("0.2.0")));
     assert_eq!(status.finalize_at, Some(time(DAY)));

@@ -125,7 +125,7 @@ async fn upgrade_is_not_finalized_while_a_node_is_missing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn refusal_to_finalize_is_in_the_status_and_rejects_nothing() {
+async fn rejection_to_finalize_is_in_the_status_and_rejects_nothing() {
     let test = upgraded().await;
     let reason = "demo-1 does not respond; bring it back, or remove it from the cluster";
     *test.nodes.refuse_orders.lock().expect("not poisoned") = Some(reason.to_owned());
@@ -140,7 +140,7 @@ async fn refusal_to_finalize_is_in_the_status_and_rejects_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn half_of_an_upgrade_is_undone_through_the_same_gates() {
+async fn partial_upgrade_is_rolled_back_through_the_same_gates() {
     let test = TestCluster::running().await;
     set_image(&test, NEW);
     let forward = [(2, ["0.1.0", "0.1.0", "0.2.0"]), (1, ["0.1.0", "0.2.0", "0.2.0"])];
@@ -160,7 +160,7 @@ async fn half_of_an_upgrade_is_undone_through_the_same_gates() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn whole_upgrade_is_undone_before_it_is_final() {
+async fn complete_upgrade_can_be_rolled_back_before_it_is_finalized() {
     let test = upgraded().await;
     set_image(&test, OLD);
     let steps = [
@@ -234,7 +234,7 @@ async fn default_image_of_a_new_operator_does_not_skip_0_3_0() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn refused_image_is_taken_once_0_3_0_is_finalized() {
+async fn rejected_image_is_accepted_once_0_3_0_is_finalized() {
     let test = TestCluster::running().await;
     set_image(&test, INTERMEDIATE);
     let steps = [
@@ -291,7 +291,7 @@ async fn upgrade_that_skips_0_4_0_touches_no_pod() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn image_of_0_5_0_is_taken_once_all_nodes_run_0_4_0_without_finalizing() {
+async fn image_of_0_5_0_is_accepted_once_all_nodes_run_0_4_0_without_finalizing() {
     let test = at_level_3("0.4.0").await;
     test.run_versions(["0.3.0", "0.4.0", "0.4.0"]);
     set_image(&test, "flin-node:0.5.0");

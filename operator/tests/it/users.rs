@@ -146,7 +146,7 @@ impl TestUser {
 }
 
 #[tokio::test]
-async fn secret_has_all_that_a_client_needs_and_follows_the_ca() {
+async fn secret_has_everything_a_client_needs_and_follows_the_ca() {
     let test = TestUser::ready().await;
     let cluster = &test.cluster;
     let user = test.stored();
@@ -164,7 +164,7 @@ async fn secret_has_all_that_a_client_needs_and_follows_the_ca() {
 }
 
 #[tokio::test]
-async fn previous_password_is_valid_for_its_time_even_if_another_rotation_is_asked_for() {
+async fn previous_password_stays_valid_for_its_grace_period_despite_another_rotation() {
     let test = TestUser::ready().await;
     let first = test.password();
     test.rotate(json!({"generation": 1})).await;
@@ -178,7 +178,7 @@ async fn previous_password_is_valid_for_its_time_even_if_another_rotation_is_ask
 }
 
 #[tokio::test]
-async fn password_in_the_secret_is_valid_whatever_fails_in_a_rotation() {
+async fn password_in_the_secret_stays_valid_despite_any_failure_during_a_rotation() {
     for takes_effect in [false, true] {
         let test = TestUser::ready().await;
         let first = test.password();
@@ -207,7 +207,7 @@ async fn password_set_by_hand_begins_a_rotation() {
 }
 
 #[tokio::test]
-async fn secret_of_somebody_else_is_neither_used_nor_overwritten() {
+async fn secret_with_another_owner_is_neither_used_nor_overwritten() {
     let test = TestUser::new().await;
     test.cluster.api.put(&secret_path("shop"), json!({"data": {"password": "YQ=="}}));
     assert_eq!(test.pass().await, "ObjectNotOurs");
@@ -275,7 +275,7 @@ async fn no_user_is_deleted_while_the_resources_cannot_be_read() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn orphans_are_deleted_once_a_node_is_ready_and_later_again() {
+async fn orphans_are_deleted_once_a_node_is_ready_and_then_periodically() {
     let test = TestUser::ready().await;
     test.cluster.api.remove(SHOP);
     let (clusters, mut writer) = reflector::store();
@@ -303,7 +303,7 @@ async fn orphans_are_deleted_once_a_node_is_ready_and_later_again() {
 }
 
 #[tokio::test]
-async fn resource_that_cannot_be_applied_ends_the_user_of_its_predecessor() {
+async fn resource_that_cannot_be_applied_deletes_the_user_of_its_predecessor() {
     let test = TestUser::new().await;
     test.put_user("FlinUser flin/shop");
     assert_eq!(test.rotate(json!({"secretKeyRef": {"name": "vault"}})).await, "SecretMissing");
@@ -323,7 +323,7 @@ async fn resource_that_is_created_again_does_not_inherit_the_password_of_its_pre
 }
 
 #[tokio::test]
-async fn resource_that_was_never_applied_leaves_an_unmanaged_user_of_its_name() {
+async fn resource_that_was_never_applied_keeps_an_unmanaged_user_with_the_same_name() {
     let test = TestUser::new().await;
     test.put_user("");
     assert_eq!(test.rotate(json!({"secretKeyRef": {"name": "vault"}})).await, "SecretMissing");
@@ -332,7 +332,7 @@ async fn resource_that_was_never_applied_leaves_an_unmanaged_user_of_its_name() 
 }
 
 #[tokio::test]
-async fn given_password_is_followed_and_its_secret_is_never_written() {
+async fn provided_password_is_tracked_and_its_secret_is_never_written() {
     for (given, own) in [("vault", "shop"), ("shop", "shop-credentials")] {
         let test = TestUser::new().await;
         assert_eq!(test.give_password(given, "YQo=").await, "Settled");
@@ -386,7 +386,7 @@ async fn labels_alone_do_not_make_a_secret_ours() {
 }
 
 #[tokio::test]
-async fn pass_leaves_the_secret_of_a_resource_that_was_deleted_meanwhile() {
+async fn pass_leaves_the_secret_of_a_concurrently_deleted_resource_alone() {
     let test = TestUser::ready().await;
     let secret = secret_path("shop");
     let api = &test.cluster.api;

@@ -74,7 +74,7 @@ async fn class_without_expansion_is_rejected_until_the_request_is_withdrawn() {
 }
 
 #[tokio::test]
-async fn refusal_of_the_api_server_is_reported_if_the_class_cannot_be_read() {
+async fn rejection_of_the_api_server_is_reported_if_the_class_cannot_be_read() {
     let test = with_claims(false).await;
     test.api.forbid(&["GET storageclasses", "PATCH persistentvolumeclaims"]);
     set_storage(&test, "size", "4Gi").await;

@@ -63,13 +63,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parent_is_found_behind_any_name() {
+    fn parent_pid_is_parsed_after_any_process_name() {
         assert_eq!(parent_in("42 (a) b (c)) S 7 42 42 0"), Some(7));
         assert_eq!(parent_in("42"), None);
     }
 
     #[test]
-    fn tree_has_children_of_children_and_no_others() {
+    fn tree_contains_all_descendants_and_no_other_processes() {
         let parents = BTreeMap::from([(2, 1), (3, 2), (4, 3), (5, 1), (1, 0)]);
         assert_eq!(members(2, &parents), [2, 3, 4]);
     }

@@ -420,7 +420,7 @@ mod tests {
     }
 
     #[test]
-    fn sync_does_not_cover_changes_after_its_begin() {
+    fn sync_does_not_cover_changes_made_after_it_started() {
         let changes = [Change::Create("a".into()), sync("", 1), write("a", b"x"), sync("a", 2)];
         assert_eq!(
             file(&disk(&changes).crash_state(Persisted::Nothing), "a").as_deref(),

@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn empty_disk_cannot_be_damaged() {
+    fn empty_disk_cannot_be_corrupted() {
         assert!(!damage(&MemoryDisk::new(), 1));
     }
 }

@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn tasks_end_with_their_owner() {
+    fn tasks_stop_with_their_owner() {
         let mut tasks = Tasks::default();
         let mut prng = Prng::new(1);
         let alive = Rc::new(());

@@ -104,42 +104,42 @@ fn assert_detected_as(bug: Bug, words: &str) {
 }
 
 #[test]
-fn follower_notices_by_the_digest_that_it_computes_another_result() {
+fn follower_detects_a_diverging_result_by_its_digest() {
     assert_detected_as(Bug::LogUndoneWrites, "another digest");
 }
 
 #[test]
-fn pipeline_that_keeps_its_order_only_within_a_partition() {
+fn pipeline_ordered_only_within_a_partition_is_detected() {
     assert_detected_as(Bug::SplitPartsByPartition, "lost its order");
 }
 
 #[test]
-fn script_that_is_no_barrier_for_other_groups() {
+fn missing_script_barrier_for_other_groups_is_detected() {
     assert_detected_as(Bug::SkipScriptBarrier, "lost its order");
 }
 
 #[test]
-fn coordinator_that_ignores_key_families() {
+fn coordinator_that_ignores_key_families_is_detected() {
     assert_detected(Bug::CoordinateWithoutFamilies);
 }
 
 #[test]
-fn group_that_goes_on_out_of_order() {
+fn fifo_group_delivered_out_of_order_is_detected() {
     assert_detected_as(Bug::ActivateOutOfOrder, "group out of order");
 }
 
 #[test]
-fn repair_after_an_error_that_passes() {
+fn repair_after_a_transient_error_is_detected() {
     assert_detected_as(Bug::TakeErrorsForCorruption, "gave up intact data");
 }
 
 #[test]
-fn repair_without_a_fresh_proof() {
+fn repair_without_a_fresh_proof_is_detected() {
     assert_detected_as(Bug::RepairOnOldReports, "no majority without it");
 }
 
 #[test]
-fn copy_that_takes_the_place_of_its_original() {
+fn copy_that_replaces_its_original_is_detected() {
     assert_detected_as(Bug::AdmitCopies, "copy");
 }
 

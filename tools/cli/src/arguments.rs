@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn global_options_may_stand_anywhere() {
+    fn global_options_may_appear_anywhere() {
         for line in [
             "flin --address a:1 --password-file f -o json cluster status",
             "flin cluster --address a:1 --password-file f -o json status",
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_usage_ends_with_exit_code_2_and_names_what_is_expected() {
+    fn wrong_usage_exits_with_code_2_and_says_what_is_expected() {
         for (line, expected) in [
             ("flin cluster statsu", "status"),
             ("flin cluster rebalance --pause --resume", "cannot be used with"),

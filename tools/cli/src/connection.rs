@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn password_is_that_of_the_file_or_of_the_first_variable() {
+    fn password_comes_from_the_file_or_the_first_variable_that_is_set() {
         let both = [("REDISCLI_AUTH", "redis"), ("FLIN_PASSWORD", "flin")];
         assert_eq!(sent(&target(None), &[]), Ok(None));
         assert_eq!(sent(&target(None), &both), Ok(Some("Bearer flin".into())));
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn beside_a_node_its_password_file_is_used_when_nothing_else_is_said() {
+    fn password_file_of_the_local_node_is_the_fallback() {
         let [file, other] = ["node", "given"].map(|name| {
             std::env::temp_dir().join(format!("flin-cli-{name}-password-{}", std::process::id()))
         });

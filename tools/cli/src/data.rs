@@ -78,14 +78,14 @@ mod tests {
     ];
 
     #[test]
-    fn people_see_no_byte_that_could_confuse_their_terminal() {
+    fn human_readable_output_has_no_bytes_that_could_confuse_a_terminal() {
         for (bytes, text, _) in ROWS {
             assert_eq!(Data(Bytes::from_static(bytes)).to_string(), text);
         }
     }
 
     #[test]
-    fn programs_lose_no_byte() {
+    fn machine_readable_output_is_lossless() {
         for (bytes, _, json) in ROWS {
             let data = Data(Bytes::from_static(bytes));
             assert_eq!(serde_json::to_string(&data).unwrap(), json);

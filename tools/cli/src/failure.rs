@@ -345,7 +345,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn exit_code_says_what_a_script_can_do() {
+    fn exit_code_tells_a_script_how_to_react() {
         let rows = [
             (Status::unavailable("no leader"), 1),
             (Status::deadline_exceeded("too late"), 1),

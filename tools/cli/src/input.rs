@@ -159,14 +159,14 @@ mod tests {
     }
 
     #[test]
-    fn endless_input_is_refused_with_the_limit() {
+    fn endless_input_is_rejected_with_the_limit() {
         assert_eq!(read_at_most(&b"abcd"[..], 4, "a value").unwrap(), b"abcd");
         let error = read_at_most(io::repeat(0), 4, "a value").unwrap_err();
         assert_eq!(error.to_string(), "it is too large for a value: the limit is 4 B");
     }
 
     #[test]
-    fn endless_line_is_refused_with_the_limit() {
+    fn endless_line_is_rejected_with_the_limit() {
         let error = Lines::new(io::repeat(b'a')).next().unwrap().unwrap_err();
         assert_eq!(error.to_string(), "line 1 is too long: the limit is 64.0 MiB");
     }

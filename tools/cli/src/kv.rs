@@ -224,7 +224,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn scan_ends_behind_the_last_key_with_the_prefix() {
+    fn scan_ends_after_the_last_key_with_the_prefix() {
         let rows: [(&[u8], &[u8]); 4] =
             [(b"user:", b"user;"), (b"", b""), (b"a\xff\xff", b"b"), (b"\xff", b"")];
         for (prefix, end) in rows {
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn terminal_shows_lines_and_escapes_what_else_it_cannot_print() {
+    fn terminal_output_keeps_newlines_and_escapes_other_unprintable_bytes() {
         let value = Value { value: Data(Bytes::from_static(b"a: 1\nb: \x1b")), ttl_ms: None };
         assert_eq!(value.table(), "a: 1\nb: \\u{1b}\n");
     }

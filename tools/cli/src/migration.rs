@@ -307,7 +307,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn host_and_port_are_not_taken_for_a_missing_file() {
+    fn host_and_port_are_not_mistaken_for_a_missing_file() {
         assert!(lacks_scheme("old:6379"));
         assert!(lacks_scheme("[::1]:6379"));
         assert!(!lacks_scheme("dump.rdb"));

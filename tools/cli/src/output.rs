@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn one_answer_has_three_forms() {
+    fn result_renders_as_table_json_and_yaml() {
         let answer = Pair { first_key: 7 };
         let of = |format| render(&answer, format).unwrap();
         assert_eq!(of(Format::Table), "KEY   N\na     7\nbcd  10\n");

@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn port_is_known_by_its_answer() {
+    async fn port_is_identified_by_its_response() {
         assert_eq!(identify(b"-NOAUTH Authentication required.\r\n").await, Some(Port::Resp));
         assert_eq!(identify(b"*2\r\n$4\r\nmode\r\n$10\r\nstandalone\r\n").await, Some(Port::Resp));
         let cluster = b"*2\r\n$4\r\nmode\r\n$7\r\ncluster\r\n";
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn ports_of_a_node_follow_each_other() {
+    fn ports_of_a_node_are_consecutive() {
         for (port, address) in [
             (Port::Resp, "demo:6380"),
             (Port::Http, "demo:6382"),

@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn amounts_are_short() {
+    fn amounts_are_formatted_compactly() {
         let rows = [
             (0, "0 B"),
             (1_023, "1023 B"),
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn time_is_read_with_its_unit_only() {
+    fn duration_requires_a_unit() {
         let rows =
             [("0", 0), ("500ms", 500), ("10s", 10_000), ("5m", 300_000), ("7d", 604_800_000)];
         for (text, expected) in rows {

@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn option_is_found_behind_the_command() {
+    fn option_is_found_after_the_command() {
         for line in ["queue status q --every 1s", "queue status --every=1s q"] {
             let mut words: Vec<String> = line.split(' ').map(str::to_owned).collect();
             assert_eq!(take_option(&mut words, "--every").as_deref(), Some("1s"), "{line}");

@@ -154,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn responses_from_100_ms_on_are_slow() {
+    fn responses_of_100_ms_or_more_are_slow() {
         let mut measurements = Measurements::default();
         measurements.reads.record(99_999_999, true);
         measurements.reads.record(100_000_000, true);

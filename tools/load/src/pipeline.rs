@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn due_requests_that_were_never_sent_are_known() {
+    fn due_requests_that_were_never_sent_are_tracked() {
         let mut pipeline = Pipeline::new(1, Some(Schedule::new(0, 1e3)));
         pipeline.begin(Request { start_ns: 0, sent_ns: 0, operation: Operation::Read(0, 0) });
         assert_eq!(pipeline.due(5 * MS), None);

@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn connections_take_turns_at_the_rate_of_all() {
+    fn connections_take_turns_at_the_combined_rate() {
         let mut all = Schedule::new(7_000_000, 3e3);
         let mut each = [0, 1, 2].map(|index| all.of(index, 3));
         for number in 0..1_000_000 {

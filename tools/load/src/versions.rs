@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_and_swapped_values_are_detected() {
+    fn corrupted_and_swapped_values_are_detected() {
         let versions = KeyVersions::new(1, 10);
         let value = write(&versions, 3, true);
         assert_eq!(versions.check(4, 0, Some(&value)), Err(ReadAnomaly::WrongKey(3)));

@@ -197,7 +197,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_mark_of_a_transfer_may_follow_the_data() {
+    fn only_the_transfer_end_marker_may_follow_the_data() {
         let mark = "09af".repeat(10);
         let is_accepted = |rest: &str| require_end(rest.as_bytes()).is_ok();
         assert!(is_accepted("") && is_accepted(&mark));

@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn unknown_library_is_refused_with_the_names_of_those_that_are_there() {
+    fn unknown_library_is_rejected_with_the_available_names() {
         assert_eq!(Library::named("jedis").unwrap().language, Language::Java);
         let refused = Library::named("lettuce").unwrap_err().to_string();
         assert!(

@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_are_compared_by_their_words() {
+    fn errors_are_compared_by_their_text() {
         assert!(accepted(r#"{"fails": "ERR no such key"}"#, r#"{"error": "no such key"}"#));
         assert!(!accepted(r#"{"fails": "ERR no such key"}"#, r#"{"error": "timeout"}"#));
         assert!(!accepted(r#"{"fails": "ERR no such key"}"#, r#"{"reply": null}"#));
@@ -200,14 +200,14 @@ mod tests {
     }
 
     #[test]
-    fn kept_part_is_expected_again() {
+    fn captured_value_can_be_matched_in_a_later_step() {
         let kept = (r#"{"is": ["*", "b"], "keep": {"id": [0]}}"#, r#"{"reply": [7, "b"]}"#);
         assert!(judged(&[kept, (r#"{"is": ["$id"]}"#, r#"{"reply": [7]}"#)]).is_empty());
         assert_eq!(judged(&[kept, (r#"{"is": ["$id"]}"#, r#"{"reply": [8]}"#)]).len(), 1);
     }
 
     #[test]
-    fn step_without_an_answer_is_a_complaint() {
+    fn step_without_a_reply_is_a_mismatch() {
         let step: Step = serde_json::from_str(r#"{"is": 1}"#).unwrap();
         assert_eq!(mismatches(&[&step, &step], r#"{"reply": 1}"#).len(), 1);
         assert!(mismatches(&[&step], "a warning\n{\"reply\": 1}\n").is_empty());

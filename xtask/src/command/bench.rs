@@ -401,7 +401,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn peer_that_is_not_there_is_refused_with_the_names_of_those_that_are() {
+    fn unknown_peer_is_rejected_with_the_available_names() {
         let check = |peer: &str, local| {
             check_peer_names(&["etcd".to_owned(), peer.to_owned()], local)
                 .map_err(|error| error.to_string())

@@ -308,7 +308,7 @@ stack backtrace:\n   0: x\n==7== ERROR: libFuzzer: deadly signal\n\
 artifact_prefix='/c/key-'; Test unit written to /c/key-crash-0a1b\nBase64: AA==\n";
 
     #[test]
-    fn figures_of_a_run_are_those_of_its_end() {
+    fn stats_are_read_from_the_end_of_the_run() {
         let stats = FuzzStats::read(ENDED);
         assert_eq!(stats, FuzzStats { runs: 4096, coverage: 456, inputs: 3 });
         assert_eq!(stats.summary(), "4096 runs, coverage 456, 3 new inputs");

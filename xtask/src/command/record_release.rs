@@ -159,7 +159,7 @@ impl Sample {
 /// samples.
 fn samples(release: &Release) -> Vec<Sample> {
     let cluster = Sample {
-        test: "new_data_have_the_content_of_stored_data",
+        test: "new_data_has_the_same_content_as_stored_data",
         dir: "node/tests/stored-data",
         name: format!("format-{}", release.format),
         suffixes: match release.format {
@@ -168,7 +168,7 @@ fn samples(release: &Release) -> Vec<Sample> {
         },
     };
     let embedded = Sample {
-        test: "new_databases_have_the_content_of_stored_ones",
+        test: "new_databases_have_the_same_content_as_stored_ones",
         dir: "crates/flin/tests/stored-data",
         name: cluster.name.clone(),
         suffixes: &[".tar.zst"],
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn incomplete_sample_is_refused() {
+    fn incomplete_sample_is_rejected() {
         let root = std::env::temp_dir().join(format!("flin-samples-{}", std::process::id()));
         let dir = root.join("node/tests/stored-data");
         fs::create_dir_all(&dir).unwrap();
@@ -343,13 +343,13 @@ mod tests {
     }
 
     #[test]
-    fn commit_that_does_not_exist_is_refused() {
+    fn commit_that_does_not_exist_is_rejected() {
         let error = read_release(&Workspace::open().unwrap(), "no-such-commit").unwrap_err();
         assert_eq!(error.to_string(), "the repository has no commit no-such-commit");
     }
 
     #[test]
-    fn recorded_or_older_version_is_refused() {
+    fn recorded_or_older_version_is_rejected() {
         let recorded = [release("0.1.0", 1), release("0.9.0", 2)];
         let check = |version| {
             check_is_new(&release(version, 2), &recorded).map_err(|error| error.to_string())

@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn seed_that_panics_has_the_location() {
+    fn panicking_seed_is_reported_with_the_location() {
         let output = "thread '<unnamed>' (8) panicked at a.rs:1:5:\nother\n\
                     thread '<unnamed>' (9) panicked at b.rs:2:5:\nno entry\n\
                     seed 7 FAILED: a node panicked: no entry\n100 of 102 seeds\n";

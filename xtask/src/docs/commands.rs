@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn block_without_a_known_language_is_refused() {
+    fn block_without_a_known_language_is_rejected() {
         assert!(Script::parse("```sh\ntrue\n```\n```\nredis-cli PING\n```\n").is_err());
         assert!(Script::parse("no commands").is_err());
     }

@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn other_links_and_code_stay() {
+    fn other_links_and_code_are_unchanged() {
         let text =
             "[a](b.md#c) [d](#e) [f](https://flin.example/)\n```js\ncalls[0](../../g)\n```\n";
         assert_eq!(on_site(text), text);

@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_refer_only_to_what_exists() {
+    fn pages_refer_only_to_things_that_exist() {
         let package = std::env::var("CARGO_MANIFEST_DIR").unwrap();
         let root = Path::new(&package).parent().unwrap();
         let files = source_files(root).unwrap();
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_path_in_a_command_or_in_an_address_of_the_repository_is_found() {
+    fn missing_path_in_a_command_or_repository_url_is_detected() {
         assert_eq!(problems("```sh\ncat node/src node/gone ./new /tmp/x\n```\n").len(), 1);
         assert_eq!(problems(&format!("[a]({REPOSITORY}node/src) [b]({REPOSITORY}gone)")).len(), 1);
     }
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_path_or_name_of_the_code_is_found() {
+    fn missing_path_or_code_identifier_is_detected() {
         assert_eq!(problems("`node/src/gone.rs` and `cluster::plan_nothing`").len(), 2);
         assert!(problems("`node/src`, `cluster::plan_moves`, `and/or`, `docs/*.md`").is_empty());
         assert!(problems("```\n`node/src/gone.rs`\n```\n").is_empty());

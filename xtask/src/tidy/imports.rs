@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn data_imports_none_of_ours_that_knows_more_than_bytes() {
+    fn data_crate_depends_only_on_low_level_crates() {
         assert_eq!(check_manifest("data", &manifest("bytes")).unwrap(), [""; 0]);
         assert_eq!(check_manifest("data", &manifest("flin-storage")).unwrap(), [""; 0]);
         let problems = check_manifest("data", &manifest("flin-engine")).unwrap();
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn hidden_library_stays_where_it_is() {
+    fn encapsulated_library_is_not_imported_elsewhere_or_reexported() {
         assert_eq!(check_manifest("node", &manifest("rocksdb")).unwrap().len(), 1);
         assert!(check_manifest("engine", &manifest("rocksdb")).unwrap().is_empty());
         let file = SourceFile {

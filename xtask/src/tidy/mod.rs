@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_tree_keeps_the_rules() {
+    fn this_repository_follows_the_rules() {
         let package = std::env::var("CARGO_MANIFEST_DIR").unwrap();
         let root = Path::new(&package).parent().unwrap();
         if let Err(error) = check(root) {

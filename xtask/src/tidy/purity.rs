@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn shell_may_use_what_pure_code_may_not() {
+    fn imperative_shell_may_use_apis_that_pure_code_may_not() {
         assert!(problems("node", "use std::time::Instant;\nuse std::fs;\n").is_empty());
     }
 
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn tests_of_pure_code_are_free() {
+    fn tests_of_pure_code_are_exempt() {
         let text = "fn a() {}\n\n#[cfg(test)]\nmod tests {\n    use std::fs;\n}\n";
         assert!(problems("data", text).is_empty());
     }

@@ -52,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn name_that_says_nothing_is_found() {
+    fn meaningless_name_is_detected() {
         assert_eq!(problems("node/src/utils.rs", String::new()).len(), 1);
         assert_eq!(problems("node/src/common/mod.rs", String::new()).len(), 1);
         assert!(problems("node/src/router.rs", String::new()).is_empty());

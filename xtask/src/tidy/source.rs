@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn comments_and_strings_are_no_code() {
+    fn comments_and_strings_are_not_code() {
         let text = "let a = \"HashMap\"; // HashMap\n/* HashMap */ let b = r#\"HashMap \"#;\nlet c \
                     = '\"';\n";
         assert_eq!(line_with(&code(text), "HashMap"), None);
@@ -137,14 +137,14 @@ mod tests {
     }
 
     #[test]
-    fn module_of_tests_is_left_out() {
+    fn test_module_is_ignored() {
         let text = "fn a() {}\n\n#[cfg(test)]\nmod tests {\n    use std::fs;\n}\n";
         assert_eq!(line_with(&code(text), "std::fs"), None);
         assert_eq!(lines_of_code(text), 1);
     }
 
     #[test]
-    fn words_are_whole_and_paths_start_at_their_start() {
+    fn matching_respects_word_boundaries_and_path_starts() {
         assert!(has_word("use raft::RawNode;", "raft::"));
         assert!(!has_word("use crate::raft::Node;", "raft::"));
         assert!(!has_word("let overcraft = 1;", "raft"));

@@ -131,7 +131,9 @@ impl Test<'_> {
 
     fn finish(&self, mut programs: Programs) -> Result<()> {
         for name in ["producer", "stopped", "leaving"] {
-            wait_for_success(&mut programs.processes.remove(name).context("the process was not started")?)?;
+            wait_for_success(
+                &mut programs.processes.remove(name).context("the process was not started")?,
+            )?;
         }
         let queue = format!("{}-jobs", programs.name);
         until("an empty queue", || {

@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn deleted_directory_is_gone_and_what_it_links_to_is_not() {
+    fn deleting_a_directory_does_not_delete_symlink_targets() {
         let directory = tempfile::tempdir().unwrap();
         let root = directory.path();
         let store = DirectoryStore::new(directory.path());
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn call_that_blocks_ends_with_an_error() {
+    fn blocked_call_times_out() {
         let (_never, blocked) = sync_channel::<()>(0);
         let result = with_timeout(Duration::ZERO, move || blocked.recv().map_err(io::Error::other));
         assert_eq!(result.unwrap_err().kind(), ErrorKind::TimedOut);

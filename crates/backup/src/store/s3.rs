@@ -259,7 +259,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn settings_are_checked_before_there_is_a_client() {
+    fn settings_are_validated_before_the_client_is_created() {
         let checked = |bucket: &str, endpoint: &str, secret: &str| {
             let variables = [
                 ("AWS_ENDPOINT_URL", endpoint),

@@ -20,7 +20,7 @@ fn keys_at(repository: &Repository, time_ms: u64) -> String {
 }
 
 #[test]
-fn every_time_is_restorable_across_backups_and_archivers() {
+fn any_point_in_time_is_restorable_across_backups_and_archivers() {
     let source = Cluster::new(1);
     let repository = Repository::new(MemoryStore::default());
 
@@ -45,7 +45,7 @@ fn every_time_is_restorable_across_backups_and_archivers() {
 }
 
 #[test]
-fn gap_is_healed_by_a_full_backup_and_times_that_nothing_covers_are_refused() {
+fn full_backup_heals_a_gap_and_uncovered_times_are_rejected() {
     let source = Cluster::new(1);
     let repository = Repository::new(MemoryStore::default());
     repository.create(source.at(10), None).unwrap();
@@ -62,7 +62,7 @@ fn gap_is_healed_by_a_full_backup_and_times_that_nothing_covers_are_refused() {
 }
 
 #[test]
-fn archive_continues_in_the_middle_of_a_round_once_the_store_has_room() {
+fn archiver_resumes_mid_round_once_the_store_has_free_space() {
     let source = Cluster::new(1);
     let store = MemoryStore::default();
     let repository = Repository::new(store.clone());
@@ -85,7 +85,7 @@ fn archive_continues_in_the_middle_of_a_round_once_the_store_has_room() {
 }
 
 #[test]
-fn backup_that_fills_the_store_leaves_nothing() {
+fn backup_that_fills_the_store_leaves_nothing_behind() {
     let store = MemoryStore::default();
     store.lock().objects_max = Some(3);
     assert!(
@@ -95,7 +95,7 @@ fn backup_that_fills_the_store_leaves_nothing() {
 }
 
 #[test]
-fn name_that_exists_returns_its_backup() {
+fn existing_name_returns_the_existing_backup() {
     let source = Cluster::new(1);
     let repository = Repository::new(MemoryStore::default());
     let [first, second] =
@@ -104,7 +104,7 @@ fn name_that_exists_returns_its_backup() {
 }
 
 #[test]
-fn name_that_exists_with_another_key_is_refused_for_good() {
+fn existing_name_with_a_different_key_is_a_permanent_error() {
     let source = Cluster::new(1);
     let store = MemoryStore::default();
     store.open(OLD_KEY).create(&source, Some("daily")).unwrap();
@@ -114,7 +114,7 @@ fn name_that_exists_with_another_key_is_refused_for_good() {
 }
 
 #[test]
-fn whole_second_that_nothing_covers_restores_the_backup_made_within_it() {
+fn uncovered_whole_second_restores_the_backup_made_during_that_second() {
     let source = Cluster::new(1);
     let repository = Repository::new(MemoryStore::default());
     source.at(5_100).write(Write::set("a", "1"));
@@ -127,7 +127,7 @@ fn whole_second_that_nothing_covers_restores_the_backup_made_within_it() {
 }
 
 #[test]
-fn whole_second_is_exact_if_a_log_with_the_given_key_covers_it() {
+fn whole_second_is_restored_exactly_if_a_log_with_the_given_key_covers_it() {
     for (key, expected) in [(OLD_KEY, ""), (NEW_KEY, "a")] {
         let source = Cluster::new(1);
         let store = MemoryStore::default();
@@ -140,7 +140,7 @@ fn whole_second_is_exact_if_a_log_with_the_given_key_covers_it() {
 }
 
 #[test]
-fn latest_is_the_newest_backup_if_a_longer_log_has_another_key() {
+fn latest_selects_the_newest_backup_if_a_longer_log_has_a_different_key() {
     for (key, expected_ms) in [(OLD_KEY, 30), (NEW_KEY, 20)] {
         let source = Cluster::new(1);
         let store = MemoryStore::default();
@@ -153,7 +153,7 @@ fn latest_is_the_newest_backup_if_a_longer_log_has_another_key() {
 }
 
 #[test]
-fn archived_time_is_restorable_although_the_backup_has_a_clock_that_is_ahead() {
+fn archived_time_is_restorable_even_if_the_backup_clock_was_ahead() {
     for ahead_ms in [300, 3_600_000] {
         let source = Cluster::new(1);
         let repository = Repository::new(MemoryStore::default());
@@ -166,7 +166,7 @@ fn archived_time_is_restorable_although_the_backup_has_a_clock_that_is_ahead() {
 }
 
 #[test]
-fn backup_from_the_future_is_not_taken_for_the_newest() {
+fn future_dated_backup_is_not_treated_as_the_newest() {
     let source = Cluster::new(1);
     let repository = Repository::new(MemoryStore::default());
     repository.create(source.at(YEAR_3000_MS), Some("future")).unwrap();
@@ -179,7 +179,7 @@ fn backup_from_the_future_is_not_taken_for_the_newest() {
 }
 
 #[test]
-fn rounds_with_a_clock_that_is_ahead_hide_no_later_writes() {
+fn rounds_with_a_fast_clock_do_not_hide_later_writes() {
     for wrong_ms in [86_400_000, YEAR_3000_MS] {
         let source = Cluster::new(1);
         let repository = Repository::new(MemoryStore::default());
@@ -198,7 +198,7 @@ fn rounds_with_a_clock_that_is_ahead_hide_no_later_writes() {
 }
 
 #[test]
-fn round_with_a_clock_that_is_behind_takes_nothing_back() {
+fn round_with_a_slow_clock_does_not_lose_archived_writes() {
     let source = Cluster::new(1);
     let repository = Repository::new(MemoryStore::default());
     repository.create(source.at(10), None).unwrap();
@@ -213,7 +213,7 @@ fn round_with_a_clock_that_is_behind_takes_nothing_back() {
 }
 
 #[test]
-fn log_that_ends_in_the_future_is_not_taken_for_the_latest() {
+fn future_dated_log_is_not_treated_as_the_latest() {
     let source = Cluster::new(1);
     let repository = Repository::new(MemoryStore::default());
     repository.create(source.at(10), None).unwrap();
@@ -224,7 +224,7 @@ fn log_that_ends_in_the_future_is_not_taken_for_the_latest() {
 }
 
 #[test]
-fn running_archiver_fails_at_a_backup_with_another_key_and_buries_nothing() {
+fn archiver_fails_on_a_backup_with_a_different_key_and_does_not_supersede_it() {
     for (old, new) in [(OLD_KEY, NEW_KEY), (None, NEW_KEY), (OLD_KEY, None)] {
         let source = Cluster::new(1);
         let store = MemoryStore::default();
@@ -244,7 +244,7 @@ fn running_archiver_fails_at_a_backup_with_another_key_and_buries_nothing() {
 }
 
 #[test]
-fn archiver_notices_another_key_that_its_own_backup_has_overtaken() {
+fn archiver_detects_a_key_change_even_if_its_own_backup_is_newer() {
     let source = Cluster::new(1);
     let store = MemoryStore::default();
     let repository = store.open(OLD_KEY);
@@ -258,7 +258,7 @@ fn archiver_notices_another_key_that_its_own_backup_has_overtaken() {
 }
 
 #[test]
-fn new_archiver_makes_a_backup_with_its_own_key_also_at_the_second_attempt() {
+fn new_archiver_makes_a_backup_with_its_own_key_even_on_retry() {
     let source = Cluster::new(1);
     let store = MemoryStore::default();
     store.open(OLD_KEY).create(source.at(10), None).unwrap();

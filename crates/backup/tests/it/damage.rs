@@ -27,7 +27,7 @@ fn failure(store: &MemoryStore, key: Option<&str>) -> Error {
 }
 
 #[test]
-fn changed_truncated_and_swapped_objects_are_found() {
+fn modified_truncated_and_swapped_objects_are_detected() {
     for key in [None, KEY] {
         let store = stored(key);
         let objects = store.lock().objects.clone();
@@ -63,7 +63,7 @@ fn missing_part_or_chunk_fails_the_restore() {
 }
 
 #[test]
-fn encrypted_backup_shows_no_value_and_needs_its_key() {
+fn encrypted_backup_hides_values_and_needs_its_key() {
     let shows_value = |store: &MemoryStore| {
         store.lock().objects.values().any(|object| String::from_utf8_lossy(object).contains(VALUE))
     };
@@ -78,7 +78,7 @@ fn encrypted_backup_shows_no_value_and_needs_its_key() {
 }
 
 #[test]
-fn newer_format_is_named_and_no_older_backup_is_taken_for_the_newest() {
+fn newer_format_is_reported_without_falling_back_to_an_older_backup() {
     let store = stored(None);
     let cluster = store.list("").unwrap().remove(0);
     store.put(&format!("{cluster}/next.json"), r#"{"format": 2}"#.into()).unwrap();

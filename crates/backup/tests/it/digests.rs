@@ -47,7 +47,7 @@ fn archive(source: &Cluster, repository: &Repository) {
 }
 
 #[test]
-fn transaction_gives_its_digest_although_the_replay_loads_only_some_keys() {
+fn transaction_digest_matches_even_though_replay_loads_only_some_keys() {
     let (source, repository) = cluster_with_transaction();
     archive(&source, &repository);
     assert_eq!(Cluster::restored(&repository, Until::Latest).rows(), source.rows());
@@ -57,7 +57,7 @@ fn transaction_gives_its_digest_although_the_replay_loads_only_some_keys() {
 /// every key type. Its log modifies those keys, and includes expiries, transactions across Raft
 /// groups and paged copies.
 #[test]
-fn archive_of_a_released_cluster_gives_its_digests() {
+fn archive_from_a_released_version_reproduces_its_digests() {
     let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/recorded-archive");
     let target = Cluster::restored(&Repository::new(DirectoryStore::new(dir)), Until::Latest);
 
@@ -66,7 +66,7 @@ fn archive_of_a_released_cluster_gives_its_digests() {
 }
 
 #[test]
-fn restore_fails_if_a_prepare_gives_another_digest() {
+fn restore_fails_on_a_prepare_with_a_digest_mismatch() {
     let (source, repository) = cluster_with_transaction();
     falsify_write(&source);
     archive(&source, &repository);
@@ -78,7 +78,7 @@ fn restore_fails_if_a_prepare_gives_another_digest() {
 }
 
 #[test]
-fn time_before_a_prepare_that_differs_can_be_restored_into_the_same_target() {
+fn time_before_a_mismatching_prepare_can_be_restored_into_the_same_target() {
     let (source, repository) = cluster_with_transaction();
     falsify_write(&source);
     archive(&source, &repository);

@@ -29,7 +29,7 @@ fn recorded_levels(store: &MemoryStore) -> Vec<u64> {
 }
 
 #[test]
-fn log_with_and_without_sections_is_restored_into_another_number_of_partitions() {
+fn log_with_and_without_sections_is_restored_with_a_different_partition_count() {
     let source = Cluster::new(4);
     let repository = Repository::new(MemoryStore::default());
     repository.create(source.at(10), None).unwrap();
@@ -43,7 +43,7 @@ fn log_with_and_without_sections_is_restored_into_another_number_of_partitions()
 }
 
 #[test]
-fn replay_decides_as_the_cluster_did_by_marks_sizes_and_namespaces() {
+fn replay_reproduces_decisions_based_on_versions_sizes_and_namespaces() {
     let source = Cluster::new(1);
     let repository = Repository::new(MemoryStore::default());
     let push = |key: &'static str| {
@@ -90,7 +90,7 @@ fn replay_decides_as_the_cluster_did_by_marks_sizes_and_namespaces() {
 }
 
 #[test]
-fn archive_begins_a_new_backup_when_the_cluster_or_an_entry_has_a_higher_level() {
+fn archiver_starts_a_new_backup_when_the_cluster_or_entry_level_rises() {
     for (before, reported, of_entries) in [(2, 3, 2), (2, 2, 3), (3, 4, 3), (3, 3, 4)] {
         let source = Cluster::new(2);
         let store = MemoryStore::default();
@@ -128,7 +128,7 @@ impl Source for Finalizing {
 }
 
 #[test]
-fn backup_records_the_level_of_entries_that_were_logged_while_it_was_made() {
+fn backup_records_the_level_of_entries_logged_while_it_ran() {
     let source = Finalizing(Cluster::new(1));
     let store = MemoryStore::default();
     source.0.set_levels(2, 2);
@@ -137,7 +137,7 @@ fn backup_records_the_level_of_entries_that_were_logged_while_it_was_made() {
 }
 
 #[test]
-fn section_of_another_partition_is_damage() {
+fn section_of_another_partition_is_reported_as_corruption() {
     let source = Cluster::new(2);
     let repository = Repository::new(MemoryStore::default());
     repository.create(source.at(10), None).unwrap();

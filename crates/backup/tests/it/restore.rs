@@ -35,7 +35,7 @@ fn write_to_both(target: &Cluster, write: &Write) {
 }
 
 #[test]
-fn restore_that_was_interrupted_anywhere_can_be_repeated() {
+fn restore_interrupted_at_any_point_can_be_retried() {
     let (source, repository) = backed_up("field");
     for writes in 2..10 {
         let target = interrupted(&repository, writes);
@@ -52,7 +52,7 @@ fn restore_that_was_interrupted_anywhere_can_be_repeated() {
 }
 
 #[test]
-fn unfinished_restore_hides_parts_of_keys_and_refuses_writes_until_a_flush() {
+fn unfinished_restore_hides_partial_keys_and_rejects_writes_until_a_flush() {
     let target = interrupted(&backed_up("field").1, 7);
     assert_eq!((target.rows().len(), target.existing("ab")), (3, "a".into()));
     assert_eq!(target.write(Write::set("a", "1")), Refusal::Restoring.into());
@@ -70,7 +70,7 @@ fn another_backup_replaces_an_unfinished_restore() {
 }
 
 #[test]
-fn finished_restore_is_done_again_only_after_a_flush() {
+fn finished_restore_runs_again_only_after_a_flush() {
     let target = Cluster::new(2);
     let (_, repository) = backed_up("field");
     let restore =
@@ -83,7 +83,7 @@ fn finished_restore_is_done_again_only_after_a_flush() {
 }
 
 #[test]
-fn target_with_a_key_is_refused_and_stays_writable() {
+fn non_empty_target_is_rejected_and_stays_writable() {
     let target = Cluster::new(2);
     target.write(Write::set("a", "1"));
     let error = target.restore_from(&backed_up("field").1, Until::Backup).unwrap_err();

@@ -86,7 +86,7 @@ fn pruning_spares_other_clusters_and_backups_that_may_be_running() {
 }
 
 #[test]
-fn cluster_whose_manifests_cannot_be_read_is_still_another_cluster() {
+fn cluster_with_unreadable_manifests_still_counts_as_another_cluster() {
     let fixture = Fixture::with_backups(&[None; 2]);
     fixture.source.lock().id = 1;
     let id = fixture.create(3, None).backup.cluster_id;
@@ -96,7 +96,7 @@ fn cluster_whose_manifests_cannot_be_read_is_still_another_cluster() {
 }
 
 #[test]
-fn new_backup_prunes_only_its_cluster_and_one_that_existed_prunes_nothing() {
+fn new_backup_prunes_only_its_cluster_and_existing_backup_prunes_nothing() {
     let fixture = Fixture::with_backups(&[None; 2]);
     fixture.source.lock().id = 1;
     let [_, new, again] = [3, 4, 4].map(|time| fixture.create(time, None));
@@ -105,7 +105,7 @@ fn new_backup_prunes_only_its_cluster_and_one_that_existed_prunes_nothing() {
 }
 
 #[test]
-fn damaged_backups_do_not_displace_the_last_intact_one() {
+fn corrupted_backups_do_not_displace_the_last_intact_one() {
     for (written, given) in [(None, None), (KEY, KEY), (KEY, None)] {
         for dir in ["/rows/", "/log/", "/users/"] {
             for removes in [false, true] {
@@ -120,7 +120,7 @@ fn damaged_backups_do_not_displace_the_last_intact_one() {
 }
 
 #[test]
-fn backups_with_another_key_do_not_displace_the_last_with_the_given_one() {
+fn pruning_keeps_the_last_backup_that_the_given_key_can_decrypt() {
     for (given, other) in [(KEY, OTHER_KEY), (KEY, None), (None, KEY)] {
         let fixture = Fixture::with_backups(&[given, given, other, other]);
         assert_eq!(fixture.prune(given), ["1", "3"], "{given:?} {other:?}");
@@ -140,7 +140,7 @@ fn nothing_is_deleted_if_no_backup_can_be_restored() {
 }
 
 #[test]
-fn empty_backups_do_not_displace_the_last_intact_one_with_keys() {
+fn pruning_keeps_the_last_intact_non_empty_backup() {
     let fixture = Fixture::with_backups(&[None; 3]);
     fixture.damage(3, "/rows/", true);
     fixture.source.write_to(PartitionId(0), Write::Flush);
@@ -152,7 +152,7 @@ fn empty_backups_do_not_displace_the_last_intact_one_with_keys() {
 }
 
 #[test]
-fn backup_from_the_future_displaces_none_and_abandons_none() {
+fn future_dated_backup_does_not_cause_valid_or_running_backups_to_be_pruned() {
     let fixture = Fixture::with_backups(&[None; 3]);
     let id = fixture.create(9 * WEEK_MS, None).backup.cluster_id;
     let running = format!("{id}/data/4-00/rows/part");
@@ -163,7 +163,7 @@ fn backup_from_the_future_displaces_none_and_abandons_none() {
 }
 
 #[test]
-fn backup_with_the_latest_writes_stays_although_its_clock_was_behind() {
+fn backup_with_the_latest_writes_is_kept_even_if_its_clock_was_behind() {
     let fixture = Fixture::new();
     for time in [20, 30, 10] {
         fixture.source.write(Write::set("a", "1"));
@@ -173,7 +173,7 @@ fn backup_with_the_latest_writes_stays_although_its_clock_was_behind() {
 }
 
 #[test]
-fn new_backup_stays_and_shortens_no_window_whatever_the_clocks_say() {
+fn new_backup_is_kept_and_the_retention_window_holds_despite_clock_skew() {
     let fixture = Fixture::new();
     let [.., created] = [20, 30, 10].map(|time| fixture.create(time, None));
     let repository = fixture.store.open(None);
@@ -183,7 +183,7 @@ fn new_backup_stays_and_shortens_no_window_whatever_the_clocks_say() {
 }
 
 #[test]
-fn backup_of_an_empty_cluster_stays_if_its_log_has_the_only_copy_of_the_data() {
+fn backup_of_an_empty_cluster_is_kept_if_its_log_has_the_only_copy_of_the_data() {
     let fixture = Fixture { source: Cluster::new(1), store: MemoryStore::default() };
     let source = &fixture.source;
     let repository = fixture.store.open(None);

@@ -58,7 +58,7 @@ fn archive_and_restore(source: &Cluster, repository: &Repository, time_ms: u64) 
 }
 
 #[test]
-fn transaction_is_restored_if_and_only_if_both_partitions_prepared_it_by_then() {
+fn transaction_is_restored_exactly_if_both_partitions_prepared_it_before_the_cut() {
     for early in (0..4).flat_map(|first| (0..4).map(move |second| [first, second])) {
         let source = Cluster::new(2);
         let repository = Repository::new(MemoryStore::default());
@@ -93,7 +93,7 @@ fn transaction_in_the_snapshots_is_finished_or_dropped() {
 }
 
 #[test]
-fn transaction_is_left_out_if_one_of_its_prepares_follows_a_commit_that_is_left_out() {
+fn transaction_is_skipped_if_one_of_its_prepares_follows_a_skipped_commit() {
     let source = Cluster::new(3);
     let repository = Repository::new(MemoryStore::default());
     repository.create(&source, None).unwrap();
@@ -110,7 +110,7 @@ fn transaction_is_left_out_if_one_of_its_prepares_follows_a_commit_that_is_left_
 }
 
 #[test]
-fn replay_validates_as_the_nodes_did_although_keys_expire_that_no_write_names() {
+fn replay_validates_like_the_nodes_even_if_keys_expire_without_being_written() {
     let source = Cluster::new(2);
     let repository = Repository::new(MemoryStore::default());
     for (key, at) in [("{b}first", 5), ("b", 6)] {
@@ -171,7 +171,7 @@ fn flush_in_the_snapshots_is_finished_or_dropped() {
 }
 
 #[test]
-fn flush_at_the_cut_removes_the_transaction_that_it_waits_for() {
+fn flush_at_the_cut_removes_the_transaction_it_was_waiting_for() {
     for prepares in 1..=2 {
         let source = Cluster::new(2);
         let repository = Repository::new(MemoryStore::default());
@@ -206,7 +206,7 @@ pub fn rename_steps(cluster: &Cluster) -> (Vec<Step>, usize) {
 }
 
 #[test]
-fn rename_in_pages_is_restored_whole_or_not_at_all_wherever_the_snapshots_and_the_cut_are() {
+fn paged_rename_is_restored_atomically_at_any_snapshot_and_cut_position() {
     let fields = |key| ["1", "2"].map(|field| put_field(key, field));
     let elements = |cluster: &Cluster| {
         let rows = cluster.rows().into_iter();

@@ -38,7 +38,7 @@ fn restore_adds_only_the_unmanaged_users_that_the_target_lacks() {
 }
 
 #[test]
-fn point_in_time_has_the_users_of_the_round_before_it_and_each_change_is_stored_once() {
+fn restore_uses_the_users_of_the_preceding_round_and_each_change_is_stored_once() {
     let source = Cluster::new(1);
     let store = MemoryStore::default();
     let repository = Repository::new(store.clone());
@@ -71,7 +71,7 @@ fn repeated_restore_does_not_bring_a_deleted_user_back() {
 }
 
 #[test]
-fn restore_that_was_interrupted_anywhere_ends_with_the_users() {
+fn restore_interrupted_at_any_point_still_restores_the_users() {
     let source = Cluster::new(1);
     source.write(Write::set("a", "1"));
     let repository = backed_up(&source, Some(vec![user("shop", "on")]));
@@ -86,7 +86,7 @@ fn restore_that_was_interrupted_anywhere_ends_with_the_users() {
 }
 
 #[test]
-fn restore_says_that_a_backup_has_no_users() {
+fn restore_reports_that_a_backup_has_no_users() {
     let repository = backed_up(&Cluster::new(1), None);
     assert_eq!(Cluster::new(1).restore_from(&repository, Until::Backup).unwrap().users, None);
 }

@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn group_hears_only_of_what_has_nothing_undone_before_it() {
+    fn position_is_committed_only_after_all_earlier_entries_are_finished() {
         let mut assignments = assignments();
         finish(&mut assignments, 2, true);
         assert!(assignments.to_commit().is_empty());
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn shard_that_others_want_is_given_back_when_the_program_has_let_go_of_it() {
+    fn revoked_shard_is_released_once_the_application_has_finished_with_it() {
         let mut assignments = assignments();
         assignments.update(vec![grant(1, true)]);
         assert!(assignments.next().is_none() && assignments.to_read().is_empty());
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn shard_of_a_new_generation_begins_anew_and_the_old_one_is_lost() {
+    fn new_generation_resets_a_shard_and_the_old_assignment_is_lost() {
         let mut assignments = assignments();
         assert_eq!(assignments.update(vec![grant(2, false)]), ["s"]);
         finish(&mut assignments, 1, true);

@@ -42,7 +42,7 @@ fn number(delivery: &Delivery) -> u32 {
 }
 
 #[tokio::test]
-async fn lone_member_gets_everything_once_and_each_shard_in_order() {
+async fn single_member_receives_every_entry_once_in_shard_order() {
     let topics = Topics::default();
     let topic = orders(&topics, 100).await;
     let mut consumer = join(&topic).await;
@@ -106,7 +106,7 @@ async fn second_member_gets_its_shards_once_the_first_has_finished_them() {
 }
 
 #[tokio::test]
-async fn entry_that_is_dropped_comes_again() {
+async fn dropped_entry_is_redelivered() {
     let topics = Topics::default();
     let topic = orders(&topics, 1).await;
     let mut consumer = join(&topic).await;
@@ -119,7 +119,7 @@ async fn entry_that_is_dropped_comes_again() {
 }
 
 #[tokio::test]
-async fn member_that_has_lost_its_shards_is_told() {
+async fn member_is_notified_when_it_loses_its_shards() {
     let topics = Topics::default();
     let topic = orders(&topics, 1).await;
     let mut consumer = join(&topic).await;
@@ -134,7 +134,7 @@ async fn member_that_has_lost_its_shards_is_told() {
 }
 
 #[tokio::test]
-async fn consumer_that_is_dropped_leaves_and_others_go_on() {
+async fn dropped_consumer_leaves_the_group_and_the_others_continue() {
     let topics = Topics::default();
     let topic = orders(&topics, 10).await;
     let mut first = join(&topic).await;

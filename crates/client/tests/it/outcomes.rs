@@ -28,7 +28,7 @@ fn says(words: &'static str) -> impl Fn() -> Action {
 }
 
 #[tokio::test]
-async fn write_whose_answer_is_lost_is_not_sent_again() {
+async fn write_with_a_lost_reply_is_not_retried() {
     let server = at_first(|| Action::HangUp);
     let outcome = client_of(&server).await.increment("a", 1).await;
     assert!(matches!(outcome, Err(Error::Unknown(_))), "{outcome:?}");
@@ -36,7 +36,7 @@ async fn write_whose_answer_is_lost_is_not_sent_again() {
 }
 
 #[tokio::test]
-async fn write_whose_outcome_no_node_knows_is_not_sent_again() {
+async fn write_with_an_unknown_outcome_is_not_retried() {
     let server = at_first(says("UNKNOWNOUTCOME the leader is gone"));
     let outcome = client_of(&server).await.increment("a", 1).await;
     assert!(matches!(outcome, Err(Error::Unknown(_))), "{outcome:?}");
@@ -44,7 +44,7 @@ async fn write_whose_outcome_no_node_knows_is_not_sent_again() {
 }
 
 #[tokio::test]
-async fn read_whose_answer_is_lost_is_sent_again() {
+async fn read_with_a_lost_reply_is_retried() {
     let server = at_first(|| Action::HangUp);
     let value = client_of(&server).await.get("a").await.unwrap();
     assert_eq!(value, Some(Bytes::from("7")));
@@ -52,7 +52,7 @@ async fn read_whose_answer_is_lost_is_sent_again() {
 }
 
 #[tokio::test]
-async fn what_surely_was_not_done_is_sent_again() {
+async fn request_that_definitely_did_not_execute_is_retried() {
     let refusals = ["MOVED 1 a:1", "TRYAGAIN busy", "CLUSTERDOWN no leader", "LOADING not yet"];
     for error in refusals {
         let server = at_first(says(error));
@@ -62,7 +62,7 @@ async fn what_surely_was_not_done_is_sent_again() {
 }
 
 #[tokio::test]
-async fn what_may_have_been_done_stays_unknown_whatever_comes_after() {
+async fn unknown_outcome_stays_unknown_regardless_of_later_replies() {
     let count = AtomicUsize::new(0);
     let server = Server::start(move |request| match &request[0][..] {
         b"HELLO" | b"CLUSTER" => Action::Reply(Value::Null),
@@ -76,7 +76,7 @@ async fn what_may_have_been_done_stays_unknown_whatever_comes_after() {
 }
 
 #[tokio::test]
-async fn full_disk_is_told_at_once() {
+async fn full_disk_is_reported_immediately() {
     let server = at_first(says("OOM command not allowed: the disk is nearly full"));
     let outcome = client_of(&server).await.set("a", "1").await;
     assert!(matches!(outcome, Err(Error::Full(_))), "{outcome:?}");
@@ -84,7 +84,7 @@ async fn full_disk_is_told_at_once() {
 }
 
 #[tokio::test]
-async fn no_write_is_sent_into_a_connection_that_was_closed() {
+async fn write_is_never_sent_on_a_closed_connection() {
     let server = at_first(|| Action::ReplyAndClose(Value::Integer(6)));
     let client = client_of(&server).await;
     assert_eq!(client.increment("a", 1).await, Ok(6));
@@ -95,7 +95,7 @@ async fn no_write_is_sent_into_a_connection_that_was_closed() {
 }
 
 #[tokio::test]
-async fn leader_is_asked_itself_and_others_when_it_is_away() {
+async fn client_contacts_the_leader_directly_and_falls_back_to_other_nodes() {
     let leader = at_first(says("MOVED 1 a:1"));
     let address = leader.address.clone();
     let seed = Server::start(move |request| match &request[0][..] {
@@ -117,14 +117,14 @@ async fn leader_is_asked_itself_and_others_when_it_is_away() {
 }
 
 #[tokio::test]
-async fn other_hosts_are_used_when_one_is_away() {
+async fn client_uses_other_hosts_when_one_is_down() {
     let server = at_first(|| Action::Reply(Value::Integer(6)));
     let url = format!("redis://127.0.0.1:1,{}", server.address);
     assert_eq!(Client::connect(&url).await.unwrap().increment("a", 1).await, Ok(6));
 }
 
 #[tokio::test]
-async fn wrong_password_and_wrong_port_are_told_at_once() {
+async fn wrong_password_and_wrong_port_are_reported_immediately() {
     let strict = Server::start(|_| Action::Reply(Value::error("WRONGPASS invalid password")));
     let outcome = Client::connect(&format!("redis://:x@{}", strict.address)).await;
     assert!(matches!(outcome, Err(Error::NotLetIn(_))), "{outcome:?}");

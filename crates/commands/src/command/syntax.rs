@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn repeated_arguments_become_one() {
+    fn repeated_arguments_are_parsed_as_one_multiple_argument() {
         let pair = block(vec![word("field"), word("value")]);
         let expected = [word("key"), Argument { multiple: true, ..pair }];
         assert_eq!(parse("key field value [field value ...]"), expected);

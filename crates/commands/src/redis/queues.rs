@@ -365,7 +365,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn receipt_leads_to_the_shard_that_gave_it() {
+    fn receipt_is_routed_to_the_shard_that_issued_it() {
         let ack = |receipts| QueueWrite::Acknowledge { receipts };
         let of = |ids: &[u64]| ack(ids.iter().map(|id| Receipt { id: *id, delivery: 1 }).collect());
 

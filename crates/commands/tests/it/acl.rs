@@ -50,13 +50,13 @@ fn only_writers_change_data() {
 }
 
 #[test]
-fn role_replaces_the_commands_before_it_and_not_the_keys() {
+fn role_replaces_earlier_command_rules_but_keeps_key_patterns() {
     assert_permissions("~a +@all role:read +incr", "get a, incr a", "set a 1, get b");
     assert_permissions("~a role:admin", "config set a b, acl setuser a", "get b");
 }
 
 #[test]
-fn name_of_a_queue_or_topic_covers_its_shards() {
+fn permission_on_a_queue_or_topic_covers_its_shards() {
     assert_permissions(
         "+@all ~jobs",
         "q.take jobs[12], xrange jobs[0] - +, t.read streams jobs[1] 0",
@@ -90,7 +90,7 @@ fn keys_in_options_are_checked() {
 }
 
 #[test]
-fn flush_needs_the_right_to_write_all_keys() {
+fn flush_needs_write_permission_on_all_keys() {
     for rules in ["~a*", "~[^s]*", "~?*", "%R~*", "~a (+set ~*)"] {
         assert_permissions(&format!("+@all {rules}"), "dbsize", "flushall, flushdb async");
     }
@@ -98,7 +98,7 @@ fn flush_needs_the_right_to_write_all_keys() {
 }
 
 #[test]
-fn writes_that_return_values_need_the_right_to_read() {
+fn writes_that_return_values_need_read_permission() {
     assert_permissions(
         "+@all %W~w ~a",
         "xclaim w g c 0 1-1 JUSTID, xautoclaim w g c 0 0 justid, zadd w 1 incr, xclaim a g c 0 \
@@ -147,7 +147,7 @@ fn user_sees_the_names_that_any_of_its_patterns_match() {
 }
 
 #[test]
-fn walk_skips_what_no_pattern_can_match() {
+fn key_iteration_skips_ranges_that_no_pattern_can_match() {
     for (rules, from, expected) in [
         ("~b* ~d?", "a", Some("b")),
         ("~b* ~d?", "bz", Some("bz")),
@@ -161,7 +161,7 @@ fn walk_skips_what_no_pattern_can_match() {
 }
 
 #[test]
-fn rules_of_a_user_make_the_same_user() {
+fn user_round_trips_through_its_rules() {
     let first = user("on >a >b <a ~k %R~* %W~* &c role:read -get +select|1 -debug (+set %W~x))");
     assert_eq!(User::default().with(&first.rules()).as_ref(), Ok(&first));
     assert!(first.accepts(PasswordHash::of(b"b")) && !first.accepts(PasswordHash::of(b"a")));
@@ -197,7 +197,7 @@ fn rules_can_name_every_category_of_a_command() {
 }
 
 #[test]
-fn comparing_a_value_needs_the_right_to_read_it() {
+fn comparing_a_value_needs_read_permission() {
     let writer = user("+@all %W~*");
     let allows = |line: &'static str| {
         writer.check(&line.split(' ').map(Into::into).collect::<Vec<_>>()).is_ok()

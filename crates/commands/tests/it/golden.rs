@@ -110,7 +110,7 @@ macro_rules! scripts {
 scripts!(bitmaps databases generic geo hashes hyperloglog lists queues scripting sets sorted_sets streams strings topics);
 
 #[test]
-fn every_command_on_keys_is_in_a_script() {
+fn every_key_command_is_covered_by_a_script() {
     let read = |name| std::fs::read_to_string(format!("tests/scripts/{name}")).expect("it exists");
     let text: String = SCRIPTS.iter().map(read).collect();
     let requests = text.lines().filter_map(|line| line.strip_prefix("> ")?.split(' ').next());

@@ -34,7 +34,7 @@ fn the_table_is_ordered_and_lower_case() {
 }
 
 #[test]
-fn names_are_found_in_any_case() {
+fn command_lookup_is_case_insensitive() {
     assert_eq!(Command::find(b"GeT").map(|command| command.name), Some("get"));
     assert!(Command::find(b"nonsense").is_none());
     assert!(Command::find(&[b'a'; 1000]).is_none());
@@ -42,7 +42,7 @@ fn names_are_found_in_any_case() {
 }
 
 #[test]
-fn keys_are_where_the_table_says() {
+fn key_positions_match_the_command_table() {
     assert_eq!(keys(&["get", "a"]), ["a"]);
     assert_eq!(keys(&["set", "a", "b", "ex", "1"]), ["a"]);
     assert_eq!(keys(&["mget", "a", "b", "c"]), ["a", "b", "c"]);
@@ -57,7 +57,7 @@ fn keys_are_where_the_table_says() {
 }
 
 #[test]
-fn arity_counts_the_name() {
+fn arity_includes_the_command_name() {
     let get = Command::find(b"get").expect("GET exists");
     assert!(get.accepts(2) && !get.accepts(1) && !get.accepts(3));
     let del = Command::find(b"del").expect("DEL exists");

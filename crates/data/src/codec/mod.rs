@@ -299,7 +299,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_at_the_edges_round_trip() {
+    fn boundary_numbers_round_trip() {
         for value in (0..64).flat_map(|bit| [(1_u64 << bit) - 1, 1 << bit]).chain([u64::MAX]) {
             assert_eq!(encode(&value).len(), value.encoded_len());
             assert_eq!(decode(encode(&value)), Ok(value));

@@ -345,7 +345,7 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_parse_to_what_writes_them_or_not_at_all(
+        fn arbitrary_bytes_either_round_trip_or_fail_to_parse(
             bytes in prop::collection::vec(any::<u8>(), 0..16),
         ) {
             if let Some((partition, key)) = EngineKey::parse(&bytes) {
@@ -360,7 +360,7 @@ mod tests {
         }
 
         #[test]
-        fn indexes_order_by_number_before_key(
+        fn index_keys_sort_by_number_then_by_key(
             a in (0..1_u64 << HASH_BITS, any_key()), b in (0..1_u64 << HASH_BITS, any_key()),
         ) {
             let hash = |(h, k): &(u64, Vec<u8>)| EngineKey::Hash(*h, k).to_bytes(PartitionId(7));
@@ -371,7 +371,7 @@ mod tests {
         }
 
         #[test]
-        fn the_elements_of_a_collection_are_one_range_without_others(
+        fn collection_elements_occupy_one_exclusive_range(
             key in any_key(), other in any_key(), element in any_key(),
         ) {
             let (from, to) = element_range(PartitionId(7), &key);
@@ -384,7 +384,7 @@ mod tests {
         }
 
         #[test]
-        fn a_partition_is_one_range_and_each_space_a_range_in_it(
+        fn partition_is_one_contiguous_range_with_a_subrange_per_space(
             partition in 0..PARTITIONS_MAX, other in 0..PARTITIONS_MAX, user in any_key(),
         ) {
             let (from, to) = partition_range(PartitionId(partition));
@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn the_hash_is_the_published_one_and_fits_its_bits() {
+    fn hash_matches_the_published_values_and_fits_its_bit_width() {
         assert_eq!(hash_of(b""), 0x2D06_8005_38D3);
         assert!(hash_of(b"user:1000") < 1 << HASH_BITS);
     }

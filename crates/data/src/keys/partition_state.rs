@@ -394,7 +394,7 @@ mod tests {
         }
 
         #[test]
-        fn partition_states_of_the_build_before_are_read(state in states()) {
+        fn partition_states_in_the_previous_format_are_readable(state in states()) {
             let state = PartitionState { due_from: Timestamp(0), database_keys: BTreeMap::new(), ..state };
             let mut bytes = state.encode().to_vec();
             (bytes[0], _) = (1, bytes.pop());
@@ -402,13 +402,13 @@ mod tests {
         }
 
         #[test]
-        fn a_cut_partition_state_is_refused(state in states(), cut in any::<prop::sample::Index>()) {
+        fn truncated_partition_state_is_rejected(state in states(), cut in any::<prop::sample::Index>()) {
             let bytes = state.encode();
             prop_assert!(PartitionState::decode(bytes.slice(..cut.index(bytes.len()))).is_err());
         }
 
         #[test]
-        fn any_bytes_decode_or_are_refused(bytes: Vec<u8>) {
+        fn any_bytes_decode_or_are_rejected(bytes: Vec<u8>) {
             let _ = PartitionState::decode(bytes.into());
         }
     }

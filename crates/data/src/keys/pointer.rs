@@ -48,7 +48,7 @@ mod tests {
     use crate::keys::Record;
 
     #[test]
-    fn pointer_has_its_persisted_form_and_no_value_passes_for_one() {
+    fn pointer_encoding_is_stable_and_no_value_is_mistaken_for_a_pointer() {
         let pointer = ValuePointer { segment: 7, offset: 8, length: 3, checksum: 9 };
         let plain = Record::string(None, pointer.encode().to_vec());
         assert_eq!(ValuePointer::of(&plain.encode()), None);

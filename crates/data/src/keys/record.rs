@@ -444,7 +444,7 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_parse_or_are_refused(bytes in prop::collection::vec(any::<u8>(), 0..20)) {
+        fn any_bytes_parse_or_are_rejected(bytes in prop::collection::vec(any::<u8>(), 0..20)) {
             let bytes = Bytes::from(bytes);
             if let Some(record) = Record::parse(&bytes) {
                 let mut out = Vec::new();

@@ -181,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn queues_of_the_first_builds_are_read() {
+    fn queues_from_the_earliest_builds_are_readable() {
         let mut state = QueueState { leased: 3, ..QueueState::default() };
         state.ready[9] = ReadyMessages { count: 5, head: vec![], first: 1 << 20 };
         state.settings.set(QueueSetting::MaxLength, 7);

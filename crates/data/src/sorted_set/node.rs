@@ -196,7 +196,7 @@ mod tests {
     use crate::sorted_set::score::Score;
 
     #[test]
-    fn branch_reads_back_and_is_corrupt_if_it_ends_within_a_slot() {
+    fn branch_round_trips_and_is_corrupt_if_truncated_within_a_slot() {
         let mut branch = Node::empty(1);
         let mut ends = Vec::new();
         let ids = [(1 << 48) - 1, 0, 7];

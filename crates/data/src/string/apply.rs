@@ -207,7 +207,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_numbers_as_redis_writes_them_count() {
+    fn only_numbers_in_redis_format_are_accepted() {
         for number in [0, 7, -7, 10, i64::MIN, i64::MAX] {
             assert_eq!(integer(number.to_string().as_bytes()), Some(number));
         }

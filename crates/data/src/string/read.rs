@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranges_are_those_of_getrange() {
+    fn ranges_follow_getrange_semantics() {
         let value = Bytes::from_static(b"This is a string");
         for (start, end, expected) in [
             (0, 3, "This"),

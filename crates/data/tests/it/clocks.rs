@@ -45,7 +45,7 @@ fn lease(partition: &mut Partition, now: u64, count: u32, visible_ms: u64) -> us
 }
 
 #[test]
-fn message_whose_time_to_live_ended_by_another_clock_takes_no_other_one_with_it() {
+fn message_expired_by_a_skewed_clock_does_not_remove_other_messages() {
     let mut partition = Partition::of_format_3();
     let ids = [Some(500), Some(500), None].map(|ttl_ms| push(&mut partition, 1_000, ttl_ms));
     assert_eq!(lease(&mut partition, 1_000, 2, 30_000), 2);
@@ -58,7 +58,7 @@ fn message_whose_time_to_live_ended_by_another_clock_takes_no_other_one_with_it(
 }
 
 #[test]
-fn lease_ends_that_is_shorter_than_the_difference_of_the_clocks() {
+fn lease_shorter_than_the_clock_skew_still_expires() {
     let mut partition = Partition::of_format_3();
     push(&mut partition, 5_000, Some(60_000));
     assert_eq!(lease(&mut partition, 1_000, 1, 100), 1);
@@ -85,7 +85,7 @@ fn coordinator_whose_clock_is_ahead_neither_misses_nor_removes_a_live_key() {
 }
 
 #[test]
-fn keys_and_leases_end_on_time_again_after_the_time_is_reset() {
+fn keys_and_leases_expire_on_time_again_after_a_time_reset() {
     let reset = Write::Database(DatabaseWrite::ResetTime { tolerance_ms: 5_000 });
     let reset = Write::decode_all(Write::encode_all(&[reset])).expect("it is read back").remove(0);
     let expire = Write::ExpireDue { limit: 10 };
@@ -106,7 +106,7 @@ fn keys_and_leases_end_on_time_again_after_the_time_is_reset() {
 
 proptest! {
     #[test]
-    fn records_describe_their_rows_in_any_order_of_times(
+    fn records_match_their_rows_with_out_of_order_timestamps(
         writes in vec((0..300_u64, transaction_write()), 1..60), is_format_3: bool,
     ) {
         let mut partition = if is_format_3 { Partition::of_format_3() } else { Partition::default() };
@@ -117,7 +117,7 @@ proptest! {
     }
 
     #[test]
-    fn queue_keeps_every_lasting_message_in_any_order_of_times(
+    fn queue_keeps_every_non_expiring_message_with_out_of_order_timestamps(
         steps in vec((0..100_u64, 0..6_u8, 1..50_u64), 1..60),
     ) {
         let mut partition = Partition::of_format_3();

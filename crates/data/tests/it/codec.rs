@@ -87,7 +87,7 @@ proptest! {
     }
 
     #[test]
-    fn a_cut_or_longer_command_is_malformed(
+    fn truncated_or_overlong_command_is_malformed(
         writes in prop::collection::vec(any_write(), 1..4), cut in any::<prop::sample::Index>(),
     ) {
         let bytes = Command { stamp: Timestamp(1), writes }.encode();
@@ -97,7 +97,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_decoded_or_refused(mut bytes: Vec<u8>, versioned: bool) {
+    fn any_bytes_are_decoded_or_rejected(mut bytes: Vec<u8>, versioned: bool) {
         if let Some(first) = bytes.first_mut().filter(|_| versioned) {
             *first = 1;
         }
@@ -107,7 +107,7 @@ proptest! {
     }
 
     #[test]
-    fn a_flipped_bit_is_decoded_or_refused(
+    fn a_flipped_bit_is_decoded_or_rejected(
         writes in prop::collection::vec(any_write(), 1..4), at in any::<prop::sample::Index>(),
         bit in 0..8_u8,
     ) {
@@ -119,13 +119,13 @@ proptest! {
 }
 
 #[test]
-fn a_later_version_is_refused_as_such() {
+fn newer_version_is_rejected_with_a_specific_error() {
     let malformed = Command::decode(Bytes::from_static(&[2, 0, 0])).expect_err("unknown version");
     assert_eq!(malformed.to_string(), "malformed version at byte 0");
 }
 
 #[test]
-fn an_unknown_operation_is_refused_as_such() {
+fn unknown_operation_is_rejected_with_a_specific_error() {
     let malformed = Command::decode(Bytes::from_static(&[1, 0, 1, 99])).expect_err("unknown");
     assert_eq!(malformed.to_string(), "malformed write at byte 3");
 }
@@ -136,7 +136,7 @@ fn nested(depth: usize) -> Reply {
 }
 
 #[test]
-fn whatever_is_encoded_can_be_decoded_however_deep_it_is_nested() {
+fn anything_that_encodes_also_decodes_at_any_nesting_depth() {
     for depth in 0..=5 {
         let replies = vec![nested(depth)];
         assert_eq!(Reply::decode_all(Reply::encode_all(&replies)), Ok(replies));
@@ -151,7 +151,7 @@ fn whatever_is_encoded_can_be_decoded_however_deep_it_is_nested() {
 }
 
 #[test]
-fn a_time_beyond_every_limit_is_not_taken_for_none() {
+fn maximum_duration_is_not_decoded_as_none() {
     let write = QueueWrite::Lease { count: 1, visible_ms: Some(u64::MAX) };
     let write = Write::Queue { key: "jobs".into(), write };
     let decoded = Write::decode_all(Write::encode_all(&[write])).expect("decodable").remove(0);
@@ -159,7 +159,7 @@ fn a_time_beyond_every_limit_is_not_taken_for_none() {
 }
 
 #[test]
-fn deep_nesting_is_refused_without_a_deep_stack() {
+fn deep_nesting_is_rejected_without_deep_recursion() {
     let batches = [12, 1].repeat(1_000_000);
     let bytes = [&[1, 1][..], &batches].concat();
     assert!(Write::decode_all(bytes.into()).is_err());
@@ -170,7 +170,7 @@ fn deep_nesting_is_refused_without_a_deep_stack() {
 
 /// This encoding has been persisted since version 1, so changing it is a format change.
 #[test]
-fn the_form_of_a_command_stays_what_it_is() {
+fn command_encoding_is_stable() {
     let command = Command {
         stamp: Timestamp(300),
         writes: vec![

@@ -112,7 +112,7 @@ fn large_string_is_replaced_without_reading_it() {
 }
 
 #[test]
-fn large_hash_is_renamed_and_deleted_without_its_fields() {
+fn large_hash_is_renamed_and_deleted_without_touching_its_fields() {
     let mut engine = Metered::default();
     engine.cost(put(&names(0..10_000)));
     engine.assert_at_most(200, members::write(MembersWrite::Pop { count: 1, dice: 1 }));
@@ -121,7 +121,7 @@ fn large_hash_is_renamed_and_deleted_without_its_fields() {
 }
 
 #[test]
-fn fields_that_came_and_went_do_not_add_up() {
+fn deleted_fields_do_not_increase_the_cost_of_later_operations() {
     for (staying, read_rows) in [(5, 1), (200, 1_100)] {
         let mut engine = Metered::default();
         engine.cost(put(&names(0..staying)));
@@ -174,7 +174,7 @@ fn change_in_a_long_list_costs_its_search_and_a_few_nodes() {
 }
 
 #[test]
-fn large_value_in_a_list_is_not_touched_by_its_neighbours() {
+fn large_list_value_is_not_touched_when_its_neighbours_change() {
     let mut engine = Metered::default();
     engine.cost(push(vec![vec![7; 1 << 20].into()], End::Back));
     for end in [End::Front, End::Back] {
@@ -233,7 +233,7 @@ fn change_in_a_long_string_touches_one_chunk() {
 }
 
 #[test]
-fn longest_bitmap_takes_one_chunk_and_is_read_in_parts_only() {
+fn longest_bitmap_uses_one_chunk_and_is_only_read_in_parts() {
     let mut partition = Partition::of_format_3();
     let key = || Bytes::from("k");
     partition.write(1, set_bit(u32::MAX));
@@ -247,7 +247,7 @@ fn longest_bitmap_takes_one_chunk_and_is_read_in_parts_only() {
 }
 
 #[test]
-fn acknowledged_entries_of_a_stream_do_not_add_up() {
+fn acknowledged_stream_entries_do_not_increase_the_cost_of_later_operations() {
     for unacknowledged in [0, 3] {
         let mut engine = Metered::default();
         engine.cost(create());
@@ -261,7 +261,7 @@ fn acknowledged_entries_of_a_stream_do_not_add_up() {
 }
 
 #[test]
-fn scan_of_a_sorted_set_does_not_pass_the_members_that_came_and_went() {
+fn sorted_set_scan_does_not_iterate_over_deleted_members() {
     let mut engine = Metered::default();
     let key = || Bytes::from("k");
     let members = names(0..5_000).into_iter().map(|name| (name, Score::default())).collect();
@@ -274,7 +274,7 @@ fn scan_of_a_sorted_set_does_not_pass_the_members_that_came_and_went() {
 }
 
 #[test]
-fn length_of_an_idle_queue_does_not_pass_all_its_expired_messages() {
+fn length_of_an_idle_queue_does_not_iterate_over_all_expired_messages() {
     let mut engine = Metered::default();
     let key = || Bytes::from("k");
     for _ in 0..12 {

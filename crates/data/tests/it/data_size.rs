@@ -28,7 +28,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(60))]
 
     #[test]
-    fn old_keys_are_counted_once_whatever_is_written_meanwhile(old in commands(), mut new in commands()) {
+    fn old_keys_are_counted_once_despite_concurrent_writes(old in commands(), mut new in commands()) {
         new.iter_mut().for_each(|command| command.writes.push(COUNT));
         let [whole, single] = [new.len().max(1), 1].map(|run| {
             let mut partition = Partition::default();
@@ -57,7 +57,7 @@ fn eviction_stops_at_the_limit_however_often_it_is_proposed() {
 }
 
 #[test]
-fn eviction_spares_what_its_policy_does_not_cover() {
+fn eviction_spares_keys_outside_its_policy() {
     let mut partition = Partition::of_format_3();
     let without_ttl = fill(&mut partition, Database::DEFAULT, 1);
     assert_eq!(partition.write(1, evict(&without_ttl, 0, false)), Reply::Int(0));

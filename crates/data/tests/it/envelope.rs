@@ -111,7 +111,7 @@ fn follow(follower: &mut Partition, entries: &[Bytes]) -> Vec<bool> {
 
 proptest! {
     #[test]
-    fn each_section_is_read_back_alone((envelope, writes) in envelope()) {
+    fn each_section_can_be_read_independently((envelope, writes) in envelope()) {
         let decoded = Envelope::decode(envelope.encode()).unwrap();
         prop_assert_eq!(&decoded, &envelope);
         for (section, writes) in envelope.sections.iter().zip(writes) {
@@ -120,14 +120,14 @@ proptest! {
     }
 
     #[test]
-    fn cut_or_longer_envelope_is_malformed((envelope, _) in envelope(), cut: prop::sample::Index) {
+    fn truncated_or_overlong_envelope_is_malformed((envelope, _) in envelope(), cut: prop::sample::Index) {
         let bytes = envelope.encode();
         prop_assert!(Envelope::decode(bytes.slice(..cut.index(bytes.len()))).is_err());
         prop_assert!(Envelope::decode([&bytes[..], b"\0"].concat().into()).is_err());
     }
 
     #[test]
-    fn envelope_with_a_flipped_bit_is_decoded_or_refused(
+    fn envelope_with_a_flipped_bit_is_decoded_or_rejected(
         (envelope, _) in envelope(), at: prop::sample::Index, bit in 0..8_u8,
     ) {
         let mut bytes = envelope.encode().to_vec();
@@ -138,7 +138,7 @@ proptest! {
     }
 
     #[test]
-    fn digests_agree_whatever_the_runs_and_the_cache(commands in commands(), run in 1..20_usize) {
+    fn digests_do_not_depend_on_runs_or_the_cache(commands in commands(), run in 1..20_usize) {
         let mut leader = Partition::default();
         let mut follower = Partition::default();
         let entries = commands.into_iter().map(|command| lead_command(&mut leader, command));
@@ -154,7 +154,7 @@ const TWO_SECTIONS: &[u8] = b"\x03\xac\x02\x02\
     \x80\x01\x07\x00\x09\x00\x00\x00\x00\x00\x00\x00\x01\x0d";
 
 #[test]
-fn form_of_an_envelope_stays_what_it_is() {
+fn envelope_encoding_is_stable() {
     let sections = vec![
         Section::new(
             PARTITION,
@@ -170,7 +170,7 @@ fn form_of_an_envelope_stays_what_it_is() {
 
 /// Followers running later versions must compute the same digest for a level 3 entry.
 #[test]
-fn digest_stays_what_it_is() {
+fn digest_is_stable() {
     let writes = vec![
         set_expiring("a", 5),
         Write::set("long", vec![7; 1_000]),
@@ -184,7 +184,7 @@ fn digest_stays_what_it_is() {
 }
 
 #[test]
-fn section_is_read_although_another_is_damaged() {
+fn section_is_readable_even_if_another_is_corrupted() {
     let mut bytes = TWO_SECTIONS.to_vec();
     *bytes.last_mut().unwrap() = 99;
     let envelope = Envelope::decode(bytes.into()).unwrap();
@@ -220,7 +220,7 @@ fn two_sections_of_one_partition_are_malformed() {
 }
 
 #[test]
-fn unknown_level_is_refused_as_such() {
+fn unknown_level_is_rejected_with_a_specific_error() {
     for level in [0, 2, FeatureLevel::NEWEST_OF_DATA.0 as u8 + 1] {
         let error = Envelope::decode(vec![level, 0, 0].into()).unwrap_err();
         assert_eq!(error.to_string(), "malformed feature level at byte 0");
@@ -228,7 +228,7 @@ fn unknown_level_is_refused_as_such() {
 }
 
 #[test]
-fn follower_with_other_rows_has_another_digest() {
+fn follower_with_different_rows_has_a_different_digest() {
     let append = Write::Append { key: "k".into(), value: "0".into() };
     let one = || Write::set("k", "1");
     for (what, on_follower, write) in [
@@ -279,7 +279,7 @@ impl Admission for AdmitAll {
 }
 
 #[test]
-fn digest_has_nothing_of_an_undone_transaction() {
+fn digest_excludes_a_rolled_back_transaction() {
     let entry = lead(&mut Partition::default(), Timestamp(1), |entry| {
         entry.write_all(PARTITION, vec![increment("kept")]).unwrap();
         let undone = entry.run(

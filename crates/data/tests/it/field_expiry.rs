@@ -131,7 +131,7 @@ impl Model {
 
 proptest! {
     #[test]
-    fn fields_expire_as_in_the_model_wherever_runs_end(steps in vec((0..3_u64, any_write()), 1..50), run in 2..9_usize) {
+    fn fields_expire_as_in_the_model_regardless_of_run_boundaries(steps in vec((0..3_u64, any_write()), 1..50), run in 2..9_usize) {
         let mut partition = Partition::default();
         let mut model = Model::default();
         let mut now = 1;
@@ -155,7 +155,7 @@ proptest! {
 }
 
 #[test]
-fn field_that_has_expired_only_by_the_readers_clock_is_expired_first() {
+fn read_requests_expiry_first_if_a_field_expired_only_by_the_readers_clock() {
     let mut partition = Partition::default();
     partition.write(1, put(fields(0..2), false));
     partition.write(1, expire(fields([0]), 9));

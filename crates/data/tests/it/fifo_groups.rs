@@ -106,7 +106,7 @@ impl Jobs {
 }
 
 #[test]
-fn group_is_leased_one_at_a_time_and_holds_up_no_other() {
+fn fifo_group_leases_one_message_at_a_time_and_does_not_block_other_groups() {
     let mut jobs = Jobs::new(&[]);
     let [a1, a2, b1, plain] =
         [Some("a"), Some("a"), Some("b"), None].map(|group| jobs.push(push(group, 0, None)));
@@ -125,7 +125,7 @@ fn group_is_leased_one_at_a_time_and_holds_up_no_other() {
 }
 
 #[test]
-fn dead_letter_lets_its_group_go_on_and_is_next_once_it_is_redriven() {
+fn dead_letter_unblocks_its_fifo_group_and_is_delivered_next_after_redrive() {
     let mut jobs = Jobs::new(&[(QueueSetting::MaxDeliveries, 1)]);
     let [first, second, third] = [0; 3].map(|_| jobs.push(push(Some("a"), 0, None)));
     jobs.take(1, 100);
@@ -143,7 +143,7 @@ fn dead_letter_lets_its_group_go_on_and_is_next_once_it_is_redriven() {
 }
 
 #[test]
-fn popping_many_groups_at_once_hides_no_successor() {
+fn popping_many_fifo_groups_in_one_call_does_not_hide_their_next_messages() {
     let mut jobs = Jobs::new(&[]);
     for number in 0..200 {
         jobs.push(push(Some(&(number / 2).to_string()), 0, None));
@@ -153,7 +153,7 @@ fn popping_many_groups_at_once_hides_no_successor() {
 }
 
 #[test]
-fn shard_refuses_the_groups_of_other_shards() {
+fn shard_rejects_fifo_groups_that_belong_to_other_shards() {
     let mut jobs = Jobs::new(&[(QueueSetting::Shards, 4)]);
     for name in ["a", "b", "c", "d", "e", "f", "g", "h"] {
         let is_own = Message { group: Some(name.into()), ..Message::default() }.shard(4) == Some(0);
@@ -185,7 +185,7 @@ fn delay_between_attempts_doubles_up_to_its_limit() {
 }
 
 #[test]
-fn messages_of_every_state_but_leased_can_be_removed() {
+fn messages_in_any_state_except_leased_can_be_removed() {
     let mut jobs = Jobs::new(&[(QueueSetting::MaxDeliveries, 1)]);
     let [dead, leased] = [0; 2].map(|_| jobs.push(push(None, 0, None)));
     let taken = jobs.take(2, 500);
@@ -258,7 +258,7 @@ fn check_groups(jobs: &Jobs) -> BTreeMap<Bytes, BTreeSet<u64>> {
 
 proptest! {
     #[test]
-    fn groups_keep_their_order_and_their_books_and_never_stall(steps in steps()) {
+    fn fifo_groups_stay_ordered_and_consistent_and_never_stall(steps in steps()) {
         let mut jobs = Jobs::new(&[(QueueSetting::MaxDeliveries, 2), (QueueSetting::RetryDelayMs, 10)]);
         let mut taken = Vec::<QueueMessage>::new();
         let mut pushed = Vec::new();

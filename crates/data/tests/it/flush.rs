@@ -100,7 +100,7 @@ fn transaction_that_read_before_a_flush_cannot_prepare_after_it() {
 }
 
 #[test]
-fn flush_prepares_with_the_index_that_it_read_unless_it_was_fenced_out_since() {
+fn flush_prepare_succeeds_at_its_read_index_unless_it_was_fenced_out() {
     let inquire = TransactionWrite::Inquire { after: LogIndex(0) };
     for (is_fenced_out, status) in [(false, Status::Prepared), (true, Status::Aborted)] {
         let mut partition = Partition::default();
@@ -115,7 +115,7 @@ fn flush_prepares_with_the_index_that_it_read_unless_it_was_fenced_out_since() {
 }
 
 #[test]
-fn flush_beside_other_keys_takes_the_same_steps_however_the_entries_are_divided_into_runs() {
+fn flush_alongside_other_keys_takes_the_same_steps_regardless_of_run_boundaries() {
     for sizes in [[0, 0], [999, 0], [1_000, 0], [1_000, 1], [700, 700], [2_500, 600]] {
         let mut writes = vec![Write::set(script(), "v"), fill(0, sizes[0]), fill(3, sizes[1])];
         writes.push(of_flush(prepare(None)));

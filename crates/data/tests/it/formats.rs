@@ -334,7 +334,7 @@ fn strings_are_the_same_in_both_formats() {
 
 /// Nodes running version 0.2.0 apply the same entries, so this hash must never change.
 #[test]
-fn entries_below_level_3_give_the_rows_and_replies_of_format_2() {
+fn entries_below_level_3_produce_format_2_rows_and_replies() {
     let mut hash = Xxh3::new();
     for kind in [Kind::Hash, Kind::Set, Kind::List, Kind::String] {
         let mut generator = Generator { random: 7, kind };

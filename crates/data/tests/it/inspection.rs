@@ -75,7 +75,7 @@ fn name(bytes_max: usize) -> impl Strategy<Value = Bytes> {
 
 proptest! {
     #[test]
-    fn browsing_finds_each_key_and_folder_of_its_database_once(
+    fn browsing_finds_each_key_and_directory_of_its_database_once(
         keys in prop::collection::vec((0..3_i64, name(4)), 0..40),
         (number, prefix, count) in (0..3_i64, name(2), 1..5_u32),
         delimiter in prop::option::of(prop::sample::select(vec![b':', 0xFF])),
@@ -96,7 +96,7 @@ proptest! {
 }
 
 #[test]
-fn browsing_leaves_expired_keys_out_and_ends_a_page_at_a_large_value() {
+fn browsing_skips_expired_keys_and_ends_a_page_at_a_large_value() {
     let mut partition = Partition::default();
     set(&mut partition, "a".into(), "v".into(), Expiry::In(5));
     set(&mut partition, "b".into(), vec![0; 2 << 20].into(), Expiry::None);
@@ -176,7 +176,7 @@ fn dead_letters_are_counted_and_listed_by_reason_without_their_large_payloads() 
 }
 
 #[test]
-fn lag_has_the_time_of_the_first_unread_entry() {
+fn lag_includes_the_time_of_the_first_unread_entry() {
     let mut partition = Partition::default();
     let key = Bytes::from_static(b"events");
     for ms in [10, 500, 900] {

@@ -11,7 +11,7 @@ use proptest::prelude::*;
 use crate::partition::Partition;
 
 #[test]
-fn a_stream_keeps_its_limits() {
+fn stream_stays_within_its_limits() {
     let mut partition = Partition::default();
     let stream = |write| Write::Stream { key: "events".into(), write };
     let limit = |length, ms, bytes| stream(StreamWrite::Limit([length, ms, bytes, None]));
@@ -70,7 +70,7 @@ fn a_stream_keeps_its_limits() {
 }
 
 #[test]
-fn batches_go_as_a_whole_when_a_stream_has_limits() {
+fn stream_limits_trim_only_whole_batches() {
     let mut partition = Partition::default();
     let stream = |write| Write::Stream { key: "events".into(), write };
     let limit = |length, ms, bytes| stream(StreamWrite::Limit([length, ms, bytes, None]));
@@ -155,7 +155,7 @@ fn step() -> impl Strategy<Value = Step> {
 
 proptest! {
     #[test]
-    fn a_compacted_stream_has_the_last_entry_of_each_key(
+    fn compacted_stream_keeps_the_last_entry_of_each_key(
         steps in prop::collection::vec(step(), 1..60),
     ) {
         let mut partition = Partition::default();
@@ -227,7 +227,7 @@ proptest! {
 }
 
 #[test]
-fn producers_are_forgotten_that_are_silent_for_long() {
+fn long_idle_producers_are_forgotten() {
     let mut partition = Partition::default();
     let mut append = |now, name: String, sequence| {
         let producer = Some(Producer { name: name.into(), sequence });

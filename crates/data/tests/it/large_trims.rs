@@ -36,7 +36,7 @@ fn with_entries(count: usize) -> Partition {
 }
 
 #[test]
-fn large_trims_in_one_run_leave_the_rows_of_small_ones() {
+fn large_trims_in_one_run_leave_the_same_rows_as_small_trims() {
     let rename = Write::Rename { key: "k".into(), to: "other".into() };
     let [large, small] = [3_000, 500].map(|step| {
         let trims =
@@ -65,7 +65,7 @@ fn large_trim_takes_few_edits() {
 }
 
 #[test]
-fn large_trim_in_a_workspace_removes_its_rows() {
+fn large_trim_in_an_optimistic_transaction_removes_its_rows() {
     let mut partition = with_entries(3_000);
     step(&mut partition, 0, COMMIT);
     let (replies, prepare) = run(&partition, vec![trim(1)]);
@@ -76,7 +76,7 @@ fn large_trim_in_a_workspace_removes_its_rows() {
 }
 
 #[test]
-fn trim_that_keeps_few_leaves_the_rows_of_small_ones_also_after_deletions() {
+fn trim_keeping_few_entries_matches_small_trims_even_after_deletions() {
     for kept in [0, 1, 700] {
         let [large, small] = [1, 10].map(|steps| {
             let mut partition = with_entries(4_000);
@@ -96,7 +96,7 @@ fn trim_that_keeps_few_leaves_the_rows_of_small_ones_also_after_deletions() {
 }
 
 #[test]
-fn trim_that_keeps_few_has_no_limit_from_feature_level_4_on() {
+fn trim_keeping_few_entries_is_unlimited_from_feature_level_4() {
     let count = ENTRIES_MAX as usize + 500;
     for (mut partition, left) in [(Partition::of_format_4(), 3), (Partition::of_format_3(), 500)] {
         partition.run([command(add(count)), command(vec![trim(3)])]);

@@ -23,7 +23,7 @@ fn largest_value() -> Bytes {
 }
 
 #[test]
-fn keys_and_values_of_just_the_limit_are_taken_and_larger_ones_refused() {
+fn keys_and_values_at_the_limit_are_accepted_and_larger_ones_rejected() {
     let mut partition = Partition::default();
     let longest = Bytes::from(vec![b'k'; KEY_BYTES_MAX]);
     assert_eq!(partition.write(1, Write::set(longest, largest_value())), Reply::Ok);
@@ -51,7 +51,7 @@ fn values_do_not_grow_beyond_the_limit() {
 }
 
 #[test]
-fn from_level_4_on_strings_grow_to_the_length_of_a_bitmap() {
+fn strings_can_grow_to_the_maximum_bitmap_length_from_level_4() {
     let mut partition = Partition { level: FeatureLevel::FOURTH, ..Partition::default() };
     let offset = STRING_BYTES_MAX as i64 - 2;
     let append = || Write::Append { key: "a".into(), value: "y".into() };
@@ -64,7 +64,7 @@ fn from_level_4_on_strings_grow_to_the_length_of_a_bitmap() {
 }
 
 #[test]
-fn a_batch_that_touches_too_much_is_refused_from_there_on_and_alike_in_every_run() {
+fn writes_past_the_batch_size_limit_are_rejected_deterministically() {
     let append = |key: usize| Write::Append { key: format!("k{key}").into(), value: "y".into() };
     let mut partition = Partition::default();
     let half = Bytes::from(vec![b'x'; VALUE_BYTES_MAX / 2]);
@@ -80,7 +80,7 @@ fn a_batch_that_touches_too_much_is_refused_from_there_on_and_alike_in_every_run
 }
 
 #[test]
-fn deleting_and_overwriting_large_values_is_never_too_much() {
+fn deleting_and_overwriting_large_values_never_exceeds_the_limit() {
     let mut partition = Partition::default();
     let keys: Vec<Bytes> = (0..20).map(|key| Bytes::from(format!("k{key}"))).collect();
     for key in &keys {
@@ -93,7 +93,7 @@ fn deleting_and_overwriting_large_values_is_never_too_much() {
 }
 
 #[test]
-fn a_run_says_when_it_is_full() {
+fn run_reports_when_it_is_full() {
     let partition = Partition::default();
     let state = partition.state.clone();
     let mut index = state.applied;
@@ -148,7 +148,7 @@ fn a_bulk_script_is_declined_once_its_rows_take_too_much_memory() {
 }
 
 #[test]
-fn a_bulk_script_is_declined_once_the_names_that_it_has_read_take_too_much_memory() {
+fn bulk_script_is_declined_once_the_names_it_read_use_too_much_memory() {
     let get = |number| {
         // A hash tag lets the slot be computed without reading the whole name.
         let mut key = format!("{{{number}}}").into_bytes();
@@ -159,7 +159,7 @@ fn a_bulk_script_is_declined_once_the_names_that_it_has_read_take_too_much_memor
 }
 
 #[test]
-fn a_pattern_of_too_many_bytes_is_refused() {
+fn oversized_pattern_is_rejected() {
     let mut partition = Partition::default();
     let pattern = Some(Bytes::from(vec![b'*'; PATTERN_BYTES_MAX + 1]));
     let read = Read::ScanByHash { position: 0, count: 10, pattern, kind: None };
@@ -167,7 +167,7 @@ fn a_pattern_of_too_many_bytes_is_refused() {
 }
 
 #[test]
-fn an_answer_of_too_many_bytes_is_refused() {
+fn oversized_reply_is_rejected() {
     let mut partition = Partition::default();
     partition.write(1, Write::set("a", largest_value()));
     let read = Read::GetMany { keys: vec!["a".into(); 5] };
@@ -180,7 +180,7 @@ fn an_answer_of_too_many_bytes_is_refused() {
 }
 
 #[test]
-fn a_page_of_large_values_ends_early_and_holds_at_least_one() {
+fn page_of_large_values_ends_early_but_holds_at_least_one_value() {
     let mut partition = Partition::default();
     for key in ["a", "b", "c"] {
         partition.write(1, Write::set(key, largest_value()));
@@ -191,7 +191,7 @@ fn a_page_of_large_values_ends_early_and_holds_at_least_one() {
 }
 
 #[test]
-fn a_batch_inside_a_batch_is_refused() {
+fn a_batch_inside_a_batch_is_rejected() {
     let mut partition = Partition::default();
     let inner = Write::Atomic(vec![Write::set("a", "1")]);
     let outer = Write::Atomic(vec![inner, Write::set("b", "2")]);

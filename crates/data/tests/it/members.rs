@@ -31,7 +31,7 @@ pub fn put(names: &[Bytes]) -> Write {
 }
 
 #[test]
-fn small_hash_comes_in_one_page_in_the_order_of_insertion() {
+fn small_hash_is_returned_in_one_page_in_insertion_order() {
     let mut partition = Partition::of_format_3();
     let keys = names(0..128);
     partition.write(1, put(&keys));
@@ -84,7 +84,7 @@ fn assert_uniform(members: &[Bytes], draw: impl Fn(&mut Partition, u64) -> Reply
 }
 
 #[test]
-fn all_members_have_the_same_chance() {
+fn all_members_are_equally_likely_to_be_picked() {
     let mut left_by_a_scan = names(0..2_400);
     left_by_a_scan.retain(|name| hash_of(name) >> (HASH_BITS - 4) == 15);
     for members in [names(0..20), names(0..150), left_by_a_scan] {

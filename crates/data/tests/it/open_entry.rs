@@ -141,7 +141,7 @@ fn lead(entries: &[Vec<Request>], keeps: fn(&&Request) -> bool) -> (Replica, Vec
 
 proptest! {
     #[test]
-    fn partitions_get_the_same_rows_together_as_alone(entries in entries()) {
+    fn partitions_get_the_same_rows_whether_written_together_or_separately(entries in entries()) {
         let (leader, log) = lead(&entries, |_| true);
 
         let mut together = Replica::new();
@@ -155,13 +155,13 @@ proptest! {
     }
 
     #[test]
-    fn undone_transactions_leave_nothing_in_log_or_rows(entries in entries()) {
+    fn rolled_back_transactions_leave_nothing_in_the_log_or_rows(entries in entries()) {
         let is_kept = |request: &&Request| !matches!(request, Request::Transaction { is_undone: true, .. });
         prop_assert_eq!(lead(&entries, |_| true), lead(&entries, is_kept));
     }
 
     #[test]
-    fn reads_in_an_entry_see_what_it_stores(entries in entries(), reads in vec(read(), 40)) {
+    fn reads_in_an_entry_see_its_writes(entries in entries(), reads in vec(read(), 40)) {
         let reads = reads.into_iter().filter(|read| read.names_its_keys() && read.keys().len() == 1);
         let reads = reads.into_iter().collect::<Vec<_>>();
         let mut leader = Replica::new();

@@ -168,7 +168,7 @@ fn record_is_never_installed_without_all_its_elements() {
 }
 
 #[test]
-fn value_of_each_type_and_layout_arrives_as_by_a_rename_in_place() {
+fn paged_copy_matches_an_in_place_rename_for_every_type_and_layout() {
     let cases = values().into_iter().flat_map(|writes| [(writes.clone(), 2), (writes, 3)]);
     // Strings are only chunked at feature level 3 and above.
     let cases =
@@ -204,7 +204,7 @@ fn value_of_each_type_and_layout_arrives_as_by_a_rename_in_place() {
 }
 
 #[test]
-fn whatever_ends_the_transaction_removes_its_pages() {
+fn pages_are_removed_however_the_transaction_ends() {
     let inquire = TransactionWrite::Inquire { after: LogIndex(0) };
     for (is_prepared, end) in [
         (false, TransactionWrite::Unlock),
@@ -253,7 +253,7 @@ fn staged_pages_are_neither_counted_nor_evicted() {
 }
 
 #[test]
-fn flush_during_the_copy_is_not_undone_by_it() {
+fn paged_copy_does_not_revert_a_concurrent_flush() {
     let mut partition = with_list();
     let (pages, mut prepare) = begin(&mut partition, 1);
     stage(&mut partition, &pages);
@@ -307,7 +307,7 @@ fn transaction_may_change_the_value_before_or_after_it_renames_it() {
 }
 
 #[test]
-fn computed_value_in_pages_equals_the_same_in_one_prepare() {
+fn computed_value_is_the_same_in_pages_and_in_a_single_prepare() {
     for writes in values() {
         let [whole, paged] = [Workspace::new(Partitioner::new(1), Timestamp(NOW)), workspace()]
             .map(|workspace| {
@@ -352,7 +352,7 @@ fn large_value_that_is_deleted_again_needs_no_pages() {
 }
 
 #[test]
-fn pages_are_refused_in_entries_of_the_second_level() {
+fn pages_are_rejected_in_level_2_entries() {
     let (pages, _) = begin(&mut with_list(), 1);
     let mut partition = Partition { level: FeatureLevel::SECOND, ..Partition::default() };
     lock(&mut partition);
@@ -361,7 +361,7 @@ fn pages_are_refused_in_entries_of_the_second_level() {
 }
 
 #[test]
-fn whole_pop_of_a_list_from_before_format_3_names_no_value_in_its_prepare() {
+fn popping_a_whole_pre_format_3_list_puts_no_values_in_the_prepare() {
     for end in [End::Front, End::Back] {
         let mut partition = partition_with(FeatureLevel::SECOND, &[push("k", 200)]);
         let pop = Write::List { key: "k".into(), write: ListWrite::Pop { count: 999, end } };

@@ -46,7 +46,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn a_partition_does_what_the_model_does(
+    fn partition_matches_the_model(
         commands in commands(), cuts in prop::collection::vec(1..6_usize, 20),
     ) {
         let mut partition = Partition::default();
@@ -88,7 +88,7 @@ proptest! {
     }
 
     #[test]
-    fn reads_answer_what_the_model_answers(
+    fn reads_match_the_model(
         commands in commands(), reads in prop::collection::vec((0..40_i64, read()), 1..8),
     ) {
         let mut partition = Partition::default();
@@ -112,7 +112,7 @@ proptest! {
     }
 
     #[test]
-    fn who_watches_a_key_notices_every_change(
+    fn watcher_of_a_key_notices_every_change(
         commands in commands(), key in key(), writes in prop::collection::vec(single_write(), 0..6),
     ) {
         let mut partition = Partition::default();
@@ -146,7 +146,7 @@ proptest! {
     }
 
     #[test]
-    fn pages_together_hold_every_key_once(
+    fn pages_contain_every_key_exactly_once(
         commands in commands(), step in 0..60_u64, count in 0..4_u32, limit in 0..4_u32,
     ) {
         let mut partition = Partition::default();
@@ -181,7 +181,7 @@ proptest! {
     }
 
     #[test]
-    fn a_key_that_stays_is_met_by_a_scan_whatever_is_written_meanwhile(
+    fn scan_returns_every_surviving_key_despite_concurrent_writes(
         stays in key(), others in prop::collection::vec(single_write(), 1..30),
     ) {
         let mut partition = Partition::default();
@@ -209,7 +209,7 @@ proptest! {
     }
 
     #[test]
-    fn expiring_in_small_steps_removes_exactly_what_is_due_earliest_first(
+    fn incremental_expiry_removes_exactly_the_due_keys_earliest_first(
         lives in prop::collection::vec(1..50_i64, 1..12), at in 0..60_u64, limit in 1..4_u32,
     ) {
         let mut partition = Partition::default();
@@ -234,7 +234,7 @@ proptest! {
     }
 
     #[test]
-    fn a_read_never_answers_an_expiry_that_only_the_reader_knows(
+    fn read_never_exposes_an_expiry_based_only_on_the_readers_clock(
         commands in commands(), step in 0..60_u64, read in read(),
     ) {
         let mut partition = Partition::default();

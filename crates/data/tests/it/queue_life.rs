@@ -7,7 +7,7 @@ use flin_data::operation::{
 use crate::partition::Partition;
 
 #[test]
-fn receipts_are_text_and_back() {
+fn receipts_round_trip_through_text() {
     let receipt = Receipt { id: 1 << 40, delivery: 3 };
     assert_eq!(receipt.to_string().parse(), Ok(receipt));
     for other in ["", "1", "1-", "-1", "a-b", "1-2-3", "1-99999999999"] {
@@ -16,7 +16,7 @@ fn receipts_are_text_and_back() {
 }
 
 #[test]
-fn a_queue_without_messages_or_settings_is_not_there() {
+fn queue_without_messages_or_settings_does_not_exist() {
     let mut partition = Partition::default();
     let queue = |write| Write::Queue { key: "jobs".into(), write };
     let push = QueueWrite::Push {
@@ -37,7 +37,7 @@ fn a_queue_without_messages_or_settings_is_not_there() {
 }
 
 #[test]
-fn a_queue_is_gone_once_it_has_forgotten_the_words_of_its_last_message() {
+fn empty_queue_is_removed_once_its_last_deduplication_id_expires() {
     let mut partition = Partition::default();
     let queue = |write| Write::Queue { key: "jobs".into(), write };
     let deduplication_id = Some("report-7".into());

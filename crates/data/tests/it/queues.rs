@@ -434,7 +434,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn a_queue_does_what_the_model_does(
+    fn queue_matches_the_model(
         steps in prop::collection::vec((step(), 0..12_u64, 0..30_u64), 1..60),
     ) {
         let mut partition = Partition::default();

@@ -123,12 +123,12 @@ fn work(is_empty_between: bool) {
 }
 
 #[test]
-fn queue_costs_the_same_however_many_messages_went_through_it() {
+fn queue_cost_does_not_grow_with_removed_messages() {
     work(false);
 }
 
 #[test]
-fn queue_that_is_empty_now_and_then_costs_the_same_too() {
+fn queue_cost_does_not_grow_if_the_queue_is_sometimes_empty() {
     work(true);
 }
 
@@ -151,7 +151,7 @@ fn expired_keys_cost_nothing_however_many_there_were() {
 }
 
 #[test]
-fn group_costs_the_same_however_many_entries_went_through_it() {
+fn group_cost_does_not_grow_with_consumed_entries() {
     let stream = |write| Write::Stream { key: "events".into(), write };
     let group = |write| stream(StreamWrite::Group { name: "g".into(), write });
     let mut number = 0;
@@ -177,7 +177,7 @@ fn group_costs_the_same_however_many_entries_went_through_it() {
 }
 
 #[test]
-fn list_costs_the_same_however_many_values_went_through_it() {
+fn list_cost_does_not_grow_with_removed_values() {
     let list = |write| Write::List { key: "jobs".into(), write };
     let push = || ListWrite::Push { end: End::Back, values: vec!["a".into()], if_present: false };
     let pop = || ListWrite::Pop { end: End::Front, count: 1 };
@@ -192,7 +192,7 @@ fn list_costs_the_same_however_many_values_went_through_it() {
 }
 
 #[test]
-fn search_does_not_pass_what_was_popped_behind_the_end_of_a_list() {
+fn list_search_does_not_iterate_over_popped_values() {
     let list = |write| Write::List { key: "active".into(), write };
     let mut length = 0;
     play(|_| {

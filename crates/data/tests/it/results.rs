@@ -28,7 +28,7 @@ fn assert_form<T: ReplyForm + Debug + PartialEq>(result: T, fields: Vec<Reply>) 
 }
 
 #[test]
-fn results_of_queues_keep_their_form() {
+fn queue_result_format_is_stable() {
     let note = Some("note".into());
     let payload = "body".into();
     let headers = vec!["header".into()];
@@ -61,7 +61,7 @@ fn results_of_queues_keep_their_form() {
 }
 
 #[test]
-fn results_of_streams_keep_their_form() {
+fn stream_result_format_is_stable() {
     assert_form(StreamEntry { id: "7-8".into(), fields: None }, vec![text("7-8"), Nil]);
 
     let summary = StreamSummary {
@@ -83,7 +83,7 @@ fn results_of_streams_keep_their_form() {
 }
 
 #[test]
-fn results_of_topics_keep_their_form() {
+fn topic_result_format_is_stable() {
     assert_form(
         AssignedShard {
             shard: 2,
@@ -121,7 +121,7 @@ fn browsed_row_may_lack_its_value() {
 }
 
 #[test]
-fn reply_of_another_form_is_an_error() {
+fn reply_with_an_unexpected_format_is_an_error() {
     for fields in [vec![Int(1)], vec![Int(1), text("2")], vec![Int(1), Int(2), Int(3)]] {
         assert!(matches!(Array(fields).parse::<Redriven>(), Err(UnexpectedReply::Form(_))));
     }

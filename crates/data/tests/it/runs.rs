@@ -87,7 +87,7 @@ fn assert_same_however_cut(commands: Vec<Command>, is_format_3: bool) {
 }
 
 #[test]
-fn inquiry_as_the_first_transaction_versions_the_streams_of_its_own_run() {
+fn inquiry_as_the_first_transaction_versions_streams_written_in_the_same_run() {
     let fields = vec!["field".into(), "value".into()];
     let write = StreamWrite::Add { id: NewEntryId::Now, fields, trim: None, if_present: false };
     let writes = [

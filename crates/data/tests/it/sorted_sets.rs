@@ -112,7 +112,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
-    fn a_sorted_set_behaves_as_its_model(writes in vec(any_write(), 1..24)) {
+    fn sorted_set_matches_the_model(writes in vec(any_write(), 1..24)) {
         let mut partition = Partition::default();
         let mut model = BTreeMap::new();
         let pop_all = SortedSetWrite::Pop { count: u32::MAX, direction: Ascending };
@@ -166,7 +166,7 @@ fn ranks_counts_and_ranges_take_a_few_point_reads() {
 }
 
 #[test]
-fn members_are_as_large_as_values_and_replies_are_bounded() {
+fn members_can_be_as_large_as_values_and_replies_are_bounded() {
     let mut partition = Partition::default();
     let of_size = |bytes| vec![(Bytes::from(vec![7; bytes]), score(1))];
     assert_eq!(

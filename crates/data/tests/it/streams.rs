@@ -356,7 +356,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn a_stream_does_what_the_model_does(
+    fn stream_matches_the_model(
         steps in prop::collection::vec((stream_write(), 0..6_u64, id(), id()), 1..60),
     ) {
         let mut partition = Partition::default();
@@ -447,7 +447,7 @@ proptest! {
 }
 
 #[test]
-fn names_of_entries_are_text_and_back() {
+fn entry_ids_round_trip_through_text() {
     let id = EntryId { ms: 1_700_000_000_000, sequence: 3 };
     assert_eq!(id.to_string().parse(), Ok(id));
     assert_eq!(EntryId::parse(b"7", 9), Ok(EntryId { ms: 7, sequence: 9 }));
@@ -461,7 +461,7 @@ fn names_of_entries_are_text_and_back() {
 }
 
 #[test]
-fn a_long_stream_is_trimmed_roughly_in_hundreds() {
+fn approximate_trim_removes_entries_in_multiples_of_100() {
     let mut partition = Partition::default();
     let stream = |write| Write::Stream { key: "events".into(), write };
     let add =

@@ -58,7 +58,7 @@ fn entries(partition: &mut Partition) -> u64 {
 }
 
 #[test]
-fn last_lease_ends_in_a_dead_letter_and_then_nothing_is_logged() {
+fn message_becomes_a_dead_letter_after_its_last_lease_and_then_nothing_is_logged() {
     let mut jobs = Jobs::new(&[(QueueSetting::MaxDeliveries, 1)]);
     jobs.push(push(None, 0, None));
     assert_eq!(jobs.pass(10_000), 0);
@@ -68,7 +68,7 @@ fn last_lease_ends_in_a_dead_letter_and_then_nothing_is_logged() {
 }
 
 #[test]
-fn expired_messages_go_in_steps_even_if_they_are_of_one_group() {
+fn expired_messages_are_removed_in_steps_even_within_one_fifo_group() {
     for group in [None, Some("a")] {
         let mut jobs = Jobs::new(&[]);
         jobs.push_many(3_500, push(group, 0, Some(300)));
@@ -78,7 +78,7 @@ fn expired_messages_go_in_steps_even_if_they_are_of_one_group() {
 }
 
 #[test]
-fn queue_comes_down_to_a_lowered_limit() {
+fn queue_shrinks_to_a_lowered_limit() {
     let mut jobs = Jobs::new(&[]);
     jobs.push_many(2_500, push(None, 0, None));
     // Move to a time that falls between two ticks of the timer index.
@@ -90,7 +90,7 @@ fn queue_comes_down_to_a_lowered_limit() {
 }
 
 #[test]
-fn delay_that_outlasts_the_time_to_live_is_refused() {
+fn delay_that_outlasts_the_time_to_live_is_rejected() {
     let mut jobs = Jobs::new(&[(QueueSetting::RetentionMs, 500)]);
     let refused = Refusal::DelayOutlastsTtl.into();
     assert_eq!(jobs.write(push(None, 500, None)), refused);
@@ -104,7 +104,7 @@ fn delay_that_outlasts_the_time_to_live_is_refused() {
 }
 
 #[test]
-fn redriven_message_gets_the_retention_anew() {
+fn redrive_restarts_the_retention_of_a_message() {
     for dead_ms in [400, 900] {
         let mut jobs =
             Jobs::new(&[(QueueSetting::RetentionMs, 500), (QueueSetting::MaxDeliveries, 1)]);
@@ -120,7 +120,7 @@ fn redriven_message_gets_the_retention_anew() {
 }
 
 #[test]
-fn redrive_takes_only_as_many_as_a_dropping_queue_keeps() {
+fn redrive_does_not_exceed_the_max_length_of_a_drop_oldest_queue() {
     let mut jobs = Jobs::new(&[(QueueSetting::MaxDeliveries, 1)]);
     jobs.push_many(5, push(None, 0, None));
     jobs.take(5, 100);
@@ -144,7 +144,7 @@ fn idle_stream_loses_its_entries_after_their_retention() {
 }
 
 #[test]
-fn stream_keeps_at_most_a_tenth_more_than_its_length_and_what_has_to_stay_logs_nothing() {
+fn stream_exceeds_max_length_by_at_most_10_percent_and_no_op_sweep_logs_nothing() {
     let mut partition = Partition::of_format_4();
     partition.write(1_000, stream(StreamWrite::Limit([Some(10), None, None, None])));
     for _ in 0..50 {
@@ -181,7 +181,7 @@ fn queues_and_streams_of_level_3_are_found_among_many_keys() {
 }
 
 #[test]
-fn entries_of_lower_levels_keep_what_a_queue_of_level_4_has() {
+fn lower_level_entries_preserve_the_state_of_a_level_4_queue() {
     for level in [FeatureLevel::FIRST, FeatureLevel::THIRD] {
         let mut jobs = Jobs::new(&[(QueueSetting::MaxDeliveries, 1)]);
         jobs.push_many(2, push(Some("a"), 0, None));
@@ -192,7 +192,7 @@ fn entries_of_lower_levels_keep_what_a_queue_of_level_4_has() {
 }
 
 #[test]
-fn message_whose_next_attempt_would_come_too_late_is_dead() {
+fn message_becomes_a_dead_letter_if_its_next_attempt_would_be_too_late() {
     let mut jobs =
         Jobs::new(&[(QueueSetting::RetentionMs, 500), (QueueSetting::RetryDelayMs, 500)]);
     jobs.push(push(None, 0, None));
@@ -203,7 +203,7 @@ fn message_whose_next_attempt_would_come_too_late_is_dead() {
 }
 
 #[test]
-fn settings_have_the_form_of_0_3_0_until_a_newer_one_is_set() {
+fn settings_use_the_0_3_0_format_until_a_newer_setting_is_set() {
     let count =
         |settings| Jobs::new(settings).read(QueueRead::Settings).into_array().unwrap().len();
     assert_eq!(

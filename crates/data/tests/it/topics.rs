@@ -152,7 +152,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn each_entry_is_done_once(
+    fn each_entry_is_processed_once(
         steps in prop::collection::vec(
             (
                 prop::sample::select(vec!["ada", "bob", "eve"]),
@@ -196,7 +196,7 @@ proptest! {
 }
 
 #[test]
-fn only_what_must_moves() {
+fn membership_change_moves_the_minimum_number_of_shards() {
     let mut world = World::new(12);
     world.settle(&["ada", "bob", "eve"], 1);
     let three = world.owners();
@@ -216,7 +216,7 @@ fn only_what_must_moves() {
 }
 
 #[test]
-fn what_cannot_be_is_refused() {
+fn invalid_topic_and_consumer_group_operations_are_rejected() {
     let mut world = World::new(2);
     let mut create = |shards| world.partition.write(0, topic(TopicWrite::Create { shards }));
     assert_eq!(create(2), Reply::Int(0), "it is there");
@@ -258,7 +258,7 @@ fn what_cannot_be_is_refused() {
 }
 
 #[test]
-fn whoever_speaks_late_keeps_what_nobody_else_has() {
+fn member_with_an_expired_session_keeps_shards_that_no_other_member_claimed() {
     let mut world = World::new(2);
     world.join("ada");
     world.read("ada", 3);
@@ -280,7 +280,7 @@ fn whoever_speaks_late_keeps_what_nobody_else_has() {
 }
 
 #[test]
-fn a_group_begins_in_each_shard_where_it_is_told() {
+fn consumer_group_starts_at_the_given_position_in_each_shard() {
     let mut world = World::new(3);
     let join =
         |start| TopicGroupWrite::Join { member: "ada".into(), session_ms: SESSION_MS, start };

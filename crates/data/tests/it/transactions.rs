@@ -73,7 +73,7 @@ fn push(value: &'static str) -> Write {
 
 proptest! {
     #[test]
-    fn writes_do_the_same_in_a_transaction_as_one_by_one(
+    fn writes_behave_the_same_inside_and_outside_a_transaction(
         before in vec(strategies::single_write(), 0..40),
         mut writes in vec(strategies::single_write(), 0..20),
         reads in vec(strategies::read(), 30),
@@ -106,7 +106,7 @@ fn prepare_fails_after_a_change_of_a_key_that_was_only_read() {
 }
 
 #[test]
-fn locks_keep_out_writes_in_their_order_and_reads_of_changed_keys() {
+fn lock_blocks_conflicting_and_subsequent_writes_and_reads_of_changed_keys() {
     let mut partition = Partition::default();
     let (_, prepare) = run(&partition, vec![Write::set("a", "1")]);
     step(&mut partition, 1, prepare);
@@ -136,7 +136,7 @@ fn prepare_that_comes_after_an_inquiry_fails() {
 }
 
 #[test]
-fn outcome_that_was_dropped_is_not_taken_for_an_abort() {
+fn dropped_outcome_is_not_mistaken_for_an_abort() {
     let mut partition = Partition::default();
     let inquire = TransactionWrite::Inquire { after: partition.state.applied };
     let (_, prepare) = run(&partition, vec![Write::set("a", "1")]);
@@ -148,7 +148,7 @@ fn outcome_that_was_dropped_is_not_taken_for_an_abort() {
 }
 
 #[test]
-fn locked_key_keeps_its_elements_although_it_expires() {
+fn locked_key_keeps_its_elements_even_if_it_expires() {
     let mut partition = Partition::default();
     let key = Bytes::from("list");
     partition.write(NOW, push("a"));

@@ -130,7 +130,7 @@ fn lead(writes: &[Write]) -> (bool, Reply) {
 }
 
 #[test]
-fn write_without_a_change_keeps_the_mark_and_has_its_usual_reply() {
+fn no_op_write_keeps_the_version_and_returns_its_usual_reply() {
     for (create, write) in without_change() {
         let mut partition = Partition::of_format_3();
         partition.write(NOW, create.clone());
@@ -140,7 +140,7 @@ fn write_without_a_change_keeps_the_mark_and_has_its_usual_reply() {
 }
 
 #[test]
-fn write_without_a_change_is_no_change_of_an_optimistic_transaction() {
+fn no_op_write_does_not_count_as_a_change_in_an_optimistic_transaction() {
     for (create, write) in without_change() {
         let mut partition = Partition::of_format_3();
         partition.write(NOW, create);
@@ -154,7 +154,7 @@ fn write_without_a_change_is_no_change_of_an_optimistic_transaction() {
 }
 
 #[test]
-fn what_redis_counts_as_a_change_gives_a_new_mark() {
+fn write_that_redis_counts_as_a_change_updates_the_version() {
     let at = ExpireTime::In(1);
     let condition = ExpireCondition::Always;
     for writes in [

@@ -54,14 +54,14 @@ fn runs(before: &[Write], during: &[Write]) -> bool {
 }
 
 #[test]
-fn value_that_was_set_back_aborts() {
+fn value_changed_and_changed_back_aborts_the_transaction() {
     for change in [Write::set("k", "taken"), delete("k"), Write::Flush, delete("absent")] {
         assert!(!runs(&[set()], &[change, set()]));
     }
 }
 
 #[test]
-fn key_that_came_and_went_aborts() {
+fn key_created_and_deleted_aborts_the_transaction() {
     let histories = [
         vec![set(), delete("k")],
         vec![Write::Atomic(vec![set(), delete("k")])],
@@ -78,7 +78,7 @@ fn key_that_came_and_went_aborts() {
 }
 
 #[test]
-fn other_keys_and_removing_what_had_expired_before_do_not_abort() {
+fn other_keys_and_removal_of_already_expired_keys_do_not_abort() {
     let others = (0..50)
         .map(|number| number.to_string())
         .flat_map(|key| [Write::set(key.clone(), "1"), delete(&key)]);
@@ -89,7 +89,7 @@ fn other_keys_and_removing_what_had_expired_before_do_not_abort() {
 }
 
 #[test]
-fn key_that_came_and_went_in_a_transaction_fails_only_prepares_that_watch_it() {
+fn key_created_and_deleted_in_a_transaction_fails_only_prepares_that_watch_it() {
     let mut partition = Partition::of_format_3();
     step(&mut partition, 0, COMMIT);
     let mark = Read::Mark { key: "k".into() };
@@ -114,7 +114,7 @@ fn key_that_came_and_went_in_a_transaction_fails_only_prepares_that_watch_it() {
 }
 
 #[test]
-fn push_in_a_transaction_is_aborted_if_its_queue_came_and_went_with_the_same_ids() {
+fn transactional_push_aborts_if_its_queue_was_created_and_deleted_with_the_same_ids() {
     let queue = |write| Write::Queue { key: "k".into(), write };
     let push = || {
         let messages = vec![Message::default()];
@@ -140,7 +140,7 @@ fn push_in_a_transaction_is_aborted_if_its_queue_came_and_went_with_the_same_ids
 }
 
 #[test]
-fn push_in_a_transaction_does_not_watch_its_other_absent_keys() {
+fn transactional_push_does_not_watch_other_absent_keys() {
     let messages = vec![Message::default()];
     let to_shard = false;
     let write = QueueWrite::Push { messages, priority: 0, delay_ms: 0, ttl_ms: None, to_shard };
@@ -156,7 +156,7 @@ fn push_in_a_transaction_does_not_watch_its_other_absent_keys() {
 /// A transaction can copy a key with blocks into a partition whose leader has not learnt of level 3
 /// yet.
 #[test]
-fn entry_of_a_lower_level_changes_the_mark_of_a_key_with_blocks() {
+fn lower_level_entry_changes_the_version_of_a_key_with_blocks() {
     let mut partition = Partition::of_format_3();
     let marks = [(3, "a"), (2, "b"), (2, "c")].map(|(level, value)| {
         partition.level = FeatureLevel(level);

@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn request_that_is_partly_done_never_says_that_nothing_was_done() {
+    fn partly_executed_request_is_never_reported_as_not_executed() {
         let busy = || failed(RequestError::TryLater("busy".into()));
         let lost = || failed(RequestError::Unknown("lost".into()));
         assert!(all_writes(vec![Ok(()), Ok(())]).is_ok());

@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn script_within_one_tag_or_family_is_no_barrier() {
+    fn script_within_one_tag_or_family_is_not_a_barrier() {
         let pipeline = "A evalsha s 2 {a}1 {a}2; B evalsha s 2 bull:b:1 bull:b:2; C set c 1";
         assert_eq!(rounds(pipeline), [0; 3]);
         assert_eq!(rounds("A evalsha s 2 {a}1 {b}2; C set c 1"), [0, 1]);
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn push_waits_neither_for_reads_nor_for_the_upkeep_of_other_lists() {
+    fn push_does_not_wait_for_reads_or_for_trim_and_expire_of_other_lists() {
         let pipeline =
             "C get c; A lpush a 1; A ltrim a 0 9; B lpush b 1; B expire b 9; A rpush a 2";
         assert_eq!(rounds(pipeline), [0; 6]);

@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kind_that_is_refused_again_and_again_skips_more_requests_each_time() {
+    fn repeatedly_rejected_kind_skips_more_requests_each_time() {
         let backoff = Backoff::default();
         let skipped_after = |is_refused| {
             backoff.record(7, is_refused);

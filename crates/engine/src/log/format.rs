@@ -213,13 +213,13 @@ mod tests {
     }
 
     #[test]
-    fn header_reads_back() {
+    fn header_round_trips() {
         let header = Header { sequence: 7, previous: 5, previous_end: 4096, length: 8192 };
         assert_eq!(Header::decode(&header.encode()), Ok(header));
     }
 
     #[test]
-    fn every_flipped_bit_of_a_header_is_damage() {
+    fn every_flipped_bit_in_a_header_is_reported_as_corruption() {
         let good = Header { sequence: 7, previous: 5, previous_end: 4096, length: 8192 }.encode();
         for bit in 0..HEADER_BYTES * 8 {
             let mut bad = good;
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn newer_format_is_not_reported_as_damage() {
+    fn newer_format_is_not_reported_as_corruption() {
         let mut bytes =
             Header { sequence: 7, previous: 5, previous_end: 4096, length: 8192 }.encode();
         assert_eq!(read_u32(&bytes, 12), crc32fast::hash(&bytes[16..]), "as released");

@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn oldest_run_of_any_group_goes_first_and_the_limit_holds() {
+    fn oldest_run_of_any_group_is_evicted_first_and_the_limit_holds() {
         let mut eviction = CacheEviction::new(300);
         let mut groups = BTreeMap::from([(GroupId(1), group(0)), (GroupId(2), group(0))]);
 

@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn log_never_reaches_an_index_that_has_no_next_one() {
+    fn log_rejects_the_maximum_index() {
         let reset = |index| Change::Reset { index: LogIndex(index), term: Term(5) };
         assert!(refused(hosted(), reset(u64::MAX)));
         let full = apply(GROUP, Some(hosted()), reset(u64::MAX - 1), |_| None);

@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn every_edit_reads_back() {
+    fn every_edit_round_trips() {
         let group = GroupId(7);
         let replica = ReplicaId(9);
         let index = LogIndex(5);
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn truncated_payload_is_refused() {
+    fn truncated_payload_is_rejected() {
         let mut encoder = Encoder::default();
         let append = LogEdit::Append { group: GroupId(1), entries: vec![entry(6, b"six")] };
         encoder.put_edit(&append, Term(5));
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn checkpoint_reads_back() {
+    fn checkpoint_round_trips() {
         let metadata = GroupMetadata {
             record: GroupRecord::Removed(ReplicaId(3)),
             base: LogIndex(1),

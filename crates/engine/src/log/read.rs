@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn only_entries_that_follow_closely_in_the_same_segment_are_read_together() {
+    fn only_nearby_entries_in_the_same_segment_are_read_together() {
         assert_eq!(run_length(&[source(1, 1_000), source(1, 1_050)]), 2);
         assert_eq!(run_length(&[source(1, 1_000), source(1, 9_000)]), 1, "far behind");
         assert_eq!(run_length(&[source(1, 1_000), source(1, 64)]), 1, "before the first one");

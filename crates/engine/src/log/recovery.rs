@@ -401,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn count_in_a_checkpoint_takes_no_memory() {
+    fn huge_entry_count_in_a_checkpoint_does_not_allocate_memory() {
         let what = corruption(&[checkpoint(1 << 50)]);
         assert!(what.contains("entry 6 of group 1 is in no segment"), "{what}");
         let what = corruption(&[checkpoint(u64::MAX - 5)]);
@@ -409,7 +409,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_that_were_compacted_after_the_checkpoint_are_not_missed() {
+    fn entries_compacted_after_the_checkpoint_are_not_reported_missing() {
         let last = 5 + (1 << 50);
         let compacted = edit(&LogEdit::Compact { group: GROUP, index: LogIndex(last - 1) });
         let what = corruption(&[checkpoint(1 << 50), compacted.clone()]);
@@ -421,7 +421,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_whose_terms_fall_or_whose_indexes_end_are_refused() {
+    fn entries_with_decreasing_terms_or_out_of_range_indexes_are_rejected() {
         let entry = |index, term| {
             let index = LogIndex(index);
             let term = Term(term);

@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn segment_name_reads_back_and_other_names_do_not() {
+    fn segment_name_round_trips_and_other_names_do_not_parse() {
         let path = segment_path(Path::new("/log"), 42);
         let name = path.file_name().and_then(|name| name.to_str()).expect("a plain name");
         assert_eq!(parse_segment_name(name), Some(42));

@@ -195,7 +195,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn first_compactions_copy_no_more_than_the_disk_has_room_for() {
+    fn first_compactions_copy_no_more_than_the_free_disk_space_allows() {
         let dir = tempfile::tempdir().expect("a directory");
         let first_cutoff = |free| {
             let gc = BlobGc::configure(&mut Options::default(), dir.path(), dir.path(), free);

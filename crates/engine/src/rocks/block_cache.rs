@@ -70,7 +70,7 @@ mod tests {
     use crate::rocks::{RocksEngine, RocksOptions};
 
     #[test]
-    fn loan_follows_the_indexes_and_filters_up_to_what_is_offered() {
+    fn borrowed_cache_matches_index_and_filter_size_up_to_the_offered_amount() {
         let dir = tempfile::tempdir().unwrap();
         let options = RocksOptions { block_cache_bytes: 2 << 10, ..RocksOptions::default() };
         let engine = RocksEngine::open(dir.path(), options).unwrap();
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn few_blocks_of_records_that_are_read_once_get_into_the_cache() {
+    fn blocks_read_only_once_are_rarely_cached() {
         let dir = tempfile::tempdir().unwrap();
         let engine = RocksEngine::open(dir.path(), RocksOptions::default()).unwrap();
         let key = |number: u32| EngineKey::Data(&number.to_be_bytes()).to_bytes(PartitionId(0));

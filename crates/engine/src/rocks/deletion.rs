@@ -46,7 +46,7 @@ mod tests {
     }
 
     #[test]
-    fn inputs_of_a_compaction_wait_for_their_turn_and_do_not_outlast_a_restart() {
+    fn compaction_inputs_are_deleted_gradually_and_cleaned_up_on_restart() {
         let dir = tempfile::tempdir().expect("a directory");
         let mut options = Options::default();
         options.create_if_missing(true);

@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn whole_manifest_and_an_empty_one_are_undamaged() {
+    fn complete_and_empty_manifests_are_intact() {
         let dir = tempfile::tempdir().expect("a directory");
         let (manifest, lengths) = flush(dir.path(), 3);
         let manifest = fs::read(manifest).expect("read");
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn torn_edit_is_damaged_from_its_first_byte() {
+    fn torn_edit_is_corrupted_from_its_first_byte() {
         let dir = tempfile::tempdir().expect("a directory");
         let (manifest, lengths) = flush(dir.path(), 3);
         let whole = fs::read(manifest).expect("read");
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_to_the_list_of_all_files_is_refused_however_few_edits_follow() {
+    fn corrupted_file_list_is_rejected_even_if_few_edits_follow() {
         let dir = tempfile::tempdir().expect("a directory");
         flush(dir.path(), 2);
         let (manifest, _) = flush(dir.path(), 0);
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_to_synced_edits_is_refused_and_the_file_not_changed() {
+    fn corrupted_synced_edits_are_rejected_and_the_file_is_unchanged() {
         let dir = tempfile::tempdir().expect("a directory");
         let (manifest, lengths) = flush(dir.path(), 12);
         let mut damaged = fs::read(&manifest).expect("read");

@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn install_interrupted_at_any_step_is_completed_by_opening() {
+    fn install_interrupted_at_any_step_is_completed_on_open() {
         for step in [Step::Marked, Step::Linked, Step::Replaced, Step::Cleared] {
             let dir = tempfile::tempdir().expect("a directory");
             let engine = RocksEngine::open(dir.path().join("a"), RocksOptions::default());
@@ -378,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn stages_that_are_not_being_installed_are_removed_by_opening() {
+    fn stages_that_are_not_being_installed_are_removed_on_open() {
         let dir = tempfile::tempdir().expect("a directory");
         let engine = RocksEngine::open(dir.path(), RocksOptions::default()).expect("open");
         let mut unfinished = engine.stage("unfinished").expect("stage");
@@ -395,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn markers_read_back_and_damage_is_noticed() {
+    fn markers_round_trip_and_corruption_is_detected() {
         assert_eq!(decode_finished(&encode_finished(7)), Some(7));
         let ranges = [(b"from".into(), b"to".into()), (b"u".into(), b"v".into())];
         assert_eq!(

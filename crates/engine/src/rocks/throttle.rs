@@ -74,7 +74,7 @@ mod tests {
     use crate::rocks::{RocksEngine, RocksOptions};
 
     #[test]
-    fn pause_grows_with_the_files_up_to_a_limit() {
+    fn pause_grows_with_the_file_count_up_to_a_limit() {
         let millis = [19, 20, 24, 32, 100, 100_000].map(|files| pause(files, 1 << 20).as_millis());
         assert_eq!(millis, [0, 15, 31, 125, 400, 400]);
     }

@@ -128,7 +128,7 @@ mod tests {
     use crate::rocks::{RocksEngine, RocksOptions};
 
     #[test]
-    fn scans_stop_passing_the_tombstones_that_slow_them_down() {
+    fn scans_stop_iterating_over_tombstones_that_slow_them_down() {
         let dir = tempfile::tempdir().expect("a directory");
         let engine = RocksEngine::open(dir.path(), RocksOptions::default()).expect("open");
         let key = |number: u32| Bytes::copy_from_slice(&number.to_be_bytes());

@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn table_that_has_any_name_keeps_its_length() {
+    fn table_file_that_still_has_a_link_is_not_truncated() {
         let dir = tempfile::tempdir().expect("a directory");
         let mut tables = OpenTables::default();
         let [live, renamed, linked, replaced] =

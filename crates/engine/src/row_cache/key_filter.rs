@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn every_key_is_found_at_each_step_of_the_scan_and_if_there_are_too_many() {
+    fn every_key_is_found_while_the_filter_is_being_built_or_over_capacity() {
         for (filter_bytes, spared_in_the_end) in [(64 << 10, 900..=1_000), (1 << 10, 0..=0)] {
             let row_cache = row_cache(20_000, filter_bytes);
             for _ in 0..3 {
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn filter_stays_useful_while_keys_come_and_go() {
+    fn filter_stays_useful_while_keys_are_added_and_deleted() {
         let row_cache = row_cache(100, 1 << 10);
         for first in (100..10_000).step_by(100) {
             write(&row_cache, first..first + 100, true);

@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn free_slot_hides_no_use() {
+    fn freed_slot_does_not_hide_the_use_of_another_key() {
         let uses = LastUses::new(0);
         uses.note(KeyHash(7), Sequence(1));
         uses.note(KeyHash(0), Sequence(2));

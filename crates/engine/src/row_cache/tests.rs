@@ -194,7 +194,7 @@ fn readers_see_whole_batches_in_order_while_rows_are_flushed() {
 }
 
 #[test]
-fn what_the_engine_does_not_take_stays_readable_and_stops_later_writes() {
+fn failed_flush_keeps_rows_readable_and_fails_later_writes() {
     let below = MemoryEngine::new();
     let engine = RowCache::new(below.clone(), sealing_at(usize::MAX));
     let put =
@@ -315,7 +315,7 @@ fn record_read_before_a_write_does_not_fill_the_cache_after_it() {
 }
 
 #[test]
-fn every_lookup_of_a_record_is_its_last_use_whatever_its_size_and_a_scan_is_none() {
+fn lookups_update_the_last_use_of_records_of_any_size_but_scans_do_not() {
     let engine = large_row_cache().with_last_uses(1 << 10);
     write(&engine, vec![put("a", "1"), put("b", &"long".repeat(SMALL_VALUE_BYTES_MAX))]);
     engine.flush().unwrap();
@@ -353,7 +353,7 @@ fn range_of_elements_is_deleted_with_one_edit_and_never_reaches_the_engine() {
 }
 
 #[test]
-fn readers_never_go_back_in_time_nor_see_a_part_of_a_batch() {
+fn reads_are_monotonic_and_never_see_a_partial_batch() {
     const WRITES: u32 = 20_000;
     let engine = RowCache::with_flusher(MemoryEngine::new(), sealing_at(2 * ROW_OVERHEAD_BYTES))
         .expect("a thread");
@@ -398,7 +398,7 @@ fn readers_never_go_back_in_time_nor_see_a_part_of_a_batch() {
 }
 
 #[test]
-fn snapshot_reads_from_the_cache_what_has_not_changed_since_it_was_taken() {
+fn snapshot_reads_unchanged_records_from_the_cache() {
     let engine = large_row_cache();
     write(&engine, vec![put("a", "cached")]);
     engine.flush().unwrap();
@@ -442,7 +442,7 @@ fn record_that_is_loaded_while_it_changes_is_not_cached() {
 }
 
 #[test]
-fn installed_range_replaces_cached_records_but_not_those_of_a_snapshot() {
+fn installed_range_replaces_cached_records_without_affecting_snapshots() {
     let engine = large_row_cache();
     write(&engine, vec![put("a", "old")]);
     engine.flush().unwrap();
@@ -461,7 +461,7 @@ fn installed_range_replaces_cached_records_but_not_those_of_a_snapshot() {
 }
 
 #[test]
-fn elements_cannot_be_read_without_a_snapshot_by_peeking() {
+fn peek_does_not_return_elements() {
     let engine = large_row_cache();
     let element = EngineKey::Element(b"a", b"field").to_bytes(PartitionId(0));
     write(&engine, vec![Edit::Put { key: element.clone(), value: "1".into() }]);
@@ -469,7 +469,7 @@ fn elements_cannot_be_read_without_a_snapshot_by_peeking() {
 }
 
 #[test]
-fn row_that_is_overwritten_takes_its_memory_once() {
+fn overwritten_row_uses_memory_only_once() {
     let below = MemoryEngine::new();
     let engine = RowCache::new(below.clone(), sealing_at(3 * ROW_OVERHEAD_BYTES));
     (0..1_000).for_each(|number| write(&engine, vec![put("a", &number.to_string())]));
@@ -491,7 +491,7 @@ fn records_that_are_read_survive_eviction() {
 }
 
 #[test]
-fn lasting_snapshot_has_all_writes_and_keeps_no_dirty_rows() {
+fn lasting_snapshot_sees_all_earlier_writes_and_does_not_pin_dirty_rows() {
     let engine = large_row_cache();
     write(&engine, vec![put("a", "1")]);
     let mut read = |view: &dyn Reader| {

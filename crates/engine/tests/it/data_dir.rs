@@ -30,7 +30,7 @@ fn identity_of_a_new_directory_is_kept() {
 }
 
 #[test]
-fn second_process_is_refused_until_the_first_one_ends() {
+fn second_process_is_rejected_until_the_first_one_exits() {
     let dir = tempfile::tempdir().expect("a directory");
     let data = DataDir::open(dir.path()).expect("open");
     let child = || {
@@ -57,7 +57,7 @@ fn child_process_opens_its_directory() {
 }
 
 #[test]
-fn foreign_directory_is_refused_and_not_changed() {
+fn foreign_directory_is_rejected_and_not_changed() {
     let dir = tempfile::tempdir().expect("a directory");
     fs::write(dir.path().join("thesis.txt"), b"years of work").expect("write");
     let error = DataDir::open(dir.path()).expect_err("not ours");
@@ -66,7 +66,7 @@ fn foreign_directory_is_refused_and_not_changed() {
 }
 
 #[test]
-fn directories_of_the_file_system_do_not_make_a_volume_foreign() {
+fn file_system_directories_do_not_make_a_volume_foreign() {
     let dir = tempfile::tempdir().expect("a directory");
     for name in [".snapshot", ".zfs"] {
         fs::create_dir(dir.path().join(name)).expect("create");
@@ -102,7 +102,7 @@ fn new_volume_with_lost_and_found_counts_as_empty() {
 }
 
 #[test]
-fn newer_format_is_refused_whatever_follows_it() {
+fn newer_format_is_rejected_regardless_of_the_remaining_content() {
     let dir = tempfile::tempdir().expect("a directory");
     let newer = FeatureLevel(FeatureLevel::NEWEST.0 + 1);
     let text = format!("flin data directory\nformat = {newer}\nsomething = else\n");
@@ -113,7 +113,7 @@ fn newer_format_is_refused_whatever_follows_it() {
 }
 
 #[test]
-fn format_rises_with_the_feature_level_and_never_falls() {
+fn format_increases_with_the_feature_level_and_never_decreases() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut data = DataDir::open(dir.path()).expect("open");
     data.write_identity(CLUSTER, NodeId(7), FeatureLevel::FIRST).expect("write the identity");
@@ -127,7 +127,7 @@ fn format_rises_with_the_feature_level_and_never_falls() {
 }
 
 #[test]
-fn error_of_a_damaged_identity_says_what_is_wrong() {
+fn corrupted_identity_error_explains_the_problem() {
     let good = format!("flin data directory\nformat = 1\ncluster = {CLUSTER}\nnode = 7\n");
     for (bad, what) in [
         (String::new(), "does not begin with"),
@@ -143,7 +143,7 @@ fn error_of_a_damaged_identity_says_what_is_wrong() {
 }
 
 #[test]
-fn identity_with_any_flipped_bit_is_refused_or_still_right() {
+fn identity_with_any_flipped_bit_is_rejected_or_still_correct() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut data = DataDir::open(dir.path()).expect("open");
     data.write_identity(CLUSTER, NodeId(7), FeatureLevel::FIRST).expect("write the identity");
@@ -188,7 +188,7 @@ fn mark_that_cannot_be_read_is_an_error() {
 }
 
 #[test]
-fn retired_data_is_set_aside_in_place_of_older_data() {
+fn retired_data_replaces_previously_set_aside_data() {
     let dir = tempfile::tempdir().expect("a directory");
     let open = || DataDir::open(dir.path()).expect("open");
     let kept = dir.path().join("set-aside/log/1.log");
@@ -208,7 +208,7 @@ fn retired_data_is_set_aside_in_place_of_older_data() {
 }
 
 #[test]
-fn mark_of_a_copy_needs_no_identity_and_outlasts_a_repair() {
+fn copy_mark_needs_no_identity_and_survives_a_repair() {
     let dir = tempfile::tempdir().expect("a directory");
     let open = || DataDir::open(dir.path()).expect("open");
     open().mark_as_copy(&["n1:6383", "n2:6383"]).expect("mark");

@@ -300,7 +300,7 @@ mod rocks {
     }
 
     #[test]
-    fn long_scan_visits_each_pair_once_and_leaves_the_cache_to_others() {
+    fn long_scan_visits_each_pair_once_and_does_not_pollute_the_cache() {
         let dir = tempfile::tempdir().expect("a directory");
         let options = RocksOptions { block_cache_bytes: 8 << 20, ..RocksOptions::default() };
         let engine = RocksEngine::open(dir.path(), options).expect("open");
@@ -400,7 +400,7 @@ mod rocks {
     }
 
     #[test]
-    fn flushed_data_is_there_after_opening_again() {
+    fn flushed_data_survives_reopening() {
         let dir = tempfile::tempdir().expect("a directory");
         let engine = RocksEngine::open(dir.path(), RocksOptions::default()).expect("open");
         write(&engine, &[put("a", "1")]);

@@ -37,7 +37,7 @@ fn three_entries() -> (MemoryDisk, Vec<usize>) {
 }
 
 #[test]
-fn damage_to_synced_records_is_corrupt_and_to_later_ones_is_truncated() {
+fn corruption_fails_synced_records_and_truncates_unsynced_records() {
     let (pristine, ends) = three_entries();
     let length = pristine.contents(&path_of(1)).expect("the first segment").len();
     for byte in 0..ends[3].next_multiple_of(8) + 16 {
@@ -83,7 +83,7 @@ fn is_padding(disk: &MemoryDisk, byte: usize) -> bool {
 }
 
 #[test]
-fn damage_to_a_full_segment_is_corrupt() {
+fn corruption_in_a_full_segment_is_detected() {
     let disk = MemoryDisk::new();
     let log = open(&disk).expect("open");
     log.write(&[create(1)]).expect("write");
@@ -113,7 +113,7 @@ fn missing_segment_with_live_entries_is_corrupt() {
 }
 
 #[test]
-fn damaged_entry_is_never_returned() {
+fn corrupted_entry_is_never_returned() {
     let disk = MemoryDisk::new();
     let log = open(&disk).expect("open");
     log.write(&[create(1)]).expect("write");
@@ -126,7 +126,7 @@ fn damaged_entry_is_never_returned() {
 }
 
 #[test]
-fn damaged_number_of_the_format_is_corrupt() {
+fn corrupted_format_version_is_reported_as_corruption() {
     let (disk, _) = three_entries();
     disk.damage(&path_of(1), |bytes| bytes[11] ^= 2);
     let error = open(&disk).expect_err("the header is damaged");
@@ -191,7 +191,7 @@ fn records_read_after_a_failed_sync_are_durable_after_opening() {
 }
 
 #[test]
-fn write_refused_by_a_full_disk_succeeds_once_there_is_space() {
+fn write_rejected_by_a_full_disk_succeeds_once_there_is_space() {
     let disk = MemoryDisk::new();
     let log = open(&disk).expect("open");
     log.write(&[create(1)]).expect("write");
@@ -222,7 +222,7 @@ fn write_refused_by_a_full_disk_succeeds_once_there_is_space() {
 }
 
 #[test]
-fn other_file_with_the_name_of_a_segment_is_refused() {
+fn foreign_file_named_like_a_segment_is_rejected() {
     let (disk, _) = three_entries();
     disk.create(&path_of(9)).expect("create");
     assert!(matches!(open(&disk), Err(LogError::Corrupt { .. })));
@@ -269,7 +269,7 @@ fn corruption(disk: &MemoryDisk) -> String {
 }
 
 #[test]
-fn segment_that_is_cut_short_anywhere_is_corrupt() {
+fn segment_truncated_at_any_point_is_corrupt() {
     let (pristine, ends) = three_entries();
     let whole = pristine.contents(&path_of(1)).expect("the first segment").len();
     for length in [ends[0], ends[1].next_multiple_of(8), ends[3], whole - 1] {
@@ -281,7 +281,7 @@ fn segment_that_is_cut_short_anywhere_is_corrupt() {
 }
 
 #[test]
-fn log_without_any_one_of_its_segments_is_corrupt() {
+fn log_with_any_segment_missing_is_corrupt() {
     for missing in 1..=4 {
         let disk = MemoryDisk::new();
         let log = open(&disk).expect("open");

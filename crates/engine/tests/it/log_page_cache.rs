@@ -76,7 +76,7 @@ fn segments_that_were_prefetched_for_a_follower_are_not_evicted() {
 }
 
 #[test]
-fn opening_leaves_only_the_segments_in_the_cache_that_may_be_applied_again() {
+fn opening_caches_only_segments_that_may_be_reapplied() {
     let disk = MemoryDisk::new();
     fill_segments(&new_log(&disk), 6..19);
     let log = open(&disk).expect("open");

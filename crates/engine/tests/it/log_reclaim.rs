@@ -58,7 +58,7 @@ fn log_stays_within_its_budget() {
 }
 
 #[test]
-fn dropped_quarter_of_the_log_is_written_again_without_new_files() {
+fn reclaimed_quarter_of_the_log_is_reused_without_creating_files() {
     let disk = MemoryDisk::new();
     let budget_bytes = 32 * 4_096;
     let options = LogOptions { budget_bytes, ..small_options() };

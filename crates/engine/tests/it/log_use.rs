@@ -52,7 +52,7 @@ fn entries_are_limited_by_bytes_but_at_least_one_is_returned() {
 }
 
 #[test]
-fn error_of_a_range_outside_the_log_says_on_which_side() {
+fn out_of_range_error_says_which_end_of_the_log_was_exceeded() {
     let log = log_of_ten();
     log.write(&[compact(1, 8)]).expect("write");
     let read = |from, to| log.entries(GROUP, LogIndex(from), LogIndex(to), u64::MAX);
@@ -65,7 +65,7 @@ fn error_of_a_range_outside_the_log_says_on_which_side() {
 }
 
 #[test]
-fn refused_edit_undoes_the_whole_write() {
+fn rejected_edit_rolls_back_the_whole_write() {
     let disk = MemoryDisk::new();
     let log = open(&disk).expect("open");
     log.write(&[create(1)]).expect("write");
@@ -130,7 +130,7 @@ fn error_names_invalid_options() {
 }
 
 #[test]
-fn first_write_to_a_page_covers_all_of_it() {
+fn first_write_to_a_page_overwrites_the_whole_page() {
     let disk = MemoryDisk::new();
     let path = log_dir().join("0000000000000001.log");
     let options = LogOptions { segment_bytes: 16 << 10, prefill: false, ..LogOptions::default() };

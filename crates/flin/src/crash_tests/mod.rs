@@ -125,7 +125,7 @@ proptest! {
 }
 
 #[test]
-fn full_disk_refuses_writes_until_there_is_room() {
+fn full_disk_rejects_writes_until_space_is_freed() {
     let machine = Machine::default();
     let database = machine.open(Fsync).unwrap();
     machine.disk.set_full(true);
@@ -171,7 +171,7 @@ fn failed_engine_stops_all_writes_until_the_database_is_opened_again() {
 }
 
 #[test]
-fn lost_state_is_rebuilt_from_a_complete_log_and_refused_without_one() {
+fn lost_state_is_rebuilt_from_a_complete_log_and_rejected_without_one() {
     let mut machine = Machine::default();
     let database = machine.open(Fsync).unwrap();
     (0..50).for_each(|index| drop(database.put(number(index)).unwrap()));
@@ -188,7 +188,7 @@ fn lost_state_is_rebuilt_from_a_complete_log_and_refused_without_one() {
 }
 
 #[test]
-fn expired_key_is_absent_at_once_and_leaves_nothing_behind() {
+fn expired_key_is_absent_immediately_and_leaves_nothing_behind() {
     let machine = Machine::default();
     let database = machine.open(Fsync).unwrap();
     let now = |ms| machine.clock_ms.store(ms, Ordering::Relaxed);

@@ -60,12 +60,12 @@ fn check(points: CrashPoints) {
 
 #[test]
 #[ignore = "needs strace"]
-fn power_failure_leaves_whole_batches_and_everything_durable() {
+fn power_failure_keeps_batches_atomic_and_all_durable_writes() {
     check(CrashPoints::Some(400));
 }
 
 #[test]
 #[ignore = "long: the power fails after every single change, in eight ways"]
-fn power_failure_after_any_change_leaves_whole_batches_and_everything_durable() {
+fn power_failure_after_any_change_keeps_batches_atomic_and_all_durable_writes() {
     check(CrashPoints::All);
 }

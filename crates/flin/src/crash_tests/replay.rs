@@ -130,7 +130,7 @@ fn conditions_see_the_earlier_writes_of_their_group() {
 }
 
 #[test]
-fn database_that_was_emptied_after_blind_writes_takes_a_restore() {
+fn database_emptied_after_blind_writes_accepts_a_restore() {
     let machine = Machine::default();
     let database = machine.open(Relaxed).unwrap();
     (0..3).for_each(|_| drop(database.put(set("key", "")).unwrap()));
@@ -148,7 +148,7 @@ fn database_that_was_emptied_after_blind_writes_takes_a_restore() {
 }
 
 #[test]
-fn count_is_exact_whether_blind_writes_are_looked_up_or_left_to_a_scan() {
+fn count_is_exact_whether_blind_writes_are_resolved_by_lookup_or_by_scan() {
     let machine = Machine::default();
     let database = machine.open(Relaxed).unwrap();
     let set_all = |numbers: std::ops::Range<u32>| {

@@ -56,7 +56,7 @@ fn new_locks_expire_on_time_and_expired_keys_do_not_come_back() {
 }
 
 #[test]
-fn small_step_back_is_waited_out() {
+fn small_backward_clock_step_does_not_move_the_time_back() {
     let machine = Machine::default();
     let database = machine.open(Fsync).unwrap();
     set_clock(&machine, NOW_MS);
@@ -68,7 +68,7 @@ fn small_step_back_is_waited_out() {
 }
 
 #[test]
-fn reset_that_cannot_be_logged_is_repeated() {
+fn reset_that_cannot_be_logged_is_retried() {
     let machine = Machine::default();
     let database = machine.open(Fsync).unwrap();
     set_clock(&machine, AHEAD_MS);

@@ -116,7 +116,7 @@ fn new_expiry_keeps_the_pointer_and_a_collection_keeps_the_expiry() {
 }
 
 #[test]
-fn collection_undoes_no_write_after_its_snapshot() {
+fn collection_does_not_revert_writes_made_after_its_snapshot() {
     let (_machine, database) = started();
     for key in ["set", "deleted"] {
         database.put(set(key, value(1))).unwrap();
@@ -141,7 +141,7 @@ fn collection_undoes_no_write_after_its_snapshot() {
 }
 
 #[test]
-fn collection_that_moves_nothing_makes_the_writes_durable_that_have_emptied_its_files() {
+fn collection_that_moves_nothing_still_syncs_the_writes_that_emptied_its_files() {
     for seed in 0..4 {
         let (machine, database) = started();
         database.put(set("key", value(1))).unwrap();
@@ -163,7 +163,7 @@ fn collection_that_moves_nothing_makes_the_writes_durable_that_have_emptied_its_
 }
 
 #[test]
-fn snapshot_reads_a_file_that_was_removed_meanwhile() {
+fn snapshot_can_read_a_file_removed_after_it_was_taken() {
     let (machine, database) = started();
     database.put(set("key", value(1))).unwrap();
     let record = database.with_lasting_snapshot(|view| {
@@ -178,7 +178,7 @@ fn snapshot_reads_a_file_that_was_removed_meanwhile() {
 }
 
 #[test]
-fn emptied_files_become_new_segments_and_the_rest_is_removed_at_closing() {
+fn emptied_files_are_reused_as_segments_and_the_rest_are_removed_on_close() {
     let (machine, database) = started();
     (0..3).for_each(|_| make_garbage(&database));
     collect(&database).unwrap();
@@ -196,7 +196,7 @@ fn emptied_files_become_new_segments_and_the_rest_is_removed_at_closing() {
 }
 
 #[test]
-fn readers_see_whole_batches_beside_a_writer_and_the_collector() {
+fn readers_see_whole_batches_while_a_writer_and_the_collector_run() {
     let database = Machine { dirty_bytes_max: 2_000, cache_bytes: 1 << 15, ..Machine::default() }
         .open(Relaxed)
         .unwrap();
@@ -223,7 +223,7 @@ fn readers_see_whole_batches_beside_a_writer_and_the_collector() {
 }
 
 #[test]
-fn collection_on_a_full_disk_loses_nothing_and_is_repeated() {
+fn collection_on_a_full_disk_loses_nothing_and_is_retried() {
     let (machine, database) = started();
     (1..=200).for_each(|step| drop(database.put(batch(step)).unwrap()));
     machine.disk.set_full(true);
@@ -236,7 +236,7 @@ fn collection_on_a_full_disk_loses_nothing_and_is_repeated() {
 }
 
 #[test]
-fn flipped_byte_costs_one_value_until_it_is_set_again() {
+fn flipped_byte_affects_only_one_value_until_it_is_set_again() {
     let (machine, database) = started();
     database.put(set("bad", value(1)).set("good", value(2)).clone()).unwrap();
     database.empty_log().unwrap();
@@ -265,7 +265,7 @@ fn flipped_byte_costs_one_value_until_it_is_set_again() {
 }
 
 #[test]
-fn damage_in_the_last_flushed_write_does_not_pass_for_a_torn_end() {
+fn corruption_in_the_last_flushed_write_does_not_pass_for_a_torn_end() {
     let (machine, database) = started();
     database.put(set("key", value(1))).unwrap();
     machine.disk.crash(Crash::Kill);

@@ -28,7 +28,7 @@ fn relative_path_keeps_its_meaning_after_a_change_of_directory() {
 }
 
 #[test]
-fn too_few_file_descriptors_are_a_passing_error() {
+fn running_out_of_file_descriptors_is_a_transient_error() {
     let root = tempfile::tempdir().unwrap();
     let open = format!("open {} Fsync", root.path().display());
     let mut program = Program::open(root.path(), Fsync);

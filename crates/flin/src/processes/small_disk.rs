@@ -81,7 +81,7 @@ fn write_eventually(program: &mut Program, command: &str) {
 
 #[test]
 #[ignore = "needs root"]
-fn deleting_a_part_of_each_file_makes_room() {
+fn deleting_part_of_each_file_frees_space() {
     let disk = SmallDisk::mount(400);
     let mut program = Program::open(disk.path(), Relaxed);
     let set = |number: usize| format!("set {number} {number}x20000");
@@ -130,7 +130,7 @@ fn deleting_many_small_keys_does_not_use_up_the_reserve() {
 
 #[test]
 #[ignore = "needs root"]
-fn database_opens_on_a_disk_that_another_program_has_filled() {
+fn database_opens_on_a_disk_that_another_application_has_filled() {
     let disk = SmallDisk::mount(64);
     let path = disk.path().join("db");
     let open = format!("open {} Fsync", path.display());
@@ -160,7 +160,7 @@ fn database_opens_on_a_disk_that_another_program_has_filled() {
 
 #[test]
 #[ignore = "needs root"]
-fn log_of_a_node_opens_without_room_for_a_whole_segment() {
+fn node_log_opens_without_free_space_for_a_whole_segment() {
     let disk = SmallDisk::mount(4);
     let log = SharedLog::open(RealDisk, &disk.path().join("log"), LogOptions::default());
     assert!(log.is_ok(), "{log:?}");

@@ -44,7 +44,7 @@ fn backup_of_a_cluster_is_restored() {
 }
 
 #[test]
-fn backup_reports_a_lost_value_as_damage() {
+fn backup_reports_a_lost_value_as_corruption() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("db");
     Flin::open(&path).unwrap().set("lost", vec![7; 400_000]).unwrap();

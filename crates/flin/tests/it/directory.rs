@@ -28,7 +28,7 @@ fn database_can_be_open_only_once() {
 }
 
 #[test]
-fn node_and_embedded_database_refuse_the_directory_of_the_other() {
+fn node_and_embedded_database_reject_each_others_directories() {
     let directory = tempfile::tempdir().unwrap();
     drop(Flin::open(directory.path()).unwrap());
     let refused = DataDir::open(directory.path()).unwrap_err();
@@ -44,7 +44,7 @@ fn node_and_embedded_database_refuse_the_directory_of_the_other() {
 }
 
 #[test]
-fn directory_of_a_node_without_an_identity_is_refused() {
+fn directory_of_a_node_without_an_identity_is_rejected() {
     let directory = tempfile::tempdir().unwrap();
     let data = DataDir::open(directory.path()).unwrap();
     data.save_nonce("5f1c").unwrap();
@@ -57,7 +57,7 @@ fn directory_of_a_node_without_an_identity_is_refused() {
 }
 
 #[test]
-fn foreign_directory_is_refused_and_not_changed() {
+fn foreign_directory_is_rejected_and_not_changed() {
     let directory = tempfile::tempdir().unwrap();
     fs::write(directory.path().join("thesis.txt"), "years of work").unwrap();
     assert!(matches!(Flin::open(directory.path()), Err(Error::Unusable(_))));
@@ -65,7 +65,7 @@ fn foreign_directory_is_refused_and_not_changed() {
 }
 
 #[test]
-fn database_without_its_log_is_refused() {
+fn database_without_its_log_is_rejected() {
     let directory = tempfile::tempdir().unwrap();
     Flin::open(directory.path()).unwrap().set("a", "1").unwrap();
     fs::remove_dir_all(directory.path().join("log")).unwrap();
@@ -123,7 +123,7 @@ fn symbolic_link_may_change_while_its_database_is_open() {
 
 #[test]
 #[cfg(target_os = "linux")]
-fn open_database_follows_its_directory_and_leaves_its_successor_alone() {
+fn open_database_follows_its_renamed_directory_and_ignores_a_new_one_at_its_path() {
     let root = tempfile::tempdir().unwrap();
     let path = |name| root.path().join(name);
     let old = Flin::open(path("data")).unwrap();
@@ -140,7 +140,7 @@ fn open_database_follows_its_directory_and_leaves_its_successor_alone() {
 
 #[test]
 #[cfg(target_os = "linux")]
-fn database_whose_directory_is_deleted_stops_and_leaves_its_successor_alone() {
+fn database_stops_when_its_directory_is_deleted_and_ignores_a_new_one_at_its_path() {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("data");
     let old = Flin::open(&path).unwrap();
@@ -191,7 +191,7 @@ fn error_names_the_real_path_of_a_missing_file() {
 }
 
 #[test]
-fn one_process_has_many_small_databases_open() {
+fn one_process_can_open_many_small_databases() {
     let root = tempfile::tempdir().unwrap();
     let open = |number: u8| Flin::open(root.path().join(number.to_string())).unwrap();
 

@@ -26,7 +26,7 @@ fn blocks(page: &str) -> Vec<String> {
 }
 
 #[test]
-fn all_code_of_the_pages_is_run_here() {
+fn all_code_in_the_docs_is_tested_here() {
     let run = without_indentation(include_str!("guide.rs"));
     for page in [README, GUIDE] {
         assert!(!blocks(page).is_empty());

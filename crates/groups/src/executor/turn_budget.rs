@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn group_with_many_entries_holds_up_only_its_own_tasks() {
+    fn group_with_many_entries_delays_only_its_own_tasks() {
         let resume = Task::Resume { group: GroupId(1) };
         let tasks =
             [commit(1, 1..=300, 50), resume, commit(2, 1..=2, 50), commit(1, 301..=301, 50)];

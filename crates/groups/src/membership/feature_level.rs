@@ -190,12 +190,12 @@ mod tests {
     }
 
     #[test]
-    fn old_member_that_has_stopped_is_no_obstacle() {
+    fn stopped_old_member_does_not_block_the_upgrade() {
         assert_eq!(check(3, &[4, 4, 3], 2 * NOW_MS), Ok(()));
     }
 
     #[test]
-    fn level_rises_once_every_member_knows_it() {
+    fn level_rises_once_every_member_supports_it() {
         let mut state = state();
         let members = [1, 2, 3].map(NodeId).into();
         let raise = Raise { level: FeatureLevel(2), members };
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn members_that_are_older_or_silent_are_named() {
+    fn outdated_or_unresponsive_members_are_reported() {
         let mut state = state();
         let older = "n2 runs Flin 0.1.0, which is older than others; upgrade it first";
         assert_eq!(decide(&state, &[2, 0, 2]), Err(older.to_owned()));

@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn first_state_of_a_group_survives_a_crash_right_after_it() {
+    fn initial_group_state_survives_an_immediate_crash() {
         let engine = Arc::new(MemoryEngine::new());
         let log = log();
         let created = create_replicas(&*engine, &*log, &[born(1)]).unwrap().pop();
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn first_state_survives_a_second_crash_after_one_interrupted_its_creation() {
+    fn initial_state_survives_a_second_crash_after_an_interrupted_creation() {
         for group in [GROUP, GroupId(2_000)] {
             for kept_batches in 0..3 {
                 let engine = Arc::new(MemoryEngine::new());
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn new_replica_without_a_snapshot_starts_empty_after_a_crash_whatever_an_earlier_one_left() {
+    fn new_replica_without_a_snapshot_starts_empty_after_a_crash_despite_leftover_data() {
         let engine = Arc::new(MemoryEngine::new());
         let log = interrupted_removal(&engine);
         create_replicas(&*engine, &*log, &[NewReplica { birth: None, ..born(9) }]).unwrap();
@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn empty_replica_of_a_first_group_leaves_its_former_partition_to_the_new_owner() {
+    fn empty_replica_of_an_initial_group_leaves_its_former_partition_untouched() {
         let engine = Arc::new(MemoryEngine::new());
         let log = log();
         let owner = NewReplica { group: GroupId(2_000), ..born(1) };

@@ -185,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn log_exceeds_its_budget_only_for_followers_and_while_the_disk_has_room() {
+    fn log_exceeds_its_budget_only_for_followers_and_while_the_disk_has_free_space() {
         let catching_up = |data_bytes| Some(Lagging::CatchingUp { data_bytes });
         for (lagging, free, is_short, limit) in [
             (None, 9_000, false, 100),

@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slow_commits_set_a_limit_that_fast_ones_lift() {
+    fn slow_commits_impose_a_limit_and_fast_commits_lift_it() {
         let mut pace = CatchUpPace::new();
         let mut tick = |bytes, took_us| pace.next_limit(CommitTimes::one(bytes, took_us));
         assert_eq!(tick(1 << 20, SLOW_COMMIT_US), None);
@@ -207,19 +207,19 @@ mod tests {
     }
 
     #[test]
-    fn snapshots_get_what_the_clients_do_not_need() {
+    fn snapshots_use_the_bandwidth_that_clients_do_not_need() {
         let rate = send(&mut pace(), |rate| Some(if rate > 100 << 20 { 20_000 } else { 2_000 }));
         assert!((75 << 20..115 << 20).contains(&rate), "{rate}");
     }
 
     #[test]
-    fn snapshots_have_no_limit_while_commits_are_as_usual_or_absent() {
+    fn snapshots_are_unthrottled_while_commit_latency_is_normal_or_there_are_no_commits() {
         assert_eq!(send(&mut pace(), |_| Some(2_500)), UNLIMITED);
         assert_eq!(send(&mut pace(), |_| None), UNLIMITED);
     }
 
     #[test]
-    fn snapshots_keep_a_least_rate_and_lose_their_limit_when_the_log_runs_out() {
+    fn snapshots_keep_a_minimum_rate_and_are_unthrottled_when_the_log_runs_out() {
         let mut pace = pace();
         assert_eq!(send(&mut pace, |_| Some(50_000)), 32 << 20);
         pace.lift_limit_temporarily();

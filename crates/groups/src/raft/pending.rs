@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_of_the_same_term_is_the_one_proposed() {
+    fn entry_with_the_same_term_matches_the_proposal() {
         let mut pending = pending(&[(10, 3, 'a'), (11, 3, 'b')]);
         let decided = pending.decide(LogIndex(10), Term(3));
         assert_eq!(decided, Decided { committed: vec!['a'], replaced: vec![] });
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_of_another_term_replaces_what_was_proposed_there() {
+    fn entry_with_a_different_term_replaces_the_proposal() {
         let mut pending = pending(&[(10, 3, 'a'), (10, 5, 'c'), (11, 3, 'b')]);
         let decided = pending.decide(LogIndex(10), Term(5));
         assert_eq!(decided, Decided { committed: vec!['c'], replaced: vec!['a', 'b'] });
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_leaves_the_fate_of_what_it_covers_unknown() {
+    fn proposals_covered_by_a_snapshot_have_an_unknown_outcome() {
         let mut pending = pending(&[(10, 3, 'a'), (12, 3, 'b'), (13, 3, 'c')]);
         assert_eq!(pending.skip(LogIndex(12)), vec!['a', 'b']);
         assert_eq!(pending.decide(LogIndex(13), Term(3)).committed, vec!['c']);

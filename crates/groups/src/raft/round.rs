@@ -376,7 +376,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn full_round_and_one_more_group_fit_into_a_record_with_any_memory() {
+    fn full_round_plus_one_group_fits_into_a_record_for_any_memory_size() {
         // In the worst case, a group has a few MiB of other entries followed by one entry with the
         // largest possible request.
         let group_bytes = PREPARE_BYTES_MAX * 3 / 2;

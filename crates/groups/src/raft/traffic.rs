@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rates_are_those_of_the_last_period_and_leave_scans_out() {
+    fn rates_cover_the_last_period_and_exclude_scans() {
         let traffic = Traffic::default();
         traffic.measure(1_000);
         traffic.count_reads(&[Read::Get { key: "a".into() }, Read::Count]);

@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn read_waits_for_one_freshness_check_at_most_and_never_for_a_late_executor() {
+    fn read_waits_for_at_most_one_freshness_check_and_never_for_a_late_executor() {
         let requested = |from_us| FreshnessCheck::Requested { context: 7, from_us };
         let confirmed = FreshnessCheck::Confirmed { index: LogIndex(9), from_us: 100 };
         for (is_fresh, check, expected) in [

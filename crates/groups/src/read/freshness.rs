@@ -71,7 +71,7 @@ mod tests {
     const SECOND_US: u64 = 1_000_000;
 
     #[test]
-    fn follower_answers_until_the_greatest_staleness_after_the_read_index_request() {
+    fn follower_serves_reads_until_the_maximum_staleness_after_the_read_index_request() {
         let bound_us = STALENESS_MAX.as_secs() * SECOND_US;
         for (confirmed_us, now_us, expected) in [
             (None, SECOND_US, false),
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn follower_whose_state_is_replaced_answers_nothing_until_the_next_freshness_check() {
+    fn follower_with_replaced_state_serves_no_reads_until_the_next_freshness_check() {
         let freshness = Freshness::default();
         freshness.confirm(2 * SECOND_US);
         freshness.reset();
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn freshness_is_checked_only_while_somebody_reads() {
+    fn freshness_is_checked_only_while_there_are_reads() {
         let freshness = Freshness::default();
         assert!(!freshness.needs_refresh(SECOND_US));
         freshness.mark_used();

@@ -532,7 +532,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn size_from_an_earlier_leadership_gives_way_to_that_of_the_next_leader() {
+    fn size_reported_by_a_new_leader_replaces_the_previous_leaders_size() {
         let view = ClusterView::new(NodeId(1));
         let partition = PartitionId(0);
         let report = |node_id, bytes| {

@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_fail_with_try_later_until_clients_have_taken_earlier_large_values() {
+    fn reads_fail_with_try_later_until_clients_have_consumed_earlier_large_values() {
         let in_flight = InFlightBytes::new(3 * LARGE_BYTES as u64);
         let first = in_flight.track_replies(value(2 * LARGE_BYTES)).unwrap();
         assert_eq!(first, value(2 * LARGE_BYTES));

@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_on_the_first_connection_is_detected_at_the_end() {
+    fn corruption_on_the_first_connection_is_detected_at_the_end() {
         let engine = MemoryEngine::new();
         let mut frames = frames(3);
         let Some(Frame::Pairs(pairs)) = &mut frames[1].frame else { panic!("pairs") };
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn end_with_another_number_of_pairs_is_refused() {
+    fn end_with_a_wrong_pair_count_is_rejected() {
         let engine = MemoryEngine::new();
         let mut frames = frames(1);
         let Some(Frame::End(end)) = &mut frames[3].frame else { panic!("an end") };
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn frame_that_is_missing_or_comes_twice_is_refused() {
+    fn missing_or_duplicate_frame_is_rejected() {
         for (at, found) in [(1, 1), (3, 3)] {
             let engine = MemoryEngine::new();
             let frames = frames(3);
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn connection_says_which_transfer_it_carries() {
+    fn connection_identifies_its_transfer() {
         let mut head = frames(1).remove(0);
         let Some(Frame::Head(fields)) = &mut head.frame else { panic!("a head") };
         (fields.transfer, fields.resumed) = (7, true);

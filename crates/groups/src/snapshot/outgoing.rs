@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn transfer_without_any_answer_starts_from_the_beginning() {
+    fn transfer_without_any_reply_restarts_from_the_beginning() {
         let (mut outgoing, frames) = outgoing(1);
         frames.into_iter().for_each(|frame| outgoing.push(frame));
         outgoing.open();
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_of_frames_that_are_sent_again_count_once() {
+    fn resent_frames_are_counted_once() {
         let (mut outgoing, frames) = outgoing(2);
         frames.into_iter().for_each(|frame| outgoing.push(frame));
         let mut fresh = 0;
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn kept_frames_are_limited_and_an_acknowledgement_makes_room() {
+    fn retained_frames_are_limited_and_an_acknowledgement_frees_space() {
         let mut frames = frames(8).into_iter();
         let head = frames.next().unwrap();
         let max = 1 << 20;
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn acknowledgement_of_frames_that_were_not_sent_is_refused() {
+    fn acknowledgement_of_frames_that_were_not_sent_is_rejected() {
         let (mut outgoing, frames) = outgoing(3);
         frames.into_iter().for_each(|frame| outgoing.push(frame));
         outgoing.open();

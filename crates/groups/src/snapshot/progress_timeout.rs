@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn receiver_that_takes_nothing_times_out() {
+    fn receiver_that_reads_nothing_times_out() {
         assert_eq!(timeout_of(u64::MAX / 2), Some(STALL + Duration::from_secs(4)));
     }
 
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn fast_receiver_saves_up_no_time() {
+    fn fast_receiver_does_not_accumulate_extra_time() {
         let mut progress_timeout = ProgressTimeout::new(STALL, MIN_RATE);
         for _ in 0..1_000 {
             progress_timeout.sent(1_000_000);
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn large_value_has_a_timeout_according_to_its_size() {
+    fn timeout_scales_with_the_size_of_a_large_value() {
         let mut progress_timeout = ProgressTimeout::new(STALL, MIN_RATE);
         progress_timeout.sent(60_000);
         progress_timeout.waited(Duration::from_secs(89));

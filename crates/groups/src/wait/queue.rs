@@ -341,12 +341,12 @@ mod tests {
     }
 
     #[test]
-    fn longest_waiters_get_the_turns() {
+    fn longest_waiting_clients_are_served_first() {
         assert_eq!(queue_after_push(2).in_turn(&(0..1)), [id(11), id(12)]);
     }
 
     #[test]
-    fn waiter_that_takes_several_has_its_turn_alone() {
+    fn waiter_that_pops_several_values_gets_an_exclusive_turn() {
         let several = WaiterId::new(Timestamp(13), NodeId(1), 0, true);
         let mut queue = WaitQueue::default();
         for id in [id(11), id(12), several, id(14)] {
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn readers_of_a_stream_are_all_woken_and_pass_no_turn_on() {
+    fn all_stream_readers_are_woken_and_do_not_pass_on_a_turn() {
         let queues = WaitQueues::default();
         let mut queue = WaitQueue::default();
         let what = WaitFor::Entry { after: EntryId::default() };
@@ -407,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn push_waits_only_at_a_key_with_more_than_watchers() {
+    fn push_waits_only_if_the_key_has_waiters_other_than_watchers() {
         let queues = WaitQueues::default();
         let partition = PartitionId(1);
         let key = Bytes::from("jobs");
@@ -432,7 +432,7 @@ mod tests {
     }
 
     #[test]
-    fn waiter_looks_again_after_a_push_that_it_may_have_missed() {
+    fn waiter_rechecks_after_a_push_that_it_may_have_missed() {
         let mut queue = queue_after_push(1);
         assert!(!queue.decline(id(11), None));
         assert!(queue.decline(id(11), Some(0)));

@@ -122,7 +122,7 @@ fn leader_sends_old_entries_one_window_at_a_time() {
 }
 
 #[test]
-fn follower_takes_entries_no_faster_than_it_applies_them() {
+fn follower_accepts_entries_no_faster_than_it_applies_them() {
     let (mut cluster, leader, follower) = cluster_with_lag(10 * FLOW_CONTROL_BYTES);
     cluster.nodes[follower].is_executor_paused = true;
     (0..20).for_each(|_| cluster.run_tick());
@@ -145,7 +145,7 @@ fn follower_catches_up_slowly_while_commits_are_slow() {
 }
 
 #[test]
-fn follower_that_a_majority_needs_catches_up_at_full_speed() {
+fn follower_needed_for_a_majority_catches_up_at_full_speed() {
     let (mut cluster, leader, follower, other) = cluster_with_lag_in_one_group();
     slow_down(&mut cluster, leader, follower, other);
     cluster.starved = Some(((leader + 2) % 3, GROUP));
@@ -155,7 +155,7 @@ fn follower_that_a_majority_needs_catches_up_at_full_speed() {
 }
 
 #[test]
-fn follower_with_a_backlog_in_one_group_takes_the_entries_of_another() {
+fn follower_with_a_backlog_in_one_group_accepts_entries_for_another() {
     let (mut cluster, leader, follower, other) = cluster_with_lag_in_one_group();
     cluster.nodes[follower].is_executor_paused = true;
     (0..10).for_each(|_| cluster.run_tick());

@@ -8,7 +8,7 @@ use crate::test_cluster::node::TestNode;
 use crate::test_cluster::{PARTITION, TestCluster};
 
 #[test]
-fn leadership_leaves_damaged_nodes_until_none_is_intact() {
+fn leadership_leaves_corrupted_nodes_until_none_is_intact() {
     let (mut cluster, ..) = TestCluster::start();
     let mut leaders = vec![cluster.run_with_reports()];
     for damaged in 0..3 {
@@ -42,7 +42,7 @@ fn read_as_leader(cluster: &mut TestCluster, node: usize) -> Result<Vec<Reply>, 
 }
 
 #[test]
-fn node_that_differed_before_its_start_neither_leads_nor_answers_reads() {
+fn node_that_diverged_before_starting_neither_leads_nor_serves_reads() {
     for intact in 0..3 {
         let (mut cluster, leader) = differing_cluster(&[intact as u64 + 1]);
         assert_eq!(leader, intact);
@@ -51,7 +51,7 @@ fn node_that_differed_before_its_start_neither_leads_nor_answers_reads() {
 }
 
 #[test]
-fn leader_that_differs_answers_reads_only_while_no_other_node_can_lead() {
+fn diverged_leader_serves_reads_only_while_no_other_node_can_lead() {
     let (mut cluster, leader) = differing_cluster(&[]);
     assert_eq!(read_as_leader(&mut cluster, leader), Ok(vec![Reply::Bytes("1".into())]));
 

@@ -159,7 +159,7 @@ async fn lookups(node: &TestNode, disk: &Disk, count: usize) -> Vec<(usize, bool
 }
 
 #[tokio::test]
-async fn miss_is_looked_up_once_on_its_thread_while_the_disk_is_quick_and_else_by_a_reader() {
+async fn cache_miss_is_read_inline_on_a_fast_disk_and_by_a_reader_thread_on_a_slow_one() {
     let disk = Arc::new(Disk::default());
     let node = node_on(&disk, Blocking(|_| panic!("no read of records leaves its loop")));
     assert_eq!(lookups(&node, &disk, 1).await, [(1, true)]);
@@ -202,7 +202,7 @@ async fn slow_disk_is_never_read_on_the_loop_however_many_reads_hit() {
 }
 
 #[tokio::test]
-async fn long_read_leaves_its_loop_although_the_disk_is_quick() {
+async fn long_read_leaves_the_event_loop_even_on_a_fast_disk() {
     static LEFT: AtomicU64 = AtomicU64::new(0);
     let leave = |work: &mut dyn FnMut()| {
         LEFT.fetch_add(1, Relaxed);
@@ -223,7 +223,7 @@ async fn long_read_leaves_its_loop_although_the_disk_is_quick() {
 }
 
 #[test]
-fn staged_page_gives_way_to_other_writes_for_a_while_if_the_engine_is_behind() {
+fn staged_page_yields_to_other_writes_for_a_while_if_the_engine_is_behind() {
     let disk = Arc::new(Disk::default());
     let engine = Arc::new(SlowEngine(disk.clone()));
     let mut node = TestNode::configured(NodeId(1), 1, |deps| deps.engine = engine.clone());

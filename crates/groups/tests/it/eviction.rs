@@ -48,7 +48,7 @@ fn left(node: &mut TestNode, numbers: Range<u32>) -> i64 {
 }
 
 #[test]
-fn cache_at_its_limit_keeps_every_key_although_the_first_ones_are_large() {
+fn cache_at_its_limit_keeps_every_key_even_if_the_first_ones_are_large() {
     let mut node = cache("allkeys-random");
     fill(&mut node, 0..4, 45_000, HOUR);
     fill(&mut node, 4..204, 100, HOUR);
@@ -57,7 +57,7 @@ fn cache_at_its_limit_keeps_every_key_although_the_first_ones_are_large() {
 }
 
 #[test]
-fn lru_evicts_the_oldest_keys_that_nobody_reads_whatever_their_size() {
+fn lru_evicts_the_oldest_unread_keys_regardless_of_size() {
     let mut node = cache("allkeys-lru");
     fill(&mut node, 0..1, 50_000, Expiry::None);
     for number in 1..300 {
@@ -99,7 +99,7 @@ fn volatile_policies_find_the_few_keys_with_a_ttl_and_no_others() {
 }
 
 #[test]
-fn cache_with_nothing_to_evict_refuses_growth_until_there_is_room() {
+fn cache_with_nothing_to_evict_rejects_growth_until_space_is_freed() {
     for policy in ["noeviction", "volatile-lru"] {
         let mut node = cache(policy);
         fill(&mut node, 0..201, 1_000, Expiry::None);
@@ -113,7 +113,7 @@ fn cache_with_nothing_to_evict_refuses_growth_until_there_is_room() {
 }
 
 #[test]
-fn full_cache_takes_writes_again_once_a_key_has_got_a_ttl() {
+fn full_cache_accepts_writes_again_once_a_key_gets_a_ttl() {
     let mut node = cache("volatile-ttl");
     fill(&mut node, 0..201, 1_000, Expiry::None);
     assert_eq!(query(&mut node, Write::set("more", "1")), full());
@@ -131,7 +131,7 @@ fn full_cache_takes_writes_again_once_a_key_has_got_a_ttl() {
 }
 
 #[test]
-fn keys_that_cannot_be_evicted_do_not_grow_beyond_the_limit_among_others_that_can() {
+fn non_evictable_keys_stay_within_the_limit_when_mixed_with_evictable_keys() {
     let mut node = cache("volatile-lru");
     for number in 0..400 {
         let _pending = [
@@ -177,7 +177,7 @@ fn large_writes_do_not_outrun_the_eviction_of_small_keys() {
 }
 
 #[test]
-fn write_waits_for_an_eviction_for_half_a_second_at_most() {
+fn write_waits_at_most_half_a_second_for_an_eviction() {
     let [early, late] = [499, 500].map(|waited_ms| {
         let mut node = cache_of_small_keys(60_000);
         let large = node.write(set(0, 590_000, Expiry::None));
@@ -192,7 +192,7 @@ fn write_waits_for_an_eviction_for_half_a_second_at_most() {
 }
 
 #[test]
-fn cache_that_had_nothing_to_evict_evicts_the_keys_that_fill_it_again() {
+fn cache_that_had_nothing_to_evict_resumes_eviction_when_refilled() {
     let mut node = cache("volatile-lru");
     fill(&mut node, 0..201, 1_000, Expiry::None);
     assert_eq!(query(&mut node, Write::set("more", "1")), full());

@@ -76,7 +76,7 @@ fn leader_executes_nothing_more_while_large_replies_wait_for_a_commit() {
 }
 
 #[test]
-fn script_that_takes_too_long_is_undone_and_its_neighbours_are_not() {
+fn slow_script_is_rolled_back_without_affecting_its_neighbours() {
     let (mut cluster, leader, router) = start();
     let before = cluster.nodes[leader].write(increment());
     let script = submit(&router, vec![increment(); 10_000]);
@@ -89,7 +89,7 @@ fn script_that_takes_too_long_is_undone_and_its_neighbours_are_not() {
 }
 
 #[test]
-fn computing_without_rows_counts_against_the_time_slice() {
+fn computation_that_touches_no_rows_counts_against_the_time_slice() {
     let (mut cluster, _, router) = start();
     let computing = |steps| Request { steps, ..Request::script(vec![Write::Ask(get())]) };
     let job = SubmittedJob::new(&router, [5_000, 5_000, 10_000].map(computing).into());
@@ -97,7 +97,7 @@ fn computing_without_rows_counts_against_the_time_slice() {
 }
 
 #[test]
-fn writes_of_a_leader_that_was_cut_off_are_not_done_and_leave_no_rows() {
+fn writes_on_an_isolated_leader_are_not_applied_and_leave_no_rows() {
     let (mut cluster, leader, _) = start();
     cluster.isolated = Some(leader);
     let lost = [(); 2].map(|()| {
@@ -119,7 +119,7 @@ fn writes_of_a_leader_that_was_cut_off_are_not_done_and_leave_no_rows() {
 }
 
 #[test]
-fn script_that_only_reads_does_not_reply_on_a_leader_whose_lease_has_ended() {
+fn read_only_script_does_not_reply_on_a_leader_with_an_expired_lease() {
     let (mut cluster, leader, router) = start();
     let groups = cluster.nodes[leader].groups.clone();
     assert_eq!(cluster.wait(groups.read(PARTITION, vec![get()])), Ok(value("1")));
@@ -136,7 +136,7 @@ fn script_that_only_reads_does_not_reply_on_a_leader_whose_lease_has_ended() {
 }
 
 #[test]
-fn entry_that_no_message_could_carry_is_refused_and_leaves_nothing() {
+fn entry_too_large_for_a_message_is_rejected_and_leaves_nothing_behind() {
     let (mut cluster, leader, _) = TestCluster::start();
     let groups = cluster.nodes[leader].groups.clone();
     let value = Bytes::from(vec![0; 14 << 20]);

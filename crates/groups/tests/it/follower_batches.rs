@@ -101,7 +101,7 @@ fn group(engine: &MemoryEngine) -> GroupState {
 }
 
 #[test]
-fn small_entries_are_one_batch_and_keep_their_order_in_each_partition() {
+fn small_entries_form_one_batch_and_keep_their_order_in_each_partition() {
     let backlog = Backlog::new();
     let digits = (0..100).map(|number| (number % 10).to_string());
     let append = |digit: String| Write::Append { key: "text".into(), value: digit.into() };
@@ -111,7 +111,7 @@ fn small_entries_are_one_batch_and_keep_their_order_in_each_partition() {
 }
 
 #[test]
-fn long_entries_are_several_batches_of_whole_entries() {
+fn long_entries_are_split_into_batches_at_entry_boundaries() {
     let backlog = Backlog::new();
     backlog.append((0..3).map(|_| Write::set("long", vec![0; 1_200 << 10])));
     assert_eq!((backlog.apply_and_crash(), backlog.applied()), (2, 2));

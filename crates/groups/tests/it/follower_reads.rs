@@ -144,14 +144,14 @@ fn found(text: &'static str) -> BatchResult {
 }
 
 #[test]
-fn linearizable_reads_share_one_question_to_the_leader() {
+fn linearizable_reads_share_one_request_to_the_leader() {
     let mut reading = Reading::start();
     let reads = join_all([(); 5].map(|()| reading.get()));
     assert_eq!(reading.finish(reads), (vec![found("1"); 5], vec![true]));
 }
 
 #[test]
-fn follower_that_is_behind_forwards_reads_and_soon_stops_asking() {
+fn lagging_follower_forwards_reads_and_soon_stops_requesting_a_read_index() {
     let mut reading = Reading::start();
     reading.cluster.isolated = Some(reading.follower);
     reading.cluster.write(reading.leader, "a", "2", Expiry::None);
@@ -160,7 +160,7 @@ fn follower_that_is_behind_forwards_reads_and_soon_stops_asking() {
 }
 
 #[test]
-fn read_does_not_use_the_answer_to_a_question_from_before_it_began() {
+fn read_does_not_use_a_read_index_requested_before_it_began() {
     let mut reading = Reading::start();
     let mut early = Box::pin(reading.get());
     assert_eq!([poll(&mut early), poll(&mut early)], [None, None]);

@@ -57,7 +57,7 @@ fn write_that_is_not_forwarded_waits_for_a_slow_handover() {
 }
 
 #[test]
-fn node_that_has_confirmed_and_crashes_takes_over_although_the_source_is_gone() {
+fn node_that_crashes_after_confirming_takes_over_even_if_the_source_is_gone() {
     let mut test = Regrouping::start();
     let node = test.merge_ahead_of_a_follower();
     test.crash(node);
@@ -115,7 +115,7 @@ fn has_counter(test: &Regrouping, node: usize) -> bool {
 }
 
 #[test]
-fn follower_without_room_discards_its_data_serves_no_read_and_installs_the_snapshot() {
+fn follower_without_space_discards_its_data_serves_no_reads_and_installs_snapshot() {
     let (mut test, leader, follower) = needing_a_snapshot(FeatureLevel::FOURTH);
     let transfer = await_transfer(&mut test.cluster, leader);
     assert!(make_room(&mut test, follower, transfer.message.clone()));
@@ -130,7 +130,7 @@ fn follower_without_room_discards_its_data_serves_no_read_and_installs_the_snaps
 }
 
 #[test]
-fn follower_keeps_its_data_below_level_four_and_for_a_snapshot_that_it_has() {
+fn follower_keeps_its_data_below_level_4_or_if_it_already_has_the_snapshot() {
     let (mut test, leader, follower) = needing_a_snapshot(FeatureLevel::THIRD);
     let transfer = await_transfer(&mut test.cluster, leader);
     assert!(!make_room(&mut test, follower, transfer.message));

@@ -95,7 +95,7 @@ fn only_a_request_that_writes_several_partitions_counts_as_their_transaction() {
 }
 
 #[test]
-fn job_ends_before_a_request_that_meets_a_lock() {
+fn batch_ends_before_a_request_that_hits_a_lock() {
     let cluster = &mut Regrouping::merged().cluster;
     let id = TransactionId { started: Timestamp(1), nonce: 1 };
     let lock = TransactionWrite::Lock { keys: vec![OTHER_KEY.into()] };
@@ -113,7 +113,7 @@ fn job_ends_before_a_request_that_meets_a_lock() {
 }
 
 #[test]
-fn job_ends_before_a_request_whose_partition_was_handed_over() {
+fn batch_ends_before_a_request_whose_partition_was_handed_over() {
     let mut test = Regrouping::merged();
     test.run_until(|test| {
         test.cluster
@@ -137,7 +137,7 @@ fn job_ends_before_a_request_whose_partition_was_handed_over() {
 }
 
 #[test]
-fn request_that_needs_another_group_is_undone_and_declined() {
+fn request_that_needs_another_group_is_rolled_back_and_declined() {
     let cluster = &mut Regrouping::start().cluster;
     let mut requests = increments(&[KEY, KEY]);
     requests.insert(1, Request::script(vec![increment(KEY), increment(OTHER_KEY)]));
@@ -147,7 +147,7 @@ fn request_that_needs_another_group_is_undone_and_declined() {
 }
 
 #[test]
-fn request_that_a_full_disk_refuses_is_undone_and_does_not_stop_the_next() {
+fn request_rejected_by_a_full_disk_is_rolled_back_and_does_not_stop_the_next() {
     let cluster = &mut small_cluster();
     write(cluster, PARTITION, Write::set(KEY, "1"));
     leader(cluster).set_disk(DiskSpace { total: 100, free: 5, is_short: true, reserve: 0 });
@@ -166,7 +166,7 @@ fn request_that_a_full_disk_refuses_is_undone_and_does_not_stop_the_next() {
 }
 
 #[test]
-fn request_that_removes_too_many_rows_is_refused_and_does_not_stop_the_next() {
+fn request_that_removes_too_many_rows_is_rejected_and_does_not_stop_the_next() {
     let cluster = &mut small_cluster();
     let sorted_set = |write| Write::SortedSet { key: KEY.into(), write };
     let members = (0..2_000).map(|name| (name.to_string().into(), Score::default())).collect();
@@ -181,7 +181,7 @@ fn request_that_removes_too_many_rows_is_refused_and_does_not_stop_the_next() {
 }
 
 #[test]
-fn request_without_a_time_slice_is_never_declined_for_its_steps() {
+fn request_without_a_time_slice_is_never_declined_for_its_step_count() {
     let cluster = &mut small_cluster();
     let long = |is_sliced| Request { is_sliced, ..Request::script(vec![increment(KEY); 10_000]) };
     assert_eq!(execute(cluster, vec![long(true)]).0, declined_after(0));
@@ -193,7 +193,7 @@ fn request_without_a_time_slice_is_never_declined_for_its_steps() {
 }
 
 #[test]
-fn small_requests_that_rewrite_many_large_values_are_not_one_entry() {
+fn small_requests_that_rewrite_many_large_values_are_split_across_entries() {
     let cluster = &mut Regrouping::merged().cluster;
     let mut requests = Vec::new();
     for number in 0..6 {
@@ -229,7 +229,7 @@ fn reads_without_a_lease_wait_for_a_majority_and_log_nothing() {
 }
 
 #[test]
-fn read_behind_a_push_pauses_the_job_until_the_blocked_client_has_had_its_turn() {
+fn read_after_a_push_pauses_the_batch_until_the_blocked_client_is_served() {
     let cluster = &mut small_cluster();
     let groups = leader(cluster).groups.clone();
     let id = WaiterId { since: Timestamp(1), node: NodeId(1), sequence: 0 };

@@ -24,7 +24,7 @@ fn names(numbers: Range<u32>) -> impl Iterator<Item = Bytes> {
 }
 
 #[test]
-fn write_of_a_client_does_not_wait_for_the_expired_keys_of_all_partitions() {
+fn client_write_does_not_wait_for_key_expiry_in_all_partitions() {
     let mut test = Regrouping::merged();
     let leader = test.leader(GROUP).unwrap();
     let cluster = &mut test.cluster;
@@ -76,7 +76,7 @@ fn assert_refused(node: &mut TestNode, write: Write) {
 }
 
 #[test]
-fn range_of_a_sorted_set_that_exceeds_the_memory_is_refused_unless_it_is_the_whole_set() {
+fn sorted_set_range_that_exceeds_memory_is_rejected_unless_it_is_the_whole_set() {
     let mut node = small_node();
     let sorted_set = |write| Write::SortedSet { key: "k".into(), write };
     let members = names(0..2_000).map(|name| (name, Score::default())).collect();
@@ -123,7 +123,7 @@ fn group_or_consumer_whose_pending_entries_exceed_the_memory_is_not_deleted() {
 }
 
 #[test]
-fn deletion_of_collections_whose_elements_together_exceed_the_memory_is_refused() {
+fn deletion_of_collections_whose_elements_together_exceed_the_memory_is_rejected() {
     let mut node = small_node();
     for key in names(0..2) {
         // Each field is too large to be packed into the record, and there are too few fields for a

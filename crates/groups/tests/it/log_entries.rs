@@ -79,7 +79,7 @@ fn leader_below_level_3_applies_old_entries_and_logs_neither_writes_nor_expiry()
 }
 
 #[test]
-fn leader_goes_on_from_old_entries_once_the_level_is_raised() {
+fn leader_continues_from_old_entries_once_the_level_is_raised() {
     let mut node = node_with_old_entry(FeatureLevel::SECOND);
     node.set_feature_level(FeatureLevel::NEWEST);
     node.run_seconds(10);
@@ -114,7 +114,7 @@ fn followers_apply_sections_before_they_learn_of_level_3() {
 }
 
 #[test]
-fn cluster_of_level_4_logs_entries_of_that_level() {
+fn level_4_cluster_logs_level_4_entries() {
     let (mut cluster, leader, _) = TestCluster::start();
     cluster.nodes[leader].set_feature_level(FeatureLevel::FOURTH);
     assert_eq!(Envelope::level_of(&log_increment(&mut cluster, leader).data), FeatureLevel::FOURTH);

@@ -101,7 +101,7 @@ fn node_creates_a_new_replica_of_a_group_after_it_has_removed_the_old_one() {
 }
 
 #[test]
-fn leader_answers_reads_at_once_until_its_lease_ends() {
+fn leader_serves_reads_immediately_until_its_lease_expires() {
     let mut node = TestNode::member_of(NodeId(1), 1);
     node.send(Input::Cluster(node.state().into()));
     node.run_seconds(3);
@@ -124,7 +124,7 @@ fn leader_answers_reads_at_once_until_its_lease_ends() {
 }
 
 #[test]
-fn writes_that_add_data_are_refused_while_the_disk_is_nearly_full() {
+fn writes_that_add_data_are_rejected_while_the_disk_is_nearly_full() {
     let mut node = TestNode::member_of(NodeId(1), 1);
     node.send(Input::Cluster(node.state().into()));
     node.learn_state();
@@ -214,7 +214,7 @@ fn has_lease_after(node: &mut TestNode, time: Duration) -> bool {
 }
 
 #[test]
-fn lease_is_as_short_as_the_election_timeout_of_another_node_demands() {
+fn lease_is_shortened_to_fit_the_election_timeout_of_another_node() {
     let mut node = TestNode::member_of(NodeId(1), 1);
     node.apply_report(&LeaderReport { node_id: 2, lease_us: 50_000, ..LeaderReport::default() });
     assert!(has_lease_after(&mut node, Duration::from_millis(49)));
@@ -222,7 +222,7 @@ fn lease_is_as_short_as_the_election_timeout_of_another_node_demands() {
 }
 
 #[test]
-fn leader_without_lease_reads_does_not_trust_a_clock_that_stands_still() {
+fn leader_without_lease_reads_does_not_trust_a_stopped_clock() {
     let mut node = TestNode::configured(NodeId(1), 1, |deps| deps.lease_reads = false);
     assert!(!has_lease_after(&mut node, Duration::ZERO));
 }

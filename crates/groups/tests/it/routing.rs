@@ -42,7 +42,7 @@ fn request_that_is_not_forwarded_fails_if_no_leader_is_elected() {
 }
 
 #[test]
-fn leader_that_cannot_be_reached_is_named() {
+fn unreachable_leader_is_reported() {
     let (mut cluster, leader, follower) = TestCluster::start();
     let result = cluster.wait(set(cluster.nodes[follower].router(), Route::LEADER));
     let Err(RequestError::TryLater(message)) = result else { panic!("{result:?}") };
@@ -61,7 +61,7 @@ impl Forward for Frozen {
 }
 
 #[test]
-fn read_leaves_a_frozen_leader_for_the_next_one_and_a_write_does_not() {
+fn read_fails_over_from_a_frozen_leader_but_a_write_does_not() {
     let (mut cluster, leader, follower) = TestCluster::start();
     cluster.write(leader, "a", "0", Expiry::None);
     let peers = Arc::new(Frozen::default());

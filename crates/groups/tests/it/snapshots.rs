@@ -25,7 +25,7 @@ fn reports(cluster: &TestCluster, leader: usize) -> Vec<TransferReport> {
 }
 
 #[test]
-fn transfer_ends_with_its_term_and_its_report_does_not_end_the_next_one() {
+fn transfer_stops_with_its_term_and_its_report_does_not_stop_the_next_one() {
     let (mut cluster, leader, follower) = cluster_with_lag(3 * LOG_BUDGET_BYTES);
     let first = await_transfer(&mut cluster, leader);
     cluster.step_down(leader, false);
@@ -46,7 +46,7 @@ fn transfer_ends_with_its_term_and_its_report_does_not_end_the_next_one() {
 }
 
 #[test]
-fn attempts_that_fail_or_are_ignored_follow_each_other_with_a_growing_delay() {
+fn failed_or_ignored_attempts_are_retried_with_backoff() {
     for result in [Err("no room"), Ok(())] {
         let (mut cluster, leader, _) = cluster_with_lag(3 * LOG_BUDGET_BYTES);
         let mut transfer = await_transfer(&mut cluster, leader);
@@ -61,7 +61,7 @@ fn attempts_that_fail_or_are_ignored_follow_each_other_with_a_growing_delay() {
 }
 
 #[test]
-fn transfer_that_fails_at_the_same_point_again_and_again_is_stalled_with_its_last_error() {
+fn transfer_that_keeps_failing_at_the_same_point_is_stalled_with_its_last_error() {
     let (mut cluster, leader, _) = cluster_with_lag(3 * LOG_BUDGET_BYTES);
     for _ in 0..8 {
         let transfer = await_transfer(&mut cluster, leader);
@@ -76,7 +76,7 @@ fn transfer_that_fails_at_the_same_point_again_and_again_is_stalled_with_its_las
 }
 
 #[test]
-fn receiver_that_takes_a_megabyte_a_second_is_slow_and_not_stalled() {
+fn receiver_at_one_megabyte_per_second_is_slow_but_not_stalled() {
     // If the sender never waits, then it is the sender that limits the rate.
     for (waited, is_slow) in [(Duration::from_secs(1), true), (Duration::ZERO, false)] {
         let (mut cluster, leader, _) = cluster_with_lag(3 * LOG_BUDGET_BYTES);
@@ -94,7 +94,7 @@ fn receiver_that_takes_a_megabyte_a_second_is_slow_and_not_stalled() {
 }
 
 #[test]
-fn other_groups_go_on_while_a_snapshot_is_installed_and_it_is_acknowledged_afterwards() {
+fn other_groups_continue_while_a_snapshot_is_installed_and_then_acknowledged() {
     let (mut cluster, leader, follower) = cluster_with_lag(3 * LOG_BUDGET_BYTES);
     let transfer = await_transfer(&mut cluster, leader);
     let (message, content) = stage(&transfer, &cluster.nodes[leader], &cluster.nodes[follower]);

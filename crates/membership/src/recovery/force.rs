@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn all_that_the_log_holds_is_kept_but_for_changes_of_the_configuration() {
+    fn recovery_keeps_all_log_entries_except_configuration_changes() {
         let node = Node::new();
         let third = cluster().first_configuration(GROUP).replica_on(NodeId(3)).unwrap();
         node.append(GROUP, vec![set("a"), remove(third), set("b"), set("c")]);
@@ -400,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crash_on_the_way_ends_in_the_same_state() {
+    fn crash_during_recovery_leads_to_the_same_state() {
         let node = Node::new();
         node.append(GROUP, vec![set("a"), set("b")]);
         let order = node.order(&[GROUP, GroupId::META], Some(cluster()));
@@ -427,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn the_meta_group_goes_on_with_the_newest_state_and_never_uses_an_id_again() {
+    fn meta_group_continues_with_the_newest_state_and_never_reuses_an_id() {
         let node = Node::new();
         let mut newest = cluster();
         newest.revision += 70;
@@ -450,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn a_meta_group_that_is_lost_whole_begins_anew() {
+    fn completely_lost_meta_group_is_recreated() {
         let node = Node::new();
         let earlier = own_replica(GroupId::META);
         node.log.write(&[LogEdit::Remove { group: GroupId::META, replica: earlier }]).unwrap();

@@ -237,13 +237,13 @@ mod tests {
     }
 
     #[test]
-    fn three_requests_a_second_on_scattered_keys_tie_everything_within_a_minute() {
+    fn three_requests_per_second_on_scattered_keys_tie_all_partitions_within_a_minute() {
         let joint = |second: u64| (0..6).map(|key| (second * 6 + key) * 7 % 61).collect();
         assert_eq!(steady_after(60, joint).len(), 64);
     }
 
     #[test]
-    fn burst_is_not_steady_and_work_that_has_ended_is_not_either() {
+    fn bursts_and_finished_workloads_are_not_steady() {
         let until =
             |end| move |second| if second < end { [3, 9].repeat(5_000) } else { Vec::new() };
         assert_eq!(steady_after(30, until(8)), [0; 0]);

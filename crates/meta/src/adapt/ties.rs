@@ -94,20 +94,20 @@ mod tests {
     }
 
     #[test]
-    fn tie_outlasts_its_work_about_ten_times() {
+    fn tie_lasts_about_ten_times_as_long_as_its_workload() {
         let (idle_s, _) = lifetime(600, false);
         assert!((5_400..=6_300).contains(&idle_s), "{idle_s}");
     }
 
     #[test]
-    fn long_tie_outlasts_a_day_and_is_seldom_renewed() {
+    fn long_tie_lasts_over_a_day_and_is_rarely_renewed() {
         let (idle_s, changes) = lifetime(72 * HOUR_S, false);
         assert!((24 * HOUR_S..26 * HOUR_S).contains(&idle_s), "{idle_s}");
         assert!(changes < 220, "{changes}");
     }
 
     #[test]
-    fn tie_that_one_script_requires_outlasts_a_day() {
+    fn tie_required_by_one_script_lasts_over_a_day() {
         let (idle_s, _) = lifetime(0, true);
         assert!((24 * HOUR_S..26 * HOUR_S).contains(&idle_s), "{idle_s}");
     }

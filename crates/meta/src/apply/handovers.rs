@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_split_creates_a_group_that_is_born_without_partitions() {
+    fn split_creates_a_group_that_starts_without_partitions() {
         let mut cluster = merged();
         begin(&mut cluster, hand(1, None, &[1]));
         let (id, handover) = cluster.handover_of(NEW).unwrap();
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_split_that_is_called_off_dissolves_its_target_and_keeps_its_ids() {
+    fn cancelled_split_dissolves_its_target_and_keeps_its_ids() {
         let mut cluster = merged();
         begin(&mut cluster, hand(1, None, &[1]));
         assert_eq!(run(&mut cluster, finish(2, false)), Ok(true));
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_handover_is_refused_with_the_reason() {
+    fn a_bad_handover_is_rejected_with_the_reason() {
         let nothing = |_: &mut ClusterState| {};
         let busy = |cluster: &mut ClusterState| begin(cluster, hand(3, Some(4), &[2]));
         let moved = |cluster: &mut ClusterState| {

@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_that_nobody_holds_begins_anew_with_a_vote_of_its_own() {
+    fn group_without_surviving_replicas_is_recreated_with_a_single_voter() {
         let mut cluster = four();
         let group = GroupId(1);
         let replica = cluster.next_replica_id;
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn what_somebody_holds_does_not_begin_anew() {
+    fn group_with_a_surviving_replica_is_not_recreated() {
         let mut cluster = four();
         let held = refused(&mut cluster, accept(&[1, 2], &[(1, 4)]));
         assert!(held.contains("node 3 holds a replica of group 1"), "{held}");

@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn update_of_drains_leaves_other_members_as_they_are() {
+    fn drain_update_leaves_other_members_unchanged() {
         use MemberState::{Draining, Serving};
         let mut cluster = five_members_at(FeatureLevel::FOURTH);
         assert_eq!(run(&mut cluster, update(&[4], &[])), Ok(true));
@@ -274,14 +274,14 @@ mod tests {
     }
 
     #[test]
-    fn update_of_drains_counts_the_drains_that_came_first() {
+    fn drain_update_takes_existing_drains_into_account() {
         let mut cluster = five_members_at(FeatureLevel::FOURTH);
         assert_eq!(run(&mut cluster, update(&[4, 5], &[])), Ok(true));
         assert!(refused(&mut cluster, update(&[3], &[])).starts_with("2 nodes would serve"));
     }
 
     #[test]
-    fn update_of_drains_needs_members_and_the_fourth_level() {
+    fn drain_update_needs_known_members_and_level_4() {
         let mut cluster = five_members_at(FeatureLevel::FOURTH);
         for change in [update(&[9], &[]), update(&[], &[9])] {
             assert_eq!(refused(&mut cluster, change), "node 9 is no member");
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_disk_replaces_the_member_of_its_name() {
+    fn node_with_an_empty_disk_replaces_the_member_with_the_same_name() {
         let mut cluster = begun(8, 3, 3);
         assert_eq!(run(&mut cluster, join(NONCE, "n2", "n2:6383", "n2:6384", "")), Ok(true));
         use MemberState::{Replaced, Serving};
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_join_is_refused_with_the_reason() {
+    fn a_bad_join_is_rejected_with_the_reason() {
         let cases = [
             (join("", "n4", "n4:1", "n4:2", ""), "`` is no nonce"),
             (join("6f9619ff8b86d011b42d00c04fc964ff", "n4", "n4:1", "n4:2", ""), "is no nonce"),
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_joins_before_the_cluster_is_formed() {
+    fn no_node_joins_before_the_cluster_is_formed() {
         let mut cluster = begun(8, 3, 3);
         cluster.formed = false;
         let change = join(NONCE, "n4", "n4:1", "n4:2", "");
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn draining_leaves_as_many_members_as_a_group_has_replicas() {
+    fn draining_leaves_at_least_as_many_members_as_the_replication_factor() {
         let mut cluster = begun(8, 3, 4);
         let reason = "2 nodes would serve, and replicationFactor 3 needs as many: it takes 1 more";
         assert!(refused(&mut cluster, draining(&[3, 4])).starts_with(reason));
@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_member_that_serves_gets_lost_and_found_again() {
+    fn only_a_serving_member_can_be_marked_lost_and_recovered() {
         let mut cluster = begun(8, 3, 5);
         run(&mut cluster, draining(&[4])).expect("four remain");
         assert_eq!(run(&mut cluster, lost(4, true)), Ok(false));
@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_member_that_holds_nothing_and_does_not_serve_is_removed() {
+    fn only_an_empty_non_serving_member_is_removed() {
         let mut cluster = begun(8, 3, 3);
         let remove = |node| Change::RemoveMember { node: NodeId(node) };
         assert!(refused(&mut cluster, remove(1)).contains("node 1 holds 9 replicas: drain it"));

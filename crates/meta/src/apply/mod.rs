@@ -231,7 +231,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn forming_twice_alike_changes_nothing_and_otherwise_is_rejected() {
+    fn repeated_identical_form_is_a_no_op_and_a_different_one_is_rejected() {
         let mut cluster = None;
         assert_eq!(enter(&mut cluster, form()), Ok(()));
         let first = cluster.clone();
@@ -247,7 +247,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn only_its_own_cluster_is_confirmed_and_only_once_counted() {
+    fn confirmation_needs_the_right_cluster_id_and_is_idempotent() {
         let mut cluster = None;
         let confirm = |id| Change::ConfirmFormed { cluster_id: ClusterId(id) };
         assert_eq!(enter(&mut cluster, confirm(0xC0FFEE)), Err(Rejected::NotBegun));
@@ -261,7 +261,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn members_are_described_anew_and_nobody_else() {
+    fn describe_member_updates_only_known_members() {
         let mut cluster = begun(8, 3, 3);
         let change = |node, address: &str, zone: &str| Change::DescribeMember {
             node: NodeId(node),
@@ -282,7 +282,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn nothing_is_changed_before_there_is_a_cluster() {
+    fn nothing_changes_before_the_cluster_exists() {
         let drain = Change::SetDraining { nodes: [].into() };
         assert_eq!(enter(&mut None, drain), Err(Rejected::NotBegun));
     }

@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_move_that_is_done_puts_the_new_replica_in_the_place_of_the_old() {
+    fn finished_move_replaces_the_old_replica_with_the_new_one() {
         let mut cluster = cluster();
         let new = cluster.next_replica_id.0;
         let begin = start(&cluster, &[to(Some(4), Some(4))]);
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn voters_as_of_before_the_end_of_a_move_do_not_bring_the_old_replica_back() {
+    fn stale_voters_from_before_a_move_finished_do_not_restore_the_old_replica() {
         let mut cluster = cluster();
         let before = cluster.replicas_of(GROUP).to_vec();
         let adopt = |voters: &[Placement], as_of| Change::AdoptVoters {
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn a_move_that_is_undone_leaves_no_trace_but_its_ids() {
+    fn rolled_back_move_leaves_no_trace_except_its_ids() {
         let mut cluster = cluster();
         let new = cluster.next_replica_id.0;
         let begin = start(&cluster, &[to(Some(4), Some(4))]);
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_is_added_last_and_the_next_leads_when_the_first_is_removed() {
+    fn new_replica_is_added_last_and_the_second_leads_when_the_first_is_removed() {
         let mut cluster = cluster();
         let new = cluster.next_replica_id.0;
         cluster.replication_factor = 5;
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_move_is_refused_with_the_reason() {
+    fn a_bad_move_is_rejected_with_the_reason() {
         let drained = |cluster: &mut ClusterState| {
             let nodes = [NodeId(4)].into();
             run(cluster, Change::SetDraining { nodes }).expect("four remain");
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_planned_for_another_state_is_refused_whole() {
+    fn plan_for_a_different_state_is_rejected_entirely() {
         let mut cluster = cluster();
         let begin = start(&cluster, &[to(Some(4), Some(4))]);
         let lead = prefer(&cluster, 1, 5);
@@ -395,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn one_of_its_replicas_on_a_node_that_serves_leads_a_group() {
+    fn preferred_leader_must_be_a_replica_of_the_group_on_a_serving_node() {
         let mut cluster = cluster();
         let lead = prefer(&cluster, 1, 6);
         assert_eq!(run(&mut cluster, lead), Ok(true));
@@ -415,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn jobs_of_groups_that_decide_nothing_leave_room_for_others() {
+    fn moves_of_groups_without_a_quorum_do_not_count_toward_the_move_limit() {
         let mut cluster = cluster();
         cluster.rebalance.max_moves = 1;
         let begin = start(&cluster, &[to(Some(4), Some(4))]);

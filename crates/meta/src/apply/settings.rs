@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn the_replication_factor_is_1_3_or_5_and_at_most_the_nodes_that_serve() {
+    fn replication_factor_is_1_3_or_5_and_at_most_the_number_of_serving_nodes() {
         let mut cluster = begun(8, 1, 4);
         let set = |replication_factor| Change::SetReplicationFactor { replication_factor };
         assert_eq!(run(&mut cluster, set(3)), Ok(true));
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn the_number_of_groups_is_from_1_to_the_partitions_and_needs_level_3() {
+    fn group_count_is_between_1_and_the_partition_count_and_needs_level_3() {
         let mut cluster = begun(8, 3, 3);
         let set = |count| Change::SetRaftGroups { count };
         assert!(refused(&mut cluster, set(Some(2))).contains("finalize the upgrade first"));
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn update_of_rebalance_settings_leaves_the_others_as_they_are() {
+    fn rebalance_settings_update_leaves_other_settings_unchanged() {
         let mut cluster = ClusterState { feature_level: FeatureLevel::FOURTH, ..begun(8, 1, 1) };
         let update = |paused, max_moves| Change::UpdateRebalance {
             update: crate::RebalanceUpdate { paused, max_moves, ..Default::default() },
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn from_1_to_64_moves_at_a_time_can_be_asked_for() {
+    fn concurrent_move_limit_is_between_1_and_64() {
         let mut cluster = begun(8, 1, 1);
         let set = |max_moves| Change::SetRebalance {
             settings: RebalanceSettings { max_moves, ..RebalanceSettings::default() },

@@ -102,7 +102,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn whatever_happened_it_settles_and_stays_so(
+    fn layout_settles_and_stays_stable_after_any_history(
         partitions in 1_u16..40,
         factor in prop::sample::select(vec![1_u8, 3, 5]),
         zones in prop::collection::vec(prop::sample::select(ZONES.to_vec()), 5..9),
@@ -118,7 +118,7 @@ proptest! {
     }
 
     #[test]
-    fn a_change_of_scale_moves_what_was_planned_and_hardly_more_than_it_must(
+    fn scaling_performs_the_planned_moves_and_close_to_the_minimum(
         partitions in 16_u16..100,
         factor in prop::sample::select(vec![1_u8, 3, 5]),
         nodes in 5_usize..9,
@@ -143,7 +143,7 @@ proptest! {
     }
 
     #[test]
-    fn zones_within_their_share_never_share_a_group(
+    fn group_never_has_two_replicas_in_a_zone_that_is_within_its_share(
         partitions in 1_u16..60,
         zones in prop::collection::vec(prop::sample::select(vec!["a", "b", "c", "d", "e"]), 3..10),
         joining in prop::collection::vec(prop::sample::select(vec!["a", "b", "c", "d", "e"]), 0..6),
@@ -164,7 +164,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
     #[test]
-    fn whatever_happened_groups_are_split_and_merged_until_it_settles(
+    fn splits_and_merges_settle_after_any_history(
         partitions in 1_u16..70,
         factor in prop::sample::select(vec![1_u8, 3, 3, 5]),
         zones in prop::collection::vec(prop::sample::select(ZONES.to_vec()), 3..9),
@@ -185,7 +185,7 @@ proptest! {
     }
 
     #[test]
-    fn whatever_happened_it_settles_when_zones_come_first(
+    fn layout_settles_after_any_history_when_zones_take_priority(
         partitions in 1_u16..70,
         zones in prop::collection::vec(prop::sample::select(ZONES.to_vec()), 5..9),
         events in prop::collection::vec(any_event_of_level_3(), 0..20),
@@ -217,7 +217,7 @@ proptest! {
     }
 
     #[test]
-    fn scaling_with_splits_moves_hardly_more_than_it_must_and_leaves_few_groups(
+    fn scaling_with_splits_moves_close_to_the_minimum_and_leaves_few_groups(
         partitions in 16_u16..130,
         factor in prop::sample::select(vec![1_u8, 3, 3]),
         nodes in 3_usize..9,
@@ -242,7 +242,7 @@ proptest! {
     }
 
     #[test]
-    fn a_fixed_number_of_groups_is_reached_from_any_other(
+    fn fixed_group_count_is_reached_from_any_starting_count(
         partitions in 1_u16..70,
         nodes in 3_usize..9,
         counts in prop::collection::vec(0_u16..70, 1..4),

@@ -13,7 +13,7 @@ fn leads(simulation: &Simulation) -> Vec<usize> {
 }
 
 #[test]
-fn up_and_down_again_moves_little_and_ends_with_one_group() {
+fn scaling_up_and_back_down_moves_little_and_ends_with_one_group() {
     for seed in 0..20 {
         let mut simulation = fresh(3, seed);
         simulation.called_off_percent = 30;
@@ -52,7 +52,7 @@ fn every_node_leads_about_its_share_after_scaling_out() {
 }
 
 #[test]
-fn a_new_cluster_of_five_has_a_ring_of_groups_that_are_born_with_their_partitions() {
+fn new_five_node_cluster_starts_with_a_ring_of_groups_that_own_their_partitions() {
     let state = fresh(5, 0).state;
     let describe = |group: GroupId| {
         let replicas = state.replicas_of(group);
@@ -91,7 +91,7 @@ fn nodes_that_join_one_after_the_other_leave_few_groups() {
 }
 
 #[test]
-fn scaling_back_half_way_ends_with_one_group() {
+fn reverting_a_scale_change_halfway_ends_with_one_group() {
     for steps in 0..16 {
         let mut simulation = fresh(3, steps);
         simulation.scale(5);
@@ -106,7 +106,7 @@ fn scaling_back_half_way_ends_with_one_group() {
 }
 
 #[test]
-fn a_drain_that_is_reversed_takes_the_moves_of_groups_back() {
+fn reversed_drain_rolls_back_group_moves() {
     let mut simulation = fresh(4, 7);
     simulation.scale(3);
     assert_eq!(simulation.follow().moves.len(), 3);
@@ -139,7 +139,7 @@ fn an_upgraded_cluster_of_five_merges_without_moving_data() {
 }
 
 #[test]
-fn a_split_waits_for_a_node_that_is_down_and_says_so() {
+fn split_waits_for_a_down_node_and_reports_it() {
     let mut simulation = fresh(3, 7);
     simulation.scale(4);
     simulation.down = [NodeId(2)].into();
@@ -150,7 +150,7 @@ fn a_split_waits_for_a_node_that_is_down_and_says_so() {
 }
 
 #[test]
-fn a_group_on_a_lost_node_is_repaired_whole_and_evened_out_afterwards() {
+fn group_on_a_lost_node_is_repaired_unsplit_and_rebalanced_afterwards() {
     let mut simulation = fresh(5, 7);
     simulation.change(Change::SetLost { node: NodeId(5), lost: true }).unwrap();
     let plan = simulation.plan();
@@ -161,7 +161,7 @@ fn a_group_on_a_lost_node_is_repaired_whole_and_evened_out_afterwards() {
 }
 
 #[test]
-fn a_move_that_has_begun_is_not_undone_while_nothing_else_changes() {
+fn started_move_is_not_rolled_back_while_nothing_else_changes() {
     let counts = [None, Some(1), Some(2), Some(7)];
     for (lost, count) in (1..=5).flat_map(|lost| counts.map(|count| (NodeId(lost), count))) {
         let mut simulation = fresh(5, lost.0);
@@ -198,7 +198,7 @@ fn only_the_partitions_that_will_move_are_counted() {
 }
 
 #[test]
-fn without_ids_for_groups_the_plan_says_so() {
+fn plan_reports_when_group_ids_run_out() {
     let mut simulation = fresh(3, 7);
     simulation.state.next_group_id = GroupId(u16::MAX - 1);
     simulation.scale(5);
@@ -207,7 +207,7 @@ fn without_ids_for_groups_the_plan_says_so() {
 }
 
 #[test]
-fn a_fixed_number_is_changed_at_will_and_data_stay_even_where_it_allows_that() {
+fn fixed_group_count_can_be_changed_and_data_stays_balanced_where_possible() {
     let mut simulation = fresh(5, 7);
     for (count, even) in [(2, false), (10, true), (5, true), (64, true), (48, true), (1, false)] {
         simulation.fix_groups(Some(count)).unwrap();

@@ -6,7 +6,7 @@ use crate::{Change, Placement};
 use flin_storage::ids::NodeId;
 
 #[test]
-fn up_and_down_again_moves_what_it_must_and_no_more() {
+fn scaling_up_and_back_down_moves_only_the_minimum() {
     let mut simulation = Simulation::new(64, 3, &[""; 3], 7);
     for (scale, needed) in [(5, 76), (3, 76), (4, 48), (3, 48)] {
         (simulation.state.members.len()..scale).for_each(|_| simulation.join(""));
@@ -30,7 +30,7 @@ fn large(zone: impl Fn(usize) -> &'static str) -> Simulation {
 }
 
 #[test]
-fn the_largest_clusters_are_planned_for() {
+fn planner_handles_the_largest_clusters() {
     let simulation = large(|_| "");
     assert_eq!(simulation.additions_planned(), simulation.additions_needed());
 
@@ -47,7 +47,7 @@ fn the_largest_clusters_are_planned_for() {
 }
 
 #[test]
-fn nodes_that_join_share_little_with_each_other() {
+fn few_groups_end_up_entirely_on_new_nodes() {
     let mut simulation = Simulation::new(64, 3, &[""; 5], 7);
     (0..3).for_each(|_| simulation.join(""));
     simulation.settle();
@@ -56,7 +56,7 @@ fn nodes_that_join_share_little_with_each_other() {
 }
 
 #[test]
-fn a_drain_that_is_reversed_takes_running_moves_back() {
+fn reversed_drain_rolls_back_running_moves() {
     let mut simulation = Simulation::new(64, 3, &[""; 4], 7);
     simulation.drain([4]).expect("three remain");
     simulation.follow();
@@ -77,7 +77,7 @@ fn a_drain_that_is_reversed_takes_running_moves_back() {
 }
 
 #[test]
-fn a_move_to_a_lost_node_is_taken_back_and_what_it_holds_copied() {
+fn moves_to_a_lost_node_are_rolled_back_and_its_replicas_are_recreated() {
     let mut simulation = Simulation::new(16, 3, &[""; 4], 7);
     simulation.join("");
     simulation.follow();
@@ -103,7 +103,7 @@ fn the_meta_group_moves_first() {
 }
 
 #[test]
-fn a_group_gets_more_and_fewer_replicas_with_the_factor() {
+fn replica_count_follows_the_replication_factor_up_and_down() {
     let mut simulation = Simulation::new(16, 1, &[""; 3], 7);
     for (replication_factor, added) in [(3, 34), (1, 0)] {
         simulation
@@ -117,7 +117,7 @@ fn a_group_gets_more_and_fewer_replicas_with_the_factor() {
 }
 
 #[test]
-fn paused_moves_wait_and_say_so() {
+fn paused_moves_wait_and_are_reported() {
     let mut simulation = Simulation::new(64, 3, &[""; 3], 7);
     simulation.join("");
     simulation.pause(true).expect("a good setting");
@@ -128,7 +128,7 @@ fn paused_moves_wait_and_say_so() {
 }
 
 #[test]
-fn without_room_a_lost_node_keeps_its_replicas() {
+fn lost_node_keeps_its_replicas_if_there_is_no_spare_capacity() {
     let mut simulation = Simulation::new(8, 3, &[""; 3], 7);
     simulation.change(Change::SetLost { node: NodeId(3), lost: true }).expect("it serves");
     let plan = simulation.plan();
@@ -170,7 +170,7 @@ fn groups_without_a_majority_do_not_keep_others_from_being_repaired() {
 }
 
 #[test]
-fn bytes_are_counted_for_what_is_still_to_be_added() {
+fn remaining_bytes_count_the_replicas_still_to_be_added() {
     let mut simulation = Simulation::new(8, 3, &[""; 3], 7);
     simulation.join("");
     let input = BalancerInput {

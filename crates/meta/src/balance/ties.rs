@@ -122,7 +122,7 @@ fn joint(partition: &mut PartitionUsage) {
 }
 
 #[test]
-fn scale_up_under_scattered_transactions_moves_nothing_and_says_why() {
+fn scale_up_under_scattered_transactions_moves_nothing_and_reports_why() {
     let mut cluster = Loaded::new(64, 3, 1);
     cluster.change(0..64, joint);
     cluster.run(10, 1);
@@ -169,7 +169,7 @@ fn scale_up_claims_no_relief_while_one_partition_gets_most_requests() {
 }
 
 #[test]
-fn ties_are_gathered_only_after_ten_times_the_moves_and_spread_again_after_they_end() {
+fn ties_are_gathered_after_ten_times_the_move_time_and_spread_when_they_end() {
     let mut cluster = Loaded::new(64, 6, 1);
     cluster.change(0..64, |partition| partition.bytes = 32 << 20);
     cluster.change(0..64, joint);
@@ -189,7 +189,7 @@ fn ties_are_gathered_only_after_ten_times_the_moves_and_spread_again_after_they_
 }
 
 #[test]
-fn least_tied_partitions_leave_at_seventy_percent_and_stay_away() {
+fn least_tied_partitions_move_out_at_70_percent_disk_usage_and_do_not_return() {
     let mut cluster = Loaded::new(64, 3, 1);
     cluster.disk_bytes = 64 * GIB;
     cluster.change(0..64, |partition| partition.joint = 1.0);
@@ -209,7 +209,7 @@ fn least_tied_partitions_leave_at_seventy_percent_and_stay_away() {
 }
 
 #[test]
-fn saturated_leader_keeps_its_partitions_only_if_a_tenth_of_its_work_is_joint() {
+fn saturated_leader_keeps_its_partitions_only_if_10_percent_of_its_work_is_joint() {
     for (joint, groups) in [(200.0, 1..2), (20.0, 2..8)] {
         let mut cluster = Loaded::new(64, 3, 1);
         cluster
@@ -356,7 +356,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(96))]
 
     #[test]
-    fn whatever_the_load_was_the_layout_settles_and_stays_under_a_steady_one(
+    fn layout_settles_after_any_load_and_is_stable_under_steady_load(
         partitions in 1_u16..50,
         nodes in 3_usize..9,
         disk_gib in 20_u64..200,

@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn five_nodes_in_three_zones_survive_a_zone_and_say_why_they_are_uneven() {
+    fn five_nodes_in_three_zones_survive_a_zone_loss_and_report_why_they_are_uneven() {
         let mut simulation = three_zones(64, 7);
         assert_eq!(uneven_zones(&simulation.state), None);
 
@@ -160,7 +160,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(48))]
 
         #[test]
-        fn scaling_never_exposes_a_partition_and_moves_hardly_more_than_it_must(
+        fn scaling_keeps_zone_fault_tolerance_and_moves_close_to_the_minimum(
             partitions in 16_u16..130,
             scales in prop::collection::vec(3_usize..12, 1..5),
             seed: u64,

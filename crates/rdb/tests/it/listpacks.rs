@@ -32,7 +32,7 @@ fn both_forms_of_a_back_length_are_written_and_read() {
 }
 
 #[test]
-fn stream_that_would_crash_some_servers_is_left_out_for_an_unknown_one() {
+fn stream_that_would_crash_some_servers_is_omitted_for_an_unknown_server() {
     let (file, losses) = write_for(Flavor::Any, [stream(16_378), stream(5)].concat());
     assert_eq!(losses, [Loss::AmbiguousString { bytes: 16_378 }]);
     assert_eq!(read(&file).unwrap(), stream(5));

@@ -85,7 +85,7 @@ fn key(database: u64, name: &'static str) -> Event {
 }
 
 #[test]
-fn files_of_each_release_have_what_was_written() {
+fn files_from_each_release_contain_the_written_data() {
     let counters = "0 XSETID stream 3-0 ENTRIESADDED 3 MAXDELETEDID 2-0";
     let packed = "0 HPEXPIREAT hash 4102444800789 FIELDS 1 g";
     let plain = "2 HPEXPIREAT hash 4102444800456 FIELDS 1 f";
@@ -116,7 +116,7 @@ fn written_file_has_the_same_content_and_the_oldest_possible_version() {
 }
 
 #[test]
-fn fields_that_expire_are_written_as_the_server_can_read_them() {
+fn expiring_fields_are_written_in_a_format_the_server_can_read() {
     let (valkey, losses) = write_for(Flavor::Valkey9_1, read(REDIS_7_4).unwrap());
     assert!(valkey.starts_with(b"VALKEY080") && losses.is_empty());
     assert_eq!(read(&valkey).unwrap(), read(REDIS_7_4).unwrap());
@@ -171,7 +171,7 @@ fn every_truncation_and_every_flipped_bit_is_an_error() {
 }
 
 #[test]
-fn other_files_are_told_from_damaged_ones() {
+fn foreign_files_are_distinguished_from_corrupted_files() {
     assert!(matches!(read(b"\xef\xbb\xbfREDIS0009"), Err(Error::NotRdb)));
     assert!(matches!(read(b"*2\r\n$6\r\nSELECT\r\n"), Err(Error::NotRdb)));
     assert!(matches!(read(b"REDIS0099"), Err(Error::Version(99))));
@@ -179,7 +179,7 @@ fn other_files_are_told_from_damaged_ones() {
 }
 
 #[test]
-fn value_of_a_module_is_named_and_skipped() {
+fn module_value_is_reported_and_skipped() {
     let module = b"\x07\x01j\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03\x05\x02{}\x02\x07\x00";
     let file = [&b"REDIS0009"[..], module, b"\x00\x01k\x01v\xff", &[0; 8]].concat();
     let named = Event::Unsupported("data of the module type ReJSON-RL".into());
@@ -187,7 +187,7 @@ fn value_of_a_module_is_named_and_skipped() {
 }
 
 #[test]
-fn metadata_of_a_key_is_named_and_the_key_keeps_its_value_and_expiry() {
+fn key_metadata_is_reported_and_the_key_keeps_its_value_and_expiry() {
     let expiry = b"\xfc\x09\0\0\0\0\0\0\0";
     let metadata = b"\xf3\x02wxyz\x02\x07\x00WXYZ\x05\x02{}\x00";
     let file = [&b"REDIS0013"[..], expiry, metadata, b"\x00\x01k\x01v\xff", &[0; 8]].concat();
@@ -201,12 +201,12 @@ fn metadata_of_a_key_is_named_and_the_key_keeps_its_value_and_expiry() {
 }
 
 #[test]
-fn import_of_slots_in_valkey_is_not_called_damage() {
+fn valkey_slot_import_is_not_reported_as_corruption() {
     assert!(matches!(read(b"VALKEY080\xf3"), Err(Error::SlotImport)));
 }
 
 #[test]
-fn malformed_payload_is_refused_despite_its_checksum() {
+fn malformed_payload_is_rejected_despite_its_checksum() {
     let decode = |content: &[u8]| {
         let checked = [content, b"\x09\x00"].concat();
         let checksum = crc_fast::checksum(crc_fast::CrcAlgorithm::Crc64Redis, &checked);

@@ -9,7 +9,7 @@ fn sparse(bytes: &[u8]) -> SparseString {
 }
 
 #[test]
-fn payload_has_the_string_wherever_its_zeros_are() {
+fn payload_contains_the_string_regardless_of_where_its_zeros_are() {
     for length in [1, 9, 10, 265, 266, 274, 4_096, 4_097, 4_106, 3 << 20] {
         for ones in [vec![], vec![0], vec![length - 1], vec![length / 3, length / 2]] {
             let mut bytes = vec![0; length];
@@ -29,7 +29,7 @@ fn payload_has_the_string_wherever_its_zeros_are() {
 }
 
 #[test]
-fn only_what_is_not_zero_counts_against_the_limit() {
+fn only_non_zero_data_counts_against_the_limit() {
     let payload = sparse(&[1; 10_000]).into_payload();
     assert!(matches!(read_string_payload(&payload, 9_999), Err(Error::TooLarge)));
     assert!(matches!(read_string_payload(&payload[..50], 10_000), Err(Error::Checksum)));

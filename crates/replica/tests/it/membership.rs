@@ -80,7 +80,7 @@ fn sole_leader() -> (Arc<MemoryLog>, Replica) {
 }
 
 #[test]
-fn leader_tells_a_change_as_committed_only_after_it_has_persisted_that() {
+fn leader_reports_a_change_as_committed_only_after_persisting_the_commit() {
     let (log, mut replica) = sole_leader();
     replica.propose_configuration(&add(2)).unwrap();
     write(&log, &mut replica);
@@ -110,7 +110,7 @@ fn leader_tells_a_change_as_committed_only_after_it_has_persisted_that() {
 }
 
 #[test]
-fn follower_tells_a_change_as_committed_only_after_it_has_persisted_that() {
+fn follower_reports_a_change_as_committed_only_after_persisting_the_commit() {
     let log = log_with(&[change(0, &[4], &[])], 0);
     let mut replica = restore(&log, voters(&[1, 2, 3]), 5);
     let heartbeat = message(MessageType::MsgHeartbeat, 2, 1);
@@ -173,7 +173,7 @@ fn impossible_change_changes_nothing() {
 }
 
 #[test]
-fn only_possible_changes_are_proposed_and_one_at_a_time() {
+fn only_valid_changes_are_proposed_and_one_at_a_time() {
     let (log, mut replica) = sole_leader();
     let leave = ConfigurationChange::LeaveJoint;
     let error = replica.propose_configuration(&leave).unwrap_err();

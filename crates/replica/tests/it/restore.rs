@@ -64,13 +64,13 @@ fn new_group_starts_in_the_term_of_its_initial_index() {
 }
 
 #[test]
-fn log_that_lost_applied_entries_is_refused() {
+fn log_that_lost_applied_entries_is_rejected() {
     let error = restore(&log(&[6, 6]), 9).err().unwrap();
     assert_eq!(error.to_string(), "group 1: the log ends at 7, but 9 was committed");
 }
 
 #[test]
-fn state_that_is_older_than_the_log_is_refused() {
+fn state_that_is_older_than_the_log_is_rejected() {
     let log = log(&[6, 6, 6]);
     log.write(&[LogEdit::Compact { group: GROUP, index: LogIndex(7) }]).unwrap();
     let error = restore(&log, 6).err().unwrap();
@@ -79,7 +79,7 @@ fn state_that_is_older_than_the_log_is_refused() {
 }
 
 #[test]
-fn log_of_another_replica_or_group_is_refused() {
+fn log_of_another_replica_or_group_is_rejected() {
     let log = log(&[]) as Arc<dyn Log>;
     for (group, replica) in [(GROUP, ReplicaId(2)), (GroupId(2), SELF)] {
         let options = Options::new(group, replica, 0);
@@ -96,7 +96,7 @@ fn error_names_impossible_options() {
 }
 
 #[test]
-fn group_without_voters_is_refused() {
+fn group_without_voters_is_rejected() {
     let configuration = Configuration::default();
     let result = Replica::restore(options(SELF, 0), log(&[]), configuration, LogIndex(5));
     assert!(matches!(result, Err(Error::Configuration { .. })));

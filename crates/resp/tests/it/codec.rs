@@ -110,7 +110,7 @@ fn reply() -> impl Strategy<Value = Value> {
 
 proptest! {
     #[test]
-    fn requests_come_out_as_they_went_in(
+    fn requests_round_trip(
         requests in prop::collection::vec(
             prop::collection::vec(prop::collection::vec(any::<u8>(), 0..80), 1..6), 0..6),
         cuts in prop::collection::vec(any::<prop::sample::Index>(), 0..12),
@@ -122,7 +122,7 @@ proptest! {
     }
 
     #[test]
-    fn every_cut_decodes_alike(
+    fn decoding_does_not_depend_on_how_the_input_is_split(
         input in nearly_resp(),
         cuts in prop::collection::vec(any::<prop::sample::Index>(), 0..12),
     ) {
@@ -133,7 +133,7 @@ proptest! {
     }
 
     #[test]
-    fn a_request_that_is_given_up_is_skipped_and_the_next_one_is_not(
+    fn abandoned_request_is_skipped_and_the_next_one_is_decoded(
         request in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..80), 1..6),
         received in any::<prop::sample::Index>(),
     ) {
@@ -155,7 +155,7 @@ proptest! {
     }
 
     #[test]
-    fn replies_come_out_of_resp3_as_they_went_in(
+    fn replies_round_trip_in_resp3(
         replies in prop::collection::vec(reply(), 1..4),
         cuts in prop::collection::vec(any::<prop::sample::Index>(), 0..8),
     ) {
@@ -177,7 +177,7 @@ proptest! {
     }
 
     #[test]
-    fn garbage_is_no_reply_but_does_no_harm(input in nearly_resp()) {
+    fn garbage_is_safely_rejected_as_a_reply(input in nearly_resp()) {
         let decoder = ReplyDecoder::new(SMALL);
         let mut input = BytesMut::from(&input[..]);
         while let Ok(Some(reply)) = decoder.decode(&mut input) {
@@ -192,7 +192,7 @@ fn error_of(limits: Limits, input: &str) -> Option<String> {
 }
 
 #[test]
-fn long_array_is_decoded_with_its_strings_once_it_is_whole() {
+fn long_array_is_decoded_with_its_strings_once_it_is_complete() {
     let string = |byte| Value::bulk(vec![byte; 1_000]);
     let reply =
         Value::Array((0..200).map(string).chain([Value::Verbatim("text".into())]).collect());
@@ -207,7 +207,7 @@ fn long_array_is_decoded_with_its_strings_once_it_is_whole() {
 }
 
 #[test]
-fn a_broken_limit_is_named() {
+fn exceeded_limit_is_reported() {
     for (input, limit) in [
         ("*7\r\n", "max_arguments (6)"),
         ("*1\r\n$61\r\n", "max_bulk_bytes (60)"),
@@ -249,7 +249,7 @@ fn many_empty_arguments_are_charged_for_what_they_cost() {
 }
 
 #[test]
-fn malformed_requests_are_answered_in_the_words_of_redis() {
+fn malformed_requests_get_the_same_errors_as_in_redis() {
     for (input, words) in [
         ("*x\r\n", "invalid multibulk length"),
         ("*1\r\n$-1\r\n", "invalid bulk length"),

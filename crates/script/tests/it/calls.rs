@@ -29,7 +29,7 @@ fn a_command_takes_thousands_of_arguments() {
 }
 
 #[test]
-fn replies_have_the_form_of_the_chosen_protocol() {
+fn replies_use_the_format_of_the_chosen_protocol() {
     let pairs = vec![(Value::text("a"), Value::Double(1.5))];
     for (reply, resp2, resp3) in [
         (Value::Map(pairs.clone()), r#"["a","1.5"]"#, r#"{"map":{"a":{"double":1.5}}}"#),
@@ -125,7 +125,7 @@ fn a_panic_of_the_host_cannot_be_caught_and_reaches_the_caller() {
 }
 
 #[test]
-fn keys_that_lua_refuses_are_errors() {
+fn keys_that_lua_rejects_are_errors() {
     assert_fails(r"cmsgpack.unpack('\129\192\1')", "table index is nil");
     assert_fails(r"cmsgpack.unpack('\129' .. cmsgpack.pack(0/0, 1))", "table index is NaN");
 }

@@ -146,7 +146,7 @@ fn deep_recursion_and_extreme_arguments_are_errors() {
 }
 
 #[test]
-fn an_endless_library_is_refused() {
+fn an_endless_library_is_rejected() {
     let error = flin_script::compile_library(b"#!lua name=l\nwhile true do end").unwrap_err();
     assert_eq!(error, Value::error("ERR Error registering functions: ERR FUNCTION LOAD timeout"));
 }

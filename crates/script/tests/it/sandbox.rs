@@ -5,7 +5,7 @@ use flin_resp::Value;
 use crate::host::{assert_fails, run};
 
 #[test]
-fn the_machine_is_out_of_reach() {
+fn scripts_cannot_access_the_host_system() {
     for name in "io debug package require dofile loadfile print getfenv setfenv newproxy".split(' ')
     {
         assert_fails(&format!("return {name}"), "nonexistent global variable");
@@ -34,7 +34,7 @@ fn shared_tables_are_read_only() {
 }
 
 #[test]
-fn settings_end_with_the_script() {
+fn settings_are_reset_when_the_script_ends() {
     assert_eq!(
         run("KEYS[1] = 'k' cjson.encode_number_precision(1) return cjson.encode(0.123)"),
         Ok(Value::text("0.1"))
@@ -43,7 +43,7 @@ fn settings_end_with_the_script() {
 }
 
 #[test]
-fn bytecode_is_refused() {
+fn bytecode_is_rejected() {
     let Ok(Value::Bulk(bytecode)) = run("return string.dump(function() end)") else {
         panic!("a dump is a string")
     };

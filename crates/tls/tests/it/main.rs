@@ -28,7 +28,7 @@ fn load(pem: &Pem, mode: Mode) -> (TempDir, NodeTls) {
 }
 
 #[test]
-fn stored_authority_issues_what_it_is_asked_for() {
+fn stored_authority_issues_the_requested_certificates() {
     let first = Authority::generate("test", valid_for(DAY)).unwrap();
     let stored = Authority::from_pem(first.certificate_pem(), &first.key_pem()).unwrap();
     let names = ["*.nodes.test", "127.0.0.1", "::1"];
@@ -41,7 +41,7 @@ fn stored_authority_issues_what_it_is_asked_for() {
 }
 
 #[test]
-fn keys_are_on_the_curve_with_cheap_handshakes() {
+fn keys_use_the_curve_with_cheap_handshakes() {
     let authority = Authority::generate("test", valid_for(DAY)).unwrap();
     for key in [authority.key_pem(), issue(valid_for(DAY)).key] {
         let key = rcgen::KeyPair::from_pem(&key).unwrap();
@@ -111,7 +111,7 @@ fn valid_certificate_is_kept_until_its_successor_is_valid() {
 }
 
 #[tokio::test]
-async fn unfinished_handshake_is_given_up() {
+async fn unfinished_handshake_is_abandoned() {
     let (_directory, tls) = load(&issue(valid_for(DAY)), Mode::Required);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();

@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_counts_of_a_disk_are_understood() {
+    fn disk_counters_are_parsed() {
         let counts = "  201 12 5544 98 4178 911 77640 1205 0 2100 1303 0 0 0 0 0 0";
         assert_eq!(sectors_written(counts), Some(77_640));
     }

@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn transfers_first_elections_and_refused_pre_votes_do_not_count() {
+    fn transfers_first_elections_and_rejected_pre_votes_do_not_count() {
         assert_eq!(count(&[(1, 7, "candidate"), (1, 7, "leader")]), 0);
         assert_eq!(count(&[(1, 5, "pre-candidate"), (1, 6, "candidate")]), 0);
         assert_eq!(count(&[(1, 6, "pre-candidate"), (1, 6, "follower"), (1, 7, "candidate")]), 0);

@@ -238,7 +238,7 @@ mod tests {
     use crate::bench::document::tests::page_shows;
 
     #[test]
-    fn committed_page_shows_the_committed_figures_beside_kvrocks() {
+    fn committed_page_shows_the_committed_comparison_with_kvrocks() {
         page_shows("larger-than-memory.json", PART, figures);
     }
 }

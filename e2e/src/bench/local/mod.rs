@@ -244,7 +244,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn unknown_workload_and_one_that_peers_do_not_get_are_refused() {
+    fn unknown_workload_and_workload_unsupported_by_peers_are_rejected() {
         let ids = |only, peers: &[System]| {
             plan(only, peers).map(|plan| {
                 plan.iter().flat_map(|(_, workloads)| workloads).map(|load| load.id).collect()

@@ -154,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_store_that_was_measured_is_a_line_of_its_points() {
+    fn each_measured_store_is_plotted_as_a_line() {
         let mut runs = Vec::new();
         for (title, per_second) in
             [("SET 256 B, 16 connections", 6_000.0), ("SET 256 B, 1 connection", 900.0)]

@@ -156,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_words_of_the_kernel_are_understood() {
+    fn kernel_process_statistics_are_parsed() {
         let stat = "77 (a (b) c) S 5 77 77 0 -1 4194560 1 2 3 4 100 20 3 1 20 0 9 0 55 1 2";
         assert_eq!(fields(stat).nth(1), Some(5));
         assert_eq!(ticks(stat), Some(124));
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn this_process_has_a_parent_that_knows_it() {
+    fn this_process_is_listed_as_a_child_of_its_parent() {
         let this = std::process::id();
         assert!(children(std::os::unix::process::parent_id()).expect("a list").contains(&this));
         assert!(Usage::of(this).is_ok() && memory_kib(this, "VmHWM").is_ok());

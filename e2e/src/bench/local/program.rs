@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn version_is_what_follows_its_mark() {
+    fn version_is_parsed_after_its_prefix() {
         let mut echo = Command::new("echo");
         echo.arg("etcd Version: 3.6.8\nGit SHA:");
         assert_eq!(version(echo, "etcd Version: ").expect("a version"), "3.6.8");

@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn phases_of_a_scale_are_found_in_order() {
+    fn scaling_phases_are_found_in_order() {
         let all = phases(&["Idle", "Joining", "Rebalancing", "Idle"]);
         assert!(PhaseChange::has_scale_phases(&all, &["Joining", "Rebalancing"]));
         assert!(!PhaseChange::has_scale_phases(&all, &["Rebalancing", "Joining"]));
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn only_nodes_of_smaller_zones_may_hold_more() {
+    fn only_nodes_in_smaller_zones_may_hold_more_replicas() {
         let are_even = |replicas: [u32; 3]| {
             let member = |(zone, replicas): (&str, u32)| MemberInfo {
                 zone: zone.to_owned(),

@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_made_anew_has_two_uids_and_was_missing_once() {
+    fn recreated_pod_has_two_uids_and_was_missing_once() {
         let mut pods = Pods::default();
         pods.take(Event::Apply(pod("a", "1", "True")));
         pods.take(Event::Apply(pod("b", "1", "True")));

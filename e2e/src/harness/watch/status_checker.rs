@@ -198,13 +198,13 @@ mod tests {
     }
 
     #[test]
-    fn contradicting_status_is_wrong_at_once() {
+    fn contradictory_status_is_wrong_immediately() {
         let draining = observation(["True", "False", "False"], "Draining", 0);
         assert_eq!(seconds_until_wrong(&draining, 3), Some(0));
     }
 
     #[test]
-    fn status_that_stays_behind_the_measurements_is_wrong() {
+    fn status_that_keeps_lagging_the_measurements_is_wrong() {
         for (conditions, silent, ready) in [
             (["True", "False", "False"], 8, 3),
             (["False", "False", "True"], 0, 3),

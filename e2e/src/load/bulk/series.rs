@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn value_follows_from_name_and_number() {
+    fn value_is_determined_by_name_and_number() {
         let value = |name, number| series(Kind::Strings, name, 9).value(number);
         assert_eq!(value("a", 1), value("a", 1));
         assert_ne!(value("a", 1), value("a", 2));

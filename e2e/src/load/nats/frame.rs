@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_are_taken_one_after_the_other() {
+    fn frames_are_parsed_in_sequence() {
         let input = "INFO {\"max_payload\":1048576}\r\nPING\r\nMSG _INBOX.7 1 4\r\na\r\nb\r\n\
                     HMSG _INBOX.7 1 12 14\r\nNATS/1.0\r\n\r\nok\r\n-ERR 'Stale Connection'\r\n";
         let mut received = BytesMut::from(input);
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_says_where_its_answer_goes() {
+    fn message_carries_its_reply_address() {
         for (line, reply) in [
             (
                 "MSG jobs 1 $JS.ACK.jobs.workers.1.7.7.9.0 0\r\n\r\n",
@@ -165,14 +165,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_the_protocol_is_refused() {
+    fn protocol_violations_are_rejected() {
         for line in ["HTTP/1.1 400 Bad Request\r\n", "MSG a 1 x\r\n", "HMSG a 1 9 4\r\n"] {
             assert!(Frame::take(&mut BytesMut::from(line)).is_err(), "{line}");
         }
     }
 
     #[test]
-    fn status_is_told_from_headers_of_a_value() {
+    fn status_is_distinguished_from_value_headers() {
         let absent = message("NATS/1.0 404 Message Not Found\r\n\r\n", "");
         assert_eq!(absent.status().as_deref(), Some("404 Message Not Found"));
         assert_eq!(message("NATS/1.0\r\nNats-Sequence: 7\r\n\r\n", "a").status(), None);

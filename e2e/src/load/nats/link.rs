@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_acknowledged_write_counts_as_one() {
+    fn only_acknowledged_writes_are_counted() {
         assert_eq!(check_reply("", r#"{"stream":"KV_bench","seq":7}"#), Ok(()));
         let refused =
             r#"{"error":{"code":503,"description":"no quorum"},"stream":"KV_bench","seq":0}"#;

@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_fail_once_but_for_one_in_fifty() {
+    fn messages_fail_at_most_once_except_for_one_in_fifty() {
         for (name, ends) in [
             ("3.57", [Disposition::Returned, Disposition::Returned]),
             ("3.61", [Disposition::Returned, Disposition::Done]),

@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn flood_is_cut_off_and_hides_no_other_kind() {
+    fn flood_is_truncated_without_hiding_other_event_kinds() {
         let flood = (0..EVENTS_MAX + 7).map(|number| (Kind::RequestRefused, number));
         let lines = lines("all", flood.chain([(Kind::UserChanged, 0)]));
         let [change, dropped] = &lines[EVENTS_MAX..] else { panic!("{} lines", lines.len()) };

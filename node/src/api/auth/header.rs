@@ -67,7 +67,7 @@ mod tests {
     use crate::settings::Secret;
 
     #[test]
-    fn only_the_password_opens() {
+    fn only_the_correct_password_authenticates() {
         let error = |password: Option<&str>, header: &str| {
             let auth = Auth::standalone(password.map(|text| Secret::new(text.to_owned())));
             let headers: HeaderMap =

@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_console_itself_and_programs_may_call() {
+    fn only_the_console_and_non_browser_clients_may_call() {
         let json = "content-type: application/json";
         for (lines, is_allowed) in [
             (&[json][..], true),
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn public_names_are_refused() {
+    fn public_names_are_rejected() {
         for line in ["host: localhost:1", "host: 127.0.0.1", "host: [::1]:1", "host: demo.flin.svc"]
         {
             assert!(check_host(&headers(&[line])).is_ok(), "{line}");

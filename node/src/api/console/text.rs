@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn any_bytes_come_back() {
+    fn arbitrary_bytes_round_trip() {
         let all: Vec<u8> = (0..=u8::MAX).collect();
         for bytes in [&all[..], "Zoë \\x41 \u{F741} \u{F7FF}".as_bytes(), b"\xF0\x9F", b""] {
             assert_eq!(Text::from(text(bytes)).0, bytes);
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn excerpt_ends_between_characters() {
+    fn excerpt_ends_at_a_character_boundary() {
         let value = format!("a{}", "é".repeat(EXCERPT_BYTES));
         let expected =
             json!({ "text": value[..EXCERPT_BYTES - 1], "bytes": value.len(), "isCut": true });

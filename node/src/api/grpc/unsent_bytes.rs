@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn client_that_reads_everything_now_and_then_is_never_overdue() {
+    async fn client_that_periodically_reads_everything_is_never_overdue() {
         let unsent = UnsentBytes::new(STALL);
         for _ in 0..100 {
             unsent.queued(100);

@@ -216,7 +216,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_for_monitors_leave_room_for_messages() {
+    fn monitor_lines_leave_capacity_for_messages() {
         let broker = Broker::default();
         let (_link, mut queue) = broker.add_link(NodeId(2));
         (0..100_000).for_each(|_| broker.feed_monitors(Bytes::from_static(b"line\r\n")));

@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn missed_batch_is_reported_until_everything_comes_again() {
+    fn missed_batch_is_reported_until_a_full_resync() {
         let mut peer = PeerSubscribers::default();
         let mut update = |sequence, resets_subscribers, count| {
             let subscribers = vec![SubscriberCount { count, ..SubscriberCount::default() }];

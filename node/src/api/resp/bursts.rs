@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_busy_loop_holds_replies_back() {
+    fn only_a_busy_event_loop_delays_replies() {
         let are_direct = || [(); 4].map(|()| join().now_or_never().is_some());
         assert_eq!(are_direct(), [true, true, false, false]);
         note_idle();

@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn large_values_and_many_arguments_are_cut() {
+    fn large_values_and_long_argument_lists_are_truncated() {
         let value = "x".repeat(1 << 20);
         for request in [vec!["SET", "k", &value], [vec!["DEL"], vec![""; 1 << 20]].concat()] {
             let line = shown(&request);

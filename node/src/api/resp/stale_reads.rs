@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn connection_that_wrote_through_others_reads_from_leaders_until_replicas_have_it() {
+    async fn connection_reads_from_leaders_until_replicas_have_its_forwarded_writes() {
         let [get, set, flush] = ["get", "set", "flushall"].map(|name| {
             let command = Command::find(name.as_bytes());
             command.expect("the command exists")

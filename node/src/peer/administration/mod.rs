@@ -282,7 +282,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_call_members_by_their_names() {
+    fn messages_refer_to_members_by_name() {
         let member = |id: u64| GenesisMember {
             name: format!("demo-{}", id - 1),
             node_id: NodeId(id),

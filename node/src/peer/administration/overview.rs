@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn members_are_described_with_what_they_hold() {
+    fn members_are_described_with_their_replicas() {
         let mut state = state();
         state.members.get_mut(&NodeId(2)).unwrap().state = MemberState::Draining;
 

@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_that_take_turns_read_a_log_once() {
+    fn interleaved_partition_reads_read_the_log_only_once() {
         let log = BusyLog::default();
         let mut index = SectionIndex::default();
         let group = GroupId(1);

@@ -114,7 +114,7 @@ pub(super) mod tests {
     }
 
     #[tokio::test]
-    async fn first_member_without_its_disk_joins_where_the_bootstrap_file_says_it_is() {
+    async fn initial_member_without_its_disk_joins_with_its_bootstrap_file_address() {
         let bootstrap = bootstrap(Some(2), 3);
         let Applicant { peer_address, client_address, zone, .. } =
             applicant_of(&[], &bootstrap).unwrap();
@@ -123,7 +123,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn settings_outrank_the_bootstrap_file() {
+    fn settings_override_the_bootstrap_file() {
         let flags = [("advertised_peer_address", "here:1"), ("zone", "y")];
         let Applicant { peer_address, client_address, zone, .. } =
             applicant_of(&flags, &bootstrap(Some(2), 3)).unwrap();
@@ -144,7 +144,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn only_member_without_its_disk_needs_the_join_address_of_another_node() {
+    fn sole_member_without_its_disk_needs_the_join_address_of_another_node() {
         let bootstrap = bootstrap(Some(1), 1);
         for flags in [&[][..], &[("join_address", "n1:6383")]] {
             let error = applicant_of(flags, &bootstrap).unwrap_err();

@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn first_members_come_first_and_no_address_twice() {
+    async fn initial_members_come_first_and_addresses_are_unique() {
         let found = seeds(&[("join_address", "127.0.0.1:7002")]).await;
         assert_eq!(found.addresses, ["n1:6383", "127.0.0.1:7002"]);
         assert_eq!(seeds(&[("join_address", "n2:6383")]).await.addresses, ["n1:6383"]);

@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_node_is_found_again_when_its_name_is_not() {
+    async fn remembered_address_is_used_when_name_resolution_fails() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let port = listener.local_addr().expect("an address").port();
         let address = PeerAddress::new(format!("localhost:{port}"), Dialer::default());
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_address_that_changed_forgets_where_the_old_one_led() {
+    async fn changing_an_address_clears_its_remembered_resolution() {
         let address = PeerAddress::new("a.invalid:1".into(), Dialer::default());
         let found = SocketAddr::from(([127, 0, 0, 1], 1));
         address.remember("a.invalid:1", found);

@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn batches_of_any_size_arrive_whole_in_any_pieces_and_leave_no_large_buffer() {
+    async fn fragmented_batches_of_any_size_arrive_intact_and_leave_no_large_buffer() {
         let sizes = [0, 1, BUFFER_BYTES - 20, 5, BUFFER_BYTES, 3 * KEPT_BYTES_MAX, 7, 300];
         let stream = sizes.map(|bytes| framed(&batch(bytes))).concat();
 
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn batch_that_is_cut_off_or_too_large_ends_the_link() {
+    async fn truncated_or_oversized_batch_closes_the_link() {
         let whole = framed(&batch(100));
         let too_large = (MESSAGE_BYTES_MAX as u32 + 1).to_be_bytes();
         for (stream, expected) in [

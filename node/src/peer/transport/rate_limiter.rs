@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_pass_at_the_rate_and_not_faster_after_a_rest() {
+    fn bytes_pass_at_the_rate_without_a_burst_after_idle_time() {
         let begin = Instant::now();
         let mut bucket = Bucket { debt_bytes: 0, settled: begin };
         assert_eq!(passed(&mut bucket, begin, 1_000, 10_000), 100);
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn frame_beyond_what_a_second_allows_passes_and_is_paid_for() {
+    fn frame_larger_than_one_second_of_budget_passes_and_incurs_debt() {
         let begin = Instant::now();
         let mut bucket = Bucket { debt_bytes: 0, settled: begin };
         assert_eq!(bucket.take(begin, 1_000, 5_000), None);
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn frequent_looks_do_not_lose_the_time_between_them() {
+    fn frequent_checks_do_not_lose_elapsed_time() {
         let begin = Instant::now();
         let mut bucket = Bucket { debt_bytes: 10, settled: begin };
         // Paying for one byte takes 100 ms, so the 30 ms intervals between checks must accumulate.

@@ -5,7 +5,7 @@ use flin_meta::Change;
 use super::*;
 
 #[tokio::test]
-async fn administration_answers_with_the_code_that_says_what_to_do() {
+async fn admin_errors_have_actionable_status_codes() {
     let server = TestServer::open().await;
     let mut admin = server.admin();
     let confirm = |id: &str| ConfirmFormedRequest { cluster_id: id.to_owned() };
@@ -25,7 +25,7 @@ async fn administration_answers_with_the_code_that_says_what_to_do() {
 }
 
 #[tokio::test]
-async fn updates_that_contradict_themselves_or_leave_a_range_are_invalid() {
+async fn contradictory_or_out_of_range_updates_are_invalid() {
     let server = TestServer::open().await;
     let mut admin = server.admin();
     let cluster_id = ClusterId(7).to_string();
@@ -43,7 +43,7 @@ async fn updates_that_contradict_themselves_or_leave_a_range_are_invalid() {
 }
 
 #[tokio::test]
-async fn membership_is_changed_within_its_ranges_and_refusals_keep_their_words() {
+async fn membership_changes_are_range_checked_and_rejections_keep_their_message() {
     let server = TestServer::open().await;
     let mut admin = server.admin();
     let cluster_id = ClusterId(7).to_string();
@@ -91,7 +91,7 @@ async fn membership_is_changed_within_its_ranges_and_refusals_keep_their_words()
 }
 
 #[tokio::test]
-async fn a_recovery_needs_nodes_and_this_cluster() {
+async fn recovery_needs_node_ids_and_the_correct_cluster_id() {
     let server = TestServer::open().await;
     let mut admin = server.admin();
     let recover = |cluster: &str, lost: &[u64], accept_data_loss| RecoverRequest {

@@ -44,7 +44,7 @@ async fn all_released(server: &TestServer) {
 }
 
 #[tokio::test]
-async fn reply_is_counted_until_it_is_taken() {
+async fn reply_counts_against_memory_until_the_client_reads_it() {
     let server = TestServer::open().await;
     let mut answer = query(&server).await;
     let reserved = server.memory.reserved_bytes();
@@ -56,7 +56,7 @@ async fn reply_is_counted_until_it_is_taken() {
 }
 
 #[tokio::test]
-async fn client_that_takes_no_reply_is_let_go() {
+async fn client_that_reads_no_replies_is_disconnected() {
     let server = TestServer::with_stall_timeout(Duration::from_secs(1)).await;
     let mut answer = query(&server).await;
     all_released(&server).await;
@@ -65,7 +65,7 @@ async fn client_that_takes_no_reply_is_let_go() {
 }
 
 #[tokio::test]
-async fn request_for_which_there_is_no_memory_is_told_to_try_later() {
+async fn request_fails_with_try_later_when_memory_is_exhausted() {
     let server = TestServer::open().await;
     let others = server.memory.reservation();
     others.try_resize(MEMORY_BYTES).expect("no other client holds any memory");

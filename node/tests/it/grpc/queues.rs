@@ -31,7 +31,7 @@ fn jobs() -> QueueRequest {
 }
 
 #[tokio::test]
-async fn a_message_goes_from_hand_to_hand_until_it_is_done() {
+async fn message_is_redelivered_until_it_is_acknowledged() {
     let server = TestServer::open().await;
     let mut queues = QueuesClient::new(server.authenticated());
     let ids = queues.push(push("a")).await.unwrap().into_inner().ids;
@@ -61,7 +61,7 @@ async fn a_message_goes_from_hand_to_hand_until_it_is_done() {
 }
 
 #[tokio::test]
-async fn dead_letters_say_why_and_can_live_again() {
+async fn dead_letters_have_a_reason_and_can_be_redriven() {
     let server = TestServer::open().await;
     let mut queues = QueuesClient::new(server.authenticated());
     let settings = QueueSettings { max_deliveries: Some(1), ..Default::default() };
@@ -95,7 +95,7 @@ async fn dead_letters_say_why_and_can_live_again() {
 }
 
 #[tokio::test]
-async fn dead_letters_of_several_shards_come_back_one_shard_after_the_other() {
+async fn dead_letters_of_several_shards_are_redriven_shard_by_shard() {
     let server = TestServer::open().await;
     let mut queues = QueuesClient::new(server.authenticated());
     let settings =
@@ -137,7 +137,7 @@ async fn dead_letters_of_several_shards_come_back_one_shard_after_the_other() {
 }
 
 #[tokio::test]
-async fn what_is_wrong_is_said() {
+async fn invalid_queue_requests_return_descriptive_errors() {
     let server = TestServer::open().await;
     let mut queues = QueuesClient::new(server.authenticated());
     let high = queues.push(PushRequest { priority: 10, ..push("a") }).await.unwrap_err();

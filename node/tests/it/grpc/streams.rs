@@ -36,7 +36,7 @@ fn join(member: &str) -> JoinRequest {
 }
 
 #[tokio::test]
-async fn a_member_reads_what_was_published_and_says_how_far_it_came() {
+async fn member_reads_published_entries_and_commits_its_position() {
     let server = TestServer::open().await;
     let mut streams = StreamsClient::new(server.authenticated());
     let topic = streams.create_topic(create(3)).await.unwrap().into_inner();
@@ -94,7 +94,7 @@ async fn a_member_reads_what_was_published_and_says_how_far_it_came() {
 }
 
 #[tokio::test]
-async fn a_fetch_hears_of_an_entry_that_comes_later() {
+async fn waiting_fetch_receives_a_later_entry() {
     let server = TestServer::open().await;
     let mut streams = StreamsClient::new(server.authenticated());
     let fetch = |wait_ms| FetchRequest { stream: bytes("log"), wait_ms, ..Default::default() };
@@ -110,7 +110,7 @@ async fn a_fetch_hears_of_an_entry_that_comes_later() {
 }
 
 #[tokio::test]
-async fn a_batch_is_made_and_read_by_the_messages_of_this_service() {
+async fn batch_is_encoded_and_decoded_with_the_protobuf_messages_of_the_service() {
     let server = TestServer::open().await;
     let mut streams = StreamsClient::new(server.authenticated());
     let entries: Vec<_> = (0..5).map(|n| entry("ada", &n.to_string())).collect();
@@ -148,7 +148,7 @@ async fn a_batch_is_made_and_read_by_the_messages_of_this_service() {
 }
 
 #[tokio::test]
-async fn errors_say_what_cannot_be() {
+async fn invalid_stream_requests_return_descriptive_errors() {
     let server = TestServer::open().await;
     let mut streams = StreamsClient::new(server.authenticated());
     let code = |result: Result<_, tonic::Status>| result.map(drop).unwrap_err().code();

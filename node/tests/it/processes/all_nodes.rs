@@ -86,7 +86,7 @@ async fn transactions_count_the_subscribers_of_all_nodes() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn node_that_does_not_answer_is_named_within_two_seconds() {
+async fn unresponsive_node_is_reported_within_two_seconds() {
     let (cluster, [mut admin, mut second, mut third]) = start().await;
     let kill = format!("CLIENT KILL ID {}", &second.query("CLIENT ID").await[1..]);
     cluster.suspend(2);
@@ -115,7 +115,7 @@ async fn node_that_does_not_answer_is_named_within_two_seconds() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn pause_holds_back_the_clients_of_all_nodes() {
+async fn pause_blocks_the_clients_of_all_nodes() {
     let (_cluster, [mut admin, mut second, mut third]) = start().await;
     third.query("MULTI").await;
     third.query("INCR b").await;
@@ -134,7 +134,7 @@ async fn pause_holds_back_the_clients_of_all_nodes() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn idle_time_ends_with_a_use_on_any_node() {
+async fn idle_time_is_reset_by_an_access_on_any_node() {
     let (_cluster, [mut admin, mut second, _]) = start().await;
     assert_eq!(admin.query("OBJECT IDLETIME a").await, "nil");
     admin.query("MSET a 1 b 1 c 1").await;

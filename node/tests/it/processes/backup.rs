@@ -173,7 +173,7 @@ async fn backup_under_load_survives_a_killed_node_and_restores_into_other_partit
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn moment_between_two_writes_has_exactly_the_first_after_a_wrong_flush() {
+async fn restore_between_two_writes_has_only_the_first_after_an_accidental_flush() {
     let (_cluster, remote, redis) = start(1, 4).await;
     let directory = tempfile::tempdir().unwrap();
     let repository = encrypted(directory.path());
@@ -216,7 +216,7 @@ async fn archive_follows_partitions_through_splits_and_merges() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn stalled_backup_holds_neither_writes_nor_the_log_and_the_archive_heals() {
+async fn stalled_backup_blocks_neither_writes_nor_the_log_and_the_archive_heals() {
     let small = [("log-segment-bytes", "1MiB"), ("log-budget-bytes", "4MiB")];
     let (_cluster, remote, redis) = connect(Cluster::start(1, 1, &small).await, 1).await;
     let directory = tempfile::tempdir().unwrap();
@@ -245,7 +245,7 @@ async fn stalled_backup_holds_neither_writes_nor_the_log_and_the_archive_heals()
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn users_come_back_with_their_passwords_except_default_and_managed_ones() {
+async fn users_are_restored_with_their_passwords_except_default_and_managed_ones() {
     let (cluster, source, redis) = start(1, 1).await;
     let directory = tempfile::tempdir().unwrap();
     send_all(&redis, &["ACL SETUSER shop on >secret allkeys +get", "ACL SETUSER gone off nopass"])

@@ -46,7 +46,7 @@ fn is_at_limit(used: u64) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn keys_of_one_partition_outlast_those_that_expire_sooner_in_all_others() {
+async fn eviction_spares_one_partition_while_keys_in_other_partitions_expire_sooner() {
     let (_cluster, mut redis) = cache(1, "volatile-ttl").await;
     await_used(&mut redis, |used| used < 10_000).await;
     let sessions: Vec<_> = (0..100).map(|number| format!("{{session}}:{number}")).collect();
@@ -63,7 +63,7 @@ async fn keys_of_one_partition_outlast_those_that_expire_sooner_in_all_others() 
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn other_groups_make_room_for_a_list_that_cannot_be_evicted_until_all_is_full() {
+async fn other_groups_evict_for_a_non_evictable_list_until_the_cache_is_full() {
     let (_cluster, mut redis) = cache(5, "volatile-lru").await;
     let job = [b'j'; 100_000].as_slice();
     for _ in 0..30 {

@@ -102,7 +102,7 @@ fn reasons(answer: &ClusterStatus) -> Vec<&str> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn leader_whose_clock_jumps_ends_no_key_and_leads_again_once_it_is_right() {
+async fn leader_with_a_clock_jump_expires_no_keys_and_leads_again_once_corrected() {
     let (clocks, cluster) = Clocks::start().await;
     let leader = cluster.leader(0).await;
     let leads = |answer: &ClusterStatus| answer.raft_groups[0].leader == leader as u64 + 1;
@@ -122,7 +122,7 @@ async fn leader_whose_clock_jumps_ends_no_key_and_leads_again_once_it_is_right()
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn time_that_all_clocks_have_taken_ahead_is_reported_and_can_be_reset() {
+async fn forward_jump_of_all_clocks_is_reported_and_the_time_can_be_reset() {
     let (clocks, cluster) = Clocks::start().await;
     lock(&cluster, 0, "{app}session", 3_600_000).await;
     (0..3).for_each(|node| clocks.set(node, DAY_S));

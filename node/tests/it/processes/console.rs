@@ -50,7 +50,7 @@ async fn console_writes_before_the_upgrade_is_finalized() {
 
 #[tokio::test]
 #[ignore = "needs running nodes"]
-async fn node_without_a_console_still_has_the_backlog_for_flin_top() {
+async fn node_without_a_console_still_serves_the_backlog_for_flin_top() {
     let cluster = Cluster::start(1, 2, &[("console", "false")]).await;
     assert!(cluster.http(0, "/").await.starts_with("HTTP/1.1 404"));
     assert!(call(&cluster, "overview", "{}").await.starts_with("HTTP/1.1 404"));
@@ -68,7 +68,7 @@ async fn node_without_a_console_still_has_the_backlog_for_flin_top() {
 
 #[tokio::test]
 #[ignore = "needs running nodes"]
-async fn queues_of_bullmq_are_counted_for_those_who_may_count_their_keys() {
+async fn bullmq_queues_are_counted_for_users_who_may_count_their_keys() {
     let cluster = Cluster::start(1, 4, &[]).await;
     let mut redis = cluster.redis(0).await;
     let mut run = async |line: &str| {
@@ -101,7 +101,7 @@ async fn queues_of_bullmq_are_counted_for_those_who_may_count_their_keys() {
 
 #[tokio::test]
 #[ignore = "needs running nodes"]
-async fn autoscaler_reads_the_backlog_of_this_moment_if_it_may() {
+async fn autoscaler_reads_the_current_backlog_if_it_has_permission() {
     let cluster = Cluster::start(1, 4, &[("console", "false")]).await;
     let mut redis = cluster.redis(0).await;
     let mut run = async |line: &str| {

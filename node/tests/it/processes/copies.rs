@@ -91,7 +91,7 @@ async fn empty_copy_replaces_no_member_even_while_that_member_is_down() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn cloned_nodes_stay_out_and_become_independent_with_the_newest_of_their_data() {
+async fn cloned_nodes_are_fenced_and_become_independent_with_their_newest_data() {
     let original = Cluster::start(3, PARTITIONS, &[]).await;
     let mut copy = copy_of(&original);
 

@@ -224,7 +224,7 @@ async fn run_trials(trials: Vec<(Kind, Damage, [usize; 3])>) -> Vec<(Kind, Damag
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn node_with_a_damaged_file_loses_no_write_and_repairs_itself() {
+async fn node_with_a_corrupted_file_loses_no_write_and_repairs_itself() {
     let damages = [
         (SEGMENT, Damage::Older),
         (SEGMENT, Damage::Cut),
@@ -239,7 +239,7 @@ async fn node_with_a_damaged_file_loses_no_write_and_repairs_itself() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: every kind of file, with every damage, in every order"]
-async fn no_damage_of_one_file_loses_a_write_in_any_order_of_starts() {
+async fn corruption_of_any_one_file_loses_no_write_in_any_start_order() {
     let mut trials = Vec::new();
     for order in ORDERS {
         for how in [Damage::Cut, Damage::Deleted, Damage::Older, Damage::Flipped] {
@@ -256,7 +256,7 @@ async fn no_damage_of_one_file_loses_a_write_in_any_order_of_starts() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn leader_that_cannot_read_a_snapshot_lets_an_intact_node_send_it_and_is_repaired_later() {
+async fn leader_with_an_unreadable_snapshot_lets_another_node_send_it_and_is_repaired() {
     let mut cluster = Cluster::start(3, 1, &SETTINGS).await;
     cluster.regroup(1).await;
     let leader = cluster.leader(0).await;
@@ -325,7 +325,7 @@ async fn node_whose_log_is_marked_as_lost_does_not_vote_and_joins_as_a_new_node(
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn node_that_was_paused_cannot_allow_a_repair_and_old_data_stays_until_it_is_replaced() {
+async fn paused_node_cannot_approve_a_repair_and_old_data_is_kept_until_replaced() {
     let mut cluster = Cluster::start(3, 1, &SETTINGS).await;
     cluster.regroup(1).await;
     let leader = cluster.leader(0).await;

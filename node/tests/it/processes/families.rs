@@ -61,7 +61,7 @@ async fn script_on_a_family_stays_in_one_group_and_every_node_serves_its_keys() 
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn node_refuses_other_families_than_its_cluster_has_and_accepts_an_unset_list() {
+async fn node_rejects_families_that_differ_from_its_cluster_and_accepts_an_unset_list() {
     let mut cluster = Cluster::start(1, 8, &[("key-families", "jobs:*:")]).await;
     add_jobs(&cluster.redis(0).await, "jobs:a:").await;
     cluster.terminate(0).await;
@@ -80,7 +80,7 @@ async fn node_refuses_other_families_than_its_cluster_has_and_accepts_an_unset_l
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn backup_restores_into_a_cluster_with_other_families() {
+async fn backup_restores_into_a_cluster_with_different_families() {
     let source = Cluster::start(1, 8, &[("key-families", "jobs:*:")]).await;
     let (_source, remote, redis) = connect(source, 1).await;
     add_jobs(&redis, "jobs:a:").await;
@@ -100,7 +100,7 @@ async fn backup_restores_into_a_cluster_with_other_families() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn standby_takes_the_families_of_its_source_unless_it_names_others() {
+async fn standby_inherits_the_families_of_its_source_unless_it_sets_its_own() {
     let source = Cluster::start(1, PARTITIONS, &[("key-families", "none")]).await;
     let (source, remote, redis) = connect(source, 1).await;
     let directory = tempfile::tempdir().unwrap();

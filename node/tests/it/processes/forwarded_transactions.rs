@@ -96,7 +96,7 @@ async fn leader_runs_the_scripts_and_transactions_of_a_pipeline_in_order() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn reply_has_the_protocol_of_the_client() {
+async fn reply_uses_the_protocol_of_the_client() {
     let nodes = Nodes::start().await;
     let mut wire = Wire::connect(nodes.cluster.resp_address(nodes.follower).parse().unwrap()).await;
     let script = "EVAL return{map={a={double=1.5}}} 1 k";
@@ -124,7 +124,7 @@ async fn script_that_publishes_or_has_a_large_reply_runs_on_the_leader() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn messages_of_scripts_from_two_nodes_arrive_in_the_order_of_their_counts() {
+async fn messages_from_scripts_on_two_nodes_arrive_in_counter_order() {
     const EACH: usize = 50;
     let nodes = Nodes::start().await;
     let mut subscriber = nodes.subscribe(nodes.third()).await;
@@ -179,7 +179,7 @@ async fn slow_script_on_the_leader_is_killed_through_any_node() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn flushed_script_is_gone_although_the_leader_has_cached_it() {
+async fn flushed_script_is_gone_even_if_the_leader_has_cached_it() {
     let nodes = Nodes::start().await;
     let digest: String = nodes.query(&["SCRIPT", "LOAD", INCREMENT]).await.unwrap();
     let call = ["EVALSHA", &digest, "1", "k"];

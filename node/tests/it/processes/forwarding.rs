@@ -241,7 +241,7 @@ async fn reply_of_every_command_is_the_same_through_nodes_of_two_versions() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the last release"]
-async fn nodes_of_two_versions_run_the_pipelines_of_each_other_and_compute_the_same() {
+async fn nodes_of_two_versions_run_each_others_pipelines_with_the_same_results() {
     let cluster = cluster_of_two_versions().await;
     for partition in 0..PARTITIONS {
         for node in 0..NODES {

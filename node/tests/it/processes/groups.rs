@@ -91,7 +91,7 @@ async fn publish(topic: Topic) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn group_does_every_entry_once_while_nodes_crash_and_members_come_and_go() {
+async fn consumer_group_processes_every_entry_once_despite_crashes_and_member_churn() {
     let mut cluster = Cluster::start(3, 16, &[]).await;
     let addresses = (0..3).map(|node| cluster.resp_address(node)).collect::<Vec<_>>().join(",");
     let client = Client::connect(&format!("redis://{addresses}")).await.expect("it connects");

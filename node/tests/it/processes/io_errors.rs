@@ -60,7 +60,7 @@ async fn assert_all_have_kept_their_data(cluster: &Cluster) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn cluster_serves_again_after_the_disks_of_all_nodes_were_away() {
+async fn cluster_serves_again_after_a_disk_outage_on_all_nodes() {
     let mut cluster = cluster_with_tables().await;
     let leader = cluster.leader(0).await;
     (0..3).for_each(|node| set_fault(&cluster, node, "tables"));
@@ -83,7 +83,7 @@ async fn cluster_serves_again_after_the_disks_of_all_nodes_were_away() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn log_that_cannot_be_listed_is_not_gone() {
+async fn log_that_cannot_be_listed_is_not_treated_as_lost() {
     let mut cluster = cluster_with_tables().await;
     cluster.terminate(1).await;
     set_fault(&cluster, 1, "listing");

@@ -18,7 +18,7 @@ async fn query<T: FromRedisValue>(
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn whatever_setbit_makes_can_be_combined_appended_to_dumped_and_restored() {
+async fn any_setbit_result_can_be_combined_appended_to_dumped_and_restored() {
     let cluster = Cluster::start(3, 8, &[]).await;
     for (node, bytes) in [(0, 25_000_000_u64), (1, (512 << 20) - 1)] {
         let redis = &mut cluster.redis(node).await;
@@ -55,7 +55,7 @@ async fn payload_longer_than_any_other_argument_is_restored() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn large_result_appears_at_once_also_within_a_transaction() {
+async fn large_result_appears_atomically_even_within_a_transaction() {
     const MEMBERS: u64 = 20_000;
     let cluster = Cluster::start(3, 8, &[]).await;
     let mut redis = [cluster.redis(0).await, cluster.redis(1).await];
@@ -89,7 +89,7 @@ async fn large_result_appears_at_once_also_within_a_transaction() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn whole_pops_of_large_collections_lose_nothing_beside_a_writer() {
+async fn popping_entire_large_collections_loses_nothing_with_a_concurrent_writer() {
     const ELEMENTS: u64 = 20_000;
     let cluster = Cluster::start(3, 8, &[]).await;
     let kinds = [("RPUSH", "LPOP", 1), ("SADD", "SPOP", 1), ("ZADD", "ZPOPMIN", 2)];

@@ -254,7 +254,7 @@ async fn write_behind_a_stalled_flush_moves_the_leadership_and_fails_no_probe() 
 /// expected to be slow, so it occupies both the event loop and the executor.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn command_of_seconds_causes_no_election_and_fails_no_probe() {
+async fn multi_second_command_causes_no_election_and_fails_no_probe() {
     const LIST_LENGTH: usize = 200_000;
     // This exceeds both the longest election timeout and the readiness probe's timeout.
     const LONG_ENOUGH: Duration = Duration::from_millis(2_500);

@@ -167,7 +167,7 @@ impl Recorded {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn acknowledged_writes_survive_the_kill_of_every_node_at_once() {
+async fn acknowledged_writes_survive_killing_all_nodes_simultaneously() {
     let mut cluster = Cluster::start(3, 8, &[]).await;
     let mut redis = cluster.redis(1).await;
     write_keys(&mut redis, "k", 2_000).await;
@@ -186,7 +186,7 @@ async fn acknowledged_writes_survive_the_kill_of_every_node_at_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn writes_go_on_after_the_kill_of_one_node_and_nothing_acknowledged_is_lost() {
+async fn writes_continue_after_one_node_is_killed_and_no_acknowledged_write_is_lost() {
     let mut cluster = Cluster::start(3, 8, &[]).await;
     let stop = Arc::new(AtomicBool::new(false));
     let writer = tokio::spawn(write_until(cluster.redis(1).await, stop.clone()));
@@ -255,7 +255,7 @@ async fn nodes_restarted_one_after_the_other_transfer_leadership_each_time() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn a_follower_that_the_log_no_longer_reaches_gets_a_snapshot() {
+async fn follower_behind_the_start_of_the_log_gets_a_snapshot() {
     let small = [("log-segment-bytes", "1MiB"), ("log-budget-bytes", "4MiB")];
     let mut cluster = Cluster::start(3, 2, &small).await;
     let mut redis = cluster.redis(0).await;
@@ -301,7 +301,7 @@ async fn a_log_that_was_removed_is_noticed() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn a_second_process_on_one_data_directory_is_refused() {
+async fn a_second_process_on_one_data_directory_is_rejected() {
     let cluster = Cluster::start(1, 2, &[]).await;
     let mut process = cluster.command(0).spawn().expect("flin-node starts");
     assert_eq!(wait_for_exit(&mut process).await.code(), Some(UNUSABLE_DATA));
@@ -311,7 +311,7 @@ async fn a_second_process_on_one_data_directory_is_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn keys_expire_alike_on_every_node() {
+async fn keys_expire_consistently_on_every_node() {
     let cluster = Cluster::start(3, 4, &[]).await;
     let mut redis = cluster.redis(0).await;
     for i in 0..50 {

@@ -120,7 +120,7 @@ impl Bystander {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn largest_values_of_many_clients_at_once_fit_into_the_memory_of_a_node() {
+async fn largest_values_from_many_concurrent_clients_fit_into_node_memory() {
     const CLIENTS: usize = 12;
     let (cluster, address) = start(3, "1GiB").await;
     let bystander = Bystander::start(address).await;
@@ -152,7 +152,7 @@ async fn largest_values_of_many_clients_at_once_fit_into_the_memory_of_a_node() 
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn clients_that_read_nothing_take_a_bounded_part_of_the_memory() {
+async fn clients_that_read_nothing_use_bounded_memory() {
     const CLIENTS: usize = 100;
     let (cluster, address) = start(1, "512MiB").await;
     let mut reader = Wire::connect(address).await;
@@ -180,7 +180,7 @@ async fn clients_that_read_nothing_take_a_bounded_part_of_the_memory() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn endless_pipelines_are_slowed_and_nobody_else_is_stopped() {
+async fn endless_pipelines_are_throttled_without_blocking_other_clients() {
     const CLIENTS: usize = 32;
     let (cluster, address) = start(1, "256MiB").await;
     let bystander = Bystander::start(address).await;
@@ -250,7 +250,7 @@ async fn large_transaction_rejection(memory: &'static str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn transaction_of_300_mib_is_refused_at_its_limit_while_others_go_on() {
+async fn transaction_of_300_mib_is_rejected_at_its_limit_while_others_continue() {
     const TOO_LARGE: &str = "-ERR the transaction is too large: its commands exceed 256 MiB";
     let refusal = large_transaction_rejection("2GiB").await;
     assert!(refusal.starts_with(TOO_LARGE), "{refusal}");

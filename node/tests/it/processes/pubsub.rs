@@ -20,7 +20,7 @@ pub(super) async fn wait_for_reply(wire: &mut Wire, request: &str, expected: &st
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn messages_reach_other_nodes_in_order_while_one_stands_still() {
+async fn messages_reach_other_nodes_in_order_while_one_node_is_stalled() {
     let cluster = Cluster::start(3, 4, &[]).await;
     cluster.ready().await;
     let mut subscribers = [connect(&cluster, 1).await, connect(&cluster, 2).await];
@@ -72,7 +72,7 @@ const EVENTS: &[(&str, &str)] = &[
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn keyspace_events_come_once_and_stay_enabled_after_a_restart() {
+async fn keyspace_events_are_delivered_once_and_stay_enabled_after_a_restart() {
     let mut cluster = Cluster::start(3, 4, &[]).await;
     cluster.ready().await;
     cluster.wait_for(0, |answer| settled(answer, 3)).await;

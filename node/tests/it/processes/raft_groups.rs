@@ -81,7 +81,7 @@ async fn three_nodes_begin_with_one_group_and_split_and_merge_it_without_copying
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn split_waits_for_a_node_that_is_down_and_more_groups_than_partitions_are_refused() {
+async fn split_waits_for_a_node_that_is_down_and_more_groups_than_partitions_are_rejected() {
     let mut cluster = Cluster::start(3, 4, &[]).await;
     write_keys(&mut cluster.redis(0).await, "k", 200).await;
     for count in [5, 70_000] {

@@ -54,7 +54,7 @@ fn lose(cluster: &mut Cluster, node: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn the_last_of_three_nodes_goes_on_and_others_join_it() {
+async fn last_of_three_nodes_continues_alone_and_others_join_it() {
     let mut cluster = Cluster::start(3, 8, &[]).await;
     write_keys(&mut cluster.redis(0).await, "k", 1_000).await;
     cluster.poll_status(0, |answer| answer.under_replicated == 0).await;

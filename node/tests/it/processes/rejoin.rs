@@ -53,7 +53,7 @@ async fn assert_node_0_came_back(cluster: &mut Cluster) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn the_only_founder_that_lost_its_disk_joins_those_that_came_later() {
+async fn sole_founder_that_lost_its_disk_joins_the_later_members() {
     let mut cluster = founder_that_lost_its_disk().await;
     cluster.launch(0);
     assert_node_0_came_back(&mut cluster).await;
@@ -61,7 +61,7 @@ async fn the_only_founder_that_lost_its_disk_joins_those_that_came_later() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn the_only_founder_does_not_found_again_when_its_bootstrap_file_is_old() {
+async fn sole_founder_does_not_bootstrap_again_with_an_outdated_bootstrap_file() {
     let mut cluster = founder_that_lost_its_disk().await;
     cluster.write_bootstrap("Forming");
     cluster.launch(0);
@@ -71,7 +71,7 @@ async fn the_only_founder_does_not_found_again_when_its_bootstrap_file_is_old() 
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn a_node_that_was_away_until_all_it_knew_were_gone_finds_the_others() {
+async fn returning_node_finds_the_cluster_after_all_peers_it_knew_are_gone() {
     let mut cluster = Cluster::start(1, PARTITIONS, &[]).await;
     write_keys(&mut cluster.redis(0).await, "k", 100).await;
     cluster.pause(0, true).await;

@@ -18,7 +18,7 @@ async fn length(redis: &MultiplexedConnection, key: &str) -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn backlog_of_70_mb_is_taken_away_from_a_writer_that_keeps_pushing() {
+async fn list_of_70_mb_is_renamed_while_a_writer_keeps_pushing() {
     let cluster = Cluster::start(1, 8, &[]).await;
     cluster.ready().await;
     cluster.wait_for(0, |answer| settled(answer, 1)).await;

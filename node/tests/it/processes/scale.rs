@@ -60,7 +60,7 @@ async fn nodes_that_join_get_their_share_while_clients_write() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn a_wiped_disk_comes_back_as_a_new_node_and_every_replica_is_made_anew() {
+async fn node_with_a_wiped_disk_rejoins_as_a_new_node_and_every_replica_is_rebuilt() {
     let mut cluster = Cluster::start(3, 8, &[]).await;
     write_keys(&mut cluster.redis(0).await, "k", 1_000).await;
 
@@ -98,7 +98,7 @@ async fn a_wiped_disk_comes_back_as_a_new_node_and_every_replica_is_made_anew() 
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn a_drained_node_is_emptied_retires_and_joins_anew_with_the_same_directory() {
+async fn drained_node_is_emptied_retires_and_rejoins_with_the_same_directory() {
     let mut cluster = Cluster::start(3, 8, &[]).await;
     write_keys(&mut cluster.redis(0).await, "k", 1_000).await;
     let node = cluster.add();
@@ -130,7 +130,7 @@ async fn a_drained_node_is_emptied_retires_and_joins_anew_with_the_same_director
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn a_node_removed_while_it_was_away_learns_so_and_retires() {
+async fn node_removed_while_down_learns_of_its_removal_and_retires() {
     let mut cluster = Cluster::start(3, 4, &[]).await;
     let node = cluster.add();
     cluster.poll_status(0, |answer| settled(answer, 4)).await;
@@ -206,7 +206,7 @@ async fn a_node_that_cannot_reach_the_cluster_is_alive_and_not_ready_until_it_ca
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn a_new_node_that_does_not_say_where_it_is_is_told_what_to_set() {
+async fn new_node_without_an_advertised_address_is_told_what_to_set() {
     let mut cluster = Cluster::start(1, 2, &[]).await;
     let node = cluster.reserve();
     let mut command = cluster.command(node);
@@ -218,7 +218,7 @@ async fn a_new_node_that_does_not_say_where_it_is_is_told_what_to_set() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn swapped_volumes_are_refused_by_name() {
+async fn swapped_volumes_are_rejected_with_an_explicit_error() {
     let mut cluster = Cluster::start(3, 2, &[]).await;
     cluster.kill(1);
     cluster.kill(2);

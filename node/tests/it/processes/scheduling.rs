@@ -29,7 +29,7 @@ async fn only_flushes_and_compactions_have_a_lower_priority() {
 
 #[tokio::test]
 #[ignore = "needs running nodes"]
-async fn bulk_script_leaves_the_only_loop_to_others_and_can_be_killed() {
+async fn bulk_script_does_not_block_the_only_event_loop_and_can_be_killed() {
     let cluster = Cluster::start(1, 1, &[("event-loops", "1")]).await;
     let mut busy = connect(&cluster, 0).await;
     let mut other = connect(&cluster, 0).await;

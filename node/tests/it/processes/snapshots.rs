@@ -44,7 +44,7 @@ fn limit(answer: &flin_proto::admin::Cluster) -> u64 {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn no_node_sends_more_than_it_may() {
+async fn no_node_exceeds_the_snapshot_rate_limit() {
     let mut cluster = three_slow_nodes().await;
     let started = Instant::now();
     cluster.add();
@@ -66,7 +66,7 @@ async fn no_node_sends_more_than_it_may() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn a_receiver_that_stands_still_holds_up_nobody() {
+async fn stalled_receiver_does_not_block_others() {
     let mut cluster = three_slow_nodes().await;
     let node = cluster.add();
     let is_moving = |answer: &flin_proto::admin::Cluster| {
@@ -114,7 +114,7 @@ async fn one_full_node(values: usize) -> Cluster {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn a_transfer_whose_connection_is_cut_goes_on_from_where_it_was() {
+async fn transfer_resumes_after_its_connection_is_cut() {
     const VALUES: usize = 192;
     let state_bytes = (VALUES * VALUE_BYTES) as f64;
     let mut cluster = one_full_node(VALUES).await;
@@ -157,7 +157,7 @@ async fn a_transfer_whose_connection_is_cut_goes_on_from_where_it_was() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn a_newcomer_completes_while_another_stands_still() {
+async fn new_node_completes_while_another_is_stalled() {
     const PARTITIONS: u16 = 16;
     let mut cluster = Cluster::start(3, PARTITIONS, &[]).await;
     let mut redis = cluster.redis(0).await;
@@ -203,7 +203,7 @@ fn large_pair(number: u64) -> (String, Vec<u8>) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: a snapshot of 1 GiB, or of as many as SNAPSHOT_GIB says"]
-async fn new_node_gets_one_large_group_although_its_sender_is_killed_half_way() {
+async fn new_node_gets_one_large_group_even_if_its_sender_is_killed_halfway() {
     let gib: u64 = std::env::var("SNAPSHOT_GIB").map_or(1, |text| text.parse().expect("a number"));
     let numbers: Vec<_> = (0..(gib << 30) / LARGE_VALUE_BYTES as u64).collect();
     let time = TIMEOUT * 2 * gib as u32;

@@ -129,7 +129,7 @@ async fn assert_steady(cluster: &Cluster) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: three minutes of load, or as many as SOAK_MINUTES says"]
-async fn node_that_was_away_catches_up_from_the_log_under_steady_load() {
+async fn node_that_was_down_catches_up_from_the_log_under_steady_load() {
     let minutes = std::env::var("SOAK_MINUTES").map_or(3, |text| text.parse().expect("minutes"));
     let time = Duration::from_secs(60 * minutes);
     let mut cluster = Cluster::start(3, 64, &[("memory-bytes", "1GiB")]).await;

@@ -24,7 +24,7 @@ fn transfer_in_progress(answer: &ClusterStatus) -> Option<&Transfer> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn bytes_left_fall_during_one_transfer_and_a_stalled_one_is_reported_with_its_cause() {
+async fn remaining_bytes_decrease_during_a_transfer_and_a_stall_is_reported_with_cause() {
     let mut cluster = Cluster::start(3, 1, &[]).await;
     cluster.regroup(1).await;
     let mut redis = cluster.redis(0).await;

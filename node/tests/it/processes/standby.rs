@@ -165,7 +165,7 @@ async fn planned_switch_under_load_loses_nothing_and_the_old_source_takes_over_a
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn planned_promotion_does_not_take_a_demotion_that_was_undone() {
+async fn planned_promotion_does_not_accept_a_reverted_demotion() {
     let (source, remote, redis) = start(1, PARTITIONS).await;
     let directory = tempfile::tempdir().unwrap();
     let (standby, standby_remote, standby_redis) = start_standby(1).await;

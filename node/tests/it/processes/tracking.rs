@@ -54,7 +54,7 @@ const SCENARIOS: &str = "\
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn clients_are_told_of_the_keys_that_their_mode_selects() {
+async fn clients_are_notified_of_the_keys_that_their_mode_selects() {
     let cluster = Cluster::start(3, 4, &[]).await;
     cluster.ready().await;
     cluster.wait_for(0, |answer| settled(answer, 3)).await;

@@ -35,7 +35,7 @@ fn transfer(number: usize) -> redis::Cmd {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn transfers_through_all_nodes_stay_whole_while_one_is_killed() {
+async fn transfers_through_all_nodes_stay_atomic_while_one_node_is_killed() {
     const EACH: usize = 20;
     let mut cluster = Cluster::start(3, 8, &[]).await;
     cluster.ready().await;
@@ -80,7 +80,7 @@ async fn transfers_through_all_nodes_stay_whole_while_one_is_killed() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn flushes_through_one_node_leave_the_transactions_of_another_whole() {
+async fn flushes_through_one_node_keep_transactions_through_another_atomic() {
     let cluster = Cluster::start(3, 8, &[]).await;
     cluster.ready().await;
     cluster.wait_for(0, |answer| settled(answer, 3)).await;

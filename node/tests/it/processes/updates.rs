@@ -39,7 +39,7 @@ fn draining(answer: &ClusterStatus) -> Vec<u64> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn concurrent_updates_all_hold() {
+async fn concurrent_updates_all_take_effect() {
     let mut cluster = Cluster::start(3, 4, &[]).await;
     cluster.pause(0, true).await;
     cluster.add();

@@ -14,7 +14,7 @@ use crate::resp::wire::{Wire, shown};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn whoever_waits_gets_what_is_pushed_at_another_node() {
+async fn blocked_client_receives_a_value_pushed_on_another_node() {
     let cluster = Cluster::start(3, 4, &[]).await;
     cluster.ready().await;
     for (node, other) in [(0, 1), (1, 2), (2, 0)] {
@@ -35,7 +35,7 @@ async fn whoever_waits_gets_what_is_pushed_at_another_node() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn nothing_is_taken_for_a_client_that_is_gone() {
+async fn nothing_is_popped_for_a_disconnected_client() {
     let cluster = Cluster::start(1, 4, &[]).await;
     cluster.ready().await;
     let address = cluster.resp_address(0).parse().expect("an address");
@@ -131,7 +131,7 @@ async fn longest_waiter_is_served_before_a_pop_that_follows_the_push() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn value_is_in_another_partition_when_its_push_returns() {
+async fn blocked_move_to_another_partition_completes_before_the_push_returns() {
     assert_holds(async |cluster, key| {
         let mut is_gone = true;
         for (node, destination) in ["a", "b"].into_iter().enumerate() {
@@ -163,7 +163,7 @@ async fn waiting_consumer_gets_an_entry_before_a_later_one() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn waiter_outlasts_another_type_and_a_lost_quorum() {
+async fn waiter_survives_a_key_of_another_type_and_a_lost_quorum() {
     let mut cluster = Cluster::start(3, 4, &[]).await;
     cluster.ready().await;
     let mut waiter = blocked(&cluster, 0, "BLPOP jobs 0").await;

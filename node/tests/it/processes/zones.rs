@@ -36,7 +36,7 @@ async fn serve_without(cluster: &mut Cluster, nodes: usize, zone: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn every_partition_serves_without_any_one_zone_at_four_five_and_seven_nodes() {
+async fn every_partition_survives_the_loss_of_any_zone_with_four_five_and_seven_nodes() {
     let places = (0..ZONES).map(|_| Place::default()).collect();
     let mut cluster = Cluster::new(Version::Current, places, 12, &[]);
     (0..ZONES).for_each(|node| cluster.set(node, "zone", zone_of(node)));

@@ -30,7 +30,7 @@ async fn keys_led_elsewhere_are_answered_with_moved() {
 }
 
 #[tokio::test]
-async fn keys_of_several_slots_are_refused_on_the_cluster_port() {
+async fn keys_of_several_slots_are_rejected_on_the_cluster_port() {
     let cluster = TestCluster::start(Layout::ONE_NODE).await;
     let port = open(&cluster, 1, Mode::Redirect).await;
     let refused = "-CROSSSLOT Keys in request don't hash to the same slot";
@@ -43,7 +43,7 @@ async fn keys_of_several_slots_are_refused_on_the_cluster_port() {
 }
 
 #[tokio::test]
-async fn topology_is_told_alike_on_both_ports() {
+async fn topology_is_reported_identically_on_both_ports() {
     // Adjacent partitions on the same node form one slot range. Partition 3 currently has no
     // leader, but node 1 is its preferred leader.
     let layout = Layout { leaders: [1, 1, 2, 1, 2, 3, 1, 2], ..Layout::MANY_GROUPS };

@@ -31,17 +31,17 @@ fn typed(value: &Value, indent: usize) -> String {
 }
 
 #[tokio::test]
-async fn the_page_about_queues_shows_what_happens() {
+async fn queue_docs_match_actual_behaviour() {
     check_page_examples(include_str!("../../../../docs/build/queues.md")).await;
 }
 
 #[tokio::test]
-async fn the_page_about_streams_shows_what_happens() {
+async fn stream_docs_match_actual_behaviour() {
     check_page_examples(include_str!("../../../../docs/build/streams.md")).await;
 }
 
 #[tokio::test]
-async fn the_page_about_topics_shows_what_happens() {
+async fn topic_docs_match_actual_behaviour() {
     check_page_examples(include_str!("../../../../docs/build/topics.md")).await;
 }
 
@@ -148,7 +148,7 @@ async fn sets_and_lists_answer_as_in_redis() {
 }
 
 #[tokio::test]
-async fn a_message_is_leased_until_it_is_acknowledged_or_its_time_is_over() {
+async fn message_is_leased_until_it_is_acknowledged_or_the_lease_expires() {
     let (cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     let id = wire.query("Q.PUSH jobs hello").await;
@@ -175,7 +175,7 @@ async fn a_message_is_leased_until_it_is_acknowledged_or_its_time_is_over() {
 }
 
 #[tokio::test]
-async fn a_queue_with_several_shards_is_like_any_other() {
+async fn sharded_queue_behaves_like_an_unsharded_one() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     wire.query("Q.PUSH jobs first").await;
@@ -233,7 +233,7 @@ async fn a_queue_with_several_shards_is_like_any_other() {
 }
 
 #[tokio::test]
-async fn a_shard_that_is_away_holds_up_nobody() {
+async fn unavailable_shard_does_not_block_clients() {
     let (cluster, port) = follower(Layout::MANY_GROUPS).await;
     let mut wire = Wire::connect(port.address).await;
     wire.query("Q.CONFIG jobs shards 4").await;
@@ -257,7 +257,7 @@ async fn a_shard_that_is_away_holds_up_nobody() {
 }
 
 #[tokio::test]
-async fn a_message_is_found_though_other_shards_have_not_noticed_that_leases_are_over() {
+async fn message_is_found_even_if_other_shards_have_not_processed_expired_leases() {
     let (cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     wire.query("Q.CONFIG jobs shards 4").await;
@@ -279,7 +279,7 @@ async fn a_message_is_found_though_other_shards_have_not_noticed_that_leases_are
 }
 
 #[tokio::test]
-async fn a_queue_that_expires_gets_no_shards() {
+async fn queue_with_an_expiry_cannot_be_sharded() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     wire.query("Q.PUSH jobs a").await;
@@ -307,7 +307,7 @@ async fn a_sort_that_cannot_store_its_values_keeps_its_destination() {
 }
 
 #[tokio::test]
-async fn a_small_sorted_set_is_scanned_in_one_page_and_in_its_order() {
+async fn small_sorted_set_is_scanned_in_one_page_in_sorted_order() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     let members: Vec<_> = (0..128).map(|number| format!("{number:060}")).collect();
@@ -330,7 +330,7 @@ async fn two_ports() -> ([Wire; 2], [Port; 2]) {
 }
 
 #[tokio::test]
-async fn settings_and_purges_reach_shards_that_a_port_has_not_heard_of() {
+async fn settings_and_purges_reach_shards_unknown_to_the_receiving_port() {
     let ([mut one, mut two], _ports) = two_ports().await;
     two.query("Q.LEN jobs").await;
     one.query("Q.CONFIG jobs shards 3").await;
@@ -343,7 +343,7 @@ async fn settings_and_purges_reach_shards_that_a_port_has_not_heard_of() {
 }
 
 #[tokio::test]
-async fn a_message_for_a_shard_that_was_deleted_begins_the_queue_anew() {
+async fn message_for_a_deleted_shard_recreates_the_queue() {
     let ([mut one, mut two], _ports) = two_ports().await;
     one.query("Q.CONFIG jobs shards 8").await;
     // The second port learns that there are eight shards, and is not told when they are deleted.
@@ -357,7 +357,7 @@ async fn a_message_for_a_shard_that_was_deleted_begins_the_queue_anew() {
 }
 
 #[tokio::test]
-async fn queues_understand_their_options_and_say_what_is_wrong() {
+async fn queue_commands_parse_their_options_and_report_errors() {
     let (_cluster, port) = proxy().await;
     converse(
         port.address,
@@ -392,7 +392,7 @@ async fn queues_understand_their_options_and_say_what_is_wrong() {
 }
 
 #[tokio::test]
-async fn partly_refused_push_has_an_error_for_each_message_that_did_not_fit() {
+async fn partly_rejected_push_has_an_error_for_each_message_that_did_not_fit() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     assert_eq!(wire.query("Q.CONFIG jobs max-length 1").await, "OK");

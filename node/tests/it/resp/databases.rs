@@ -76,7 +76,7 @@ async fn a_database_that_shares_a_partition_is_emptied_in_several_steps() {
 }
 
 #[tokio::test]
-async fn info_replies_while_partitions_do_not() {
+async fn info_replies_even_if_partitions_are_unresponsive() {
     let (cluster, port) = follower(Layout::ONE_GROUP).await;
     cluster.network.hold_requests(all_partitions());
     let info = Wire::connect(port.address).await.query("INFO").await;

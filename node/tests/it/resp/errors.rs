@@ -9,7 +9,7 @@ use super::wire::{Wire, converse, encode, shown};
 use crate::test_cluster::{CLUSTER_ID, ForwardOutcome, Layout, TestCluster, partition};
 
 #[tokio::test]
-async fn mistakes_are_answered_in_the_words_of_redis() {
+async fn invalid_commands_get_the_same_errors_as_in_redis() {
     let (_cluster, port) = proxy().await;
     converse(
         port.address,
@@ -42,7 +42,7 @@ async fn mistakes_are_answered_in_the_words_of_redis() {
 }
 
 #[tokio::test]
-async fn errors_tell_what_happened_to_a_write() {
+async fn errors_describe_the_outcome_of_a_write() {
     let (cluster, port) = follower(Layout::ONE_GROUP).await;
     let mut wire = Wire::connect(port.address).await;
     for (answer, write, read) in [
@@ -68,8 +68,7 @@ async fn errors_tell_what_happened_to_a_write() {
 }
 
 #[tokio::test]
-async fn after_a_lost_reply_writes_have_an_unknown_outcome_and_the_reads_behind_them_are_answered()
-{
+async fn lost_reply_gives_writes_an_unknown_outcome_and_later_reads_are_answered() {
     let (cluster, port) = follower(Layout::ONE_GROUP).await;
     let mut wire = Wire::connect(port.address).await;
     assert_eq!(wire.query("SET b 7").await, "OK");
@@ -87,7 +86,7 @@ async fn after_a_lost_reply_writes_have_an_unknown_outcome_and_the_reads_behind_
 }
 
 #[tokio::test]
-async fn a_command_of_several_partitions_fails_if_one_of_them_does() {
+async fn multi_partition_command_fails_if_any_partition_fails() {
     let (cluster, port) = follower(Layout::MANY_GROUPS).await;
     let mut wire = Wire::connect(port.address).await;
     cluster.network.fail_requests([partition("b")], ForwardOutcome::TryLater("busy".into()));
@@ -98,7 +97,7 @@ async fn a_command_of_several_partitions_fails_if_one_of_them_does() {
 }
 
 #[tokio::test]
-async fn a_write_that_some_partitions_have_done_never_says_that_nothing_was_done() {
+async fn partly_applied_write_is_never_reported_as_not_executed() {
     let (cluster, port) = follower(Layout::MANY_GROUPS).await;
     let mut wire = Wire::connect(port.address).await;
     cluster.network.fail_requests([partition("b")], ForwardOutcome::TryLater("busy".into()));
@@ -117,7 +116,7 @@ async fn a_write_that_some_partitions_have_done_never_says_that_nothing_was_done
 }
 
 #[tokio::test]
-async fn a_cluster_that_is_not_formed_says_so() {
+async fn unformed_cluster_reports_that_it_is_not_formed() {
     let cluster = TestCluster::start(Layout { is_formed: false, ..Layout::ONE_NODE }).await;
     let port = open(&cluster, 1, Mode::Proxy).await;
     converse(
@@ -135,7 +134,7 @@ async fn a_cluster_that_is_not_formed_says_so() {
 }
 
 #[tokio::test]
-async fn a_broken_stream_is_answered_once_and_closed() {
+async fn malformed_stream_gets_one_error_and_is_closed() {
     let (_cluster, port) = proxy().await;
     for (input, words) in [
         ("*1\r\nGET\r\n", "-ERR Protocol error: expected '$', got 'G'"),
@@ -166,7 +165,7 @@ async fn a_client_that_is_still_sending_reads_why_it_is_disconnected() {
 }
 
 #[tokio::test]
-async fn a_browser_is_not_talked_to() {
+async fn http_request_is_disconnected_without_a_reply() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     wire.send("POST / HTTP/1.1\r\nHost: x\r\n\r\nSET a 1\r\n").await;
@@ -175,7 +174,7 @@ async fn a_browser_is_not_talked_to() {
 }
 
 #[tokio::test]
-async fn keys_and_values_beyond_their_limits_are_refused_without_a_proposal() {
+async fn keys_and_values_beyond_their_limits_are_rejected_without_a_proposal() {
     let (cluster, port) = follower(Layout::ONE_GROUP).await;
     // Wait for a lease. Without one, the leader would commit an empty entry to confirm its
     // leadership.
@@ -196,7 +195,7 @@ async fn keys_and_values_beyond_their_limits_are_refused_without_a_proposal() {
 }
 
 #[tokio::test]
-async fn one_client_too_many_is_told_so() {
+async fn client_beyond_the_connection_limit_gets_an_error() {
     let (_cluster, port) = proxy_with(|options| options.connections_max = 1).await;
     let mut first = Wire::connect(port.address).await;
     assert_eq!(first.query("PING").await, "PONG");
@@ -219,7 +218,7 @@ async fn one_client_too_many_is_told_so() {
 }
 
 #[tokio::test]
-async fn a_client_that_takes_no_replies_is_disconnected() {
+async fn client_that_reads_no_replies_is_disconnected() {
     let (port, memory) = proxy_with_stall_timeout().await;
     let mut wire = Wire::connect(port.address).await;
     assert_eq!(wire.query(&format!("SET a {}", "x".repeat(10_000))).await, "OK");
@@ -234,7 +233,7 @@ async fn a_client_that_takes_no_replies_is_disconnected() {
 }
 
 #[tokio::test]
-async fn shutdown_answers_what_was_begun() {
+async fn shutdown_answers_requests_in_progress() {
     let (cluster, mut port) = follower(Layout::ONE_GROUP).await;
     cluster.network.hold_requests([partition("a")]);
     let mut idle = Wire::connect(port.address).await;
@@ -258,7 +257,7 @@ async fn shutdown_answers_what_was_begun() {
 /// Most client libraries check whether the connection has been closed before they send the next
 /// request. Such a client never sends a request that a stopping node leaves unanswered.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn shutdown_leaves_no_request_of_a_busy_client_without_an_answer() {
+async fn shutdown_answers_every_request_of_a_busy_client() {
     let (_cluster, mut port) = proxy().await;
     let mut clients = tokio::task::JoinSet::new();
     let mut first_replies = Vec::new();

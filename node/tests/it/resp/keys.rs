@@ -64,7 +64,7 @@ async fn counters_answer_as_in_redis() {
 }
 
 #[tokio::test]
-async fn lives_of_keys_end_when_they_should() {
+async fn keys_expire_on_time() {
     let (cluster, port) = proxy().await;
     converse(
         port.address,
@@ -112,7 +112,7 @@ async fn lives_of_keys_end_when_they_should() {
 }
 
 #[tokio::test]
-async fn commands_over_all_partitions_cover_them() {
+async fn keyspace_wide_commands_cover_all_partitions() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     let pairs: String = (0..200).map(|i| format!(" key:{i} {i}")).collect();
@@ -145,7 +145,7 @@ async fn scan(wire: &mut Wire, options: &str) -> (Vec<String>, usize) {
 }
 
 #[tokio::test]
-async fn scan_meets_every_key_once_when_nothing_changes() {
+async fn scan_returns_every_key_once_when_nothing_changes() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     let pairs: String = (0..1000).map(|i| format!(" key:{i} {i}")).collect();

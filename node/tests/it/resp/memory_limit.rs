@@ -22,7 +22,7 @@ async fn wait_for_reserved(memory: &ClientMemory, bytes: u64) {
 }
 
 #[tokio::test]
-async fn request_for_which_there_is_no_memory_is_told_to_try_later() {
+async fn request_fails_with_try_later_when_memory_is_exhausted() {
     let memory = ClientMemory::new(MEMORY_BYTES);
     let (_cluster, port) = proxy_with(|options| options.memory = memory.clone()).await;
     let others = memory.reservation();
@@ -45,7 +45,7 @@ async fn request_for_which_there_is_no_memory_is_told_to_try_later() {
 }
 
 #[tokio::test]
-async fn request_for_which_there_is_no_memory_aborts_its_transaction() {
+async fn request_aborts_its_transaction_when_memory_is_exhausted() {
     let memory = ClientMemory::new(MEMORY_BYTES);
     let (_cluster, port) = proxy_with(|options| options.memory = memory.clone()).await;
     let others = memory.reservation();
@@ -83,7 +83,7 @@ async fn pipeline_of_writes_stops_when_their_replies_have_taken_all_memory() {
 }
 
 #[tokio::test]
-async fn client_that_does_not_finish_its_request_is_let_go() {
+async fn client_that_does_not_finish_its_request_is_disconnected() {
     let (port, memory) = proxy_with_stall_timeout().await;
     let mut wire = Wire::connect(port.address).await;
     wire.send(format!("{BEGINNING}{}", "x".repeat(1 << 10))).await;

@@ -18,7 +18,7 @@ const NO_SPACE: &str = "-OOM command not allowed: the disk of node node-1 is nea
                         keys, or give the nodes larger disks";
 
 #[tokio::test]
-async fn replies_keep_the_order_of_requests_when_groups_do_not() {
+async fn replies_keep_request_order_even_if_groups_finish_out_of_order() {
     let (cluster, port) = follower(Layout::MANY_GROUPS).await;
     assert_ne!(partition(A), partition(B));
     cluster.network.hold_requests([partition(A)]);
@@ -45,7 +45,7 @@ async fn a_read_sees_the_writes_before_it_and_none_after_it() {
 }
 
 #[tokio::test]
-async fn leader_with_a_lease_reads_at_once_unless_a_write_comes_first() {
+async fn leader_with_a_lease_reads_immediately_unless_a_write_comes_first() {
     let cluster = TestCluster::start(Layout::ONE_GROUP).await;
     let port = open(&cluster, 1, Mode::Proxy).await;
     let mut wire = Wire::connect(port.address).await;
@@ -64,7 +64,7 @@ async fn leader_with_a_lease_reads_at_once_unless_a_write_comes_first() {
 }
 
 #[tokio::test]
-async fn worker_that_gets_a_name_finds_what_the_pipeline_has_stored_before() {
+async fn worker_that_pops_a_key_name_sees_the_earlier_writes_of_the_pipeline() {
     let (cluster, second) = follower(Layout::ONE_GROUP).await;
     let first = open(&cluster, 1, Mode::Proxy).await;
     assert_ne!(partition(A), partition(B));
@@ -111,7 +111,7 @@ async fn pipeline_through_a_follower_is_one_forwarded_request() {
 }
 
 #[tokio::test]
-async fn full_disk_refuses_only_the_growing_commands_of_a_pipeline() {
+async fn full_disk_rejects_only_the_growing_commands_of_a_pipeline() {
     let (cluster, second) = follower(Layout::ONE_GROUP).await;
     let first = open(&cluster, 1, Mode::Proxy).await;
     assert_eq!(Wire::connect(first.address).await.query("MSET a 0 b 0").await, "OK");
@@ -132,7 +132,7 @@ async fn full_disk_refuses_only_the_growing_commands_of_a_pipeline() {
 }
 
 #[tokio::test]
-async fn del_does_not_join_an_mset_over_several_groups_that_a_full_disk_refuses() {
+async fn del_is_not_merged_with_a_multi_group_mset_that_a_full_disk_rejects() {
     let cluster = TestCluster::start(Layout::TWO_GROUPS).await;
     let port = open(&cluster, 1, Mode::Proxy).await;
     let mut wire = Wire::connect(port.address).await;
@@ -152,7 +152,7 @@ async fn del_does_not_join_an_mset_over_several_groups_that_a_full_disk_refuses(
 }
 
 #[tokio::test]
-async fn writes_of_one_group_that_follow_each_other_are_one_entry() {
+async fn consecutive_writes_to_one_group_share_one_entry() {
     let (cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     let entries = &cluster.node(1).metrics.entries_committed;
@@ -165,7 +165,7 @@ async fn writes_of_one_group_that_follow_each_other_are_one_entry() {
 }
 
 #[tokio::test]
-async fn a_long_pipeline_is_answered_whole() {
+async fn long_pipeline_is_answered_completely() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     let requests: String = (0..5_000).map(|i| format!("SET k{i} {i}\r\nGET k{i}\r\n")).collect();
@@ -231,7 +231,7 @@ async fn buffer_of_a_long_pipeline_is_counted_until_its_last_request_is_complete
 }
 
 #[tokio::test]
-async fn a_value_of_many_reads_arrives_whole() {
+async fn value_spanning_many_socket_reads_arrives_intact() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     let value = vec![b'x'; 5 << 20];

@@ -9,7 +9,7 @@ async fn next(wire: &mut Wire) -> String {
 }
 
 #[tokio::test]
-async fn subscriber_is_restricted_in_resp2_until_it_has_left() {
+async fn resp2_subscriber_is_restricted_until_it_unsubscribes() {
     let (_cluster, port) = proxy().await;
     let script = r#"
         UNSUBSCRIBE => ["unsubscribe" nil :0]

@@ -38,7 +38,7 @@ async fn plain_command_has_no_effect() {
 }
 
 #[tokio::test]
-async fn command_in_a_transaction_undoes_all_of_it() {
+async fn rejected_command_rolls_back_the_whole_transaction() {
     assert_has_no_effect(|command| {
         format!(
             r#"
@@ -55,7 +55,7 @@ async fn command_in_a_transaction_undoes_all_of_it() {
 }
 
 #[tokio::test]
-async fn command_in_a_script_undoes_all_of_it() {
+async fn rejected_command_rolls_back_the_whole_script() {
     let script = "return {redis.call('INCR', KEYS[1]), redis.pcall(unpack(ARGV)), \
                   redis.call('INCR', KEYS[1])}";
     assert_has_no_effect(|command| {

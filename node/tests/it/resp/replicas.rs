@@ -40,7 +40,7 @@ async fn wait_until_fresh(cluster: &TestCluster) {
 }
 
 #[tokio::test]
-async fn follower_answers_after_readonly_and_says_moved_again_after_readwrite() {
+async fn follower_serves_reads_after_readonly_and_returns_moved_after_readwrite() {
     let (cluster, _ports, mut wire) = follower_of_a(Mode::Redirect).await;
     let moved = format!("-MOVED {} node-1.example:6384", slot_of(b"a"));
     assert_eq!(wire.query("GET a").await, moved);
@@ -88,7 +88,7 @@ async fn connection_to_the_proxy_sees_its_own_writes_after_readonly() {
 }
 
 #[tokio::test]
-async fn topology_shows_replicas_to_those_who_read_from_them() {
+async fn topology_shows_replicas_to_clients_that_read_from_them() {
     let layout = Layout { leaders: [1, 1, 1, 1, 2, 2, 2, 2], ..Layout::MANY_GROUPS };
     let cluster = TestCluster::start(layout).await;
     let port = open(&cluster, 1, Mode::Proxy).await;

@@ -47,7 +47,7 @@ async fn every_node_knows_a_script_until_it_is_flushed() {
 }
 
 #[tokio::test]
-async fn every_node_sees_changes_of_libraries_at_once() {
+async fn every_node_sees_library_changes_immediately() {
     let (_ports, mut one, mut other) = two_nodes().await;
     for version in 1..=3 {
         one.query(&load_library(&format!("return {version}"))).await;
@@ -115,14 +115,14 @@ async fn runs_to_remove_jobs(cluster: &TestCluster, port: &Port) -> u64 {
 }
 
 #[tokio::test]
-async fn script_that_writes_very_many_keys_ends_in_the_executor() {
+async fn script_that_writes_very_many_keys_completes_in_the_executor() {
     let (cluster, port) = follower(Layout::ONE_GROUP).await;
     let runs = runs_to_remove_jobs(&cluster, &port).await;
     assert_eq!(runs, 4, "in the executor, in a batch, alone, and as a bulk script");
 }
 
 #[tokio::test]
-async fn script_that_writes_very_many_keys_of_several_groups_ends_in_a_workspace() {
+async fn script_writing_very_many_keys_in_several_groups_completes_optimistically() {
     let cluster = TestCluster::start(Layout::MANY_GROUPS).await;
     let port = open(&cluster, 1, Mode::Proxy).await;
     let runs = runs_to_remove_jobs(&cluster, &port).await;
@@ -152,7 +152,7 @@ async fn script_that_fails_as_a_bulk_script_backs_off_and_writes_nothing() {
 }
 
 #[tokio::test]
-async fn new_scripts_evict_the_oldest_that_was_not_loaded() {
+async fn new_scripts_evict_the_oldest_script_not_explicitly_loaded() {
     let (_ports, mut one, mut other) = two_nodes().await;
     one.query("EVAL 'return 0' 0").await;
     one.query("SCRIPT LOAD 'return 0'").await;
@@ -179,7 +179,7 @@ async fn a_script_beyond_a_limit_writes_nothing() {
 }
 
 #[tokio::test]
-async fn an_endless_function_holds_up_nobody_and_can_be_killed() {
+async fn endless_function_does_not_block_other_clients_and_can_be_killed() {
     let (_cluster, port) = proxy().await;
     let mut busy = Wire::connect(port.address).await;
     let mut other = Wire::connect(port.address).await;

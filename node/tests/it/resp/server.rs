@@ -52,7 +52,7 @@ async fn codes_of_errors_are_counted_up_to_a_limit() {
 }
 
 #[tokio::test]
-async fn setting_is_accepted_only_with_the_value_that_it_has() {
+async fn config_set_accepts_only_the_current_value_of_a_setting() {
     let (_cluster, port) = proxy().await;
     let script = r#"
         CONFIG SET TIMEOUT 0 databases 16 slowlog-log-slower-than 0kb => OK

@@ -5,7 +5,7 @@ use super::wire::{Wire, converse};
 use crate::test_cluster::{Layout, TestCluster};
 
 #[tokio::test]
-async fn nothing_is_done_before_authentication() {
+async fn nothing_is_executed_before_authentication() {
     // Use a follower, so that any key access is visible as a forwarded request.
     let cluster = TestCluster::start(Layout::ONE_GROUP).await;
     let port =
@@ -61,7 +61,7 @@ async fn an_unauthenticated_client_may_not_send_much() {
 }
 
 #[tokio::test]
-async fn a_password_that_nobody_asked_for_is_explained() {
+async fn auth_without_a_configured_password_gets_an_explanatory_error() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     assert!(
@@ -74,7 +74,7 @@ async fn a_password_that_nobody_asked_for_is_explained() {
 }
 
 #[tokio::test]
-async fn resp3_is_spoken_from_hello_on() {
+async fn hello_switches_the_connection_to_resp3() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     wire.send("GET a\r\nHELLO 3\r\nGET a\r\nCONFIG GET max_*\r\nHELLO 2\r\nCONFIG GET max_*\r\n")
@@ -89,7 +89,7 @@ async fn resp3_is_spoken_from_hello_on() {
 }
 
 #[tokio::test]
-async fn connections_know_themselves_and_each_other() {
+async fn client_commands_identify_list_and_kill_connections() {
     let (_cluster, port) = proxy().await;
     let mut one = Wire::connect(port.address).await;
     let mut two = Wire::connect(port.address).await;
@@ -120,7 +120,7 @@ async fn connections_know_themselves_and_each_other() {
 }
 
 #[tokio::test]
-async fn quit_answers_what_came_before_it_and_closes() {
+async fn quit_answers_earlier_requests_and_closes_the_connection() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     wire.send("SET a 1\r\nQUIT\r\nSET a 2\r\n").await;

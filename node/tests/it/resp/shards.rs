@@ -42,7 +42,7 @@ async fn published(wire: &mut Wire) -> Vec<Vec<u32>> {
 }
 
 #[tokio::test]
-async fn key_event_and_acknowledgement_are_one_transaction() {
+async fn set_acknowledge_and_publish_run_in_one_transaction() {
     for port in ports().await {
         let mut wire = client(&port).await;
         for number in 0..8 {
@@ -97,7 +97,7 @@ async fn transaction_sees_all_shards_and_its_own_writes() {
 }
 
 #[tokio::test]
-async fn command_that_cannot_be_in_a_transaction_keeps_all_others_from_running() {
+async fn command_not_allowed_in_a_transaction_prevents_all_others_from_running() {
     let (_cluster, port) = proxy().await;
     for request in ["ACL SETUSER ada on", "ACL DELUSER ada", "MONITOR", "SUBSCRIBE news"] {
         let script = format!(
@@ -140,7 +140,7 @@ async fn pipeline_keeps_the_order_of_each_key_and_group() {
 }
 
 #[tokio::test]
-async fn pipeline_follows_a_topic_that_it_creates_again() {
+async fn pipeline_follows_a_topic_that_it_recreates() {
     for port in ports().await {
         let script = r#"
             T.PUBLISH orders eve n 1 => ["orders[*
@@ -154,7 +154,7 @@ async fn pipeline_follows_a_topic_that_it_creates_again() {
 }
 
 #[tokio::test]
-async fn group_finds_its_shard_through_a_node_that_has_not_heard_of_it() {
+async fn group_finds_its_shard_through_a_node_that_does_not_know_the_shard() {
     let (cluster, two) = follower(Layout::MANY_GROUPS).await;
     let one = open(&cluster, 1, Mode::Proxy).await;
     let mut outdated = Wire::connect(two.address).await;
@@ -175,7 +175,7 @@ async fn group_finds_its_shard_through_a_node_that_has_not_heard_of_it() {
 }
 
 #[tokio::test]
-async fn client_of_a_cluster_pushes_and_publishes_at_the_node_of_the_name() {
+async fn cluster_client_pushes_and_publishes_on_the_node_that_owns_the_name() {
     let (_cluster, ports) = cluster_ports().await;
     let at = |name| Wire::connect(ports[usize::from(partition(name).0 % 3)].address);
     let mut jobs = at("jobs").await;
@@ -231,7 +231,7 @@ async fn bad_input_leaves_a_queue_unchanged() {
 }
 
 #[tokio::test]
-async fn position_that_would_skip_or_repeat_entries_is_refused() {
+async fn position_that_would_skip_or_repeat_entries_is_rejected() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     wire.check_pipeline("T.CREATE log 1 => :1 \n XADD log[0] 5-0 n 1 => \"5-0\"").await;

@@ -48,7 +48,7 @@ async fn entries_are_added_read_and_removed() {
 }
 
 #[tokio::test]
-async fn stream_that_nobody_leads_does_not_hold_up_the_others() {
+async fn leaderless_stream_does_not_block_other_streams() {
     let (cluster, port) = follower(Layout::MANY_GROUPS).await;
     let mut wire = Wire::connect(port.address).await;
     wire.query("XADD a 1-1 n 1").await;
@@ -116,7 +116,7 @@ async fn consumers_share_the_entries_of_a_group() {
 }
 
 #[tokio::test]
-async fn a_map_says_which_stream_entries_are_of_in_resp3() {
+async fn resp3_returns_entries_in_a_map_keyed_by_stream() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     wire.query("HELLO 3").await;

@@ -25,7 +25,7 @@ async fn entries_of_one_key_are_in_one_shard_and_are_added_once() {
 }
 
 #[tokio::test]
-async fn entries_without_a_key_take_turns_within_each_topic() {
+async fn entries_without_a_key_are_distributed_round_robin_per_topic() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     // The round-robin state is shared by the whole process, so no other test may use these names.
@@ -49,7 +49,7 @@ async fn entries_without_a_key_take_turns_within_each_topic() {
 }
 
 #[tokio::test]
-async fn who_knows_the_shards_may_name_one() {
+async fn client_can_publish_to_a_specific_shard() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     wire.query("T.CREATE orders 2").await;
@@ -61,7 +61,11 @@ async fn who_knows_the_shards_may_name_one() {
     assert_eq!(wire.query("T.SHARDS other").await, r#"["other"]"#);
     wire.query("T.CREATE odd[1] 1").await;
     let place = r#"["odd[1][0]" "1700000000000-0"]"#;
-    assert_eq!(wire.query("T.PUBLISH odd[1] ada total 70").await, place, "a topic with such a name");
+    assert_eq!(
+        wire.query("T.PUBLISH odd[1] ada total 70").await,
+        place,
+        "a topic with such a name"
+    );
 }
 
 /// Returns a batch of the entries `n 0`, `n 1` and so on, quoted as a request argument.
@@ -75,7 +79,7 @@ fn batch(count: usize) -> String {
 }
 
 #[tokio::test]
-async fn a_batch_is_handed_on_as_it_came_and_shows_its_entries_to_all() {
+async fn batch_is_returned_unchanged_and_its_entries_are_visible_to_stream_reads() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     wire.query("T.CREATE orders 2").await;
@@ -162,7 +166,7 @@ async fn a_shard_belongs_to_one_member_at_a_time() {
 }
 
 #[tokio::test]
-async fn topics_say_what_is_wrong() {
+async fn invalid_topic_commands_return_descriptive_errors() {
     let (_cluster, port) = proxy().await;
     converse(
         port.address,

@@ -8,7 +8,7 @@ use super::wire::{Wire, converse, encode, shown};
 use crate::test_cluster::{Layout, TestCluster, wait_until};
 
 #[tokio::test]
-async fn requests_are_gathered_and_done_together() {
+async fn commands_are_queued_and_executed_together() {
     let (_cluster, port) = proxy().await;
     converse(
         port.address,
@@ -48,7 +48,7 @@ async fn requests_are_gathered_and_done_together() {
 }
 
 #[tokio::test]
-async fn a_transaction_with_a_mistake_is_not_done() {
+async fn transaction_with_an_invalid_command_is_not_executed() {
     let (_cluster, port) = proxy().await;
     converse(
         port.address,
@@ -64,7 +64,7 @@ async fn a_transaction_with_a_mistake_is_not_done() {
 }
 
 #[tokio::test]
-async fn a_transaction_takes_keys_of_any_partitions() {
+async fn transaction_accepts_keys_from_any_partition() {
     let (_cluster, port) = proxy().await;
     converse(
         port.address,
@@ -89,7 +89,7 @@ async fn a_transaction_takes_keys_of_any_partitions() {
 }
 
 #[tokio::test]
-async fn nothing_is_done_if_a_watched_key_has_changed() {
+async fn nothing_is_executed_if_a_watched_key_has_changed() {
     let (_cluster, port) = proxy().await;
     let [mut one, mut other] =
         [Wire::connect(port.address).await, Wire::connect(port.address).await];
@@ -124,7 +124,7 @@ async fn nothing_is_done_if_a_watched_key_has_changed() {
 }
 
 #[tokio::test]
-async fn a_whole_transaction_may_come_at_once() {
+async fn whole_transaction_can_be_pipelined() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     wire.send(
@@ -153,7 +153,7 @@ async fn a_whole_transaction_may_come_at_once() {
 }
 
 #[tokio::test]
-async fn transaction_with_commands_of_the_connection_runs_on_the_leader() {
+async fn transaction_with_connection_commands_runs_on_the_leader() {
     let (cluster, port) = follower(Layout::ONE_GROUP).await;
     for (protocol, hash) in [(2, r#"["f" "v"]"#), (3, r#"{"f": "v"}"#)] {
         let mut wire = Wire::connect(port.address).await;
@@ -180,7 +180,7 @@ async fn transaction_with_commands_of_the_connection_runs_on_the_leader() {
 }
 
 #[tokio::test]
-async fn a_transaction_that_writes_more_than_64_mib_to_one_partition_is_refused() {
+async fn a_transaction_that_writes_more_than_64_mib_to_one_partition_is_rejected() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     let value = "x".repeat(13 << 20);
@@ -203,7 +203,7 @@ async fn a_transaction_that_writes_more_than_64_mib_to_one_partition_is_refused(
 }
 
 #[tokio::test]
-async fn large_pop_that_is_late_returns_to_the_executor() {
+async fn delayed_large_pop_returns_to_the_executor() {
     let members: Vec<_> = (0..20_000).map(|number| number.to_string()).collect();
     let push = format!("RPUSH l {}", members.join(" "));
     let popped = members.join(r#"" ""#);

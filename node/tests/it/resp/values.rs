@@ -43,7 +43,7 @@ async fn hscan_can_leave_out_values() {
 }
 
 #[tokio::test]
-async fn groups_move_to_both_ends_and_keep_their_lag_after_xsetid() {
+async fn consumer_groups_seek_to_both_ends_and_keep_their_lag_after_xsetid() {
     check(
         r#"
         XADD s 1-1 f v => "1-1"
@@ -144,7 +144,7 @@ async fn tracking_options_are_checked_and_described() {
 }
 
 #[tokio::test]
-async fn options_of_valkey_are_understood() {
+async fn valkey_options_are_supported() {
     check(
         r#"
         HSETEX h XX FIELDS 1 f v => :0
@@ -178,7 +178,7 @@ async fn lag_leaves_out_deleted_entries_and_entries_read_can_be_set() {
 }
 
 #[tokio::test]
-async fn rough_trim_with_a_small_limit_makes_progress() {
+async fn approximate_trim_with_a_small_limit_makes_progress() {
     check(
         r#"
         EVAL "for id = 1, 220 do redis.call('XADD', 's', id, 'f', 'v') end" 1 s => nil

@@ -70,7 +70,7 @@ async fn template_adds_to_the_pod() {
 }
 
 #[tokio::test]
-async fn template_that_would_break_the_backup_is_refused_with_its_field() {
+async fn template_that_would_break_the_backup_is_rejected_with_its_field() {
     let test = TestCluster::new().with_backups().await;
     let flin = |field: &str, value: Value| json!({"containers": [{"name": "flin", field: value}]});
     for (pod, field) in [

@@ -30,7 +30,7 @@ fn saved(object: &Value) -> Value {
 }
 
 #[tokio::test]
-async fn saved_copy_shows_the_earlier_backup_and_says_that_it_made_none() {
+async fn saved_copy_shows_the_earlier_backup_and_reports_that_no_new_one_was_made() {
     let test = finished().await;
     for _ in 0..2 {
         test.api.put(BACKUP, saved(&test.api.get(BACKUP).unwrap()));
@@ -43,7 +43,7 @@ async fn saved_copy_shows_the_earlier_backup_and_says_that_it_made_none() {
 }
 
 #[tokio::test]
-async fn edited_copy_is_a_backup_of_its_own() {
+async fn edited_copy_is_a_separate_backup() {
     let test = finished().await;
     let mut copy = saved(&test.api.get(BACKUP).unwrap());
     copy["spec"]["store"]["path"] = json!("elsewhere");
@@ -52,7 +52,7 @@ async fn edited_copy_is_a_backup_of_its_own() {
 }
 
 #[tokio::test]
-async fn manifest_that_is_applied_again_makes_a_backup_and_says_that_it_deleted_none() {
+async fn reapplied_manifest_makes_a_backup_and_reports_that_retention_was_skipped() {
     let test = finished().await;
     create(&test, store());
     pass(&test).await;
@@ -123,7 +123,7 @@ async fn copy_of_a_scheduled_backup_does_not_run() {
 }
 
 #[tokio::test]
-async fn schedule_that_is_created_again_deletes_nothing_before_its_time() {
+async fn recreated_schedule_deletes_nothing_prematurely() {
     let test = schedules::scheduled().await;
     schedules::set(&test, "retention", json!({"count": 1}));
     test.api.put(SCHEDULE, saved(&test.api.get(SCHEDULE).unwrap()));

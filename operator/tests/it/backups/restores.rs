@@ -68,7 +68,7 @@ async fn running_cluster_is_never_restored() {
 }
 
 #[tokio::test]
-async fn half_restored_cluster_stays_closed_without_status_and_spec() {
+async fn half_restored_cluster_stays_closed_even_without_status_and_spec() {
     let test = new_cluster().with_backups().await;
     lose_status(&test).await;
     assert_eq!(test.condition_summary("Available"), "False Restoring");
@@ -112,7 +112,7 @@ async fn scratch_volume_has_a_request_and_a_limit() {
 }
 
 #[tokio::test]
-async fn refused_pod_of_a_restore_is_reported_once_and_named_after_the_deadline() {
+async fn rejected_restore_pod_is_reported_once_and_again_at_the_deadline() {
     let template = json!({"metadata": {"labels": {"team": "shop"}}});
     let test = restoring(json!({"deadlineSeconds": 90, "podTemplate": template})).await;
     assert_eq!(test.only(JOBS)["spec"]["template"]["metadata"]["labels"]["team"], "shop");

@@ -52,7 +52,7 @@ pub(super) fn set(test: &TestCluster, field: &str, value: Value) {
 }
 
 #[tokio::test]
-async fn backups_never_overlap_and_missed_times_lead_to_one() {
+async fn backups_never_overlap_and_missed_runs_trigger_a_single_backup() {
     let test = scheduled().await;
     test.api.writes();
     assert_eq!(pass(&test, "02T02:59").await, "Settled");
@@ -82,7 +82,7 @@ async fn last_good_backup_outlives_the_history() {
 }
 
 #[tokio::test]
-async fn wrong_expression_and_missing_cluster_start_nothing() {
+async fn invalid_expression_and_missing_cluster_start_nothing() {
     let test = scheduled().await;
     test.api.remove(crate::test_cluster::DEMO);
     assert_eq!(pass(&test, "02T03:00").await, "ClusterNotAvailable");
@@ -145,7 +145,7 @@ async fn backup_that_vanishes_from_the_store_is_made_again() {
 }
 
 #[tokio::test]
-async fn pass_leaves_the_archive_of_a_schedule_that_was_deleted_meanwhile() {
+async fn pass_does_not_readopt_the_archive_of_a_concurrently_deleted_schedule() {
     let test = scheduled().await;
     set(&test, "logArchive", json!({}));
     pass(&test, "01T13:00").await;

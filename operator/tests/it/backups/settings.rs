@@ -85,7 +85,7 @@ async fn change_needs_a_new_backup_and_then_a_new_archive() {
 }
 
 #[tokio::test]
-async fn change_that_no_restore_depends_on_starts_nothing() {
+async fn change_that_does_not_affect_restores_starts_nothing() {
     let test = ready(bucket()).await;
     set_passphrase(&test, "first\n");
     put_secret(&test, "demo-auth", "client-password", "second");
@@ -117,7 +117,7 @@ async fn backup_after_a_change_deletes_and_displaces_nothing() {
 }
 
 #[tokio::test]
-async fn missing_backup_is_tried_again_with_growing_pauses() {
+async fn missing_backup_is_retried_with_backoff() {
     let test = ready(bucket()).await;
     set_passphrase(&test, "second");
     let mut started = Vec::new();
@@ -132,7 +132,7 @@ async fn missing_backup_is_tried_again_with_growing_pauses() {
 }
 
 #[tokio::test]
-async fn schedule_of_an_older_operator_makes_one_backup_and_keeps_its_archive_meanwhile() {
+async fn schedule_from_an_older_operator_makes_one_backup_while_keeping_its_archive() {
     let test = ready(store()).await;
     let first = format!("{BACKUPS}/{}", backups(&test)[0]);
     test.api.change(&first, |backup| backup["metadata"]["annotations"] = json!({}));

@@ -28,7 +28,7 @@ fn end_beside_sidecar(test: &TestCluster, code: i32, message: &Value) {
 }
 
 #[tokio::test]
-async fn quota_is_named_in_one_warning_and_after_the_deadline() {
+async fn quota_is_reported_in_one_warning_and_again_at_the_deadline() {
     let test = started().await;
     assert_eq!(test.only(JOBS)["spec"]["activeDeadlineSeconds"], 86_400);
     test.put_warning(&test.only(JOBS), "exceeded quota: team");
@@ -66,7 +66,7 @@ async fn status_repeats_what_kubernetes_says_about_the_pod() {
 }
 
 #[tokio::test]
-async fn sidecar_that_never_ends_does_not_hold_up_a_success() {
+async fn sidecar_that_never_exits_does_not_delay_success() {
     let test = started().await;
     end_beside_sidecar(&test, 0, &result("2026-03-01T03:00:00.250Z"));
     let status = pass(&test).await;
@@ -75,7 +75,7 @@ async fn sidecar_that_never_ends_does_not_hold_up_a_success() {
 }
 
 #[tokio::test]
-async fn sidecar_that_never_ends_does_not_hold_up_a_retry() {
+async fn sidecar_that_never_exits_does_not_delay_a_retry() {
     let test = started().await;
     end_beside_sidecar(&test, 1, &json!({"error": "connection refused"}));
     for _ in 0..2 {

@@ -103,7 +103,7 @@ async fn promotion_begins_after_the_load_and_is_not_repeated() {
 }
 
 #[tokio::test]
-async fn demotion_is_sent_once_and_can_be_undone() {
+async fn demotion_is_sent_once_and_can_be_reverted() {
     let test = at_level_4(TestCluster::new()).await;
     test.change_spec(|spec| spec["demoted"] = json!(true));
     test.passes(3).await;
@@ -133,7 +133,7 @@ async fn old_source_serves_no_client_between_its_demotion_and_its_own_promotion(
 }
 
 #[tokio::test]
-async fn promoted_cluster_stays_demoted_when_it_is_to_follow_again() {
+async fn promoted_cluster_stays_demoted_when_configured_to_follow_again() {
     let test = loading().await;
     test.follows().await;
     test.promote("Planned").await;
@@ -151,7 +151,7 @@ async fn promoted_cluster_stays_demoted_when_it_is_to_follow_again() {
 }
 
 #[tokio::test]
-async fn promotion_is_called_off_only_once_its_pod_is_replaced() {
+async fn promotion_is_cancelled_only_once_its_pod_is_replaced() {
     let test = loading().await;
     test.follows().await;
     test.promote("Planned").await;
@@ -175,7 +175,7 @@ async fn cluster_in_use_stays_available_with_a_standby_in_its_spec() {
 }
 
 #[tokio::test]
-async fn refused_deletion_of_the_follower_is_in_the_status() {
+async fn rejected_deletion_of_the_follower_is_in_the_status() {
     let test = loading().await;
     test.follows().await;
     test.promote("Forced").await;

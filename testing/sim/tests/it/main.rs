@@ -124,7 +124,7 @@ fn pipelines_keep_their_order_within_a_group_under_faults() {
 }
 
 #[test]
-fn flushes_leave_transactions_whole_under_faults() {
+fn flushes_keep_transactions_atomic_under_faults() {
     let flushes = |seed| {
         let plan = Plan { mixes_versions: false, flushes: true, ..Plan::from_seed(seed, SMALL) };
         let outcome = run(&plan, false);
@@ -136,7 +136,7 @@ fn flushes_leave_transactions_whole_under_faults() {
 }
 
 #[test]
-fn renames_in_pages_lose_and_leave_nothing_with_every_fault_of_a_page() {
+fn paged_renames_lose_and_leak_nothing_under_every_page_fault() {
     let mut acknowledged = 0;
     let mut coverage = CommitCoverage::new();
     let is_covered = (1..=100).any(|seed| {

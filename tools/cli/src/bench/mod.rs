@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn load_goes_to_the_node_of_the_address_unless_servers_are_named() {
+    fn load_targets_the_node_at_the_address_unless_servers_are_given() {
         for (address, line, expected) in [
             ("127.0.0.1:6381", "bench", "127.0.0.1:6380"),
             ("demo:7651", "bench", "demo:7650"),

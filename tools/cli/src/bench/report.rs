@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn report_says_what_was_measured_and_how_it_went() {
+    fn report_shows_the_workload_and_its_results() {
         let mut outcome = outcome();
         outcome.measurements.late = 7;
         let failed = ErrorCount { count: 3, first: "a:6380: no answer in 10000 ms".into() };
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn load_that_read_something_wrong_or_nothing_at_all_ends_with_a_failure() {
+    fn load_with_wrong_reads_or_no_reads_fails() {
         let judged = |outcome: &Outcome| {
             Report::new(&plan(), outcome, None).check().unwrap_err().exit_code()
         };

@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn draining_joins_and_leaves_what_is_draining_already() {
+    fn drain_and_undo_update_the_existing_set_of_draining_nodes() {
         let rows = [
             (healthy(), 2, true, Some(vec![3])),
             (healthy(), 2, false, None),
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn draining_ends_when_nothing_is_held() {
+    fn draining_ends_when_the_node_holds_no_replicas() {
         assert_eq!(stage(&healthy(), 3), Stage::Unknown);
         assert_eq!(stage(&healthy(), 4), Stage::Gone);
         let mut cluster = with_state(2, State::Draining);
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn end_is_told_in_one_line() {
+    fn completion_is_reported_in_one_line() {
         let mut cluster = with_state(2, State::Draining);
         let told = |cluster: &Cluster| Drained::of(&cluster.members[2]).table();
         let going = "node 3 (demo-nodes-2) is being emptied, 65 replicas (1.0 GiB) left\n";

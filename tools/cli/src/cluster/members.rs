@@ -128,7 +128,7 @@ mod tests {
     use crate::cluster::tests::{DAMAGE, damaged, healthy};
 
     #[test]
-    fn nodes_are_listed_with_what_they_hold() {
+    fn nodes_are_listed_with_their_replicas() {
         let mut cluster = healthy();
         cluster.members[2].set_state(State::Draining);
         cluster.members[2].alive = false;
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn programs_get_a_list() {
+    fn machine_readable_output_is_a_list() {
         let json = serde_json::to_value(nodes(&healthy())).unwrap();
         assert_eq!(json[1]["name"], "demo-nodes-1");
         assert_eq!(json[1]["state"], "serving");

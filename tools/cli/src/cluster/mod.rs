@@ -246,7 +246,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn node_is_found_by_name_or_id_and_its_successor_rather_than_itself() {
+    fn node_is_found_by_name_or_id_and_a_name_resolves_to_the_successor() {
         let mut cluster = healthy();
         assert_eq!(find_member(&cluster, "demo-nodes-1").unwrap().node_id, 2);
         assert_eq!(find_member(&cluster, "3").unwrap().node_id, 3);

@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_are_listed_with_where_they_move() {
+    fn partitions_are_listed_with_their_move_destinations() {
         let partitions = [
             partition(0),
             Partition { adding: 4, removing: 2, ..partition(1) },

@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn moves_are_told_with_what_is_left_and_why_not() {
+    fn summary_shows_remaining_moves_and_why_they_are_blocked() {
         let rows = [
             (moving(|_| {}), "balanced"),
             (moving(|state| state.balanced = false), "about to be balanced"),
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_named_changes() {
+    fn only_the_specified_settings_change() {
         let current = RebalanceSettings {
             paused: true,
             max_moves: 4,

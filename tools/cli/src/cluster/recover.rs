@@ -167,7 +167,7 @@ mod tests {
     use crate::cluster::tests::healthy;
 
     #[test]
-    fn numbers_are_told_before_and_after() {
+    fn report_shows_partition_counts_before_and_after_recovery() {
         let mut left =
             RecoverResponse { kept: 61, alone: vec![4, 17], empty: vec![63], ..Default::default() };
         left.set_meta(Meta::Alone);

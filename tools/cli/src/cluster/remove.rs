@@ -61,7 +61,7 @@ mod tests {
     use crate::cluster::tests::healthy;
 
     #[test]
-    fn removed_node_is_told_with_id_and_name() {
+    fn removed_node_is_reported_with_id_and_name() {
         let removed = Removed::of(&healthy(), "demo-nodes-2").unwrap();
         assert_eq!(removed.table(), "node 3 (demo-nodes-2) was removed\n");
         assert_eq!(serde_json::to_value(&removed).unwrap()["nodeId"], 3);

@@ -176,7 +176,7 @@ mod tests {
     use crate::cluster::tests::{DAMAGE, damaged, healthy};
 
     #[test]
-    fn healthy_cluster_is_told_in_ten_lines() {
+    fn healthy_cluster_is_summarized_in_ten_lines() {
         assert_eq!(
             Status::of(&healthy()).table(),
             "Cluster      00000000-0000-0000-0000-000000000007\n\
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_needs_a_person_is_a_problem() {
+    fn anything_that_needs_an_administrator_is_listed_as_a_problem() {
         let mut silent = healthy();
         silent.members[2].alive = false;
         let mut replaced = silent.clone();
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn standby_is_healthy_and_says_that_it_refuses_clients() {
+    fn standby_is_healthy_and_says_that_it_rejects_clients() {
         let table = Status::of(&Cluster { role: "standby".into(), ..healthy() }).table();
         assert!(table.contains("Health       healthy\nRole         standby, refuses clients\n"));
     }
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn version_of_each_node_is_told_while_they_differ() {
+    fn version_of_each_node_is_shown_while_versions_differ() {
         let mut cluster = healthy();
         cluster.members[2].version = "0.3.0".into();
         let version = |cluster: &Cluster| Status::of(cluster).version();
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn programs_read_names_that_stay() {
+    fn json_field_names_are_stable() {
         let json = serde_json::to_value(Status::of(&healthy())).unwrap();
         assert_eq!(json["healthy"], true);
         assert_eq!(json["clusterId"], "00000000-0000-0000-0000-000000000007");

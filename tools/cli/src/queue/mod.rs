@@ -390,7 +390,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_without_room_are_named_with_the_reason() {
+    fn messages_that_do_not_fit_are_reported_with_the_reason() {
         let data = |text: &'static str| Data(text.into());
         let queue = data("jobs");
         let three = data("three");

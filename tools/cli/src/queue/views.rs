@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_are_a_table_for_people_and_a_list_for_programs() {
+    fn messages_are_a_table_in_human_output_and_a_list_in_machine_output() {
         let received = ReceivedMessage {
             id: 7,
             receipt: "7-1".into(),

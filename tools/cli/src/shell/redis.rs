@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn replies_look_as_in_redis_cli() {
+    fn replies_are_formatted_as_in_redis_cli() {
         assert_eq!(shown(Value::OK), "OK\n");
         assert_eq!(shown(Value::Integer(3)), "(integer) 3\n");
         assert_eq!(shown(Value::Null), "(nil)\n");
@@ -243,14 +243,14 @@ mod tests {
     }
 
     #[test]
-    fn programs_get_bytes_or_json() {
+    fn machine_readable_output_is_raw_bytes_or_json() {
         let reply = Value::Array(vec![Value::text("a"), Value::Null, Value::Integer(7)]);
         assert_eq!(raw(&reply), b"a\n\n7");
         assert_eq!(serde_json::to_string(&Reply(reply)).unwrap(), r#"["a",null,7]"#);
     }
 
     #[test]
-    fn commands_of_redis_and_of_flin_are_told_apart() {
+    fn redis_and_flin_commands_are_distinguished() {
         let words = |line| words(line).unwrap().map(|words| words.len());
         assert_eq!(words("set greeting \"hello world\" EX 60"), Some(5));
         assert_eq!(words("Q.PUSH mails a"), Some(3));

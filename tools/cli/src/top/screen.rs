@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn last_sample_stays_with_the_reason_and_fits_any_terminal() {
+    fn last_sample_stays_visible_with_the_error_and_fits_any_terminal() {
         let mut screen = Screen::new("demo:6381", sample(1_000, [1, 1]));
         assert_eq!(lines(&mut screen, 160, 40)[0], "demo:6381 healthy");
         screen.update(Err("connection refused".into()));

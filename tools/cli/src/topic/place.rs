@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn place_is_an_id_a_time_ago_or_an_end() {
+    fn start_position_is_an_id_a_relative_time_or_either_end() {
         let id = Id { ms: 1_700_000_000_000, number: 7 };
         assert_eq!("1700000000000-7".parse(), Ok(StartPosition::After(id)));
         assert_eq!("beginning".parse(), Ok(StartPosition::After(Id::default())));

@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn line_that_is_no_object_is_refused() {
+    fn line_that_is_not_an_object_is_rejected() {
         for line in
             [&b"[1]"[..], b"", b"7", br#"{"a": 1"#, br#"{"a": 1} {"b": 2}"#, b"{\"a\": \"\xff\"}"]
         {

@@ -136,7 +136,7 @@ impl Backup for EmptyNode {
 }
 
 #[test]
-fn backup_that_existed_says_so_and_deletes_nothing() {
+fn existing_backup_is_reported_and_nothing_is_deleted() {
     let node = Fixture::start();
     let results =
         ["a", "b", "a --keep 1"].map(|rest| node.result(&format!("create --name {rest}")));
@@ -145,7 +145,7 @@ fn backup_that_existed_says_so_and_deletes_nothing() {
 }
 
 #[test]
-fn backup_succeeds_although_pruning_fails() {
+fn backup_succeeds_even_if_pruning_fails() {
     let node = Fixture::start();
     fs::create_dir_all(node.store.join(CLUSTER_ID).join("unreadable.json")).unwrap();
     let result = node.result("create --name new --keep 1");
@@ -154,7 +154,7 @@ fn backup_succeeds_although_pruning_fails() {
 }
 
 #[test]
-fn wrong_password_at_the_start_has_the_exit_code_of_all_commands() {
+fn wrong_password_at_startup_has_the_same_exit_code_as_in_other_commands() {
     let node = Fixture::start();
     node.result("create");
     *node.refusal.lock().unwrap() = Some(Code::Unauthenticated);
@@ -181,7 +181,7 @@ fn watch_says_when_the_backup_is_gone() {
 }
 
 #[test]
-fn running_archive_ends_when_its_credentials_are_refused() {
+fn running_archiver_exits_when_its_credentials_are_rejected() {
     for code in [Code::Unauthenticated, Code::PermissionDenied] {
         let node = Fixture::start();
         let mut archive = node.command("archive --every 100ms").spawn().unwrap();

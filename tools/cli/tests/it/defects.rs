@@ -37,7 +37,7 @@ fn defect_makes_the_cluster_unhealthy() {
 }
 
 #[test]
-fn time_is_reset_once_and_repeating_it_is_no_error() {
+fn time_reset_is_idempotent() {
     let reset = format!("--address {} cluster reset-time", node_ahead(4));
     let done = answer(&reset);
     assert!(done.contains("64 partitions was set back; it was up to 1 d 0 h ahead"), "{done}");
@@ -45,7 +45,7 @@ fn time_is_reset_once_and_repeating_it_is_no_error() {
 }
 
 #[test]
-fn programs_read_how_far_the_time_was_ahead() {
+fn machine_readable_output_shows_how_far_the_time_was_ahead() {
     let done = answer(&format!("--address {} cluster reset-time -o json", node_ahead(4)));
     let done: Value = serde_json::from_str(&done).unwrap();
     assert_eq!(done, json!({"partitions": 64, "aheadMs": 86_400_000}));

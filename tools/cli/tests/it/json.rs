@@ -87,7 +87,7 @@ fn cluster(task: &str) -> String {
 }
 
 #[test]
-fn status_keeps_its_json() {
+fn status_json_is_stable() {
     let expected = format!(
         r#"{{
             "clusterId": "demo", "healthy": true, "problems": [], "formed": true, "role": null, "revision": 8,
@@ -103,7 +103,7 @@ fn status_keeps_its_json() {
 }
 
 #[test]
-fn members_keep_their_json() {
+fn members_json_is_stable() {
     let expected = r#"[{
         "nodeId": 1, "name": "demo-0", "state": "draining", "alive": true, "zone": "",
         "replicas": 2, "leaders": 3, "holds": 4, "dataBytes": 5, "diskTotalBytes": 6,
@@ -114,7 +114,7 @@ fn members_keep_their_json() {
 }
 
 #[test]
-fn partitions_and_raft_groups_keep_their_json() {
+fn partitions_and_raft_groups_json_is_stable() {
     let expected = r#"[{
         "partition": 0, "firstSlot": 0, "lastSlot": 16383, "leader": null, "term": 0, "nodes": [],
         "healthy": 0, "bytes": 0, "adding": 2, "removing": null, "raftGroup": 1
@@ -128,7 +128,7 @@ fn partitions_and_raft_groups_keep_their_json() {
 }
 
 #[test]
-fn queues_keep_their_json() {
+fn queues_json_is_stable() {
     assert_json("queue config pinned --max-length 5", &format!("{{{QUEUE_SETTINGS}}}"));
 
     answer("queue push pinned a");
@@ -142,7 +142,7 @@ fn queues_keep_their_json() {
 }
 
 #[test]
-fn topics_and_groups_keep_their_json() {
+fn topics_and_groups_json_is_stable() {
     let topic = r#"{
         "name": "pinned", "maxLength": 0, "retentionMs": 0, "maxBytes": 1024, "compact": false,
         "shards": [{"stream": "pinned[0]", "length": 0, "bytes": 0, "lastId": null}]

@@ -1,7 +1,7 @@
 use crate::{answer, command, failure, run_with_input};
 
 #[test]
-fn binary_value_goes_in_and_out_byte_by_byte() {
+fn binary_value_round_trips_exactly() {
     let bytes: Vec<u8> = (0..=u8::MAX).chain(*b"\n").collect();
     assert!(run_with_input("kv set binary --file -", &bytes).status.success());
     assert_eq!(command("kv get binary").output().unwrap().stdout, bytes);
@@ -11,7 +11,7 @@ fn binary_value_goes_in_and_out_byte_by_byte() {
 }
 
 #[test]
-fn value_is_not_taken_for_an_option() {
+fn value_is_not_mistaken_for_an_option() {
     assert_eq!(answer("kv set temperature -5 --ttl 10m"), "");
     assert_eq!(answer("kv get temperature"), "-5");
     assert_eq!(answer("kv increment temperature -3"), "-8\n");
@@ -20,7 +20,7 @@ fn value_is_not_taken_for_an_option() {
 }
 
 #[test]
-fn script_sees_by_the_exit_code_whether_a_condition_held() {
+fn exit_code_shows_whether_a_condition_held() {
     assert_eq!(failure("kv set lock a --if-present").0, 11);
     assert_eq!(answer("kv set lock a --if-absent --ttl 30s"), "");
     let (code, message) = failure("kv set lock b --if-absent");

@@ -1,7 +1,7 @@
 use crate::{RESP, failure};
 
 #[test]
-fn address_of_the_resp_port_is_named_as_such() {
+fn resp_port_address_is_identified_in_the_error() {
     let (code, message) = failure(&format!("--address {} cluster status", *RESP));
     assert_eq!(code, 2, "{message}");
     assert!(message.contains(&format!("{} is the RESP port", *RESP)), "{message}");

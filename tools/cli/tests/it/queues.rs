@@ -1,7 +1,7 @@
 use crate::{answer, command, failure};
 
 #[test]
-fn partly_refused_push_fails_and_names_what_was_not_added() {
+fn partly_rejected_push_fails_and_names_what_was_not_added() {
     answer("queue config small --max-length 2");
     answer("queue push small one");
     let output = command("queue push small two three").output().unwrap();
@@ -13,7 +13,7 @@ fn partly_refused_push_fails_and_names_what_was_not_added() {
 }
 
 #[test]
-fn queue_is_configured_and_looked_into_without_taking_anything() {
+fn queue_is_configured_and_inspected_without_consuming_messages() {
     let settings = answer("queue config seen --max-length 5 --visibility 1m -o json");
     let settings: serde_json::Value = serde_json::from_str(&settings).unwrap();
     assert_eq!((&settings["maxLength"], &settings["visibilityMs"]), (&5.into(), &60_000.into()));
@@ -28,7 +28,7 @@ fn queue_is_configured_and_looked_into_without_taking_anything() {
 }
 
 #[test]
-fn status_of_a_queue_that_is_not_there_says_so() {
+fn status_reports_a_missing_queue() {
     let output = command("queue status nothing").output().unwrap();
     assert!(output.status.success() && output.stdout.starts_with(b"Ready"), "{output:?}");
     let note = String::from_utf8(output.stderr).unwrap();

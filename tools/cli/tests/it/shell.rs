@@ -1,7 +1,7 @@
 use crate::{RESP, answer, failure, output_of, run_with_input};
 
 #[test]
-fn script_ends_at_the_first_failure_with_its_exit_code() {
+fn script_stops_at_the_first_failure_with_its_exit_code() {
     let script = "kv set script 'two words' # a note\n\nkv get script -o json\nkv set script x \
         --if-absent\nkv delete script\n";
     let output = run_with_input("shell", script.as_bytes());
@@ -13,7 +13,7 @@ fn script_ends_at_the_first_failure_with_its_exit_code() {
 }
 
 #[test]
-fn script_of_a_windows_editor_is_run() {
+fn script_saved_by_a_windows_editor_is_run() {
     let text = "\u{feff}kv increment windows\r\n\r\nkv increment windows\r\n";
     let utf16: Vec<_> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
     assert_eq!(output_of("shell", run_with_input("shell", text.as_bytes())), "1\n2\n");
@@ -21,14 +21,14 @@ fn script_of_a_windows_editor_is_run() {
 }
 
 #[test]
-fn script_is_never_taken_for_a_value() {
+fn script_is_never_mistaken_for_a_value() {
     let output = run_with_input("shell", b"kv set stolen --file -\nkv set stolen x\n");
     assert_eq!(output.status.code(), Some(2));
     assert_eq!(failure("kv get stolen").0, 2);
 }
 
 #[test]
-fn each_line_may_have_its_own_form() {
+fn each_line_may_have_its_own_output_format() {
     let script =
         b"kv increment forms\nkv increment forms -o json\nhelp kv\nexit\nkv delete forms\n";
     let lines = output_of("shell", run_with_input("shell -o yaml", script));
@@ -45,7 +45,7 @@ fn redis_commands_are_typed_and_answered_as_in_redis_cli() {
 }
 
 #[test]
-fn redis_error_ends_a_script() {
+fn redis_error_stops_a_script() {
     let output = run_with_input(&format!("shell --resp-address {}", *RESP), b"incr a\nget a\n");
     assert_eq!(output.status.code(), Some(2));
     let errors = String::from_utf8(output.stderr).unwrap();

@@ -13,7 +13,7 @@ fn fields(line: &str) -> Value {
 }
 
 #[test]
-fn programs_find_every_answer_under_its_name() {
+fn json_output_has_the_expected_field_names() {
     answer("topic create names --shards 1 --retention 1h");
     let settings = answer("topic configure names --max-bytes 1GiB --retention 1h -o json");
     let empty = json!({"stream": "names[0]", "length": 0, "bytes": 0, "lastId": null});
@@ -39,7 +39,7 @@ fn programs_find_every_answer_under_its_name() {
 }
 
 #[test]
-fn entries_of_all_shards_are_read_in_the_order_they_came() {
+fn entries_of_all_shards_are_read_in_arrival_order() {
     answer("topic create orders --shards 4 --retention 7d");
     let lines: String =
         (0..50).map(|n| format!("{{\"n\": {n}, \"by\": \"{}\"}}\n", n % 7)).collect();
@@ -55,7 +55,7 @@ fn entries_of_all_shards_are_read_in_the_order_they_came() {
 }
 
 #[test]
-fn line_that_is_no_entry_is_named_and_all_before_it_are_published() {
+fn invalid_line_is_reported_and_all_earlier_lines_are_published() {
     let output = run_with_input(
         "topic publish lines --file -",
         b"{\"a\": 1}\n{\"a\": 2}\na=3\n{\"a\": 4}\n",
@@ -82,7 +82,7 @@ fn publish_file(topic: &str, content: &[u8], is_standard: bool) -> std::process:
 }
 
 #[test]
-fn file_of_a_windows_shell_with_blank_lines_is_published_whole() {
+fn file_from_a_windows_shell_with_blank_lines_is_published_completely() {
     let text = "\u{feff}{\"a\": \"ä\"}\r\n \r\n{\"a\": 2}\r\n\r\n";
     let content: Vec<_> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
     output_of("publish", publish_file("windows", &content, false));
@@ -92,7 +92,7 @@ fn file_of_a_windows_shell_with_blank_lines_is_published_whole() {
 }
 
 #[test]
-fn nothing_of_a_file_with_a_bad_line_is_published() {
+fn file_with_an_invalid_line_publishes_nothing() {
     for (topic, is_standard) in [("named-file", false), ("redirected-file", true)] {
         let output = publish_file(topic, b"{\"a\": 1}\n\n{\"a\": \n", is_standard);
         let errors = String::from_utf8(output.stderr).unwrap();
@@ -103,7 +103,7 @@ fn nothing_of_a_file_with_a_bad_line_is_published() {
 }
 
 #[test]
-fn follower_sees_what_comes_and_ends_with_its_reader() {
+fn follow_prints_new_entries_and_exits_when_its_output_is_closed() {
     answer("topic create news --shards 1");
     answer("topic publish news n=1");
     let mut follower = command("topic read news --follow -o json").spawn().unwrap();
@@ -128,7 +128,7 @@ fn publishing_to_a_mistyped_topic_says_that_it_created_a_stream() {
 }
 
 #[test]
-fn topic_is_deleted_only_with_consent() {
+fn topic_is_deleted_only_with_confirmation() {
     answer("topic create old --shards 1");
     answer("topic publish old a=1");
     let (code, message) = failure("topic delete old");
@@ -140,7 +140,7 @@ fn topic_is_deleted_only_with_consent() {
 }
 
 #[test]
-fn group_goes_on_where_it_is_told() {
+fn consumer_group_can_be_listed_repositioned_and_deleted() {
     answer("topic create shared --shards 1");
     let table = answer("group list shared");
     assert_eq!(table, "GROUP    MEMBERS  LAG\nbilling        1    7\n");

@@ -213,7 +213,7 @@ impl Admin for FakeAdmin {
 }
 
 #[test]
-fn upgrade_is_finalized_once_and_repeating_it_is_no_error() {
+fn finalizing_an_upgrade_is_idempotent() {
     let node = node_of(&["0.2.0", "0.2.0", "0.2.0"]);
     let done = answer(&format!("--address {node} cluster finalize"));
     assert!(
@@ -226,7 +226,7 @@ fn upgrade_is_finalized_once_and_repeating_it_is_no_error() {
 }
 
 #[test]
-fn refusal_names_the_older_node_and_says_what_is_missing() {
+fn rejection_names_the_older_node_and_says_what_is_missing() {
     let node = node_of(&["0.2.0", "0.1.0", "0.2.0"]);
     let (code, message) = failure(&format!("--address {node} cluster finalize"));
     assert_eq!(code, 11, "{message}");
@@ -276,7 +276,7 @@ fn json_answer(node: &str, command: &str) -> Value {
 }
 
 #[test]
-fn two_drains_at_once_both_hold_before_and_after_the_upgrade() {
+fn two_concurrent_drains_both_take_effect_before_and_after_the_upgrade() {
     for node in [3, 4].map(five_nodes_at) {
         assert_eq!(json_answer(&node, "drain n4 --no-wait")["state"], "draining");
         let members = json_answer(&node, "members");
@@ -288,7 +288,7 @@ fn two_drains_at_once_both_hold_before_and_after_the_upgrade() {
 }
 
 #[test]
-fn two_rebalance_settings_at_once_both_hold_before_and_after_the_upgrade() {
+fn two_concurrent_rebalance_settings_both_take_effect_before_and_after_the_upgrade() {
     for node in [3, 4].map(five_nodes_at) {
         let settings = &json_answer(&node, "rebalance --pause")["settings"];
         assert_eq!(settings["paused"], true);

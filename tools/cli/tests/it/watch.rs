@@ -3,7 +3,7 @@ use std::io::{BufRead as _, BufReader};
 use crate::{answer, command, failure};
 
 #[test]
-fn answer_comes_again_with_what_is_new() {
+fn watch_reruns_the_command_and_shows_new_results() {
     answer("kv set watched 1");
     let mut watcher = command("watch --every 100ms kv get watched -o json").spawn().unwrap();
     let mut lines = BufReader::new(watcher.stdout.take().unwrap()).lines().map(Result::unwrap);
@@ -15,7 +15,7 @@ fn answer_comes_again_with_what_is_new() {
 }
 
 #[test]
-fn nothing_is_changed_again_and_again() {
+fn watch_rejects_commands_that_change_data() {
     let (code, message) = failure("watch kv increment visits");
     assert_eq!(code, 2);
     assert!(message.contains("only read-only commands"), "{message}");

@@ -119,7 +119,7 @@ fn logs_have_warnings_and_crashes_of_this_cluster_in_order() {
 }
 
 #[test]
-fn backup_takes_store_pod_and_class_of_the_schedule_but_not_its_retention() {
+fn backup_inherits_store_pod_and_class_from_the_schedule_but_not_retention() {
     let namespace = Namespace::new();
     assert!(namespace.run("backup").unwrap_err().contains("has no FlinBackupSchedule"));
 

@@ -41,7 +41,7 @@ fn stale_read_is_detected() {
 }
 
 #[test]
-fn damaged_value_is_detected() {
+fn corrupted_value_is_detected() {
     let outcome = verified(faulty_server(|values| {
         let mut value = values.last().unwrap().to_vec();
         value[40] ^= 1;

@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_has_expired_may_be_missing() {
+    fn only_expired_data_may_be_missing() {
         let missing = |expiry_ms, field_expiry_ms| {
             print(expiry_ms, &[field("f", "v", field_expiry_ms)]).difference(None, CLOCK)
         };
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn expiry_is_exact_unless_a_server_cannot_tell_it() {
+    fn expiry_is_exact_unless_a_server_cannot_report_it() {
         let expiring = |expiry_ms| print(expiry_ms, &[field("f", "v", None)]);
         let differs = |source, target, is_exact| {
             let clock = Clock { is_exact, ..CLOCK };

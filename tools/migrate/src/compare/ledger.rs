@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fingerprints_return_as_they_were_recorded_also_from_the_disk() {
+    fn fingerprints_round_trip_even_through_the_disk() {
         let mut ledger = Ledger::new();
         let mut printer = Fingerprinter::default();
         let mut expected = Vec::new();

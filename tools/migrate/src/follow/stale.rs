@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn key_that_is_written_all_the_time_is_copied_ever_more_rarely() {
+    fn constantly_written_key_is_recopied_with_backoff() {
         let mut stale = StaleKeys::default();
         stale.insert(0, b"busy");
         let is_copied = |_: &u64| {

@@ -212,7 +212,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn writes_become_requests_that_flin_has() {
+    fn writes_are_translated_to_requests_that_flin_supports() {
         for (write, expected) in [
             ("set k v IFNE ex PXAT 5 GET", Some("SET k v PXAT 5")),
             ("msetex 2 a 1 b 2 NX KEEPTTL", Some("SET a 1 KEEPTTL | SET b 2 KEEPTTL")),

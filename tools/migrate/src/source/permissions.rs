@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_the_source_and_the_method_need_is_required() {
+    fn only_permissions_needed_by_the_source_and_method_are_required() {
         let small = "cluster_enabled:0\r\nnumber_of_libraries:0\r\ndb0:keys=1\r\n";
         let large = "number_of_libraries:1\r\ndb0:keys=1\r\ndb1:keys=1\r\n";
         for (info, method, expected) in [
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn refused_command_is_told_from_a_refused_key_and_an_unknown_command() {
+    fn denied_command_is_distinguished_from_a_denied_key_and_an_unknown_command() {
         let replies = [
             "NOPERM this user has no permissions to run the 'type' command",
             "NOPERM User copy has no permissions to run the 'type' command",

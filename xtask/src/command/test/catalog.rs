@@ -235,12 +235,12 @@ mod tests {
     }
 
     #[test]
-    fn named_stages_run_whatever_their_tier() {
+    fn named_stages_run_regardless_of_their_tier() {
         assert_eq!(names(Tier::Default, &["fuzz", "tidy"]).unwrap(), ["tidy", "fuzz"]);
     }
 
     #[test]
-    fn unknown_stage_is_refused_with_the_names_of_all() {
+    fn unknown_stage_is_rejected_with_the_available_names() {
         let error = names(Tier::Default, &["tidy", "fuz"]).unwrap_err().to_string();
         assert!(error.starts_with("no stage is called `fuz`; there are: format, tidy,"), "{error}");
     }

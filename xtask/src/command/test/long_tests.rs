@@ -5,8 +5,8 @@ pub(super) const PARTS: [(&str, &[&str]); 3] = [
     (
         "power-failures",
         &[
-            "power_failure_after_any_change_leaves_the_state_after_a_step_and_everything_durable",
-            "power_failure_after_any_change_leaves_whole_batches_and_everything_durable",
+            "power_failure_at_any_point_recovers_to_a_step_boundary_with_all_durable_writes",
+            "power_failure_after_any_change_keeps_batches_atomic_and_all_durable_writes",
             "power_failure_after_any_change_loses_no_acknowledged_write",
             "small_database_stays_small_for_a_thousand_runs",
             "small_disk_loses_no_write_and_recovers_after_deletions_with_many_seeds",
@@ -16,10 +16,10 @@ pub(super) const PARTS: [(&str, &[&str]); 3] = [
         "node-faults",
         &[
             "five_processes_keep_their_word_in_a_long_chaos_test",
-            "new_node_gets_one_large_group_although_its_sender_is_killed_half_way",
-            "no_damage_of_one_file_loses_a_write_in_any_order_of_starts",
-            "node_that_is_cut_off_closes_the_connections_of_users",
-            "node_that_was_away_catches_up_from_the_log_under_steady_load",
+            "new_node_gets_one_large_group_even_if_its_sender_is_killed_halfway",
+            "corruption_of_any_one_file_loses_no_write_in_any_start_order",
+            "isolated_node_closes_user_connections",
+            "node_that_was_down_catches_up_from_the_log_under_steady_load",
             "node_with_a_bad_block_is_repaired_after_minutes",
         ],
     ),

@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_part_is_rejected_with_the_names_of_all() {
+    fn unknown_part_is_rejected_with_the_available_names() {
         let error = units_of(&["fuzz".into(), "kind".into()]).unwrap_err().to_string();
         assert!(error.starts_with("no part is called `kind`; there are: default, "), "{error}");
     }

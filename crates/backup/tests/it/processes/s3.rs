@@ -64,7 +64,7 @@ impl Server {
 
 #[test]
 #[ignore = "needs an S3 server"]
-fn listing_begins_after_a_name_and_stays_in_its_directory() {
+fn listing_starts_after_the_given_name_and_stays_in_its_directory() {
     let server = Server::start();
     let store = server.store("backups/demo", SECRET);
     for name in ["log/01-a", "log/02-a", "log/03-a", "rows/04-a"] {
@@ -75,7 +75,7 @@ fn listing_begins_after_a_name_and_stays_in_its_directory() {
 
 #[test]
 #[ignore = "needs an S3 server"]
-fn encrypted_backup_and_its_log_are_restored_into_other_partitions() {
+fn encrypted_backup_and_its_log_are_restored_into_different_partitions() {
     let server = Server::start();
     let passphrase = Passphrase::new("a passphrase for tests").unwrap().without_stretching();
     let repository = Repository {
@@ -97,7 +97,7 @@ fn encrypted_backup_and_its_log_are_restored_into_other_partitions() {
 
 #[test]
 #[ignore = "needs an S3 server"]
-fn deleted_directory_leaves_directories_with_a_longer_name() {
+fn deleting_a_directory_keeps_directories_that_share_its_prefix() {
     let server = Server::start();
     let store = server.store("backups/demo", SECRET);
     for name in ["full/1/a", "full/1/b/c", "full/10/a"] {
@@ -113,7 +113,7 @@ fn deleted_directory_leaves_directories_with_a_longer_name() {
 
 #[test]
 #[ignore = "needs an S3 server"]
-fn wrong_secret_and_missing_bucket_are_named() {
+fn wrong_secret_and_missing_bucket_are_reported() {
     let server = Server::start();
     for (location, secret, cause) in
         [("backups", "hunter2", "SignatureDoesNotMatch"), ("absent", SECRET, "NoSuchBucket")]

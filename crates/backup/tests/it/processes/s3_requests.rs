@@ -54,7 +54,7 @@ fn uploads_have_a_checksum_unless_it_is_turned_off() {
 }
 
 #[test]
-fn store_without_bulk_delete_can_delete_also_what_is_gone() {
+fn store_without_bulk_delete_can_delete_even_missing_objects() {
     let runtime = Runtime::new().unwrap();
     for status in [204, 404] {
         let store = store(&runtime, "", move |head| match head.split(' ').next() {
@@ -68,7 +68,7 @@ fn store_without_bulk_delete_can_delete_also_what_is_gone() {
 }
 
 #[test]
-fn refused_credentials_are_told_from_other_failures_in_every_call() {
+fn every_call_distinguishes_rejected_credentials_from_other_failures() {
     let runtime = Runtime::new().unwrap();
     for (status, body, is_denied) in [
         (401, "", true),
@@ -91,7 +91,7 @@ fn refused_credentials_are_told_from_other_failures_in_every_call() {
 }
 
 #[test]
-fn stalled_upload_is_repeated_but_not_for_ever() {
+fn stalled_upload_is_retried_a_limited_number_of_times() {
     let runtime = Runtime::new().unwrap();
     let is_stored = |stalls: usize| {
         let requests = AtomicUsize::new(0);
@@ -105,7 +105,7 @@ fn stalled_upload_is_repeated_but_not_for_ever() {
 }
 
 #[test]
-fn refused_object_is_missing_only_if_its_directory_does_not_list_it() {
+fn forbidden_object_counts_as_missing_only_if_its_directory_does_not_list_it() {
     let runtime = Runtime::new().unwrap();
     let ceph = |head: &str| if head.contains("prefix=folder") { (200, LISTING) } else { (403, "") };
     let store = store(&runtime, "", ceph);

@@ -29,7 +29,7 @@ fn lose_the_chunk_with_b(regions: &Regions) {
 }
 
 #[test]
-fn standby_goes_on_in_the_log_of_a_new_backup_without_its_snapshots() {
+fn standby_switches_to_the_log_of_a_new_backup_without_loading_its_snapshots() {
     let regions = following();
     let source = &regions.source;
     let mut follower = regions.follower();
@@ -50,7 +50,7 @@ fn standby_goes_on_in_the_log_of_a_new_backup_without_its_snapshots() {
 }
 
 #[test]
-fn gap_leaves_the_standby_as_it_is() {
+fn gap_leaves_the_standby_unchanged() {
     let regions = following();
     lose_the_chunk_with_b(&regions);
     let mut follower = regions.follower();
@@ -60,7 +60,7 @@ fn gap_leaves_the_standby_as_it_is() {
 }
 
 #[test]
-fn standby_takes_the_checkpoints_before_a_gap() {
+fn standby_applies_the_checkpoints_before_a_gap() {
     let regions = following();
     regions.set_and_archive("d", 15);
     lose_the_chunk_with_b(&regions);
@@ -69,7 +69,7 @@ fn standby_takes_the_checkpoints_before_a_gap() {
 }
 
 #[test]
-fn standby_begins_again_after_a_gap_once_there_is_a_newer_backup_and_says_so() {
+fn standby_reloads_from_a_newer_backup_after_a_gap_and_reports_it() {
     let regions = following();
     lose_the_chunk_with_b(&regions);
     regions.repository.create(regions.source.at(35), None).unwrap();
@@ -88,7 +88,7 @@ fn standby_begins_again_after_a_gap_once_there_is_a_newer_backup_and_says_so() {
 }
 
 #[test]
-fn standby_begins_again_neither_with_a_damaged_backup_nor_for_a_forced_promotion() {
+fn standby_does_not_reload_from_a_corrupted_backup_or_for_a_forced_promotion() {
     for is_damaged in [true, false] {
         let regions = following();
         lose_the_chunk_with_b(&regions);
@@ -105,7 +105,7 @@ fn standby_begins_again_neither_with_a_damaged_backup_nor_for_a_forced_promotion
 }
 
 #[test]
-fn standby_begins_again_if_retention_or_a_recovery_has_taken_its_log() {
+fn standby_reloads_if_retention_or_a_recovery_removed_its_log() {
     for is_recovered in [false, true] {
         let regions = following();
         let [first] =
@@ -136,7 +136,7 @@ fn roll_back(regions: &mut Regions, count: usize) {
 }
 
 #[test]
-fn standby_begins_again_after_a_rollback_of_its_source_however_far_that_has_come() {
+fn standby_reloads_after_a_source_rollback_regardless_of_the_source_position() {
     // The new backup starts before, at or after the standby's position.
     for (before, after) in [(0, 1), (0, 3), (1, 0), (1, 2), (3, 0)] {
         let mut regions = following();
@@ -156,7 +156,7 @@ fn standby_begins_again_after_a_rollback_of_its_source_however_far_that_has_come
 }
 
 #[test]
-fn archiver_finds_a_rollback_that_has_reached_the_same_index_again() {
+fn archiver_detects_a_rollback_even_if_the_log_reached_the_same_index_again() {
     // The diverging write is newer than the original, older, or from the same millisecond.
     for time_ms in [20, 5, 10] {
         assert_eq!(crate::forks::gaps_after_rollback(time_ms), 1, "{time_ms}");
@@ -164,7 +164,7 @@ fn archiver_finds_a_rollback_that_has_reached_the_same_index_again() {
 }
 
 #[test]
-fn log_that_two_copies_of_a_cluster_have_continued_is_neither_verified_nor_restored() {
+fn log_forked_by_two_copies_of_a_cluster_fails_verify_and_restore() {
     let regions = Regions::new();
     let partitions = regions.source.lock().groups.len();
     let copy = Cluster::new(partitions.try_into().unwrap());
@@ -190,7 +190,7 @@ fn log_that_two_copies_of_a_cluster_have_continued_is_neither_verified_nor_resto
 }
 
 #[test]
-fn wrong_passphrase_another_cluster_and_a_newer_version_are_named_and_change_nothing() {
+fn wrong_passphrase_wrong_cluster_and_newer_version_are_reported_and_change_nothing() {
     for cause in ["is not encrypted", "no backup of cluster", "use a newer version"] {
         let regions = following();
         let repository = match cause {
@@ -218,7 +218,7 @@ fn wrong_passphrase_another_cluster_and_a_newer_version_are_named_and_change_not
 }
 
 #[test]
-fn cluster_with_keys_or_other_partitions_becomes_no_standby() {
+fn cluster_with_keys_or_different_partitions_cannot_become_a_standby() {
     let regions = Regions::new();
     regions.standby.write(Write::set("a", "own"));
     assert!(regions.follower().round().unwrap_err().to_string().contains("in use"));
@@ -230,7 +230,7 @@ fn cluster_with_keys_or_other_partitions_becomes_no_standby() {
 }
 
 #[test]
-fn long_archive_takes_several_rounds_and_a_second_archiver_that_is_behind_leaves_no_gap() {
+fn long_archive_takes_several_rounds_and_a_lagging_second_archiver_leaves_no_gap() {
     let regions = Regions::new();
     let [mut ahead, mut behind] =
         [(); 2].map(|()| Archiver::new(&regions.repository, &regions.source));

@@ -19,7 +19,7 @@ fn apply(cluster: &Cluster, partitions: &[u16], step: &StandbyWrite) {
 }
 
 #[test]
-fn transaction_is_whole_wherever_the_cut_is_and_however_many_rounds_a_clock_holds_it_back() {
+fn transaction_is_atomic_at_any_cut_even_if_clock_skew_delays_it_for_rounds() {
     for early in (0..4).flat_map(|first| (0..4).map(move |second| [first, second])) {
         let regions = Regions::new();
         for (number, step) in steps(&regions.source, 1, ["a", "b"]).iter().enumerate() {
@@ -35,7 +35,7 @@ fn transaction_is_whole_wherever_the_cut_is_and_however_many_rounds_a_clock_hold
 }
 
 #[test]
-fn flush_is_whole_wherever_the_snapshots_and_the_cut_are() {
+fn flush_is_atomic_at_any_snapshot_and_cut_position() {
     for (in_snapshots, cut) in [(0, 1), (0, 2), (0, 3), (1, 5), (3, 4), (3, 8)] {
         let source = cluster_to_flush();
         let steps = flush_steps(2);
@@ -51,7 +51,7 @@ fn flush_is_whole_wherever_the_snapshots_and_the_cut_are() {
 }
 
 #[test]
-fn rename_in_pages_leaves_no_staged_element() {
+fn paged_rename_leaves_no_staged_elements() {
     for (in_snapshots, cut) in [(0, 3), (3, 5), (5, 8), (5, 12)] {
         let source = Cluster::new(2);
         ["1", "2"].into_iter().for_each(|field| drop(source.write(put_field("a", field))));
@@ -79,7 +79,7 @@ fn write_and_archive(regions: &Regions) {
 }
 
 #[test]
-fn follower_and_promotion_may_be_killed_at_every_step() {
+fn follower_and_promotion_survive_a_kill_at_every_step() {
     let mut moments = Vec::new();
     for steps_left in 0.. {
         let regions = Regions::new();
@@ -103,7 +103,7 @@ fn follower_and_promotion_may_be_killed_at_every_step() {
 }
 
 #[test]
-fn follower_goes_on_after_a_kill_at_every_step_of_its_load_and_first_round() {
+fn follower_resumes_after_a_kill_at_every_step_of_its_load_and_first_round() {
     for steps_left in 0.. {
         let source = Cluster::new(2);
         ["a", "b"].into_iter().for_each(|key| drop(source.write(put_field(key, "old"))));
@@ -122,7 +122,7 @@ fn follower_goes_on_after_a_kill_at_every_step_of_its_load_and_first_round() {
 }
 
 #[test]
-fn late_follower_changes_nothing_after_another_one_or_a_promotion() {
+fn stale_follower_changes_nothing_after_another_follower_or_a_promotion() {
     let regions = Regions::new();
     let [mut late, mut last] = [(); 2].map(|()| regions.follower());
     follow(&mut late);
@@ -139,7 +139,7 @@ fn late_follower_changes_nothing_after_another_one_or_a_promotion() {
 }
 
 #[test]
-fn standby_refuses_clients_and_restores_until_it_is_promoted() {
+fn standby_rejects_clients_and_restores_until_it_is_promoted() {
     let regions = Regions::new();
     regions.set_and_archive("a", 10);
     assert!(regions.follower().promote().unwrap_err().to_string().contains("not a standby"));
@@ -161,7 +161,7 @@ fn standby_refuses_clients_and_restores_until_it_is_promoted() {
 }
 
 #[test]
-fn planned_switch_has_every_prepared_transaction_and_the_old_source_follows_the_new() {
+fn planned_switch_keeps_prepared_transactions_and_old_source_follows_the_new_one() {
     let regions = Regions::new();
     let source = &regions.source;
     let mut new = regions.follower();
@@ -189,7 +189,7 @@ fn planned_switch_has_every_prepared_transaction_and_the_old_source_follows_the_
 }
 
 #[test]
-fn cluster_keeps_data_that_its_would_be_source_lacks() {
+fn cluster_does_not_follow_a_source_that_lacks_some_of_its_data() {
     let regions = Regions::new();
     apply(&regions.source, &[0, 1], &StandbyWrite::Demote);
     regions.archive_at(10);
@@ -208,7 +208,7 @@ fn cluster_keeps_data_that_its_would_be_source_lacks() {
 }
 
 #[test]
-fn users_follow_those_of_the_source_except_default_managed_ones_and_the_own() {
+fn standby_mirrors_source_users_except_default_managed_users_and_its_own_login() {
     let regions = Regions::new();
     let managed = flin_backup::User { managed_by: "FlinUser".into(), ..user("managed", "+set") };
     regions.standby.lock().users = Some(vec![user("own", "+@all"), managed]);

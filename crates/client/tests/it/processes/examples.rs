@@ -22,7 +22,7 @@ async fn first_steps() {
 
 #[tokio::test]
 #[ignore = "needs running nodes"]
-async fn consumer_does_all_orders() {
+async fn consumer_group_example_processes_all_orders() {
     let topics = Topics::default();
     let url = format!("redis://{}", topics.serve().address);
     consumer_group::run(Client::connect(&url).await.unwrap()).await.unwrap();
@@ -36,7 +36,7 @@ fn flush_left(text: &str) -> String {
 }
 
 #[test]
-fn pages_show_only_what_is_run_here() {
+fn docs_show_only_code_that_is_tested_here() {
     let first_steps = include_str!("../../../examples/first_steps.rs");
     let consumer_group = include_str!("../../../examples/consumer_group.rs");
     let pages = [

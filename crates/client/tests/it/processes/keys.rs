@@ -26,7 +26,7 @@ async fn conditions_decide_whether_a_key_is_set() {
 
 #[tokio::test]
 #[ignore = "needs running nodes"]
-async fn key_is_gone_when_its_time_has_come() {
+async fn key_expires_at_its_deadline() {
     let (_cluster, client) = Cluster::client().await;
     let brief = Set { ttl: Some(Duration::from_millis(1)), ..Set::default() };
     client.set_with("keys/brief", "1", brief).await.unwrap();
@@ -47,7 +47,7 @@ async fn many_keys_are_set_read_and_found_on_all_nodes() {
 
 #[tokio::test]
 #[ignore = "needs running nodes"]
-async fn key_of_another_kind_is_told() {
+async fn wrong_key_type_is_reported() {
     let (_cluster, client) = Cluster::client().await;
     client.set("keys/text", "words").await.unwrap();
     let outcome = client.queue("keys/text").push("a").await;
@@ -59,7 +59,7 @@ async fn key_of_another_kind_is_told() {
 
 #[tokio::test]
 #[ignore = "needs running nodes"]
-async fn reader_of_a_stream_gets_what_was_there_and_what_comes() {
+async fn stream_reader_receives_existing_and_new_entries() {
     let (_cluster, client) = Cluster::client().await;
     let stream = client.stream("streams/numbers");
     let number = |entry: Entry| entry.get("number").cloned().unwrap();

@@ -12,7 +12,7 @@ const WAIT: Take = Take { lease: None, wait: Duration::from_secs(30) };
 
 #[tokio::test]
 #[ignore = "needs running nodes"]
-async fn message_carries_what_it_was_pushed_with() {
+async fn message_keeps_the_attributes_it_was_pushed_with() {
     let (_cluster, client) = Cluster::client().await;
     let queue = client.queue("queues/carry");
     queue.push("low").await.unwrap();
@@ -37,7 +37,7 @@ async fn message_carries_what_it_was_pushed_with() {
 
 #[tokio::test]
 #[ignore = "needs running nodes"]
-async fn worker_that_waits_holds_up_nobody_and_gets_what_comes() {
+async fn waiting_worker_does_not_block_other_calls_and_receives_new_messages() {
     let (_cluster, client) = Cluster::client().await;
     let queue = client.queue("queues/wait");
     let push = async {
@@ -50,7 +50,7 @@ async fn worker_that_waits_holds_up_nobody_and_gets_what_comes() {
 
 #[tokio::test]
 #[ignore = "needs running nodes"]
-async fn message_that_never_works_is_dead_until_it_is_redriven() {
+async fn message_that_always_fails_is_a_dead_letter_until_redriven() {
     let (_cluster, client) = Cluster::client().await;
     let queue = client.queue("queues/dead");
     let settings = QueueSettings { max_deliveries: 1, ..queue.settings().await.unwrap() };
@@ -67,7 +67,7 @@ async fn message_that_never_works_is_dead_until_it_is_redriven() {
 
 #[tokio::test]
 #[ignore = "needs running nodes"]
-async fn worker_gives_back_what_fails_or_panics_and_finishes_its_jobs_when_it_is_stopped() {
+async fn worker_returns_failed_or_panicked_jobs_and_finishes_running_jobs_on_stop() {
     let (_cluster, client) = Cluster::client().await;
     let queue = client.queue("queues/worker");
     let settings = QueueSettings { max_deliveries: 2, ..queue.settings().await.unwrap() };

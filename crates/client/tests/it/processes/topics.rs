@@ -11,7 +11,7 @@ const KEYS: [&str; 5] = ["ada", "bob", "eve", "joe", "zoe"];
 
 #[tokio::test]
 #[ignore = "needs running nodes"]
-async fn whoever_remembers_other_shards_publishes_all_the_same() {
+async fn publish_succeeds_with_a_stale_shard_count() {
     let (_cluster, client) = Cluster::client().await;
     let topic = client.topic("topics/anew");
     let other = client.topic("topics/anew");
@@ -29,7 +29,7 @@ async fn whoever_remembers_other_shards_publishes_all_the_same() {
 
 #[tokio::test]
 #[ignore = "needs running nodes"]
-async fn what_is_published_together_is_read_by_everybody() {
+async fn entries_published_together_are_visible_to_all_readers() {
     let (_cluster, client) = Cluster::client().await;
     let topic = client.topic("topics/many");
     topic.create(4, Retention::default()).await.unwrap();
@@ -63,7 +63,7 @@ async fn what_is_published_together_is_read_by_everybody() {
 
 #[tokio::test]
 #[ignore = "needs running nodes"]
-async fn what_is_published_together_again_is_there_once() {
+async fn republished_batch_is_deduplicated() {
     let (_cluster, client) = Cluster::client().await;
     let topic = client.topic("topics/again");
     topic.create(2, Retention::default()).await.unwrap();

@@ -25,7 +25,7 @@ impl Write for Log {
 
 #[tokio::test]
 #[ignore = "needs running nodes"]
-async fn every_request_is_a_span_that_says_how_it_ended() {
+async fn every_request_has_a_span_that_records_its_outcome() {
     let (_cluster, client) = Cluster::client().await;
     let log = Log::default();
     let writer = log.clone();

@@ -218,7 +218,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_greatest_cursor_is_exact_as_a_double() {
+    fn largest_cursor_is_exactly_representable_as_a_double() {
         assert!(encode_cursor(PartitionId(PARTITIONS_MAX - 1), (1 << HASH_BITS) - 1) < 1 << 53);
     }
 }

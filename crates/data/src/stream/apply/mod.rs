@@ -404,7 +404,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_of_a_batch_are_in_one_millisecond() {
+    fn ids_of_a_batch_share_one_millisecond() {
         let id = |ms, sequence| EntryId { ms, sequence };
         assert_eq!(ids_after(id(5, 3), 9, 2), Some((id(9, 0), id(9, 1))));
         assert_eq!(ids_after(id(5, 3), 5, 2), Some((id(5, 4), id(5, 5))));

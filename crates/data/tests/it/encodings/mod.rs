@@ -77,7 +77,7 @@ fn id(ms: u64) -> EntryId {
 }
 
 #[test]
-fn replies_keep_their_bytes() {
+fn reply_encoding_is_stable() {
     use Reply::*;
     pin_reply(Ok, "01");
     pin_reply(Nil, "02");
@@ -106,7 +106,7 @@ fn lists_that_are_nested_too_deeply_are_replaced() {
 }
 
 #[test]
-fn fields_with_values_that_no_encoder_writes_are_malformed() {
+fn out_of_range_field_values_are_malformed() {
     for (hex, problem) in [
         ("01 016b 0161 00 03", "no such condition"),
         ("01 016b 0161 00 83", "no such condition beside the flag"),

@@ -10,7 +10,7 @@ use flin_storage::merge::Direction;
 use super::{a, b, id, k, pin_read};
 
 #[test]
-fn reads_of_keys_keep_their_bytes() {
+fn key_read_encoding_is_stable() {
     use Read::*;
     let pin = pin_read;
     pin(Get { key: k() }, "01016b");
@@ -34,7 +34,7 @@ fn reads_of_keys_keep_their_bytes() {
 }
 
 #[test]
-fn requests_of_blocked_clients_keep_their_bytes() {
+fn blocked_client_request_encoding_is_stable() {
     let pin = |what, hex| pin_read(Read::Await { key: k(), what, ms: 300 }, hex);
     pin(WaitFor::Value, "10016b04ac02");
     pin(WaitFor::Member, "10016b08ac02");
@@ -51,7 +51,7 @@ fn requests_of_blocked_clients_keep_their_bytes() {
 }
 
 #[test]
-fn reads_of_bitmaps_keep_their_bytes() {
+fn bitmap_read_encoding_is_stable() {
     use BitmapRead::*;
     let pin = |read, hex| pin_read(Read::Bitmap { key: k(), read }, hex);
     pin(Fields(vec![BitField::new(7, false).unwrap().at(300)]), "16016b01010700ac02");
@@ -60,7 +60,7 @@ fn reads_of_bitmaps_keep_their_bytes() {
 }
 
 #[test]
-fn reads_of_hashes_and_sets_keep_their_bytes() {
+fn hash_and_set_read_encoding_is_stable() {
     use MembersRead::*;
     let pin = |read, hex| pin_read(Read::Members { key: k(), kind: Kind::Hash, read }, hex);
     pin(Count, "0d016b0201");
@@ -78,7 +78,7 @@ fn reads_of_hashes_and_sets_keep_their_bytes() {
 }
 
 #[test]
-fn reads_of_lists_keep_their_bytes() {
+fn list_read_encoding_is_stable() {
     use ListRead::*;
     let pin = |read, hex| pin_read(Read::List { key: k(), read }, hex);
     pin(Length, "0e016b01");
@@ -91,7 +91,7 @@ fn reads_of_lists_keep_their_bytes() {
 }
 
 #[test]
-fn reads_of_sorted_sets_keep_their_bytes() {
+fn sorted_set_read_encoding_is_stable() {
     use SortedSetRead::*;
     let pin = |read, hex| pin_read(Read::SortedSet { key: k(), read }, hex);
     let direction = Direction::Descending;
@@ -107,7 +107,7 @@ fn reads_of_sorted_sets_keep_their_bytes() {
 }
 
 #[test]
-fn reads_of_queues_keep_their_bytes() {
+fn queue_read_encoding_is_stable() {
     use QueueRead::*;
     let pin = |read, hex| pin_read(Read::Queue { key: k(), read }, hex);
     let from = MessagePosition { order: 300, id: 5 };
@@ -127,7 +127,7 @@ fn reads_of_queues_keep_their_bytes() {
 }
 
 #[test]
-fn reads_of_streams_keep_their_bytes() {
+fn stream_read_encoding_is_stable() {
     use StreamRead::*;
     let pin = |read, hex| pin_read(Read::Stream { key: k(), read }, hex);
     let from = id(5);
@@ -152,7 +152,7 @@ fn reads_of_streams_keep_their_bytes() {
 }
 
 #[test]
-fn reads_of_topics_keep_their_bytes() {
+fn topic_read_encoding_is_stable() {
     let pin = |read, hex| pin_read(Read::Topic { key: k(), read }, hex);
     pin(TopicRead::Shards, "13016b01");
     pin(TopicRead::Groups, "13016b02");
@@ -160,7 +160,7 @@ fn reads_of_topics_keep_their_bytes() {
 }
 
 #[test]
-fn reads_of_databases_keep_their_bytes() {
+fn database_read_encoding_is_stable() {
     use DatabaseRead::{Catalog, Count, Scan, Size, Statistics};
     let pin = |read, hex| pin_read(Read::Database(read), hex);
     let database = Database::new(3).unwrap();
@@ -179,7 +179,7 @@ fn reads_of_databases_keep_their_bytes() {
 }
 
 #[test]
-fn reads_of_coordinators_keep_their_bytes() {
+fn coordinator_read_encoding_is_stable() {
     use TransactionRead::*;
     let pin = |read, hex| pin_read(Read::Transaction(read), hex);
     let direction = Direction::Descending;

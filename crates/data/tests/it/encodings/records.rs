@@ -23,7 +23,7 @@ fn replicas(number: u64) -> BTreeSet<ReplicaId> {
 }
 
 #[test]
-fn envelopes_keep_their_bytes() {
+fn envelopes_encode_to_the_pinned_bytes() {
     let pin = |envelope, hex| pin(envelope, (&[], hex), Envelope::encode, Envelope::decode);
     let mut section = Section::new(PartitionId(300), LogIndex(5), Digest(0x0102), &[Write::Flush]);
     section.link = 7;
@@ -49,7 +49,7 @@ fn envelopes_keep_their_bytes() {
 }
 
 #[test]
-fn record_of_a_group_keeps_its_bytes() {
+fn group_record_encoding_is_stable() {
     let configuration = Configuration {
         voters: replicas(2),
         learners: replicas(3),
@@ -84,7 +84,7 @@ fn record_of_a_group_keeps_its_bytes() {
 
 /// The record has private fields, so the test constructs it by decoding.
 #[test]
-fn record_of_a_partition_keeps_its_bytes() {
+fn partition_record_encoding_is_stable() {
     let hex = concat!(
         "04 10 11 12 13 14 15 16 17 18 19 02",
         "1a1b 04 1c 00 0107 1d 0161 0162 1e",

@@ -13,7 +13,7 @@ use flin_storage::merge::Direction;
 use super::{a, b, id, k, list_of_one, pin_write};
 
 #[test]
-fn writes_of_keys_keep_their_bytes() {
+fn key_write_encoding_is_stable() {
     use Write::*;
     let pin = pin_write;
     let set =
@@ -49,7 +49,7 @@ fn writes_of_keys_keep_their_bytes() {
 }
 
 #[test]
-fn writes_of_strings_keep_their_bytes() {
+fn string_write_encoding_is_stable() {
     use StringWrite::*;
     let pin = |write, hex| pin_write(Write::String { key: k(), write }, hex);
     let field = BitField::new(64, true).unwrap().at(300);
@@ -64,7 +64,7 @@ fn writes_of_strings_keep_their_bytes() {
 }
 
 #[test]
-fn writes_of_hashes_and_sets_keep_their_bytes() {
+fn hash_and_set_write_encoding_is_stable() {
     use MembersWrite::*;
     let pin = |write, hex| pin_write(Write::Members { key: k(), kind: Kind::Hash, write }, hex);
     pin(Put { members: vec![(a(), b())], if_absent: true }, "0f016b0201010161016201");
@@ -83,7 +83,7 @@ fn writes_of_hashes_and_sets_keep_their_bytes() {
 }
 
 #[test]
-fn writes_of_lists_keep_their_bytes() {
+fn list_write_encoding_is_stable() {
     use ListWrite::*;
     let pin = |write, hex| pin_write(Write::List { key: k(), write }, hex);
     pin(
@@ -99,7 +99,7 @@ fn writes_of_lists_keep_their_bytes() {
 }
 
 #[test]
-fn writes_of_sorted_sets_keep_their_bytes() {
+fn sorted_set_write_encoding_is_stable() {
     use Boundary::{After, Before};
     use SortedSetWrite::*;
     let pin = |write, hex| pin_write(Write::SortedSet { key: k(), write }, hex);
@@ -126,7 +126,7 @@ fn writes_of_sorted_sets_keep_their_bytes() {
 }
 
 #[test]
-fn writes_of_queues_keep_their_bytes() {
+fn queue_write_encoding_is_stable() {
     use QueueWrite::*;
     let pin = |write, hex| pin_write(Write::Queue { key: k(), write }, hex);
     let messages =
@@ -164,7 +164,7 @@ fn writes_of_queues_keep_their_bytes() {
 }
 
 #[test]
-fn writes_of_streams_keep_their_bytes() {
+fn stream_write_encoding_is_stable() {
     use StreamWrite::{Add, Append, AppendBatch, Delete, Limit, SetLastId};
     let pin = |write, hex| pin_write(Write::Stream { key: k(), write }, hex);
     let trim = Trim { keep: TrimStrategy::Length(300), roughly: true, most: 5 };
@@ -186,7 +186,7 @@ fn writes_of_streams_keep_their_bytes() {
 }
 
 #[test]
-fn writes_of_consumer_groups_keep_their_bytes() {
+fn consumer_group_write_encoding_is_stable() {
     use ConsumerGroupWrite as Group;
     let group = |write| StreamWrite::Group { name: b(), write };
     let pin = |write, hex| pin_write(Write::Stream { key: k(), write: group(write) }, hex);
@@ -221,7 +221,7 @@ fn writes_of_consumer_groups_keep_their_bytes() {
 }
 
 #[test]
-fn writes_of_topics_keep_their_bytes() {
+fn topic_write_encoding_is_stable() {
     use TopicGroupWrite::*;
     pin_write(Write::Topic { key: k(), write: TopicWrite::Create { shards: 300 } }, "15016b01ac02");
 
@@ -239,7 +239,7 @@ fn writes_of_topics_keep_their_bytes() {
 }
 
 #[test]
-fn writes_of_databases_keep_their_bytes() {
+fn database_write_encoding_is_stable() {
     use DatabaseWrite::*;
     let pin = |write, hex| pin_write(Write::Database(write), hex);
     pin(Flush(None), "1b01");
@@ -251,7 +251,7 @@ fn writes_of_databases_keep_their_bytes() {
 }
 
 #[test]
-fn steps_of_a_restore_keep_their_bytes() {
+fn restore_step_encoding_is_stable() {
     use RestoreWrite::*;
     let pin = |write, hex| pin_write(Write::Restore { id: 300, write }, hex);
     pin(Inquire, "28ac0201");
@@ -263,7 +263,7 @@ fn steps_of_a_restore_keep_their_bytes() {
 }
 
 #[test]
-fn steps_of_a_transaction_keep_their_bytes() {
+fn transaction_step_encoding_is_stable() {
     let id = TransactionId { started: Timestamp(300), nonce: 5 };
     let pin = |write, hex| pin_write(Write::Transaction { id, write }, hex);
     let flush = |database| {
@@ -282,7 +282,7 @@ fn steps_of_a_transaction_keep_their_bytes() {
 
 /// Page and prepare steps have private fields, so the test constructs them by decoding.
 #[test]
-fn pages_and_prepares_keep_their_bytes() {
+fn page_and_prepare_encoding_is_stable() {
     let pin = |hex: &str, fields: &[&str]| {
         let write = Write::decode_all(list_of_one(hex)).unwrap().remove(0);
         let shown = format!("{write:?}");

@@ -54,12 +54,12 @@ fn entries_are_encoded_as_they_were_recorded() {
 }
 
 #[test]
-fn entries_give_the_recorded_rows_and_digests_one_by_one() {
+fn entries_applied_one_by_one_reproduce_the_recorded_rows_and_digests() {
     Recording::all().iter().for_each(|recording| replay(recording, 1));
 }
 
 #[test]
-fn entries_give_the_recorded_rows_and_digests_in_long_runs() {
+fn entries_applied_in_long_runs_reproduce_the_recorded_rows_and_digests() {
     Recording::all().iter().for_each(|recording| replay(recording, usize::MAX));
 }
 

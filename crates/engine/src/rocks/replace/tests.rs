@@ -124,7 +124,7 @@ fn snapshot_between_other_partitions_goes_to_the_last_level() {
 }
 
 #[test]
-fn snapshot_over_old_rows_in_all_levels_goes_to_the_last_one_while_a_view_is_open() {
+fn snapshot_over_old_rows_in_all_levels_goes_to_the_last_level_with_a_view_open() {
     let (engine, _dir) = open();
     write(&engine, ALL, 0, 1_000);
     compact(&engine);
@@ -176,7 +176,7 @@ fn small_snapshot_is_one_file_and_needs_no_compaction() {
 }
 
 #[test]
-fn lasting_view_fails_in_a_replaced_range_instead_of_missing_rows() {
+fn lasting_view_of_a_replaced_range_fails_instead_of_omitting_rows() {
     let (engine, _dir) = open();
     write(&engine, ALL, 1, 1_000);
     compact(&engine);
@@ -240,7 +240,7 @@ fn large_values_of_dropped_partitions_are_freed_on_a_full_disk_and_after_a_resta
 }
 
 #[test]
-fn large_values_of_dropped_partitions_are_not_copied_by_a_collection_that_is_going_on() {
+fn running_collection_does_not_copy_large_values_of_dropped_partitions() {
     let (engine, _dir) = open();
     let blob_files = || {
         let names = live_files(&engine.db).unwrap().into_iter().map(|file| file.name);

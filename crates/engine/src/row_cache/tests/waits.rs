@@ -26,7 +26,7 @@ fn only_ordinary_writes_wait_for_a_flush_that_is_late() {
 }
 
 #[test]
-fn writer_on_an_event_loop_leaves_it_only_to_wait() {
+fn writer_leaves_the_event_loop_only_when_it_has_to_wait() {
     static LEFT: AtomicUsize = AtomicUsize::new(0);
     let blocking = Blocking(|wait| {
         LEFT.fetch_add(1, Ordering::SeqCst);

@@ -139,12 +139,12 @@ fn check(points: CrashPoints) {
 
 #[test]
 #[ignore = "needs strace"]
-fn power_failure_leaves_the_state_after_a_step_and_everything_durable() {
+fn power_failure_recovers_to_a_step_boundary_with_all_durable_writes() {
     check(CrashPoints::Some(400));
 }
 
 #[test]
 #[ignore = "long: the power fails after every single change, in eight ways"]
-fn power_failure_after_any_change_leaves_the_state_after_a_step_and_everything_durable() {
+fn power_failure_at_any_point_recovers_to_a_step_boundary_with_all_durable_writes() {
     check(CrashPoints::All);
 }

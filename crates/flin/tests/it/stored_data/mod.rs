@@ -143,7 +143,7 @@ fn format_of(archive: &Path) -> u32 {
 
 /// A test in `xtask` checks that there is an archive for each release's format.
 #[test]
-fn databases_of_every_format_are_all_there() {
+fn databases_of_every_format_are_fully_readable() {
     let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stored-data");
     let archives: Vec<_> = samples.read_dir().unwrap().map(|file| file.unwrap().path()).collect();
     assert!(!archives.is_empty());
@@ -165,7 +165,7 @@ fn databases_of_every_format_are_all_there() {
 }
 
 #[test]
-fn first_write_raises_the_format_and_old_keys_are_still_counted() {
+fn first_write_upgrades_the_format_and_old_keys_are_still_counted() {
     let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stored-data/format-3.tar.zst");
     let directory = tempfile::tempdir().unwrap();
     tar(&["--extract"], &archive, directory.path());
@@ -187,7 +187,7 @@ fn first_write_raises_the_format_and_old_keys_are_still_counted() {
 
 /// If `NEW_SAMPLE` is set, this test saves the databases as a sample.
 #[test]
-fn new_databases_have_the_content_of_stored_ones() {
+fn new_databases_have_the_same_content_as_stored_ones() {
     let directory = tempfile::tempdir().unwrap();
     let open = |name: &str| Flin::open(directory.path().join(name)).unwrap();
     let db = open("closed");
@@ -200,7 +200,7 @@ fn new_databases_have_the_content_of_stored_ones() {
     value_files::write_closed(&directory.path().join("values-closed")).unwrap();
 
     let mut child = Command::new(std::env::current_exe().unwrap());
-    child.args(["--exact", "stored_data::child_process_ends_without_closing_the_database"]);
+    child.args(["--exact", "stored_data::child_process_exits_without_closing_the_database"]);
     let status = child.env(CHILD_DIR, directory.path()).status().unwrap();
     assert!(!status.success(), "it aborts");
 
@@ -215,7 +215,7 @@ fn new_databases_have_the_content_of_stored_ones() {
 }
 
 #[test]
-fn child_process_ends_without_closing_the_database() {
+fn child_process_exits_without_closing_the_database() {
     let Some(directory) = std::env::var_os(CHILD_DIR).map(PathBuf::from) else { return };
     let _unclosed = value_files::write_unclosed(&directory.join("values-killed")).unwrap();
 

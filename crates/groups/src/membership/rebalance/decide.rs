@@ -255,7 +255,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn move_is_finished_by_a_recent_report_of_its_own_job_only() {
+    fn only_a_recent_report_for_its_own_job_finishes_a_move() {
         let state = with_job(cluster(4));
         let as_of = Position::default();
         let finish = [Change::FinishMove { group: GROUP, job: 5, undone: true, bytes: 123, as_of }];
@@ -304,7 +304,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn move_that_was_planned_for_voters_that_the_group_does_not_have_is_undone() {
+    fn move_planned_for_different_voters_is_rolled_back() {
         let mut state = with_job(cluster(4));
         let placed = state.replicas_of(GROUP).to_vec();
         let added = state.jobs[&GROUP].add.expect("the job adds one");
@@ -336,8 +336,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn nodes_are_lost_after_a_timeout_if_the_others_can_hold_everything_and_serve_when_they_are_back()
-     {
+    fn timed_out_nodes_are_marked_lost_if_capacity_allows_and_serve_again_on_return() {
         let lost = |node| Change::SetLost { node: NodeId(node), lost: true };
         let back = |node| Change::SetLost { node: NodeId(node), lost: false };
 
@@ -445,7 +444,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn planned_changes_come_last_and_name_the_revision_they_are_for() {
+    fn planned_changes_come_last_and_carry_their_base_revision() {
         let mut state = with_job(cluster(4));
         state.revision = 17;
         let moves = vec![Move { group: GroupId(1), add: Some(NodeId(4)), remove: None }];

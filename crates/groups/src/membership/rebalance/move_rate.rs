@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn remaining_time_follows_from_the_rate_of_the_last_minute() {
+    fn remaining_time_is_estimated_from_the_rate_of_the_last_minute() {
         let check = |what, samples: &[(u64, bool)], replicas_left, expected: Option<u64>| {
             let plan = plan(replicas_left, 1_000);
             assert_eq!(
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_moved_more_than_a_minute_ago_does_not_count() {
+    fn bytes_moved_more_than_a_minute_ago_do_not_count() {
         let mut samples = vec![(0, true), (5_000, true)];
         samples.resize(100, (5_000, true));
         let move_rate = move_rate(&samples);
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn large_transfer_that_begins_again_keeps_its_rate() {
+    fn restarted_large_transfer_keeps_its_rate() {
         let mut move_rate = MoveRate::default();
         let mut running = Copied::default();
         for (second, gib) in (0..).zip([0, 2, 4, 0, 2]) {

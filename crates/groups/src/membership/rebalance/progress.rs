@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_and_time_left_fall_during_the_first_transfer() {
+    fn remaining_bytes_and_time_decrease_during_the_first_transfer() {
         let mut scene = Scene::moving();
         scene.transfer(4, 0, 0, "");
         assert_eq!(scene.after(1).seconds_left, None);
@@ -388,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn follower_that_needs_a_snapshot_is_stalled_only_by_the_time_that_it_is_up() {
+    fn stall_timer_of_a_follower_snapshot_runs_only_while_the_follower_is_up() {
         let mut scene = Scene { down: vec![3], ..Scene::idle() };
         scene.transfer(3, 0, 500, "it does not respond");
         assert_eq!((scene.after(60).transfers, scene.after(0).stalls), (vec![], vec![]));
@@ -423,7 +423,7 @@ mod tests {
     }
 
     #[test]
-    fn transfer_that_each_new_leader_begins_again_is_stalled_until_one_lasts() {
+    fn transfer_restarted_by_each_new_leader_is_stalled_until_a_leader_lasts() {
         let mut scene = Scene::moving();
         scene.transfer(4, 500, 0, "");
         scene.after(1);
@@ -450,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn handovers_that_keep_being_called_off_are_stalled_until_one_ends_or_none_follows() {
+    fn repeatedly_cancelled_handovers_are_stalled_until_one_completes_or_they_stop() {
         let called_off = |times| {
             let mut scene = Scene::idle();
             for _ in 0..times {

@@ -146,7 +146,7 @@ fn power_failure_after_any_change_loses_no_acknowledged_write() {
 
 #[test]
 #[should_panic(expected = "StateBehindLog")]
-fn node_does_not_start_without_a_flush_that_its_log_was_shortened_after() {
+fn node_does_not_start_if_a_flush_was_lost_after_log_compaction() {
     let dir = scratch_dir();
     let mut node = Node::open(dir.path());
     node.write(1);

@@ -228,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn round_lasts_its_time_although_the_first_requests_were_slow() {
+    fn round_runs_for_its_full_duration_even_if_the_first_requests_were_slow() {
         let send = |requests: u64| anyhow::Ok(if requests == 100 { 100.0 } else { 400.0 });
         // 100 requests take 1 s, the next 400 take another second, and 1,200 fill the remaining 3
         // s.

@@ -117,7 +117,7 @@ mod tests {
     use crate::bench::document::tests::page_shows;
 
     #[test]
-    fn committed_page_shows_the_committed_figures_beside_redis() {
+    fn committed_page_shows_the_committed_comparison_with_redis() {
         page_shows("redis.json", PART, figures);
     }
 
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn time_of_the_leader_is_shown_where_there_are_several_servers() {
+    fn leader_time_is_shown_if_there_are_several_servers() {
         let text = table(&[row()], Row::cpu);
         assert!(text.ends_with("| set | SET | 9.0 | - | - | 9.0 (4.0) | - | - |\n"), "{text}");
     }

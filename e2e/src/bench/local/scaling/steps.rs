@@ -262,7 +262,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn space_is_free_when_the_files_have_shrunk_like_the_live_data() {
+    fn space_counts_as_freed_once_the_files_have_shrunk_with_the_live_data() {
         let mib = |live: u64, disk: u64| Stored { live_bytes: live << 20, disk_bytes: disk << 20 };
         let before = mib(1_000, 2_000);
         assert!(mib(600, 1_400).has_freed_space_since(before));

@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn scan_that_has_failed_continues_at_its_page() {
+    async fn failed_scan_resumes_at_the_same_page() {
         let unfinished = vec![PartitionScan::new(PartitionId(0), 1)];
         let mut inventory = Inventory { unfinished, ..Inventory::default() };
         let first_only = |_, from: Bytes| {

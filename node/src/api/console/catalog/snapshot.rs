@@ -201,7 +201,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shards_count_for_their_queue_or_topic() {
+    fn shards_count_toward_their_queue_or_topic() {
         let keys = [
             ("jobs", Kind::Queue, 1),
             ("jobs[0]", Kind::Queue, 2),

@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_beyond_what_any_partition_has_told_is_returned() {
+    fn page_has_no_keys_beyond_the_scan_position_of_any_partition() {
         let mut page = Page::new(10);
         page.merge(found(&["a", "d", "g"], Some("h")));
         page.merge(found(&["b", "c"], Some("e")));
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn limit_keeps_the_smallest_keys_and_says_where_to_go_on() {
+    fn limit_keeps_the_smallest_keys_and_returns_where_to_continue() {
         let mut page = Page::new(3);
         page.merge(found(&["b", "d", "f"], None));
         page.merge(found(&["a", "c", "e"], None));
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn last_page_says_that_it_is_the_last() {
+    fn last_page_is_marked_as_last() {
         let mut page = Page::new(3);
         page.merge(found(&["b"], None));
         page.merge(found(&["a", "c"], None));

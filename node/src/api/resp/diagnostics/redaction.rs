@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn name_that_was_cut_is_not_matched_by_its_end() {
+    fn truncated_name_does_not_match_a_suffix_pattern() {
         let cut = [b'a'; NAME_BYTES_MAX];
         let user = |rule: &str| User::default().with(&[rule]).unwrap();
         assert!(!sees_recorded_key(&user("~*a"), &cut));

@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn client_is_told_once_of_writes_beyond_its_own() {
+    fn client_is_notified_once_of_writes_other_than_its_own() {
         let mut table = TrackingTable::default();
         let is_told = reader(&mut table, 1);
         table.ignore_writes(1, ["k".into()]);

@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn node_that_keeps_its_slots_leaves_some_for_others() {
+    async fn slow_node_leaves_slots_for_other_nodes() {
         let slots = slots(3, 2);
         let slow = [at_once(&slots, 1), at_once(&slots, 1)];
         assert!(slow.iter().all(Option::is_some));
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn all_together_send_no_more_than_they_may() {
+    async fn total_transfers_do_not_exceed_the_slot_limit() {
         let slots = slots(2, 2);
         let held = [at_once(&slots, 1), at_once(&slots, 2)];
         assert!(held.iter().all(Option::is_some));
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nodes_that_get_nothing_are_forgotten() {
+    async fn nodes_without_transfers_are_forgotten() {
         let slots = slots(2, 2);
         for node in 1..100 {
             drop(at_once(&slots, node));

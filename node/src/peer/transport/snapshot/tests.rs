@@ -272,7 +272,7 @@ fn message(group: GroupId) -> Message {
 }
 
 #[tokio::test(start_paused = true)]
-async fn transfer_whose_connection_breaks_goes_on_from_what_arrived() {
+async fn transfer_resumes_from_the_received_data_after_a_broken_connection() {
     let faults = [Fault::Breaks(20), Fault::Unreachable, Fault::Breaks(12), Fault::Breaks(9)];
     let network = Network::new(Limits::default(), faults);
     let (outcome, sent) = network.send(GroupId(3), 7, 60).await;
@@ -288,7 +288,7 @@ async fn transfer_whose_connection_breaks_goes_on_from_what_arrived() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn receiver_that_forgot_the_transfer_says_so_and_keeps_nothing_of_it() {
+async fn receiver_that_forgot_the_transfer_reports_it_and_keeps_no_data() {
     let limits = Limits {
         hold_time: Duration::from_secs(1),
         reconnect_delay: Duration::from_secs(2),
@@ -306,7 +306,7 @@ async fn receiver_that_forgot_the_transfer_says_so_and_keeps_nothing_of_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn break_before_the_receiver_knows_the_transfer_ends_it_at_once() {
+async fn disconnect_before_the_receiver_knows_the_transfer_fails_it_immediately() {
     let network = Network::new(Limits::default(), [Fault::Unreachable]);
     let (outcome, sent) = network.send(GroupId(3), 7, 4).await;
     assert!(matches!(outcome, Err(SendError::Open(_))), "{outcome:?}");
@@ -314,7 +314,7 @@ async fn break_before_the_receiver_knows_the_transfer_ends_it_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn peer_that_stays_away_is_given_up() {
+async fn peer_that_stays_down_is_abandoned() {
     let away = std::iter::repeat_n(Fault::Unreachable, 1_000);
     let network = Network::new(Limits::default(), std::iter::once(Fault::Breaks(20)).chain(away));
     let (outcome, sent) = network.send(GroupId(3), 7, 60).await;
@@ -324,7 +324,7 @@ async fn peer_that_stays_away_is_given_up() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn connections_that_never_get_it_on_do_not_keep_a_transfer_alive() {
+async fn connections_without_progress_do_not_keep_a_transfer_alive() {
     let flapping = std::iter::repeat_n(Fault::Breaks(1), 1_000);
     let network =
         Network::new(Limits::default(), std::iter::once(Fault::Breaks(20)).chain(flapping));
@@ -342,7 +342,7 @@ async fn borne_with(fault: Fault) -> Duration {
 }
 
 #[tokio::test(start_paused = true)]
-async fn receiver_that_stands_still_is_given_up() {
+async fn stalled_receiver_is_abandoned() {
     let limit = Limits::default().stall_time + Duration::from_secs(18);
     // If only the head was delivered, no frame is awaiting acknowledgement.
     for frames in [1, 20] {
@@ -352,14 +352,14 @@ async fn receiver_that_stands_still_is_given_up() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn receiver_that_trickles_is_given_up_though_it_never_stands_still() {
+async fn trickling_receiver_is_abandoned_even_though_it_never_stalls() {
     // This is 10% of the minimum rate, but no single frame takes as long as the stall timeout.
     let time = borne_with(Fault::Trickles(Duration::from_secs(10))).await;
     assert!(time <= Duration::from_secs(60), "{time:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn receiver_at_the_least_rate_gets_everything_however_long_it_takes() {
+async fn receiver_at_the_minimum_rate_gets_everything_however_long_it_takes() {
     let network = Network::new(Limits::default(), [Fault::Trickles(Duration::from_millis(950))]);
     let (outcome, sent) = network.send(GroupId(3), 7, 200).await;
     outcome.unwrap();
@@ -368,7 +368,7 @@ async fn receiver_at_the_least_rate_gets_everything_however_long_it_takes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn receiver_that_does_not_decide_is_given_up() {
+async fn receiver_that_never_decides_is_abandoned() {
     let undecided = Mutex::new(Vec::new());
     let keep = move |done| undecided.lock().unwrap().push(done);
     let network = Network::with_raft(Limits::default(), [], keep);
@@ -378,7 +378,7 @@ async fn receiver_that_does_not_decide_is_given_up() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn sender_whose_connection_breaks_while_raft_decides_hears_the_decision() {
+async fn sender_learns_the_decision_even_if_its_connection_breaks_while_raft_decides() {
     for decided_early in [true, false] {
         let (deciding, mut waiting) = mpsc::channel(1);
         let raft = move |done| deciding.blocking_send(done).unwrap();
@@ -401,7 +401,7 @@ async fn sender_whose_connection_breaks_while_raft_decides_hears_the_decision() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn newer_transfer_takes_the_place_of_one_that_is_under_way() {
+async fn newer_transfer_replaces_a_running_one() {
     let network = Network::new(Limits::default(), [Fault::StandsStill(5)]);
     let newer = async {
         while network.opened.load(Ordering::Relaxed) == 0 {
@@ -460,7 +460,7 @@ async fn unfinished_stages_without_a_connection_are_bounded() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn receiver_that_keeps_an_unfinished_stage_ends_when_it_is_told_to() {
+async fn receiver_with_an_unfinished_stage_stops_on_request() {
     let network = Network::new(Limits::default(), [Fault::StandsStill(5)]);
     let sending = network.send(GroupId(3), 7, 60);
     let stop = async {
@@ -477,7 +477,7 @@ async fn receiver_that_keeps_an_unfinished_stage_ends_when_it_is_told_to() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn transfer_that_begins_during_an_install_is_refused() {
+async fn transfer_that_begins_during_an_install_is_rejected() {
     let (deciding, mut waiting) = mpsc::channel(1);
     let raft = move |done| deciding.blocking_send(done).unwrap();
     let network = Network::with_raft(Limits::default(), [], raft);

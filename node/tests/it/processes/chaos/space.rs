@@ -30,7 +30,7 @@ async fn set(
 
 #[tokio::test]
 #[ignore = "needs root"]
-async fn node_refuses_to_grow_before_its_disk_is_full_and_grows_again_once_there_is_room() {
+async fn node_rejects_growth_before_its_disk_is_full_and_resumes_once_space_is_freed() {
     prerequisites::require();
     let disk = Disk::make();
     let place = Place { data: Some(disk.data()), ..Place::default() };

@@ -127,7 +127,7 @@ fn verdict(reply: &Value) -> &str {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a Redis server"]
-async fn users_have_the_permissions_that_redis_gives_them() {
+async fn users_have_the_same_permissions_as_in_redis() {
     // Redis 8 puts these commands in `@blocking`. In Flin they never block, so users keep their
     // permission to run them.
     compare_permissions(RedisServer::start().await, &["wait", "waitaof"]).await;
@@ -135,7 +135,7 @@ async fn users_have_the_permissions_that_redis_gives_them() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a Redis server"]
-async fn users_have_the_permissions_that_redis_7_gives_them() {
+async fn users_have_the_same_permissions_as_in_redis_7() {
     compare_permissions(RedisServer::start_with("").await, &[]).await;
 }
 

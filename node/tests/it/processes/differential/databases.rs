@@ -69,7 +69,7 @@ async fn transfer(from: &mut Connection, to: &mut Connection) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a Redis server"]
-async fn values_travel_from_redis_and_back() {
+async fn values_round_trip_with_redis() {
     let (server, cluster) = tokio::join!(RedisServer::start(), Cluster::start(1, 8, &[]));
     let mut redis = server.connect().await;
     let mut flin = Connection::tcp(&cluster.resp_address(0)).await;

@@ -83,7 +83,7 @@ fn writes() -> impl Iterator<Item = (String, &'static str)> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a Redis server"]
-async fn keyspace_events_are_those_of_redis() {
+async fn keyspace_events_match_redis() {
     let (redis, cluster) = tokio::join!(RedisServer::start(), Cluster::start(1, 8, &[]));
     let mut servers = Clients::connect(&redis, &cluster).await;
     for clients in &mut servers {
@@ -158,7 +158,7 @@ async fn every_key_that_redis_invalidates_is_invalidated() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a Redis server"]
-async fn monitor_shows_what_that_of_redis_shows() {
+async fn monitor_output_matches_redis() {
     let requests = [
         "SET a \"'\\\x07\x08\t\r\n\0ü",
         "AUTH me hunter2",

@@ -66,7 +66,7 @@ async fn step(clients: &mut [Connection], sender: usize, request: &str) -> Vec<V
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a Redis server"]
-async fn subscribers_get_what_they_get_from_redis() {
+async fn subscribers_receive_the_same_messages_as_in_redis() {
     let (redis, cluster) = tokio::join!(RedisServer::start(), Cluster::start(1, 8, &[]));
     cluster.ready().await;
     let mut expected = Vec::new();

@@ -129,12 +129,12 @@ async fn compare(fill: &str, templates: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a Redis server"]
-async fn sorted_sets_answer_as_those_of_redis() {
+async fn sorted_sets_answer_as_in_redis() {
     compare("zadd big $score", SORTED_SETS).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a Redis server"]
-async fn geospatial_indexes_answer_as_those_of_redis() {
+async fn geospatial_indexes_answer_as_in_redis() {
     compare("geoadd places $point", GEO).await;
 }

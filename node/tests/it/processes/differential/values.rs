@@ -117,7 +117,7 @@ async fn strings_are_compared_and_set_together_as_in_redis() {
 
 #[tokio::test]
 #[ignore = "needs a Redis server"]
-async fn strings_are_written_on_conditions_as_in_redis() {
+async fn conditional_string_writes_work_as_in_redis() {
     compare(
         "SET %key hello|x IFEQ|IFNE hello|x; SET %key hello|x IFEQ|ifne hello|x GET|KEEPTTL; DIGEST %key; DELEX a|b;
          SET %key hello|x IFDEQ|IFDNE 9555e8555c62dcfd|9555E8555C62DCFD|12 EXAT 1|4102444800; DELEX a IFEQ;
@@ -152,7 +152,7 @@ async fn sorted_sets_are_counted_as_in_redis() {
 
 #[tokio::test]
 #[ignore = "needs a Redis server"]
-async fn entries_are_removed_with_regard_to_groups_as_in_redis() {
+async fn entry_removal_respects_consumer_groups_as_in_redis() {
     const TEMPLATES: [&str; 7] = [
         "XREADGROUP GROUP g|h c COUNT 2|5 STREAMS s >",
         "XACK s g|h 1|2|3 4|5|6",

@@ -181,7 +181,7 @@ fn assert_same(found: &[String], expected: &[String]) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn data_of_every_format_are_all_there() {
+async fn data_of_every_format_is_fully_readable() {
     for format in stored_formats() {
         assert_content_is_complete(&extract(format, false), format).await;
     }
@@ -189,7 +189,7 @@ async fn data_of_every_format_are_all_there() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn data_of_every_format_are_all_there_after_the_nodes_were_killed() {
+async fn data_of_every_format_is_fully_readable_after_the_nodes_were_killed() {
     for format in stored_formats() {
         let mut expected = expected(format);
         // This key was the first write after the last start.
@@ -209,7 +209,7 @@ async fn data_of_every_format_are_all_there_after_the_nodes_were_killed() {
 /// If `NEW_SAMPLE` is set, this test also saves the data as a sample.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn new_data_have_the_content_of_stored_data() {
+async fn new_data_has_the_same_content_as_stored_data() {
     let directory = TempDir::new().expect("a temporary directory");
     let data = directory.path().join(DIRECTORY);
     let cluster = DevCluster::start(&data).await;

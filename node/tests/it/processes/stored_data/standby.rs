@@ -290,7 +290,7 @@ async fn stored_standbys_and_their_sources_keep_their_roles_and_data() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn new_standby_has_the_content_of_stored_ones() {
+async fn new_standby_has_the_same_content_as_stored_ones() {
     let directory = TempDir::new().expect("a temporary directory");
     write(directory.path(), timers::SHORT_DELAY_MS).await;
     check(directory.path()).await;

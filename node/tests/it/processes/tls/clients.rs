@@ -39,7 +39,7 @@ async fn assert_reported(cluster: &Cluster, connector: &Connector, port: &str, r
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs redis-cli"]
-async fn clients_with_tls_are_served_beside_unfinished_handshakes() {
+async fn tls_clients_are_served_despite_unfinished_handshakes() {
     let (cluster, _) = closed_node().await;
     let [resp, grpc, _, _, cluster_resp] = cluster.addresses(0);
     let tls = cluster.connector();
@@ -79,7 +79,7 @@ async fn clients_with_tls_are_served_beside_unfinished_handshakes() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn pipeline_larger_than_the_buffers_of_sockets_is_answered_to_its_last_byte() {
+async fn pipeline_larger_than_the_socket_buffers_is_answered_completely() {
     let (cluster, _) = closed_node().await;
     let reply = format!("$100000\r\n{}\r\n", "x".repeat(100_000));
     let mut stream = cluster.connector().connect(&cluster.resp_address(0)).await.unwrap();
@@ -117,7 +117,7 @@ async fn plain_clients_are_told_to_use_tls_except_for_health_checks() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn wrong_certificates_are_refused_with_the_reason() {
+async fn wrong_certificates_are_rejected_with_the_reason() {
     let (cluster, pem) = closed_node().await;
     let [resp, _, _, peer, _] = cluster.addresses(0);
     let tls = cluster.connector();

@@ -39,7 +39,7 @@ async fn under_load(cluster: &Cluster, connector: Connector, change: impl Future
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn plain_cluster_is_closed_and_gets_a_new_ca_without_an_error() {
+async fn plaintext_cluster_switches_to_required_tls_and_rotates_its_ca_without_errors() {
     let mut cluster = start(3).await;
     let old = certificate();
     let new = certificate();
@@ -77,7 +77,7 @@ async fn plain_cluster_is_closed_and_gets_a_new_ca_without_an_error() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn node_that_restarts_with_a_new_peer_secret_stays_with_the_others() {
+async fn node_restarted_with_a_new_peer_secret_stays_connected() {
     let mut cluster = start(3).await;
     cluster.terminate(2).await;
     cluster.write_secret(2, "peer-secret", "new");
@@ -94,7 +94,7 @@ async fn node_that_restarts_with_a_new_peer_secret_stays_with_the_others() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn old_password_is_valid_beside_the_new_one_until_its_grace_time_ends() {
+async fn old_and_new_passwords_are_both_valid_until_the_grace_period_ends() {
     let mut cluster = start(1).await;
     let address = cluster.resp_address(0);
     let log_in = async |password| {

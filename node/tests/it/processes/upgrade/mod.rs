@@ -353,6 +353,6 @@ async fn upgrade_from(release: &'static Release) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the last release"]
-async fn cluster_is_upgraded_while_clients_use_it_and_the_release_may_come_back_until_the_end() {
+async fn cluster_is_upgraded_under_load_and_can_be_downgraded_until_finalized() {
     upgrade_from(Release::last()).await;
 }

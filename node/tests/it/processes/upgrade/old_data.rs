@@ -347,7 +347,7 @@ async fn node_of_0_3_0_does_not_become_a_member_at_level_3() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn cluster_at_level_3_serves_and_gets_updates_of_settings_once_it_is_finalized() {
+async fn cluster_at_level_3_serves_and_accepts_settings_updates_once_finalized() {
     let directory = extract(3, false);
     let mut nodes = StoredNodes::new(directory.path()).await;
     let cluster_id = nodes.cluster_id();

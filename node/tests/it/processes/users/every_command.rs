@@ -182,7 +182,7 @@ fn every_command_has_a_sample() {
 
 #[tokio::test]
 #[ignore = "needs running nodes"]
-async fn no_command_shows_or_changes_what_its_user_has_no_right_to() {
+async fn no_command_reveals_or_changes_data_without_permission() {
     let cluster = Cluster::start(1, 1, &[("slowlog-threshold-ms", "0")]).await;
     let mut admin = connect(&cluster, 0).await;
     set_user(&mut admin, &format!("ada on >{PASSWORD} {RULES}")).await;

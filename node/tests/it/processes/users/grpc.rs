@@ -81,7 +81,7 @@ async fn every_method_checks_its_caller() {
 
 #[tokio::test]
 #[ignore = "needs running nodes"]
-async fn calls_on_several_keys_touch_only_those_of_their_user() {
+async fn calls_on_several_keys_touch_only_the_keys_of_their_user() {
     let (cluster, mut admin, _) = with_user("role:write ~a").await;
     expect(&mut admin, "MSET a 1 b 2 => OK").await;
     let mut keys = KeysClient::new(cluster.channel(0));
@@ -105,7 +105,7 @@ async fn calls_on_several_keys_touch_only_those_of_their_user() {
 
 #[tokio::test]
 #[ignore = "needs running nodes"]
-async fn taking_messages_for_good_needs_the_right_to_pop() {
+async fn taking_messages_without_a_lease_needs_pop_permission() {
     let (cluster, mut admin, _) = with_user("~jobs").await;
     let mut queues = QueuesClient::new(cluster.channel(0));
     for (command, allowed_ms, denied_ms) in [("q.take", None, Some(0)), ("q.pop", Some(0), None)] {
@@ -120,7 +120,7 @@ async fn taking_messages_for_good_needs_the_right_to_pop() {
 
 #[tokio::test]
 #[ignore = "needs running nodes"]
-async fn revocation_ends_waiting_calls_and_streams() {
+async fn revocation_terminates_waiting_calls_and_streams() {
     let (cluster, mut admin, _) = with_user("role:admin ~*").await;
     let mut queues = QueuesClient::new(cluster.channel(0));
     let mut streams = StreamsClient::new(cluster.channel(0));

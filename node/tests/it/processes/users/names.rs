@@ -95,7 +95,7 @@ async fn page_is_the_same_whether_its_range_ends_before_or_after_forbidden_keys(
 
 #[tokio::test]
 #[ignore = "needs running nodes"]
-async fn console_shows_slow_requests_and_refusals_without_forbidden_keys() {
+async fn console_shows_slow_requests_and_rejections_without_forbidden_keys() {
     let cluster = Cluster::start(1, 1, &[("slowlog-threshold-ms", "0")]).await;
     let mut admin = connect(&cluster, 0).await;
     set_user(&mut admin, &format!("ada on >{PASSWORD} +@all ~a*")).await;

@@ -107,7 +107,7 @@ async fn majority_without_a_meta_leader_does_not_bring_a_node_up_to_date() {
 
 #[tokio::test]
 #[ignore = "long: a node counts as cut off after about 13 seconds"]
-async fn node_that_is_cut_off_closes_the_connections_of_users() {
+async fn isolated_node_closes_user_connections() {
     let cluster = Cluster::start(3, 1, &[]).await;
     let mut admin = connect(&cluster, 0).await;
     set_user(&mut admin, &format!("ada on >{PASSWORD}")).await;
@@ -130,7 +130,7 @@ async fn status_of_metrics(cluster: &Cluster, user: &str) -> String {
 
 #[tokio::test]
 #[ignore = "needs running nodes"]
-async fn password_files_close_an_open_node_and_its_metrics() {
+async fn password_files_enable_authentication_on_an_open_node_and_its_metrics() {
     let (mut cluster, mut admin, _) = with_user("+ping").await;
     set_user(&mut admin, "default nopass -flushall").await;
     cluster.kill(0);

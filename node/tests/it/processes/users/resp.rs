@@ -7,7 +7,7 @@ use crate::resp::wire::shown;
 
 #[tokio::test]
 #[ignore = "needs running nodes"]
-async fn permissions_hold_in_transactions_scripts_and_pipelines() {
+async fn permissions_are_enforced_in_transactions_scripts_and_pipelines() {
     let (_cluster, mut admin, mut ada) = with_user("role:write ~a* &a").await;
     let script = r#"ACL WHOAMI => "ada"
         SET a 1 => OK
@@ -36,7 +36,7 @@ async fn permissions_hold_in_transactions_scripts_and_pipelines() {
 
 #[tokio::test]
 #[ignore = "needs running nodes"]
-async fn waiting_clients_get_nothing_after_they_lose_the_right() {
+async fn waiting_clients_get_nothing_after_they_lose_permission() {
     let (_cluster, mut admin, mut ada) = with_user("role:write &a &b").await;
     for request in ["BLPOP a 0", "Q.TAKE a WAIT 50000", "XREAD BLOCK 0 STREAMS a $"] {
         set_user(&mut admin, "ada ~a").await;
@@ -54,7 +54,7 @@ async fn waiting_clients_get_nothing_after_they_lose_the_right() {
 
 #[tokio::test]
 #[ignore = "needs running nodes"]
-async fn monitor_needs_its_right_and_is_disconnected_without_it() {
+async fn monitor_needs_permission_and_is_disconnected_without_it() {
     let (_cluster, mut admin, mut ada) = with_user("role:write ~a*").await;
     expect(&mut ada, "MONITOR => -NOPERM User ada has no permissions to run").await;
     set_user(&mut admin, "ada +monitor").await;
@@ -68,7 +68,7 @@ async fn monitor_needs_its_right_and_is_disconnected_without_it() {
 
 #[tokio::test]
 #[ignore = "needs running nodes"]
-async fn export_needs_the_right_to_read_all_keys() {
+async fn export_needs_read_permission_on_all_keys() {
     let (_cluster, mut admin, mut ada) = with_user("role:read ~a*").await;
     expect(&mut ada, "EXPORT 0 => -NOPERM EXPORT needs the right to read all keys").await;
     expect(&mut ada, "EVAL_RO \"return redis.call('export', '0')\" 0 => -ERR").await;
@@ -78,7 +78,7 @@ async fn export_needs_the_right_to_read_all_keys() {
 
 #[tokio::test]
 #[ignore = "needs running nodes"]
-async fn users_are_described_and_bad_changes_refused() {
+async fn users_are_described_and_bad_changes_rejected() {
     let (_cluster, mut admin, _) = with_user("role:read").await;
     let script = r#"ACL SETUSER bob nopass %R~a &b +get (+set ~c) => OK
         ACL SETUSER bob on +nonsense => -ERR Error in ACL SETUSER modifier '+nonsense'
@@ -105,7 +105,7 @@ async fn users_are_described_and_bad_changes_refused() {
 
 #[tokio::test]
 #[ignore = "needs running nodes"]
-async fn refusals_are_logged_and_counted_without_secrets() {
+async fn rejections_are_logged_and_counted_without_secrets() {
     let (cluster, mut admin, _) = with_user("role:read ~a").await;
     let mut ada = log_in(&cluster, 0, "ada", PASSWORD).await;
     let script = "AUTH s3cret ada => -WRONGPASS

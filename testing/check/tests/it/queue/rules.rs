@@ -118,7 +118,7 @@ fn lease_that_ends_early_is_reported() {
 }
 
 #[test]
-fn returned_message_may_be_taken_at_once() {
+fn returned_message_may_be_taken_immediately() {
     for accepted in [Some(true), None] {
         let records = [
             push(Some(7), 0),
@@ -181,7 +181,7 @@ fn anomaly_lists_all_records_of_the_message() {
 }
 
 #[test]
-fn message_of_a_group_waits_until_the_one_before_is_done() {
+fn fifo_group_message_waits_until_its_predecessor_is_done() {
     let taken_at = |from| {
         let delivery = Delivery { id: 8, number: 1 };
         let next = [

@@ -6,7 +6,7 @@ use flin_storage::ids::{LogIndex, Term};
 use super::*;
 
 #[tokio::test]
-async fn snapshot_is_refused_and_discarded_when_the_disk_runs_out_of_room() {
+async fn snapshot_is_rejected_and_discarded_when_the_disk_runs_out_of_space() {
     let network = Network::new(Limits::default(), []);
     network.room.store(3, Ordering::Relaxed);
     let (outcome, _) = network.send(GroupId(1), 1, 8).await;
@@ -15,7 +15,7 @@ async fn snapshot_is_refused_and_discarded_when_the_disk_runs_out_of_room() {
 }
 
 #[tokio::test]
-async fn old_data_are_discarded_only_if_the_snapshot_fits_without_them_and_not_beside_them() {
+async fn old_data_is_discarded_only_if_that_makes_the_snapshot_fit() {
     // If the sender underestimates the size, the shortage is detected during the transfer.
     for (room, announced, discards) in [(30, 16, false), (4, 16, true), (4, 2, true)] {
         let network = Network::with_old_data(room, announced);
@@ -25,7 +25,7 @@ async fn old_data_are_discarded_only_if_the_snapshot_fits_without_them_and_not_b
 }
 
 #[tokio::test]
-async fn snapshot_that_is_larger_than_the_disk_is_refused_at_once_and_the_old_data_stay() {
+async fn snapshot_larger_than_the_disk_is_rejected_immediately_and_old_data_is_kept() {
     let network = Network::with_old_data(4, 40);
     let (outcome, sent) = network.send(GroupId(1), 1, 40).await;
     let why = outcome.unwrap_err().to_string();
@@ -34,7 +34,7 @@ async fn snapshot_that_is_larger_than_the_disk_is_refused_at_once_and_the_old_da
 }
 
 #[tokio::test]
-async fn replica_that_has_discarded_its_data_takes_a_snapshot_whose_estimate_is_too_high() {
+async fn replica_that_discarded_its_data_accepts_a_snapshot_whose_estimate_is_too_high() {
     let network = Network { announced: 80, ..Network::new(Limits::default(), []) };
     network.room.store(30, Ordering::Relaxed);
     let needed_snapshot = Some((LogIndex(9), Term(2)));

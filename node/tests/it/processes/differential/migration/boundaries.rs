@@ -99,19 +99,19 @@ async fn travel(product: Product) {
 
 #[tokio::test]
 #[ignore = "needs a Redis server"]
-async fn every_size_travels_from_and_to_redis_7() {
+async fn values_of_every_size_round_trip_with_redis_7() {
     travel(Product::Redis7).await;
 }
 
 #[tokio::test]
 #[ignore = "needs a Redis server"]
-async fn every_size_travels_from_and_to_redis_8() {
+async fn values_of_every_size_round_trip_with_redis_8() {
     travel(Product::Redis8).await;
 }
 
 #[tokio::test]
 #[ignore = "needs a Valkey server"]
-async fn every_size_travels_from_and_to_valkey() {
+async fn values_of_every_size_round_trip_with_valkey() {
     travel(Product::Valkey).await;
 }
 

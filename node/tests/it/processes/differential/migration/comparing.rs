@@ -32,7 +32,7 @@ fn named(notices: &[String]) -> Vec<&str> {
 
 #[tokio::test]
 #[ignore = "needs a Redis server"]
-async fn values_that_change_on_their_way_are_named() {
+async fn values_altered_in_transit_are_reported() {
     let directory = tempfile::tempdir().unwrap();
     let (mut redis, flin) = tokio::join!(Server::redis_in(directory.path()), Server::flin());
     let script = "SET string a! | RPUSH list a b! | SADD set a b! | HSET hash f v! | ZADD zset 1 a!
@@ -90,7 +90,7 @@ async fn export_to_a_server_that_evicts_keys_fails() {
 
 #[tokio::test]
 #[ignore = "needs a Redis server"]
-async fn source_that_is_written_meanwhile_is_compared_as_it_was_read() {
+async fn source_with_concurrent_writes_is_compared_as_it_was_read() {
     let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
     redis.run("SET counter 1 | SET deleted v | SET brief v PX 100").await;
     flin.run("SET own v").await;
@@ -114,7 +114,7 @@ async fn source_that_is_written_meanwhile_is_compared_as_it_was_read() {
 
 #[tokio::test]
 #[ignore = "needs a Redis server"]
-async fn keys_that_the_source_deletes_meanwhile_count_as_changed() {
+async fn keys_deleted_concurrently_on_the_source_count_as_changed() {
     let (mut redis, flin) = tokio::join!(Server::redis(""), Server::flin());
     redis.run("MSET a 1 b 2 c 3 | CONFIG SET rdb-key-save-delay 500000").await;
     let migration = Migration::copy(&redis, flin.target(), Method::Snapshot);
@@ -147,7 +147,7 @@ async fn users_that_may_only_copy_are_told_what_is_not_compared() {
 
 #[tokio::test]
 #[ignore = "needs a Redis server"]
-async fn target_that_is_written_while_it_follows_fails_the_cut_over() {
+async fn write_to_the_target_while_following_fails_the_cut_over() {
     let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
     redis.run("MSET changed v deleted v expiring v intact v retyped v").await;
     let migration = Migration::follow(&redis, flin.target()).await;

@@ -48,7 +48,7 @@ async fn intact_file_is_imported_and_redis_loads_the_export() {
 
 #[tokio::test]
 #[ignore = "needs a Redis server"]
-async fn server_is_scanned_if_it_refuses_replication_or_also_dump() {
+async fn server_is_scanned_if_it_denies_replication_even_if_it_also_denies_dump() {
     let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
     redis.fill().await;
     (redis.endpoint.user, redis.endpoint.password) = (Some("reader".into()), Some("secret".into()));
@@ -69,7 +69,7 @@ async fn server_is_scanned_if_it_refuses_replication_or_also_dump() {
 
 #[tokio::test]
 #[ignore = "needs a Redis server"]
-async fn export_is_the_same_with_either_of_its_two_ways_to_list_keys() {
+async fn export_is_the_same_with_both_key_listing_methods() {
     let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
     redis.fill().await;
     redis.run("DEBUG POPULATE 5000 | SELECT 7 | DEBUG POPULATE 5000 | SELECT 0").await;
@@ -83,7 +83,7 @@ async fn export_is_the_same_with_either_of_its_two_ways_to_list_keys() {
 
 #[tokio::test]
 #[ignore = "needs a Redis server"]
-async fn what_does_not_fit_is_named_and_leaves_no_part() {
+async fn data_that_does_not_fit_is_reported_and_leaves_no_partial_key() {
     let options = "--databases 17 --repl-diskless-sync no --rdbcompression no";
     let (mut redis, mut flin) = tokio::join!(Server::redis(options), Server::flin());
     let script = "RPUSH huge x1100000 a x17000000 b | SET x70000 v
@@ -102,7 +102,7 @@ async fn what_does_not_fit_is_named_and_leaves_no_part() {
 
 #[tokio::test]
 #[ignore = "needs a Redis server"]
-async fn streams_travel_with_dump_and_restore() {
+async fn streams_are_copied_with_dump_and_restore() {
     let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
     redis.fill().await;
     let before = redis.content().await;
@@ -220,7 +220,7 @@ async fn keys_that_the_exporting_user_does_not_see_are_counted() {
 
 #[tokio::test]
 #[ignore = "needs a Redis server"]
-async fn another_library_of_the_same_name_is_overwritten_only_with_replace() {
+async fn different_library_with_the_same_name_is_overwritten_only_with_replace() {
     let directory = tempfile::tempdir().unwrap();
     let (mut redis, mut flin) = tokio::join!(Server::redis_in(directory.path()), Server::flin());
     redis.run("FUNCTION LOAD LIBRARY | SAVE").await;

@@ -119,7 +119,7 @@ async fn result_that_is_computed_from_a_stale_key_arrives_before_the_cut_over() 
 
 #[tokio::test]
 #[ignore = "needs a Redis server"]
-async fn key_that_is_copied_again_under_writes_gets_each_of_them_once() {
+async fn key_recopied_during_writes_receives_each_write_once() {
     let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
     let migration = Migration::follow(&redis, Target { compare: false, ..flin.target() }).await;
     redis.run("SELECT 1 | SET counter 0 | MOVE counter 0 | SELECT 0").await;

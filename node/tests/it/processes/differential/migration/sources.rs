@@ -16,7 +16,7 @@ async fn assert_refused(source: &Server, flin: &Server, words: &str) {
 
 #[tokio::test]
 #[ignore = "needs a Redis server"]
-async fn sentinel_is_refused_with_the_address_of_its_primary() {
+async fn sentinel_is_rejected_with_the_address_of_its_primary() {
     let (primary, flin) = tokio::join!(Server::redis(""), Server::flin());
     let directory = tempfile::tempdir().unwrap();
     let address = &primary.endpoint.address;
@@ -62,7 +62,7 @@ async fn replica_is_a_source_only_while_it_has_a_link_to_its_primary() {
 
 #[tokio::test]
 #[ignore = "needs a Redis server"]
-async fn server_that_is_loading_is_refused() {
+async fn server_that_is_loading_is_rejected() {
     let (mut redis, flin) =
         tokio::join!(Server::redis("--loading-process-events-interval-bytes 1024"), Server::flin());
     redis.run("DEBUG POPULATE 10000 | CONFIG SET key-load-delay 10000").await;
@@ -74,7 +74,7 @@ async fn server_that_is_loading_is_refused() {
 
 #[tokio::test]
 #[ignore = "needs a Redis server"]
-async fn cluster_that_lacks_slots_is_refused() {
+async fn cluster_that_lacks_slots_is_rejected() {
     let (mut shard, flin) = tokio::join!(Server::redis("--cluster-enabled yes"), Server::flin());
     shard.run("CLUSTER ADDSLOTSRANGE 0 8191").await;
     assert_refused(&shard, &flin, "its cluster is down").await;

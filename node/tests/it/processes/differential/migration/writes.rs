@@ -142,7 +142,7 @@ async fn every_write_of_valkey_is_followed() {
 
 #[tokio::test]
 #[ignore = "needs a Redis server"]
-async fn write_of_a_whole_database_or_slot_is_followed_or_ends_the_import() {
+async fn write_to_a_whole_database_or_slot_is_followed_or_stops_the_import() {
     let mut flin = Server::flin().await;
     for (product, name, options, script) in WHOLE_DATABASE_WRITES {
         let mut source = Server::start(product, options).await;
