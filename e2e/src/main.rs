@@ -4,7 +4,6 @@
 //! `flin-e2e` image, as the traffic generator inside it (`traffic`, `load`).
 
 mod bench;
-mod client;
 mod harness;
 mod load;
 mod scenario;
@@ -16,6 +15,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::{Args, Parser, Subcommand};
+use flin_bench::client::Login;
 
 use crate::harness::Kubernetes;
 
@@ -59,30 +59,6 @@ enum Command {
     Run(scenario::Options),
     /// Benchmarks Flin, and optionally its peers, in the cluster.
     Bench(bench::Options),
-    /// Compares Flin with Redis, etcd and NATS on loopback, without Kubernetes.
-    BenchLocal(bench::local::Options),
-    /// Benchmarks commands, scripts and BullMQ on loopback, compared with Redis and the floor
-    /// server.
-    BenchRedis(bench::local::redis::Options),
-    /// Benchmarks single-element commands on small and large keys, compared with Redis.
-    BenchElements(bench::local::elements::Options),
-    /// Measures how long commands on an entire large key block another client, compared with Redis.
-    BenchWholeKeys(bench::local::whole_keys::Options),
-    /// Measures a standby's lag under load, and how long its promotion takes.
-    BenchStandby(bench::local::Options),
-    /// Measures the cache hit rate, compared with Redis.
-    BenchCache(bench::local::Options),
-    /// Benchmarks a node whose data set is larger than its memory, compared with Kvrocks.
-    BenchLargerThanMemory(bench::local::larger_than_memory::Options),
-    /// Measures replacing a node and scaling 3 -> 5 -> 3 nodes, on loopback with gigabytes of data.
-    BenchScaling(bench::local::scaling::Options),
-    /// Measures the gain from adding nodes, compared with three nodes of the last release.
-    BenchScaleOut(bench::local::scale_out::Options),
-    /// Compares the embedded library with RocksDB.
-    BenchEmbedded(bench::local::Options),
-    /// Runs a server that only replicates and syncs its requests. It is the upper bound in
-    /// `bench-redis`.
-    Floor(bench::local::floor::Options),
     /// Generates and records traffic. Runs in a pod inside the cluster.
     #[command(subcommand)]
     Traffic(traffic::Command),
@@ -90,7 +66,7 @@ enum Command {
     #[command(subcommand)]
     Load(load::Command),
     /// Prints the current credentials of a Job's pod.
-    Credentials(client::Login),
+    Credentials(Login),
 }
 
 // Use a single thread, to leave the cores to the cluster under test.
@@ -118,17 +94,6 @@ async fn run(place: Place, command: Command) -> Result<()> {
         }
         Command::Run(options) => scenario::run(&place.connect().await?, &options).await,
         Command::Bench(options) => bench::run(&place.connect().await?, &options).await,
-        Command::BenchLocal(options) => bench::local::run(&options),
-        Command::BenchRedis(options) => bench::local::redis::run(&options),
-        Command::BenchElements(options) => bench::local::elements::run(&options),
-        Command::BenchStandby(options) => bench::local::standby::run(&options),
-        Command::BenchWholeKeys(options) => bench::local::whole_keys::run(&options),
-        Command::BenchCache(options) => bench::local::cache::run(&options),
-        Command::BenchLargerThanMemory(options) => bench::local::larger_than_memory::run(&options),
-        Command::BenchScaling(options) => bench::local::scaling::run(options).await,
-        Command::BenchScaleOut(options) => bench::local::scale_out::run(options).await,
-        Command::BenchEmbedded(options) => bench::local::embedded::run(&options),
-        Command::Floor(options) => bench::local::floor::run(&options),
         Command::Traffic(command) => traffic::run(command).await,
         Command::Load(command) => load::run(command).await,
         Command::Credentials(login) => Ok(serde_json::to_writer(std::io::stdout(), &login.read())?),

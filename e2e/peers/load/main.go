@@ -1,4 +1,4 @@
-// Command load puts RabbitMQ or Kafka under the same load that `flin-e2e load` generates for Flin
+// Command load puts RabbitMQ or Kafka under the same load that `flin-bench load` generates for Flin
 // and NATS, and prints the same figures as JSON. It uses each system's recommended Go client.
 package main
 
@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// An options value describes the load. The flags match `flin-e2e load work` and
-// `flin-e2e load topic`.
+// An options value describes the load. The flags match `flin-bench load work` and
+// `flin-bench load topic`.
 type options struct {
 	members     []string
 	connections int
@@ -86,7 +86,7 @@ func (o options) payload() []byte {
 	return payload
 }
 
-// The vocabulary. The number and length of the words match the texts of `flin-e2e load`.
+// The vocabulary. The number and length of the words match the texts of `flin-bench load`.
 var words = func() [256][]byte {
 	var all [256][]byte
 	for at := range all {

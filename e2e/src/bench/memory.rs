@@ -56,7 +56,8 @@ impl Memory {
         let operator = largest(&self.operator_mib);
         let node = largest(&self.idle_node_mib);
         format!(
-            "memory at rest (anonymous pages, by the kubelet): operator {operator}, node {node}"
+            "When idle, the operator uses {operator} of memory and a node uses {node} (anonymous \
+             pages, as reported by the kubelet)."
         )
     }
 }

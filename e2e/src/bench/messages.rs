@@ -1,31 +1,28 @@
 //! Benchmarks queues and topics under load from Jobs, compared with NATS in the same cluster.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
+use flin_bench::load::Load;
+use flin_bench::report::{Results, Round, Section, throughput_table};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::document::{Part, STRINGS, latency};
 use super::environment::{self, Environment};
 use super::{Options, PARTITIONS, Peer};
 use crate::harness::{FlinCluster, JobOptions, Kubernetes, TestNamespace, with_namespace};
-use crate::load::report::{Failed, Latencies, Load};
 use crate::traffic::OutputLine;
 
-/// This benchmark's section of the page.
-pub(super) const PART: Part = Part("cargo xtask bench --kind: messages");
 /// The time that a Job may need on top of the measured time, to start, connect and read the
 /// remaining messages.
 const OVERHEAD: Duration = Duration::from_secs(90);
 
 /// The workloads, each with its `flin-e2e load` arguments.
 const WORKLOADS: [(&str, &[&str]); 3] = [
-    ("Q1, one queue", &["work"]),
-    ("Q1, 64 queues", &["work", "--queues", "64"]),
-    ("T1, 8 shards", &["topic"]),
+    ("one queue", &["work"]),
+    ("64 queues", &["work", "--queues", "64"]),
+    ("topic with 8 shards", &["topic"]),
 ];
 
 /// The complete results, as written to `messages.json`.
@@ -125,105 +122,47 @@ async fn load(namespace: &TestNamespace, job: JobOptions, timeout: Duration) -> 
     bail!("{name} ended without figures; its last line is {last:?}")
 }
 
-/// Formats the results as Markdown.
-pub(super) fn figures(report: &Report) -> String {
-    let Report { environment, seconds, rounds, runs } = report;
-    let mut text = format!(
-        "{}.\n\n64 workers or publishers with one request in flight each, messages of 1 KiB on \
-         three nodes; medians of {rounds} rounds of {seconds} s, with the lowest and highest \
-         round.\n\n",
-        environment.summary()
-    );
-    text += "| workload | store | messages/s | range | p50 | p99 | to NATS |\n";
-    text += "|---|---|---:|---:|---:|---:|---:|\n";
+impl Results for Report {
+    const MARKER: &str = "cargo xtask bench --kind: messages";
 
-    let mut rounds = BTreeMap::<_, Vec<&Latencies>>::new();
-    for Run { workload, store, load, .. } in runs {
-        rounds.entry((&**workload, &**store)).or_default().push(&load.all);
-    }
-    let sorted = |rounds: &[&Latencies], of: fn(&Latencies) -> f64| {
-        let mut values: Vec<f64> = rounds.iter().map(|round| of(round)).collect();
-        values.sort_by(f64::total_cmp);
-        values
-    };
-    let median = |rounds: &[&Latencies], of| sorted(rounds, of)[rounds.len() / 2];
+    fn section(&self) -> Section {
+        let Report { environment, seconds, rounds, runs } = self;
+        let mut section = Section::new(environment.describe());
+        section.push(format!(
+            "64 workers or publishers each have one request in flight, and messages are 1 KiB. The \
+     figures are medians of {rounds} rounds of {seconds} s."
+        ));
 
-    for ((workload, store), all) in &rounds {
-        let rates = sorted(all, |round| round.per_second);
-        let rate = rates[rates.len() / 2];
-        let nats = rounds.get(&(*workload, "nats")).filter(|_| *store != "nats");
-        let ratio =
-            nats.map(|nats| format!("{:.1}x", rate / median(nats, |round| round.per_second)));
-        writeln!(
-            text,
-            "| {workload} | {} | {rate:.0} | {:.0} to {:.0} | {} | {} | {} |",
-            if *store == "nats" { "NATS" } else { "Flin" },
-            rates[0],
-            rates[rates.len() - 1],
-            latency(median(all, |round| round.p50_us) as u64),
-            latency(median(all, |round| round.p99_us) as u64),
-            ratio.as_deref().unwrap_or("-"),
-        )
-        .expect(STRINGS);
-    }
+        let title = |run: &Run| if run.store == "nats" { "NATS" } else { "Flin" };
+        let measured = runs.iter().map(|run| Round {
+            workload: &run.workload,
+            store: title(run),
+            per_second: run.load.all.per_second,
+            percentiles_us: [run.load.all.p50_us, run.load.all.p99_us, run.load.all.p999_us],
+        });
+        section.push(throughput_table(measured, "messages", "NATS"));
 
-    text.push('\n');
-    for Run { workload, store, round, load } in runs {
-        for Failed { count, first } in &load.errors {
-            writeln!(
-                text,
-                "- {workload}, round {round}: {store} refused {count} requests ({first})."
-            )
-            .expect(STRINGS);
+        let mut failures = BTreeMap::<_, u64>::new();
+        for run in runs {
+            for failed in &run.load.errors {
+                *failures.entry((title(run), &run.workload)).or_default() += failed.count;
+            }
         }
+        for ((store, workload), count) in failures {
+            section.push(format!(
+                "{count} requests to {store} failed in the workload \"{workload}\"."
+            ));
+        }
+        section
     }
-    text
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bench::document::tests::page_shows;
-    use crate::bench::environment::tests::host;
 
     #[test]
     fn committed_page_shows_the_committed_messages() {
-        page_shows("messages.json", PART, figures);
-    }
-
-    #[test]
-    fn the_table_shows_medians_and_their_ratio() {
-        let run = |store: &str, round, per_second| {
-            let p50_us = 900.0;
-            let p99_us = 12_345.0;
-            let p999_us = 1e6;
-            let all = Latencies { answered: 1, per_second, p50_us, p99_us, p999_us };
-            let load = Load {
-                all,
-                answered_before: 0,
-                misses: 0,
-                errors: Vec::new(),
-                generator_processors: 0.1,
-                ceiling_per_second: None,
-            };
-            Run { workload: "Q1".into(), store: store.into(), round, load }
-        };
-        let environment = Environment {
-            host: host(),
-            kubernetes: "v1.36.3".into(),
-            machines: 4,
-            flin: "0.1.0".into(),
-            peer: None,
-        };
-        let flin = [3_000.0, 9_000.0, 6_000.0].into_iter().zip(1..);
-        let runs = flin.map(|(rate, round)| run("flin", round, rate));
-        let runs = runs.chain([run("nats", 1, 2_000.0)]).collect();
-        let text = figures(&Report { environment, seconds: 10, rounds: 3, runs });
-        let row = "| Q1 | Flin | 6000 | 3000 to 9000 | 900 µs | 12.3 ms | 3.0x |";
-        assert!(text.contains(row), "{text}");
-        assert!(
-            text.contains("| Q1 | NATS | 2000 | 2000 to 2000 | 900 µs | 12.3 ms | - |"),
-            "{text}"
-        );
+        flin_bench::report::assert_page_shows::<Report>("messages.json");
     }
 }

@@ -1,31 +1,26 @@
-//! The benchmarks. In the kind cluster, a Job puts Flin under load, and the peers are measured the
-//! same way in the same run. The cluster is then scaled under load. For the benchmarks without
-//! Kubernetes, see [`local`]. The results are written to JSON files and to
-//! `docs/reference/benchmarks.md`.
+//! The benchmarks in the kind cluster. A Job puts Flin under load, and the peers are measured the
+//! same way in the same run. The cluster is then scaled under load. The results are written to JSON
+//! files and to `docs/reference/benchmarks.md`. The benchmarks without Kubernetes are in
+//! `flin-bench`.
 
 mod bullmq;
-mod document;
 mod environment;
-pub(crate) mod local;
 mod memory;
 mod messages;
 mod peer;
 mod report;
 mod scale;
-mod spread;
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, ValueEnum};
+use flin_bench::bullmq::BullMq;
+use flin_bench::report::publish;
 use k8s_openapi::api::core::v1::Pod;
-use serde::Serialize;
 use serde_json::json;
 
-use self::bullmq::BullMq;
-use self::document::Part;
 use self::report::{Report, Settings};
 use crate::harness::{FlinCluster, Kubernetes, Output, TestNamespace, with_namespace};
 use crate::load::report::{Outage, Workload};
@@ -112,21 +107,15 @@ pub(crate) async fn run(kubernetes: &Kubernetes, options: &Options) -> Result<()
     }
     if is_wanted(Subject::Scale) {
         let report = scale::measure(kubernetes, options.scale_keys).await?;
-        let out = beside("scale.json");
-        let figures = scale::figures(&report);
-        write(&report, out.as_deref(), (&*options.page, scale::PART), &figures)?;
+        publish(&report, beside("scale.json").as_deref(), &options.page)?;
     }
     if is_wanted(Subject::Messages) {
         let report = messages::measure(kubernetes, options).await?;
-        let out = beside("messages.json");
-        let figures = messages::figures(&report);
-        write(&report, out.as_deref(), (&*options.page, messages::PART), &figures)?;
+        publish(&report, beside("messages.json").as_deref(), &options.page)?;
     }
     if is_wanted(Subject::Bullmq) {
         let report = bullmq::measure(kubernetes, options).await?;
-        let out = beside("bullmq.json");
-        let figures = bullmq::figures(&report);
-        write(&report, out.as_deref(), (&*options.page, bullmq::PART), &figures)?;
+        publish(&report, beside("bullmq.json").as_deref(), &options.page)?;
     }
     Ok(())
 }
@@ -136,7 +125,7 @@ async fn requests(kubernetes: &Kubernetes, options: &Options) -> Result<()> {
     let with_etcd = options.peers.contains(&Peer::Etcd);
     let environment =
         environment::read(kubernetes, with_etcd.then(|| Peer::Etcd.image()).transpose()?).await?;
-    println!("{}", environment.summary());
+    println!("{}", environment.describe());
 
     let memory = memory::read_idle(kubernetes).await.context("measure memory at rest")?;
     println!("{}", memory.summary());
@@ -175,9 +164,7 @@ async fn requests(kubernetes: &Kubernetes, options: &Options) -> Result<()> {
     })
     .await?;
 
-    let page = (&*options.page, document::REQUESTS);
-    let figures = document::table(&report);
-    write(&report, options.out.as_deref(), page, &figures)?;
+    publish(&report, options.out.as_deref(), &options.page)?;
     report.ensure_nothing_lost()
 }
 
@@ -206,7 +193,7 @@ async fn measure(
     while let Some(line) = job.next().await? {
         match line {
             OutputLine::Note(Note::Run(run)) => {
-                println!("{}", document::run_line(&run));
+                println!("{}", report::run_line(&run));
                 report.runs.push(run);
             }
             OutputLine::Note(Note::DurabilityResult(settled)) => {
@@ -278,7 +265,7 @@ async fn outage(
         _ => None,
     });
     let outage = found.context("the Job reported no outage")?;
-    println!("{}", document::outage_line(&outage));
+    println!("{}", report::outage_table(std::slice::from_ref(&outage)));
     Ok(outage)
 }
 
@@ -288,42 +275,4 @@ fn stores(cluster: &FlinCluster, etcd: &[String]) -> Vec<String> {
         args.extend(["--etcd".to_owned(), etcd.join(",")]);
     }
     args
-}
-
-/// Runs a command to completion and returns its standard output.
-fn output(command: &mut Command) -> Result<String> {
-    let program = command.get_program().display().to_string();
-    let output = command.output().with_context(|| format!("start {program}"))?;
-    let stderr = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{program} ended with {}: {}", output.status, stderr.trim());
-    Ok(String::from_utf8(output.stdout)?)
-}
-
-/// Prints the results, and writes them to the JSON file and to their section of the page.
-fn write(
-    report: &impl Serialize,
-    out: Option<&Path>,
-    (page, part): (&Path, Part),
-    figures: &str,
-) -> Result<()> {
-    println!("\n{figures}");
-
-    if let Some(out) = out {
-        if let Some(folder) = out.parent() {
-            std::fs::create_dir_all(folder)
-                .with_context(|| format!("make {}", folder.display()))?;
-        }
-        let json = serde_json::to_string_pretty(report)? + "\n";
-        std::fs::write(out, json).with_context(|| format!("write {}", out.display()))?;
-        println!("figures: {}", out.display());
-    }
-
-    if page.exists() {
-        let text = std::fs::read_to_string(page);
-        let text = text.with_context(|| format!("read {}", page.display()))?;
-        let text = document::insert(&text, part, figures)?;
-        std::fs::write(page, text).with_context(|| format!("write {}", page.display()))?;
-        println!("table: {}", page.display());
-    }
-    Ok(())
 }

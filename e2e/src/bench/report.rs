@@ -1,13 +1,13 @@
 //! The complete results of the request benchmark, as written to the `--out` JSON file.
 
-use std::collections::BTreeMap;
-
 use anyhow::{Result, ensure};
+use flin_bench::load::store::System;
+use flin_bench::report::{Results, Round, Section, Table, latency, throughput_table};
 use serde::{Deserialize, Serialize};
 
 use super::environment::Environment;
 use super::memory::Memory;
-use crate::load::report::{DurabilityResult, Outage, Run, System, Workload};
+use crate::load::report::{DurabilityResult, Outage, Run};
 
 /// The results of one benchmark.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -33,28 +33,42 @@ pub(crate) struct Settings {
     pub(crate) replicas: u32,
 }
 
-/// The medians over the rounds of one workload on one system.
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) struct Medians {
-    pub(super) per_second: f64,
-    /// The rates of the slowest and the fastest round.
-    pub(super) range: (f64, f64),
-    pub(super) p50_us: u64,
-    pub(super) p99_us: u64,
-    pub(super) p999_us: u64,
-    pub(super) retries: u64,
+impl Results for Report {
+    const MARKER: &str = "cargo xtask bench --kind";
+
+    fn section(&self) -> Section {
+        let Settings { seconds, rounds, connections, keys, value_bytes, partitions, replicas } =
+            self.settings;
+        let mut section = Section::new(self.environment.describe());
+        section.push(format!(
+            "{connections} connections each have one request in flight. The data set has {keys} \
+     keys with {value_bytes}-byte values, in {partitions} partitions with {replicas} \
+     replicas.\nThe figures are medians of {rounds} rounds of {seconds} s."
+        ));
+
+        let measured = self.runs.iter().map(|run| Round {
+            workload: run.workload.title(),
+            store: run.system.title(),
+            per_second: run.per_second,
+            percentiles_us: [run.p50_us, run.p99_us, run.p999_us].map(|us| us as f64),
+        });
+        section.push(throughput_table(measured, "requests", System::Etcd.title()));
+
+        let mut writes =
+            Table::new(&["store"], &["acknowledged writes", "unknown outcome", "lost"]);
+        for DurabilityResult { store, acknowledged, maybe, lost, .. } in &self.settled {
+            writes.row(&[title(store)], [acknowledged, maybe, lost].map(u64::to_string));
+        }
+        section.push(writes);
+
+        section.push("After the leader is killed with `SIGKILL`:");
+        section.push(outage_table(&self.outages));
+        section.push(self.memory.summary());
+        section
+    }
 }
 
 impl Report {
-    /// Returns the medians by workload and system.
-    pub(super) fn medians(&self) -> BTreeMap<(Workload, System), Medians> {
-        let mut rounds = BTreeMap::<_, Vec<&Run>>::new();
-        for run in &self.runs {
-            rounds.entry((run.workload, run.system)).or_default().push(run);
-        }
-        rounds.into_iter().map(|(of, runs)| (of, Medians::of(&runs))).collect()
-    }
-
     /// Checks that every acknowledged write was still present at the end.
     ///
     /// # Errors
@@ -70,23 +84,58 @@ impl Report {
     }
 }
 
-impl Medians {
-    /// Computes the medians of `runs`, which must not be empty.
-    fn of(runs: &[&Run]) -> Self {
-        let mut per_second: Vec<f64> = runs.iter().map(|run| run.per_second).collect();
-        per_second.sort_by(f64::total_cmp);
-        let middle = |of: fn(&Run) -> u64| {
-            let mut values: Vec<u64> = runs.iter().map(|run| of(run)).collect();
-            values.sort_unstable();
-            values[values.len() / 2]
-        };
-        Self {
-            per_second: per_second[per_second.len() / 2],
-            range: (per_second[0], per_second[per_second.len() - 1]),
-            p50_us: middle(|run| run.p50_us),
-            p99_us: middle(|run| run.p99_us),
-            p999_us: middle(|run| run.p999_us),
-            retries: runs.iter().map(|run| run.retries).sum(),
-        }
+/// Formats a run as one line for the console.
+pub(super) fn run_line(run: &Run) -> String {
+    format!(
+        "round {} {:<5} {:<13} {:>9.0}/s  p50 {:>7}  p99 {:>7}  p999 {:>7}{}",
+        run.round,
+        run.workload.title(),
+        run.system.title(),
+        run.per_second,
+        latency(run.p50_us),
+        latency(run.p99_us),
+        latency(run.p999_us),
+        if run.retries > 0 { format!("  {} retries", run.retries) } else { String::new() },
+    )
+}
+
+/// Builds a table of how long the writers of each store waited for a new leader.
+pub(super) fn outage_table(outages: &[Outage]) -> Table {
+    let mut table = Table::new(
+        &["store"],
+        &[
+            "longest wait",
+            "median wait",
+            "writers delayed over 500 ms",
+            "acknowledged writes",
+            "unknown outcome",
+            "lost",
+        ],
+    );
+    for outage in outages {
+        let figures = [
+            format!("{} ms", outage.longest_ms),
+            format!("{} ms", outage.median_ms),
+            format!("{} of {}", outage.interrupted, outage.writers),
+            outage.acknowledged.to_string(),
+            outage.maybe.to_string(),
+            outage.lost.to_string(),
+        ];
+        table.row(&[title(&outage.store)], figures);
+    }
+    table
+}
+
+fn title(store: &str) -> &str {
+    if store == System::FlinRouted.store() { "Flin" } else { store }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn committed_page_shows_the_committed_requests() {
+        flin_bench::report::assert_page_shows::<Report>("kind.json");
     }
 }

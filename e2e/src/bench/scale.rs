@@ -1,21 +1,18 @@
 //! Benchmarks scaling under load: how long it takes, how much data moves, and how clients are
 //! affected.
 
-use std::fmt::Write as _;
 use std::time::Duration;
 
 use anyhow::Result;
+use flin_bench::report::{Results, Section, Table, or_dash};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::document::{Part, STRINGS};
 use super::environment::{self, Environment};
 use crate::harness::{FlinCluster, Kubernetes, with_namespace};
 use crate::load::report::DurabilityResult;
 use crate::under_load::{LoadOptions, ScaleResult, mib, summarize, with_load};
 
-/// This benchmark's section of the page.
-pub(super) const PART: Part = Part("cargo xtask bench --kind: scale");
 /// The number of partitions in the measured cluster. This is Flin's default.
 const PARTITIONS: u32 = 64;
 /// The successive node counts. The cluster is created with the first count.
@@ -75,56 +72,62 @@ pub(super) async fn measure(kubernetes: &Kubernetes, keys: u32) -> Result<Report
     .await
 }
 
-/// Formats the results as Markdown.
-pub(super) fn figures(report: &Report) -> String {
-    let Report { environment, keys, value_bytes, connections, think_ms, partitions, .. } = report;
-    let mut text = format!(
-        "{}.\n\n{connections} connections, half of them routed, each resting {think_ms} ms between \
-         two requests; {keys} keys of {value_bytes} bytes, {partitions} partitions.\n\n",
-        environment.summary()
-    );
-    text += "| nodes | time | replicas moved (least) | bytes sent | to the least | longest stall, \
-             routed | proxied | writes/s before | meanwhile | worst second |\n";
-    text += "|---|---:|---:|---:|---:|---:|---:|---:|---:|---:|\n";
+impl Results for Report {
+    const MARKER: &str = "cargo xtask bench --kind: scale";
 
-    for phase in &report.phases {
-        let ScaleResult {
-            from,
-            to,
-            seconds,
-            replicas_moved,
-            replicas_minimum,
-            bytes_sent,
-            impact,
-            ..
-        } = phase;
-        let ratio = phase.bytes_ratio().map_or("-".to_owned(), |ratio| format!("{ratio:.2}x"));
-        writeln!(
-            text,
-            "| {from} to {to} | {seconds:.0} s | {replicas_moved} ({replicas_minimum}) | {:.0} MiB \
-             | {ratio} | {} ms | {} ms | {} | {} | {} |",
-            mib(*bytes_sent),
-            impact.longest_routed_ms,
-            impact.longest_proxied_ms,
-            impact.writes_before.map_or("-".to_owned(), |writes| writes.to_string()),
-            impact.writes,
-            impact.writes_lowest,
-        )
-        .expect(STRINGS);
+    fn section(&self) -> Section {
+        let Report { environment, keys, value_bytes, connections, think_ms, partitions, .. } = self;
+        let mut table = Table::new(
+            &["nodes"],
+            &[
+                "time",
+                "replicas moved (minimum)",
+                "bytes sent",
+                "vs. minimum",
+                "longest stall, routed",
+                "longest stall, proxied",
+                "writes/s before",
+                "writes/s during",
+                "writes in the worst second",
+            ],
+        );
+        for phase in &self.phases {
+            let impact = &phase.impact;
+            let figures = [
+                format!("{:.0} s", phase.seconds),
+                format!("{} ({})", phase.replicas_moved, phase.replicas_minimum),
+                format!("{:.0} MiB", mib(phase.bytes_sent)),
+                or_dash(phase.bytes_ratio().map(|ratio| format!("{ratio:.2}x"))),
+                format!("{} ms", impact.longest_routed_ms),
+                format!("{} ms", impact.longest_proxied_ms),
+                or_dash(impact.writes_before),
+                impact.writes.to_string(),
+                impact.writes_lowest.to_string(),
+            ];
+            table.row(&[&format!("{} to {}", phase.from, phase.to)], figures);
+        }
+
+        let mut section = Section::new(environment.describe());
+        section.push(format!(
+            "Each of {connections} connections pauses for {think_ms} ms between requests. The data \
+     set has {keys} keys with {value_bytes}-byte values in {partitions} partitions."
+        ));
+        section.push(table);
+        section.push(format!("In total: {}.", summarize(&self.settled)));
+        section
     }
-    format!("{text}\n- {}.\n", summarize(&report.settled))
 }
 
 #[cfg(test)]
 mod tests {
+    use flin_bench::report::Host;
+
     use super::*;
-    use crate::bench::document::tests::page_shows;
-    use crate::bench::environment::tests::host;
     use crate::under_load::Impact;
 
     #[test]
     fn committed_page_shows_the_committed_changes_of_scale() {
-        page_shows("scale.json", PART, figures);
+        flin_bench::report::assert_page_shows::<Report>("scale.json");
     }
 
     #[test]
@@ -150,7 +153,7 @@ mod tests {
         };
         let report = Report {
             environment: Environment {
-                host: host(),
+                host: Host::default(),
                 kubernetes: "v1.36.3".into(),
                 machines: 4,
                 flin: "0.1.0".into(),
@@ -171,10 +174,10 @@ mod tests {
                 verdict: String::new(),
             },
         };
-        let text = figures(&report);
+        let text = report.section().to_string();
         let row =
             "| 3 to 5 | 41 s | 78 (76) | 11 MiB | 1.10x | 310 ms | 420 ms | 900 | 700 | 150 |";
         assert!(text.contains(row), "{text}");
-        assert!(text.ends_with("- 5 writes acknowledged, 1 unknown, 0 lost.\n"), "{text}");
+        assert!(text.ends_with("In total: 5 writes acknowledged, 1 unknown, 0 lost.\n"), "{text}");
     }
 }

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use flin_bench::client::Credentials;
 use redis::aio::MultiplexedConnection;
 
 use super::flincluster::FlinCluster;
 use super::kubernetes::Kubernetes;
 use super::namespace::TestNamespace;
 use super::{DEMO, DEMO_NAMESPACE, DEMO_RESP};
-use crate::client::Credentials;
 
 /// The timeout for a single request.
 const REQUEST: Duration = Duration::from_secs(5);

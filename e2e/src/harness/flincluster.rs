@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use flin_bench::client::Credentials;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::{
@@ -14,7 +15,6 @@ use super::condition::{Poll, await_condition};
 use super::job::JobOptions;
 use super::namespace::TestNamespace;
 use super::user::FlinUser;
-use crate::client::Credentials;
 
 /// How long a small cluster may take to become available on a busy host.
 pub(crate) const AVAILABLE_TIMEOUT: Duration = Duration::from_secs(150);

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result};
+use flin_bench::client::{Credentials, metric_value};
 use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::Pod;
 
 use super::flincluster::FlinCluster;
-use crate::client::Credentials;
 
 impl FlinCluster {
     /// Returns the sum of a metric over all pods.
@@ -45,24 +45,5 @@ impl FlinCluster {
         let value = metric_value(&text, name)
             .with_context(|| format!("{pod} does not report the metric {name}"))?;
         Ok((uid, value))
-    }
-}
-
-/// Returns the value of an unlabelled metric.
-pub(crate) fn metric_value(text: &str, name: &str) -> Option<u64> {
-    let value = |line: &str| line.strip_prefix(name)?.strip_prefix(' ')?.trim().parse().ok();
-    text.lines().find_map(value)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_metric_is_found_by_its_whole_name() {
-        let text = "# TYPE flin_raft_replicas gauge\nflin_raft_replicas_all 7\nflin_raft_replicas \
-                    65\n# EOF\n";
-        assert_eq!(metric_value(text, "flin_raft_replicas"), Some(65));
-        assert_eq!(metric_value(text, "flin_raft"), None);
     }
 }

@@ -39,7 +39,6 @@ pub(crate) use job::{Job, JobOptions, Output, RECONNECT};
 pub(crate) use kubernetes::Kubernetes;
 pub(crate) use lifecycle::{await_all_removed, with_namespace};
 pub(crate) use machine::Machine;
-pub(crate) use metrics::metric_value;
 pub(crate) use namespace::TestNamespace;
 pub(crate) use operator::OPERATOR_TIMEOUT;
 pub(crate) use release::{CHART, Release};

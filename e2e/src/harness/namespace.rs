@@ -1,6 +1,7 @@
 //! Access to the objects in a namespace.
 
 use anyhow::{Context, Result};
+use flin_bench::client::Credentials;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::Secret;
 use kube::Api;
@@ -8,7 +9,6 @@ use kube::api::PostParams;
 use serde_json::json;
 
 use super::kubernetes::Kubernetes;
-use crate::client::Credentials;
 
 /// A handle to a test namespace.
 #[derive(Clone)]

@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use flin_bench::client::{Connection, Credentials, Stream, secure};
 use k8s_openapi::api::core::v1::Pod;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, copy_bidirectional};
 use tokio::net::TcpListener;
@@ -11,7 +12,6 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::namespace::TestNamespace;
-use crate::client::{Connection, Credentials, Stream, secure};
 
 const PORT_RESP: u16 = 6380;
 const PORT_HTTP: u16 = 6382;

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use flin_bench::client::metric_value;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use kube::api::ListParams;
 use tokio::process::Command;
 
 use super::condition::{Poll, await_condition};
-use super::metrics::metric_value;
 use super::namespace::TestNamespace;
 
 /// The path of this checkout's chart, relative to the repository root.

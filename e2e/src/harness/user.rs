@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use flin_bench::client::Credentials;
 use k8s_openapi::api::core::v1::Secret;
 use kube::Api;
 use kube::api::{ApiResource, DeleteParams, DynamicObject, GroupVersionKind, Patch, PatchParams};
@@ -10,7 +11,6 @@ use serde_json::{Value, json};
 
 use super::condition::{Poll, await_condition};
 use super::namespace::TestNamespace;
-use crate::client::Credentials;
 
 /// How long a change may take, even if the operator has just been killed.
 const TIMEOUT: Duration = Duration::from_secs(90);

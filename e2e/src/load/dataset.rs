@@ -4,16 +4,16 @@
 use std::sync::Arc;
 
 use anyhow::{Result, anyhow};
+use flin_bench::client::Topology;
+use flin_bench::load::RETRY_PAUSE;
+use flin_bench::load::store::{Addresses, Put, Store, System};
 use futures::future::try_join_all;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use tokio::time::sleep;
 
-use super::RETRY_PAUSE;
 use super::ledger::{FinalRead, Ledger};
-use super::report::{DurabilityResult, System};
-use super::store::{Addresses, Put, Store};
-use crate::client::Topology;
+use super::report::DurabilityResult;
 use crate::traffic::Tagged;
 
 /// The maximum number of attempts for one request before the run is aborted.

@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::{Args, ValueEnum};
+use flin_bench::client::{Topology, keys_of_partitions};
+use flin_bench::load::closed_loop::{ClosedLoop, Requester, Response};
+use flin_bench::load::store::{Addresses, Store, System};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::closed_loop::{ClosedLoop, Requester, Response};
 use super::dataset::{Worker, check};
 use super::ledger::Ledger;
 use super::plan::StoreOptions;
-use super::report::{Outage, System};
-use super::store::{Addresses, Store};
-use crate::client::{Topology, keys_of_partitions};
+use super::report::Outage;
 use crate::traffic::note::{self, Note};
 
 /// The pause after a failed attempt, which determines the resolution of the measurement.

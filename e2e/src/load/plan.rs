@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::Args;
+use flin_bench::client::Login;
+use flin_bench::load::closed_loop::{ClosedLoop, Requester, Response};
+use flin_bench::load::store::{Addresses, System};
+use flin_bench::load::warm_up;
 use rand::Rng;
 
-use super::closed_loop::{ClosedLoop, Requester, Response};
 use super::dataset::{Dataset, Worker, key_name};
-use super::report::{Run, System, Workload};
-use super::store::Addresses;
-use crate::client::Login;
+use super::report::{Run, Workload};
 use crate::traffic::note::{self, Note};
 
 /// The options of `load measure`.
@@ -110,8 +111,7 @@ async fn measure(
     let client = |worker| MeasuredClient { worker, workload, keys: options.keys };
     let clients = workers.into_iter().map(client).collect();
 
-    let warm_up =
-        options.warmup_seconds.map_or(super::warm_up(options.seconds), Duration::from_secs);
+    let warm_up = options.warmup_seconds.map_or(warm_up(options.seconds), Duration::from_secs);
     let closed_loop = ClosedLoop { warm_up, ..ClosedLoop::default() };
     let (outcome, clients) = closed_loop.run(clients, Duration::from_secs(options.seconds)).await?;
     let retries = clients.iter().map(|client| client.worker.retries).sum();

@@ -9,14 +9,15 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
+use flin_bench::load::closed_loop::{ClosedLoop, Requester, Response};
+use flin_bench::load::store::System;
 use rand::Rng;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
 
-use super::closed_loop::{ClosedLoop, Requester, Response};
 use super::dataset::{Dataset, Worker};
 use super::plan::StoreOptions;
-use super::report::{Second, System};
+use super::report::Second;
 use crate::traffic::note::{self, Note};
 use crate::traffic::recorder::unix_us;
 

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use flin_bench::client::{Connection, Reply as _, Value};
 
-use crate::client::{Connection, Reply as _, Value};
 use crate::harness::{
     DEMO, DEMO_NAMESPACE, DEMO_RESP, FlinCluster, Kubernetes, TestNamespace, demo_credentials,
 };

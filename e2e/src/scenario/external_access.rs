@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use flin_bench::client::{Connection, Credentials, Fault, Reply as _, Value};
 use redis::AsyncCommands;
 
-use crate::client::{Connection, Credentials, Fault, Reply as _, Value};
 use crate::harness::{DEMO_RESP, Kubernetes, connect_demo, demo_credentials};
 
 /// The timeout for a single request.

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use flin_bench::client::metric_value;
 use futures::{StreamExt, TryStreamExt, stream};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::ResourceExt;
@@ -12,7 +13,7 @@ use serde_json::json;
 
 use crate::harness::{
     CHART, Kubernetes, Poll, Release, TestNamespace, await_condition, await_condition_every,
-    metric_value, with_namespace,
+    with_namespace,
 };
 
 /// The scenario's time limit. On two slow cores, the API server needs 11 minutes just to create the

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use flin_bench::client::{Connection, Credentials};
 use flin_tls::{Authority, valid_for};
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::ResourceExt;
@@ -12,7 +13,6 @@ use kube::api::{ListParams, Patch, PatchParams};
 use serde_json::{Value, json};
 
 use super::durability::restarts;
-use crate::client::{Connection, Credentials};
 use crate::harness::{
     FlinCluster, FlinUser, Kubernetes, Poll, RECONNECT, TestNamespace, await_condition, condition,
     small_spec, small_spec_with, with_namespace,

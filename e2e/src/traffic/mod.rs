@@ -20,12 +20,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
+use flin_bench::client::{Login, Mode, Target};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 pub(crate) use note::{Note, OutputLine};
 pub(crate) use value::Tagged;
-
-use crate::client::{Login, Mode, Target};
 
 /// The subcommands of `traffic`.
 #[derive(Debug, Subcommand)]

@@ -5,13 +5,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use flin_bench::client::{Answer, Client, Reply as _, Topology, Value};
 use flin_check::{Read, Record};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::recorder::{Clock, print_records, with_progress};
 use super::{KeyOptions, Options, Tagged};
-use crate::client::{Answer, Client, Reply as _, Topology, Value};
 
 /// How long to wait after a failed read.
 const PAUSE: Duration = Duration::from_millis(50);

@@ -11,14 +11,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use flin_bench::client::{
+    Answer, Client, Connection, Mode, Reply as _, SLOTS, Topology, Value, parse_slots, slot_of,
+};
 use redis::AsyncCommands;
 use redis::cluster::ClusterClientBuilder;
 
 use super::Options;
 use super::note::{self, Note};
-use crate::client::{
-    Answer, Client, Connection, Mode, Reply as _, SLOTS, Topology, Value, parse_slots, slot_of,
-};
 
 /// The timeout for a single request.
 const TIMEOUT: Duration = Duration::from_secs(5);

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
+use flin_bench::client::{Answer, Client};
 use futures::future::try_join_all;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
@@ -13,7 +14,6 @@ use tokio::time::sleep;
 use super::TargetOptions;
 use super::note::{self, Note};
 use super::recorder::with_progress;
-use crate::client::{Answer, Client};
 
 const CLIENTS: u32 = 4;
 const PAUSE: Duration = Duration::from_millis(40);

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::Args;
+use flin_bench::client::{Answer, Client, Login, Mode, Topology, keys_of_partitions};
 use flin_proto::admin::admin_client::AdminClient;
 use flin_proto::admin::member::State;
 use flin_proto::admin::{Cluster, GetClusterRequest};
@@ -18,7 +19,6 @@ use super::TargetOptions;
 use super::note::{self, Note};
 use super::recorder::unix_us;
 use super::results::{ClusterInfo, MemberInfo, ProbeResult, TransferInfo};
-use crate::client::{Answer, Client, Login, Mode, Topology, keys_of_partitions};
 
 /// How often a node is queried.
 const ASK_INTERVAL: Duration = Duration::from_millis(250);

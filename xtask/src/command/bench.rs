@@ -26,6 +26,9 @@ use crate::workspace::Workspace;
 /// The path of the etcd module in the node image's `go.mod`.
 const ETCD: &str = "go.etcd.io/etcd/server/v3";
 
+/// The binary that runs the benchmarks without Kubernetes.
+const RUNNER: &str = "flin-bench";
+
 /// The default duration of a measurement. The benchmark or the user can override it.
 const SECONDS: u32 = 5;
 
@@ -95,8 +98,9 @@ pub(crate) struct Options {
     #[arg(long, value_delimiter = ',')]
     peers: Vec<String>,
     /// Run only this subject (listed by `flin-e2e bench --help`) or workload. With --local: S1 to
-    /// S3, C1 to C3, Q1, T1 or T2. With --redis or --scale-out: a row such as set-pipe. With
-    /// --elements or --whole-keys: a data type. With --scaling: values, keys or collections
+    /// S3, C1 to C3, Q1, T1 or T2, as in local.json. With --redis or --scale-out: a name from the
+    /// JSON results, such as set-pipe. With --elements or --whole-keys: a data type. With
+    /// --scaling: values, keys or collections
     #[arg(long)]
     only: Option<String>,
     /// The duration of each measurement. Defaults to 20 with --kind, 10 with --local, 600 with
@@ -170,7 +174,7 @@ fn on_loopback(workspace: &Workspace, progress: &Progress, options: &Options) ->
     let cache =
         if options.redis { peers::postgres_cache(workspace) } else { workspace.cache.clone() };
     let program = |name: &str, seconds| {
-        let bench = options.program(workspace, &format!("bench-{name}"), seconds, name);
+        let bench = options.program(workspace, name, seconds, name);
         bench.arg("--data").arg(cache.join("bench"))
     };
 
@@ -223,10 +227,10 @@ fn compile(workspace: &Workspace, step: &Step, options: &Options) -> Result<()> 
             &NODE.programs().into_iter().collect::<Vec<_>>(),
         )?;
     }
-    Profile::Tested.build(workspace, step, &[E2E.name])?;
+    Profile::Tested.build(workspace, step, &[RUNNER])?;
 
     let copy = options.runner(workspace);
-    fs::copy(workspace.binary(E2E.name), &copy)
+    fs::copy(workspace.binary(RUNNER), &copy)
         .with_context(|| format!("write {}", copy.display()))?;
     Ok(())
 }
@@ -234,7 +238,7 @@ fn compile(workspace: &Workspace, step: &Step, options: &Options) -> Result<()> 
 /// Builds the latest release if requested, and returns the command that runs the scaling benchmark.
 fn scaling(workspace: &Workspace, progress: &Progress, options: &Options) -> Result<Run> {
     let mut bench = options
-        .command(workspace, "bench-scaling", "scaling")
+        .command(workspace, "scaling", "scaling")
         .args(["--percent", &options.percent.to_string()])
         .args(["--step-seconds", &options.seconds.unwrap_or(600).to_string(), "--data"])
         .arg(workspace.cache.join("bench"));
@@ -370,8 +374,11 @@ impl Options {
     /// Returns the path of the benchmark runner. On loopback, the runner starts the binaries that
     /// are in its own directory.
     fn runner(&self, workspace: &Workspace) -> PathBuf {
-        let profile = if self.kind { Profile::Tested } else { Profile::Shipped };
-        profile.dir(workspace).join(E2E.name)
+        if self.kind {
+            Profile::Tested.dir(workspace).join(E2E.name)
+        } else {
+            Profile::Shipped.folder(workspace).join(RUNNER)
+        }
     }
 
     /// Prepares the runner command for a benchmark that runs in rounds. Each measurement lasts

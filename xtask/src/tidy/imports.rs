@@ -112,12 +112,13 @@ const LAYERS: &[(&str, &[&str])] = &[
         ],
     ),
     ("client", &["resp", "batch", "tls", "kit"]),
-    ("e2e", &["crds", "proto", "check", "client", "load", "tls"]),
+    ("bench", &["proto", "client", "load", "tls"]),
+    ("e2e", &["crds", "proto", "check", "client", "load", "tls", "bench"]),
 ];
 
 /// The parts that are not shipped. Shipped parts may only depend on them in tests and examples.
-const TEST_TOOLS: [&str; 9] =
-    ["baseline", "check", "e2e", "fakes", "fuzz", "kit", "powercut", "sim", "xtask"];
+const TEST_TOOLS: [&str; 10] =
+    ["baseline", "bench", "check", "e2e", "fakes", "fuzz", "kit", "powercut", "sim", "xtask"];
 
 /// Restricted libraries, each with the parts that may depend on it.
 const HIDDEN: &[(&str, &[&str])] = &[

@@ -1,6 +1,5 @@
 //! The workloads that run against both stores.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -9,6 +8,7 @@ use std::{fs, thread};
 use anyhow::{Result, ensure};
 use flin::{Durability, Options};
 use flin_baseline::RocksBaseline;
+use indexmap::IndexMap;
 use rand::rngs::SmallRng;
 use rand::{Rng, RngCore, SeedableRng};
 
@@ -24,8 +24,8 @@ const RANDOM_GETS: u64 = 50_000;
 /// A time to live that is longer than any run.
 const TTL: Duration = Duration::from_secs(3_600);
 
-/// The results of all rounds, by measurement name.
-pub type Figures = BTreeMap<&'static str, Vec<f64>>;
+/// The results of all rounds, by measurement name, in the order of measurement.
+pub type Figures = IndexMap<&'static str, Vec<f64>>;
 
 /// One benchmark round for one store.
 pub struct Round<'a> {
@@ -51,7 +51,7 @@ impl Round<'_> {
     /// `runs` times for each durability level.
     pub fn short_runs(&mut self, runs: u64) -> Result<()> {
         for (name, sync) in
-            [("O1 open, set and close, fsync", true), ("O2 open, set and close, relaxed", false)]
+            [("open, set and close, fsync", true), ("open, set and close, relaxed", false)]
         {
             let begun = Instant::now();
             for run in 0..runs {
@@ -68,11 +68,11 @@ impl Round<'_> {
         let value = &random_value(&mut SmallRng::seed_from_u64(1));
         let hot = |random: &mut SmallRng| random.random_range(0..HOT_KEYS.min(count));
 
-        self.time("E1 set", count, 1, |thread, number, _| store.set(&key(thread, number), value))?;
-        self.time("E2 get", count, 1, |thread, _, random| {
+        self.time("set", count, 1, |thread, number, _| store.set(&key(thread, number), value))?;
+        self.time("get", count, 1, |thread, _, random| {
             require(store.get(&key(thread, hot(random)))?)
         })?;
-        self.time("E3 70% get, 30% set", count, 1, |thread, _, random| {
+        self.time("70% get, 30% set", count, 1, |thread, _, random| {
             let key = key(thread, hot(random));
             if random.random_ratio(7, 10) {
                 require(store.get(&key)?)
@@ -80,18 +80,18 @@ impl Round<'_> {
                 store.set(&key, value)
             }
         })?;
-        self.time("E4 delete", count, 1, |thread, number, _| store.delete(&key(thread, number)))?;
+        self.time("delete", count, 1, |thread, number, _| store.delete(&key(thread, number)))?;
 
         let batch = |thread, number| -> Vec<Key> {
             (number * BATCH..(number + 1) * BATCH).map(|number| key(thread, number)).collect()
         };
-        self.time("E5 set, batches of 100", count, BATCH, |thread, number, _| {
+        self.time("set, batches of 100", count, BATCH, |thread, number, _| {
             store.set_all(&batch(thread, number), value)
         })?;
-        self.time("E5 get, batches of 100", count, BATCH, |thread, number, _| {
+        self.time("get, batches of 100", count, BATCH, |thread, number, _| {
             require(store.get_all(&batch(thread, number))?)
         })?;
-        self.time("E6 set with an expiry", count, 1, |thread, number, _| {
+        self.time("set with an expiry", count, 1, |thread, number, _| {
             store.set_with_ttl(&key(THREADS + thread, number), value, TTL)
         })
     }
@@ -101,13 +101,13 @@ impl Round<'_> {
     pub fn random(&mut self, store: &dyn Store, count: u64, overwrites: u64) -> Result<()> {
         let any = |thread, random: &mut SmallRng| random_key(thread, random.random_range(0..count));
 
-        self.time("R1 set", count, 1, |thread, number, random| {
+        self.time("set", count, 1, |thread, number, random| {
             store.set(&random_key(thread, number), &random_value(random))
         })?;
 
         let directory = self.directory;
         let peak_bytes = AtomicU64::new(0);
-        self.time("R2 overwrite", overwrites, 1, |thread, number, random| {
+        self.time("overwrite", overwrites, 1, |thread, number, random| {
             if number % 5_000 == 0 {
                 peak_bytes.fetch_max(file_bytes(directory), Ordering::Relaxed);
             }
@@ -115,9 +115,9 @@ impl Round<'_> {
         })?;
         let live_bytes = THREADS * count * (size_of::<Key>() + VALUE_BYTES) as u64;
         let files = peak_bytes.into_inner() as f64 / live_bytes as f64;
-        self.figures.entry("R4 files, in % of the live data").or_default().push(100.0 * files);
+        self.figures.entry("files, in % of the live data").or_default().push(100.0 * files);
 
-        self.time("R3 get", RANDOM_GETS, 1, |thread, _, random| {
+        self.time("get", RANDOM_GETS, 1, |thread, _, random| {
             require(store.get(&any(thread, random))?)
         })
     }

@@ -4,9 +4,9 @@ use std::fmt;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use flin_bench::client::{Connection, Credentials, Reply as _, Value};
 use tokio::time::{Instant, sleep};
 
-use crate::client::{Connection, Credentials, Reply as _, Value};
 use crate::harness::FlinCluster;
 
 const TIMEOUT: Duration = Duration::from_secs(60);

@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use flin_bench::client::Reply as _;
 use redis::from_redis_value;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::data::Session;
 use super::settings::create_secret;
-use crate::client::Reply as _;
 use crate::harness::{
     FlinCluster, Kubernetes, Resource, S3Server, condition, small_spec, small_spec_with,
     with_namespace,

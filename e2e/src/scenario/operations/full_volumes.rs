@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use flin_bench::client::Reply as _;
 use flin_check::{History, check};
 use k8s_openapi::api::core::v1::{Event, Pod};
 use kube::api::{DeleteParams, ListParams};
@@ -13,7 +14,6 @@ use serde_json::{Value, json};
 
 use super::volumes::{apply_class, expand};
 use super::{TIMEOUT, await_ready};
-use crate::client::Reply as _;
 use crate::harness::{
     FlinCluster, Kubernetes, Output, Poll, SmallDisks, TestNamespace, await_condition_every,
     condition, small_spec_with, with_namespace,

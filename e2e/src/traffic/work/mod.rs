@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use clap::Args;
+use flin_bench::client::{Lengths, Message};
 use flin_check::queue::{DeadLetter, Delivery, History, Verdict, check};
 use futures::future::try_join_all;
 use tokio::signal::unix::{SignalKind, signal};
@@ -20,7 +21,6 @@ use super::TargetOptions;
 use super::note::{self, Note};
 use super::recorder::with_progress;
 use super::results::QueueResult;
-use crate::client::{Lengths, Message};
 
 /// The number of deliveries after which a message becomes a dead letter.
 const DELIVERIES_MAX: u32 = 5;

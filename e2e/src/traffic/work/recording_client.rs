@@ -6,11 +6,13 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use flin_bench::client::{
+    Answer, Client, Message, Mode, Target, Topology, Value, keys_of_partitions,
+};
 use flin_check::queue::{Action, Record};
 use tokio::time::{Instant, sleep};
 
 use super::Options;
-use crate::client::{Answer, Client, Message, Mode, Target, Topology, Value, keys_of_partitions};
 use crate::traffic::Tagged;
 use crate::traffic::recorder::Clock;
 

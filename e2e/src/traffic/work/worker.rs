@@ -3,11 +3,11 @@
 use std::sync::atomic::Ordering;
 
 use anyhow::{Result, anyhow, bail};
+use flin_bench::client::{Answer, Message};
 use flin_check::queue::{Action, Delivery, Record};
 use tokio::time::sleep;
 
 use super::recording_client::{PAUSE, RecordingClient, RequestLog, Stage};
-use crate::client::{Answer, Message};
 
 /// The number of messages that a worker takes at a time.
 const COUNT: u64 = 3;

@@ -1,0 +1,416 @@
+//! Starts a store's servers on free loopback ports with an empty data directory, and stops them.
+
+use std::fs::File;
+use std::io::{Read as _, Write as _};
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail};
+use flin_bench::client::{Topology, metric_value};
+use flin_load::ValuePool;
+use rand::SeedableRng as _;
+use rand::rngs::SmallRng;
+use rustix::process::{Pid, Signal, kill_process};
+
+use super::beside;
+use super::disk;
+use super::messaging;
+use super::postgres::Postgres;
+use super::process::{Usage, await_idle, child_with_argument, memory_kib};
+use super::program::Programs;
+use super::system::{PORTS_PER_NODE, Ports, System};
+use super::workload::Workload;
+
+/// How long servers may take to become ready or to exit.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// The pause between two checks.
+const PAUSE: Duration = Duration::from_millis(50);
+/// The range that is searched for free ports. It is below the kernel's ephemeral port range.
+const PORTS: std::ops::Range<u16> = 20_000..32_000;
+/// The maximum number of ports per node that any store uses.
+const PORTS_USED: u16 = 5;
+/// The number of connections that fill a store. Each writes `FILL_BATCH` keys per request.
+const FILL_CONNECTIONS: usize = 4;
+const FILL_BATCH: u32 = 256;
+
+/// A running store. Dropping it kills its servers.
+pub(super) struct Store {
+    pub(super) system: System,
+    ports: Ports,
+    folder: PathBuf,
+    /// The processes that were spawned.
+    children: Vec<Child>,
+    /// The server processes, in node order. These are either the spawned processes or their
+    /// children.
+    processes: Vec<u32>,
+    /// The load generator for a store that none of Flin's tools can talk to.
+    foreign_load: Option<PathBuf>,
+    /// The installation that provides the client tools, if the store is PostgreSQL.
+    pub(super) postgres: Option<Postgres>,
+}
+
+impl Store {
+    /// Starts an empty store in its own directory under `data`, and returns once the store is
+    /// serving.
+    ///
+    /// # Errors
+    /// Fails if the store does not become ready. The error includes the store's log.
+    pub(super) fn start(system: System, data: &Path, programs: &Programs) -> Result<Store> {
+        let ports = free_ports(system.nodes())?;
+        let folder = data.join(format!("{system:?}"));
+        // Remove any leftovers of an earlier run.
+        std::fs::remove_dir_all(&folder).ok();
+        std::fs::create_dir_all(&folder).with_context(|| format!("make {}", folder.display()))?;
+
+        let commands = programs.commands(system, ports, &folder)?;
+        let log = File::options().create(true).append(true).open(folder.join("log"))?;
+        let foreign_load =
+            system.is_foreign().then(|| programs.load()).transpose()?.map(Path::to_owned);
+        let postgres = (system == System::Postgres).then(|| programs.postgres()).transpose()?;
+        let mut store = Store {
+            system,
+            ports,
+            folder,
+            children: Vec::new(),
+            processes: Vec::new(),
+            foreign_load,
+            postgres,
+        };
+
+        for mut command in commands {
+            command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log.try_clone()?);
+            command.envs(programs.preload.iter().map(|library| ("LD_PRELOAD", library)));
+            let child = command.spawn().with_context(|| format!("start {}", system.title()))?;
+            store.children.push(child);
+        }
+
+        store.await_ready()?;
+        for child in &store.children {
+            if system.is_flin() {
+                for node in 0..system.nodes() {
+                    let name = format!("--node-name=node-{node}");
+                    store.processes.push(child_with_argument(child.id(), &name)?);
+                }
+            } else {
+                store.processes.push(child.id());
+            }
+        }
+        Ok(store)
+    }
+
+    /// Returns the client port of the first node.
+    fn port(&self) -> u16 {
+        self.ports.client(0)
+    }
+
+    /// Returns the leader's client port.
+    ///
+    /// # Errors
+    /// Fails if there is no leader.
+    pub(super) fn leader_port(&self) -> Result<u16> {
+        Ok(self.ports.client(self.leader()?))
+    }
+
+    /// Returns the leader's process id.
+    ///
+    /// # Errors
+    /// Fails if there is no leader.
+    pub(super) fn leader_process(&self) -> Result<u32> {
+        Ok(self.processes[usize::from(self.leader()?)])
+    }
+
+    /// Returns the node that receives the load. A three-node Flin cluster has a single Raft group,
+    /// so the leader of the first slot leads all slots.
+    fn leader(&self) -> Result<u16> {
+        if self.system != System::FlinThree {
+            return Ok(0);
+        }
+
+        let slots =
+            redis::cmd("CLUSTER").arg("SLOTS").query(&mut connect(self.ports.cluster(0))?)?;
+        let topology = Topology::default();
+        topology.learn(&slots).map_err(anyhow::Error::msg)?;
+        let leader = topology.owner(0).context("no node leads the first slot")?;
+
+        let leads = |node: &u16| leader.ends_with(&format!(":{}", self.ports.cluster(*node)));
+        let node = (0..self.system.nodes()).find(leads);
+        node.with_context(|| format!("{leader} is none of the nodes"))
+    }
+
+    /// Opens a connection to the leader.
+    ///
+    /// # Errors
+    /// Fails if the connection is refused.
+    pub(super) fn connect(&self) -> Result<redis::Connection> {
+        connect(self.leader_port()?)
+    }
+
+    /// Writes random values to the keys that `flin bench` and `redis-benchmark` use, which consist
+    /// of `prefix` and twelve digits.
+    ///
+    /// # Errors
+    /// Fails if a write is rejected.
+    pub(super) fn fill(&self, prefix: &str, keys: u32, value_bytes: usize) -> Result<()> {
+        let pool = ValuePool::new(value_bytes);
+        let write = |share: usize| {
+            let mut connection = self.connect()?;
+            let mut random = SmallRng::from_os_rng();
+            let batches = (0..keys).step_by(FILL_BATCH as usize);
+            for first in batches.skip(share).step_by(FILL_CONNECTIONS) {
+                let mut request = redis::cmd("MSET");
+                for number in first..keys.min(first + FILL_BATCH) {
+                    request.arg(format!("{prefix}{number:012}")).arg(pool.value(&mut random));
+                }
+                request.exec(&mut connection)?;
+            }
+            anyhow::Ok(())
+        };
+
+        let written = std::thread::scope(|scope| {
+            let writers = (0..FILL_CONNECTIONS).map(|share| scope.spawn(move || write(share)));
+            writers
+                .into_iter()
+                .collect::<Vec<_>>()
+                .into_iter()
+                .try_for_each(|writer| writer.join().expect("no panic"))
+        });
+        written.with_context(|| format!("fill {}", self.system.title()))
+    }
+
+    /// Waits up to a minute for the store's compactions to finish.
+    ///
+    /// # Errors
+    /// Fails if a server process has exited.
+    pub(super) fn await_idle(&self) -> Result<()> {
+        await_idle(&self.processes)
+            .with_context(|| format!("it has ended, and said: {}", self.said()))
+    }
+
+    /// Returns the sum of a [size](memory_kib) over the store's processes.
+    ///
+    /// # Errors
+    /// Fails if a server process has exited.
+    pub(super) fn memory_mib(&self, name: &str) -> Result<u64> {
+        let sizes = self.processes.iter().map(|process| memory_kib(*process, name));
+        Ok(sizes.sum::<Result<u64>>()?.div_ceil(1_024))
+    }
+
+    /// Returns the store's data directory.
+    pub(super) fn folder(&self) -> &Path {
+        &self.folder
+    }
+
+    /// Returns the load generator command for the store, including the nodes' addresses. In a Flin
+    /// cluster, the generator sends requests to the leaders. Queue and topic workloads use the same
+    /// generator for Flin and NATS.
+    ///
+    /// # Errors
+    /// Fails if the generator has not been built.
+    pub(super) fn generator(&self, workload: &Workload) -> Result<Command> {
+        let address = |node| format!("127.0.0.1:{}", self.ports.client(node));
+        if let Some(program) = &self.foreign_load {
+            let members: Vec<String> = (0..self.system.nodes()).map(address).collect();
+            let mut command = Command::new(program);
+            command.args([workload.verb(), "--members", &members.join(",")]);
+            return Ok(command);
+        }
+
+        let store = match self.system {
+            System::EtcdThree => "etcd",
+            System::NatsThree => "nats",
+            System::FlinThree if workload.has_messages() => "flin",
+            System::RabbitmqThree | System::KafkaThree | System::Postgres => {
+                bail!("nothing was named to load it")
+            }
+            System::FlinOne
+            | System::FlinThree
+            | System::RedisAlways
+            | System::RedisEverySecond
+            | System::FloorOne
+            | System::FloorThree
+            | System::Kvrocks => {
+                let mut command = Command::new(beside("flin")?);
+                command.args(["bench", "-o", "json", &address(0)]);
+                if self.system == System::FlinThree {
+                    command.arg("--cluster");
+                }
+                return Ok(command);
+            }
+        };
+
+        let mut command = Command::new(beside("flin-bench")?);
+        command.args(["load", workload.verb(), "--store", store]);
+        command.args((0..self.system.nodes()).map(address));
+        Ok(command)
+    }
+
+    /// Returns the total resource usage of the store's processes so far.
+    ///
+    /// # Errors
+    /// Fails if a server process has exited.
+    pub(super) fn usage(&self) -> Result<Usage> {
+        let mut all = Usage::default();
+        for process in &self.processes {
+            let usage = Usage::of(*process);
+            all = all
+                .plus(usage.with_context(|| format!("it has ended, and said: {}", self.said()))?);
+        }
+
+        all.written_bytes = disk::written_bytes(&self.folder);
+        if self.system.is_flin() {
+            let mut syncs = 0;
+            for node in 0..self.system.nodes() {
+                let metrics = get(self.ports.http(node), "/metrics", "# EOF")?;
+                let count = metric_value(&metrics, "flin_log_syncs_total");
+                syncs += count.context("a node counts the syncs of its log")?;
+            }
+            all.syncs = Some(syncs);
+        }
+        Ok(all)
+    }
+
+    /// Shuts the store down gracefully and removes its data. Servers that might wait for each other
+    /// during shutdown are killed instead.
+    ///
+    /// # Errors
+    /// Fails if the store does not exit in time.
+    pub(super) fn stop(mut self) -> Result<()> {
+        if self.system.is_foreign() {
+            return Ok(());
+        }
+
+        for child in &self.children {
+            let process = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
+            kill_process(process.context("a process has an id")?, Signal::TERM)?;
+        }
+
+        let deadline = Instant::now() + TIMEOUT;
+        while !self.has_ended()? {
+            if Instant::now() > deadline {
+                bail!("{} does not end; it said: {}", self.system.title(), self.said());
+            }
+            sleep(PAUSE);
+        }
+        Ok(())
+    }
+
+    fn has_ended(&mut self) -> Result<bool> {
+        for child in &mut self.children {
+            if child.try_wait()?.is_none() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    fn await_ready(&mut self) -> Result<()> {
+        let deadline = Instant::now() + TIMEOUT;
+        while !self.is_ready() {
+            for child in &mut self.children {
+                if let Some(status) = child.try_wait()? {
+                    bail!("{} ended with {status}; it said: {}", self.system.title(), self.said());
+                }
+            }
+            if Instant::now() > deadline {
+                bail!("{} is not ready; it said: {}", self.system.title(), self.said());
+            }
+            sleep(PAUSE);
+        }
+        Ok(())
+    }
+
+    fn is_ready(&self) -> bool {
+        let mut nodes = 0..self.system.nodes();
+        match self.system {
+            // This is printed once all nodes have caught up.
+            System::FlinOne | System::FlinThree => self.said().contains("Ready: "),
+            System::RedisAlways | System::RedisEverySecond | System::Kvrocks => {
+                ask(self.port(), "PING\r\n", "+PONG").is_ok()
+            }
+            System::FloorOne | System::FloorThree => {
+                ask(self.port(), "*1\r\n$4\r\nPING\r\n", "+OK").is_ok()
+            }
+            System::Postgres => self
+                .postgres
+                .as_ref()
+                .is_some_and(|postgres| postgres.has_synchronous_standby(self.port())),
+            // etcd and NATS servers report themselves healthy once they follow a leader.
+            System::EtcdThree => nodes
+                .all(|node| get(self.ports.client(node), "/health", "\"health\":\"true\"").is_ok()),
+            System::NatsThree => nodes
+                .all(|node| get(self.ports.http(node), "/healthz", "\"status\":\"ok\"").is_ok()),
+            System::RabbitmqThree => {
+                let met = messaging::rabbitmq_meetings(&self.folder, self.system.nodes());
+                self.said().matches("completed with").count() == nodes.len() && met >= nodes.len()
+            }
+            // An open port is enough, because creating a topic waits until the brokers know each
+            // other.
+            System::KafkaThree => nodes.all(|node| {
+                TcpStream::connect((Ipv4Addr::LOCALHOST, self.ports.client(node))).is_ok()
+            }),
+        }
+    }
+
+    fn said(&self) -> String {
+        std::fs::read_to_string(self.folder.join("log")).unwrap_or_default()
+    }
+}
+
+impl Drop for Store {
+    fn drop(&mut self) {
+        // Flin nodes exit with their parent. After `stop`, there is nothing left to kill.
+        for child in self.children.iter_mut().rev() {
+            let _ = child.kill();
+            let _ = child.wait();
+        }
+        std::fs::remove_dir_all(&self.folder).ok();
+    }
+}
+
+fn connect(port: u16) -> Result<redis::Connection> {
+    let connection = redis::Client::open(("127.0.0.1", port))?.get_connection()?;
+    connection.set_read_timeout(Some(TIMEOUT))?;
+    Ok(connection)
+}
+
+/// Finds free ports for `nodes` nodes.
+pub(super) fn free_ports(nodes: u16) -> Result<Ports> {
+    let is_free = |port: &u16| {
+        (0..nodes)
+            .flat_map(|node| {
+                (0..PORTS_USED).map(move |offset| port + node * PORTS_PER_NODE + offset)
+            })
+            .all(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok())
+    };
+    PORTS.step_by(100).find(is_free).map(Ports).context("no ports are free")
+}
+
+/// Fetches an HTTP page, reading until `end` appears.
+fn get(port: u16, path: &str, end: &str) -> Result<String> {
+    let request = format!("GET {path} HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n");
+    ask(port, &request, end).with_context(|| format!("read {path} on port {port}"))
+}
+
+/// Sends a request to a loopback port and returns the response, reading until `end` appears.
+fn ask(port: u16, request: &str, end: &str) -> Result<String> {
+    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    stream.write_all(request.as_bytes())?;
+
+    let mut answer = Vec::new();
+    let mut piece = [0; 4_096];
+    loop {
+        let count = stream.read(&mut piece)?;
+        answer.extend_from_slice(&piece[..count]);
+        let text = String::from_utf8_lossy(&answer);
+        if text.contains(end) {
+            return Ok(text.into_owned());
+        }
+        if count == 0 {
+            bail!("port {port} answered {text:?}");
+        }
+    }
+}
