@@ -7,7 +7,7 @@ use flin_data::operation::{Reply, queue_shard_key, shard_key};
 use flin_data::partitioner::Partitioner;
 use flin_resp::Value;
 
-use crate::{Command, Flag, Group, Procedure, Result, Stop, Tx, errors};
+use crate::{Command, CommandCategory, Flag, HandlerStop, Procedure, Result, Tx, errors};
 
 /// A command and its arguments. The number of arguments has already been checked.
 #[derive(Clone)]
@@ -33,7 +33,7 @@ impl Call {
     pub fn run(&self, tx: &mut Tx<'_, '_>) -> Result {
         (tx.database, tx.shard) = (self.database, self.shard);
         let reply = tx.call(self.command, &self.arguments)?;
-        tx.outcome.lookups.count(self.command, &reply);
+        tx.report.lookups.count(self.command, &reply);
         Ok(reply)
     }
 
@@ -45,7 +45,7 @@ impl Call {
     pub fn procedure(&self, partitioner: &Partitioner) -> Result<Option<Procedure>, Value> {
         match self.run(&mut Tx::dry(partitioner, None)) {
             Ok(reply) => Err(reply),
-            Err(Stop::Dry(procedure)) => Ok(procedure.map(|procedure| *procedure)),
+            Err(HandlerStop::NeedsProcedure(procedure)) => Ok(Some(*procedure)),
             Err(_) => Ok(None),
         }
     }
@@ -63,7 +63,9 @@ impl Call {
         let names = self.command.keys(&self.arguments).map(|key| self.database.key(key));
         names.map(|name| match self.shard {
             None => name,
-            Some(shard) if self.command.group == Group::Queue => queue_shard_key(&name, shard),
+            Some(shard) if self.command.category == CommandCategory::Queue => {
+                queue_shard_key(&name, shard)
+            }
             Some(shard) => shard_key(&name, shard),
         })
     }
@@ -78,7 +80,7 @@ impl Call {
 
     /// Returns whether the call is guaranteed to change nothing, which makes it safe to retry.
     pub fn only_reads(&self) -> bool {
-        self.command.group != Group::Scripting
+        self.command.category != CommandCategory::Scripting
             && self
                 .command
                 .innermost(&self.arguments)
@@ -92,7 +94,8 @@ impl Call {
 
     /// Returns a hash that is equal for all calls of the same command, or of the same script.
     pub fn kind(&self, partitioner: &Partitioner) -> u64 {
-        let script = self.arguments.get(1).filter(|_| self.command.group == Group::Scripting);
+        let script =
+            self.arguments.get(1).filter(|_| self.command.category == CommandCategory::Scripting);
 
         // A rename within one partition runs in the executor. Give it a separate hash, so that it
         // does not share a backoff with renames that have to copy the value.

@@ -37,10 +37,10 @@ pub mod shards;
 
 pub use call::Call;
 pub use command::arguments::{self, Args};
-pub use command::environment::{Environment, Interrupt, Messages, Mode, Scheduling};
+pub use command::environment::{Environment, Messages, Mode, Scheduling};
 pub use command::procedure::{self, Operation, Procedure};
 pub use command::syntax::{Argument, ArgumentKind};
-pub use command::tx::{Effect, Outcome, Result, Stop, Tx};
-pub use command::{Command, Flag, Group, Keys, Scope};
+pub use command::tx::{Effect, HandlerStop, Result, RunReport, Tx};
+pub use command::{Command, CommandCategory, Flag, Keys, Scope};
 pub use exec::{Exec, Step};
 pub use lookups::Lookups;

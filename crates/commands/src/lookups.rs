@@ -2,7 +2,7 @@
 
 use flin_resp::Value;
 
-use crate::{Command, Flag, Group, Keys};
+use crate::{Command, CommandCategory, Flag, Keys};
 
 /// The number of reads that found data and the number that did not.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -19,7 +19,7 @@ impl Lookups {
     pub fn count(&mut self, command: &Command, reply: &Value) {
         if command.has(Flag::ReadOnly)
             && command.keys != Keys::None
-            && command.group != Group::Scripting
+            && command.category != CommandCategory::Scripting
         {
             self.count_read(command, reply);
         }

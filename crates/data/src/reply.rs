@@ -53,6 +53,10 @@ pub struct PairPage {
 }
 
 impl Reply {
+    /// The reply to [`Read::Await`](crate::operation::Read::Await) when the awaited data is already
+    /// available, so that the time to wait is 0 ms.
+    pub const AVAILABLE: Reply = Reply::Int(0);
+
     /// Encodes a list of replies.
     pub fn encode_all(replies: &[Reply]) -> Bytes {
         codec::encode_all(replies)

@@ -2,7 +2,7 @@
 //! or sessions, so RESP, gRPC, the console and the simulation can all use it.
 //!
 //! A [`pipeline`] holds the requests that arrived together. It splits them into one [request
-//! batch](part) per Raft group, and each group's leader runs the command handlers from
+//! batch](batch) per Raft group, and each group's leader runs the command handlers from
 //! [`flin_commands`]. [`keyspace`] does the same for typed operations, and also serves as the store
 //! for queues and topics that span partitions.
 //!
@@ -12,11 +12,11 @@
 // Tests may unwrap, because the panic reports the failing line and a test needs nothing more.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+pub mod batch;
 mod client;
 pub mod client_memory;
 pub mod errors;
 pub mod keyspace;
-pub mod part;
 pub mod pipeline;
 mod procedure;
 pub mod transaction;

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 
-use flin_commands::{Command, Flag, Group, Lookups};
+use flin_commands::{Command, CommandCategory, Flag, Lookups};
 use flin_data::keys::hash_of;
 use flin_groups::clock::Clock;
 
@@ -58,9 +58,10 @@ impl Bucket {
     /// Returns the bucket of `key` if `command` counts as a use of the key. As in Redis, a command
     /// that only inspects a key's metadata does not count.
     pub(crate) fn used_by(command: &Command, key: &[u8]) -> Option<Bucket> {
-        let only_inspects = matches!(command.group, Group::Generic | Group::Server)
-            && command.has(Flag::ReadOnly)
-            && !matches!(command.name, "dump" | "sort_ro" | "touch");
+        let only_inspects =
+            matches!(command.category, CommandCategory::Generic | CommandCategory::Server)
+                && command.has(Flag::ReadOnly)
+                && !matches!(command.name, "dump" | "sort_ro" | "touch");
         (!only_inspects).then(|| Bucket::of(key))
     }
 

@@ -31,6 +31,7 @@
 //! [`Stepper`] runs the same code on a single thread, for simulations.
 
 pub mod agreed_clock;
+mod batch;
 pub mod clock;
 mod dependencies;
 pub mod disk_usage;
@@ -39,7 +40,6 @@ pub mod eviction_policy;
 pub mod executor;
 mod handover;
 mod installer;
-mod job;
 mod mailbox;
 pub mod membership;
 pub mod metrics;
@@ -52,12 +52,12 @@ pub mod snapshot;
 pub mod transaction;
 mod wait;
 
+pub use batch::{BatchProgress, RequestBatch, STEP_BYTES_MAX, SharedBatch};
 pub use dependencies::{Dependencies, Outbox, Timing};
 pub use error::{Fatal, HostError};
 pub use executor::event_loop::ExecutorLoop;
 pub use executor::event_sink::EventSink;
 pub use flin_replica::CatchUpWindow;
-pub use job::{Job, JobProgress, STEP_BYTES_MAX, SharedJob};
 pub use mailbox::{Groups, INPUTS_MAX, Input, Mailbox};
 pub use membership::build::Build;
 pub use raft_store::{RaftLoop, RaftStore, Stepper, Workers};

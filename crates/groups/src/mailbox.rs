@@ -139,8 +139,8 @@ impl Groups {
     }
 
     /// Executes writes if this node leads the partition. Client commands arrive as [request
-    /// batches](crate::Job) instead, which also serve the blocked clients that are waiting for a
-    /// push.
+    /// batches](crate::RequestBatch) instead, which also serve the blocked clients that are waiting
+    /// for a push.
     pub async fn write(&self, partition: PartitionId, writes: Vec<Write>) -> BatchResult {
         if writes.iter().any(is_page) {
             Box::pin(self.await_engine()).await;

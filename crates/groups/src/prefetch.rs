@@ -11,7 +11,7 @@ use flin_data::operation::Write;
 use flin_storage::engine::Engine;
 use flin_storage::ids::PartitionId;
 
-use crate::job::Job;
+use crate::batch::RequestBatch;
 
 /// The number of records to aim for, which is enough for their memory fetches to overlap. On a busy
 /// CPU, hundreds of records would be evicted from the cache before they are used.
@@ -47,10 +47,10 @@ impl Prefetch {
         self.ends.len() >= RECORDS_GOAL
     }
 
-    /// Adds the keys of the first `count` requests of `job`.
-    pub(crate) fn add_job(&mut self, job: &dyn Job, count: usize) {
+    /// Adds the keys of the first `count` requests of `batch`.
+    pub(crate) fn add_batch(&mut self, batch: &dyn RequestBatch, count: usize) {
         for position in 0..count.min(RECORDS_MAX - self.ends.len()) {
-            job.each_key(position, &mut |partition, key| self.add(partition, key));
+            batch.each_key(position, &mut |partition, key| self.add(partition, key));
         }
     }
 
@@ -60,10 +60,10 @@ impl Prefetch {
         }
     }
 
-    /// Collects the keys of the first `count` requests of `job`.
-    pub(crate) fn of(job: &dyn Job, count: usize) -> Self {
+    /// Collects the keys of the first `count` requests of `batch`.
+    pub(crate) fn of(batch: &dyn RequestBatch, count: usize) -> Self {
         let mut keys = Prefetch::new();
-        keys.add_job(job, count);
+        keys.add_batch(batch, count);
         keys
     }
 

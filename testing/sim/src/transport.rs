@@ -1,6 +1,6 @@
 //! Delivers packets to processes and exchanges state between them, as Flin's real transport does.
 
-use flin_dispatch::part::serve_part;
+use flin_dispatch::batch::serve_batch;
 use flin_fakes::Crash;
 use flin_groups::Input;
 use flin_groups::clock::Clock;
@@ -57,8 +57,8 @@ impl Simulator {
                 let Endpoint { services, .. } =
                     self.endpoints.get(machine_id).expect("its process runs");
                 spawner.spawn(Owner::Process(machine_id), async move {
-                    let run_part = |message| serve_part(&services, message);
-                    let outcome = forward::serve(&groups, group, Some(operations), run_part).await;
+                    let run_batch = |message| serve_batch(&services, message);
+                    let outcome = forward::serve(&groups, group, Some(operations), run_batch).await;
                     let payload = Payload::Response { id, outcome };
                     let packet = Packet { from: to, to: from, payload };
                     outgoing.lock().expect(ONE_THREAD).packets.push((packet, false));

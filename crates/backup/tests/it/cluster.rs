@@ -18,7 +18,7 @@ use flin_data::read::{ReadOutcome, read_partition};
 use flin_data::restore::{RestoreWrite, Row, read_pages};
 use flin_data::standby::ArchivedEntry;
 use flin_data::transaction::{
-    self, Abort, Fetch, Rows, TransactionRead, TransactionWrite, Workspace,
+    self, Abort, Fetch, OptimisticTxn, Rows, TransactionRead, TransactionWrite,
 };
 use flin_fakes::MemoryEngine;
 use flin_storage::engine::{Engine, Reader, WriteBatch};
@@ -220,13 +220,12 @@ impl Cluster {
     /// Runs a transaction, and returns the `Prepare` for each of its partitions, in partition
     /// order.
     pub fn prepares(&self, writes: impl IntoIterator<Item = Write>) -> Vec<TransactionWrite> {
-        let mut workspace =
-            Workspace::new(Partitioner::new(self.partitions), Timestamp(self.lock().now_ms));
+        let mut txn =
+            OptimisticTxn::new(Partitioner::new(self.partitions), Timestamp(self.lock().now_ms));
         for write in writes {
-            workspace.transaction(self).write(write).unwrap();
+            txn.transaction(self).write(write).unwrap();
         }
-        workspace
-            .into_commit()
+        txn.into_commit()
             .unwrap()
             .prepares
             .into_values()

@@ -60,7 +60,7 @@ fn replay_reproduces_decisions_based_on_versions_sizes_and_namespaces() {
     let watch = |key: &'static str| {
         (
             key.into(),
-            source.read(Read::Mark { key: key.into() }).to_integer().unwrap().cast_unsigned(),
+            source.read(Read::Version { key: key.into() }).to_integer().unwrap().cast_unsigned(),
         )
     };
 

@@ -7,7 +7,7 @@ use flin_data::keys::Kind;
 use flin_data::operation::{ExpireCondition, ExpireTime, MembersWrite, Write};
 use flin_data::partitioner::Partitioner;
 use flin_data::transaction::{
-    Page, PrepareFlush, Source as _, TransactionId, TransactionWrite, Workspace,
+    OptimisticTxn, Page, PrepareFlush, Source as _, TransactionId, TransactionWrite,
 };
 use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
 
@@ -187,16 +187,16 @@ fn flush_at_the_cut_removes_the_transaction_it_was_waiting_for() {
 /// Also returns the number of steps up to and including the second `Prepare`.
 pub fn rename_steps(cluster: &Cluster) -> (Vec<Step>, usize) {
     let lock = |key: &'static str| TransactionWrite::Lock { keys: vec![key.into()] };
-    let mut workspace = Workspace::new(Partitioner::new(2), Timestamp(0)).with_pages_of(1);
-    workspace.transaction(cluster).rename(&"a".into(), &"b".into()).unwrap();
+    let mut txn = OptimisticTxn::new(Partitioner::new(2), Timestamp(0)).with_pages_of(1);
+    txn.transaction(cluster).rename(&"a".into(), &"b".into()).unwrap();
 
     let mut writes = vec![lock("b"), lock("a")];
-    let mut copy = workspace.paged_copy().unwrap();
+    let mut copy = txn.paged_copy().unwrap();
     while let Some(fetch) = copy.next_fetch() {
         let page = copy.next_page(cluster.fetch(&copy.from, fetch).unwrap()).unwrap();
         writes.extend([page, Page::default()].map(TransactionWrite::Stage));
     }
-    for share in workspace.into_commit().unwrap().prepares.into_values() {
+    for share in txn.into_commit().unwrap().prepares.into_values() {
         writes.push(TransactionWrite::Prepare(share.into()));
     }
 

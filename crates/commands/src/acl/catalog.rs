@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 
-use crate::{Command, Flag, Group};
+use crate::{Command, CommandCategory, Flag};
 
 /// One list for each command in the command table, which contains the command itself followed by
 /// its subcommands.
@@ -116,11 +116,11 @@ pub fn categories_of(command: &Command, container: Option<&Command>) -> Vec<&'st
         ("info", _) => vec!["dangerous"],
         ("lastsave" | "role", _) => vec!["admin", "dangerous"],
         ("sort" | "sort_ro", _) => vec!["set", "sortedset", "list", "dangerous"],
-        _ => of_group(command.group).into_iter().collect::<Vec<_>>(),
+        _ => of_group(command.category).into_iter().collect::<Vec<_>>(),
     };
 
     // A script's reads and writes are checked individually as the script performs them.
-    if command.group != Group::Scripting || container.is_some() {
+    if command.category != CommandCategory::Scripting || container.is_some() {
         categories.extend(command.flags.iter().flat_map(|flag| of_flag(*flag)));
     }
 
@@ -139,12 +139,12 @@ fn of_flag(flag: Flag) -> &'static [&'static str] {
     }
 }
 
-fn of_group(group: Group) -> Option<&'static str> {
+fn of_group(group: CommandCategory) -> Option<&'static str> {
     match group {
-        Group::Generic => Some("keyspace"),
-        Group::SortedSet => Some("sortedset"),
-        Group::Transactions => Some("transaction"),
-        Group::Server | Group::Cluster => None,
+        CommandCategory::Generic => Some("keyspace"),
+        CommandCategory::SortedSet => Some("sortedset"),
+        CommandCategory::Transactions => Some("transaction"),
+        CommandCategory::Server | CommandCategory::Cluster => None,
         group => Some(group.name()),
     }
 }

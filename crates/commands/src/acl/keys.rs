@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::acl::catalog::CommandInfo;
-use crate::{Flag, Group};
+use crate::{Flag, CommandCategory};
 
 /// How a command uses a key, expressed as the flags of Redis's key specifications.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +39,8 @@ pub fn keys_of(command: &CommandInfo, request: &[Bytes]) -> impl Iterator<Item =
     let outermost = command.container.unwrap_or(command.command);
 
     // The command table lists shard channels as keys so that they can be routed. Skip them.
-    let listed = outermost.key_positions(request).filter(|_| outermost.group != Group::PubSub);
+    let listed =
+        outermost.key_positions(request).filter(|_| outermost.category != CommandCategory::PubSub);
     let destinations = options(command, request)
         .filter(|(name, _)| name.starts_with("store"))
         .map(|(_, position)| (position, OVERWRITE));

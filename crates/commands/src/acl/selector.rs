@@ -8,7 +8,7 @@ use crate::acl::catalog::CommandInfo;
 use crate::acl::command_rules::CommandRules;
 use crate::acl::error::{Denial, Problem};
 use crate::acl::keys::{KeyUse, keys_of, lookup_pattern, returns_values};
-use crate::{Flag, Group};
+use crate::{Flag, CommandCategory};
 
 /// A set of commands, and the keys and channels that they may use. A new selector allows nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -152,8 +152,11 @@ impl Selector {
         // Scripts may name shards too, because each command that a script runs is checked
         // separately.
         let has_shards = matches!(
-            command.command.group,
-            Group::Queue | Group::Topic | Group::Stream | Group::Scripting
+            command.command.category,
+            CommandCategory::Queue
+                | CommandCategory::Topic
+                | CommandCategory::Stream
+                | CommandCategory::Scripting
         ) || matches!(command.name.as_str(), "exists" | "type" | "watch");
         let needs_read = returns_values(command, request);
         let is_allowed = |key: &[u8], usage| {

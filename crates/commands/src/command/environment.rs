@@ -6,7 +6,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use flin_data::database::Database;
 use flin_data::event::KeyEvent;
-use flin_data::transaction::Abort;
 use flin_proto::peer::Publication;
 use flin_resp::Value;
 use flin_storage::ids::Timestamp;
@@ -82,15 +81,6 @@ pub enum Mode {
     Redirect,
 }
 
-/// The reason why the body of a transaction stopped without a result.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::From)]
-pub enum Interrupt {
-    /// One of the transaction's operations failed.
-    Aborted(Abort),
-    /// The transaction is slow, and has to run again where it does not block other requests.
-    Slow,
-}
-
 /// The place where a transaction runs, which determines the other requests that have to wait for
 /// it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,10 +88,10 @@ pub enum Scheduling {
     /// The transaction runs in a leader's executor, and blocks all requests for the executor's
     /// partitions.
     Executor,
-    /// The transaction runs optimistically, in a batch with other transactions.
-    Batched,
+    /// The transaction runs optimistically, and shares its commit with other transactions.
+    SharedCommit,
     /// The transaction runs optimistically, on a dedicated thread.
-    Alone,
+    DedicatedThread,
     /// The transaction runs in the executor again, this time for up to the script time limit. This
     /// is for a script that writes and uses a very large number of keys. As an optimistic
     /// transaction, it would be too slow and would lose every conflict with other writers.

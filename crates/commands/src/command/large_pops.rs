@@ -11,7 +11,7 @@ use flin_data::operation::{
 };
 
 use super::environment::Scheduling;
-use super::tx::{Result, SHARED_ELEMENTS_MAX, Stop, Tx};
+use super::tx::{HandlerStop, Result, SHARED_ELEMENTS_MAX, Tx};
 
 /// The time since a pop's arrival after which it makes no further attempts on a dedicated thread.
 /// An attempt that took longer would outlast its locks.
@@ -26,7 +26,7 @@ impl Tx<'_, '_> {
         // In the executor, only a standalone pop needs this check. A transaction that has already
         // begun is bounded by its time slice.
         let is_single =
-            environment.scheduling() == Scheduling::Executor && !self.outcome.is_transaction;
+            environment.scheduling() == Scheduling::Executor && !self.report.is_transaction;
         if !is_single && !environment.allows_bulk() {
             return Ok(());
         }
@@ -37,12 +37,16 @@ impl Tx<'_, '_> {
             return Ok(());
         }
 
-        self.outcome.is_large_pop = true;
+        self.report.is_large_pop = true;
         self.begin()?;
         self.require_own_thread()?;
 
         let deadline_ms = environment.received_us() / 1_000 + ATTEMPTS_MS_MAX;
-        if environment.scripting().monotonic_ms() > deadline_ms { Err(Stop::Bulk) } else { Ok(()) }
+        if environment.scripting().monotonic_ms() > deadline_ms {
+            Err(HandlerStop::NeedsBulk)
+        } else {
+            Ok(())
+        }
     }
 }
 

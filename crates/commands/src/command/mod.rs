@@ -34,7 +34,7 @@ pub struct Command {
     /// The command's behavior when its keys belong to several hash slots.
     pub scope: Scope,
     /// The command's category, which determines its section in the documentation.
-    pub group: Group,
+    pub category: CommandCategory,
     /// The argument syntax, as in the Redis documentation. The `syntax` module describes the
     /// notation.
     pub syntax: &'static str,
@@ -97,7 +97,7 @@ pub enum Keys {
         step: usize,
     },
     /// The keys are the first half of the arguments after the word `STREAMS`.
-    BehindStreams,
+    AfterStreams,
     /// The first argument gives the number of keys, and each key is followed by its value.
     CountedPairs,
     /// The keys are preceded by an argument that gives their number.
@@ -134,7 +134,7 @@ pub enum Scope {
 /// A command category. Each category is a section of the documentation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, IntoStaticStr)]
 #[strum(serialize_all = "lowercase")]
-pub enum Group {
+pub enum CommandCategory {
     /// Strings.
     String,
     /// Hashes.
@@ -174,7 +174,7 @@ pub enum Group {
     Cluster,
 }
 
-impl Group {
+impl CommandCategory {
     /// Returns the category's name as it appears in the reply to `COMMAND DOCS`.
     pub fn name(self) -> &'static str {
         self.into()
@@ -239,8 +239,8 @@ impl Command {
                 let end = end.min(arguments.len());
                 (first.min(end)..end, step)
             }
-            Keys::BehindStreams => {
-                let first = behind_streams(arguments);
+            Keys::AfterStreams => {
+                let first = position_after_streams(arguments);
                 (first..first + (arguments.len() - first) / 2, 1)
             }
         };
@@ -253,7 +253,7 @@ impl Command {
 
 /// Returns the position after the word `STREAMS` in an `XREAD` or `XREADGROUP` request, or the
 /// number of arguments if the word is missing.
-fn behind_streams(arguments: &[Bytes]) -> usize {
+fn position_after_streams(arguments: &[Bytes]) -> usize {
     let mut at = 1;
     while let Some(option) = arguments.get(at) {
         let is = |name: &[u8]| option.eq_ignore_ascii_case(name);

@@ -1,9 +1,9 @@
 //! The builder notation for command table entries. Each command family glob-imports this module
 //! inside its `COMMANDS`.
 
+pub(crate) use super::CommandCategory::*;
 pub(crate) use super::Flag::*;
-pub(crate) use super::Group::*;
-use super::{Command, Flag, Function, Group};
+use super::{Command, CommandCategory, Flag, Function};
 pub(crate) use super::{Keys, Scope};
 use crate::errors;
 
@@ -19,7 +19,7 @@ pub(crate) const fn command(
     name: &'static str,
     arity: i32,
     flags: &'static [Flag],
-    group: Group,
+    category: CommandCategory,
 ) -> Command {
     Command {
         name,
@@ -27,7 +27,7 @@ pub(crate) const fn command(
         flags,
         keys: Keys::None,
         scope: Scope::Connection,
-        group,
+        category,
         syntax: "",
         summary: "",
         subcommands: &[],

@@ -23,9 +23,9 @@ use flin_data::transaction::{Abort, Slice, Transaction};
 use flin_resp::Value;
 
 use super::arguments::Args;
-use super::environment::{Environment, Interrupt, Scheduling};
+use super::environment::{Environment, Scheduling};
 use super::procedure::{Operation, Procedure, Source, Wait};
-use super::{Command, Group};
+use super::{Command, CommandCategory};
 use crate::errors;
 use crate::lookups::Lookups;
 use crate::reply::key_name;
@@ -39,7 +39,7 @@ const LEASE_ATTEMPTS_MAX: usize = 16;
 pub(super) const SHARED_ELEMENTS_MAX: usize = 8_000;
 
 /// The result of a handler or of one of its steps.
-pub type Result<T = Value, E = Stop> = std::result::Result<T, E>;
+pub type Result<T = Value, E = HandlerStop> = std::result::Result<T, E>;
 
 /// A side effect that is applied after a run has committed.
 pub type Effect = Box<dyn FnOnce() + Send + Sync>;
@@ -58,7 +58,7 @@ pub struct Tx<'a, 't> {
     /// The total size of the `MONITOR` lines that are waiting for the commit.
     pub(crate) monitored_bytes: usize,
     /// What the run has done so far.
-    pub outcome: Outcome,
+    pub report: RunReport,
 }
 
 /// The data that a run operates on.
@@ -72,7 +72,7 @@ enum Rows<'a, 't> {
 
 /// The results of a run other than its reads and writes.
 #[derive(Default)]
-pub struct Outcome {
+pub struct RunReport {
     /// The side effects to apply if the run commits, before the client receives its reply.
     pub effects: Vec<Effect>,
     /// The hits and misses of the client's commands, including the commands that its scripts call.
@@ -89,7 +89,7 @@ pub struct Outcome {
 
 /// The reason why a handler returns early.
 #[derive(derive_more::From)]
-pub enum Stop {
+pub enum HandlerStop {
     /// The command ends with this reply. Its writes so far are kept.
     #[from]
     Reply(Value),
@@ -98,43 +98,49 @@ pub enum Stop {
     Refused(Refusal),
     /// The whole request is rolled back and ends with this reply.
     Rollback(Value),
-    /// The request was forwarded, but has to run on the client's node.
-    HandBack,
+    /// The transaction was aborted. The request has to run again, possibly somewhere else.
+    #[from]
+    Aborted(Abort),
+    /// The request is slow, and has to run again where it does not block other requests.
+    Slow,
     /// The request has to run again as [`Scheduling::Bulk`].
-    Bulk,
-    /// The request has to run again, possibly somewhere else.
-    #[from(Abort)]
-    Interrupted(Interrupt),
-    /// The dry run cannot continue. Contains the procedure that the command needs, or `None` if it
-    /// needs the rows of a transaction.
-    Dry(Option<Box<Procedure>>),
+    NeedsBulk,
+    /// The request was forwarded, but has to run on the client's node.
+    NeedsOrigin,
+    /// The dry run has reached the command's action, which the client's node runs as this
+    /// procedure.
+    NeedsProcedure(Box<Procedure>),
+    /// The dry run cannot continue, because the command needs the rows of a transaction.
+    NeedsRows,
 }
 
-impl From<UnexpectedReply> for Stop {
+impl From<UnexpectedReply> for HandlerStop {
     fn from(error: UnexpectedReply) -> Self {
         match error {
-            UnexpectedReply::Refused(refusal) => Stop::Refused(refusal),
-            UnexpectedReply::Form(_) => Stop::Rollback(Value::error(format!("ERR {error}"))),
+            UnexpectedReply::Refused(refusal) => HandlerStop::Refused(refusal),
+            UnexpectedReply::Form(_) => HandlerStop::Rollback(Value::error(format!("ERR {error}"))),
         }
     }
 }
 
-impl Stop {
+impl HandlerStop {
     /// Converts the stop to the reply of the command `name`. If the stop affects the whole request,
     /// it is passed on as an error.
     pub(crate) fn into_reply(self, name: &str) -> Result {
         match self {
-            Stop::Reply(reply) => Ok(reply),
-            Stop::Refused(refusal) => Ok(Value::error(refusal.error_for(name))),
+            HandlerStop::Reply(reply) => Ok(reply),
+            HandlerStop::Refused(refusal) => Ok(Value::error(refusal.error_for(name))),
             stop => Err(stop),
         }
     }
 
     /// Turns a rejection into a rollback of the whole request if `has_changed` is set, which means
     /// that an earlier step has changed data.
-    pub(crate) fn after_steps(self, has_changed: bool) -> Stop {
+    pub(crate) fn after_steps(self, has_changed: bool) -> HandlerStop {
         match self {
-            Stop::Refused(refusal) if has_changed => Stop::Rollback(errors::refused(refusal)),
+            HandlerStop::Refused(refusal) if has_changed => {
+                HandlerStop::Rollback(errors::refused(refusal))
+            }
             stop => stop,
         }
     }
@@ -153,8 +159,8 @@ impl<'a, 't> Tx<'a, 't> {
 
     fn on(rows: Rows<'a, 't>) -> Self {
         let database = Database::DEFAULT;
-        let outcome = Outcome::default();
-        Tx { rows, database, shard: None, renames_events: false, monitored_bytes: 0, outcome }
+        let report = RunReport::default();
+        Tx { rows, database, shard: None, renames_events: false, monitored_bytes: 0, report }
     }
 
     /// Executes a `request` in the form in which the client sent it. The number of arguments must
@@ -163,13 +169,13 @@ impl<'a, 't> Tx<'a, 't> {
         // Convert the keys to their stored form. Scripts receive the plain key names instead,
         // because they pass them on to the commands that they call.
         let mut stored = Cow::Borrowed(request);
-        if !matches!(command.group, Group::Scripting | Group::PubSub) {
+        if !matches!(command.category, CommandCategory::Scripting | CommandCategory::PubSub) {
             for position in command.key_positions(request) {
                 if self.database != Database::DEFAULT {
                     stored.to_mut()[position] = self.database.key(&request[position]);
                 }
                 if let Err(refusal) = self.database.check(&stored[position]) {
-                    return Stop::Refused(refusal).into_reply(command.name);
+                    return HandlerStop::Refused(refusal).into_reply(command.name);
                 }
             }
         }
@@ -201,11 +207,11 @@ impl<'a, 't> Tx<'a, 't> {
     /// Declares that the following operations depend on each other. From this point on, the request
     /// has a time slice. If it exceeds the slice, it is rolled back and runs elsewhere.
     pub fn begin(&mut self) -> Result<()> {
-        if !self.outcome.is_transaction {
+        if !self.report.is_transaction {
             if !self.environment()?.may_begin() {
                 return Err(Abort::Declined.into());
             }
-            self.outcome.is_transaction = true;
+            self.report.is_transaction = true;
             let is_bulk = self.environment()?.scheduling() == Scheduling::Bulk;
             self.transaction()?.begin_slice(if is_bulk { Slice::Bulk } else { Slice::Short });
         }
@@ -217,14 +223,14 @@ impl<'a, 't> Tx<'a, 't> {
     pub fn transaction(&mut self) -> Result<&mut Transaction<'t>> {
         match &mut self.rows {
             Rows::Of(transaction, _) => Ok(transaction),
-            Rows::Dry(..) => Err(Stop::Dry(None)),
+            Rows::Dry(..) => Err(HandlerStop::NeedsRows),
         }
     }
 
     pub(crate) fn environment(&self) -> Result<&'a dyn Environment> {
         match self.rows {
             Rows::Of(_, environment) => Ok(environment),
-            Rows::Dry(..) => Err(Stop::Dry(None)),
+            Rows::Dry(..) => Err(HandlerStop::NeedsRows),
         }
     }
 
@@ -308,7 +314,7 @@ impl<'a, 't> Tx<'a, 't> {
                 Ok(move_value(self.transaction()?, (key, from), (to, into))?)
             }
             Write::Queue { ref key, write: QueueWrite::Lease { count: 1.., .. } }
-                if !self.outcome.is_transaction =>
+                if !self.report.is_transaction =>
             {
                 let nothing = Reply::Array(Vec::new());
                 let transaction = self.transaction()?;
@@ -370,7 +376,7 @@ impl<'a, 't> Tx<'a, 't> {
     pub(crate) fn on_clients_node(&mut self, name: &str, procedure: Procedure) -> Result {
         match self.rows {
             Rows::Of(..) => Ok(errors::not_in_transaction(name)),
-            Rows::Dry(..) => Err(Stop::Dry(Some(procedure.into()))),
+            Rows::Dry(..) => Err(HandlerStop::NeedsProcedure(procedure.into())),
         }
     }
 
@@ -379,28 +385,28 @@ impl<'a, 't> Tx<'a, 't> {
     pub(crate) fn defer(&mut self, procedure: Procedure) -> Result<Vec<Reply>> {
         match &mut self.rows {
             Rows::Dry(_, replies @ Some(_)) => Ok(replies.take().unwrap_or_default()),
-            _ => Err(Stop::Dry(Some(procedure.into()))),
+            _ => Err(HandlerStop::NeedsProcedure(procedure.into())),
         }
     }
 
     /// Stops the request if another node forwarded it. Call this before work that needs the
     /// client's node.
     pub(crate) fn require_clients_node(&self) -> Result<()> {
-        if self.environment()?.is_forwarded() { Err(Stop::HandBack) } else { Ok(()) }
+        if self.environment()?.is_forwarded() { Err(HandlerStop::NeedsOrigin) } else { Ok(()) }
     }
 
     /// Stops the request unless it runs on a dedicated thread. Call this before work that may be
     /// slow and would block other requests.
     pub(crate) fn require_own_thread(&self) -> Result<()> {
         match self.environment()?.scheduling() {
-            Scheduling::Alone => Ok(()),
-            _ => Err(Stop::Interrupted(Interrupt::Slow)),
+            Scheduling::DedicatedThread => Ok(()),
+            _ => Err(HandlerStop::Slow),
         }
     }
 
     /// Declares that about `count` elements will be read or written. If that much work would block
-    /// the other requests in an executor or a batch, the request is stopped so that it can move to
-    /// a dedicated thread. Finding out only after the work is done would mean doing it all twice.
+    /// other requests in an executor or a shared commit, the request is stopped so that it can move
+    /// to a dedicated thread. Discovering this afterwards would mean doing all the work twice.
     pub(crate) fn expect_elements(&self, count: usize) -> Result<()> {
         let is_bulk = self.environment()?.scheduling() == Scheduling::Bulk;
         if count <= SHARED_ELEMENTS_MAX || is_bulk { Ok(()) } else { self.require_own_thread() }
@@ -442,7 +448,7 @@ impl<'a, 't> Tx<'a, 't> {
 
     /// Registers `effect` to be called if this run commits, before the client receives its reply.
     pub(crate) fn after_commit(&mut self, effect: impl FnOnce() + Send + Sync + 'static) {
-        self.outcome.effects.push(Box::new(effect));
+        self.report.effects.push(Box::new(effect));
     }
 }
 

@@ -12,7 +12,7 @@ use super::steps::rename_events;
 use crate::arguments::integer;
 use crate::errors::{SYNTAX, constant};
 use crate::reply::{first, plain};
-use crate::{Args, Command, Result, Stop, Tx};
+use crate::{Args, Command, HandlerStop, Result, Tx};
 
 pub(super) const COMMANDS: &[Command] = {
     use crate::command::row::*;
@@ -169,7 +169,7 @@ fn combine(
     let mut padded = |key| {
         let mut part = Vec::from(tx.string_part(key, range)?);
         part.resize(range.len(), 0);
-        Ok::<_, Stop>(part)
+        Ok::<_, HandlerStop>(part)
     };
 
     let mut result = padded(&keys[0])?;

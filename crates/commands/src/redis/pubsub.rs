@@ -78,7 +78,7 @@ fn publish(tx: &mut Tx, args: &mut Args, is_sharded: bool) -> Result {
     tx.begin()?;
     let messages = tx.environment()?.messages().clone();
     let count = messages.subscribers(&publication);
-    tx.outcome.has_published = true;
+    tx.report.has_published = true;
     tx.after_commit(move || messages.publish(publication));
     Ok(Value::Integer(count.cast_signed()))
 }

@@ -12,7 +12,7 @@ use super::hashes::{count, has, random, remove, scan};
 use crate::arguments::{integer, natural};
 use crate::errors::{SYNTAX, constant};
 use crate::reply::{check_size, first, plain, set};
-use crate::{Args, Command, Result, Stop, Tx};
+use crate::{Args, Command, HandlerStop, Result, Tx};
 
 pub(super) const COMMANDS: &[Command] = {
     use crate::command::row::*;
@@ -273,7 +273,7 @@ fn common(tx: &mut Tx, key: &Bytes, candidates: &Members) -> Result<Members> {
     // Reading a small set in full is cheaper than looking up each candidate.
     if tx.set_size(key)? < candidates.len() * MEMBERS_PER_LOOKUP {
         match all(tx, key) {
-            Err(Stop::Refused(Refusal::ReplyTooLarge)) => {}
+            Err(HandlerStop::Refused(Refusal::ReplyTooLarge)) => {}
             members => return Ok(&members? & candidates),
         }
     }

@@ -117,7 +117,7 @@ pub(super) const COMMANDS: &[Command] = {
             ),
         command("t.read", -4, &[ReadOnly, Blocking, MovableKeys], Topic)
             .handler(t_read)
-            .key_spec(Keys::BehindStreams, Scope::Key)
+            .key_spec(Keys::AfterStreams, Scope::Key)
             .docs(
                 "[COUNT count] [BLOCK ms] STREAMS key [key ...] id [id ...]",
                 "Like `XREAD`, but returns batches still compressed, each as an id, the number of \

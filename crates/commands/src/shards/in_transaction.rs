@@ -10,7 +10,7 @@ use super::Store;
 use super::queues::Queues;
 use super::topics::Topics;
 use crate::command::procedure::{Procedure, QueueAction, TopicAction};
-use crate::command::tx::{Result, Stop, Tx};
+use crate::command::tx::{HandlerStop, Result, Tx};
 
 struct InTransaction<'r, 'a, 't> {
     tx: RefCell<&'r mut Tx<'a, 't>>,
@@ -29,7 +29,7 @@ pub(crate) fn on_queue(tx: &mut Tx, key: Bytes, action: QueueAction) -> Result<R
 /// Runs `action` on the topic at `key`.
 pub(crate) fn on_topic(tx: &mut Tx, key: Bytes, action: TopicAction) -> Result {
     if tx.is_dry() {
-        return Err(Stop::Dry(Some(Procedure::Topic(key, action).into())));
+        return Err(HandlerStop::NeedsProcedure(Procedure::Topic(key, action).into()));
     }
     let topics = Topics { chosen: tx.shard, store: InTransaction::new(tx)? };
     pollster::block_on(topics.run(&key, action))
@@ -42,23 +42,25 @@ impl<'r, 'a, 't> InTransaction<'r, 'a, 't> {
 }
 
 impl Store for InTransaction<'_, '_, '_> {
-    type Error = Stop;
+    type Error = HandlerStop;
 
-    fn refusal_in(error: &Stop) -> Option<Refusal> {
-        if let Stop::Refused(refusal) = error { Some(*refusal) } else { None }
+    fn refusal_in(error: &HandlerStop) -> Option<Refusal> {
+        if let HandlerStop::Refused(refusal) = error { Some(*refusal) } else { None }
     }
 
-    fn step_failed(error: Stop, has_changed: bool) -> Stop {
+    fn error_after_steps(error: HandlerStop, has_changed: bool) -> HandlerStop {
         error.after_steps(has_changed)
     }
 
-    fn all_done<T>(results: Vec<Result<T>>) -> Result<Vec<T>> {
+    fn collect_step_results<T>(results: Vec<Result<T>>) -> Result<Vec<T>> {
         let mut done = Vec::with_capacity(results.len());
         let mut refusal = None;
         for result in results {
             match result {
                 Ok(reply) => done.push(reply),
-                Err(Stop::Refused(reason)) => refusal = refusal.or(Some(Stop::Refused(reason))),
+                Err(HandlerStop::Refused(reason)) => {
+                    refusal = refusal.or(Some(HandlerStop::Refused(reason)))
+                }
                 Err(stop) => return Err(stop),
             }
         }

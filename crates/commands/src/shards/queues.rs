@@ -112,7 +112,7 @@ impl<S: Store> Queues<S> {
                     let reason = reason.clone();
                     let redrive = QueueWrite::Redrive { count, after: 0, reason };
                     let reply = self.write_shard(queue, shard, redrive).await;
-                    let reply = reply.map_err(|error| S::step_failed(error, done > 0))?;
+                    let reply = reply.map_err(|error| S::error_after_steps(error, done > 0))?;
                     done += reply.parse::<Redriven>()?.count;
                     if done >= limit {
                         break;
@@ -137,7 +137,8 @@ impl<S: Store> Queues<S> {
         writes: impl IntoIterator<Item = (u32, QueueWrite)>,
     ) -> Result<Reply, S::Error> {
         let writes = writes.into_iter().map(|(shard, write)| self.write_shard(queue, shard, write));
-        let counts = S::all_done(join_all(writes).await)?.into_iter().map(Reply::parse::<u64>);
+        let counts =
+            S::collect_step_results(join_all(writes).await)?.into_iter().map(Reply::parse::<u64>);
         Ok(Reply::of_count(counts.sum::<Result<u64, _>>()?))
     }
 
@@ -158,7 +159,7 @@ impl<S: Store> Queues<S> {
             if unsent.is_empty() {
                 break;
             }
-            let failed = |error| S::step_failed(error, is_any(&pushed));
+            let failed = |error| S::error_after_steps(error, is_any(&pushed));
             let chosen = self.chosen.filter(|_| attempt == 0);
             let shards = match attempt {
                 0 if chosen.is_none() => self.store.queue_shards(queue).await?,
@@ -179,7 +180,7 @@ impl<S: Store> Queues<S> {
                 adding.push(self.push_to(queue, *shard, push(messages, *shard), places.len()));
             }
 
-            let added = S::all_done(join_all(adding).await).map_err(failed)?;
+            let added = S::collect_step_results(join_all(adding).await).map_err(failed)?;
             for (place, id) in parts.into_values().flatten().zip(added.into_iter().flatten()) {
                 unsent.extend((id == Refusal::NoShard.into()).then_some(place));
                 pushed[place] = id;
@@ -330,7 +331,7 @@ impl<S: Store> Queues<S> {
         };
 
         self.store.forget_shards(queue);
-        S::all_done(replies.into_iter().map(|reply| Ok(reply.accepted()?)).collect())
+        S::collect_step_results(replies.into_iter().map(|reply| Ok(reply.accepted()?)).collect())
             .map(|_| Reply::Ok)
     }
 
@@ -394,11 +395,11 @@ impl<S: Store> Queues<S> {
         // This read is rejected if the key is not a queue.
         let shards = self.count_shards(queue).await?;
         let delete = |shard| self.write_shard(queue, shard, QueueWrite::Delete);
-        S::all_done(join_all((1..shards).map(delete)).await)?;
+        S::collect_step_results(join_all((1..shards).map(delete)).await)?;
         // Delete the first shard last, so that a retry can still find the remaining shards.
         let deleted = delete(0).await;
         self.store.forget_shards(queue);
-        Ok(deleted.map_err(|error| S::step_failed(error, shards > 1))? == Reply::Int(1))
+        Ok(deleted.map_err(|error| S::error_after_steps(error, shards > 1))? == Reply::Int(1))
     }
 }
 

@@ -17,11 +17,12 @@ pub trait Store {
     /// Returns the error for a command in which one step failed with `error`. If `has_changed` is
     /// set, an earlier step has changed data, so the returned error must not claim that the command
     /// had no effect.
-    fn step_failed(error: Self::Error, has_changed: bool) -> Self::Error;
+    fn error_after_steps(error: Self::Error, has_changed: bool) -> Self::Error;
 
     /// Combines the results of the writes that make up one command. Returns all their values, or
     /// the error for the command as a whole.
-    fn all_done<T>(results: Vec<Result<T, Self::Error>>) -> Result<Vec<T>, Self::Error>;
+    fn collect_step_results<T>(results: Vec<Result<T, Self::Error>>)
+    -> Result<Vec<T>, Self::Error>;
 
     /// Returns the wall-clock time.
     fn now(&self) -> Timestamp;

@@ -6,7 +6,7 @@ use flin_data::operation::{Reply, STREAM_LIMITS, TopicGroupWrite, TopicRead};
 use flin_resp::Value;
 
 use super::store::Store;
-use super::topics::{Entry, Group, Topics};
+use super::topics::{ConsumerGroup, Entry, Topics};
 use crate::command::procedure::TopicAction as Action;
 use crate::reply::{key_name, plain, table};
 
@@ -78,7 +78,7 @@ fn count(number: u64) -> Value {
     Value::Integer(i64::try_from(number).unwrap_or(i64::MAX))
 }
 
-fn group(Group { description: group, lags }: Group) -> Value {
+fn group(ConsumerGroup { description: group, lags }: ConsumerGroup) -> Value {
     let shards = group.shards.into_iter().zip(lags).map(|(share, lag)| {
         Value::map([
             ("shard", count(share.shard.into())),

@@ -112,11 +112,11 @@ pub struct Topic {
     pub shards: Vec<(Bytes, StreamSummary)>,
     /// Whether consumer groups are supported, which is true for a topic and false for a plain
     /// stream.
-    pub has_groups: bool,
+    pub has_consumer_groups: bool,
 }
 
 /// A topic's consumer group, with its lag in each shard.
-pub struct Group {
+pub struct ConsumerGroup {
     /// The group's members and positions.
     pub description: GroupDescription,
     /// The number of entries after the group's position, for each shard.
@@ -146,8 +146,8 @@ impl<S: Store> Topics<S> {
         };
 
         let is_new = created == Reply::Int(1);
-        let completed = S::all_done(join_all((0..shards).map(complete)).await);
-        completed.map(|_| is_new).map_err(|error| S::step_failed(error, is_new))
+        let completed = S::collect_step_results(join_all((0..shards).map(complete)).await);
+        completed.map(|_| is_new).map_err(|error| S::error_after_steps(error, is_new))
     }
 
     /// Sets the given limits on every shard of a topic, or on a plain stream.
@@ -157,20 +157,24 @@ impl<S: Store> Topics<S> {
             return Err(Refusal::NoTopic.into());
         }
         let limit = |key| self.write_stream(key, StreamWrite::Limit(limits));
-        S::all_done(join_all(streams.into_iter().map(limit)).await).map(drop)
+        S::collect_step_results(join_all(streams.into_iter().map(limit)).await).map(drop)
     }
 
     /// Describes the topic or stream with this name, if it exists.
     pub async fn describe(&self, name: &Bytes) -> Result<Option<Topic>, S::Error> {
-        let (streams, has_groups) = self.streams(name).await?;
+        let (streams, has_consumer_groups) = self.streams(name).await?;
         let summaries = try_join_all(streams.iter().map(|key| self.summary(key))).await?;
-        if !has_groups && summaries == [None] {
+        if !has_consumer_groups && summaries == [None] {
             return Ok(None);
         }
 
         let limits = summaries.iter().flatten().next_back().map(StreamSummary::limits);
         let shards = streams.into_iter().zip(summaries.into_iter().map(Option::unwrap_or_default));
-        Ok(Some(Topic { limits: limits.unwrap_or_default(), shards: shards.collect(), has_groups }))
+        Ok(Some(Topic {
+            limits: limits.unwrap_or_default(),
+            shards: shards.collect(),
+            has_consumer_groups,
+        }))
     }
 
     /// Publishes entries, with one write per shard. If the call fails, some shards may still have
@@ -266,7 +270,7 @@ impl<S: Store> Topics<S> {
             writes.push(self.write_stream(key, write));
         }
 
-        let replies = S::all_done(join_all(writes).await)?;
+        let replies = S::collect_step_results(join_all(writes).await)?;
 
         // Return the results in the order of the request.
         let mut placed = Vec::new();
@@ -285,10 +289,14 @@ impl<S: Store> Topics<S> {
         let Some(topic) = self.describe(name).await? else { return Ok(false) };
         let delete = |key: &Bytes| self.store.write(Write::Delete { keys: vec![key.clone()] });
         // Delete the topic's key last, so that a retry can still find the remaining shards.
-        if topic.has_groups {
-            S::all_done(join_all(topic.shards.iter().map(|(key, _)| delete(key))).await)?;
+        if topic.has_consumer_groups {
+            S::collect_step_results(
+                join_all(topic.shards.iter().map(|(key, _)| delete(key))).await,
+            )?;
         }
-        Ok(delete(name).await.map_err(|error| S::step_failed(error, topic.has_groups))?
+        Ok(delete(name)
+            .await
+            .map_err(|error| S::error_after_steps(error, topic.has_consumer_groups))?
             == Reply::Int(1))
     }
 
@@ -418,7 +426,11 @@ impl<S: Store> Topics<S> {
     }
 
     /// Returns all consumer groups of a topic, or only the group called `name`.
-    pub async fn groups(&self, topic: &Bytes, name: Option<Bytes>) -> Result<Vec<Group>, S::Error> {
+    pub async fn groups(
+        &self,
+        topic: &Bytes,
+        name: Option<Bytes>,
+    ) -> Result<Vec<ConsumerGroup>, S::Error> {
         let groups = self.positions(topic, name).await?;
         let shards = groups.first().map_or(0, |group| group.shards.len());
         let lags = (0..shards).map(|shard| {
@@ -431,7 +443,7 @@ impl<S: Store> Topics<S> {
         });
         let lags = join_all(lags).await;
 
-        let without_lags = |description| Group { description, lags: Vec::new() };
+        let without_lags = |description| ConsumerGroup { description, lags: Vec::new() };
         let mut groups: Vec<_> = groups.into_iter().map(without_lags).collect();
         for shard_lags in lags {
             for (group, lag) in groups.iter_mut().zip(shard_lags?) {

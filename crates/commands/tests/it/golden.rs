@@ -9,10 +9,10 @@ use std::collections::BTreeSet;
 use std::error::Error;
 
 use bytes::BytesMut;
-use flin_commands::{Call, Command, Operation, Procedure, Scope, Stop, Tx};
+use flin_commands::{Call, Command, HandlerStop, Operation, Procedure, Scope, Tx};
 use flin_data::database::Database;
 use flin_data::partitioner::Partitioner;
-use flin_data::transaction::Workspace;
+use flin_data::transaction::OptimisticTxn;
 use flin_resp::{Limits, RequestDecoder, Value};
 use flin_storage::ids::FeatureLevel;
 use goldenscript::{Context, Runner};
@@ -20,16 +20,20 @@ use goldenscript::{Context, Runner};
 use crate::rows::{Alone, Empty, NOW, PARTITIONS};
 
 struct ScriptRunner {
-    workspaces: [Workspace; 2],
+    txns: [OptimisticTxn; 2],
     environments: [Alone; 2],
 }
 
 impl ScriptRunner {
     /// Runs `work` on one of the two databases.
-    fn on(&mut self, database: usize, work: impl FnOnce(&mut Tx) -> Result<Value, Stop>) -> Value {
-        let mut transaction = self.workspaces[database].transaction(&Empty);
+    fn on(
+        &mut self,
+        database: usize,
+        work: impl FnOnce(&mut Tx) -> Result<Value, HandlerStop>,
+    ) -> Value {
+        let mut transaction = self.txns[database].transaction(&Empty);
         match work(&mut Tx::new(&mut transaction, &self.environments[database])) {
-            Ok(reply) | Err(Stop::Rollback(reply)) => reply,
+            Ok(reply) | Err(HandlerStop::Rollback(reply)) => reply,
             Err(_) => panic!("the request was interrupted"),
         }
     }
@@ -53,7 +57,7 @@ impl Runner for ScriptRunner {
 }
 
 /// Runs `call` the way a node runs a command that spans several Raft groups.
-fn run_by_operations(call: &Call, tx: &mut Tx) -> Result<Value, Stop> {
+fn run_by_operations(call: &Call, tx: &mut Tx) -> Result<Value, HandlerStop> {
     let Ok(Some(Procedure::Operations(operations))) = call.procedure(&Partitioner::new(PARTITIONS))
     else {
         return call.run(tx);
@@ -90,9 +94,10 @@ fn shown(value: &Value) -> String {
 }
 
 fn run_script(name: &str) -> std::io::Result<()> {
-    let workspaces = [(); 2]
-        .map(|()| Workspace::new(Partitioner::new(PARTITIONS), NOW).at_level(FeatureLevel::NEWEST));
-    let mut runner = ScriptRunner { workspaces, environments: Default::default() };
+    let txns = [(); 2].map(|()| {
+        OptimisticTxn::new(Partitioner::new(PARTITIONS), NOW).at_level(FeatureLevel::NEWEST)
+    });
+    let mut runner = ScriptRunner { txns, environments: Default::default() };
     goldenscript::run(&mut runner, format!("tests/scripts/{name}"))
 }
 

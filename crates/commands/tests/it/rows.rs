@@ -70,7 +70,7 @@ impl Default for Alone {
 
 impl Environment for Alone {
     fn scheduling(&self) -> Scheduling {
-        Scheduling::Alone
+        Scheduling::DedicatedThread
     }
 
     fn may_begin(&self) -> bool {

@@ -140,7 +140,7 @@ impl KeyEntry<'_> {
     pub(super) fn begin_elements(&mut self) {
         let changes = &mut self.key.element_changes;
         let ledger = &mut *self.ledger;
-        if ledger.is_enabled() && ledger.is_workspace {
+        if ledger.is_enabled() && ledger.is_optimistic {
             changes.clear();
         } else {
             changes.move_to(self.name, ledger.is_enabled().then(|| ledger.new_namespace()));

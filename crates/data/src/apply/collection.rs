@@ -185,7 +185,7 @@ impl Collection<'_> {
     /// Returns whether `count` elements may be [removed as a range](Collection::remove_range). An
     /// optimistic transaction never removes a range, because its `Prepare` lists each element.
     pub fn removes_as_range(&self, count: u64) -> bool {
-        count >= RANGE_ELEMENTS_MIN && !self.entry.ledger.is_workspace
+        count >= RANGE_ELEMENTS_MIN && !self.entry.ledger.is_optimistic
     }
 
     /// Removes the `count` elements in `range`, which total `bytes` including their values. All

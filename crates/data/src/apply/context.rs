@@ -180,7 +180,7 @@ impl ApplyContext<'_> {
         ahead_ms
     }
 
-    /// Returns the [version](crate::operation::Read::Mark) of `key`.
+    /// Returns the [version](crate::operation::Read::Version) of `key`.
     pub fn mark(&mut self, key: &Bytes) -> Result<u64> {
         let mark = self.entry(key)?.record().map(Record::mark);
         let reader = self.buffer.reader;

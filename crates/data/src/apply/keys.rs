@@ -31,7 +31,7 @@ impl ApplyContext<'_> {
         let buffer = &mut self.buffer;
         // Below feature level 3, a new key with the old name would share its namespace with the
         // renamed key.
-        if !buffer.ledger.is_enabled() || buffer.ledger.is_workspace {
+        if !buffer.ledger.is_enabled() || buffer.ledger.is_optimistic {
             return Err(Refusal::NotInBatch.into());
         }
 

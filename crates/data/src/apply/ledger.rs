@@ -23,7 +23,7 @@ pub(crate) struct Ledger {
     pub version: Option<u64>,
     pub size: DataSize,
     /// Whether the changes belong to an optimistic transaction, which does not use namespaces.
-    pub is_workspace: bool,
+    pub is_optimistic: bool,
     /// The index of the current log entry, and the number of namespaces that it has created.
     namespaces: (LogIndex, u32),
     /// The partition's time.

@@ -18,7 +18,7 @@ impl Read {
             | Read::GetRange { key, .. }
             | Read::Ttl { key, .. }
             | Read::Type { key }
-            | Read::Mark { key }
+            | Read::Version { key }
             | Read::Members { key, .. }
             | Read::Queue { key, .. }
             | Read::Await { key, .. }

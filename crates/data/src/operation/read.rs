@@ -57,7 +57,7 @@ pub enum Read {
     /// [`Write::IfUnchanged`](super::Write::IfUnchanged) uses to detect changes. Below feature
     /// level 3, the version of an absent key is 0. At level 3 and above, it changes each time the
     /// key is removed.
-    Mark { key: Bytes } = 18,
+    Version { key: Bytes } = 18,
     /// Returns `Int`: the number of keys in database 0.
     Count = 9,
     /// Returns `Keys`: the matching keys in database 0, starting at the hash `position`. Keys are

@@ -80,7 +80,7 @@ pub enum Write {
     /// Like `Atomic`, but only applies the writes if none of the keys has changed. Otherwise it
     /// does nothing and returns `Nil`.
     IfUnchanged {
-        /// The keys to check, each with the version that [`Read::Mark`] returned.
+        /// The keys to check, each with the version that [`Read::Version`] returned.
         marks: Vec<(Bytes, u64)>,
         #[wire(Nested)]
         writes: Vec<Write>,

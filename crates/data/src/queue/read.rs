@@ -50,7 +50,7 @@ pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &QueueRead) -> Re
 pub(crate) fn wait_ms(view: &PartitionView<'_>, key: &[u8]) -> ReadResult {
     let state = QueueState::decode(&view.collection(key, Kind::Queue)?.metadata)?;
     Ok(match state.next_timer {
-        _ if state.ready_count() > 0 => Reply::Int(0),
+        _ if state.ready_count() > 0 => Reply::AVAILABLE,
         u64::MAX => Reply::Nil,
         time => Reply::of_count(time.saturating_sub(view.now.0)),
     })

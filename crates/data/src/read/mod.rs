@@ -148,7 +148,7 @@ fn serve(view: &PartitionView<'_>, read: &Read) -> ReadResult {
             })
         }
         Read::Type { key } => Reply::Type(view.record(key)?.map(|record| record.kind)),
-        Read::Mark { key } => Reply::Int(view.mark(key)?.cast_signed()),
+        Read::Version { key } => Reply::Int(view.mark(key)?.cast_signed()),
         Read::Count => Reply::of_count(view.key_count(Database::DEFAULT)?),
         Read::Database(read) => view.read_databases(read)?,
         Read::ScanByHash { position, count, pattern, kind } => {
@@ -169,7 +169,7 @@ fn wait_ms(view: &PartitionView<'_>, key: &[u8], what: &WaitFor) -> ReadResult {
         WaitFor::Entry { after } => Stream::open(view, key)?.has_entry_after(*after)?,
         WaitFor::Delivery { group } => Stream::open(view, key)?.has_undelivered(group)?,
     };
-    Ok(if is_available { Reply::Int(0) } else { Reply::Nil })
+    Ok(if is_available { Reply::AVAILABLE } else { Reply::Nil })
 }
 
 fn in_unit(ms: i64, unit: TtlUnit) -> i64 {

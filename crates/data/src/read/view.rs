@@ -53,7 +53,7 @@ impl<'a> PartitionView<'a> {
         }
     }
 
-    /// Returns a key's version. See [`Read::Mark`](crate::operation::Read::Mark).
+    /// Returns a key's version. See [`Read::Version`](crate::operation::Read::Version).
     pub fn mark(&self, key: &[u8]) -> ReadResult<u64> {
         match self.stored(key)? {
             Some(record) if !self.has_expired(record.expires)? => Ok(record.mark()),

@@ -3,10 +3,10 @@
 //! with a parallel commit (docs/internals/transactions.md).
 //!
 //! Any node can coordinate an optimistic transaction. The coordinator runs the [`Transaction`] in a
-//! [`Workspace`], where the state machine executes its operations on rows that are [fetched](Fetch)
-//! from replicas. The result is a set of changes, plus the versions of the keys that were read.
-//! Each partition receives its share in a [`Prepare`], validates the versions, locks the keys and
-//! stores the changes.
+//! [`OptimisticTxn`], where the state machine executes its operations on rows that are
+//! [fetched](Fetch) from replicas. The result is a set of changes, plus the versions of the keys
+//! that were read. Each partition receives its share in a [`Prepare`], validates the versions,
+//! locks the keys and stores the changes.
 //!
 //! The invariant is that **a transaction is committed if and only if all of its participants have
 //! prepared it.** Any node can therefore determine the outcome with [`TransactionWrite::Inquire`]
@@ -21,22 +21,22 @@ mod in_entry;
 pub(crate) mod intents;
 mod on_snapshot;
 pub(crate) mod operation;
+mod optimistic;
 mod paged_copy;
 pub(crate) mod read;
 mod remote;
 mod scope;
 mod staging;
 pub(crate) mod table;
-mod workspace;
 
 pub use change::KeyChange;
 pub use fetch::{Fetch, Rows};
 pub use in_entry::Admission;
 pub use on_snapshot::run_on_snapshot;
 pub use operation::{Page, Prepare, PrepareFlush, Status, TransactionRead, TransactionWrite, Vote};
+pub use optimistic::{Commit, OptimisticTxn};
 pub use paged_copy::{PagedCopy, PagedResult};
 pub use read::is_locked;
 pub use remote::{Abort, Source};
 pub use scope::{Slice, Transaction};
 pub use table::{Participation, Phase, TransactionId, TransactionTable};
-pub use workspace::{Commit, Workspace};

@@ -64,7 +64,7 @@ pub struct Prepare {
     /// The lowest applied index at which the transaction read this partition.
     pub read_index: LogIndex,
     /// Each key that the transaction read or modifies, with the
-    /// [version](crate::operation::Read::Mark) that it observed. An absent key has version 0 and
+    /// [version](crate::operation::Read::Version) that it observed. An absent key has version 0 and
     /// only needs to still be absent, unless it is watched or the transaction has allocated ids.
     pub marks: Vec<(Bytes, u64)>,
     /// The transaction's changes to this partition.

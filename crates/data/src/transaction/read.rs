@@ -52,8 +52,8 @@ impl Prepare {
     pub fn checks(&self) -> (Vec<Read>, Vec<Reply>) {
         let check = |(key, mark): (Bytes, u64)| match mark {
             0 => (Read::Exists { keys: vec![key] }, Reply::Int(0)),
-            NEVER_REMOVED => (Read::Mark { key }, Reply::Int(0)),
-            mark => (Read::Mark { key }, Reply::Int(mark.cast_signed())),
+            NEVER_REMOVED => (Read::Version { key }, Reply::Int(0)),
+            mark => (Read::Version { key }, Reply::Int(mark.cast_signed())),
         };
         self.marks.iter().cloned().map(check).unzip()
     }

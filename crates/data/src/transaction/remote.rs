@@ -260,7 +260,7 @@ impl Reader for RemoteReader<'_> {
                 let mut page = self.page(key, Fetch::Element(Bytes::copy_from_slice(element)))?;
                 Ok(page.pairs.pop().map(|(_, value)| value))
             }
-            // `Workspace` supplies the versions of absent keys itself.
+            // `OptimisticTxn` supplies the versions of absent keys itself.
             Some((_, EngineKey::Removal(_))) => Ok(None),
             _ => Err(self.fail(Abort::Unavailable)),
         }

@@ -6,7 +6,7 @@ use flin_data::operation::{
     Condition, DatabaseWrite, Expiry, Message, QueueWrite, Read, Receipt, Reply, Write,
 };
 use flin_data::partitioner::Partitioner;
-use flin_data::transaction::Workspace;
+use flin_data::transaction::OptimisticTxn;
 use flin_storage::ids::Timestamp;
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -77,10 +77,10 @@ fn coordinator_whose_clock_is_ahead_neither_misses_nor_removes_a_live_key() {
     let mut partition = Partition::of_format_3();
     partition.write(NOW, set_for("session", 60_000));
 
-    let mut workspace = Workspace::new(Partitioner::new(1), Timestamp(NOW + 90_000));
-    let found = workspace.transaction(&partition).read(Read::Get { key: "session".into() });
+    let mut txn = OptimisticTxn::new(Partitioner::new(1), Timestamp(NOW + 90_000));
+    let found = txn.transaction(&partition).read(Read::Get { key: "session".into() });
     assert_eq!(found, Ok(Reply::Bytes("v".into())));
-    let prepares = workspace.into_commit().expect("it is small").prepares;
+    let prepares = txn.into_commit().expect("it is small").prepares;
     assert!(prepares.values().all(|prepare| prepare.changes.is_empty()));
 }
 

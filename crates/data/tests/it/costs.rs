@@ -14,7 +14,7 @@ use flin_data::operation::{
     Reply, Score, SortedSetRead, SortedSetWrite, StringWrite, Write,
 };
 use flin_data::partitioner::Partitioner;
-use flin_data::transaction::{self, Abort, Fetch, Rows, Workspace};
+use flin_data::transaction::{self, Abort, Fetch, OptimisticTxn, Rows};
 use flin_storage::engine::{Edit, Reader, Result, Visit, WriteBatch};
 use flin_storage::ids::{FeatureLevel, PartitionId, Term, Timestamp};
 
@@ -207,7 +207,7 @@ fn transaction_fetches_a_long_list_in_pages() {
         let read = Read::List { key: "k".into(), read: ListRead::Range { start: 0, stop: -1 } };
         let expected = remote.0.read(1, &read);
         assert!(
-            Workspace::new(Partitioner::new(1), Timestamp(1)).transaction(&remote).read(read)
+            OptimisticTxn::new(Partitioner::new(1), Timestamp(1)).transaction(&remote).read(read)
                 == Ok(expected)
         );
         assert!(remote.1.get() < 40, "{:?} requests", remote.1);

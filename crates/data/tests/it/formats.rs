@@ -13,7 +13,7 @@ use flin_data::operation::{
 };
 use flin_data::partitioner::Partitioner;
 use flin_data::restore::{RestoreWrite, Row, read_pages};
-use flin_data::transaction::{Status, TransactionWrite, Workspace};
+use flin_data::transaction::{OptimisticTxn, Status, TransactionWrite};
 use flin_storage::ids::{FeatureLevel, Timestamp};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
@@ -204,8 +204,8 @@ impl Generator {
 
 /// Executes writes in an optimistic transaction, where a rename is a copy, and commits them.
 fn transact(partition: &mut Partition, writes: &[Write]) -> Vec<Reply> {
-    let mut workspace = Workspace::new(Partitioner::new(1), partition.state.last_time);
-    let mut transaction = workspace.transaction(partition);
+    let mut txn = OptimisticTxn::new(Partitioner::new(1), partition.state.last_time);
+    let mut transaction = txn.transaction(partition);
     let replies = writes.iter().map(|write| match write {
         Write::Rename { key, to } => transaction
             .rename(key, to)
@@ -214,7 +214,7 @@ fn transact(partition: &mut Partition, writes: &[Write]) -> Vec<Reply> {
     });
     let replies = replies.collect::<Result<_, _>>().expect("nothing aborts");
 
-    for prepare in workspace.into_commit().expect("it is small").prepares.into_values() {
+    for prepare in txn.into_commit().expect("it is small").prepares.into_values() {
         let nonce = partition.state.applied.0;
         assert_eq!(
             step(partition, nonce, TransactionWrite::Prepare(prepare.into())),

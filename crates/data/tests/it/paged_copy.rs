@@ -12,8 +12,8 @@ use flin_data::operation::{
 use flin_data::partitioner::Partitioner;
 use flin_data::restore::{Row, read_pages};
 use flin_data::transaction::{
-    Abort, Page, PagedCopy, Prepare, PrepareFlush, Source, Status, TransactionId, TransactionWrite,
-    Workspace,
+    Abort, OptimisticTxn, Page, PagedCopy, Prepare, PrepareFlush, Source, Status, TransactionId,
+    TransactionWrite,
 };
 use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Timestamp};
 
@@ -85,8 +85,8 @@ fn with_list() -> Partition {
     partition_with(FeatureLevel::THIRD, &[push("k", 20)])
 }
 
-fn workspace() -> Workspace {
-    Workspace::new(Partitioner::new(1), Timestamp(NOW)).with_pages_of(PAGE_ELEMENTS)
+fn txn() -> OptimisticTxn {
+    OptimisticTxn::new(Partitioner::new(1), Timestamp(NOW)).with_pages_of(PAGE_ELEMENTS)
 }
 
 fn lock(partition: &mut Partition) {
@@ -94,9 +94,8 @@ fn lock(partition: &mut Partition) {
     assert_eq!(step(partition, ID.nonce, TransactionWrite::Lock { keys }), Status::Locked);
 }
 
-fn only_share(workspace: Workspace) -> Prepare {
-    workspace
-        .with_pages_of(u32::MAX)
+fn only_share(txn: OptimisticTxn) -> Prepare {
+    txn.with_pages_of(u32::MAX)
         .into_commit()
         .expect("it is small")
         .prepares
@@ -114,12 +113,12 @@ fn next_page(partition: &Partition, copy: &mut PagedCopy) -> Option<Result<Page,
 /// transaction with `others` additional participants.
 fn begin(partition: &mut Partition, others: u16) -> (Vec<TransactionWrite>, TransactionWrite) {
     lock(partition);
-    let mut workspace = workspace();
-    assert_eq!(workspace.transaction(partition).rename(&"k".into(), &"target".into()), Ok(true));
-    let mut copy = workspace.paged_copy().expect("the value is large");
+    let mut txn = txn();
+    assert_eq!(txn.transaction(partition).rename(&"k".into(), &"target".into()), Ok(true));
+    let mut copy = txn.paged_copy().expect("the value is large");
     let pages = std::iter::from_fn(|| next_page(partition, &mut copy));
     let pages = pages.map(|page| TransactionWrite::Stage(page.expect("it is unchanged"))).collect();
-    let mut share = only_share(workspace);
+    let mut share = only_share(txn);
     share.participants.extend((1..=others).map(PartitionId));
     (pages, TransactionWrite::Prepare(share.into()))
 }
@@ -273,9 +272,9 @@ fn paged_copy_does_not_revert_a_concurrent_flush() {
 #[test]
 fn pages_of_two_versions_are_not_mixed() {
     let mut partition = with_list();
-    let mut workspace = workspace();
-    workspace.transaction(&partition).copy(&"k".into(), &"target".into()).expect("it runs");
-    let mut copy = workspace.paged_copy().expect("the value is large");
+    let mut txn = txn();
+    txn.transaction(&partition).copy(&"k".into(), &"target".into()).expect("it runs");
+    let mut copy = txn.paged_copy().expect("the value is large");
     assert!(matches!(next_page(&partition, &mut copy), Some(Ok(_))));
     partition.write(NOW, push("k", 1));
     assert_eq!(next_page(&partition, &mut copy), Some(Err(Abort::Conflict)));
@@ -285,8 +284,8 @@ fn pages_of_two_versions_are_not_mixed() {
 fn transaction_may_change_the_value_before_or_after_it_renames_it() {
     for pushed in ["k", "target"] {
         let mut partition = with_list();
-        let mut workspace = workspace();
-        let mut transaction = workspace.transaction(&partition);
+        let mut txn = txn();
+        let mut transaction = txn.transaction(&partition);
         for key in ["k", "target"] {
             if key == pushed {
                 assert_eq!(transaction.write(push(key, 1)), Ok(Reply::Int(21)));
@@ -296,8 +295,8 @@ fn transaction_may_change_the_value_before_or_after_it_renames_it() {
             }
         }
 
-        assert!(workspace.paged_copy().is_none());
-        let prepare = TransactionWrite::Prepare(only_share(workspace).into());
+        assert!(txn.paged_copy().is_none());
+        let prepare = TransactionWrite::Prepare(only_share(txn).into());
         assert_eq!(step(&mut partition, ID.nonce, prepare), Status::Committed);
         assert_eq!(keys(&partition), ["target"]);
         let all = Read::List { key: "target".into(), read: ListRead::Range { start: 0, stop: -1 } };
@@ -309,11 +308,11 @@ fn transaction_may_change_the_value_before_or_after_it_renames_it() {
 #[test]
 fn computed_value_is_the_same_in_pages_and_in_a_single_prepare() {
     for writes in values() {
-        let [whole, paged] = [Workspace::new(Partitioner::new(1), Timestamp(NOW)), workspace()]
-            .map(|workspace| {
-                let mut workspace = workspace.at_level(FeatureLevel::FOURTH);
+        let [whole, paged] =
+            [OptimisticTxn::new(Partitioner::new(1), Timestamp(NOW)), txn()].map(|txn| {
+                let mut txn = txn.at_level(FeatureLevel::FOURTH);
                 let mut partition = Partition { level: FeatureLevel::FOURTH, ..with_list() };
-                let mut transaction = workspace.transaction(&partition);
+                let mut transaction = txn.transaction(&partition);
                 for write in
                     [Write::Delete { keys: vec!["k".into()] }].into_iter().chain(writes.clone())
                 {
@@ -321,7 +320,7 @@ fn computed_value_is_the_same_in_pages_and_in_a_single_prepare() {
                 }
                 let is_paged = transaction.has_paged_copy();
 
-                let mut commit = workspace.into_commit().unwrap();
+                let mut commit = txn.into_commit().unwrap();
                 lock(&mut partition);
                 let pages = commit.results.into_iter().flatten().map(TransactionWrite::Stage);
                 let pages: Vec<_> = pages.into_iter().collect();
@@ -343,8 +342,8 @@ fn computed_value_is_the_same_in_pages_and_in_a_single_prepare() {
 #[test]
 fn large_value_that_is_deleted_again_needs_no_pages() {
     let partition = with_list();
-    let mut workspace = workspace();
-    let mut transaction = workspace.transaction(&partition);
+    let mut txn = txn();
+    let mut transaction = txn.transaction(&partition);
     transaction.write(push("new", 20)).unwrap();
     assert!(transaction.has_paged_copy());
     transaction.write(Write::Delete { keys: vec!["new".into()] }).unwrap();
@@ -365,8 +364,8 @@ fn popping_a_whole_pre_format_3_list_puts_no_values_in_the_prepare() {
     for end in [End::Front, End::Back] {
         let mut partition = partition_with(FeatureLevel::SECOND, &[push("k", 200)]);
         let pop = Write::List { key: "k".into(), write: ListWrite::Pop { count: 999, end } };
-        let mut workspace = workspace();
-        let popped = workspace.transaction(&partition).write(pop).unwrap();
+        let mut txn = txn();
+        let popped = txn.transaction(&partition).write(pop).unwrap();
 
         let mut values: Vec<_> =
             (0..200).map(|number| Reply::Bytes(format!("{number:1500}").into())).collect();
@@ -374,7 +373,7 @@ fn popping_a_whole_pre_format_3_list_puts_no_values_in_the_prepare() {
             values.reverse();
         }
         assert!(popped == Reply::Array(values));
-        let share = only_share(workspace);
+        let share = only_share(txn);
         assert!(share.size_bytes() < 200);
         let prepare = TransactionWrite::Prepare(share.into());
         assert_eq!(step(&mut partition, ID.nonce, prepare), Status::Committed);

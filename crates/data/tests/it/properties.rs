@@ -124,7 +124,7 @@ proptest! {
         partition.run(commands);
 
         let now = partition.state.last_time.0;
-        let Reply::Int(mark) = partition.read(now, &Read::Mark { key: key.clone() }) else {
+        let Reply::Int(mark) = partition.read(now, &Read::Version { key: key.clone() }) else {
             panic!("a version is a number")
         };
         let held = |model: &Model| format!("{:?}", model.any(&key));

@@ -5,7 +5,7 @@ use flin_data::command::Command;
 use flin_data::operation::{NewEntryId, Reply, StreamWrite, Write};
 use flin_data::partitioner::Partitioner;
 use flin_data::restore::RestoreWrite;
-use flin_data::transaction::{PrepareFlush, TransactionId, TransactionWrite, Workspace};
+use flin_data::transaction::{OptimisticTxn, PrepareFlush, TransactionId, TransactionWrite};
 use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -57,10 +57,10 @@ impl Step {
             Step::Write(write) => return Some(write),
             Step::Prepare(nonce, writes, is_alone) => (nonce, writes, is_alone),
         };
-        let mut workspace = Workspace::new(Partitioner::new(1), Timestamp(NOW));
-        let mut running = workspace.transaction(partition);
+        let mut txn = OptimisticTxn::new(Partitioner::new(1), Timestamp(NOW));
+        let mut running = txn.transaction(partition);
         writes.into_iter().try_for_each(|write| running.write(write).map(drop)).ok()?;
-        let (_, mut prepare) = workspace.into_commit().ok()?.prepares.pop_first()?;
+        let (_, mut prepare) = txn.into_commit().ok()?.prepares.pop_first()?;
         prepare.participants.extend((!is_alone).then_some(PartitionId(1)));
         Some(transaction(nonce, TransactionWrite::Prepare(prepare.into())))
     }

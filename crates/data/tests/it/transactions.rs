@@ -8,8 +8,8 @@ use flin_data::operation::{
 use flin_data::partitioner::Partitioner;
 use flin_data::read::ReadOutcome;
 use flin_data::transaction::{
-    Abort, Fetch, Rows, Source, Status, TransactionId, TransactionRead, TransactionWrite, Vote,
-    Workspace, is_locked,
+    Abort, Fetch, OptimisticTxn, Rows, Source, Status, TransactionId, TransactionRead,
+    TransactionWrite, Vote, is_locked,
 };
 use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
 use proptest::collection::vec;
@@ -39,13 +39,13 @@ impl Source for Partition {
 /// Runs `writes` in a transaction that has a second participant. Returns the replies and the
 /// transaction's `Prepare`.
 pub fn run(partition: &Partition, writes: Vec<Write>) -> (Vec<Reply>, TransactionWrite) {
-    let mut workspace = Workspace::new(Partitioner::new(1), Timestamp(NOW));
-    let mut transaction = workspace.transaction(partition);
+    let mut txn = OptimisticTxn::new(Partitioner::new(1), Timestamp(NOW));
+    let mut transaction = txn.transaction(partition);
     let replies =
         writes.into_iter().map(|write| transaction.write(write).expect("a valid reply")).collect();
     transaction.read(get("read")).expect("a valid reply");
     let (_, mut prepare) =
-        workspace.into_commit().expect("it is small").prepares.pop_first().expect("it has a key");
+        txn.into_commit().expect("it is small").prepares.pop_first().expect("it has a key");
     prepare.participants.push(PartitionId(1));
     (replies, TransactionWrite::Prepare(prepare.into()))
 }
@@ -91,7 +91,7 @@ proptest! {
         prop_assert_eq!(step(&mut transactional, 1, prepare), Status::Prepared);
         prop_assert_eq!(step(&mut transactional, 1, COMMIT), Status::Committed);
         prop_assert!(transactional.store.0.keys().eq(plain.store.0.keys()));
-        for read in reads.into_iter().filter(|read| !matches!(read, Read::Mark { .. })) {
+        for read in reads.into_iter().filter(|read| !matches!(read, Read::Version { .. })) {
             prop_assert_eq!(reply(&transactional, read.clone()), reply(&plain, read));
         }
     }

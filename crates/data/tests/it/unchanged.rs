@@ -117,11 +117,11 @@ fn lead(writes: &[Write]) -> (bool, Reply) {
     let mut reply = Reply::Nil;
 
     for (write, stamp) in writes.iter().zip((NOW..).step_by(10)) {
-        let mark = leader.read(&Read::Mark { key: KEY });
+        let mark = leader.read(&Read::Version { key: KEY });
         let entry = leader.lead(stamp, |entry| {
             run(entry, |transaction| transaction.write(write.clone()).map(|result| reply = result));
         });
-        has_changed = leader.read(&Read::Mark { key: KEY }) != mark;
+        has_changed = leader.read(&Read::Version { key: KEY }) != mark;
 
         follower.follow(&[entry], &[PartitionId(0), PartitionId(1)]);
         assert_eq!(follower, leader);

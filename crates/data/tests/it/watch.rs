@@ -2,7 +2,7 @@
 
 use flin_data::operation::{Condition, Expiry, Message, QueueWrite, Read, Reply, Write};
 use flin_data::partitioner::Partitioner;
-use flin_data::transaction::{Status, TransactionWrite, Workspace};
+use flin_data::transaction::{OptimisticTxn, Status, TransactionWrite};
 use flin_storage::ids::{FeatureLevel, Timestamp};
 
 use crate::partition::Partition;
@@ -28,7 +28,7 @@ fn delete(key: &str) -> Write {
 
 fn watch(partition: &mut Partition, now: u64) -> u64 {
     partition
-        .read(now, &Read::Mark { key: "k".into() })
+        .read(now, &Read::Version { key: "k".into() })
         .to_integer()
         .expect("a mark")
         .cast_unsigned()
@@ -92,15 +92,15 @@ fn other_keys_and_removal_of_already_expired_keys_do_not_abort() {
 fn key_created_and_deleted_in_a_transaction_fails_only_prepares_that_watch_it() {
     let mut partition = Partition::of_format_3();
     step(&mut partition, 0, COMMIT);
-    let mark = Read::Mark { key: "k".into() };
+    let mark = Read::Version { key: "k".into() };
     let get = Read::Get { key: "k".into() };
     for (nonce, read, status) in
         [(1, &mark, Status::Aborted), (2, &mark, Status::Aborted), (3, &get, Status::Committed)]
     {
-        let mut workspace = Workspace::new(Partitioner::new(1), Timestamp(NOW));
-        let reply = workspace.transaction(&partition).read(read.clone());
+        let mut txn = OptimisticTxn::new(Partitioner::new(1), Timestamp(NOW));
+        let reply = txn.transaction(&partition).read(read.clone());
         assert_eq!(reply, Ok(partition.read(NOW, read)));
-        let (_, prepare) = workspace.into_commit().unwrap().prepares.pop_first().unwrap();
+        let (_, prepare) = txn.into_commit().unwrap().prepares.pop_first().unwrap();
         let (reads, expected) = prepare.checks();
         assert_eq!(partition.read(NOW, &reads[0]), expected[0]);
 

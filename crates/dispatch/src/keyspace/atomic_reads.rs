@@ -15,7 +15,7 @@ use flin_data::transaction::TransactionRead;
 use flin_groups::routing::requests::{Batch, Operations, Requests};
 use flin_storage::ids::PartitionId;
 
-use super::{Keyspace, Result, checked, only};
+use super::{Keyspace, Result, checked, single_reply};
 
 /// The number of attempts before the reads fall back to a transaction.
 const ATTEMPTS: usize = 3;
@@ -55,7 +55,7 @@ impl Keyspace<'_> {
                 let commits = found[0].to_integer()?;
                 count(partition).store(commits, Release);
                 after.push(commits);
-                replies.push(only(found)?);
+                replies.push(single_reply(found)?);
             }
 
             if after == before {

@@ -25,9 +25,9 @@ use flin_storage::ids::PartitionId;
 
 pub use wait::Deadline;
 
-use crate::part::request::{Content, PartRequest};
-use crate::part::typed::TypedRequest;
-use crate::part::{Answer, Part};
+use crate::batch::request::{Content, LocatedRequest};
+use crate::batch::typed::TypedRequest;
+use crate::batch::{ClientReply, RequestBatch};
 use crate::transaction::submission::{Origin, Submission};
 use crate::{Services, errors};
 
@@ -100,7 +100,7 @@ impl OperationError {
     }
 
     /// Returns whether the operation has definitely changed nothing and never will.
-    fn is_surely_undone(&self) -> bool {
+    fn had_no_effect(&self) -> bool {
         !matches!(self, OperationError::Failed { error: RequestError::Unknown(_), is_write: true })
     }
 }
@@ -115,13 +115,13 @@ impl<'a> Keyspace<'a> {
     /// Executes a single write and returns its reply.
     pub async fn write(&self, write: Write) -> Result<Reply> {
         write.check()?;
-        only(self.run(Operations::Writes(vec![write])).await?)
+        single_reply(self.run(Operations::Writes(vec![write])).await?)
     }
 
     /// Executes a single read and returns its reply.
     pub async fn read(&self, read: Read) -> Result<Reply> {
         read.check()?;
-        only(self.run(Operations::Reads(vec![read])).await?)
+        single_reply(self.run(Operations::Reads(vec![read])).await?)
     }
 
     /// Executes `operations` atomically. Individual replies may be rejections.
@@ -195,7 +195,7 @@ impl<'a> Keyspace<'a> {
     /// the version of a `watched` key has changed.
     pub async fn call(&self, call: Call, watched: Vec<(Bytes, u64)>) -> Option<Value> {
         let exec = Content::Exec(Exec { steps: vec![Step::Call(call)], watched });
-        match self.run_part(vec![exec]).await.remove(0).decoded(Protocol::Resp2)? {
+        match self.run_batch(vec![exec]).await.remove(0).decoded(Protocol::Resp2)? {
             Value::Array(mut replies) => replies.pop(),
             error @ Value::Error(_) => Some(error),
             _ => None,
@@ -209,7 +209,11 @@ impl<'a> Keyspace<'a> {
         read.keys().iter().try_for_each(|key| self.check_database(key))?;
 
         let reads = Operations::Reads(vec![read]);
-        only(checked(self.services.router.run(partition, reads, self.route).await, 1, false)?)
+        single_reply(checked(
+            self.services.router.run(partition, reads, self.route).await,
+            1,
+            false,
+        )?)
     }
 
     /// Returns the partition that stores `key`.
@@ -228,20 +232,20 @@ impl<'a> Keyspace<'a> {
         }
         checked?;
 
-        let answers = self.run_part(requests.into_iter().map(Content::Typed).collect()).await;
-        let result = |answer| match answer {
-            Answer::Typed(result) => result,
-            Answer::Value(_) | Answer::Encoded(_) => unreachable!("the request is typed"),
+        let replies = self.run_batch(requests.into_iter().map(Content::Typed).collect()).await;
+        let result = |reply| match reply {
+            ClientReply::Typed(result) => result,
+            ClientReply::Value(_) | ClientReply::Encoded(_) => unreachable!("the request is typed"),
         };
-        Ok(answers.into_iter().map(result).collect())
+        Ok(replies.into_iter().map(result).collect())
     }
 
     /// Runs `contents` as a request batch and returns the replies in request order.
-    async fn run_part(&self, contents: Vec<Content>) -> Vec<Answer> {
+    async fn run_batch(&self, contents: Vec<Content>) -> Vec<ClientReply> {
         let topology = self.services.router.topology();
         let Route { forward, stale_reads } = self.route;
         let request = |(place, content)| {
-            PartRequest::new(place, content, Protocol::Resp2, stale_reads, &topology)
+            LocatedRequest::new(place, content, Protocol::Resp2, stale_reads, &topology)
         };
         let requests = contents.into_iter().enumerate().map(request).collect();
 
@@ -250,12 +254,12 @@ impl<'a> Keyspace<'a> {
 
         // Each caller charges the replies to its own client's memory, so do not count them here.
         let uncounted = self.services.memory.reservation_above(u64::MAX);
-        let part = Part::new(Arc::new(submission), topology, requests);
+        let batch = RequestBatch::new(Arc::new(submission), topology, requests);
         // Box the future so that it does not inflate every future that loops over shards.
-        let mut finished = Box::pin(part.run_all(&uncounted)).await;
+        let mut finished = Box::pin(batch.run_all(&uncounted)).await;
 
         finished.sort_unstable_by_key(|finished| finished.place);
-        finished.into_iter().map(|finished| finished.answer).collect()
+        finished.into_iter().map(|finished| finished.reply).collect()
     }
 }
 
@@ -271,7 +275,7 @@ fn checked(result: BatchResult, count: usize, is_write: bool) -> Result<Vec<Repl
 }
 
 /// Returns the reply to a single operation, turning a rejection into an error.
-fn only(mut replies: Vec<Reply>) -> Result<Reply> {
+fn single_reply(mut replies: Vec<Reply>) -> Result<Reply> {
     Ok(replies.pop().ok_or_else(reply::unexpected)?.accepted()?)
 }
 
@@ -298,7 +302,7 @@ pub fn all_writes<T>(results: Vec<Result<T>>) -> Result<Vec<T>> {
 
     // Prefer an error with an unknown outcome, because the other errors claim that nothing was
     // done.
-    let unknown = errors.iter().position(|error| !error.is_surely_undone());
+    let unknown = errors.iter().position(|error| !error.had_no_effect());
     let error = errors.swap_remove(unknown.unwrap_or(0));
     if done.is_empty() {
         return Err(error);
@@ -343,6 +347,6 @@ mod tests {
             assert!(matches!(error_of(results), RequestError::Unknown(_)));
         }
         let refused = all_writes(vec![busy(), Err(Refusal::WrongType.into())]);
-        assert!(refused.is_err_and(|error| error.is_surely_undone()));
+        assert!(refused.is_err_and(|error| error.had_no_effect()));
     }
 }

@@ -9,10 +9,10 @@ use flin_storage::mutex::lock;
 use tokio::time::Instant;
 
 /// How long a cached shard count stays valid.
-const KNOWN_TIME: Duration = Duration::from_secs(5);
+const CACHE_TTL: Duration = Duration::from_secs(5);
 
 /// The maximum number of queues in the cache.
-const KNOWN_MAX: usize = 10_000;
+const CACHED_QUEUES_MAX: usize = 10_000;
 
 /// A cache of each queue's shard count.
 #[derive(Debug, Default)]
@@ -33,12 +33,12 @@ impl ShardCounts {
 
     pub(super) fn note(&self, queue: &Bytes, shards: u32) {
         let mut known = lock(&self.0);
-        if known.len() >= KNOWN_MAX {
+        if known.len() >= CACHED_QUEUES_MAX {
             known.clear();
         }
         // Copy the name, because it is a slice of the request buffer and would keep that buffer
         // alive.
-        known.insert(Bytes::copy_from_slice(queue), (shards, Instant::now() + KNOWN_TIME));
+        known.insert(Bytes::copy_from_slice(queue), (shards, Instant::now() + CACHE_TTL));
     }
 
     pub(super) fn forget(&self, queue: &Bytes) {

@@ -40,11 +40,11 @@ impl Store for Keyspace<'_> {
         if let OperationError::Refused(refusal) = error { Some(*refusal) } else { None }
     }
 
-    fn step_failed(error: OperationError, has_changed: bool) -> OperationError {
+    fn error_after_steps(error: OperationError, has_changed: bool) -> OperationError {
         if has_changed { error.after_a_change() } else { error }
     }
 
-    fn all_done<T>(results: Vec<Result<T>>) -> Result<Vec<T>> {
+    fn collect_step_results<T>(results: Vec<Result<T>>) -> Result<Vec<T>> {
         all_writes(results)
     }
 

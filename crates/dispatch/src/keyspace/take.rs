@@ -18,7 +18,7 @@ use super::{Deadline, Keyspace, OperationError, Result};
 /// How long each shard of a multi-shard queue is asked to wait per round. The time is short because
 /// a client waits on all shards concurrently. When a new message arrives, a shard may wake only
 /// this client, even though the client has already taken a message from another shard.
-const SLICE_OF_SEVERAL: Duration = Duration::from_millis(500);
+const MULTI_SHARD_WAIT: Duration = Duration::from_millis(500);
 
 /// The extra time that a shard gets to reply, on top of the requested wait. It is short because
 /// other shards may have messages in the meantime.
@@ -95,7 +95,7 @@ impl Keyspace<'_> {
             // Wait on all shards in the next round. The queue may have been reconfigured in the
             // meantime, so refresh the shard count.
             shards = self.queue_shards(queue).await.unwrap_or(shards);
-            let slice_max = if shards > 1 { SLICE_OF_SEVERAL } else { Duration::MAX };
+            let slice_max = if shards > 1 { MULTI_SHARD_WAIT } else { Duration::MAX };
             (among, slice) = (0..shards, deadline.next_slice().min(slice_max));
         }
     }

@@ -76,7 +76,7 @@ impl Keyspace<'_> {
 
         while let Some((position, found)) = looks.next().await {
             match found {
-                Ok(Reply::Int(0)) => return Ok(Some(position)),
+                Ok(Reply::AVAILABLE) => return Ok(Some(position)),
                 // The waiter may have been removed from this key's wait queue.
                 Ok(_) if waiter.is_some() => break,
                 Ok(_) => {}

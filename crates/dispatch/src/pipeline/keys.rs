@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use flin_commands::{Call, Command, Flag, Group, Operation, Procedure, Scope};
+use flin_commands::{Call, Command, CommandCategory, Flag, Operation, Procedure, Scope};
 use flin_data::keys::hash_of;
 use flin_data::operation::{Read, WaitFor, WaiterId, WaiterRequest, WaiterStep};
 use flin_groups::routing::requests::Requests;
@@ -11,7 +11,7 @@ use flin_storage::ids::Timestamp;
 use futures::future::join_all;
 
 use super::{LastRequest, Pipeline};
-use crate::part::request::{Content, PartRequest};
+use crate::batch::request::{Content, LocatedRequest};
 
 /// The maximum number of keys that a connection remembers from its latest transactions.
 const REMEMBERED_KEYS_MAX: usize = 256;
@@ -39,7 +39,7 @@ impl Pipeline {
     }
 
     /// Returns the operations of `request`, or `None` if it is a transaction.
-    fn plain_operations(&self, request: &PartRequest) -> Option<Vec<Operation>> {
+    fn plain_operations(&self, request: &LocatedRequest) -> Option<Vec<Operation>> {
         let is_split = |call: &Call| call.command.scope == Scope::PartitionEach;
         if request.location.spans_partitions
             && !matches!(&request.content, Content::Call(call) if is_split(call))
@@ -114,7 +114,7 @@ fn written_by(operation: &Operation) -> Vec<Bytes> {
 }
 
 /// Returns whether `request` is a plain write to a data type that clients can block on.
-fn may_pop(request: &PartRequest) -> bool {
+fn may_pop(request: &LocatedRequest) -> bool {
     !request.only_reads
         && !request.location.spans_partitions
         && !request.content.has_script()
@@ -122,22 +122,25 @@ fn may_pop(request: &PartRequest) -> bool {
 }
 
 fn is_awaitable(command: &Command) -> bool {
-    matches!(command.group, Group::List | Group::SortedSet | Group::Stream)
+    matches!(
+        command.category,
+        CommandCategory::List | CommandCategory::SortedSet | CommandCategory::Stream
+    )
 }
 
 /// Returns whether `request` may be a transaction that pushes a value. Unlike a plain push, a
 /// transaction does not wait for blocked clients to be served.
-pub(super) fn may_push_unawaited(request: &PartRequest) -> bool {
+pub(super) fn may_push_unawaited(request: &LocatedRequest) -> bool {
     match &request.content {
         _ if request.only_reads => false,
         Content::Typed(_) => false,
         Content::Exec(_) => request.location.spans_partitions || request.content.has_script(),
         Content::Call(call) => {
-            let Command { group, scope, .. } = *call.command;
-            let is_plain = group == Group::String
+            let Command { category, scope, .. } = *call.command;
+            let is_plain = category == CommandCategory::String
                 || scope == Scope::PartitionEach
-                || (group == Group::List && !request.location.spans_partitions);
-            group == Group::Scripting || (request.location.keys > 1 && !is_plain)
+                || (category == CommandCategory::List && !request.location.spans_partitions);
+            category == CommandCategory::Scripting || (request.location.keys > 1 && !is_plain)
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Executes a pipeline, which is the requests that arrived together from one client, and returns
 //! their replies in order.
 //!
-//! Requests that access keys are sent in [request batches](crate::part). A
+//! Requests that access keys are sent in [request batches](crate::batch). A
 //! [procedure](crate::procedure), such as a blocking pop or a loop over shards, consists of several
 //! steps that this node coordinates. A procedure is always the last request of its pipeline, and
 //! starts after all earlier requests have finished.
@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use flin_commands::errors::{CROSSSLOT, LOADING, constant};
-use flin_commands::{Call, Command, Exec, Flag, Group, Mode, Procedure, Scope};
+use flin_commands::{Call, Command, CommandCategory, Exec, Flag, Mode, Procedure, Scope};
 use flin_data::operation::PREPARE_BYTES_MAX;
 use flin_groups::routing::requests::{Requests, Topology};
 use flin_resp::{Protocol, Value};
@@ -24,8 +24,8 @@ use futures::future::BoxFuture;
 
 pub use self::reply::PipelineReply;
 use crate::Services;
-use crate::part::Answer;
-use crate::part::request::{Content, PartRequest};
+use crate::batch::ClientReply;
+use crate::batch::request::{Content, LocatedRequest};
 use crate::usage::Bucket;
 
 /// The maximum number of keys that a non-atomic command such as `DEL` handles in one request. With
@@ -45,7 +45,7 @@ pub struct Pipeline {
     services: Arc<Services>,
     replies: Vec<PipelineReply>,
     /// The requests that are sent in request batches.
-    requests: VecDeque<PartRequest>,
+    requests: VecDeque<LocatedRequest>,
     /// The requests that still need a shard. Each item is the request's position in the pipeline
     /// and the result of its dry run.
     unplaced: VecDeque<(usize, Procedure)>,
@@ -122,8 +122,8 @@ impl Pipeline {
     /// table.
     pub fn push_reply(&mut self, position: Option<usize>, protocol: Protocol, value: Value) {
         let watched = Vec::new();
-        let answer = Answer::Value(value);
-        self.replies.push(PipelineReply { command: position, watched, protocol, answer });
+        let content = ClientReply::Value(value);
+        self.replies.push(PipelineReply { command: position, watched, protocol, content });
     }
 
     /// Appends a command that accesses keys. If `stale_reads` is set, a follower may serve it from
@@ -180,7 +180,8 @@ impl Pipeline {
         stale_reads: bool,
     ) -> Result<(), Value> {
         self.topology.cluster.as_ref().ok_or(LOADING)?;
-        let request = PartRequest::new(self.len(), content, protocol, stale_reads, &self.topology);
+        let request =
+            LocatedRequest::new(self.len(), content, protocol, stale_reads, &self.topology);
         if self.mode == Mode::Redirect && request.location.spans_slots {
             return Err(CROSSSLOT);
         }
@@ -194,7 +195,7 @@ impl Pipeline {
         match &request.content {
             Content::Call(call) if may_be_procedure(call, &request) => {
                 let procedure = call.procedure(&self.topology.partitioner)?;
-                match procedure.filter(|planned| !self.fits_part(planned, call, &request)) {
+                match procedure.filter(|planned| !self.fits_batch(planned, call, &request)) {
                     None => {}
                     Some(procedure) if self.can_choose_shard(&procedure, &request) => {
                         self.unplaced.push_back((request.place, procedure));
@@ -227,30 +228,32 @@ impl Pipeline {
 
     /// Returns whether a leader can run the `procedure` of `call` on its own, as part of a request
     /// batch.
-    fn fits_part(&self, procedure: &Procedure, call: &Call, request: &PartRequest) -> bool {
+    fn fits_batch(&self, procedure: &Procedure, call: &Call, request: &LocatedRequest) -> bool {
         match procedure {
             Procedure::Operations(_) => !is_split(call, request),
             // A queue that is known to have a single shard behaves like any other key.
             Procedure::Queue(key, action) if action.fits_one_shard() => {
                 self.services.shard_counts.shards(key) == Some(1)
             }
-            _ => self.names_only_shards_beside_it(procedure, request),
+            _ => self.names_only_shards_in_same_group(procedure, request),
         }
     }
 }
 
 /// Returns whether `call` may be a procedure, in which case this node has to parse its arguments.
 /// All other commands are only parsed by the leader.
-fn may_be_procedure(call: &Call, request: &PartRequest) -> bool {
-    matches!(call.command.group, Group::Queue | Group::Topic | Group::Transactions)
-        || call.command.has(Flag::Blocking)
+fn may_be_procedure(call: &Call, request: &LocatedRequest) -> bool {
+    matches!(
+        call.command.category,
+        CommandCategory::Queue | CommandCategory::Topic | CommandCategory::Transactions
+    ) || call.command.has(Flag::Blocking)
         || request.location.keys == 0
         || is_split(call, request)
 }
 
 /// Returns whether `call` should be executed partition by partition, provided that it has a
 /// separate operation for each partition.
-fn is_split(call: &Call, request: &PartRequest) -> bool {
+fn is_split(call: &Call, request: &LocatedRequest) -> bool {
     let location = request.location;
     let is_atomic = call.command.scope != Scope::PartitionEach;
     location.spans_partitions

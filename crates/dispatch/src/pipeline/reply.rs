@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use flin_resp::{Protocol, Value};
 
-use crate::part::Answer;
+use crate::batch::ClientReply;
 
 /// A reply that is ready to be sent once its pipeline has run.
 pub struct PipelineReply {
@@ -13,28 +13,28 @@ pub struct PipelineReply {
     pub watched: Vec<(Bytes, u64)>,
     pub(super) protocol: Protocol,
     /// The reply itself, which is null until the request has run.
-    pub(super) answer: Answer,
+    pub(super) content: ClientReply,
 }
 
 impl PipelineReply {
     /// Returns the reply's value, or `None` if another node has already encoded it.
     #[inline]
     pub fn value(&mut self) -> Option<&mut Value> {
-        if let Answer::Value(value) = &mut self.answer { Some(value) } else { None }
+        if let ClientReply::Value(value) = &mut self.content { Some(value) } else { None }
     }
 
     /// Returns the error message if the reply is an error.
     #[inline]
     pub fn error(&self) -> Option<&[u8]> {
-        match &self.answer {
-            Answer::Encoded(bytes) => bytes.strip_prefix(b"-"),
-            Answer::Value(Value::Error(text)) => Some(text.as_bytes()),
+        match &self.content {
+            ClientReply::Encoded(bytes) => bytes.strip_prefix(b"-"),
+            ClientReply::Value(Value::Error(text)) => Some(text.as_bytes()),
             _ => None,
         }
     }
 
     /// Appends the reply to `out`, encoded in the request's protocol.
     pub fn encode(&self, out: &mut BytesMut) {
-        self.answer.encode(self.protocol, out);
+        self.content.encode(self.protocol, out);
     }
 }

@@ -9,9 +9,9 @@ use flin_resp::Value;
 
 use super::{LastRequest, Pipeline, PipelineReply};
 use crate::Client;
+use crate::batch::{ClientReply, RequestBatch};
 use crate::client_memory::MemoryReservation;
 use crate::keyspace::Keyspace;
-use crate::part::{Answer, Part};
 use crate::procedure::{Context, statistics};
 use crate::transaction::submission::{Origin, Submission};
 use crate::usage::now_s;
@@ -37,9 +37,9 @@ impl Pipeline {
 
             let origin = Origin::Client(client.caller());
             let submission = Arc::new(Submission::new(self.services.clone(), origin, mode));
-            let part = Part::new(submission, self.topology.clone(), requests);
-            for finished in part.run_all(reservation).await {
-                self.replies[finished.place].answer = finished.answer;
+            let batch = RequestBatch::new(submission, self.topology.clone(), requests);
+            for finished in batch.run_all(reservation).await {
+                self.replies[finished.place].content = finished.reply;
             }
         }
 
@@ -51,7 +51,7 @@ impl Pipeline {
             // The request has already taken effect, so its reply is sent regardless of the memory
             // limit.
             reservation.resize(reservation.bytes() + value.approximate_bytes() as u64);
-            self.replies[last].answer = Answer::Value(value);
+            self.replies[last].content = ClientReply::Value(value);
         }
 
         mem::take(&mut self.replies).into_iter()

@@ -8,22 +8,22 @@ use flin_commands::procedure::{QueueAction, TopicAction};
 use flin_commands::shards::Store;
 use flin_commands::shards::queues::pick_shard;
 use flin_commands::shards::topics::{next_turn, shard_of};
-use flin_commands::{Group, Mode, Procedure};
+use flin_commands::{CommandCategory, Mode, Procedure};
 use flin_data::operation::{QueueWrite, queue_shard_key, shard_key, split_shard};
 use flin_storage::ids::FeatureLevel;
 
 use super::Pipeline;
+use crate::batch::ClientReply;
+use crate::batch::request::{Content, LocatedRequest, Location};
 use crate::keyspace::{Keyspace, Result};
-use crate::part::Answer;
-use crate::part::request::{Content, Location, PartRequest};
 
 impl Pipeline {
     /// Returns whether `procedure` names its shards explicitly, and all of them are in the same
     /// Raft group as `request`.
-    pub(super) fn names_only_shards_beside_it(
+    pub(super) fn names_only_shards_in_same_group(
         &self,
         procedure: &Procedure,
-        request: &PartRequest,
+        request: &LocatedRequest,
     ) -> bool {
         let is_in_same_group = |key: Bytes| {
             let partition = self.topology.partitioner.partition_of(&key);
@@ -45,7 +45,7 @@ impl Pipeline {
     /// Returns whether `procedure` involves only one shard, which this node can choose up front. No
     /// shard is chosen for a cluster-aware client, which is redirected to the queue's leader
     /// instead.
-    pub(super) fn can_choose_shard(&self, procedure: &Procedure, request: &PartRequest) -> bool {
+    pub(super) fn can_choose_shard(&self, procedure: &Procedure, request: &LocatedRequest) -> bool {
         let is_redirected = self.mode == Mode::Redirect
             && !request.location.has_family
             && !request.location.partition.is_some_and(|partition| self.topology.leads(partition));
@@ -70,7 +70,7 @@ impl Pipeline {
     /// queue or topic itself, and the latter may also change the shards. Two such requests
     /// therefore never run together. Requests with a chosen shard are always forwarded, even on
     /// port 6384.
-    pub(super) async fn take_together(&mut self) -> (VecDeque<PartRequest>, Mode) {
+    pub(super) async fn take_together(&mut self) -> (VecDeque<LocatedRequest>, Mode) {
         let mut counts = BTreeMap::new();
         let mut named = BTreeSet::new();
         let mut placed = BTreeSet::new();
@@ -88,7 +88,7 @@ impl Pipeline {
                     must_wait |= named.contains(key);
                     placed.insert(key.clone());
                 }
-                None if is_indifferent(request) => {}
+                None if is_shard_neutral(request) => {}
                 None => {
                     must_wait |= placed.contains(key);
                     named.insert(key.clone());
@@ -106,7 +106,7 @@ impl Pipeline {
                     Ok(shard) => call.shard = shard,
                     Err(error) => {
                         let reply = error.reply(call.command, None, self.mode, &self.topology);
-                        self.replies[request.place].answer = Answer::Value(reply);
+                        self.replies[request.place].content = ClientReply::Value(reply);
                         continue;
                     }
                 }
@@ -121,9 +121,9 @@ impl Pipeline {
 
 /// Returns whether `request` neither adds to a queue or topic nor changes its shards.
 /// Acknowledgements and commits are examples.
-fn is_indifferent(request: &PartRequest) -> bool {
+fn is_shard_neutral(request: &LocatedRequest) -> bool {
     matches!(&request.content, Content::Call(call)
-        if matches!(call.command.name, "q.ack" | "q.extend" | "q.nack") || call.command.group == Group::Topic)
+        if matches!(call.command.name, "q.ack" | "q.extend" | "q.nack") || call.command.category == CommandCategory::Topic)
 }
 
 /// Returns the shard that should run `procedure`, or `None` if its key is not a topic. `counts`

@@ -227,7 +227,8 @@ impl Run<'_> {
         // waiting will not help.
         let is_refused_move = matches!(error, OperationError::Refused(_))
             && matches!(&source.operation, Operation::Write(write) if write.keys().len() > 1);
-        if !self.outlasts(source, &error) || (is_refused_move && self.has_something(source).await?)
+        if !self.keeps_waiting_after(source, &error)
+            || (is_refused_move && self.has_something(source).await?)
         {
             return Err((source.key.clone(), error));
         }
@@ -274,15 +275,15 @@ impl Run<'_> {
         };
 
         match wait_ms {
-            Ok(reply) => Ok(reply == Reply::Int(0)),
-            Err(error) if self.outlasts(source, &error) => Ok(false),
+            Ok(reply) => Ok(reply == Reply::AVAILABLE),
+            Err(error) if self.keeps_waiting_after(source, &error) => Ok(false),
             Err(error) => Err((source.key.clone(), error)),
         }
     }
 
     /// Returns whether the client keeps waiting after `error`. That is the case if nothing was
     /// taken and the cause may be temporary.
-    fn outlasts(&self, source: &Source, error: &OperationError) -> bool {
+    fn keeps_waiting_after(&self, source: &Source, error: &OperationError) -> bool {
         self.is_blocked
             && match error {
                 OperationError::Refused(Refusal::WrongType) => {

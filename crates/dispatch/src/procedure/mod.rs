@@ -91,7 +91,7 @@ impl Context<'_> {
 
     /// Reads the current version of each key, for `WATCH`.
     async fn versions(&self, keys: &[Bytes]) -> Result<Vec<u64>> {
-        let read = |key: &Bytes| Operations::Reads(vec![Read::Mark { key: key.clone() }]);
+        let read = |key: &Bytes| Operations::Reads(vec![Read::Version { key: key.clone() }]);
         let results = self.redirecting().run_each(keys.iter().map(read).collect()).await;
         let version = |replies: Vec<Reply>| {
             Ok(replies.first().ok_or_else(unexpected)?.to_integer()?.cast_unsigned())

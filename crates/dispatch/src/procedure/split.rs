@@ -6,8 +6,8 @@ use flin_data::operation::Reply;
 use flin_groups::routing::requests::Route;
 
 use super::Context;
+use crate::batch::typed::batch_of;
 use crate::keyspace::{Keyspace, Result, all_writes};
-use crate::part::typed::batch_of;
 
 /// Executes one operation in each of several partitions.
 pub(super) async fn run(context: &Context<'_>, operations: Vec<Operation>) -> Result<Vec<Reply>> {

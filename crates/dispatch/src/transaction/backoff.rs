@@ -12,10 +12,10 @@ const KINDS: usize = 256;
 const REFUSALS_MAX: u8 = 6;
 
 /// An exponential backoff for each kind of request.
-pub(crate) struct Backoff(Vec<Mutex<OfKind>>);
+pub(crate) struct Backoff(Vec<Mutex<KindBackoff>>);
 
 #[derive(Default)]
-struct OfKind {
+struct KindBackoff {
     refusals: u8,
     skips: u8,
 }
@@ -41,15 +41,15 @@ impl Backoff {
     pub(crate) fn record(&self, kind: u64, is_refused: bool) {
         let mut backoff = self.of(kind);
         *backoff = match is_refused {
-            true => OfKind {
+            true => KindBackoff {
                 refusals: REFUSALS_MAX.min(backoff.refusals + 1),
                 skips: (1 << backoff.refusals) - 1,
             },
-            false => OfKind::default(),
+            false => KindBackoff::default(),
         };
     }
 
-    fn of(&self, kind: u64) -> MutexGuard<'_, OfKind> {
+    fn of(&self, kind: u64) -> MutexGuard<'_, KindBackoff> {
         lock(&self.0[kind as usize % KINDS])
     }
 }

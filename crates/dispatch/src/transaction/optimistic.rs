@@ -4,17 +4,17 @@
 //! Job queues and rate limiters send a steady stream of scripts to the same few keys. Committing
 //! each script separately would limit throughput to one script per round trip. Instead, all waiting
 //! transactions run one after another in a single optimistic transaction, and commit together
-//! (group commit). In this module, such a set of transactions is called a batch.
+//! in a *shared commit*, a technique that is also known as group commit.
 //!
-//! A transaction blocks its thread while it computes or fetches rows, so batches run on dedicated
-//! threads.
+//! A transaction blocks its thread while it computes or fetches rows, so shared commits run on
+//! blocking threads.
 
 use std::mem;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_commands::{Interrupt, Scheduling};
+use flin_commands::Scheduling;
 use flin_data::database::Database;
 use flin_data::operation::Reply;
 use flin_data::transaction::{Abort, Transaction};
@@ -28,48 +28,56 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
 
-/// The maximum number of transactions that can wait for a batch.
+/// The maximum number of transactions that can wait for a shared commit.
 const WAITING_MAX: usize = 4_096;
 
-/// The maximum number of transactions in one batch.
-const BATCH_MAX: usize = 256;
-/// How long a batch waits for the previous batch to finish. Batches wait because they conflict if
-/// they overlap. The wait is limited because a batch that takes longer than this is probably
-/// waiting for an election.
-const BATCH_TIME: Duration = Duration::from_secs(1);
-/// The maximum number of concurrent batches. The same limit applies separately to transactions that
-/// run alone.
+/// The maximum number of transactions in one shared commit.
+const SHARED_COMMIT_TXNS_MAX: usize = 256;
+/// How long a shared commit waits for the previous one to finish. Overlapping commits conflict with
+/// each other, but a commit that takes longer than this is probably waiting for an election.
+const SHARED_COMMIT_TIME: Duration = Duration::from_secs(1);
+/// The maximum number of concurrent shared commits. The same limit applies separately to dedicated
+/// threads.
 const THREADS_MAX: usize = 16;
 
 /// A handle to the transaction runner. It is cheap to clone.
 #[derive(Clone)]
 pub struct Transactions {
-    jobs: mpsc::Sender<Job>,
+    txns: mpsc::Sender<QueuedTxn>,
     pub(crate) coordinator: Arc<dyn AnyCoordinator>,
     tasks: TaskTracker,
 }
 
 /// Requests from one client that can run as an optimistic transaction.
-pub(crate) trait WorkspaceJob: flin_groups::Job {
+pub(crate) trait OptimisticBatch: flin_groups::RequestBatch {
     /// Runs a prefix of the requests and returns its length. This method may be called several
-    /// times, so side effects belong in [`flin_groups::Job::committed`].
-    fn run_in_workspace(
+    /// times, so side effects belong in [`flin_groups::RequestBatch::committed`].
+    fn run_in_optimistic_txn(
         &mut self,
         transaction: &mut Transaction<'_>,
         scheduling: Scheduling,
     ) -> Result<usize, Interrupt>;
 }
 
+/// The reason why a run of a request stopped without a reply.
+#[derive(derive_more::From)]
+pub(crate) enum Interrupt {
+    /// The transaction was aborted.
+    Aborted(Abort),
+    /// The request has to leave the shared commit, because it would delay the other requests.
+    NeedsDedicatedThread,
+}
+
 /// One client's transaction, as submitted to the runner.
-struct Job {
+struct QueuedTxn {
     keys: Vec<Bytes>,
-    requests: Arc<Mutex<dyn WorkspaceJob>>,
+    requests: Arc<Mutex<dyn OptimisticBatch>>,
     /// The number of requests that the latest run completed.
     done: usize,
     sender: oneshot::Sender<Result<usize, RequestError>>,
 }
 
-impl Job {
+impl QueuedTxn {
     fn reply(self, outcome: Result<(), RequestError>) {
         // Apply the effects here instead of in the caller. The caller's future is dropped if the
         // node that forwarded the requests disconnects.
@@ -83,7 +91,7 @@ impl Job {
 /// The runner's coordinator, with its `Requests` type parameter erased.
 pub(crate) trait AnyCoordinator: Send + Sync {
     /// Empties `database`, or all client databases if it is `None`. The flush runs as its own
-    /// transaction, outside of any batch.
+    /// transaction, outside of any shared commit.
     ///
     /// # Errors
     /// Returns the same errors as [`Coordinator::flush`].
@@ -123,12 +131,14 @@ impl Transactions {
             Self::new(Coordinator::new(requests, clock, seed).without_blocking());
 
         let work = async move {
-            let mut batch = Vec::new();
+            let mut queued = Vec::new();
             let mut alone = Vec::new();
-            while waiting.recv_many(&mut batch, BATCH_MAX).await > 0 {
-                runner.run(mem::take(&mut batch), Scheduling::Batched, |job| alone.push(job)).await;
-                for job in alone.drain(..) {
-                    runner.run(vec![job], Scheduling::Alone, drop).await;
+            while waiting.recv_many(&mut queued, SHARED_COMMIT_TXNS_MAX).await > 0 {
+                runner
+                    .run(mem::take(&mut queued), Scheduling::SharedCommit, |txn| alone.push(txn))
+                    .await;
+                for txn in alone.drain(..) {
+                    runner.run(vec![txn], Scheduling::DedicatedThread, drop).await;
                 }
             }
         };
@@ -138,18 +148,18 @@ impl Transactions {
 
     fn new<R: Requests>(
         coordinator: Coordinator<R>,
-    ) -> (Self, Arc<Runner<R>>, mpsc::Receiver<Job>) {
-        let (jobs, waiting) = mpsc::channel(WAITING_MAX);
+    ) -> (Self, Arc<Runner<R>>, mpsc::Receiver<QueuedTxn>) {
+        let (txns, waiting) = mpsc::channel(WAITING_MAX);
         let tasks = TaskTracker::new();
         tasks.close();
 
         let runner = Arc::new(Runner {
             coordinator,
-            batches: Arc::new(Semaphore::new(THREADS_MAX)),
-            alone: Semaphore::new(THREADS_MAX),
+            shared_commits: Arc::new(Semaphore::new(THREADS_MAX)),
+            dedicated_threads: Semaphore::new(THREADS_MAX),
             tasks: tasks.clone(),
         });
-        (Transactions { jobs, coordinator: runner.clone(), tasks }, runner, waiting)
+        (Transactions { txns, coordinator: runner.clone(), tasks }, runner, waiting)
     }
 
     /// Resolves when no transaction is running and all locks have been released.
@@ -166,10 +176,10 @@ impl Transactions {
     pub(crate) async fn run(
         &self,
         keys: Vec<Bytes>,
-        requests: Arc<Mutex<dyn WorkspaceJob>>,
+        requests: Arc<Mutex<dyn OptimisticBatch>>,
     ) -> Result<usize, RequestError> {
         let (sender, outcome) = oneshot::channel();
-        if self.jobs.send(Job { keys, requests, done: 0, sender }).await.is_err() {
+        if self.txns.send(QueuedTxn { keys, requests, done: 0, sender }).await.is_err() {
             return Err(RequestError::TryLater("the node is stopping".into()));
         }
 
@@ -181,63 +191,67 @@ impl Transactions {
 
 struct Runner<R> {
     coordinator: Coordinator<R>,
-    batches: Arc<Semaphore>,
-    alone: Semaphore,
+    shared_commits: Arc<Semaphore>,
+    dedicated_threads: Semaphore,
     tasks: TaskTracker,
 }
 
 impl<R: Requests> Runner<R> {
-    /// Collects the waiting transactions into batches and runs each batch on a blocking thread,
-    /// until all handles are dropped.
-    async fn dispatch(self: Arc<Self>, mut waiting: mpsc::Receiver<Job>) {
+    /// Collects the waiting transactions into shared commits and runs each of them on a blocking
+    /// thread, until all handles are dropped.
+    async fn dispatch(self: Arc<Self>, mut waiting: mpsc::Receiver<QueuedTxn>) {
         loop {
-            let permit = self.batches.clone().acquire_owned().await;
-            let mut batch = Vec::new();
-            if waiting.recv_many(&mut batch, BATCH_MAX).await == 0 {
+            let permit = self.shared_commits.clone().acquire_owned().await;
+            let mut queued = Vec::new();
+            if waiting.recv_many(&mut queued, SHARED_COMMIT_TXNS_MAX).await == 0 {
                 return;
             }
 
             let runner = self.clone();
             let running = self.tasks.spawn_blocking(move || {
-                let run_alone = |job| runner.run_alone(job);
-                pollster::block_on(runner.run(batch, Scheduling::Batched, run_alone));
+                let run_alone = |txn| runner.run_on_dedicated_thread(txn);
+                pollster::block_on(runner.run(queued, Scheduling::SharedCommit, run_alone));
                 drop(permit);
             });
 
-            // Overlapping batches would conflict, so give this batch time to finish.
-            let _ = timeout(BATCH_TIME, running).await;
+            // Overlapping commits would conflict, so give this commit time to finish.
+            let _ = timeout(SHARED_COMMIT_TIME, running).await;
         }
     }
 
-    /// Runs `job` on a dedicated thread, with its own commit.
-    fn run_alone(self: &Arc<Self>, job: Job) {
+    /// Runs `txn` on a dedicated thread, with its own commit.
+    fn run_on_dedicated_thread(self: &Arc<Self>, txn: QueuedTxn) {
         let runner = self.clone();
         self.tasks.spawn(async move {
-            let _permit = runner.alone.acquire().await;
+            let _permit = runner.dedicated_threads.acquire().await;
             let runner = runner.clone();
-            let run = move || pollster::block_on(runner.run(vec![job], Scheduling::Alone, drop));
+            let run = move || {
+                pollster::block_on(runner.run(vec![txn], Scheduling::DedicatedThread, drop))
+            };
             let _ = spawn_blocking(run).await;
         });
     }
 
-    /// Runs `jobs` and commits them together. A job that cannot share the commit is passed to
-    /// `run_alone`.
+    /// Runs `txns` and commits them together. A transaction that cannot share the commit is passed
+    /// to `run_alone`.
     async fn run(
         &self,
-        mut jobs: Vec<Job>,
+        mut txns: Vec<QueuedTxn>,
         scheduling: Scheduling,
-        mut run_alone: impl FnMut(Job),
+        mut run_alone: impl FnMut(QueuedTxn),
     ) {
-        let keys = jobs.iter().flat_map(|job| &job.keys).cloned().collect();
+        let keys = txns.iter().flat_map(|txn| &txn.keys).cloned().collect();
         let body = |transaction: &mut Transaction<'_>| {
-            for position in 0..jobs.len() {
-                let run = lock(&jobs[position].requests).run_in_workspace(transaction, scheduling);
+            for position in 0..txns.len() {
+                let run =
+                    lock(&txns[position].requests).run_in_optimistic_txn(transaction, scheduling);
                 match run {
-                    Ok(done) => jobs[position].done = done,
+                    Ok(done) => txns[position].done = done,
                     Err(Interrupt::Aborted(abort)) => return Err(abort),
-                    Err(Interrupt::Slow) => {
-                        // Move the slow job out of the batch, and restart to discard its writes.
-                        run_alone(jobs.remove(position));
+                    Err(Interrupt::NeedsDedicatedThread) => {
+                        // Move the slow transaction out of the shared commit, and restart to
+                        // discard its writes.
+                        run_alone(txns.remove(position));
                         return Err(Abort::Restart);
                     }
                 }
@@ -247,14 +261,14 @@ impl<R: Requests> Runner<R> {
 
         match self.coordinator.run(keys, body).await {
             Ok(((), committed)) => {
-                jobs.into_iter().for_each(|job| job.reply(Ok(())));
+                txns.into_iter().for_each(|txn| txn.reply(Ok(())));
                 self.coordinator.release(committed).await;
             }
-            Err(error) if jobs.len() == 1 || matches!(error, RequestError::Unknown(_)) => {
-                jobs.into_iter().for_each(|job| job.reply(Err(error.clone())));
+            Err(error) if txns.len() == 1 || matches!(error, RequestError::Unknown(_)) => {
+                txns.into_iter().for_each(|txn| txn.reply(Err(error.clone())));
             }
-            // Nothing was committed, and only one job may be at fault, so retry each job alone.
-            Err(_) => jobs.into_iter().for_each(run_alone),
+            // Nothing was committed, and only one transaction may be at fault, so retry each alone.
+            Err(_) => txns.into_iter().for_each(run_alone),
         }
     }
 }

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use flin_commands::acl::User;
-use flin_commands::{Interrupt, Mode};
-use flin_data::transaction::Abort;
+use flin_commands::Mode;
 
 use crate::{Caller, Services};
 
@@ -37,7 +36,7 @@ pub(crate) enum Origin {
         /// has flushed.
         has_flushed_scripts: bool,
         /// Whether the next request has to run on the forwarding node.
-        are_handed_back: AtomicBool,
+        is_returned: AtomicBool,
     },
 }
 
@@ -65,16 +64,14 @@ impl Submission {
             && self.services.clock.monotonic_us() > self.received_us + FORWARDED_TIME_US
     }
 
-    pub(crate) fn is_handed_back(&self) -> bool {
-        matches!(&self.origin, Origin::Peer { are_handed_back, .. } if are_handed_back.load(Relaxed))
+    pub(crate) fn is_returned_to_origin(&self) -> bool {
+        matches!(&self.origin, Origin::Peer { is_returned, .. } if is_returned.load(Relaxed))
     }
 
-    /// Hands the remaining requests back to the forwarding node. Returns the interrupt that rolls
-    /// back the running request.
-    pub(crate) fn hand_back(&self) -> Interrupt {
-        if let Origin::Peer { are_handed_back, .. } = &self.origin {
-            are_handed_back.store(true, Relaxed);
+    /// Returns the remaining requests to the forwarding node.
+    pub(crate) fn return_to_origin(&self) {
+        if let Origin::Peer { is_returned, .. } = &self.origin {
+            is_returned.store(true, Relaxed);
         }
-        Abort::Declined.into()
     }
 }

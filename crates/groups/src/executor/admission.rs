@@ -22,7 +22,7 @@ const BUDGET_BYTES_PER_REMOVED_ROW: u64 = 512 / 32;
 const WRITE_BYTES_MAX: usize = PREPARE_BYTES_MAX + (512 << 10);
 
 /// The admission checks for the operations in one request batch.
-pub(super) struct JobAdmission<'a> {
+pub(super) struct BatchAdmission<'a> {
     executor: &'a Executor,
     group: GroupId,
     is_cache_full: bool,
@@ -40,20 +40,20 @@ struct RequestUsage {
     write_bytes: usize,
     removed_rows: u64,
     pushes: Vec<(PartitionId, Bytes)>,
-    stop: Option<Stop>,
+    stop: Option<AdmissionStop>,
 }
 
 /// The reason why a request was stopped.
-pub(super) enum Stop {
+pub(super) enum AdmissionStop {
     Refused(RequestError),
     /// The request would overtake clients that are blocked on a key that the batch has pushed to.
     Yield,
 }
 
-impl<'a> JobAdmission<'a> {
+impl<'a> BatchAdmission<'a> {
     pub(super) fn new(executor: &'a Executor, group: GroupId, is_cache_full: bool) -> Self {
         let (request, pushes) = Default::default();
-        JobAdmission { executor, group, is_cache_full, request, pushes }
+        BatchAdmission { executor, group, is_cache_full, request, pushes }
     }
 
     /// Finishes a request that ran successfully, and returns its number of writes.
@@ -65,7 +65,7 @@ impl<'a> JobAdmission<'a> {
 
     /// Finishes a request that was rolled back. Returns the reason if an admission check stopped
     /// it.
-    pub(super) fn discard(&mut self) -> Option<Stop> {
+    pub(super) fn discard(&mut self) -> Option<AdmissionStop> {
         std::mem::take(&mut self.request).stop
     }
 
@@ -80,17 +80,22 @@ impl<'a> JobAdmission<'a> {
         if self.request.write_bytes > WRITE_BYTES_MAX {
             return Err(too_large());
         }
-        self.executor.check_removals(self.request.removed_rows)?;
-        self.executor.check_space(self.group, self.is_cache_full, slice::from_ref(write))
+        let writes = slice::from_ref(write);
+        self.executor.check_limits(
+            self.group,
+            self.is_cache_full,
+            writes,
+            self.request.removed_rows,
+        )
     }
 
-    fn stop(&mut self, stop: Stop) -> Abort {
+    fn stop(&mut self, stop: AdmissionStop) -> Abort {
         self.request.stop = Some(stop);
         Abort::Unavailable
     }
 }
 
-impl Admission for JobAdmission<'_> {
+impl Admission for BatchAdmission<'_> {
     fn admit_keys(&mut self, keys: &[Bytes], write: Option<&Write>) -> Result<(), Abort> {
         if self.pushes.is_empty() {
             return Ok(());
@@ -102,7 +107,7 @@ impl Admission for JobAdmission<'_> {
             write.each_filled(&mut |key, _| filled.push(key.clone()));
         }
         match self.pushes.iter().any(|(_, key)| keys.contains(key) && !filled.contains(key)) {
-            true => Err(self.stop(Stop::Yield)),
+            true => Err(self.stop(AdmissionStop::Yield)),
             false => Ok(()),
         }
     }
@@ -117,7 +122,7 @@ impl Admission for JobAdmission<'_> {
         self.request.writes = if is_sliced { 1 } else { self.request.writes + 1 };
         self.request.write_bytes += write.size_bytes();
         self.request.removed_rows += removed_rows;
-        self.check(write).map_err(|error| self.stop(Stop::Refused(error)))?;
+        self.check(write).map_err(|error| self.stop(AdmissionStop::Refused(error)))?;
 
         let queues = &self.executor.worker.wait_queues;
         if queues.is_used() && !is_sliced {
@@ -156,9 +161,26 @@ pub(super) fn too_large() -> RequestError {
 }
 
 impl Executor {
+    /// Rejects `writes` if the memory, the cache or a disk has no capacity for them. `removed_rows`
+    /// is the number of rows that their request removes, including these writes. Plain writes and
+    /// request batches both pass this check.
+    pub(super) fn check_limits(
+        &self,
+        group: GroupId,
+        is_cache_full: bool,
+        writes: &[Write],
+        removed_rows: u64,
+    ) -> Result<(), RequestError> {
+        self.check_removals(removed_rows)?;
+        if is_cache_full && writes.iter().any(adds_to_cache) {
+            return Err(RequestError::NoSpace(CACHE_IS_FULL.into()));
+        }
+        self.check_disks(group, writes)
+    }
+
     /// Rejects the removal of `rows` rows if it would exhaust the memory. Such a removal would
     /// exhaust the memory on every replica, and would do so again after each restart.
-    pub(super) fn check_removals(&self, rows: u64) -> Result<(), RequestError> {
+    fn check_removals(&self, rows: u64) -> Result<(), RequestError> {
         let executors = self.worker.executors.queues().len() as u64;
         let rows_max =
             self.uncommitted_writes.bytes_max() * executors / BUDGET_BYTES_PER_REMOVED_ROW;
@@ -171,19 +193,10 @@ impl Executor {
         )))
     }
 
-    /// Rejects writes that add data if the cache is full or a member of `group` has a nearly full
-    /// disk. Members that are waiting for a snapshot are ignored, because they receive no entries
-    /// and reject any snapshot that does not fit.
-    pub(super) fn check_space(
-        &self,
-        group: GroupId,
-        is_cache_full: bool,
-        writes: &[Write],
-    ) -> Result<(), RequestError> {
-        if is_cache_full && writes.iter().any(adds_to_cache) {
-            return Err(RequestError::NoSpace(CACHE_IS_FULL.into()));
-        }
-
+    /// Rejects writes that add data if a member of `group` has a nearly full disk. Members that are
+    /// waiting for a snapshot are ignored, because they receive no entries and reject any snapshot
+    /// that does not fit.
+    fn check_disks(&self, group: GroupId, writes: &[Write]) -> Result<(), RequestError> {
         let view = &self.cluster_view;
         if !view.space_is_short() || !writes.iter().any(Write::grows) {
             return Ok(());

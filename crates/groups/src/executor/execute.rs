@@ -16,17 +16,17 @@ use flin_storage::mutant::{Bug, is_active};
 use flin_storage::mutex::lock;
 use tokio::sync::oneshot;
 
-use super::admission::{JobAdmission, Stop, too_large};
+use super::admission::{AdmissionStop, BatchAdmission, too_large};
+use super::batch::{BatchOutcome, OtherPartitions, SubmittedBatch};
 use super::eviction::{Evicted, Eviction};
-use super::job::{JobOutcome, OtherPartitions, SubmittedJob};
 use super::leader::{ExecutedRequest, Expiring, HeldReply, Leader, WaitingRequest};
 use super::progress::{Proposal, TransactionStep};
 use super::sweep::EXPIRED_PER_COMMAND;
 use super::task::{Permit, Request};
 use super::uncommitted::UncommittedEntry;
 use super::{Executor, StateMachine};
+use crate::batch::{self, BatchProgress, RequestBatch};
 use crate::error::Result;
-use crate::job::{self, Job, JobProgress};
 use crate::mailbox::Input;
 use crate::prefetch::Prefetch;
 use crate::read::partitions::is_leased;
@@ -244,7 +244,7 @@ impl Execution<'_> {
                 Request::Writes { partition, writes, answer } => {
                     self.run_writes(partition, writes, answer, since_ms)?
                 }
-                Request::Job(submitted) => self.run_job(submitted, since_ms)?,
+                Request::Batch(submitted) => self.run_batch(submitted, since_ms)?,
             };
             if !had_room {
                 return Ok(false);
@@ -273,10 +273,10 @@ impl Execution<'_> {
                 Request::Writes { partition, writes, .. } => keys.add_writes(*partition, writes),
                 // Skip a large batch. It may wait many turns for memory, and every turn would visit
                 // its keys again.
-                Request::Job(large) if large.request_bytes > 2 * job::STEP_BYTES_MAX => break,
-                Request::Job(submitted) => {
-                    let job = lock(&submitted.job);
-                    keys.add_job(&*job, job.count());
+                Request::Batch(large) if large.request_bytes > 2 * batch::STEP_BYTES_MAX => break,
+                Request::Batch(submitted) => {
+                    let batch = lock(&submitted.batch);
+                    keys.add_batch(&*batch, batch.count());
                 }
             }
         }
@@ -337,9 +337,9 @@ impl Execution<'_> {
         }
 
         let rows = writes.iter().map(|write| self.entry.removed_rows(partition, write));
-        let checked = self.executor.check_removals(rows.sum::<Result<u64, _>>()?);
-        if let Err(error) = checked
-            .and_then(|()| self.executor.check_space(self.group, self.eviction.is_full, &writes))
+        let rows = rows.sum::<Result<u64, _>>()?;
+        if let Err(error) =
+            self.executor.check_limits(self.group, self.eviction.is_full, &writes, rows)
         {
             drop(answer.send(Err(error)));
             return Ok(true);
@@ -369,28 +369,29 @@ impl Execution<'_> {
     /// Runs as many of a batch's requests as possible. The sender resubmits the rest after the
     /// commit, so that no request overtakes another. Returns false in the same case as
     /// [`Execution::run_writes`].
-    fn run_job(&mut self, submitted: SubmittedJob, since_ms: u64) -> Result<bool> {
+    fn run_batch(&mut self, submitted: SubmittedBatch, since_ms: u64) -> Result<bool> {
         let Some(memory) = self.reserve(submitted.request_bytes) else {
-            self.waiting.push_front(WaitingRequest { request: Request::Job(submitted), since_ms });
+            self.waiting
+                .push_front(WaitingRequest { request: Request::Batch(submitted), since_ms });
             return Ok(false);
         };
 
         // Reserve space for the queued batches too, assuming that they are about the same size.
-        let mut job = lock(&submitted.job);
-        let jobs = self.waiting.len() + 1;
-        self.entry.reserve(job.count() * jobs, submitted.request_bytes * jobs);
+        let mut batch = lock(&submitted.batch);
+        let batches = self.waiting.len() + 1;
+        self.entry.reserve(batch.count() * batches, submitted.request_bytes * batches);
 
-        let ran = match job.is_bulk() {
-            true => self.executor.blocking.run(|| self.run_requests(&mut *job, &submitted))?,
-            false => self.run_requests(&mut *job, &submitted)?,
+        let ran = match batch.is_bulk() {
+            true => self.executor.blocking.run(|| self.run_requests(&mut *batch, &submitted))?,
+            false => self.run_requests(&mut *batch, &submitted)?,
         };
         if let Some(ran) = ran.as_ref().filter(|_| is_active(Bug::NotifyBeforeCommit)) {
-            job.committed(ran.outcome.progress.done);
+            batch.committed(ran.outcome.progress.done);
         }
-        drop(job);
+        drop(batch);
 
         match ran {
-            None => self.park(Request::Job(submitted), since_ms),
+            None => self.park(Request::Batch(submitted), since_ms),
             Some(ran) if ran.outcome.progress.done == 0 => submitted.end(Ok(ran.outcome)),
             Some(RanRequests { outcome, events, reply_bytes }) => {
                 // A read-only batch needs proof that no other leader has written in the meantime.
@@ -400,7 +401,7 @@ impl Execution<'_> {
                 {
                     self.entry.require(submitted.partition);
                 }
-                self.hold(HeldReply::Job { submitted, outcome, reply_bytes }, events, memory);
+                self.hold(HeldReply::Batch { submitted, outcome, reply_bytes }, events, memory);
             }
         }
         Ok(true)
@@ -410,38 +411,38 @@ impl Execution<'_> {
     /// blocked by a lock.
     fn run_requests(
         &mut self,
-        job: &mut dyn Job,
-        submitted: &SubmittedJob,
+        batch: &mut dyn RequestBatch,
+        submitted: &SubmittedBatch,
     ) -> Result<Option<RanRequests>> {
-        if self.names_locked_key(job) {
+        if self.names_locked_key(batch) {
             return Ok(None);
         }
 
         let fetched = &submitted.fetched[..];
         let partitions = &*self.executor.worker.partitions;
         let others = OtherPartitions { fetched, partitions, needed: OnceLock::new() };
-        let mut admission = JobAdmission::new(self.executor, self.group, self.eviction.is_full);
+        let mut admission = BatchAdmission::new(self.executor, self.group, self.eviction.is_full);
         let mut done = 0;
         let mut is_declined = false;
         let mut reply_bytes = 0;
         let mut events = Vec::new();
-        let partitioner = job.partitioner();
+        let partitioner = batch.partitioner();
 
-        while done < job.count()
-            && self.entry.has(job.partition(done))
-            && (done == 0 || (!self.entry.is_exhausted() && reply_bytes < job::STEP_BYTES_MAX))
+        while done < batch.count()
+            && self.entry.has(batch.partition(done))
+            && (done == 0 || (!self.entry.is_exhausted() && reply_bytes < batch::STEP_BYTES_MAX))
         {
             // A panic must not stop the executor. The request is retried as an optimistic
-            // transaction, where a panic fails only its own batch.
-            let partition = job.partition(done);
+            // transaction, where a panic fails only its own shared commit.
+            let partition = batch.partition(done);
             let run = |transaction: &mut Transaction<'_>| {
-                let ran = catch_unwind(AssertUnwindSafe(|| job.run(done, transaction)));
+                let ran = catch_unwind(AssertUnwindSafe(|| batch.run(done, transaction)));
                 ran.unwrap_or(Err(Abort::Declined)).map(|bytes| reply_bytes += bytes)
             };
             let result = self.entry.run(&partitioner, partition, &others, &mut admission, run)?;
 
             let traffic = &partitions.of(partition).traffic;
-            traffic.sample(job, done);
+            traffic.sample(batch, done);
 
             match result.map_err(|abort| (abort, admission.discard())) {
                 Ok(()) => match admission.accept() {
@@ -450,17 +451,19 @@ impl Execution<'_> {
                 },
                 // An optimistic transaction may still accept the request, because it keeps only the
                 // last write to each key.
-                Err((_, Some(Stop::Refused(RequestError::Refused(_))))) if job.is_bulk() => {
+                Err((_, Some(AdmissionStop::Refused(RequestError::Refused(_)))))
+                    if batch.is_bulk() =>
+                {
                     is_declined = true;
                     break;
                 }
-                Err((_, Some(Stop::Refused(error)))) => job.refuse(done, error),
+                Err((_, Some(AdmissionStop::Refused(error)))) => batch.refuse(done, error),
                 Err((Abort::Closed(why), None)) => {
-                    job.refuse(done, RequestError::TryLater(why.to_string()));
+                    batch.refuse(done, RequestError::TryLater(why.to_string()));
                 }
                 Err((Abort::Restart, None)) => continue,
                 Err((Abort::Locked, None)) if done == 0 => return Ok(None),
-                Err((Abort::Locked, None) | (_, Some(Stop::Yield))) => break,
+                Err((Abort::Locked, None) | (_, Some(AdmissionStop::Yield))) => break,
                 Err((_, None)) => {
                     is_declined = others.needed.get().is_none();
                     break;
@@ -473,16 +476,17 @@ impl Execution<'_> {
 
         let needed = others.needed.into_inner().map(Box::new);
         let awaited = admission.into_awaited();
-        let outcome = JobOutcome { progress: JobProgress { done, is_declined }, needed, awaited };
+        let outcome =
+            BatchOutcome { progress: BatchProgress { done, is_declined }, needed, awaited };
         Ok(Some(RanRequests { outcome, events, reply_bytes }))
     }
 
-    /// Returns whether the first request of `job` names a locked key and would have to be rolled
+    /// Returns whether the first request of `batch` names a locked key and would have to be rolled
     /// back. A parked batch is retried after every step of any transaction, and this check is
     /// cheaper than a rollback.
-    fn names_locked_key(&self, job: &dyn Job) -> bool {
+    fn names_locked_key(&self, batch: &dyn RequestBatch) -> bool {
         let mut is_locked = false;
-        job.each_key(0, &mut |partition, key| {
+        batch.each_key(0, &mut |partition, key| {
             is_locked |= self.entry.has_locked_key(partition, slice::from_ref(key));
         });
         is_locked
@@ -510,7 +514,7 @@ impl Execution<'_> {
 
 /// The result of running a batch's requests in an entry.
 struct RanRequests {
-    outcome: JobOutcome,
+    outcome: BatchOutcome,
     events: Vec<KeyEvent>,
     reply_bytes: usize,
 }

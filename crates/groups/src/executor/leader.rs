@@ -10,9 +10,9 @@ use flin_storage::ids::{LogIndex, PartitionId};
 use flin_storage::mutant::{Bug, is_active};
 use flin_storage::mutex::lock;
 
+use crate::executor::batch::{BatchOutcome, SubmittedBatch};
 use crate::executor::event_sink::EventSink;
 use crate::executor::eviction::Eviction;
-use crate::executor::job::{JobOutcome, SubmittedJob};
 use crate::executor::task::{Permit, Request};
 use crate::executor::uncommitted::Uncommitted;
 use crate::raft::pending::Pending;
@@ -66,7 +66,7 @@ pub(super) struct ExecutedRequest {
 
 pub(super) enum HeldReply {
     Writes { answer: ReplySender, replies: Vec<Reply> },
-    Job { submitted: SubmittedJob, outcome: JobOutcome, reply_bytes: usize },
+    Batch { submitted: SubmittedBatch, outcome: BatchOutcome, reply_bytes: usize },
 }
 
 impl Leader {
@@ -121,7 +121,7 @@ impl ExecutedRequest {
     pub(super) fn size_bytes(&self) -> usize {
         match &self.reply {
             HeldReply::Writes { replies, .. } => replies.iter().map(Reply::value_bytes).sum(),
-            HeldReply::Job { reply_bytes, .. } => *reply_bytes,
+            HeldReply::Batch { reply_bytes, .. } => *reply_bytes,
         }
     }
 
@@ -134,9 +134,9 @@ impl ExecutedRequest {
         // The client may have disconnected, but its write has taken effect regardless.
         match self.reply {
             HeldReply::Writes { answer, replies } => drop(answer.send(Ok(replies))),
-            HeldReply::Job { submitted, outcome, .. } => {
+            HeldReply::Batch { submitted, outcome, .. } => {
                 if !is_active(Bug::NotifyBeforeCommit) {
-                    lock(&submitted.job).committed(outcome.progress.done);
+                    lock(&submitted.batch).committed(outcome.progress.done);
                 }
                 submitted.end(Ok(outcome));
             }
@@ -146,7 +146,7 @@ impl ExecutedRequest {
     pub(super) fn fail(self, error: &RequestError) {
         match self.reply {
             HeldReply::Writes { answer, .. } => drop(answer.send(Err(error.clone()))),
-            HeldReply::Job { submitted, .. } => submitted.end(Err(error.clone())),
+            HeldReply::Batch { submitted, .. } => submitted.end(Err(error.clone())),
         }
     }
 }

@@ -42,7 +42,7 @@
 //!
 //! # Request batches
 //!
-//! The requests in one client's pipeline arrive together as a request batch ([`Job`](crate::Job)).
+//! The requests in one client's pipeline arrive together as a [request batch](crate::RequestBatch).
 //! The executor runs them in order, each as a transaction that it can roll back, and
 //! [checks](admission) every operation before it runs. It stops at the first request that cannot
 //! run in the current entry, and replies with the number of completed requests. The sender then
@@ -75,6 +75,7 @@
 
 mod admission;
 pub(crate) mod apply;
+pub(crate) mod batch;
 mod candidates;
 pub(crate) mod change_feed;
 mod decoding;
@@ -84,7 +85,6 @@ pub(crate) mod event_sink;
 mod eviction;
 mod execute;
 mod follower;
-pub(crate) mod job;
 mod leader;
 mod ownership;
 pub(crate) mod progress;

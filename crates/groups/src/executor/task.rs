@@ -9,7 +9,7 @@ use flin_storage::ids::{GroupId, LogIndex, PartitionId, Term};
 use flin_storage::log::Entry;
 use tokio::sync::oneshot;
 
-use crate::executor::job::SubmittedJob;
+use crate::executor::batch::SubmittedBatch;
 use crate::installer::Replacement;
 use crate::read::lease::Lease;
 use crate::routing::requests::{ReplySender, RequestError};
@@ -82,7 +82,7 @@ pub(crate) enum Request {
     /// Writes that go into one entry.
     Writes { partition: PartitionId, writes: Vec<Write>, answer: ReplySender },
     /// A batch of one client's requests, which run in order.
-    Job(SubmittedJob),
+    Batch(SubmittedBatch),
 }
 
 impl Request {
@@ -90,7 +90,7 @@ impl Request {
     pub(crate) fn partition(&self) -> PartitionId {
         match self {
             Request::Writes { partition, .. } => *partition,
-            Request::Job(submitted) => submitted.partition,
+            Request::Batch(submitted) => submitted.partition,
         }
     }
 
@@ -98,7 +98,7 @@ impl Request {
     pub(crate) fn fail(self, error: &RequestError) {
         match self {
             Request::Writes { answer, .. } => drop(answer.send(Err(error.clone()))),
-            Request::Job(submitted) => submitted.end(Err(error.clone())),
+            Request::Batch(submitted) => submitted.end(Err(error.clone())),
         }
     }
 
@@ -106,7 +106,7 @@ impl Request {
     pub(crate) fn is_abandoned(&self) -> bool {
         match self {
             Request::Writes { answer, .. } => answer.is_closed(),
-            Request::Job(submitted) => submitted.answer.is_closed(),
+            Request::Batch(submitted) => submitted.answer.is_closed(),
         }
     }
 }

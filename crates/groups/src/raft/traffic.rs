@@ -8,7 +8,7 @@ use flin_data::database::Database;
 use flin_data::operation::Read;
 use flin_storage::mutex::lock;
 
-use crate::job::Job;
+use crate::batch::RequestBatch;
 
 /// How long reports keep stating that a script needs its partitions tied together. The statement is
 /// repeated so that a lost report does no harm.
@@ -82,15 +82,15 @@ impl Traffic {
     }
 
     /// Samples the first key of a request. The key belongs to this partition.
-    pub(crate) fn sample(&self, job: &dyn Job, position: usize) {
+    pub(crate) fn sample(&self, batch: &dyn RequestBatch, position: usize) {
         if !self.requests.fetch_add(1, Relaxed).is_multiple_of(REQUESTS_PER_VOTE) {
             return;
         }
 
         let mut first = None;
-        job.each_key(position, &mut |_, key| _ = first.get_or_insert_with(|| key.clone()));
+        batch.each_key(position, &mut |_, key| _ = first.get_or_insert_with(|| key.clone()));
         if let Some(key) = first {
-            let shared = job.partitioner().shared_part(&key);
+            let shared = batch.partitioner().shared_part(&key);
             self.vote(shared.unwrap_or_else(|| Database::name_of(&key)));
         }
     }

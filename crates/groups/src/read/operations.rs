@@ -7,8 +7,8 @@ use flin_data::partitioner::Partitioner;
 use flin_data::transaction::{Abort, Transaction};
 use flin_storage::ids::PartitionId;
 
-use crate::job::{Job, JobProgress};
-use crate::read::jobs::{ReadAccess, Thread};
+use crate::batch::{BatchProgress, RequestBatch};
+use crate::read::batches::{ReadAccess, Thread};
 use crate::read::local::KEYS_MAX;
 use crate::read::partitions::Partitions;
 use crate::routing::requests::{BatchResult, RequestError};
@@ -33,17 +33,17 @@ impl<'a> ReadOperations<'a> {
                 )
         };
         let keys: usize = reads.iter().map(|read| read.keys().len()).sum();
-        let job = ReadOperations { partition, reads, result: None };
-        (keys <= KEYS_MAX && reads.iter().all(is_short)).then_some(job)
+        let batch = ReadOperations { partition, reads, result: None };
+        (keys <= KEYS_MAX && reads.iter().all(is_short)).then_some(batch)
     }
 
     /// Returns the replies if `progress` shows that the last run was valid.
-    pub(crate) fn into_result(self, progress: JobProgress) -> Option<BatchResult> {
+    pub(crate) fn into_result(self, progress: BatchProgress) -> Option<BatchResult> {
         self.result.filter(|_| progress.done == 1)
     }
 }
 
-impl Job for ReadOperations<'_> {
+impl RequestBatch for ReadOperations<'_> {
     fn count(&self) -> usize {
         1
     }
@@ -90,8 +90,9 @@ impl Partitions {
         partition: PartitionId,
         reads: &[Read],
     ) -> Option<BatchResult> {
-        let mut job = ReadOperations::new(partition, reads)?;
-        let progress = self.read_on(Thread::EventLoop, &mut job, 1, &ReadAccess::Lease).progress();
-        job.into_result(progress)
+        let mut batch = ReadOperations::new(partition, reads)?;
+        let progress =
+            self.read_on(Thread::EventLoop, &mut batch, 1, &ReadAccess::Lease).progress();
+        batch.into_result(progress)
     }
 }

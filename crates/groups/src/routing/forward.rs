@@ -41,12 +41,12 @@ pub trait Forward: Send + Sync + 'static {
 
 /// Executes a request that another node has forwarded, provided that this node leads the group, and
 /// reports the exact outcome. This crate does not know about commands, so the caller supplies
-/// `run_part` to execute request batches.
+/// `run_batch` to execute request batches.
 pub async fn serve<F: Future<Output = BatchResult>>(
     groups: &Groups,
     group: u32,
     body: Option<Run>,
-    run_part: impl FnOnce(Bytes) -> F,
+    run_batch: impl FnOnce(Bytes) -> F,
 ) -> Outcome {
     let malformed = |what: String| Outcome::Refused(format!("malformed forwarded request: {what}"));
     let group = u16::try_from(group).ok().map(GroupId);
@@ -60,7 +60,7 @@ pub async fn serve<F: Future<Output = BatchResult>>(
             Ok(reads) => outcome(groups.read(partition, reads).await),
             Err(error) => malformed(error.to_string()),
         },
-        (_, Some(Run::Part(bytes))) => outcome(run_part(bytes).await),
+        (_, Some(Run::Part(bytes))) => outcome(run_batch(bytes).await),
         (_, Some(Run::Positions(question))) => {
             outcome(Ok(groups.partitions.answer_positions(&question)))
         }

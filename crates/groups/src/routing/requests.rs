@@ -163,7 +163,7 @@ pub type ReplySender = oneshot::Sender<BatchResult>;
 
 /// Executes partition-level operations, such as scans and commit steps. It is implemented by
 /// [`Router`](crate::routing::router::Router), and the simulation adds fault injection on top.
-/// Requests on keys run as [request batches](crate::Job) instead.
+/// Requests on keys run as [request batches](crate::RequestBatch) instead.
 pub trait Requests: Clone + Send + Sync + 'static {
     /// Executes operations on one partition. Reads are linearizable unless `route` allows stale
     /// reads.

@@ -5,8 +5,8 @@
 //! happened. If a write may have been proposed and its outcome is lost, it fails with
 //! [`RequestError::Unknown`] and is never sent again.
 
+mod batches;
 mod follower_reads;
-mod jobs;
 mod reads;
 mod search;
 

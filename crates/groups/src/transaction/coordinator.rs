@@ -13,7 +13,8 @@ use bytes::Bytes;
 use flin_data::operation::KEY_BYTES_MAX;
 use flin_data::partitioner::Partitioner;
 use flin_data::transaction::{
-    Abort, Commit, Fetch, Prepare, Status, Transaction, TransactionId, TransactionWrite, Workspace,
+    Abort, Commit, Fetch, OptimisticTxn, Prepare, Status, Transaction, TransactionId,
+    TransactionWrite,
 };
 use flin_storage::ids::{PartitionId, Timestamp};
 use futures::future::join_all;
@@ -269,8 +270,8 @@ impl<R: Requests> Coordinator<R> {
     ) -> Result<(T, Commit)> {
         let replicas = self.replicas(attempt);
         let failure = |abort| Failure::of_read(abort, &replicas);
-        let mut workspace =
-            Workspace::new(attempt.partitioner.clone(), self.participants.clock.now())
+        let mut txn =
+            OptimisticTxn::new(attempt.partitioner.clone(), self.participants.clock.now())
                 .with_pages_of(self.page_elements)
                 .at_level(self.participants.requests.topology().level_of_entries());
 
@@ -278,17 +279,17 @@ impl<R: Requests> Coordinator<R> {
             let fetches: Vec<_> =
                 keys.iter().map(|key| replicas.rows(key, Fetch::Record)).collect();
             for (key, rows) in keys.iter().zip(join_all(fetches).await) {
-                rows.and_then(|rows| workspace.insert((*key).clone(), rows)).map_err(failure)?;
+                rows.and_then(|rows| txn.insert((*key).clone(), rows)).map_err(failure)?;
             }
         }
 
-        let output = body(&mut workspace.transaction(&replicas));
+        let output = body(&mut txn.transaction(&replicas));
         // The restarted transaction omits the script that caused the restart, so prefetching that
         // script's keys would be wasted work.
         if !matches!(output, Err(Abort::Restart)) {
-            keys.extend(workspace.keys().cloned());
+            keys.extend(txn.keys().cloned());
         }
-        Ok((output.map_err(failure)?, workspace.into_commit().map_err(failure)?))
+        Ok((output.map_err(failure)?, txn.into_commit().map_err(failure)?))
     }
 
     fn replicas(&self, attempt: &Attempt) -> Replicas<'_, R> {

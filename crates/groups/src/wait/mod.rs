@@ -1,6 +1,6 @@
 //! Manages blocked clients, such as those in `BLPOP`: the order in which they are served and how
 //! they are woken.
 
-mod handoff;
+mod blocked_clients;
 pub(crate) mod queue;
 mod waiter;

@@ -44,7 +44,7 @@ impl Groups {
                 // turns.
                 self.run(partition, Operations::Reads(vec![read_barrier()])).await?;
                 let keys = BTreeSet::from([key.clone()]);
-                self.hand_off(partition, &keys, 0..queues.next_push()).await;
+                self.serve_blocked_clients(partition, &keys, 0..queues.next_push()).await;
             }
             WaiterStep::Yield => {}
         }
@@ -102,7 +102,7 @@ impl Groups {
             let pause = Duration::from_millis(due_in_ms.min(left_ms));
             if left_ms == 0 || (is_idle && within(clock, pause, wake.notified()).await.is_none()) {
                 // A message can become due without any write marking it as ready.
-                return Ok(vec![if due_in_ms <= left_ms { Reply::Int(0) } else { Reply::Nil }]);
+                return Ok(vec![if due_in_ms <= left_ms { Reply::AVAILABLE } else { Reply::Nil }]);
             }
         }
         Ok(vec![Reply::Nil])

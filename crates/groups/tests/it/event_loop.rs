@@ -13,9 +13,9 @@ use flin_groups::{Groups, Input, Mailbox, RaftStore, Workers};
 use flin_storage::blocking::Blocking;
 use flin_storage::ids::{NodeId, Timestamp};
 
+use crate::test_batch::{Request, SubmittedBatch, done};
 use crate::test_cluster::PARTITION;
 use crate::test_cluster::node::{TestNode, dependencies, poll};
-use crate::test_job::{Request, SubmittedJob, done};
 
 thread_local! {
     /// The number of times that the executor on the test's thread has left its event loop.
@@ -140,9 +140,9 @@ fn only_a_bulk_script_leaves_the_loop() {
     let run = |is_bulk| {
         LEFT.set(0);
         let script = Request { is_bulk, ..Request::script(vec![Write::set("a", "1")]) };
-        let mut job = SubmittedJob::new(&node.router(), vec![script]);
+        let mut batch = SubmittedBatch::new(&node.router(), vec![script]);
         node.run_seconds(1);
-        assert_eq!(poll(&mut job.progress), Some(done(1)));
+        assert_eq!(poll(&mut batch.progress), Some(done(1)));
         LEFT.get()
     };
     assert_eq!([false, true].map(run), [0, 1]);

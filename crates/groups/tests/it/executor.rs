@@ -6,9 +6,9 @@ use flin_groups::routing::requests::RequestError;
 use flin_groups::routing::router::Router;
 use flin_storage::feature_level::FeatureLevel;
 
+use crate::test_batch::{Request, SubmittedBatch, declined_after, done};
 use crate::test_cluster::node::poll;
 use crate::test_cluster::{GROUP, PARTITION, TICK, TestCluster};
-use crate::test_job::{Request, SubmittedJob, declined_after, done};
 
 fn increment() -> Write {
     Write::Increment { key: "n".into(), by: 1 }
@@ -35,8 +35,8 @@ fn start() -> (TestCluster, usize, Router) {
 }
 
 /// Submits a batch that contains a single script.
-fn submit(router: &Router, operations: Vec<Write>) -> SubmittedJob {
-    SubmittedJob::new(router, vec![Request::script(operations)])
+fn submit(router: &Router, operations: Vec<Write>) -> SubmittedBatch {
+    SubmittedBatch::new(router, vec![Request::script(operations)])
 }
 
 #[test]
@@ -92,8 +92,8 @@ fn slow_script_is_rolled_back_without_affecting_its_neighbours() {
 fn computation_that_touches_no_rows_counts_against_the_time_slice() {
     let (mut cluster, _, router) = start();
     let computing = |steps| Request { steps, ..Request::script(vec![Write::Ask(get())]) };
-    let job = SubmittedJob::new(&router, [5_000, 5_000, 10_000].map(computing).into());
-    assert_eq!(cluster.wait(job.progress), declined_after(2));
+    let batch = SubmittedBatch::new(&router, [5_000, 5_000, 10_000].map(computing).into());
+    assert_eq!(cluster.wait(batch.progress), declined_after(2));
 }
 
 #[test]

@@ -14,10 +14,10 @@ use flin_groups::routing::requests::RequestError;
 use flin_storage::ids::NodeId;
 
 use crate::query;
+use crate::test_batch::{Request, SubmittedBatch, done, replied};
 use crate::test_cluster::node::{TestNode, poll};
 use crate::test_cluster::regrouping::{OTHER, Regrouping};
 use crate::test_cluster::{GROUP, PARTITION, TICK};
-use crate::test_job::{Request, SubmittedJob, done, replied};
 
 fn names(numbers: Range<u32>) -> impl Iterator<Item = Bytes> {
     numbers.map(|number| number.to_string().into())
@@ -135,10 +135,10 @@ fn deletion_of_collections_whose_elements_together_exceed_the_memory_is_rejected
 
     let mut delete = |keys| {
         let requests = vec![Request::write(Write::Delete { keys: names(keys).collect() })];
-        let mut job = SubmittedJob::new(&node.router(), requests);
+        let mut batch = SubmittedBatch::new(&node.router(), requests);
         node.run_seconds(1);
-        assert_eq!(poll(&mut job.progress), Some(done(1)));
-        job.results().remove(0)
+        assert_eq!(poll(&mut batch.progress), Some(done(1)));
+        batch.results().remove(0)
     };
     assert!(matches!(delete(0..2), Some(Err(RequestError::Refused(_)))));
     assert_eq!(delete(1..9), replied(Reply::Int(1)));

@@ -9,16 +9,16 @@ mod executor;
 mod follower_batches;
 mod follower_reads;
 mod handovers;
-mod jobs;
 mod large_removals;
 mod log_entries;
 mod processes;
 mod rare_faults;
+mod request_batches;
 mod rounds;
 mod routing;
 mod snapshots;
+mod test_batch;
 mod test_cluster;
-mod test_job;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

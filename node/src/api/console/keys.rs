@@ -3,7 +3,7 @@
 
 use axum::http::StatusCode;
 use bytes::Bytes;
-use flin_commands::{Call as CommandCall, Command, Flag, Group, Procedure};
+use flin_commands::{Call as CommandCall, Command, CommandCategory, Flag, Procedure};
 use flin_data::database::Database;
 use flin_data::keys::{prefix_end, successor};
 use flin_data::operation::{Browse, BrowsePage, BrowseRow, DatabaseRead, Kind, Read};
@@ -186,7 +186,7 @@ async fn run(call: &Call, request: &CommandRequest) -> ApiResult<Resp> {
                 key",
             ));
         }
-        let version = reader.read(Read::Mark { key: key.clone() }).await?;
+        let version = reader.read(Read::Version { key: key.clone() }).await?;
         watched
             .push((key.clone(), version.to_integer().map_err(|_| unexpected())?.cast_unsigned()));
         if read(check).await? != Some(Resp::Bulk(value.0.clone())) {
@@ -223,8 +223,13 @@ fn authorized(call: &Call, database: i64, words: &[Text]) -> ApiResult<(CommandC
 fn simple_command(database: Database, arguments: Vec<Bytes>) -> Option<(CommandCall, Bytes)> {
     let command = Command::find(arguments.first()?).filter(|command| {
         // Exclude queues and topics, because they may have several shards.
-        !matches!(command.group, Group::Queue | Group::Topic | Group::Scripting | Group::PubSub)
-            && !command.has(Flag::Blocking)
+        !matches!(
+            command.category,
+            CommandCategory::Queue
+                | CommandCategory::Topic
+                | CommandCategory::Scripting
+                | CommandCategory::PubSub
+        ) && !command.has(Flag::Blocking)
             && command.subcommands.is_empty()
             && command.accepts(arguments.len())
     })?;

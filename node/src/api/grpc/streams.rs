@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use flin_batch::Batch;
 use flin_commands::procedure::Limits;
-use flin_commands::shards::topics::{self, Entry, Group, GroupMember, SESSION_MS, Topics};
+use flin_commands::shards::topics::{self, ConsumerGroup, Entry, GroupMember, SESSION_MS, Topics};
 use flin_data::operation::{
     AssignedShard, EntryId, Kind, Position, Producer, Read, Reply, StartPosition, StreamEntry,
     StreamRead, TopicGroupWrite, WaitFor,
@@ -71,7 +71,7 @@ fn topic(name: Bytes, topic: Option<topics::Topic>) -> GrpcResult<Topic> {
         last_id: summary.last_id.to_string(),
     });
     let settings = Some(StreamSettings { max_length, retention_ms, max_bytes, compact });
-    let has_groups = topic.has_groups;
+    let has_groups = topic.has_consumer_groups;
     Ok(Response::new(Topic { name, settings, shards: shards.collect(), has_groups }))
 }
 
@@ -115,7 +115,7 @@ fn share(assigned: AssignedShard) -> Share {
     Share { shard, stream, generation, position: position.to_string(), wanted }
 }
 
-fn group(Group { description: group, lags }: Group) -> TopicGroup {
+fn group(ConsumerGroup { description: group, lags }: ConsumerGroup) -> TopicGroup {
     let members = group.members.into_iter().map(|member| topic_group::Member {
         name: text(&member.name),
         shards: member.shards,

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_commands::{Command, Group};
+use flin_commands::{Command, CommandCategory};
 use flin_storage::mutex::lock;
 use tokio::time::Instant;
 
@@ -72,8 +72,9 @@ impl Monitors {
 /// and script arguments may contain them too. The command is the first quoted word of the line.
 fn subject_of(line: &[u8]) -> Option<Subject<'static>> {
     let command = line.split(|byte| *byte == b'"').nth(1).and_then(Command::find);
-    let has_channels =
-        command.is_none_or(|command| matches!(command.group, Group::PubSub | Group::Scripting));
+    let has_channels = command.is_none_or(|command| {
+        matches!(command.category, CommandCategory::PubSub | CommandCategory::Scripting)
+    });
     has_channels.then_some(Subject::AnyChannel)
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use flin_dispatch::Services;
-use flin_dispatch::part::serve_part;
+use flin_dispatch::batch::serve_batch;
 use flin_groups::agreed_clock::AgreedClock;
 use flin_groups::clock::Clock as _;
 use flin_groups::{Groups, Input, routing::forward};
@@ -187,8 +187,8 @@ async fn serve_forwarded(
 ) {
     let serve = async |ForwardRequest { id, group, request }| {
         // Box this future so that the futures of plain operations stay small.
-        let run_part = |message| Box::pin(serve_part(&services, message));
-        ForwardResult { id, result: Some(forward::serve(&groups, group, request, run_part).await) }
+        let run_batch = |message| Box::pin(serve_batch(&services, message));
+        ForwardResult { id, result: Some(forward::serve(&groups, group, request, run_batch).await) }
     };
 
     let mut working = FuturesUnordered::new();

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use flin_batch::{Batch, Entry, Field};
-use flin_commands::{Command, Group, Scope};
+use flin_commands::{Command, CommandCategory, Scope};
 use flin_data::partitioner::Partitioner;
 use flin_proto::admin::Member;
 use flin_storage::ids::PartitionId;
@@ -136,7 +136,7 @@ async fn assert_replies_are_the_same_through_every_node(cluster: &Cluster, new_r
         // Flushing would ruin the test for the other nodes. A batch is binary, so it is sent
         // separately below. One script represents all scripting commands.
         let is_elsewhere = ["flushall", "flushdb", "t.batch"].contains(&command.name)
-            || matches!(command.group, Group::Scripting | Group::PubSub);
+            || matches!(command.category, CommandCategory::Scripting | CommandCategory::PubSub);
         let is_tried = is_elsewhere || requests.iter().chain(&NEW_REQUESTS).any(is_asked);
         assert!(is_tried, "{} is not tested", command.name);
     }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use flin_dispatch::Services;
-use flin_dispatch::part::serve_part;
+use flin_dispatch::batch::serve_batch;
 use flin_groups::clock::Clock;
 use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::routing::forward::{self, Forward, Forwarded, Lost, Run};
@@ -156,8 +156,8 @@ impl Forward for Network {
             if let Some(mut faults) = held_by {
                 let _ = faults.wait_for(|faults| faults.is_empty()).await;
             }
-            let run_part = |message| Box::pin(serve_part(&services, message));
-            let outcome = forward::serve(&groups, group.0.into(), Some(run), run_part).await;
+            let run_batch = |message| Box::pin(serve_batch(&services, message));
+            let outcome = forward::serve(&groups, group.0.into(), Some(run), run_batch).await;
             let _ = answer.send(if is_reply_lost { Err(Lost::Sent) } else { Ok(outcome) });
         });
         Ok(())

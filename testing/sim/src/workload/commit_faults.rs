@@ -188,7 +188,7 @@ impl FaultInjector {
 /// `Forget` has no step of its own, because it is sent along with other writes.
 fn step_of(operations: &Operations) -> (&'static str, u64) {
     match operations {
-        Operations::Reads(reads) if matches!(reads[..], [Read::Mark { .. }, ..]) => {
+        Operations::Reads(reads) if matches!(reads[..], [Read::Version { .. }, ..]) => {
             ("validate", 50)
         }
         Operations::Reads(_) => ("fetch", 4),

@@ -9,7 +9,7 @@ use flin_groups::routing::requests::{BatchResult, Operations, RequestError, Requ
 use flin_storage::ids::PartitionId;
 use tokio::sync::oneshot;
 
-use super::read_job::read_in_executor;
+use super::read_batch::read_in_executor;
 use crate::endpoints::Endpoint;
 use crate::ids::MachineId;
 use crate::prng::Prng;

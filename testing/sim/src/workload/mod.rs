@@ -11,7 +11,7 @@ pub(crate) mod flushes;
 pub mod keys;
 pub(crate) mod order;
 pub mod queue;
-mod read_job;
+mod read_batch;
 mod redis;
 pub(crate) mod renames;
 pub mod sorted_set;

@@ -10,7 +10,7 @@ use flin_data::read::matches;
 use flin_storage::ids::PartitionId;
 
 use crate::procedure::Filter;
-use crate::{Environment, Result, Stop, Tx, errors};
+use crate::{Environment, HandlerStop, Result, Tx, errors};
 
 impl Filter {
     pub(crate) fn all(database: Database) -> Self {
@@ -93,12 +93,12 @@ impl<'r, 'a, 't> InTransaction<'r, 'a, 't> {
     }
 }
 
-fn unexpected_form() -> Stop {
+fn unexpected_form() -> HandlerStop {
     errors::constant("ERR a partition sent a reply of an unexpected form").into()
 }
 
 impl Partitions for InTransaction<'_, '_, '_> {
-    type Error = Stop;
+    type Error = HandlerStop;
 
     fn total(&self) -> u16 {
         self.tx.borrow().partitioner().partitions()
@@ -112,7 +112,7 @@ impl Partitions for InTransaction<'_, '_, '_> {
         (0..self.total()).map(PartitionId).collect()
     }
 
-    async fn count(&self, partition: PartitionId, database: Database) -> Result<i64, Stop> {
+    async fn count(&self, partition: PartitionId, database: Database) -> Result<i64, HandlerStop> {
         let number = |reply: Reply| reply.to_integer().map_err(|_| unexpected_form());
         let mut count = number(self.committed(partition, Filter::count(database))?)?;
 
@@ -132,7 +132,7 @@ impl Partitions for InTransaction<'_, '_, '_> {
         filter: &Filter,
         position: u64,
         count: u32,
-    ) -> Result<KeyPage, Stop> {
+    ) -> Result<KeyPage, HandlerStop> {
         let Reply::Keys(mut page) = self.committed(partition, filter.read(position, count))? else {
             return Err(unexpected_form());
         };
@@ -158,7 +158,7 @@ impl Partitions for InTransaction<'_, '_, '_> {
         Ok(page)
     }
 
-    async fn remove(&self, keys: Vec<Bytes>) -> Result<(), Stop> {
+    async fn remove(&self, keys: Vec<Bytes>) -> Result<(), HandlerStop> {
         self.tx.borrow_mut().write(Write::Database(DatabaseWrite::Remove(keys))).map(drop)
     }
 }

@@ -11,7 +11,7 @@ use crate::arguments::integer;
 use crate::errors::{SYNTAX, constant};
 use crate::redis::steps::{call, kind_of, rename_events};
 use crate::reply::check_size;
-use crate::{Args, Result, Stop, Tx};
+use crate::{Args, HandlerStop, Result, Tx};
 
 /// The number of payload bytes that count as one element when estimating the work of a `RESTORE`.
 const PAYLOAD_ELEMENT_BYTES: usize = 16;
@@ -71,7 +71,7 @@ struct Dump<'d, 'a, 't> {
 }
 
 impl ValueSource for Dump<'_, '_, '_> {
-    type Error = Stop;
+    type Error = HandlerStop;
 
     fn call(&mut self, request: Request) -> Result {
         self.tx.call_by_name(&request)
@@ -84,7 +84,7 @@ impl ValueSource for Dump<'_, '_, '_> {
         Ok(())
     }
 
-    fn unreadable(reason: String) -> Stop {
+    fn unreadable(reason: String) -> HandlerStop {
         Value::error(reason).into()
     }
 
@@ -143,7 +143,7 @@ pub(super) fn restore(tx: &mut Tx, args: &mut Args) -> Result {
 
     match stored {
         // The new value exceeds a limit, but the old value has already been deleted, so roll back.
-        Err(Stop::Reply(error)) => Err(Stop::Rollback(error)),
+        Err(HandlerStop::Reply(error)) => Err(HandlerStop::Rollback(error)),
         result => result,
     }
 }

@@ -11,7 +11,7 @@ use crate::arguments::{from_text, integer};
 use crate::errors::{SYNTAX, constant};
 use crate::redis::steps::{call, kind_of, rename_events, strings};
 use crate::reply::check_size;
-use crate::{Args, Result, Stop, Tx};
+use crate::{Args, HandlerStop, Result, Tx};
 
 /// The options of a `SORT` request. The keys in them have no database prefix.
 #[derive(Default)]
@@ -172,7 +172,7 @@ fn value_of(tx: &mut Tx, pattern: &[u8], element: &Bytes) -> Result<Option<Bytes
 
     match reply {
         Ok(Value::Bulk(value)) => Ok(Some(value)),
-        Ok(_) | Err(Stop::Reply(_)) => Ok(None),
+        Ok(_) | Err(HandlerStop::Reply(_)) => Ok(None),
         Err(stop) => Err(stop),
     }
 }

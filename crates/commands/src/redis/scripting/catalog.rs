@@ -2,7 +2,7 @@
 //!
 //! A call must see every change that was acknowledged before the call arrived. The cache is
 //! therefore only used if its version was read after the call's arrival. One such read serves all
-//! calls in a batch.
+//! calls in a shared commit.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};

@@ -15,8 +15,8 @@ use super::running::{Run, SLOW_TIME};
 use crate::errors::{self, constant};
 use crate::redis::databases;
 use crate::{
-    Args, Command, Environment, Flag, Group, Interrupt, Messages, Result, Scheduling, Scope, Stop,
-    Tx, reply,
+    Args, Command, CommandCategory, Environment, Flag, HandlerStop, Messages, Result, Scheduling,
+    Scope, Tx, reply,
 };
 
 /// The time limit for a script.
@@ -81,8 +81,9 @@ pub(super) fn run(
 
     let environment = tx.environment()?;
     let selected = tx.database;
-    let long_run = matches!(environment.scheduling(), Scheduling::Alone | Scheduling::Bulk)
-        .then(|| environment.scripting().running.begin(request));
+    let long_run =
+        matches!(environment.scheduling(), Scheduling::DedicatedThread | Scheduling::Bulk)
+            .then(|| environment.scripting().running.begin(request));
     let mut host = TransactionHost {
         tx,
         environment,
@@ -104,10 +105,10 @@ pub(super) fn run(
     reply.map_err(|stopped| match (host.stop, stopped, host.long_run) {
         (Some(stop), ..) => stop,
         (None, Stopped::OutOfMemory, _) => out_of_memory(),
-        (None, Stopped::ByHost, None) => Stop::Interrupted(Interrupt::Slow),
-        (None, Stopped::ByHost, Some(run)) if run.is_killed() => Stop::Rollback(KILLED),
+        (None, Stopped::ByHost, None) => HandlerStop::Slow,
+        (None, Stopped::ByHost, Some(run)) if run.is_killed() => HandlerStop::Rollback(KILLED),
         (None, Stopped::ByHost, Some(_)) => {
-            host.tx.outcome.has_timed_out = true;
+            host.tx.report.has_timed_out = true;
             exceeded(&format!("time limit of {} seconds", time_max(environment).as_secs()))
         }
     })
@@ -122,12 +123,14 @@ fn thread_time() -> Duration {
     clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
 }
 
-fn out_of_memory() -> Stop {
+fn out_of_memory() -> HandlerStop {
     exceeded(&format!("memory limit of {} MiB", MEMORY_BYTES_MAX >> 20))
 }
 
-fn exceeded(limit: &str) -> Stop {
-    Stop::Rollback(Value::error(format!("ERR Script exceeded the {limit}; nothing was written")))
+fn exceeded(limit: &str) -> HandlerStop {
+    HandlerStop::Rollback(Value::error(format!(
+        "ERR Script exceeded the {limit}; nothing was written"
+    )))
 }
 
 /// The host that executes a script's commands in a transaction.
@@ -144,13 +147,13 @@ struct TransactionHost<'h, 'a, 't> {
     checks: Rc<Cell<usize>>,
     published_bytes: usize,
     /// The reason why a command aborted the script.
-    stop: Option<Stop>,
+    stop: Option<HandlerStop>,
 }
 
 impl Host for TransactionHost<'_, '_, '_> {
     fn call(&mut self, request: &[Bytes]) -> Result<Value, Aborted> {
         match self.execute(request) {
-            Ok(reply) | Err(Stop::Reply(reply)) => Ok(reply),
+            Ok(reply) | Err(HandlerStop::Reply(reply)) => Ok(reply),
             Err(stop) => {
                 self.stop = Some(stop);
                 Err(Aborted)
@@ -179,8 +182,9 @@ impl Host for TransactionHost<'_, '_, '_> {
         };
 
         // Measure CPU time, so that waiting for rows or for a CPU does not count against the slice.
-        // Otherwise the script would be moved out of its batch and then conflict with that batch,
-        // which would make a busy node even busier. Reading the CPU time takes a system call, so
+        // Otherwise the script would be moved out of its shared commit and then conflict with that commit,
+        // which would make a busy node even
+        // busier. Reading the CPU time takes a system call, so
         // only start measuring halfway through the slice.
         let checks = self.checks.clone();
         let used = OnceCell::new();
@@ -195,7 +199,7 @@ impl Host for TransactionHost<'_, '_, '_> {
 impl TransactionHost<'_, '_, '_> {
     fn execute(&mut self, request: &[Bytes]) -> Result {
         let (command, innermost) = resolve(request)?;
-        self.environment.authorize(command, request).ok_or(Stop::HandBack)??;
+        self.environment.authorize(command, request).ok_or(HandlerStop::NeedsOrigin)??;
         self.feed_monitors(command, request);
 
         match (command.name, &request[1..]) {
@@ -214,14 +218,14 @@ impl TransactionHost<'_, '_, '_> {
             _ => {
                 self.has_written |= innermost.has(Flag::Write);
                 if self.is_bulk()? {
-                    return Err(Stop::Bulk);
+                    return Err(HandlerStop::NeedsBulk);
                 }
 
                 for key in command.keys(request) {
                     self.environment.touch(command, &self.tx.database.key(key));
                 }
                 let reply = self.tx.call(command, request);
-                reply.inspect(|reply| self.tx.outcome.lookups.count(command, reply))
+                reply.inspect(|reply| self.tx.report.lookups.count(command, reply))
             }
         }
     }
@@ -268,5 +272,8 @@ fn resolve(request: &[Bytes]) -> Result<(&'static Command, &'static Command), Va
 
 fn is_allowed(command: &Command, innermost: &Command) -> bool {
     innermost.scope != Scope::Connection
-        && !matches!(command.group, Group::Scripting | Group::Transactions | Group::PubSub)
+        && !matches!(
+            command.category,
+            CommandCategory::Scripting | CommandCategory::Transactions | CommandCategory::PubSub
+        )
 }

@@ -10,8 +10,8 @@ use flin_storage::mutex::lock;
 
 use crate::Args;
 
-/// The running time after which a script counts as slow. A slow script leaves its batch and can be
-/// killed.
+/// The running time after which a script counts as slow. A slow script leaves its shared commit and
+/// can be killed.
 pub(super) const SLOW_TIME: Duration = Duration::from_millis(100);
 
 #[derive(Default)]

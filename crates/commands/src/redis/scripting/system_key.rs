@@ -5,7 +5,7 @@ use bytes::Bytes;
 use flin_data::database::Database;
 use flin_data::operation::{Kind, MembersRead, Read, Reply};
 
-use crate::{Result, Stop, Tx};
+use crate::{HandlerStop, Result, Tx};
 
 /// The name of a key in the system database. These keys are persisted, so their names and contents
 /// must remain stable.
@@ -28,8 +28,9 @@ impl SystemKey {
         let selected = std::mem::replace(&mut tx.database, Database::SYSTEM);
         let reply = tx.call_by_name(&request);
         tx.database = selected;
-        reply
-            .and_then(|value| if value.is_error() { Err(Stop::Rollback(value)) } else { Ok(value) })
+        reply.and_then(
+            |value| if value.is_error() { Err(HandlerStop::Rollback(value)) } else { Ok(value) },
+        )
     }
 
     /// Reads the hash stored at the key, without making its partition a participant in the

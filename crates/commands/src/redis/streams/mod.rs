@@ -145,7 +145,7 @@ pub(super) const COMMANDS: &[Command] = {
             ),
         command("xread", -4, &[ReadOnly, Blocking, MovableKeys], Stream)
             .handler(reads::xread)
-            .key_spec(Keys::BehindStreams, Scope::Key)
+            .key_spec(Keys::AfterStreams, Scope::Key)
             .docs(
                 "[COUNT count] [BLOCK ms] STREAMS key [key ...] id [id ...]",
                 "Returns the entries after the given ids, where `$` means the stream's last id. \
@@ -153,7 +153,7 @@ pub(super) const COMMANDS: &[Command] = {
             ),
         command("xreadgroup", -7, &[Write, Blocking, MovableKeys], Stream)
             .handler(reads::xreadgroup)
-            .key_spec(Keys::BehindStreams, Scope::Key)
+            .key_spec(Keys::AfterStreams, Scope::Key)
             .docs(
                 "GROUP group consumer [COUNT count] [BLOCK ms] [CLAIM min-idle-ms] [NOACK] STREAMS \
                  key [key ...] id [id ...]",
@@ -184,7 +184,7 @@ const LIMIT_NEEDS_TILDE: Value =
     constant("ERR syntax error, LIMIT cannot be used without the special ~ option");
 
 /// The default value of `LIMIT` for approximate trimming, as in Redis.
-const TRIMMED_ROUGHLY_MAX: u64 = 10_000;
+const APPROXIMATE_TRIM_LIMIT: u64 = 10_000;
 
 fn xadd(tx: &mut Tx, args: &mut Args) -> Result {
     let key = args.value()?;
@@ -348,7 +348,7 @@ impl TrimOptions {
             Some(_) if limit.is_some() && !roughly => Err(LIMIT_NEEDS_TILDE),
             None => Ok(None),
             Some(keep) => {
-                let default_limit = if roughly { TRIMMED_ROUGHLY_MAX } else { 0 };
+                let default_limit = if roughly { APPROXIMATE_TRIM_LIMIT } else { 0 };
                 // A length of 0 must empty the stream, so it is never approximate.
                 let roughly = roughly && keep != TrimStrategy::Length(0);
                 Ok(Some(Trim { keep, roughly, most: limit.unwrap_or(default_limit) }))

@@ -144,7 +144,7 @@ impl<'a> ReadOptions<'a> {
                 options.count = count(args.value()?)?;
             } else if left > 1 && args.flag("claim") {
                 only_for_groups("CLAIM")?;
-                options.claim_idle_ms = Some(least_idle_ms(args.value()?)?);
+                options.claim_idle_ms = Some(min_idle_ms(args.value()?)?);
             } else if left > 2 && args.flag("group") {
                 only_for_groups("GROUP")?;
                 options.group = Some((args.value()?, args.value()?));
@@ -166,7 +166,7 @@ impl<'a> ReadOptions<'a> {
     }
 }
 
-fn least_idle_ms(ms: &Bytes) -> Result<u64, Value> {
+fn min_idle_ms(ms: &Bytes) -> Result<u64, Value> {
     let no_number = |_| constant("ERR min-idle-time is not an integer or out of range");
     let negative = |_| constant("ERR min-idle-time must be a positive integer");
     u64::try_from(integer(ms).map_err(no_number)?).map_err(negative)

@@ -14,7 +14,7 @@ use super::arguments::ids;
 use crate::arguments::item_count;
 use crate::errors::{SYNTAX, constant};
 use crate::redis::steps::rename_events;
-use crate::{Args, Result, Stop, Tx};
+use crate::{Args, HandlerStop, Result, Tx};
 
 /// The per-id reply codes of `XDELEX` and `XACKDEL`.
 const ABSENT: i64 = -1;
@@ -269,7 +269,7 @@ impl<'s, 'a, 't> Stream<'s, 'a, 't> {
 
     fn rows(&mut self, read: StreamRead) -> Result<Vec<Reply>> {
         match self.tx.read_stream(self.key, read) {
-            Err(Stop::Refused(Refusal::NoSuchKey)) => Ok(Vec::new()),
+            Err(HandlerStop::Refused(Refusal::NoSuchKey)) => Ok(Vec::new()),
             reply => Ok(reply?.into_array().unwrap_or_default()),
         }
     }

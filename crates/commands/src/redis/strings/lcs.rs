@@ -6,7 +6,7 @@ use flin_resp::Value;
 
 use crate::errors::{SYNTAX, constant};
 use crate::redis::steps::get_string;
-use crate::{Args, Result, Stop, Tx};
+use crate::{Args, HandlerStop, Result, Tx};
 
 /// The maximum product of the two string lengths, which bounds both time and memory.
 const CELLS_MAX: usize = 16 << 20;
@@ -55,7 +55,7 @@ pub(super) fn lcs(tx: &mut Tx, args: &mut Args) -> Result {
 
 fn string(tx: &mut Tx, key: &Bytes) -> Result<Bytes> {
     match get_string(tx, key) {
-        Err(Stop::Refused(Refusal::WrongType)) => {
+        Err(HandlerStop::Refused(Refusal::WrongType)) => {
             Err(constant("ERR The specified keys must contain string values").into())
         }
         other => other.map(Option::unwrap_or_default),

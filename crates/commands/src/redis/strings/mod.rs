@@ -12,7 +12,7 @@ use super::steps::{get_string, set_string};
 use crate::arguments::{Choice, item_count, positive_ms};
 use crate::errors::{SYNTAX, constant};
 use crate::reply::{check_size, first, ok_or_null, one_or_zero, plain};
-use crate::{Args, Command, Operation, Result, Stop, Tx};
+use crate::{Args, Command, HandlerStop, Operation, Result, Tx};
 
 pub(super) const COMMANDS: &[Command] = {
     use crate::command::row::*;
@@ -300,7 +300,7 @@ fn delex(tx: &mut Tx, args: &mut Args) -> Result {
     tx.begin()?;
     match get_string(tx, key) {
         Ok(Some(old)) if comparison.holds(&old)? => tx.write(delete).map(|_| Value::Integer(1)),
-        Err(Stop::Refused(Refusal::WrongType)) => {
+        Err(HandlerStop::Refused(Refusal::WrongType)) => {
             Ok(constant("ERR Key should be of string type if conditions are specified"))
         }
         other => other.map(|_| Value::Integer(0)),

@@ -19,9 +19,9 @@ use flin_storage::mutant::{Bug, is_active};
 use flin_storage::mutex::lock;
 
 use super::{Attempt, Destination, Encoded, REPLICA_TIME, Router};
+use crate::batch::{BatchProgress, RequestBatch};
 use crate::clock::{within, yield_now};
-use crate::job::{Job, JobProgress};
-use crate::read::jobs::{ReadAccess, ReadsDone};
+use crate::read::batches::{ReadAccess, ReadsDone};
 use crate::read::position::Position;
 use crate::routing::forward::Run;
 
@@ -64,32 +64,33 @@ struct History {
 }
 
 impl Router {
-    /// Runs up to `count` requests from the start of `job` on this node's follower, provided that
+    /// Runs up to `count` requests from the start of `batch` on this node's follower, provided that
     /// it is at exactly the same position as the `leader`.
     pub(super) async fn read_at_positions(
         &self,
         leader: NodeId,
-        job: &mut dyn Job,
+        batch: &mut dyn RequestBatch,
         count: usize,
-    ) -> JobProgress {
+    ) -> BatchProgress {
         let mut wanted = BTreeSet::new();
         for position in 0..count {
-            job.each_key(position, &mut |partition, _| _ = wanted.insert(partition));
+            batch.each_key(position, &mut |partition, _| _ = wanted.insert(partition));
         }
         let Some(positions) = self.positions_at(leader, &wanted).await else {
-            return JobProgress::default();
+            return BatchProgress::default();
         };
 
-        let done = self.groups.partitions.read(job, count, &ReadAccess::Positions(positions)).await;
+        let done =
+            self.groups.partitions.read(batch, count, &ReadAccess::Positions(positions)).await;
         let progress = done.progress();
 
         let mut shared = lock(&self.follower_reads);
         for position in 0..progress.done {
-            let history = shared.partitions.entry(job.partition(position)).or_default();
+            let history = shared.partitions.entry(batch.partition(position)).or_default();
             history.unreported_reads = history.unreported_reads.saturating_add(1);
         }
         if !matches!(done, ReadsDone::Paused(_)) {
-            let history = shared.partitions.entry(job.partition(progress.done)).or_default();
+            let history = shared.partitions.entry(batch.partition(progress.done)).or_default();
             history.forwards_until_ms = self.clock.monotonic_ms() + FORWARD_MS;
         }
         progress

@@ -11,37 +11,37 @@ use flin_data::operation::Read;
 use flin_storage::ids::PartitionId;
 
 use super::{Attempt, OUTCOME_TIME, REPLICA_TIME, Router, TOO_LATE, lost_outcome_error};
+use crate::batch::{BatchProgress, RequestBatch};
 use crate::clock::within;
-use crate::job::{Job, JobProgress};
-use crate::read::jobs::{ReadAccess, ReadsDone};
+use crate::read::batches::{ReadAccess, ReadsDone};
 use crate::read::operations::ReadOperations;
 use crate::routing::requests::{
     BatchResult, Operations, RequestError, Route, Topology, read_barrier,
 };
 
 impl Router {
-    /// Runs up to `count` read-only requests from the start of `job` on this node's replica. If a
+    /// Runs up to `count` read-only requests from the start of `batch` on this node's replica. If a
     /// request could not be answered, it has to go to the leader's executor, unless it was
     /// declined.
     pub async fn read_here(
         &self,
         topology: &Topology,
-        job: &mut dyn Job,
+        batch: &mut dyn RequestBatch,
         count: usize,
         route: Route,
-    ) -> Attempt<JobProgress> {
-        let leader = topology.leader_of(job.partition(0));
+    ) -> Attempt<BatchProgress> {
+        let leader = topology.leader_of(batch.partition(0));
         if leader == Some(topology.node) {
-            return self.into_attempt(self.read_confirmed(job, count, ReadAccess::Lease).await);
+            return self.into_attempt(self.read_confirmed(batch, count, ReadAccess::Lease).await);
         }
 
-        let mut progress = JobProgress::default();
-        if route.stale_reads && is_placed_here(topology, job.partition(0)) {
-            let read = self.read_confirmed(job, count, ReadAccess::Fresh);
+        let mut progress = BatchProgress::default();
+        if route.stale_reads && is_placed_here(topology, batch.partition(0)) {
+            let read = self.read_confirmed(batch, count, ReadAccess::Fresh);
             progress = read.await.unwrap_or_default();
         }
         if let Some(leader) = leader.filter(|_| progress.done == 0 && route.forward) {
-            progress = Box::pin(self.read_at_positions(leader, job, count)).await;
+            progress = Box::pin(self.read_at_positions(leader, batch, count)).await;
         }
         Attempt::Done(Ok(progress))
     }
@@ -50,18 +50,18 @@ impl Router {
     /// that the replica is up to date.
     async fn read_confirmed(
         &self,
-        job: &mut dyn Job,
+        batch: &mut dyn RequestBatch,
         count: usize,
         access: ReadAccess,
-    ) -> Result<JobProgress, RequestError> {
+    ) -> Result<BatchProgress, RequestError> {
         let replicas = &self.groups.partitions;
-        let partition = job.partition(0);
-        let done = replicas.read(job, count, &access).await;
+        let partition = batch.partition(0);
+        let done = replicas.read(batch, count, &access).await;
         let ReadsDone::NotAllowed = done else { return Ok(done.progress()) };
         let Some(role) = replicas.role(partition) else { return Ok(done.progress()) };
 
         Box::pin(self.confirm(partition, &access)).await?;
-        Ok(replicas.read(job, count, &ReadAccess::Confirmed(role)).await.progress())
+        Ok(replicas.read(batch, count, &ReadAccess::Confirmed(role)).await.progress())
     }
 
     /// Waits until the replica of `partition` is as up to date as `access` would have guaranteed.
@@ -89,12 +89,12 @@ impl Router {
         match ReadOperations::new(partition, reads) {
             // The changed keys cannot be determined from the engine alone.
             Some(_) if matches!(reads, [Read::Changes(_)]) => None,
-            Some(mut job) => {
+            Some(mut batch) => {
                 // Matching positions say nothing about locks or waiters, so only key reads can rely
                 // on them.
                 let forward = route.forward && reads.iter().all(Read::names_its_keys);
-                match self.read_here(&topology, &mut job, 1, Route { forward, ..route }).await {
-                    Attempt::Done(Ok(progress)) => job.into_result(progress),
+                match self.read_here(&topology, &mut batch, 1, Route { forward, ..route }).await {
+                    Attempt::Done(Ok(progress)) => batch.into_result(progress),
                     Attempt::Done(Err(error)) => Some(Err(error)),
                     Attempt::Retry(_) => None,
                 }

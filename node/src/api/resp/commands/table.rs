@@ -81,7 +81,7 @@ fn doc(command: &'static Command, container: Option<&'static Command>) -> Value 
     let mut fields = vec![
         ("summary", Value::text(command.summary)),
         ("since", Value::text("0.1.0")),
-        ("group", Value::text(command.group.name())),
+        ("group", Value::text(command.category.name())),
     ];
     let arguments = command.arguments();
     if !arguments.is_empty() {
@@ -134,7 +134,7 @@ fn argument_doc(argument: &Argument, command: &Command) -> Value {
 fn entry(command: &'static Command, container: Option<&'static Command>) -> Value {
     let (first, last, step) = match command.keys {
         Keys::Counted { destination: true, .. } => (1, 1, 1),
-        Keys::None | Keys::BehindStreams | Keys::Counted { .. } | Keys::CountedPairs => (0, 0, 0),
+        Keys::None | Keys::AfterStreams | Keys::Counted { .. } | Keys::CountedPairs => (0, 0, 0),
         Keys::Range { first, last, step } => (signed(first), last as i64, signed(step)),
     };
     let category = |name| Value::Simple(format!("@{name}").into());
@@ -188,7 +188,7 @@ fn key_specifications(command: &Command) -> Vec<Value> {
             let last = if last < 0 { last as i64 } else { last as i64 - signed(first) };
             vec![specification(index(first), range(last, signed(step), 0))]
         }
-        Keys::BehindStreams => {
+        Keys::AfterStreams => {
             let word = vec![("keyword", Value::text("STREAMS")), ("startfrom", Value::Integer(1))];
             // The keys are the first half of the remaining arguments.
             vec![specification(step("keyword", word), range(-1, 1, 2))]

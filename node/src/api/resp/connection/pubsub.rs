@@ -4,7 +4,7 @@ use std::{io, mem};
 
 use bytes::Bytes;
 use flin_commands::redis::pubsub::publication;
-use flin_commands::{Command, Group};
+use flin_commands::{Command, CommandCategory};
 use flin_dispatch::pipeline::Pipeline;
 use flin_groups::routing::requests::Requests;
 use flin_proto::peer::BrokerRequest;
@@ -36,21 +36,23 @@ impl Connection<'_> {
             return Some(Flow::Go);
         }
 
-        match (command.group, command.name) {
+        match (command.category, command.name) {
             // Messages from scripts and transactions would overtake the messages that are only
             // published at the end of the pipeline.
-            (Group::Scripting | Group::Transactions, _) if !self.publications.is_empty() => {
+            (CommandCategory::Scripting | CommandCategory::Transactions, _)
+                if !self.publications.is_empty() =>
+            {
                 Some(Flow::Alone)
             }
-            (Group::PubSub, "pubsub") => None,
-            (Group::PubSub, "publish" | "spublish") => {
+            (CommandCategory::PubSub, "pubsub") => None,
+            (CommandCategory::PubSub, "publish" | "spublish") => {
                 let queued = publication(rest, command.name == "spublish")
                     .map(|message| self.publications.push((pipeline.len(), message)));
                 pipeline.push_reply(position, protocol, queued.err().unwrap_or(Value::Null));
                 Some(Flow::Go)
             }
-            (Group::PubSub, _) if !pipeline.is_empty() => Some(Flow::Alone),
-            (Group::PubSub, _) => {
+            (CommandCategory::PubSub, _) if !pipeline.is_empty() => Some(Flow::Alone),
+            (CommandCategory::PubSub, _) => {
                 Some(self.change_subscriptions(pipeline, position, command, rest))
             }
             _ => None,

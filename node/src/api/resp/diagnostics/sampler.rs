@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_commands::{Command, Group};
+use flin_commands::{Command, CommandCategory};
 use flin_data::database::Database;
 use rand::rngs::SmallRng;
 use rand::{RngCore, SeedableRng};
@@ -45,7 +45,8 @@ impl Sampler {
         arguments: &[Bytes],
     ) {
         // The command table lists shard channels as keys so that they can be routed. Ignore them.
-        let keys = || command.keys(arguments).filter(|_| command.group != Group::PubSub);
+        let keys =
+            || command.keys(arguments).filter(|_| command.category != CommandCategory::PubSub);
         self.requests += 1;
         if self.key.is_empty() {
             self.command = command.name;

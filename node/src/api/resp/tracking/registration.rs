@@ -4,7 +4,7 @@ use std::mem;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_commands::{Command, Flag, Group};
+use flin_commands::{Command, CommandCategory, Flag};
 use flin_data::database::Database;
 use flin_groups::routing::requests::Requests;
 
@@ -45,7 +45,9 @@ impl Registration {
             TrackingMode::OptIn => self.has_exception,
             TrackingMode::Broadcast => false,
         };
-        if is_cached && (command.has(Flag::ReadOnly) || command.group == Group::Scripting) {
+        if is_cached
+            && (command.has(Flag::ReadOnly) || command.category == CommandCategory::Scripting)
+        {
             let mut table = self.tracker.table();
             command.keys(arguments).for_each(|key| table.track(self.connection.id, key));
         }

@@ -84,7 +84,7 @@ impl Generator {
         let second = self.pick(NAMES);
 
         let more = match (info.name.as_str(), info.command.keys) {
-            (name, Keys::BehindStreams) => {
+            (name, Keys::AfterStreams) => {
                 request.truncate(1);
                 let group = if name == "xreadgroup" { "GROUP g c" } else { "" };
                 format!("{group} STREAMS {first} {second} 0 0")

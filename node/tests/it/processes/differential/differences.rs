@@ -176,7 +176,8 @@ pub const REQUESTS: &[Difference] = &[
 ];
 
 fn is_about_streams(request: &[Bytes]) -> bool {
-    Command::find(&request[0]).is_some_and(|command| command.group == flin_commands::Group::Stream)
+    Command::find(&request[0])
+        .is_some_and(|command| command.category == flin_commands::CommandCategory::Stream)
 }
 
 fn is(request: &[Bytes], names: &[&str]) -> bool {

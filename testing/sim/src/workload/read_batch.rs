@@ -8,13 +8,13 @@ use flin_data::partitioner::Partitioner;
 use flin_data::transaction::{Abort, Transaction};
 use flin_groups::routing::requests::{RequestError, Requests};
 use flin_groups::routing::router::{Attempt, Router};
-use flin_groups::{Job, SharedJob};
+use flin_groups::{RequestBatch, SharedBatch};
 use flin_storage::ids::PartitionId;
 
 use crate::outgoing::ONE_THREAD;
 
 /// A request batch that consists of one read.
-struct ReadJob {
+struct ReadBatch {
     partitioner: Partitioner,
     partition: PartitionId,
     read: Read,
@@ -34,17 +34,17 @@ pub(super) async fn read_in_executor(
     }
 
     let partitioner = topology.partitioner.clone();
-    let job = ReadJob { partitioner, partition, read: read.clone(), reply: None };
-    let job = Arc::new(Mutex::new(job));
-    let shared: SharedJob = job.clone();
-    let attempt = router.execute_job(&shared).await;
+    let batch = ReadBatch { partitioner, partition, read: read.clone(), reply: None };
+    let batch = Arc::new(Mutex::new(batch));
+    let shared: SharedBatch = batch.clone();
+    let attempt = router.execute_batch(&shared).await;
 
     let is_done = matches!(attempt, Attempt::Done(Ok(progress)) if progress.done == 1);
-    let reply = job.lock().expect(ONE_THREAD).reply.take();
+    let reply = batch.lock().expect(ONE_THREAD).reply.take();
     reply.filter(|_| is_done)
 }
 
-impl Job for ReadJob {
+impl RequestBatch for ReadBatch {
     fn count(&self) -> usize {
         1
     }

@@ -92,7 +92,7 @@ impl Environment for RunEnvironment<'_> {
                 Some(caller.authorize_call(command, request).map_err(denied))
             }
             // Denials and administrative commands are logged on the client's node, so return `None`
-            // to have the request handed back.
+            // to send the request back there.
             Origin::Peer { .. } => {
                 let is_logged =
                     command.innermost(request).is_none_or(|innermost| innermost.has(Flag::Admin));

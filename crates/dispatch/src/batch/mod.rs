@@ -1,13 +1,13 @@
 //! Delivers a client's requests to the nodes that store their data (docs/internals/execution.md).
 //!
-//! A pipeline is split into one *request batch* (a `Part`) per Raft group, and each batch keeps its
+//! A pipeline is split into one *request batch* per Raft group, and each batch keeps its
 //! requests in pipeline order. The batches are sent concurrently. A batch carries the client's
 //! original arguments to the group's leader, which runs the commands one after another. gRPC, the
 //! console and loops over shards send [typed operations](typed) in batches in the same way.
 //!
 //! ```text
 //!                        this node leads         +--> only reads: a snapshot
-//!  pipeline --> part --+---------------> local --+--> the executor
+//! pipeline --> batch --+---------------> local --+--> the executor
 //!                      |                   ^     +--> declined: an optimistic transaction
 //!                      +--> forward -------+
 //!                      |    (to the leader)
@@ -23,7 +23,7 @@
 //!
 //! If a slow script turns out to write and to use tens of thousands of keys, it returns to the
 //! executor as a [bulk script](Scheduling::Bulk). If it then needs another Raft group, it falls
-//! back to the dedicated thread.
+//! back to the dedicated thread. The `scheduling` module makes these decisions.
 //!
 //! A batch thus advances in *steps*. Each step finishes a prefix of the batch and leaves the
 //! remaining requests untouched. This guarantees two invariants:
@@ -35,15 +35,16 @@
 //! - **A write is only retried if it definitely had no effect.** If its outcome is unknown, its
 //!   reply says so. The reads that follow it are retried.
 
-mod answer;
 mod dispatch;
 mod enqueues;
 mod environment;
 mod forward;
 mod joint;
 mod local;
+mod reply;
 pub(crate) mod request;
 mod rounds;
+mod scheduling;
 pub(crate) mod typed;
 
 use std::collections::VecDeque;
@@ -51,18 +52,20 @@ use std::mem;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_commands::{Interrupt, Mode, Outcome, Scheduling};
+use flin_commands::{Mode, RunReport, Scheduling};
 use flin_data::partitioner::Partitioner;
 use flin_data::transaction::{Abort, Transaction};
+use flin_groups::STEP_BYTES_MAX;
 use flin_groups::routing::requests::{RequestError, Topology};
 use flin_groups::routing::router::Attempt;
-use flin_groups::{Job, STEP_BYTES_MAX};
 use flin_storage::ids::PartitionId;
 
-pub(crate) use self::answer::Answer;
-pub use self::forward::serve_part;
-use self::request::{Bulk, Content, Location, PartRequest};
+pub use self::forward::serve_batch;
+pub(crate) use self::reply::ClientReply;
+use self::request::{Content, LocatedRequest, Location};
+use self::scheduling::Bulk;
 use crate::errors;
+use crate::transaction::optimistic::Interrupt;
 use crate::transaction::submission::Submission;
 
 /// The maximum number of requests from one batch in an optimistic transaction. The limit bounds how
@@ -70,23 +73,23 @@ use crate::transaction::submission::Submission;
 const OPTIMISTIC_REQUESTS_MAX: usize = 256;
 
 /// A request batch: requests from one client that run in order.
-pub(crate) struct Part {
+pub(crate) struct RequestBatch {
     submission: Arc<Submission>,
     /// The topology that was used to locate the requests.
     topology: Arc<Topology>,
     /// The requests that have not finished yet, in pipeline order.
-    requests: VecDeque<PartRequest>,
-    finished: Vec<Finished>,
+    requests: VecDeque<LocatedRequest>,
+    finished: Vec<FinishedRequest>,
     /// Whether finished requests have published messages that may not have reached the other nodes
     /// yet.
     has_published: bool,
 }
 
 /// A finished request and its reply.
-pub(crate) struct Finished {
-    /// See [`PartRequest::place`].
+pub(crate) struct FinishedRequest {
+    /// See [`LocatedRequest::place`].
     pub(crate) place: usize,
-    pub(crate) answer: Answer,
+    pub(crate) reply: ClientReply,
     /// The approximate size of the reply.
     bytes: usize,
     only_reads: bool,
@@ -111,14 +114,14 @@ impl StepError {
     }
 }
 
-impl Part {
+impl RequestBatch {
     /// Creates a batch from `requests`, which must have been located with `topology`.
     pub(crate) fn new(
         submission: Arc<Submission>,
         topology: Arc<Topology>,
-        requests: VecDeque<PartRequest>,
+        requests: VecDeque<LocatedRequest>,
     ) -> Self {
-        Part { submission, topology, requests, finished: Vec::new(), has_published: false }
+        RequestBatch { submission, topology, requests, finished: Vec::new(), has_published: false }
     }
 
     /// Recomputes the request locations if the topology has changed, for example because a Raft
@@ -141,7 +144,7 @@ impl Part {
         let together = self.requests.iter().take_while(|request| {
             let has_room = bytes < STEP_BYTES_MAX;
             bytes += request.location.bytes;
-            has_room && request.goes_with(first) && self.may_forward(request) == may_forward
+            has_room && request.can_share_step(first) && self.may_forward(request) == may_forward
         });
 
         match first.location.group {
@@ -153,7 +156,7 @@ impl Part {
     /// Returns whether `request` may be forwarded to its leader instead of being redirected. Keys
     /// in a key family are always forwarded, because a client that routes by hash slot cannot find
     /// their leader.
-    fn may_forward(&self, request: &PartRequest) -> bool {
+    fn may_forward(&self, request: &LocatedRequest) -> bool {
         self.submission.mode == Mode::Proxy || request.location.has_family
     }
 
@@ -162,10 +165,10 @@ impl Part {
     }
 
     /// Moves the first `count` requests into a new batch.
-    fn split_front(&mut self, count: usize) -> Part {
+    fn split_front(&mut self, count: usize) -> RequestBatch {
         let rest = self.requests.split_off(count);
         let front = mem::replace(&mut self.requests, rest);
-        Part::new(self.submission.clone(), self.topology.clone(), front)
+        RequestBatch::new(self.submission.clone(), self.topology.clone(), front)
     }
 
     /// Finishes the first `count` requests with the replies from their latest runs, which must have
@@ -174,8 +177,8 @@ impl Part {
         self.finished.reserve(count);
         for mut request in self.requests.drain(..count) {
             let output = request.take_output();
-            self.has_published |= output.outcome.has_published;
-            self.finished.push(Finished::of(&request, output.answer, output.bytes));
+            self.has_published |= output.report.has_published;
+            self.finished.push(FinishedRequest::of(&request, output.reply, output.bytes));
         }
     }
 
@@ -187,16 +190,17 @@ impl Part {
         }
     }
 
-    /// Finishes the first request with `answer`.
-    fn answer_first(&mut self, answer: Answer) {
-        let bytes = answer.size_bytes();
-        self.finished
-            .extend(self.requests.pop_front().map(|request| Finished::of(&request, answer, bytes)));
+    /// Finishes the first request with `reply`.
+    fn reply_to_first(&mut self, reply: ClientReply) {
+        let bytes = reply.size_bytes();
+        self.finished.extend(
+            self.requests.pop_front().map(|request| FinishedRequest::of(&request, reply, bytes)),
+        );
     }
 
     /// Returns the reply for a `request` that failed with `error`, and counts the failure if the
     /// request is a transaction.
-    fn error_reply(&self, request: &PartRequest, error: &RequestError) -> Answer {
+    fn error_reply(&self, request: &LocatedRequest, error: &RequestError) -> ClientReply {
         if request.may_be_transaction() {
             self.submission.services.metrics.count_failure(error);
         }
@@ -209,21 +213,21 @@ impl Part {
         match (&request.content, error) {
             // A read has no effects, so it is safe to retry even if its outcome is unknown.
             (Content::Typed(_), RequestError::Unknown(message)) if request.only_reads => {
-                Answer::Typed(Err(RequestError::TryLater(message.clone())))
+                ClientReply::Typed(Err(RequestError::TryLater(message.clone())))
             }
-            (Content::Typed(_), _) => Answer::Typed(Err(error.clone())),
-            _ => Answer::Value(errors::failed(error, is_write, slot, mode, topology)),
+            (Content::Typed(_), _) => ClientReply::Typed(Err(error.clone())),
+            _ => ClientReply::Value(errors::failed(error, is_write, slot, mode, topology)),
         }
     }
 }
 
-impl Finished {
-    fn of(request: &PartRequest, answer: Answer, bytes: usize) -> Self {
-        Finished { place: request.place, answer, bytes, only_reads: request.only_reads }
+impl FinishedRequest {
+    fn of(request: &LocatedRequest, reply: ClientReply, bytes: usize) -> Self {
+        FinishedRequest { place: request.place, reply, bytes, only_reads: request.only_reads }
     }
 }
 
-impl Job for Part {
+impl flin_groups::RequestBatch for RequestBatch {
     fn count(&self) -> usize {
         self.requests.len()
     }
@@ -237,7 +241,7 @@ impl Job for Part {
     }
 
     fn each_key(&self, position: usize, visit: &mut dyn FnMut(PartitionId, &Bytes)) {
-        let PartRequest { content, location, .. } = &self.requests[position];
+        let LocatedRequest { content, location, .. } = &self.requests[position];
         let sole_partition = location.partition.filter(|_| !location.spans_partitions);
         let partition = |key: &Bytes| {
             sole_partition.unwrap_or_else(|| self.topology.partitioner.partition_of(key))
@@ -253,14 +257,14 @@ impl Job for Part {
         request.run(transaction, scheduling, &self.submission, &self.topology.partitioner).map_err(
             |interrupt| match interrupt {
                 Interrupt::Aborted(abort) => abort,
-                Interrupt::Slow => Abort::Declined,
+                Interrupt::NeedsDedicatedThread => Abort::Declined,
             },
         )
     }
 
     fn refuse(&mut self, position: usize, error: RequestError) {
         let reply = self.error_reply(&self.requests[position], &error);
-        self.requests[position].set_output(reply, Outcome::default());
+        self.requests[position].set_output(reply, RunReport::default());
     }
 
     fn committed(&mut self, count: usize) {

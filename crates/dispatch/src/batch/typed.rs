@@ -2,7 +2,7 @@
 //! over shards use them.
 
 use bytes::Bytes;
-use flin_commands::{Operation, Stop, Tx};
+use flin_commands::{HandlerStop, Operation, Tx};
 use flin_data::operation::{Read, Refusal, Reply, Write};
 use flin_groups::routing::requests::Operations;
 use flin_proto::peer;
@@ -45,7 +45,7 @@ impl TypedRequest {
 
     /// Runs the request and returns one reply per operation, or no replies if a condition does not
     /// hold. If the request has conditions and they hold, [`Reply::Ok`] is appended to the replies.
-    pub(super) fn run(&self, tx: &mut Tx<'_, '_>) -> Result<Vec<Reply>, Stop> {
+    pub(super) fn run(&self, tx: &mut Tx<'_, '_>) -> Result<Vec<Reply>, HandlerStop> {
         for (read, expected) in &self.conditions {
             if tx.transaction()?.read(read.clone())? != *expected {
                 return Ok(Vec::new());
@@ -68,8 +68,11 @@ impl TypedRequest {
 
         // During a restore, partitions start serving one at a time. Roll back so that the
         // transaction is not applied to only some of them.
-        if tx.outcome.is_transaction && replies.contains(&Refusal::Restoring.into()) {
-            return Err(Stop::Rollback(Value::error(format!("TRYAGAIN {}", Refusal::Restoring))));
+        if tx.report.is_transaction && replies.contains(&Refusal::Restoring.into()) {
+            return Err(HandlerStop::Rollback(Value::error(format!(
+                "TRYAGAIN {}",
+                Refusal::Restoring
+            ))));
         }
 
         replies.extend((!self.conditions.is_empty()).then_some(Reply::Ok));

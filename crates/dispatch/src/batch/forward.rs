@@ -2,9 +2,9 @@
 //! nodes forward.
 //!
 //! The leader returns the encoded replies for a prefix of the batch. It may also roll back the next
-//! request and *hand it back*, in which case the client's node runs it as an optimistic
-//! transaction. The leader hands back a script that queries the client's node, changes the stored
-//! scripts, or is denied a permission (denials are logged on the client's node). It also hands back
+//! request and *return it to its origin*, the client's node, which runs it as an optimistic
+//! transaction. The leader returns a script that queries the client's node, changes the stored
+//! scripts, or is denied a permission (denials are logged on the client's node). It also returns
 //! slow requests that have no time limit, such as copying a large key.
 
 use std::collections::VecDeque;
@@ -12,12 +12,12 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use flin_commands::acl::User;
-use flin_commands::{Call, Command, Exec, Group, Mode, Step};
+use flin_commands::{Call, Command, CommandCategory, Exec, Mode, Step};
 use flin_data::database::Database;
 use flin_data::operation::{PREPARE_BYTES_MAX, Reply};
 use flin_groups::routing::forward::Run;
 use flin_groups::routing::requests::{BatchResult, RequestError, Requests};
-use flin_groups::{Job, STEP_BYTES_MAX};
+use flin_groups::{RequestBatch as _, STEP_BYTES_MAX};
 use flin_proto::peer;
 use flin_resp::{Protocol, Value};
 use flin_storage::guarded_bytes::attach_guard;
@@ -25,9 +25,9 @@ use flin_storage::ids::NodeId;
 use prost::Message as _;
 
 use super::dispatch::reserve;
-use super::request::{Content, PartRequest};
+use super::request::{Content, LocatedRequest};
 use super::typed::TypedRequest;
-use super::{Answer, Finished, Part, StepError};
+use super::{ClientReply, FinishedRequest, RequestBatch, StepError};
 use crate::Services;
 use crate::client_memory::MemoryReservation;
 use crate::transaction::submission::{Origin, Submission};
@@ -48,14 +48,17 @@ const REQUEST_BYTES_MAX: usize = 48 << 20;
 /// The number of reply bytes that are always returned, even when memory is exhausted.
 const FREE_REPLY_BYTES: u64 = 16 << 10;
 
-impl Part {
+/// The marker after a leader's replies that tells the client's node to run the next request itself.
+const RETURNED_TO_ORIGIN: Reply = Reply::Nil;
+
+impl RequestBatch {
     /// Returns how many of the first `count` requests can be forwarded to another node.
     ///
     /// Oversized requests stay on this node. So does an `EXEC` that contains both a script and
     /// steps that the connection has already answered. This node would have to decode the leader's
     /// reply to merge in those steps, and a script's reply may be nested too deeply to decode.
     pub(super) fn forwardable(&self, count: usize) -> usize {
-        let stays = |request: &PartRequest| {
+        let stays = |request: &LocatedRequest| {
             request.location.bytes > REQUEST_BYTES_MAX
                 || (known_steps(request).is_some() && request.content.has_script())
         };
@@ -71,43 +74,32 @@ impl Part {
 
         let run = Run::Part(message.encode_to_vec().into());
         drop(message);
-        let (done, is_handed_back) = self.send(leader, count, run).await?;
 
-        match is_handed_back && done < count {
-            true => Box::pin(self.run_declined(count - done)).await,
-            false => Ok(()),
-        }
-    }
-
-    /// Sends the first `count` requests to `leader`, encoded as `run`. Returns the number of
-    /// requests that finished, and whether the leader handed back the next request.
-    async fn send(
-        &mut self,
-        leader: NodeId,
-        count: usize,
-        run: Run,
-    ) -> Result<(usize, bool), StepError> {
         let services = self.submission.services.clone();
         let partition = self.partition(0);
-        let attempt = services.router.send_job(leader, partition, run, self.only_reads(count));
+        let attempt = services.router.send_batch(leader, partition, run, self.only_reads(count));
         let mut replies = StepError::of(attempt.await, count)?;
-        let is_handed_back = replies.pop_if(|last| *last == Reply::Nil).is_some();
+        let is_returned_to_origin = replies.pop_if(|last| *last == RETURNED_TO_ORIGIN).is_some();
 
         let done = replies.len();
-        let answer = |(reply, request)| match reply {
+        let complete_reply = |(reply, request)| match reply {
             Reply::Bytes(encoded) => complete(request, encoded),
             _ => None,
         };
-        let answers =
-            replies.into_iter().zip(&self.requests).map(answer).collect::<Option<Vec<_>>>();
-        let Some(answers) = answers.filter(|_| done <= count) else {
+        let replies =
+            replies.into_iter().zip(&self.requests).map(complete_reply).collect::<Option<Vec<_>>>();
+        let Some(replies) = replies.filter(|_| done <= count) else {
             let error = RequestError::Unknown("the reply of the leader is malformed".into());
             return Err(StepError::Failed { count, error });
         };
 
         self.finished.reserve(done);
-        answers.into_iter().for_each(|answer| self.answer_first(answer));
-        Ok((done, is_handed_back))
+        replies.into_iter().for_each(|reply| self.reply_to_first(reply));
+
+        match is_returned_to_origin && done < count {
+            true => Box::pin(self.run_declined(count - done)).await,
+            false => Ok(()),
+        }
     }
 
     /// Encodes the first `count` requests as a message for another node.
@@ -118,7 +110,7 @@ impl Part {
             shard: call.shard,
         };
         let encode_watched = |(key, mark)| peer::WatchedKey { key, mark };
-        let encode_request = |request: &PartRequest| {
+        let encode_request = |request: &LocatedRequest| {
             let (watched, typed) = match &request.content {
                 Content::Call(_) => (&[][..], None),
                 Content::Exec(exec) => (&exec.watched[..], None),
@@ -136,8 +128,9 @@ impl Part {
 
         // This node has already authorized the keys that the requests name. The leader only needs
         // the user's permissions if a request may access other keys.
-        let may_use_others =
-            |call: &Call| call.command.group == Group::Scripting || call.keys().next().is_none();
+        let may_use_others = |call: &Call| {
+            call.command.category == CommandCategory::Scripting || call.keys().next().is_none()
+        };
         let needs_rights =
             requests().flat_map(|request| request.content.calls()).any(may_use_others);
         let user = self.submission.user().filter(|_| needs_rights);
@@ -155,7 +148,7 @@ impl Part {
         let services = self.submission.services.clone();
         let received_us = self.submission.received_us;
 
-        while !self.requests.is_empty() && !self.submission.is_handed_back() {
+        while !self.requests.is_empty() && !self.submission.is_returned_to_origin() {
             self.locate(services.router.topology());
             let partition = self.requests[0].location.partition;
             let Some(partition) = partition.filter(|id| self.topology.leads(*id)) else {
@@ -190,35 +183,35 @@ impl Part {
 }
 
 /// Runs a prefix of a batch that another node has forwarded. Returns the encoded replies, followed
-/// by [`Reply::Nil`] if the next request is handed back.
+/// by `RETURNED_TO_ORIGIN` if the next request is returned to its origin.
 ///
 /// # Errors
 /// Returns [`RequestError::NotLeader`] if this node is not the leader and has executed nothing, and
 /// [`RequestError::Unknown`] if the outcome is unknown.
-pub async fn serve_part(services: &Arc<Services>, message: Bytes) -> BatchResult {
-    // A newer node may send commands or ACL rules that this node does not know. Hand such a batch
-    // back.
-    let Some(mut part) = decode(services, message) else { return Ok(vec![Reply::Nil]) };
-    let protocols: Vec<_> = part.requests.iter().map(|request| request.protocol).collect();
+pub async fn serve_batch(services: &Arc<Services>, message: Bytes) -> BatchResult {
+    // A newer node may send commands or ACL rules that this node does not know. Return such a batch
+    // to its origin.
+    let Some(mut batch) = decode(services, message) else { return Ok(vec![RETURNED_TO_ORIGIN]) };
+    let protocols: Vec<_> = batch.requests.iter().map(|request| request.protocol).collect();
 
     // If this node loses the leadership midway, it still returns the replies that it has.
-    let served = part.serve().await;
+    let served = batch.serve().await;
     match served {
-        Err(RequestError::NotLeader { .. }) if !part.finished.is_empty() => {}
+        Err(RequestError::NotLeader { .. }) if !batch.finished.is_empty() => {}
         served => served?,
     }
-    part.deliver_messages().await;
+    batch.deliver_messages().await;
 
-    let Part { submission, mut finished, .. } = part;
+    let RequestBatch { submission, mut finished, .. } = batch;
     let reservation = services.memory.reservation_above(FREE_REPLY_BYTES);
     reserve(&mut finished, &reservation);
     let mut replies = encode_replies(finished, &protocols, reservation);
-    replies.extend(submission.is_handed_back().then_some(Reply::Nil));
+    replies.extend(submission.is_returned_to_origin().then_some(RETURNED_TO_ORIGIN));
     Ok(replies)
 }
 
 /// Decodes a forwarded batch. Returns `None` if this node does not understand the message.
-fn decode(services: &Arc<Services>, message: Bytes) -> Option<Part> {
+fn decode(services: &Arc<Services>, message: Bytes) -> Option<RequestBatch> {
     let peer::Part { rights, requests, has_flushed_scripts } = peer::Part::decode(message).ok()?;
     let topology = services.router.topology();
 
@@ -239,7 +232,7 @@ fn decode(services: &Arc<Services>, message: Bytes) -> Option<Part> {
             Content::Call(decode_call(calls.pop()?)?)
         };
         let protocol = if is_resp3 { Protocol::Resp3 } else { Protocol::Resp2 };
-        Some(PartRequest::new(place, content, protocol, false, &topology))
+        Some(LocatedRequest::new(place, content, protocol, false, &topology))
     };
 
     let requests = requests.into_iter().enumerate().map(decode_request);
@@ -247,23 +240,23 @@ fn decode(services: &Arc<Services>, message: Bytes) -> Option<Part> {
 
     let user =
         if rights.is_empty() { None } else { Some(User::default().with(&rights).ok()?.into()) };
-    let origin = Origin::Peer { user, has_flushed_scripts, are_handed_back: false.into() };
+    let origin = Origin::Peer { user, has_flushed_scripts, is_returned: false.into() };
     let submission = Arc::new(Submission::new(services.clone(), origin, Mode::Proxy));
-    Some(Part::new(submission, topology, requests))
+    Some(RequestBatch::new(submission, topology, requests))
 }
 
 /// Encodes the replies into one buffer, which keeps `reservation` alive until the buffer has been
 /// sent.
 fn encode_replies(
-    finished: Vec<Finished>,
+    finished: Vec<FinishedRequest>,
     protocols: &[Protocol],
     reservation: MemoryReservation,
 ) -> Vec<Reply> {
     let mut out = BytesMut::with_capacity(finished.iter().map(|reply| reply.bytes).sum());
     let mut ranges = Vec::with_capacity(finished.len());
-    for Finished { place, answer, .. } in finished {
+    for FinishedRequest { place, reply, .. } in finished {
         let start = out.len();
-        answer.encode(protocols[place], &mut out);
+        reply.encode(protocols[place], &mut out);
         ranges.push(start..out.len());
     }
 
@@ -273,25 +266,25 @@ fn encode_replies(
 
 /// Builds the reply to `request` from the leader's `encoded` reply. The leader never sees the
 /// `EXEC` steps that the connection has already answered, so their replies are merged in here.
-fn complete(request: &PartRequest, encoded: Bytes) -> Option<Answer> {
+fn complete(request: &LocatedRequest, encoded: Bytes) -> Option<ClientReply> {
     if let Content::Typed(_) = request.content {
-        return Answer::decode_typed(encoded);
+        return ClientReply::decode_typed(encoded);
     }
 
-    let answer = Answer::Encoded(encoded);
-    let Some(steps) = known_steps(request) else { return Some(answer) };
-    let Value::Array(replies) = answer.decoded(request.protocol)? else { return Some(answer) };
+    let reply = ClientReply::Encoded(encoded);
+    let Some(steps) = known_steps(request) else { return Some(reply) };
+    let Value::Array(replies) = reply.decoded(request.protocol)? else { return Some(reply) };
 
     let mut replies = replies.into_iter();
     let reply = |step: &Step| match step {
         Step::Known(reply) => Some(reply.clone()),
         Step::Call(_) => replies.next(),
     };
-    steps.iter().map(reply).collect::<Option<_>>().map(Value::Array).map(Answer::Value)
+    steps.iter().map(reply).collect::<Option<_>>().map(Value::Array).map(ClientReply::Value)
 }
 
 /// Returns the steps of an `EXEC` request if the connection has already answered some of them.
-fn known_steps(request: &PartRequest) -> Option<&[Step]> {
+fn known_steps(request: &LocatedRequest) -> Option<&[Step]> {
     let Content::Exec(exec) = &request.content else { return None };
     (exec.calls().count() < exec.steps.len()).then_some(&exec.steps)
 }

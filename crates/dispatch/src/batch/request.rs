@@ -5,7 +5,7 @@ use std::{mem, slice};
 use bytes::{Bytes, BytesMut};
 use flin_commands::errors::constant;
 use flin_commands::{
-    Call, Exec, Group, Interrupt, Outcome, Procedure, Scheduling, Scope, Stop, Tx,
+    Call, CommandCategory, Exec, HandlerStop, Procedure, RunReport, Scheduling, Scope, Tx,
 };
 use flin_data::operation::REPLY_BYTES_MAX;
 use flin_data::partitioner::{KeyLocation, Partitioner};
@@ -14,18 +14,20 @@ use flin_groups::routing::requests::{RequestError, Topology};
 use flin_resp::{Protocol, Value};
 use flin_storage::ids::{GroupId, PartitionId};
 
-use super::answer::Answer;
 use super::environment::RunEnvironment;
 use super::joint::JointWork;
+use super::reply::ClientReply;
+use super::scheduling::{Bulk, Obstacle, next_place};
 use super::typed::TypedRequest;
 use crate::Services;
+use crate::transaction::optimistic::Interrupt;
 use crate::transaction::submission::Submission;
 
 const OVERDUE: Value =
     constant("TRYAGAIN the leader could not finish the request in time; nothing was written");
 
 /// A request that accesses keys.
-pub(crate) struct PartRequest {
+pub(crate) struct LocatedRequest {
     /// The position of the request's reply in the pipeline.
     pub(crate) place: usize,
     pub(crate) content: Content,
@@ -38,17 +40,7 @@ pub(crate) struct PartRequest {
     pub(super) bulk: Bulk,
     /// The final reply, if the request was rolled back and must not run again.
     rolled_back: Option<Box<Value>>,
-    output: Option<Output>,
-}
-
-/// Whether a request is a [bulk script](Scheduling::Bulk).
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Bulk {
-    No,
-    /// The request runs as an optimistic transaction on its Raft group's leader, so it could move
-    /// to that node's executor as a bulk script.
-    Possible,
-    Yes,
+    output: Option<RunOutput>,
 }
 
 /// The content of a request: a single command, a `MULTI` block, or typed operations.
@@ -78,11 +70,11 @@ pub(crate) struct Location {
 }
 
 /// The output of one run of a request: its reply, and the effects to apply if the run commits.
-pub(super) struct Output {
-    pub(super) answer: Answer,
+pub(super) struct RunOutput {
+    pub(super) reply: ClientReply,
     /// The approximate size of the reply.
     pub(super) bytes: usize,
-    pub(super) outcome: Outcome,
+    pub(super) report: RunReport,
     joint_work: JointWork,
 }
 
@@ -109,7 +101,7 @@ impl Content {
     }
 
     pub(crate) fn has_script(&self) -> bool {
-        self.calls().any(|call| call.command.group == Group::Scripting)
+        self.calls().any(|call| call.command.category == CommandCategory::Scripting)
     }
 
     /// Returns a hash that is equal for requests of the same kind, such as all calls of one script.
@@ -145,7 +137,7 @@ impl Location {
     }
 }
 
-impl PartRequest {
+impl LocatedRequest {
     pub(crate) fn new(
         place: usize,
         content: Content,
@@ -168,7 +160,7 @@ impl PartRequest {
             && only_reads
             && (!location.spans_partitions || content.calls().all(is_independent));
 
-        PartRequest {
+        LocatedRequest {
             place,
             content,
             location,
@@ -183,11 +175,11 @@ impl PartRequest {
 
     /// Returns a copy of the request that has not run yet.
     pub(super) fn duplicate(&self) -> Self {
-        PartRequest { content: self.content.clone(), rolled_back: None, output: None, ..*self }
+        LocatedRequest { content: self.content.clone(), rolled_back: None, output: None, ..*self }
     }
 
     /// Returns whether the request can run in the same step as `first`.
-    pub(super) fn goes_with(&self, first: &PartRequest) -> bool {
+    pub(super) fn can_share_step(&self, first: &LocatedRequest) -> bool {
         match first.location.group {
             Some(_) => {
                 (self.location.group, self.stale_reads) == (first.location.group, first.stale_reads)
@@ -229,8 +221,8 @@ impl PartRequest {
         // A request that was rolled back does not run again. It only returns its saved reply.
         if let Some(reply) = self.rolled_back.as_deref().cloned() {
             submission.services.metrics.runs.inc();
-            let outcome = Outcome { is_transaction: true, ..Outcome::default() };
-            return Ok(self.set_output(self.answer_of(reply), outcome));
+            let report = RunReport { is_transaction: true, ..RunReport::default() };
+            return Ok(self.set_output(self.rollback_reply(reply), report));
         }
 
         let allows_bulk = self.bulk == Bulk::Possible;
@@ -238,16 +230,14 @@ impl PartRequest {
         let environment = RunEnvironment { submission, scheduling, allows_bulk, kind };
         let mut tx = Tx::new(transaction, &environment);
         let result = self.run_commands(&mut tx, &environment);
-        let outcome = tx.outcome;
+        let report = tx.report;
 
         // Update the backoffs, so that later requests of this kind can skip attempts that are
         // likely to fail.
-        let is_declined = matches!(
-            result,
-            Err(Stop::Interrupted(Interrupt::Slow | Interrupt::Aborted(Abort::Declined)))
-        );
+        let is_declined =
+            matches!(result, Err(HandlerStop::Slow | HandlerStop::Aborted(Abort::Declined)));
         if scheduling == Scheduling::Executor
-            && outcome.is_transaction
+            && report.is_transaction
             && (is_declined || result.is_ok())
         {
             submission.services.declined.record(kind(), is_declined);
@@ -256,47 +246,45 @@ impl PartRequest {
             submission.services.failed_bulk.record(kind(), result.is_err());
         }
 
-        match result {
-            Ok(answer)
-                if !submission.is_forwarded() || fits_into_message(&answer, self.protocol) =>
-            {
-                let joint_work = match outcome.is_transaction {
+        let obstacle = match result {
+            Ok(reply) if !submission.is_forwarded() || fits_into_message(&reply, self.protocol) => {
+                let joint_work = match report.is_transaction {
                     true => self.joint_work(transaction, scheduling),
                     false => JointWork::default(),
                 };
-                let bytes = answer.size_bytes();
-                self.output = Some(Output { answer, bytes, outcome, joint_work });
-                Ok(bytes)
+                let bytes = reply.size_bytes();
+                self.output = Some(RunOutput { reply, bytes, report, joint_work });
+                return Ok(bytes);
             }
-            Ok(_) | Err(Stop::HandBack) => Err(submission.hand_back()),
-            // The request would run alone next, and could take longer than the forwarding node
-            // waits. Only scripts and large pops have a time limit, so hand back everything else.
-            Err(Stop::Interrupted(Interrupt::Slow))
-                if submission.is_forwarded()
-                    && scheduling != Scheduling::Executor
-                    && !(self.content.has_script() || outcome.is_large_pop) =>
-            {
-                Err(submission.hand_back())
+            Ok(_) | Err(HandlerStop::NeedsOrigin) => Obstacle::NeedsOrigin,
+            Err(HandlerStop::NeedsBulk) => Obstacle::NeedsBulk,
+            Err(HandlerStop::Slow) => {
+                Obstacle::Slow { has_time_limit: self.content.has_script() || report.is_large_pop }
             }
-            Err(Stop::Interrupted(interrupt)) => Err(interrupt),
-            Err(Stop::Bulk) => {
-                self.bulk = Bulk::Yes;
-                Err(Abort::Restart.into())
-            }
-            Err(Stop::Rollback(mut reply)) => {
-                if outcome.has_timed_out {
+            Err(HandlerStop::Aborted(Abort::Declined)) => Obstacle::Declined,
+            Err(HandlerStop::Aborted(abort)) => return Err(abort.into()),
+            Err(HandlerStop::Rollback(mut reply)) => {
+                if report.has_timed_out {
                     let router = &submission.services.router;
                     let work = self.joint_work(transaction, scheduling);
                     reply = work.report_timeout(router, transaction.fetched_keys(), reply);
                 }
 
                 self.rolled_back = Some(reply.into());
-                Err(Abort::Restart.into())
+                return Err(Abort::Restart.into());
             }
-            Err(Stop::Reply(_) | Stop::Refused(_) | Stop::Dry(_)) => {
+            Err(
+                HandlerStop::Reply(_)
+                | HandlerStop::Refused(_)
+                | HandlerStop::NeedsProcedure(_)
+                | HandlerStop::NeedsRows,
+            ) => {
                 unreachable!("a command that has its rows turns these outcomes into a reply")
             }
-        }
+        };
+
+        let place = next_place(obstacle, scheduling, submission.is_forwarded());
+        Err(self.move_to(place, submission))
     }
 
     /// Returns the joint work of the run that has just finished in `transaction`.
@@ -335,7 +323,7 @@ impl PartRequest {
         &self,
         tx: &mut Tx<'_, '_>,
         environment: &RunEnvironment<'_>,
-    ) -> Result<Answer, Stop> {
+    ) -> Result<ClientReply, HandlerStop> {
         let is_call = matches!(self.content, Content::Call(_));
         if environment.scheduling != Scheduling::Executor
             || (!is_call && self.location.spans_partitions)
@@ -343,67 +331,69 @@ impl PartRequest {
             tx.begin()?;
         }
 
-        let answer = match &self.content {
-            Content::Call(call) => Answer::Value(call.run(tx)?),
-            Content::Exec(exec) => Answer::Value(exec.run(tx)?),
-            Content::Typed(typed) => Answer::Typed(Ok(tx.with_events("", |tx| typed.run(tx))?)),
+        let reply = match &self.content {
+            Content::Call(call) => ClientReply::Value(call.run(tx)?),
+            Content::Exec(exec) => ClientReply::Value(exec.run(tx)?),
+            Content::Typed(typed) => {
+                ClientReply::Typed(Ok(tx.with_events("", |tx| typed.run(tx))?))
+            }
         };
 
         // Roll back an overdue write before its sender times out. Bulk scripts are exempt, because
         // a retry would block their Raft group again. Their sender may lose the reply as a result.
         let may_roll_back = !self.only_reads && environment.scheduling != Scheduling::Bulk;
         match may_roll_back && environment.submission.is_overdue() {
-            true => Err(Stop::Rollback(OVERDUE)),
-            false => Ok(answer),
+            true => Err(HandlerStop::Rollback(OVERDUE)),
+            false => Ok(reply),
         }
     }
 
-    /// Converts the `reply` of a rolled-back request to an answer. For a typed request, the error
-    /// is always retryable.
-    fn answer_of(&self, reply: Value) -> Answer {
+    /// Returns the client's reply for a request that was rolled back with `reply`. For a typed
+    /// request, the error is always retryable.
+    fn rollback_reply(&self, reply: Value) -> ClientReply {
         match (&self.content, reply) {
             (Content::Typed(_), Value::Error(text)) => {
-                Answer::Typed(Err(RequestError::TryLater(text.replacen("TRYAGAIN ", "", 1))))
+                ClientReply::Typed(Err(RequestError::TryLater(text.replacen("TRYAGAIN ", "", 1))))
             }
-            (_, reply) => Answer::Value(reply),
+            (_, reply) => ClientReply::Value(reply),
         }
     }
 
-    /// Stores the output of a run, and returns the approximate size of `answer`.
-    pub(super) fn set_output(&mut self, answer: Answer, outcome: Outcome) -> usize {
+    /// Stores the output of a run, and returns the approximate size of `reply`.
+    pub(super) fn set_output(&mut self, reply: ClientReply, report: RunReport) -> usize {
         let joint_work = JointWork::default();
-        self.output.insert(Output { bytes: answer.size_bytes(), answer, outcome, joint_work }).bytes
+        self.output.insert(RunOutput { bytes: reply.size_bytes(), reply, report, joint_work }).bytes
     }
 
     /// Applies the effects of the request's latest run, which has committed.
     pub(super) fn committed(&mut self, services: &Services) {
-        let Output { outcome, joint_work, .. } =
+        let RunOutput { report, joint_work, .. } =
             self.output.as_mut().expect("a committed request has run");
 
-        services.usage.add(outcome.lookups);
-        if outcome.is_transaction {
+        services.usage.add(report.lookups);
+        if report.is_transaction {
             services.metrics.committed.inc();
             joint_work.report(&services.router);
         }
 
-        mem::take(&mut outcome.effects).into_iter().for_each(|effect| effect());
+        mem::take(&mut report.effects).into_iter().for_each(|effect| effect());
     }
 
     /// Takes the output of the request's latest run.
-    pub(super) fn take_output(&mut self) -> Output {
+    pub(super) fn take_output(&mut self) -> RunOutput {
         self.output.take().expect("a committed request has run")
     }
 }
 
-/// Returns whether `answer` is small enough to be sent to another node. This has to be known before
+/// Returns whether `reply` is small enough to be sent to another node. This has to be known before
 /// the request commits.
-fn fits_into_message(answer: &Answer, protocol: Protocol) -> bool {
+fn fits_into_message(reply: &ClientReply, protocol: Protocol) -> bool {
     // Only encode the reply if its approximate size is anywhere near the limit.
-    if answer.size_bytes() <= REPLY_BYTES_MAX / 4 {
+    if reply.size_bytes() <= REPLY_BYTES_MAX / 4 {
         return true;
     }
 
     let mut encoded = BytesMut::new();
-    answer.encode(protocol, &mut encoded);
+    reply.encode(protocol, &mut encoded);
     encoded.len() <= REPLY_BYTES_MAX + (1 << 20)
 }

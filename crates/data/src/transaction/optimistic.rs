@@ -36,10 +36,10 @@ const FETCHED_KEYS_MAX: usize = 250;
 const EXPECTED_KEYS_MAX: usize = 1 << 18;
 
 /// The reads and changes of one attempt at an optimistic transaction.
-pub struct Workspace {
+pub struct OptimisticTxn {
     partitioner: Partitioner,
     now: Timestamp,
-    /// See [`Workspace::at_level`].
+    /// See [`OptimisticTxn::at_level`].
     level: FeatureLevel,
     shares: BTreeMap<PartitionId, Share>,
     /// The total memory usage of the transaction's state for all partitions.
@@ -47,7 +47,7 @@ pub struct Workspace {
     fetched_keys: usize,
     /// See [`Transaction::expect`].
     expected: KeyMap<()>,
-    /// See [`Workspace::with_pages_of`].
+    /// See [`OptimisticTxn::with_pages_of`].
     page_elements: Option<u32>,
     paged_copy: Option<PagedCopy>,
     /// The keys to which the transaction has assigned a new value of more than one page.
@@ -81,10 +81,10 @@ struct Share {
     grows: bool,
 }
 
-impl Workspace {
+impl OptimisticTxn {
     /// Starts an optimistic transaction at the time `now`.
     pub fn new(partitioner: Partitioner, now: Timestamp) -> Self {
-        Workspace {
+        OptimisticTxn {
             partitioner,
             now,
             level: FeatureLevel::FIRST,
@@ -101,7 +101,7 @@ impl Workspace {
     /// Allows the transaction to stage large values in pages of at most `elements` elements.
     #[must_use]
     pub fn with_pages_of(self, elements: u32) -> Self {
-        Workspace { page_elements: Some(elements), ..self }
+        OptimisticTxn { page_elements: Some(elements), ..self }
     }
 
     /// Declares that the cluster has reached feature level `level`. Level 3 only takes effect in
@@ -109,7 +109,7 @@ impl Workspace {
     /// commit at level 2.
     #[must_use]
     pub fn at_level(self, level: FeatureLevel) -> Self {
-        if level > FeatureLevel::THIRD { Workspace { level, ..self } } else { self }
+        if level > FeatureLevel::THIRD { OptimisticTxn { level, ..self } } else { self }
     }
 
     /// Returns the copy that must be staged before the transaction can prepare, if any.
@@ -201,7 +201,7 @@ impl Share {
     }
 }
 
-impl Scope for Workspace {
+impl Scope for OptimisticTxn {
     fn write(&mut self, keys: &[Bytes], mut write: Write, call: Call<'_>) -> Result<Reply, Abort> {
         self.run(keys, write.grows(), call, |context| {
             match context.skip_if_unchanged(&mut write)? {
@@ -212,7 +212,7 @@ impl Scope for Workspace {
     }
 
     fn read(&mut self, read: Read, call: Call<'_>) -> Result<Reply, Abort> {
-        if let Read::Mark { key } = read {
+        if let Read::Version { key } = read {
             return self.mark(key, call).map(|mark| Reply::Int(mark.cast_signed()));
         }
         let read = Write::Ask(read);
@@ -272,7 +272,7 @@ impl Scope for Workspace {
     }
 }
 
-impl Workspace {
+impl OptimisticTxn {
     /// Plans a paged copy if one is possible. The pages are read from the partition, so the
     /// transaction must not have modified the source.
     fn plan_paged_copy(&self, from: &Bytes, to: &Bytes, record: &Record) -> Option<PagedCopy> {
@@ -416,7 +416,7 @@ impl Workspace {
         let mut context = run.context(&reader, &mut share.buffered, &mut events);
         context.begin_command(level, index, time);
         context.command.ids_given = share.ids_given;
-        context.buffer.ledger.is_workspace = true;
+        context.buffer.ledger.is_optimistic = true;
         context.buffer.version_all_kinds();
 
         // Load the keys even if they are only read, because they must be validated, and removed if

@@ -2,11 +2,11 @@
 
 use flin_commands::Mode;
 
-use super::Part;
+use super::RequestBatch;
 use super::joint::JointWork;
-use super::request::{Content, PartRequest};
+use super::request::{Content, LocatedRequest};
 
-impl Part {
+impl RequestBatch {
     /// Reports each `SADD` that is immediately followed by a push as joint work. Sidekiq and Resque
     /// enqueue jobs this way. If the two keys are in different Raft groups, the push has to wait
     /// for a second commit.
@@ -15,7 +15,7 @@ impl Part {
             return;
         }
 
-        let is_any = |request: &PartRequest, names: &[&str]| match &request.content {
+        let is_any = |request: &LocatedRequest, names: &[&str]| match &request.content {
             Content::Call(call) => names.contains(&call.command.name),
             Content::Exec(_) | Content::Typed(_) => false,
         };

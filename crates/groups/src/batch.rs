@@ -16,7 +16,7 @@ pub const STEP_BYTES_MAX: usize = 1 << 20;
 
 /// A batch of requests that run in order, each as its own transaction. Every request names at least
 /// one key. No method may block, because other clients wait while the batch runs.
-pub trait Job: Send {
+pub trait RequestBatch: Send {
     /// Returns the number of requests.
     fn count(&self) -> usize;
 
@@ -59,11 +59,11 @@ pub trait Job: Send {
 }
 
 /// A request batch that is shared between its sender and an executor.
-pub type SharedJob = Arc<Mutex<dyn Job>>;
+pub type SharedBatch = Arc<Mutex<dyn RequestBatch>>;
 
 /// The progress of a request batch. Requests after the first `done` have not been executed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct JobProgress {
+pub struct BatchProgress {
     /// The number of requests at the start of the batch that have their replies.
     pub done: usize,
     /// Whether the next request cannot run in an executor, because it takes too long or needs

@@ -6,17 +6,17 @@ use flin_data::operation::{
     Score, SortedRange, SortedSetWrite, WaitFor, WaiterId, WaiterRequest, WaiterStep, Write,
 };
 use flin_data::transaction::{TransactionId, TransactionRead, TransactionWrite};
-use flin_groups::JobProgress;
+use flin_groups::BatchProgress;
 use flin_groups::routing::cluster_view::DiskSpace;
 use flin_groups::routing::requests::{BatchResult, RequestError};
 use flin_groups::routing::requests::{Requests, Route};
 use flin_groups::routing::router::Attempt;
 use flin_storage::ids::{NodeId, PartitionId, Timestamp};
 
+use crate::test_batch::{Request, SubmittedBatch, TestBatch, declined_after, done, replied};
 use crate::test_cluster::node::{TestNode, poll};
 use crate::test_cluster::regrouping::{OTHER, OTHER_GROUP, Regrouping};
 use crate::test_cluster::{GROUP, PARTITION, TestCluster};
-use crate::test_job::{Request, SubmittedJob, TestJob, declined_after, done, replied};
 
 /// With two partitions, `KEY` is in [`PARTITION`] and `OTHER_KEY` is in [`OTHER`].
 const KEY: &str = "b";
@@ -54,9 +54,9 @@ fn small_cluster() -> TestCluster {
 fn execute(
     cluster: &mut TestCluster,
     requests: Vec<Request>,
-) -> (JobProgress, Vec<Option<BatchResult>>) {
-    let mut job = SubmittedJob::new(&leader(cluster).router(), requests);
-    (cluster.wait(&mut job.progress), job.results())
+) -> (BatchProgress, Vec<Option<BatchResult>>) {
+    let mut batch = SubmittedBatch::new(&leader(cluster).router(), requests);
+    (cluster.wait(&mut batch.progress), batch.results())
 }
 
 fn write(cluster: &mut TestCluster, partition: PartitionId, write: Write) -> Reply {
@@ -216,15 +216,15 @@ fn reads_without_a_lease_wait_for_a_majority_and_log_nothing() {
     cluster.write(at, KEY, "1", Expiry::None);
     let router = leader(&cluster).router();
     let last = leader(&cluster).log.last_index(GROUP);
-    let mut job = TestJob::new(1, vec![Request::read(get(KEY)), Request::read(get(OTHER_KEY))]);
+    let mut batch = TestBatch::new(1, vec![Request::read(get(KEY)), Request::read(get(OTHER_KEY))]);
 
     let topology = router.topology();
-    let mut reading = Box::pin(router.read_here(&topology, &mut job, 2, Route::LOCAL));
+    let mut reading = Box::pin(router.read_here(&topology, &mut batch, 2, Route::LOCAL));
     assert!(poll(&mut reading).is_none(), "nobody has read yet, so there is no lease");
     let attempt = cluster.wait(reading);
 
     assert!(matches!(attempt, Attempt::Done(Ok(progress)) if progress == done(2)));
-    assert_eq!(job.results, [value("1"), Reply::Nil].map(replied));
+    assert_eq!(batch.results, [value("1"), Reply::Nil].map(replied));
     assert_eq!(leader(&cluster).log.last_index(GROUP), last);
 }
 
@@ -244,12 +244,12 @@ fn read_after_a_push_pauses_the_batch_until_the_blocked_client_is_served() {
         Request::write(Write::List { key: KEY.into(), write: push }),
         Request::read(Read::List { key: KEY.into(), read: ListRead::Length }),
     ];
-    let mut job = SubmittedJob::new(&leader(cluster).router(), requests);
+    let mut batch = SubmittedBatch::new(&leader(cluster).router(), requests);
     cluster.settle();
     assert_eq!(cluster.wait(turn), Ok(vec![Reply::Int(0)]));
-    assert_eq!(poll(&mut job.progress), None, "the blocked client has not used its turn");
+    assert_eq!(poll(&mut batch.progress), None, "the blocked client has not used its turn");
 
     read(cluster, PARTITION, waiter(WaiterStep::Leave { has_taken: true }));
-    assert_eq!(poll(&mut job.progress), Some(done(1)));
-    assert_eq!(job.results(), [replied(Reply::Int(1)), None]);
+    assert_eq!(poll(&mut batch.progress), Some(done(1)));
+    assert_eq!(batch.results(), [replied(Reply::Int(1)), None]);
 }

@@ -9,7 +9,7 @@ use flin_resp::{Limits, Protocol, ReplyDecoder, Value};
 use prost::Message as _;
 
 /// The reply to a request.
-pub(crate) enum Answer {
+pub(crate) enum ClientReply {
     /// A reply that has not been encoded yet.
     Value(Value),
     /// A reply from another node, already encoded in the client's protocol.
@@ -18,27 +18,27 @@ pub(crate) enum Answer {
     Typed(BatchResult),
 }
 
-impl Answer {
+impl ClientReply {
     /// Decodes the `encoded` reply to a typed request.
-    pub(super) fn decode_typed(encoded: Bytes) -> Option<Answer> {
-        result_of(ForwardResult::decode(encoded).ok()?.result?).ok().map(Answer::Typed)
+    pub(super) fn decode_typed(encoded: Bytes) -> Option<ClientReply> {
+        result_of(ForwardResult::decode(encoded).ok()?.result?).ok().map(ClientReply::Typed)
     }
 
     /// Returns the approximate size of the reply in bytes.
     pub(super) fn size_bytes(&self) -> usize {
         match self {
-            Answer::Value(value) => value.approximate_bytes(),
-            Answer::Encoded(encoded) => encoded.len(),
-            Answer::Typed(result) => result.iter().flatten().map(Reply::value_bytes).sum(),
+            ClientReply::Value(value) => value.approximate_bytes(),
+            ClientReply::Encoded(encoded) => encoded.len(),
+            ClientReply::Typed(result) => result.iter().flatten().map(Reply::value_bytes).sum(),
         }
     }
 
     /// Appends the reply to `out`, encoded in the request's `protocol`.
     pub(crate) fn encode(&self, protocol: Protocol, out: &mut BytesMut) {
         match self {
-            Answer::Value(value) => value.encode(protocol, out),
-            Answer::Encoded(encoded) => out.extend_from_slice(encoded),
-            Answer::Typed(result) => {
+            ClientReply::Value(value) => value.encode(protocol, out),
+            ClientReply::Encoded(encoded) => out.extend_from_slice(encoded),
+            ClientReply::Typed(result) => {
                 let message = ForwardResult { id: 0, result: Some(outcome(result.clone())) };
                 message.encode(out).expect("the buffer grows");
             }

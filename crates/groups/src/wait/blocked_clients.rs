@@ -15,7 +15,7 @@ use crate::wait::queue::TURN_MS;
 impl Groups {
     /// Waits for the waiters' turns that `pushes` triggered. Earlier turns are ignored, because the
     /// writer may itself be a waiter that is moving a value during its turn.
-    pub(crate) async fn hand_off(
+    pub(crate) async fn serve_blocked_clients(
         &self,
         partition: PartitionId,
         keys: &BTreeSet<Bytes>,

@@ -1,6 +1,6 @@
-//! Runs a [request batch](crate::Job) in this node's executor, or sends it to the leader on another
-//! node. Each call makes one attempt and may execute only a prefix of the batch. The caller is
-//! responsible for finding the leader.
+//! Runs a [request batch](crate::RequestBatch) in this node's executor, or sends it to the leader
+//! on another node. Each call makes one attempt and may execute only a prefix of the batch. The
+//! caller is responsible for finding the leader.
 
 use flin_storage::blocking::Blocking;
 use flin_storage::ids::{NodeId, PartitionId};
@@ -9,10 +9,10 @@ use futures::future::join_all;
 use tokio::sync::oneshot;
 
 use super::{Attempt, Destination, Encoded, OUTCOME_TIME, Router, TOO_LATE, lost_outcome_error};
+use crate::batch::{BatchProgress, SharedBatch};
 use crate::clock::within;
-use crate::executor::job::{JobOutcome, SubmittedJob};
+use crate::executor::batch::{BatchOutcome, SubmittedBatch};
 use crate::executor::task::Request;
-use crate::job::{JobProgress, SharedJob};
 use crate::mailbox::dropped_request_error;
 use crate::routing::forward::Run;
 use crate::routing::requests::{RequestError, Requests};
@@ -22,16 +22,16 @@ use crate::routing::requests::{RequestError, Requests};
 const FETCHES_MAX: usize = 5;
 
 impl Router {
-    /// Runs a prefix of the requests in `job` in this node's executor. After
+    /// Runs a prefix of the requests in `batch` in this node's executor. After
     /// [`RequestError::Unknown`], the executor may still be using the batch.
-    pub async fn execute_job(&self, job: &SharedJob) -> Attempt<JobProgress> {
-        self.into_attempt(self.try_execute_job(job).await)
+    pub async fn execute_batch(&self, batch: &SharedBatch) -> Attempt<BatchProgress> {
+        self.into_attempt(self.try_execute_batch(batch).await)
     }
 
-    async fn try_execute_job(&self, job: &SharedJob) -> Result<JobProgress, RequestError> {
+    async fn try_execute_batch(&self, batch: &SharedBatch) -> Result<BatchProgress, RequestError> {
         let (partition, request_bytes) = {
-            let job = lock(job);
-            (job.partition(0), job.request_bytes())
+            let batch = lock(batch);
+            (batch.partition(0), batch.request_bytes())
         };
 
         let queues = &self.groups.wait_queues;
@@ -39,12 +39,13 @@ impl Router {
         while fetched.len() <= FETCHES_MAX {
             let first_push = queues.next_push();
             let (answer, outcome) = oneshot::channel();
-            let job = job.clone();
+            let batch = batch.clone();
             let known = fetched.clone();
-            let submitted = SubmittedJob { job, partition, request_bytes, fetched: known, answer };
-            self.groups.execute(Request::Job(submitted));
+            let submitted =
+                SubmittedBatch { batch, partition, request_bytes, fetched: known, answer };
+            self.groups.execute(Request::Batch(submitted));
 
-            let JobOutcome { progress, needed, awaited } =
+            let BatchOutcome { progress, needed, awaited } =
                 match within(&*self.clock, OUTCOME_TIME, outcome).await {
                     Some(outcome) => {
                         outcome.unwrap_or_else(|_| Err(dropped_request_error(true)))?
@@ -58,7 +59,11 @@ impl Router {
                     let pushes = first_push..queues.next_push();
                     let turns = awaited.into_iter().map(|(partition, key)| {
                         let pushes = pushes.clone();
-                        async move { self.groups.hand_off(partition, &[key].into(), pushes).await }
+                        async move {
+                            self.groups
+                                .serve_blocked_clients(partition, &[key].into(), pushes)
+                                .await
+                        }
                     });
                     join_all(turns).await;
                 }
@@ -70,11 +75,11 @@ impl Router {
             let Some(reply) = replies.ok().and_then(|mut replies| replies.pop()) else { break };
             fetched.push((other, read, reply));
         }
-        Ok(JobProgress { done: 0, is_declined: true })
+        Ok(BatchProgress { done: 0, is_declined: true })
     }
 
     /// Sends an encoded batch to the `leader` of `partition` and returns the replies.
-    pub async fn send_job(
+    pub async fn send_batch(
         &self,
         leader: NodeId,
         partition: PartitionId,

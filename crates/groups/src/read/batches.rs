@@ -21,7 +21,7 @@ use flin_storage::engine::{Reader, Result as EngineResult};
 use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
 use flin_storage::mutant::{Bug, is_active};
 
-use crate::job::{Job, JobProgress, STEP_BYTES_MAX};
+use crate::batch::{BatchProgress, RequestBatch, STEP_BYTES_MAX};
 use crate::prefetch::Prefetch;
 use crate::read::local::{KEYS_MAX, LocalReader, RecordReader, ShortReader, needs_other_view};
 use crate::read::partitions::{OpenPartition, Partitions, Role, is_fresh, is_leased};
@@ -101,7 +101,7 @@ struct Step<'p> {
 
 /// The state of a single request while it runs.
 struct Reading<'a, 'p> {
-    job: &'a mut dyn Job,
+    batch: &'a mut dyn RequestBatch,
     position: usize,
     step: &'a mut Step<'p>,
     /// The partitions of the request's keys, in ascending order.
@@ -109,34 +109,34 @@ struct Reading<'a, 'p> {
 }
 
 impl ReadsDone {
-    pub(crate) fn progress(self) -> JobProgress {
+    pub(crate) fn progress(self) -> BatchProgress {
         match self {
-            ReadsDone::NotAllowed | ReadsDone::Slow => JobProgress::default(),
+            ReadsDone::NotAllowed | ReadsDone::Slow => BatchProgress::default(),
             ReadsDone::Paused(done) | ReadsDone::Stopped(done) => {
-                JobProgress { done, is_declined: false }
+                BatchProgress { done, is_declined: false }
             }
-            ReadsDone::Declined(done) => JobProgress { done, is_declined: true },
+            ReadsDone::Declined(done) => BatchProgress { done, is_declined: true },
         }
     }
 }
 
 impl Partitions {
-    /// Runs up to `count` requests from the start of `job`, on whichever thread suits them.
+    /// Runs up to `count` requests from the start of `batch`, on whichever thread suits them.
     pub(crate) async fn read(
         &self,
-        job: &mut dyn Job,
+        batch: &mut dyn RequestBatch,
         count: usize,
         access: &ReadAccess,
     ) -> ReadsDone {
         let Some(LocalReader { disk, .. }) = self.reader() else { return ReadsDone::NotAllowed };
         if disk.needs_readers() {
-            let keys = Prefetch::of(job, count.min(KEYS_MAX));
+            let keys = Prefetch::of(batch, count.min(KEYS_MAX));
             Box::pin(disk.preload_on_reader(keys)).await;
         }
 
-        match self.read_on(Thread::EventLoop, job, count, access) {
+        match self.read_on(Thread::EventLoop, batch, count, access) {
             ReadsDone::Slow => {
-                Box::pin(disk.leave_loop(|| self.read_on(Thread::Own, job, count, access))).await
+                Box::pin(disk.leave_loop(|| self.read_on(Thread::Own, batch, count, access))).await
             }
             done => done,
         }
@@ -146,7 +146,7 @@ impl Partitions {
     pub(crate) fn read_on(
         &self,
         thread: Thread,
-        job: &mut dyn Job,
+        batch: &mut dyn RequestBatch,
         count: usize,
         access: &ReadAccess,
     ) -> ReadsDone {
@@ -155,12 +155,12 @@ impl Partitions {
         let mut keys = count;
         if count == 1 {
             keys = 0;
-            job.each_key(0, &mut |_, _| keys += 1);
+            batch.each_key(0, &mut |_, _| keys += 1);
         }
         // Most batches have a single key, and prefetching one key is not worth allocating the
         // buffers.
         if keys > 1 {
-            let keys = Prefetch::of(job, count.min(KEYS_MAX));
+            let keys = Prefetch::of(batch, count.min(KEYS_MAX));
             let missing = keys.run(&*reader.engine);
             if missing > 0 && reader.disk.is_quick() {
                 reader.disk.preload(&keys, missing);
@@ -180,7 +180,7 @@ impl Partitions {
                 break ReadsDone::Paused(done);
             }
 
-            match self.read_request(step, job, done) {
+            match self.read_request(step, batch, done) {
                 Ok(bytes) => (done, reply_bytes) = (done + 1, reply_bytes + bytes),
                 Err(Miss::NotAllowed) if done == 0 => break ReadsDone::NotAllowed,
                 Err(Miss::Slow) if done == 0 => break ReadsDone::Slow,
@@ -190,7 +190,7 @@ impl Partitions {
             }
         };
 
-        job.committed(done);
+        batch.committed(done);
         if matches!(access, ReadAccess::Positions(_)) {
             reader.follower_reads.inc_by(done as u64);
         }
@@ -201,14 +201,14 @@ impl Partitions {
     fn read_request(
         &self,
         step: &mut Step<'_>,
-        job: &mut dyn Job,
+        batch: &mut dyn RequestBatch,
         position: usize,
     ) -> Result<usize, Miss> {
         // Open the partitions in ascending order, so that two readers cannot deadlock.
         let mut keys = 0;
-        let first = job.partition(position);
+        let first = batch.partition(position);
         let mut others = Vec::new();
-        job.each_key(position, &mut |partition, _| {
+        batch.each_key(position, &mut |partition, _| {
             others.extend((partition != first).then_some(partition));
             keys += 1;
         });
@@ -227,7 +227,7 @@ impl Partitions {
         };
 
         let access = step.access;
-        let mut reading = Reading { job, position, step, open };
+        let mut reading = Reading { batch, position, step, open };
         let bytes = reading.on_cheapest_view(keys)?;
 
         // Discard the result if the access was lost while the request was running.
@@ -240,7 +240,7 @@ impl Partitions {
         // Do not count keyless polls, which would make an idle partition look busy.
         if keys > 0 && matches!(access, ReadAccess::Lease | ReadAccess::Confirmed(_)) {
             open.iter().for_each(|opened| self.of(opened.partition).traffic.add_reads(1));
-            self.of(first).traffic.sample(job, position);
+            self.of(first).traffic.sample(batch, position);
         }
         Ok(bytes)
     }
@@ -345,14 +345,14 @@ impl Reading<'_, '_> {
             })
         };
 
-        let partitioner = self.job.partitioner();
+        let partitioner = self.batch.partitioner();
         let result = run_on_snapshot(view, &partitioner, now, &mut read, |transaction| {
-            self.job.run(position, transaction).map(|reply_bytes| bytes = reply_bytes)
+            self.batch.run(position, transaction).map(|reply_bytes| bytes = reply_bytes)
         })?;
 
         Ok(match refusal {
             Some(error) => {
-                self.job.refuse(position, error);
+                self.batch.refuse(position, error);
                 Ok(0)
             }
             None => result.map(|()| bytes),

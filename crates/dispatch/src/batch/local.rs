@@ -5,18 +5,19 @@ use std::collections::VecDeque;
 use std::mem;
 use std::sync::{Arc, Mutex};
 
-use flin_commands::{Interrupt, Scheduling};
+use flin_commands::Scheduling;
 use flin_data::transaction::{Abort, Transaction};
 use flin_groups::routing::requests::{RequestError, Route};
 use flin_groups::routing::router::Attempt;
-use flin_groups::{Job, JobProgress, STEP_BYTES_MAX, SharedJob};
+use flin_groups::{BatchProgress, RequestBatch as _, STEP_BYTES_MAX, SharedBatch};
 use flin_storage::mutex::lock;
 
-use super::{OPTIMISTIC_REQUESTS_MAX, Part, StepError};
-use crate::part::request::{Bulk, Content, PartRequest};
-use crate::transaction::optimistic::WorkspaceJob;
+use super::request::LocatedRequest;
+use super::scheduling::{Bulk, Obstacle, Place, next_place};
+use super::{OPTIMISTIC_REQUESTS_MAX, RequestBatch, StepError};
+use crate::transaction::optimistic::{Interrupt, OptimisticBatch};
 
-impl Part {
+impl RequestBatch {
     /// Runs some of the first `count` requests. This node must be the leader of the first key's
     /// partition.
     pub(super) async fn run_as_leader(&mut self, count: usize) -> Result<(), StepError> {
@@ -27,15 +28,15 @@ impl Part {
         // Serve the leading reads from a snapshot, and use the executor if that makes no progress.
         let reads =
             self.requests.iter().take(count).take_while(|request| request.only_reads).count();
-        let mut progress = JobProgress::default();
+        let mut progress = BatchProgress::default();
         if reads > 0 {
             progress = self.read_here(reads, Route::LOCAL).await?;
         }
-        if progress == JobProgress::default() && !self.submission.is_handed_back() {
+        if progress == BatchProgress::default() && !self.submission.is_returned_to_origin() {
             progress = self.execute(count).await?;
         }
 
-        if progress.is_declined && !self.submission.is_handed_back() {
+        if progress.is_declined && !self.submission.is_returned_to_origin() {
             return Box::pin(self.run_slow(count - progress.done)).await;
         }
         Ok(())
@@ -43,29 +44,17 @@ impl Part {
 
     /// Runs the first request after this node's executor has declined it.
     async fn run_slow(&mut self, count: usize) -> Result<(), StepError> {
-        // Allow the request to come back as a bulk script, unless that has recently failed for its
-        // kind. An `EXEC` with scripts never qualifies, because each of its scripts would get the
-        // full time limit.
-        let first = &mut self.requests[0];
-        if (matches!(first.content, Content::Call(_)) || !first.content.has_script())
-            && !self
-                .submission
-                .services
-                .failed_bulk
-                .skips(first.content.kind(&self.topology.partitioner))
-        {
-            first.bulk = Bulk::Possible;
-        }
+        self.requests[0].allow_bulk(&self.submission.services, &self.topology.partitioner);
 
         // The optimistic transaction stops early if the request turns out to be a bulk script.
-        let mut result = self.run_declined(count).await.map(|()| JobProgress::default());
+        let mut result = self.run_declined(count).await.map(|()| BatchProgress::default());
         if result.is_ok() && self.is_bulk() {
             result = self.execute(1).await;
         }
 
         // If the executor declines the bulk script too, fall back to an optimistic transaction.
         self.requests.iter_mut().take(1).for_each(|request| request.bulk = Bulk::No);
-        match result?.is_declined && !self.submission.is_handed_back() {
+        match result?.is_declined && !self.submission.is_returned_to_origin() {
             true => self.run_optimistically(1).await,
             false => Ok(()),
         }
@@ -77,7 +66,7 @@ impl Part {
         &mut self,
         count: usize,
         route: Route,
-    ) -> Result<JobProgress, StepError> {
+    ) -> Result<BatchProgress, StepError> {
         let services = self.submission.services.clone();
         let topology = self.topology.clone();
         let attempt = services.router.read_here(&topology, self, count, route).await;
@@ -85,12 +74,12 @@ impl Part {
     }
 
     /// Runs some of the first `count` requests in this node's executor.
-    async fn execute(&mut self, count: usize) -> Result<JobProgress, StepError> {
-        let job = Arc::new(Mutex::new(self.split_front(count)));
-        let shared: SharedJob = job.clone();
-        let attempt = self.submission.services.router.execute_job(&shared).await;
+    async fn execute(&mut self, count: usize) -> Result<BatchProgress, StepError> {
+        let submitted = Arc::new(Mutex::new(self.split_front(count)));
+        let shared: SharedBatch = submitted.clone();
+        let attempt = self.submission.services.router.execute_batch(&shared).await;
 
-        self.take_back(&job, matches!(attempt, Attempt::Done(Err(RequestError::Unknown(_)))));
+        self.take_back(&submitted, matches!(attempt, Attempt::Done(Err(RequestError::Unknown(_)))));
         StepError::of(attempt, count).inspect(|progress| self.finish_first(progress.done))
     }
 
@@ -98,7 +87,7 @@ impl Part {
     /// Consecutive requests of the same kind among the first `count` would be declined too, so they
     /// join the same commit.
     pub(super) async fn run_declined(&mut self, count: usize) -> Result<(), StepError> {
-        let kind_of = |request: &PartRequest| request.content.kind(&self.topology.partitioner);
+        let kind_of = |request: &LocatedRequest| request.content.kind(&self.topology.partitioner);
         let kind = kind_of(&self.requests[0]);
         let next = self.requests.iter().take(count.min(OPTIMISTIC_REQUESTS_MAX));
         let count = next.take_while(|request| kind_of(request) == kind).count();
@@ -131,42 +120,43 @@ impl Part {
         (0..count)
             .for_each(|position| self.each_key(position, &mut |_, key| keys.push(key.clone())));
 
-        let job = Arc::new(Mutex::new(self.split_front(count)));
-        let result = self.submission.services.transactions.run(keys, job.clone()).await;
+        let submitted = Arc::new(Mutex::new(self.split_front(count)));
+        let result = self.submission.services.transactions.run(keys, submitted.clone()).await;
 
-        self.take_back(&job, matches!(result, Err(RequestError::Unknown(_))));
+        self.take_back(&submitted, matches!(result, Err(RequestError::Unknown(_))));
         result
     }
 
-    /// Moves the requests of `job` back to the front of this batch. If the job `may_still_commit`,
-    /// it keeps its requests and this batch gets copies, because the job has to run their effects
-    /// after the commit.
-    fn take_back(&mut self, job: &Mutex<Part>, may_still_commit: bool) {
-        let duplicates = || lock(job).requests.iter().map(PartRequest::duplicate).collect();
+    /// Moves the requests of the `submitted` batch back to the front of this batch. If that batch
+    /// `may_still_commit`, it keeps its requests and this batch gets copies, because the submitted
+    /// batch has to run their effects after the commit.
+    fn take_back(&mut self, submitted: &Mutex<RequestBatch>, may_still_commit: bool) {
+        let duplicates =
+            || lock(submitted).requests.iter().map(LocatedRequest::duplicate).collect();
         let mut front: VecDeque<_> = match may_still_commit {
-            // The job may still be running and hold its lock for a long time.
+            // The submitted batch may still be running and hold its lock for a long time.
             true => self.submission.services.router.blocking().run(duplicates),
-            false => mem::take(&mut lock(job).requests),
+            false => mem::take(&mut lock(submitted).requests),
         };
         front.append(&mut self.requests);
         self.requests = front;
     }
 }
 
-impl WorkspaceJob for Part {
-    fn run_in_workspace(
+impl OptimisticBatch for RequestBatch {
+    fn run_in_optimistic_txn(
         &mut self,
         transaction: &mut Transaction<'_>,
         scheduling: Scheduling,
     ) -> Result<usize, Interrupt> {
         let submission = &*self.submission;
         let partitioner = &self.topology.partitioner;
-        if submission.is_handed_back() || self.is_bulk() {
+        if submission.is_returned_to_origin() || self.is_bulk() {
             return Ok(0);
         }
 
         // A slow request commits alone, and the requests after it return to the executor.
-        let count = if scheduling == Scheduling::Alone { 1 } else { self.requests.len() };
+        let count = if scheduling == Scheduling::DedicatedThread { 1 } else { self.requests.len() };
         let mut done = 0;
         let mut reply_bytes = 0;
 
@@ -179,15 +169,18 @@ impl WorkspaceJob for Part {
             reply_bytes += request.run(transaction, scheduling, submission, partitioner)?;
             done += 1;
 
-            match transaction.has_paged_copy() {
-                // A large copy may take longer than the forwarding node is willing to wait.
-                true if submission.is_forwarded() => Err(submission.hand_back()),
-                true if scheduling == Scheduling::Batched => Err(Interrupt::Slow),
-                _ => Ok(()),
+            // Staging the elements of a large copy is slow, and has no time limit.
+            if transaction.has_paged_copy() {
+                let obstacle = Obstacle::Slow { has_time_limit: false };
+                match next_place(obstacle, scheduling, submission.is_forwarded()) {
+                    Place::DedicatedThread if scheduling == Scheduling::DedicatedThread => {}
+                    place => return Err(request.move_to(place, submission)),
+                }
             }
+            Ok(())
         });
 
-        match submission.is_handed_back() {
+        match submission.is_returned_to_origin() {
             // Restart the transaction, so that the other clients' requests in it can commit without
             // this batch's requests.
             true => Err(Abort::Restart.into()),

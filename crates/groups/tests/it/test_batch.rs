@@ -9,14 +9,14 @@ use flin_data::partitioner::Partitioner;
 use flin_data::transaction::{Abort, Slice, Transaction};
 use flin_groups::routing::requests::{BatchResult, RequestError, Requests};
 use flin_groups::routing::router::{Attempt, Router};
-use flin_groups::{Job, JobProgress, SharedJob};
+use flin_groups::{BatchProgress, RequestBatch, SharedBatch};
 use flin_storage::ids::PartitionId;
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 
 use crate::test_cluster::node::poll;
 
-/// One request of a [`TestJob`].
+/// One request of a [`TestBatch`].
 pub struct Request {
     /// The operations, of which there is at least one.
     pub operations: Vec<Write>,
@@ -45,21 +45,21 @@ impl Request {
     }
 }
 
-pub struct TestJob {
+pub struct TestBatch {
     partitions: u16,
     requests: Vec<Request>,
     /// The result of each request that has run to completion, whether or not it has been committed.
     pub results: Vec<Option<BatchResult>>,
 }
 
-impl TestJob {
+impl TestBatch {
     /// Creates a batch for a cluster with the given number of `partitions`.
     pub fn new(partitions: u16, requests: Vec<Request>) -> Self {
-        TestJob { partitions, results: vec![None; requests.len()], requests }
+        TestBatch { partitions, results: vec![None; requests.len()], requests }
     }
 }
 
-impl Job for TestJob {
+impl RequestBatch for TestBatch {
     fn count(&self) -> usize {
         self.requests.len()
     }
@@ -105,47 +105,47 @@ impl Job for TestJob {
 }
 
 /// A batch that has been queued in an executor.
-pub struct SubmittedJob {
-    job: Arc<Mutex<TestJob>>,
+pub struct SubmittedBatch {
+    batch: Arc<Mutex<TestBatch>>,
     /// A future that resolves when the executor has finished with the batch.
-    pub progress: LocalBoxFuture<'static, JobProgress>,
+    pub progress: LocalBoxFuture<'static, BatchProgress>,
 }
 
-impl SubmittedJob {
+impl SubmittedBatch {
     /// Submits `requests` to the node of `router`, which must lead the first request's group.
     pub fn new(router: &Router, requests: Vec<Request>) -> Self {
         let partitions = router.topology().cluster.as_ref().expect("it is known").partitions;
-        let job = Arc::new(Mutex::new(TestJob::new(partitions, requests)));
-        let shared: SharedJob = job.clone();
+        let batch = Arc::new(Mutex::new(TestBatch::new(partitions, requests)));
+        let shared: SharedBatch = batch.clone();
         let router = router.clone();
 
         let execute = async move {
-            match router.execute_job(&shared).await {
+            match router.execute_batch(&shared).await {
                 Attempt::Done(result) => result.expect("the leader has a majority"),
-                Attempt::Retry(reason) => panic!("the job has found no leader: {reason}"),
+                Attempt::Retry(reason) => panic!("the batch has found no leader: {reason}"),
             }
         };
         let mut progress = execute.boxed_local();
-        assert_eq!(poll(&mut progress), None, "a job waits for the executor");
-        SubmittedJob { job, progress }
+        assert_eq!(poll(&mut progress), None, "a batch waits for the executor");
+        SubmittedBatch { batch, progress }
     }
 
-    /// See [`TestJob::results`].
+    /// See [`TestBatch::results`].
     pub fn results(&self) -> Vec<Option<BatchResult>> {
-        self.job.lock().expect("no test panics while holding the lock").results.clone()
+        self.batch.lock().expect("no test panics while holding the lock").results.clone()
     }
 }
 
 /// Returns the progress of a batch in which `done` requests have finished and the next one, if any,
 /// can be resubmitted.
-pub fn done(done: usize) -> JobProgress {
-    JobProgress { done, is_declined: false }
+pub fn done(done: usize) -> BatchProgress {
+    BatchProgress { done, is_declined: false }
 }
 
 /// Returns the progress of a batch in which `done` requests have finished and the next one has to
 /// run elsewhere.
-pub fn declined_after(done: usize) -> JobProgress {
-    JobProgress { done, is_declined: true }
+pub fn declined_after(done: usize) -> BatchProgress {
+    BatchProgress { done, is_declined: true }
 }
 
 /// Returns the result of a request with a single operation.

@@ -20,12 +20,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use flin_commands::Group;
+use flin_commands::CommandCategory;
 use flin_data::partitioner::Partitioner;
 use flin_storage::ids::GroupId;
 use flin_storage::mutant::{Bug, is_active};
 
-use super::request::{Content, PartRequest};
+use super::request::{Content, LocatedRequest};
 
 /// Assigns the requests of a pipeline to rounds, one request at a time.
 #[derive(Default)]
@@ -55,7 +55,7 @@ impl LastRounds {
 
 impl Rounds {
     /// Assigns the next request to a round, and returns that round's zero-based index.
-    pub(super) fn assign(&mut self, request: &PartRequest, partitioner: &Partitioner) -> usize {
+    pub(super) fn assign(&mut self, request: &LocatedRequest, partitioner: &Partitioner) -> usize {
         let content = &request.content;
         let group = request.location.group;
         let calls = |names: &[&str]| content.calls().any(|call| names.contains(&call.command.name));
@@ -114,8 +114,8 @@ fn has_one_shared_part(content: &Content, partitioner: &Partitioner) -> bool {
 /// Returns whether the request adds an element to a list, queue or stream, where a worker may pick
 /// it up.
 fn is_push(content: &Content) -> bool {
-    content.calls().any(|call| match call.command.group {
-        Group::List => matches!(
+    content.calls().any(|call| match call.command.category {
+        CommandCategory::List => matches!(
             call.command.name,
             "lpush" | "rpush" | "lpushx" | "rpushx" | "linsert" | "lmove" | "rpoplpush"
         ),
@@ -154,7 +154,7 @@ mod tests {
                 words.split(' ').map(|word| Bytes::from(word.to_owned())).collect();
             let command = Command::find(&arguments[0]).unwrap();
             let content = Content::Call(Call::new(command, Database::DEFAULT, arguments));
-            let request = PartRequest::new(0, content, Protocol::Resp2, false, &topology);
+            let request = LocatedRequest::new(0, content, Protocol::Resp2, false, &topology);
             rounds.assign(&request, &partitioner)
         };
         pipeline.split("; ").map(assign).collect()

@@ -1,4 +1,4 @@
-//! The state of a [request batch](crate::Job) as it passes through an executor.
+//! The state of a [request batch](crate::RequestBatch) as it passes through an executor.
 
 use std::sync::OnceLock;
 
@@ -8,27 +8,27 @@ use flin_data::transaction::{Abort, Fetch, Rows, Source};
 use flin_storage::ids::PartitionId;
 use tokio::sync::oneshot;
 
-use crate::job::{JobProgress, SharedJob};
+use crate::batch::{BatchProgress, SharedBatch};
 use crate::read::partitions::Partitions;
 use crate::routing::requests::RequestError;
 
 /// A request batch and the channel for its outcome.
-pub(crate) struct SubmittedJob {
-    pub(crate) job: SharedJob,
+pub(crate) struct SubmittedBatch {
+    pub(crate) batch: SharedBatch,
     /// The partition of the batch's first request.
     pub(crate) partition: PartitionId,
-    /// See [`Job::request_bytes`](crate::Job::request_bytes).
+    /// See [`RequestBatch::request_bytes`](crate::RequestBatch::request_bytes).
     pub(crate) request_bytes: usize,
     /// The replies to reads from other Raft groups that the first request needed in earlier
     /// attempts.
     pub(crate) fetched: Vec<(PartitionId, Read, Reply)>,
-    pub(crate) answer: oneshot::Sender<Result<JobOutcome, RequestError>>,
+    pub(crate) answer: oneshot::Sender<Result<BatchOutcome, RequestError>>,
 }
 
 /// The outcome of a batch's pass through the executor.
 #[derive(Debug, Default)]
-pub(crate) struct JobOutcome {
-    pub(crate) progress: JobProgress,
+pub(crate) struct BatchOutcome {
+    pub(crate) progress: BatchProgress,
     /// A read from another Raft group that the next request needs before it can run.
     pub(crate) needed: Option<Box<(PartitionId, Read)>>,
     /// The keys that the batch pushed to and that have blocked clients. Those clients get a chance
@@ -44,8 +44,8 @@ pub(super) struct OtherPartitions<'a> {
     pub(super) needed: OnceLock<(PartitionId, Read)>,
 }
 
-impl SubmittedJob {
-    pub(crate) fn end(self, result: Result<JobOutcome, RequestError>) {
+impl SubmittedBatch {
+    pub(crate) fn end(self, result: Result<BatchOutcome, RequestError>) {
         drop(self.answer.send(result));
     }
 }

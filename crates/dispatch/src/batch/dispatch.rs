@@ -15,14 +15,14 @@ use futures::future::join_all;
 
 use super::request::Content;
 use super::rounds::Rounds;
-use super::{Answer, Finished, Part, StepError};
+use super::{ClientReply, FinishedRequest, RequestBatch, StepError};
 use crate::client_memory::{Exhausted, MemoryReservation};
 use crate::errors;
 
-impl Part {
+impl RequestBatch {
     /// Runs the requests of a pipeline, which may belong to any Raft groups. Returns the replies in
     /// no particular order, and grows `reservation` by their size.
-    pub(crate) async fn run_all(mut self, reservation: &MemoryReservation) -> Vec<Finished> {
+    pub(crate) async fn run_all(mut self, reservation: &MemoryReservation) -> Vec<FinishedRequest> {
         self.report_enqueues();
 
         while let Some(first) = self.requests.front().map(|request| request.location.group) {
@@ -45,24 +45,24 @@ impl Part {
 
     /// Runs requests that belong to several Raft groups, as concurrently as the ordering rules
     /// allow.
-    async fn run_by_group(self, reservation: &MemoryReservation) -> Vec<Finished> {
+    async fn run_by_group(self, reservation: &MemoryReservation) -> Vec<FinishedRequest> {
         let mut finished = Vec::with_capacity(self.requests.len());
         for round in self.into_rounds() {
-            let parts = round.into_iter().map(|mut part| async move {
-                part.run_first(part.requests.len(), reservation).await;
-                part.finished
+            let batches = round.into_iter().map(|mut batch| async move {
+                batch.run_first(batch.requests.len(), reservation).await;
+                batch.finished
             });
-            finished.extend(join_all(parts).await.into_iter().flatten());
+            finished.extend(join_all(batches).await.into_iter().flatten());
         }
         finished
     }
 
     /// Splits the batch into rounds, each of which has one batch per Raft group.
-    fn into_rounds(self) -> Vec<Vec<Part>> {
+    fn into_rounds(self) -> Vec<Vec<RequestBatch>> {
         // A cluster-aware client sends its requests to several nodes in no particular order, so
         // only the proxying port needs rounds.
         let mut rounds = (self.submission.mode == Mode::Proxy).then(Rounds::default);
-        let mut parts = BTreeMap::<usize, BTreeMap<_, Part>>::new();
+        let mut batches = BTreeMap::<usize, BTreeMap<_, RequestBatch>>::new();
 
         for request in self.requests {
             let round = match (&mut rounds, &request.content) {
@@ -72,12 +72,14 @@ impl Part {
             let partition =
                 request.location.partition.filter(|_| is_active(Bug::SplitPartsByPartition));
 
-            let new = || Part::new(self.submission.clone(), self.topology.clone(), [].into());
-            let part = parts.entry(round).or_default().entry((request.location.group, partition));
-            part.or_insert_with(new).requests.push_back(request);
+            let new =
+                || RequestBatch::new(self.submission.clone(), self.topology.clone(), [].into());
+            let batch =
+                batches.entry(round).or_default().entry((request.location.group, partition));
+            batch.or_insert_with(new).requests.push_back(request);
         }
 
-        parts.into_values().map(|round| round.into_values().collect()).collect()
+        batches.into_values().map(|round| round.into_values().collect()).collect()
     }
 
     /// Finishes at least the first `count` requests, in order.
@@ -86,7 +88,7 @@ impl Part {
         while self.requests.len() > later {
             if let Err(exhausted) = reservation.check_room() {
                 let is_typed = matches!(self.requests[0].content, Content::Typed(_));
-                self.answer_first(refusal(is_typed, exhausted));
+                self.reply_to_first(refusal(is_typed, exhausted));
                 continue;
             }
 
@@ -210,7 +212,7 @@ impl Part {
         };
 
         for _ in 0..count {
-            self.answer_first(self.error_reply(&self.requests[0], error));
+            self.reply_to_first(self.error_reply(&self.requests[0], error));
         }
     }
 }
@@ -218,7 +220,7 @@ impl Part {
 /// Charges replies to the client's memory reservation. The reply to a read is replaced with an
 /// error if it does not fit. A write has already taken effect, so its reply is sent regardless of
 /// the limit, and the following requests are rejected instead.
-pub(super) fn reserve(finished: &mut [Finished], reservation: &MemoryReservation) {
+pub(super) fn reserve(finished: &mut [FinishedRequest], reservation: &MemoryReservation) {
     for run in finished.chunk_by_mut(|previous, next| previous.only_reads == next.only_reads) {
         let bytes = reservation.bytes() + run.iter().map(|reply| reply.bytes as u64).sum::<u64>();
         if !run[0].only_reads {
@@ -226,16 +228,16 @@ pub(super) fn reserve(finished: &mut [Finished], reservation: &MemoryReservation
         } else if let Err(exhausted) = reservation.try_resize(bytes) {
             for read in run {
                 read.bytes = 0;
-                read.answer = refusal(matches!(read.answer, Answer::Typed(_)), exhausted);
+                read.reply = refusal(matches!(read.reply, ClientReply::Typed(_)), exhausted);
             }
         }
     }
 }
 
 /// Returns the error reply for a request that is rejected because there is no memory for its reply.
-fn refusal(is_typed: bool, exhausted: Exhausted) -> Answer {
+fn refusal(is_typed: bool, exhausted: Exhausted) -> ClientReply {
     match is_typed {
-        true => Answer::Typed(Err(RequestError::TryLater(exhausted.to_string()))),
-        false => Answer::Value(errors::exhausted(exhausted)),
+        true => ClientReply::Typed(Err(RequestError::TryLater(exhausted.to_string()))),
+        false => ClientReply::Value(errors::exhausted(exhausted)),
     }
 }
