@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::{FlinBackup, FlinBackupSchedule, FlinCluster, FlinQueue, FlinTopic, FlinUser, columns};
 
-const GENERATED: &str =
+const GENERATED_NOTICE: &str =
     "Generated from crds/src by `cargo run -p flin-crds -- --write`. Do not edit.";
 
 /// The metadata that the chart adds to each object.
@@ -37,13 +37,13 @@ pub fn definitions() -> [CustomResourceDefinition; 6] {
     ]
     .map(|(mut definition, columns)| {
         definition.spec.versions[0].additional_printer_columns = Some(columns);
-        with_first_status(definition)
+        with_default_status(definition)
     })
 }
 
 /// Gives a resource a default status from the moment it is created. Without a status, Helm and Flux
 /// would consider the resource ready.
-fn with_first_status(mut definition: CustomResourceDefinition) -> CustomResourceDefinition {
+fn with_default_status(mut definition: CustomResourceDefinition) -> CustomResourceDefinition {
     let schemas = definition.spec.versions.iter_mut().filter_map(|version| version.schema.as_mut());
     let roots = schemas.filter_map(|schema| schema.open_api_v3_schema.as_mut());
     for status in roots.filter_map(|root| root.properties.as_mut()?.get_mut("status")) {
@@ -57,7 +57,7 @@ fn with_first_status(mut definition: CustomResourceDefinition) -> CustomResource
 /// # Errors
 /// Fails if a definition cannot be serialized, which a test rules out.
 pub fn manifest() -> Result<String, serde_yaml::Error> {
-    Ok(format!("# {GENERATED}\n{}", documents("")?))
+    Ok(format!("# {GENERATED_NOTICE}\n{}", documents("")?))
 }
 
 /// Returns the contents of `charts/flin/templates/crd.yaml`. This is a template because Helm does
@@ -70,7 +70,7 @@ pub fn manifest() -> Result<String, serde_yaml::Error> {
 pub fn chart_template() -> Result<String, serde_yaml::Error> {
     let documents = documents(CHART_METADATA)?;
     Ok(format!(
-        "{{{{- /* {GENERATED} */ \
+        "{{{{- /* {GENERATED_NOTICE} */ \
          -}}}}\n{{{{- if .Values.crds.install }}}}\n{documents}{{{{- end }}}}\n"
     ))
 }

@@ -55,7 +55,7 @@ pub fn main() -> ExitCode {
 
     let outcome = match matches.subcommand() {
         Some(("server", flags)) => serve(flags),
-        Some(("dev", flags)) => develop(flags),
+        Some(("dev", flags)) => run_dev(flags),
         Some(("config", flags)) => show_config(flags),
         _ => show_version(),
     };
@@ -177,7 +177,7 @@ impl From<io::Error> for Failure {
     }
 }
 
-fn gather(flags: &ArgMatches) -> Result<Given, SettingsError> {
+fn gather_settings(flags: &ArgMatches) -> Result<Given, SettingsError> {
     let text = |value: std::ffi::OsString| value.to_string_lossy().into_owned();
     Given::gather(flags, std::env::vars_os().map(|(name, value)| (text(name), text(value))))
 }
@@ -188,7 +188,7 @@ fn serve(flags: &ArgMatches) -> Result<(), Failure> {
         rustix::process::set_parent_process_death_signal(Some(signal)).map_err(io::Error::from)?;
     }
 
-    let mut settings = Settings::load(&gather(flags)?)?;
+    let mut settings = Settings::load(&gather_settings(flags)?)?;
     init_tracing(&settings);
     server::fit_open_files(&mut settings);
 
@@ -198,7 +198,7 @@ fn serve(flags: &ArgMatches) -> Result<(), Failure> {
     runtime.shutdown_timeout(RUNTIME_SHUTDOWN_TIMEOUT);
 
     if matches!(ended, Err(ServerError::Recovering | ServerError::Restarting)) {
-        return if was_told_to_stop(&mut signals)? { Ok(()) } else { Err(restart().into()) };
+        return if has_pending_stop_signal(&mut signals)? { Ok(()) } else { Err(restart().into()) };
     }
     ended.map_err(|error| {
         let failure = Failure { logged: true, ..Failure::from(error) };
@@ -208,7 +208,7 @@ fn serve(flags: &ArgMatches) -> Result<(), Failure> {
 }
 
 /// Returns whether a signal arrived while the node was stopping. A restart would lose that signal.
-fn was_told_to_stop(signals: &mut Signals) -> io::Result<bool> {
+fn has_pending_stop_signal(signals: &mut Signals) -> io::Result<bool> {
     // A runtime delivers pending signals the first time it waits, so wait briefly.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let wait = async { tokio::time::sleep(Duration::from_millis(1)).await };
@@ -227,7 +227,7 @@ fn restart() -> io::Error {
 
 /// Runs `flin-node dev` on a single-threaded runtime. The nodes stop when the thread that spawned
 /// them exits, so they must be spawned from the main thread.
-fn develop(flags: &ArgMatches) -> Result<(), Failure> {
+fn run_dev(flags: &ArgMatches) -> Result<(), Failure> {
     let options =
         DevOptions::from_arg_matches(flags).map_err(|error| Failure::new(EXIT_USAGE, &error))?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -238,7 +238,7 @@ fn show_config(flags: &ArgMatches) -> Result<(), Failure> {
     if flags.get_flag(MARKDOWN) {
         return print(&settings::markdown());
     }
-    let given = gather(flags)?;
+    let given = gather_settings(flags)?;
     print(&settings::effective(&given)?)?;
     Settings::load(&given)?;
     Ok(())

@@ -7,8 +7,8 @@ use flin_proto::admin::Member;
 use flin_proto::admin::member::State;
 use flin_shares::{Shares, zone_numbers};
 
-use crate::nodes::{Report, ZONES_FIRST_LEVEL};
-use crate::units::bytes_roughly;
+use crate::nodes::{Report, ZONE_PRIORITY_FEATURE_LEVEL};
+use crate::units::approximate_bytes;
 
 /// The percentage of each disk that is kept free, because a node stops when its disk is full.
 const RESERVE_PERCENT: u64 = 10;
@@ -17,7 +17,7 @@ const RESERVE_PERCENT: u64 = 10;
 const RESERVE_BYTES_MAX: u64 = 10 << 30;
 /// The nominal number of partitions that shares are computed with. It is divisible by most node
 /// counts.
-const PARTS: usize = 5_040;
+const NOMINAL_PARTITIONS: usize = 5_040;
 
 /// A node without enough space for its share of the data.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,9 +39,9 @@ impl fmt::Display for DiskShortage {
             out,
             "on {nodes} nodes {node} would have to take in {} and has room for {} \
              ({RESERVE_PERCENT}% of its disk is kept free, at most {})",
-            bytes_roughly(*needed_bytes),
-            bytes_roughly(*room_bytes),
-            bytes_roughly(RESERVE_BYTES_MAX)
+            approximate_bytes(*needed_bytes),
+            approximate_bytes(*room_bytes),
+            approximate_bytes(RESERVE_BYTES_MAX)
         )
     }
 }
@@ -63,25 +63,28 @@ impl Distribution {
         Self {
             replication_factor: report.replication_factor,
             raft_groups: report.raft_groups.fixed,
-            zones_first: report.has_zones_first(),
+            zones_first: report.prioritizes_zones(),
         }
     }
 
-    /// Returns how many of the [`PARTS`] each of `members` would hold.
+    /// Returns how many of the [`NOMINAL_PARTITIONS`] each of `members` would hold.
     fn shares(self, members: &[&Member]) -> Vec<usize> {
         let replicas = self.replication_factor as usize;
         let zones: Vec<_> = members.iter().map(|member| member.zone.as_str()).collect();
         match zone_numbers(&zones) {
             zones if zones.is_empty() => Vec::new(),
-            zones if self.zones_first => Shares::by_zones(&zones, PARTS, replicas).each,
-            zones => Shares::equal(zones.len(), PARTS, replicas).each,
+            zones if self.zones_first => {
+                Shares::by_zones(&zones, NOMINAL_PARTITIONS, replicas).each
+            }
+            zones => Shares::equal(zones.len(), NOMINAL_PARTITIONS, replicas).each,
         }
     }
 
     /// Converts a `share` of the data to bytes.
     fn bytes_of(self, share: usize, data_bytes: f64) -> u64 {
-        let units = self.raft_groups.map_or(PARTS, |groups| groups as usize);
-        ((share * units).div_ceil(PARTS) as f64 / units as f64 * data_bytes).round() as u64
+        let units = self.raft_groups.map_or(NOMINAL_PARTITIONS, |groups| groups as usize);
+        ((share * units).div_ceil(NOMINAL_PARTITIONS) as f64 / units as f64 * data_bytes).round()
+            as u64
     }
 }
 
@@ -119,13 +122,14 @@ pub(crate) fn check(
 
 /// Returns the node that would run out of space once an upgrade to 0.4.0 is finalized and spreading
 /// replicas across zones takes priority.
-pub(crate) fn after_upgrade(report: &Report) -> Option<DiskShortage> {
+pub(crate) fn shortage_after_upgrade(report: &Report) -> Option<DiskShortage> {
     let serving: Vec<_> =
         report.members.iter().filter(|node| node.state() == State::Serving).collect();
     let current = Distribution::of(report);
     let after = Distribution { zones_first: true, ..current };
-    let changes_shares = serving.iter().all(|member| member.feature_level >= ZONES_FIRST_LEVEL)
-        && after.shares(&serving) != current.shares(&serving);
+    let changes_shares =
+        serving.iter().all(|member| member.feature_level >= ZONE_PRIORITY_FEATURE_LEVEL)
+            && after.shares(&serving) != current.shares(&serving);
     check(report, &serving, after).err().filter(|_| changes_shares)
 }
 
@@ -220,7 +224,7 @@ mod tests {
             let members = zones.iter().copied().map(member).collect();
             let report =
                 Report { members, feature_level, replication_factor: 3, ..Report::default() };
-            after_upgrade(&report).map(|shortage| shortage.node)
+            shortage_after_upgrade(&report).map(|shortage| shortage.node)
         };
         assert_eq!(of(&["a", "b", "c", "a", "b"], 3).as_deref(), Some("c"));
         assert_eq!(of(&["a", "b", "c", "a", "b"], 4), None);

@@ -107,8 +107,11 @@ pub async fn run(context: Arc<Context>, options: ControllerOptions) {
         .owns_stream(watch_cached::<ConfigMap>(&context, &options))
         .owns_stream(watch_cached::<ServiceAccount>(&context, &options))
         .owns_stream(watch_cached::<PodDisruptionBudget>(&context, &options))
-        .watches_stream(watch_cached::<Pod>(&context, &options), cluster_of)
-        .watches_stream(watch_cached::<PersistentVolumeClaim>(&context, &options), cluster_of);
+        .watches_stream(watch_cached::<Pod>(&context, &options), owning_cluster_ref)
+        .watches_stream(
+            watch_cached::<PersistentVolumeClaim>(&context, &options),
+            owning_cluster_ref,
+        );
 
     let passes = options
         .run_passes(controller, reconcile_watched, Arc::clone(&context), context.failures.clone())
@@ -139,7 +142,7 @@ fn watch_cached<K: Namespaced + Send + 'static>(
         .boxed()
 }
 
-fn cluster_of(object: impl ResourceExt) -> Option<ObjectRef<FlinCluster>> {
+fn owning_cluster_ref(object: impl ResourceExt) -> Option<ObjectRef<FlinCluster>> {
     Some(ObjectRef::new(object.labels().get(names::LABEL_CLUSTER)?).within(&object.namespace()?))
 }
 

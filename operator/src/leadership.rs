@@ -1,8 +1,8 @@
 //! Leader election, which ensures that only the operator that holds the lease runs its controllers.
 //!
 //! As in client-go, clocks on different hosts are never compared. A standby operator takes over the
-//! lease after seeing it unchanged for [`LEASE_TIME`]. The holder stops working before that, after
-//! [`RENEW_DEADLINE`] without a successful renewal.
+//! lease after seeing it unchanged for [`LEASE_DURATION`]. The holder stops working before that,
+//! after [`RENEW_DEADLINE`] without a successful renewal.
 //!
 //! A request from the previous holder may still be in flight after a takeover. Any action that must
 //! not happen twice is therefore recorded with a compare-and-set on the FlinCluster's resource
@@ -28,7 +28,7 @@ use crate::metrics::Metrics;
 /// How long the lease is valid after its last renewal. Acquiring the lease restarts all watches, so
 /// this must be long enough to ride out a slow API server. An operator that shuts down releases the
 /// lease immediately.
-const LEASE_TIME: Duration = Duration::from_secs(40);
+const LEASE_DURATION: Duration = Duration::from_secs(40);
 /// How long the holder keeps working after it sent its last successful renewal.
 const RENEW_DEADLINE: Duration = Duration::from_secs(35);
 /// The delay between attempts to acquire or renew the lease.
@@ -79,13 +79,13 @@ impl Candidate {
             tokio::select! {
                 biased;
                 () = stop.cancelled() => {}
-                () = self.hold(acquired_at) => warn!("lost the lease"),
+                () = self.keep_renewing(acquired_at) => warn!("lost the lease"),
                 () = work() => warn!("the controllers stopped unexpectedly"),
             }
             metrics.set_leading(false);
         }
 
-        attempt("release", self.release()).await;
+        try_with_timeout("release", self.release()).await;
         Ok(())
     }
 
@@ -93,7 +93,7 @@ impl Candidate {
     async fn acquire(&mut self) -> Instant {
         loop {
             let began = Instant::now();
-            if attempt("acquire", self.claim()).await == Some(true) {
+            if try_with_timeout("acquire", self.try_acquire_or_renew()).await == Some(true) {
                 return began;
             }
             sleep(RETRY_PERIOD).await;
@@ -101,11 +101,11 @@ impl Candidate {
     }
 
     /// Keeps renewing the lease. Returns once another operator holds it or could soon take it over.
-    async fn hold(&mut self, mut renewed_at: Instant) {
+    async fn keep_renewing(&mut self, mut renewed_at: Instant) {
         loop {
             let renewal = async {
                 sleep(RETRY_PERIOD).await;
-                (Instant::now(), attempt("renew", self.claim()).await)
+                (Instant::now(), try_with_timeout("renew", self.try_acquire_or_renew()).await)
             };
             match timeout_at(renewed_at + RENEW_DEADLINE, renewal).await {
                 Ok((began, Some(true))) => renewed_at = began,
@@ -116,13 +116,13 @@ impl Candidate {
     }
 
     /// Acquires or renews the lease. Returns false if another operator holds it.
-    async fn claim(&mut self) -> kube::Result<bool> {
+    async fn try_acquire_or_renew(&mut self) -> kube::Result<bool> {
         let version = self.read().await?;
         let now = MicroTime(Timestamp::now());
-        let mut spec = json!({"renewTime": now, "leaseDurationSeconds": LEASE_TIME.as_secs()});
+        let mut spec = json!({"renewTime": now, "leaseDurationSeconds": LEASE_DURATION.as_secs()});
 
         if self.holder() != self.identity {
-            if !self.holder().is_empty() && self.observed_at.elapsed() < LEASE_TIME {
+            if !self.holder().is_empty() && self.observed_at.elapsed() < LEASE_DURATION {
                 return Ok(false);
             }
             let transitions = self.observed.lease_transitions.unwrap_or(0);
@@ -181,7 +181,10 @@ impl Candidate {
 }
 
 /// Runs `requests` with a timeout. Logs the error and returns `None` if they fail.
-async fn attempt<T>(action: &str, requests: impl Future<Output = kube::Result<T>>) -> Option<T> {
+async fn try_with_timeout<T>(
+    action: &str,
+    requests: impl Future<Output = kube::Result<T>>,
+) -> Option<T> {
     let error = match timeout(ATTEMPT_TIMEOUT, requests).await {
         Ok(Ok(result)) => return Some(result),
         Ok(Err(error)) => error_chain(&error),

@@ -21,7 +21,7 @@ pub(crate) fn label_selector(labels: BTreeMap<String, String>) -> LabelSelector 
 }
 
 /// Returns an affinity term that matches the Kubernetes nodes running a pod with these labels.
-pub(crate) fn machines_of(labels: BTreeMap<String, String>) -> PodAffinityTerm {
+pub(crate) fn same_host_affinity_term(labels: BTreeMap<String, String>) -> PodAffinityTerm {
     PodAffinityTerm {
         topology_key: LABEL_HOSTNAME.to_owned(),
         label_selector: Some(label_selector(labels)),
@@ -33,7 +33,7 @@ pub(crate) fn variable(name: &str, value: impl Into<String>) -> EnvVar {
     EnvVar { name: name.to_owned(), value: Some(value.into()), value_from: None }
 }
 
-pub(crate) fn variable_from(name: &str, source: EnvVarSource) -> EnvVar {
+pub(crate) fn env_var_from(name: &str, source: EnvVarSource) -> EnvVar {
     EnvVar { name: name.to_owned(), value: None, value_from: Some(source) }
 }
 

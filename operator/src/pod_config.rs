@@ -183,7 +183,7 @@ mod tests {
 
     /// Returns the pod configuration for a minimal spec as the API server stored it, with the
     /// defaults of version 0.1.0.
-    fn smallest() -> PodConfig {
+    fn minimal_config() -> PodConfig {
         let stored =
             r#"{"requests": {"cpu": "100m", "memory": "256Mi"}, "limits": {"memory": "1Gi"}}"#;
         PodConfig {
@@ -207,19 +207,19 @@ mod tests {
     /// test.
     #[test]
     fn revision_of_an_unchanged_spec_never_changes() {
-        assert_eq!(smallest().revision(), "b18bd83fe1425a21");
+        assert_eq!(minimal_config().revision(), "b18bd83fe1425a21");
         let config = settings(
             r#"{"logLevel": "debug", "maxConnections": 7, "maxRequestBytes": 1048576,
                 "blockCacheBytes": 2097152, "writeBufferBytes": 3145728,
                 "logBudgetBytes": 134217728, "evictAboveBytes": 1073741824}"#,
         );
-        let with_settings = PodConfig { config, ..smallest() };
+        let with_settings = PodConfig { config, ..minimal_config() };
         assert_eq!(with_settings.revision(), "8f8e3f8e5c53da88");
     }
 
     #[test]
     fn every_part_of_the_pod_config_changes_the_revision() {
-        let first = smallest().revision();
+        let first = minimal_config().revision();
         let changes: [fn(&mut PodConfig); 4] = [
             |pod_config| pod_config.image = "flin-node:0.1.1".to_owned(),
             |pod_config| pod_config.resources.limits.clear(),
@@ -227,7 +227,7 @@ mod tests {
             |pod_config| pod_config.scheduling.priority_class_name = Some("high".to_owned()),
         ];
         for change in changes {
-            let mut other = smallest();
+            let mut other = minimal_config();
             change(&mut other);
             assert_ne!(other.revision(), first, "{other:?}");
         }

@@ -107,7 +107,7 @@ pub enum Rejection {
 
 impl Rejection {
     /// Returns whether this rejection keeps the whole spec from being applied.
-    pub fn is_of_whole_spec(&self) -> bool {
+    pub fn blocks_whole_spec(&self) -> bool {
         matches!(self, Self::InvalidSpec(_) | Self::ByKubernetes(_))
     }
 

@@ -42,7 +42,7 @@ pub(crate) fn namespace_of(object: &impl Resource) -> &str {
 }
 
 /// Returns the API for objects in the same namespace as `object`.
-pub(crate) fn api_of<K: Namespaced>(client: &Client, object: &ObjectMeta) -> Api<K> {
+pub(crate) fn namespaced_api<K: Namespaced>(client: &Client, object: &ObjectMeta) -> Api<K> {
     Api::namespaced(client.clone(), object.namespace.as_deref().unwrap_or_default())
 }
 

@@ -32,7 +32,7 @@ use crate::user;
 use crate::validate::Defaults;
 
 /// The delay before restarting a controller that stopped unexpectedly.
-const RESTART_AFTER: Duration = Duration::from_secs(5);
+const RESTART_DELAY: Duration = Duration::from_secs(5);
 
 /// Runs the operator until SIGTERM or SIGINT.
 ///
@@ -114,22 +114,22 @@ async fn run_as_leader(
 /// dropped.
 async fn run_controllers(context: &Arc<Context>, options: &ControllerOptions) {
     tokio::join!(
-        restart_when_ended("clusters", || controller::run(Arc::clone(context), options.clone())),
-        restart_when_ended("users", || user::run(context, options.clone())),
-        restart_when_ended("backups", || backup::run_backups(context, options.clone())),
-        restart_when_ended("schedules", || backup::run_schedules(context, options.clone())),
-        restart_when_ended("queues", || collection::run::<FlinQueue>(context, options.clone())),
-        restart_when_ended("topics", || collection::run::<FlinTopic>(context, options.clone())),
+        supervise("clusters", || controller::run(Arc::clone(context), options.clone())),
+        supervise("users", || user::run(context, options.clone())),
+        supervise("backups", || backup::run_backups(context, options.clone())),
+        supervise("schedules", || backup::run_schedules(context, options.clone())),
+        supervise("queues", || collection::run::<FlinQueue>(context, options.clone())),
+        supervise("topics", || collection::run::<FlinTopic>(context, options.clone())),
     );
 }
 
 /// Restarts a controller whenever it stops or panics, so that the other controllers are not
 /// affected.
-async fn restart_when_ended<F: Future<Output = ()>>(controller: &'static str, run: impl Fn() -> F) {
+async fn supervise<F: Future<Output = ()>>(controller: &'static str, run: impl Fn() -> F) {
     loop {
         let panicked = AssertUnwindSafe(run()).catch_unwind().await.is_err();
         error!(controller, panicked, "controller stopped unexpectedly, restarting it");
-        sleep(RESTART_AFTER).await;
+        sleep(RESTART_DELAY).await;
     }
 }
 

@@ -11,13 +11,13 @@ use kube::{Api, Client, ResourceExt};
 use tracing::info;
 
 use crate::metrics::Metrics;
-use crate::requests::{api_of, post_params};
+use crate::requests::{namespaced_api, post_params};
 
 /// The number of random bytes in a password.
 const PASSWORD_BYTES: usize = 32;
 
 /// The contents of a Secret.
-pub(crate) type Data = BTreeMap<&'static str, String>;
+pub(crate) type SecretData = BTreeMap<&'static str, String>;
 
 /// An error while reading or writing a Secret.
 #[derive(Debug, thiserror::Error)]
@@ -43,7 +43,7 @@ impl ManagedSecret {
     /// Reads the Secret that `metadata` describes. The Secret does not have to exist yet.
     pub(crate) async fn read(client: &Client, metadata: ObjectMeta) -> Result<Self, Error> {
         let name = metadata.name.clone().unwrap_or_default();
-        match api_of(client, &metadata).get_opt(&name).await {
+        match namespaced_api(client, &metadata).get_opt(&name).await {
             Ok(stored) => Self::observed(client, metadata, stored),
             Err(source) => Err(Error::Request(name, Box::new(source))),
         }
@@ -73,7 +73,12 @@ impl ManagedSecret {
             return Err(Error::NotOurs(metadata.name.unwrap_or_default()));
         }
 
-        Ok(Self { api: api_of(client, &metadata), metadata, more_labels: BTreeMap::new(), stored })
+        Ok(Self {
+            api: namespaced_api(client, &metadata),
+            metadata,
+            more_labels: BTreeMap::new(),
+            stored,
+        })
     }
 
     /// Sets extra labels for the next write to add.
@@ -87,7 +92,7 @@ impl ManagedSecret {
     }
 
     /// Creates the Secret or replaces its contents. Does nothing if the Secret would not change.
-    pub(crate) async fn write(self, data: Data, metrics: &Metrics) -> Result<(), Error> {
+    pub(crate) async fn write(self, data: SecretData, metrics: &Metrics) -> Result<(), Error> {
         let new = || Secret { metadata: self.metadata.clone(), ..Secret::default() };
         let mut secret = self.stored.clone().unwrap_or_else(new);
         secret.labels_mut().extend(self.more_labels);

@@ -15,12 +15,12 @@ const NODE_IMAGE: &str = concat!("flin-node:", env!("CARGO_PKG_VERSION"));
 #[command(name = "flin-operator", version)]
 pub struct Settings {
     /// A comma-separated list of namespaces to watch. If empty, all namespaces are watched.
-    #[arg(long, env = "FLIN_OPERATOR_WATCH_NAMESPACE", default_value = "", value_parser = namespaces)]
+    #[arg(long, env = "FLIN_OPERATOR_WATCH_NAMESPACE", default_value = "", value_parser = parse_namespaces)]
     pub watch_namespace: String,
 
     /// Manage only resources whose `flin.io/operator-class` label has this value. By default, the
     /// operator manages resources that do not have the label.
-    #[arg(long, env = "FLIN_OPERATOR_CLASS", value_parser = dns_label)]
+    #[arg(long, env = "FLIN_OPERATOR_CLASS", value_parser = parse_dns_label)]
     pub class: Option<String>,
 
     /// The operator's own namespace, which holds its leader election lease.
@@ -91,13 +91,13 @@ impl Settings {
     }
 }
 
-fn namespaces(list: &str) -> Result<String, String> {
+fn parse_namespaces(list: &str) -> Result<String, String> {
     let names: Result<Vec<_>, _> =
-        list.split_terminator(',').map(str::trim).map(dns_label).collect();
+        list.split_terminator(',').map(str::trim).map(parse_dns_label).collect();
     Ok(names?.join(","))
 }
 
-fn dns_label(name: &str) -> Result<String, String> {
+fn parse_dns_label(name: &str) -> Result<String, String> {
     let is_valid = (1..=63).contains(&name.len())
         && name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
         && name.trim_matches('-') == name;

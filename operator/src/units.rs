@@ -7,12 +7,12 @@ use std::borrow::Borrow;
 const NAMES_MAX: usize = 5;
 
 /// Converts a count to the `i32` that Kubernetes stores, saturating on overflow.
-pub(crate) fn as_i32(count: impl TryInto<i32>) -> i32 {
+pub(crate) fn saturating_i32(count: impl TryInto<i32>) -> i32 {
     count.try_into().unwrap_or(i32::MAX)
 }
 
 /// Converts a large count to the `i64` that Kubernetes stores, saturating on overflow.
-pub(crate) fn as_i64(count: u64) -> i64 {
+pub(crate) fn saturating_i64(count: u64) -> i64 {
     count.try_into().unwrap_or(i64::MAX)
 }
 
@@ -43,7 +43,7 @@ pub(crate) fn bytes(count: u64) -> String {
 
 /// Formats a byte count with two significant digits, for messages that must not change on every
 /// client write.
-pub(crate) fn bytes_roughly(count: u64) -> String {
+pub(crate) fn approximate_bytes(count: u64) -> String {
     match scaled(count) {
         (_, "B") => format!("{count} B"),
         (amount, unit) if amount >= 100.0 => {
@@ -89,7 +89,7 @@ mod tests {
 
     #[test]
     fn approximate_byte_counts_have_two_digits() {
-        let shown = [0, 999, 1_536, 15_000, 123_456_789, u64::MAX].map(bytes_roughly);
+        let shown = [0, 999, 1_536, 15_000, 123_456_789, u64::MAX].map(approximate_bytes);
         assert_eq!(shown, ["0 B", "999 B", "1.5 KiB", "15 KiB", "120 MiB", "16 EiB"]);
     }
 

@@ -19,7 +19,7 @@ impl Version {
     }
 
     /// Returns the version in an image's tag, or `None` if the tag is not a version.
-    pub(crate) fn of_image(image: &str) -> Option<Self> {
+    pub(crate) fn from_image(image: &str) -> Option<Self> {
         let name = image.split('@').next()?;
         // A colon before the last slash introduces the registry's port, not a tag.
         let (_, tag) = name.rsplit('/').next()?.split_once(':')?;
@@ -40,7 +40,7 @@ mod tests {
             "flin-node:0.2.0@sha256:0123",
         ];
         for image in known {
-            assert_eq!(Version::of_image(image), Some(Version([0, 2, 0])), "{image}");
+            assert_eq!(Version::from_image(image), Some(Version([0, 2, 0])), "{image}");
         }
         let unknown = [
             "flin-node",
@@ -51,7 +51,7 @@ mod tests {
             "registry:5000/flin-node",
         ];
         for image in unknown {
-            assert_eq!(Version::of_image(image), None, "{image}");
+            assert_eq!(Version::from_image(image), None, "{image}");
         }
     }
 

@@ -16,7 +16,7 @@ use crate::workspace::{BuildMode, Workspace};
 /// Build scripts (in `ring`, for example) watch some of these variables, and would rerun whenever
 /// the user alternates between running cargo directly and through xtask. The RocksDB variables come
 /// from a configuration that an earlier run wrote, and may be outdated.
-const INHERITED: [&str; 5] =
+const INHERITED_VARIABLE_PREFIXES: [&str; 5] =
     ["CARGO_PKG_", "CARGO_MANIFEST", "CARGO_BIN_", "CARGO_CRATE_", "ROCKSDB_"];
 
 /// The packages that every build selects.
@@ -70,7 +70,7 @@ pub(crate) fn cargo_without_rocksdb(workspace: &Workspace) -> Run {
         .env("CARGO_TERM_COLOR", "never");
     for (name, _) in std::env::vars_os() {
         let text = name.to_string_lossy();
-        if INHERITED.iter().any(|prefix| text.starts_with(prefix)) {
+        if INHERITED_VARIABLE_PREFIXES.iter().any(|prefix| text.starts_with(prefix)) {
             cargo = cargo.without_env(&name);
         }
     }

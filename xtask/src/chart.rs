@@ -40,7 +40,7 @@ pub(crate) fn helm(workspace: &Workspace) -> Run {
 pub(crate) fn install(workspace: &Workspace, step: &Step) -> Result<()> {
     if !gotools::try_helm_without_compiling(workspace, step)? {
         if read_key(workspace) == chart_key(workspace)? {
-            gotools::offer_helm(workspace)?;
+            gotools::install_helm_stub(workspace)?;
             return apply_snapshot(workspace, step);
         }
         step.note("with helm: the chart has changed since `cargo xtask generate`");

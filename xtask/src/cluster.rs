@@ -61,7 +61,7 @@ pub(crate) fn kubectl(workspace: &Workspace) -> Run {
 /// cluster.
 pub(crate) fn prepare(workspace: &Workspace, progress: &Progress) -> Result<NodeImageSource> {
     progress.step("compile kind", |step| gotools::ensure_kind(workspace, step))?;
-    let source = progress.step("choose a node image", |step| choose(workspace, step))?;
+    let source = progress.step("choose a node image", |step| choose_node_image(workspace, step))?;
     if let NodeImageSource::Own(image) = &source {
         image.ensure(workspace, progress)?;
     }
@@ -90,12 +90,12 @@ pub(crate) fn start(
 
 /// Chooses the public node image if a registry is reachable, and our own image otherwise.
 /// `FLIN_NODE_IMAGE` (`public` or `own`) overrides the choice.
-fn choose(workspace: &Workspace, step: &Step) -> Result<NodeImageSource> {
+fn choose_node_image(workspace: &Workspace, step: &Step) -> Result<NodeImageSource> {
     let choice = std::env::var("FLIN_NODE_IMAGE").unwrap_or_default();
     let source = match choice.as_str() {
         "public" => NodeImageSource::Public,
         "" if has_public_image() => NodeImageSource::Public,
-        "" if !NodeImage::is_any_cached(workspace)? && registry_answers() => {
+        "" if !NodeImage::is_any_cached(workspace)? && is_registry_reachable() => {
             NodeImageSource::Public
         }
         "" | "own" => NodeImageSource::Own(NodeImage::choose(workspace, step)?),
@@ -115,7 +115,7 @@ fn has_public_image() -> bool {
 
 /// Checks for a registry by pulling an image through the Docker daemon, which may be able to reach
 /// a registry that this process cannot.
-fn registry_answers() -> bool {
+fn is_registry_reachable() -> bool {
     let pulled =
         docker().args(["pull", "--quiet", SMALL_IMAGE]).timeout(REGISTRY_TIMEOUT).succeeds();
     if pulled {
@@ -135,7 +135,7 @@ fn create_or_keep(workspace: &Workspace, step: &Step, source: &NodeImageSource) 
     // it started.
     let made_from = Key::default().add(source.image()).add(&text).short();
     let marker = workspace.cache.join("docker/cluster");
-    let mark_now = || format!("{made_from}\n{}", control_plane_started());
+    let mark_now = || format!("{made_from}\n{}", control_plane_start_time());
 
     let clusters = kind(workspace).args(["get", "clusters"]).output()?;
     let mut note = "created";
@@ -189,7 +189,7 @@ fn create_or_keep(workspace: &Workspace, step: &Step, source: &NodeImageSource) 
 
 /// Returns the start time of the control plane node. Tests stop and start workers, but never this
 /// node.
-fn control_plane_started() -> String {
+fn control_plane_start_time() -> String {
     let started = docker().args(["inspect", "--format", "{{.State.StartedAt}}", CONTROL_PLANE]);
     started.output().unwrap_or_default()
 }

@@ -19,7 +19,7 @@ use crate::workspace::{Workspace, fill_once, is_filled};
 const SERVERS_VARIABLE: &str = "TEST_SERVERS";
 
 /// The advice shown to the user when the tools are missing.
-pub(crate) const REMEDY: &str = "install micromamba, which `cargo xtask` uses to fetch it";
+pub(crate) const INSTALL_HINT: &str = "install micromamba, which `cargo xtask` uses to fetch it";
 
 /// The newest Redis version whose files Flin can read, an S3 server, and two linters.
 const TEST_TOOLS: [&str; 4] =

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use flin_kit::log::tail_of_file;
 
-use crate::packages::docker_answers;
+use crate::packages::is_docker_reachable;
 use crate::progress::Step;
 use crate::shell::{Run, find, is_root, run};
 use crate::workspace::Workspace;
@@ -24,7 +24,7 @@ pub(crate) fn docker() -> Run {
 
 /// Ensures that a Docker daemon is running and responds.
 pub(crate) fn ensure(workspace: &Workspace, step: &Step) -> Result<()> {
-    if docker_answers() {
+    if is_docker_reachable() {
         step.note(if daemon_pid(workspace).is_some() {
             "ours, running"
         } else {
@@ -44,7 +44,7 @@ pub(crate) fn ensure(workspace: &Workspace, step: &Step) -> Result<()> {
     if Path::new("/run/systemd/system").is_dir() {
         run("systemctl").args(["start", "docker"]).logged(step.log())?;
         step.note("started by systemd");
-        return wait_until_it_answers(&PathBuf::from("/var/log/syslog"));
+        return wait_for_daemon(&PathBuf::from("/var/log/syslog"));
     }
 
     start(workspace)?;
@@ -83,12 +83,12 @@ fn start(workspace: &Workspace) -> Result<()> {
 
     let log = workspace.log("dockerd");
     daemon.detached(&log)?;
-    wait_until_it_answers(&log)
+    wait_for_daemon(&log)
 }
 
-fn wait_until_it_answers(log: &Path) -> Result<()> {
+fn wait_for_daemon(log: &Path) -> Result<()> {
     let deadline = Instant::now() + START_TIMEOUT;
-    while !docker_answers() {
+    while !is_docker_reachable() {
         if Instant::now() > deadline {
             bail!(
                 "the Docker daemon is not responding after {} s; the end of {}:\n{}",

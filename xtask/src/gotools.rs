@@ -80,7 +80,7 @@ fn helm_module(workspace: &Workspace) -> Result<String> {
 
 /// Installs a placeholder script that builds helm on first use. The build takes minutes, and many
 /// users never need helm.
-pub(crate) fn offer_helm(workspace: &Workspace) -> Result<()> {
+pub(crate) fn install_helm_stub(workspace: &Workspace) -> Result<()> {
     // Remove any old file first, because it may be a dangling link to a deleted installation.
     let program = workspace.tool("helm");
     std::fs::remove_file(&program).ok();

@@ -50,18 +50,18 @@ pub(crate) const E2E: Program = Program { name: "flin-e2e", command: &[], beside
 impl Program {
     /// Returns the image name, tagged with the workspace version.
     pub(crate) fn image(&self, workspace: &Workspace) -> String {
-        self.image_of(&workspace.version)
+        self.image_for_version(&workspace.version)
     }
 
     /// Returns the image name, tagged with `version`.
-    pub(crate) fn image_of(&self, version: &str) -> String {
+    pub(crate) fn image_for_version(&self, version: &str) -> String {
         format!("{}:{version}", self.name)
     }
 
     /// Returns the image's runtime configuration.
     pub(crate) fn config(&self) -> Config {
         let cmd = self.command.iter().map(|&word| word.to_owned()).collect();
-        Config { user: USER.to_owned(), cmd, ..running(self.name) }
+        Config { user: USER.to_owned(), cmd, ..config_for_binary(self.name) }
     }
 
     /// Returns a copy whose image contains no additional binaries.
@@ -151,7 +151,7 @@ pub(crate) fn layer(
     let root = work.join("root");
     create_base_files(&root)?;
     for binary in binaries {
-        put(&root, binary, architecture)?;
+        copy_binary(&root, binary, architecture)?;
     }
     let layer = work.join("layer.tar");
     archive::layer(&root, &layer)?;
@@ -163,22 +163,22 @@ pub(crate) fn layer(
 fn create_base_files(root: &Path) -> Result<()> {
     let etc = root.join("etc");
     let tmp = root.join("tmp");
-    for dir in [&etc.join("ssl/certs"), &tmp, &inside(root, PROGRAMS_DIR)] {
+    for dir in [&etc.join("ssl/certs"), &tmp, &path_under_root(root, PROGRAMS_DIR)] {
         std::fs::create_dir_all(dir)?;
     }
     std::fs::set_permissions(tmp, std::fs::Permissions::from_mode(0o1777))?;
     std::fs::write(etc.join("passwd"), "root:x:0:0::/:/none\nflin:x:65532:65532::/:/none\n")?;
     std::fs::write(etc.join("group"), "root:x:0:\nflin:x:65532:\n")?;
     std::fs::write(etc.join("nsswitch.conf"), "hosts: files dns\n")?;
-    std::fs::copy(CA_BUNDLE, inside(root, CA_BUNDLE))
+    std::fs::copy(CA_BUNDLE, path_under_root(root, CA_BUNDLE))
         .with_context(|| format!("copy {CA_BUNDLE} of the package ca-certificates"))?;
     Ok(())
 }
 
 /// Copies a binary and the libraries that it links into the image.
-fn put(root: &Path, binary: &Path, architecture: Architecture) -> Result<()> {
+fn copy_binary(root: &Path, binary: &Path, architecture: Architecture) -> Result<()> {
     let name = binary.file_name().context("the binary's path has no file name")?;
-    let place = inside(root, PROGRAMS_DIR).join(name);
+    let place = path_under_root(root, PROGRAMS_DIR).join(name);
     // Keep function names for backtraces, but strip the line tables, which would make up most of
     // the image.
     run(architecture.tool("strip"))
@@ -195,8 +195,8 @@ fn put(root: &Path, binary: &Path, architecture: Architecture) -> Result<()> {
         let is_beside_rocksdb =
             rocksdb.as_ref().is_some_and(|rocksdb| rocksdb.parent() == library.file.parent());
         let copy = match (relocated, library.file.file_name()) {
-            (Some(dir), Some(name)) if is_beside_rocksdb => inside(root, dir).join(name),
-            _ => inside(root, &library.path),
+            (Some(dir), Some(name)) if is_beside_rocksdb => path_under_root(root, dir).join(name),
+            _ => path_under_root(root, &library.path),
         };
         std::fs::create_dir_all(copy.parent().context("the library has no parent directory")?)?;
         std::fs::copy(&library.file, &copy)
@@ -206,16 +206,16 @@ fn put(root: &Path, binary: &Path, architecture: Architecture) -> Result<()> {
 }
 
 /// Maps an absolute path in the image to its location under `root`.
-fn inside(root: &Path, path: &str) -> PathBuf {
+fn path_under_root(root: &Path, path: &str) -> PathBuf {
     root.join(path.trim_start_matches('/'))
 }
 
 /// Returns the runtime configuration for the image of a third-party binary.
 pub(crate) fn peer_config(program: &str) -> Config {
-    Config { user: USER.to_owned(), ..running(program) }
+    Config { user: USER.to_owned(), ..config_for_binary(program) }
 }
 
-fn running(program: &str) -> Config {
+fn config_for_binary(program: &str) -> Config {
     Config::running(&[&format!("{PROGRAMS_DIR}/{program}")])
 }
 
@@ -248,7 +248,7 @@ mod tests {
 
     #[test]
     fn binaries_of_an_image_are_on_its_search_path() {
-        let path = running("flin")
+        let path = config_for_binary("flin")
             .env
             .into_iter()
             .find_map(|variable| variable.strip_prefix("PATH=").map(str::to_owned));
@@ -261,11 +261,11 @@ mod tests {
         let root = std::env::temp_dir().join(format!("flin-images-{}", std::process::id()));
         create_base_files(&root).unwrap();
         // Every host has `/bin/sh`, and it is linked the same way as our binaries.
-        put(&root, Path::new("/bin/sh"), Architecture::HOST).unwrap();
+        copy_binary(&root, Path::new("/bin/sh"), Architecture::HOST).unwrap();
         let mode = root.join("usr/local/bin/sh").metadata().unwrap().permissions().mode();
         let linked = parse_ldd(&run("ldd").arg("/bin/sh").output().unwrap_or_default());
         let missing: Vec<_> =
-            linked.iter().filter(|library| !inside(&root, library).is_file()).collect();
+            linked.iter().filter(|library| !path_under_root(&root, library).is_file()).collect();
         std::fs::remove_dir_all(&root).unwrap();
         assert_eq!(mode & 0o777, 0o755);
         assert_eq!(missing, Vec::<&String>::new());

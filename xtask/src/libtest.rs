@@ -16,11 +16,11 @@ use crate::shell::Run;
 
 /// A test binary that prints nothing for this long is considered hung. It is killed so that the
 /// other stages can run.
-const SILENCE: Duration = Duration::from_secs(600);
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The silence timeout for a test binary that only runs while the CPU is otherwise idle. The `fuzz`
 /// stage keeps the CPU busy for 20 minutes.
-const SILENCE_WHEN_IDLE: Duration = Duration::from_secs(3_600);
+const SILENCE_TIMEOUT_AT_IDLE_PRIORITY: Duration = Duration::from_secs(3_600);
 
 /// The prefix of a skipped test's panic message.
 const SKIPPED: &str = "SKIPPED: ";
@@ -109,7 +109,8 @@ pub(crate) fn read(log: &str) -> Tests {
         let line = line.trim();
         if let Some(result) = line.strip_prefix("test result: ") {
             add_result(&mut tests, result);
-        } else if let Some((name, reason)) = ignored(line).filter(|(_, why)| !why.starts_with(LONG))
+        } else if let Some((name, reason)) =
+            parse_ignored(line).filter(|(_, why)| !why.starts_with(LONG))
         {
             tests.skipped.push(format!("{name}: {reason}"));
         }
@@ -164,7 +165,7 @@ fn skips(log: &str) -> impl Iterator<Item = (&str, &str)> {
 }
 
 /// Parses the name and reason from a line like `test soak ... ignored, long: three minutes`.
-fn ignored(line: &str) -> Option<(&str, &str)> {
+fn parse_ignored(line: &str) -> Option<(&str, &str)> {
     let (name, reason) = line.strip_prefix("test ")?.split_once(" ... ignored")?;
     Some((name, reason.strip_prefix(", ").unwrap_or("it is ignored without a reason")))
 }
@@ -256,7 +257,7 @@ pub(crate) fn run(tests: Run, harness: &[&str], step: &Step) -> Result<Tests> {
 /// Runs tests like [`run`], but gives them only idle CPU time.
 pub(crate) fn run_when_idle(tests: Run, harness: &[&str], step: &Step) -> Result<Tests> {
     let tests = compile(tests, harness, step)?.when_idle();
-    run_and_count(tests.silence(SILENCE_WHEN_IDLE), step, read)
+    run_and_count(tests.silence(SILENCE_TIMEOUT_AT_IDLE_PRIORITY), step, read)
 }
 
 /// Compiles tests, and returns the command that runs them.
@@ -267,7 +268,7 @@ fn compile(tests: Run, harness: &[&str], step: &Step) -> Result<Run> {
 
 /// Runs a test command, and counts the results by parsing its output with `read`.
 pub(crate) fn run_to_end(tests: Run, step: &Step, read: fn(&str) -> Tests) -> Result<Tests> {
-    run_and_count(tests.silence(SILENCE), step, read)
+    run_and_count(tests.silence(SILENCE_TIMEOUT), step, read)
 }
 
 fn run_and_count(tests: Run, step: &Step, read: fn(&str) -> Tests) -> Result<Tests> {

@@ -27,17 +27,17 @@ pub(crate) fn clippy(workspace: &Workspace, step: &Step) -> Result<()> {
 /// Checks the dependencies' licences, sources and duplicate versions against `deny.toml`.
 pub(crate) fn dependencies(workspace: &Workspace, step: &Step) -> Result<Tests> {
     let check = ["--locked", "check", "--deny", "warnings", "licenses", "bans", "sources"];
-    with_linter(workspace, step, "cargo-deny", check)
+    run_linter(workspace, step, "cargo-deny", check)
 }
 
 /// Checks the GitHub workflows.
 pub(crate) fn workflows(workspace: &Workspace, step: &Step) -> Result<Tests> {
-    with_linter(workspace, step, "actionlint", files_below(&workspace.root.join(WORKFLOWS))?)
+    run_linter(workspace, step, "actionlint", files_below(&workspace.root.join(WORKFLOWS))?)
 }
 
 /// Runs a linter from conda-forge. It counts as one test, which is skipped if the linter is
 /// missing.
-fn with_linter(
+fn run_linter(
     workspace: &Workspace,
     step: &Step,
     linter: &str,
@@ -45,7 +45,7 @@ fn with_linter(
 ) -> Result<Tests> {
     let tests = Tests { programs: 1, ..Tests::default() };
     let Some(programs) = conda::programs(workspace) else {
-        let skipped = vec![format!("{linter}: not installed; {}", conda::REMEDY)];
+        let skipped = vec![format!("{linter}: not installed; {}", conda::INSTALL_HINT)];
         return Ok(Tests { skipped, ..tests });
     };
     run(programs.join(linter)).dir(&workspace.root).args(arguments).logged(step.log())?;

@@ -98,7 +98,7 @@ fn add_route(workspace: &Workspace, route: &str) -> Result<()> {
         return Ok(());
     }
     run("ip").args(["route", "add"]).args(&words).quiet()?;
-    remember(workspace, &format!("route {route}"))
+    append_to_record(workspace, &format!("route {route}"))
 }
 
 fn block_forwarding(workspace: &Workspace) -> Result<()> {
@@ -109,7 +109,7 @@ fn block_forwarding(workspace: &Workspace) -> Result<()> {
         return Ok(());
     }
     run("iptables").arg("-I").args(rule).quiet()?;
-    remember(workspace, &format!("reject {device}"))
+    append_to_record(workspace, &format!("reject {device}"))
 }
 
 /// Blocks IPv6 forwarding in the `FORWARD` chain, because Docker has no chain for IPv6 and forwards
@@ -120,7 +120,7 @@ fn block_ipv6_forwarding(workspace: &Workspace) -> Result<()> {
         return Ok(());
     }
     run("ip6tables").arg("-I").args(rule).quiet()?;
-    remember(workspace, &format!("reject6 {}", rule.join(" ")))
+    append_to_record(workspace, &format!("reject6 {}", rule.join(" ")))
 }
 
 /// Creates the Docker network with an explicit subnet. Docker would normally pick a subnet, but it
@@ -157,7 +157,7 @@ fn record(workspace: &Workspace) -> PathBuf {
     workspace.cache.join("docker/fences")
 }
 
-fn remember(workspace: &Workspace, line: &str) -> Result<()> {
+fn append_to_record(workspace: &Workspace, line: &str) -> Result<()> {
     let path = record(workspace);
     let mut lines = std::fs::read_to_string(&path).unwrap_or_default();
     if !lines.lines().any(|known| known == line) {

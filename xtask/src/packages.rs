@@ -51,7 +51,9 @@ const BUILD: &[Requirement] = &[
 /// The additional requirements of a kind cluster.
 const CLUSTER: &[Requirement] = &[
     Requirement {
-        present: || find("docker").is_some() && (docker_answers() || find("dockerd").is_some()),
+        present: || {
+            find("docker").is_some() && (is_docker_reachable() || find("dockerd").is_some())
+        },
         package: "docker.io",
         purpose: "running the cluster's machines",
     },
@@ -316,7 +318,7 @@ pub(crate) fn redis_server() -> Option<PathBuf> {
 }
 
 /// Returns whether the Docker client can reach a daemon.
-pub(crate) fn docker_answers() -> bool {
+pub(crate) fn is_docker_reachable() -> bool {
     run("docker").arg("info").timeout(Duration::from_secs(10)).succeeds()
 }
 

@@ -50,8 +50,10 @@ pub(crate) fn postgres_cache(workspace: &Workspace) -> PathBuf {
 /// These packages are large and no test needs them, so each has its own environment.
 fn ensure_conda(cache: &Path, step: &Step, package: &str, version: &str) -> Result<PathBuf> {
     let prefix = cache.join(format!("peers/{package}-{version}"));
-    once(step, &prefix, || conda::install(&prefix, &[format!("{package}={version}")], step))
-        .with_context(|| format!("{package} comes from conda-forge"))?;
+    fill_unless_cached(step, &prefix, || {
+        conda::install(&prefix, &[format!("{package}={version}")], step)
+    })
+    .with_context(|| format!("{package} comes from conda-forge"))?;
     Ok(prefix.join("bin"))
 }
 
@@ -70,7 +72,7 @@ pub(crate) fn ensure_prometheus(workspace: &Workspace, step: &Step) -> Result<Pa
 }
 
 fn unpack_debian_package(step: &Step, name: &str, dir: &Path) -> Result<()> {
-    once(step, dir, || {
+    fill_unless_cached(step, dir, || {
         let download = || run("apt-get").dir(dir).args(["download", name]);
         // The package lists may be missing or stale.
         if download().logged(step.log()).is_err() {
@@ -92,7 +94,7 @@ fn unpack_debian_package(step: &Step, name: &str, dir: &Path) -> Result<()> {
 pub(crate) fn ensure_kafka(workspace: &Workspace, step: &Step) -> Result<PathBuf> {
     let source = workspace.root.join("e2e/peers/kafka");
     let dir = cache_dir_for(workspace, "kafka-", &source)?;
-    once(step, &dir, || fetch_jars(&source, &dir, step))?;
+    fill_unless_cached(step, &dir, || fetch_jars(&source, &dir, step))?;
     Ok(dir)
 }
 
@@ -101,7 +103,7 @@ pub(crate) fn ensure_load(workspace: &Workspace, step: &Step) -> Result<PathBuf>
     let source = workspace.root.join("e2e/peers/load");
     let dir = cache_dir_for(workspace, "load-", &source)?;
     let program = dir.join("load");
-    once(step, &dir, || build(workspace, &source, &program, step))?;
+    fill_unless_cached(step, &dir, || build(workspace, &source, &program, step))?;
     Ok(program)
 }
 
@@ -118,7 +120,7 @@ fn cache_dir_for(workspace: &Workspace, prefix: &str, source: &Path) -> Result<P
 
 /// Populates a directory with `fill`. If it is already populated, only notes that the step was
 /// cached.
-fn once(step: &Step, dir: &Path, fill: impl FnOnce() -> Result<()>) -> Result<()> {
+fn fill_unless_cached(step: &Step, dir: &Path, fill: impl FnOnce() -> Result<()>) -> Result<()> {
     if !fill_once(dir, fill)? {
         step.note("cached");
     }

@@ -124,7 +124,7 @@ impl Record {
 
     /// Returns the message to print at the end of the run: either that the whole tier has passed,
     /// or which parts are `left`.
-    pub(crate) fn conclusion(&self, left: &[&str]) -> String {
+    pub(crate) fn closing_message(&self, left: &[&str]) -> String {
         let commit = match &self.sources {
             Ok(sources) => sources.short(),
             Err(why) => return format!("This run does not count for the long tier: {why}."),
@@ -421,7 +421,7 @@ mod tests {
         checkout.git(&["reset", "--soft", "HEAD~"]);
         assert!(runs(&record, "3"));
         assert_eq!(checkout.resume().passed().keys().collect::<Vec<_>>(), ["soak/1"]);
-        assert!(record.conclusion(&["soak"]).ends_with("after the working tree changed."));
+        assert!(record.closing_message(&["soak"]).ends_with("after the working tree changed."));
     }
 
     #[test]
@@ -453,11 +453,11 @@ mod tests {
         assert!(runs(&checkout.resume(), "1"));
         checkout.resume().units("soak-more").finish(pass()).unwrap();
         assert!(!checkout.resume().has_passed("soak"));
-        assert!(checkout.resume().conclusion(&["soak"]).ends_with(": soak."));
+        assert!(checkout.resume().closing_message(&["soak"]).ends_with(": soak."));
 
         checkout.resume().units("soak").finish(pass()).unwrap();
         assert!(checkout.resume().has_passed("soak"));
-        let conclusion = checkout.resume().conclusion(&[]);
+        let conclusion = checkout.resume().closing_message(&[]);
         assert!(conclusion.starts_with("The whole long tier has passed on commit "));
 
         checkout.resume().forget(&["soak"]).unwrap();

@@ -124,7 +124,7 @@ pub(crate) fn load_images(workspace: &Workspace, step: &Step, all: bool) -> Resu
     for release in &releases {
         let dir = release.dir(workspace);
         for program in programs {
-            let image = program.image_of(&release.version);
+            let image = program.image_for_version(&release.version);
             let key = images::ensure(workspace, step, program, &dir, &image)?;
             loaded.push((image, key));
         }
@@ -190,7 +190,7 @@ impl Checkout {
             .arg(profile)
             .low_priority();
 
-        if rocksdb::is_locked_in(workspace, &lock)? {
+        if rocksdb::can_share_library(workspace, &lock)? {
             cargo = Library::chosen(workspace)?.link(cargo);
         }
         Ok(Self { work, source, programs: release.dir(workspace), cargo })

@@ -19,10 +19,10 @@ use crate::shell::run;
 use crate::workspace::Workspace;
 
 /// How long to wait for a server to start responding.
-const START_TIME: Duration = Duration::from_secs(90);
+const START_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// How long to wait for the nodes to rebalance their data.
-const BALANCE_TIME: Duration = Duration::from_secs(180);
+const BALANCE_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// The start of the port range for servers. The range is below the ephemeral ports and avoids
 /// well-known ports.
@@ -157,7 +157,7 @@ impl Server {
     fn wait_until_balanced(&self, cli: &Path) -> Result<()> {
         let address = format!("127.0.0.1:{}", self.cluster - 3);
         let status = run(cli).args(["--address", &address, "cluster", "status", "-o", "json"]);
-        let deadline = Instant::now() + BALANCE_TIME;
+        let deadline = Instant::now() + BALANCE_TIMEOUT;
 
         loop {
             let printed = status.clone().output().unwrap_or_else(|error| error.to_string());
@@ -283,7 +283,7 @@ fn wait_until(
     log: &Path,
 ) -> Result<()> {
     let mut reply = String::new();
-    let ready = poll(START_TIME, || {
+    let ready = poll(START_TIMEOUT, || {
         let result = ask(port, command);
         let ready = result.as_deref().is_ok_and(&is_ready);
         reply = result.unwrap_or_else(|error| error.to_string());

@@ -194,7 +194,7 @@ impl Run {
         command.stdin(Stdio::null()).spawn().with_context(|| format!("start {self}"))
     }
 
-    fn capture(&self) -> Result<Ended> {
+    fn capture(&self) -> Result<CapturedOutput> {
         let mut command = self.command();
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = self.spawn(command)?;
@@ -204,7 +204,7 @@ impl Run {
         let text = |reader: Option<std::thread::JoinHandle<String>>| {
             reader.and_then(|reader| reader.join().ok()).unwrap_or_default()
         };
-        Ok(Ended { status, out: text(out), err: text(err) })
+        Ok(CapturedOutput { status, out: text(out), err: text(err) })
     }
 
     /// Waits for the child process to exit. Kills it if it exceeds its timeout or writes nothing to
@@ -266,7 +266,7 @@ impl std::fmt::Display for Run {
     }
 }
 
-struct Ended {
+struct CapturedOutput {
     status: ExitStatus,
     out: String,
     err: String,

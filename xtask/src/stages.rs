@@ -101,19 +101,19 @@ impl<'a> Stages<'a> {
     /// Records a stage that cannot run because another one failed.
     pub(crate) fn not_run(&self, name: &str, why: &str) {
         println!("          -- {name}: not run, {why}");
-        self.leave_out(name, None, StageOutcome::NotRun(why.to_owned()));
+        self.record_without_running(name, None, StageOutcome::NotRun(why.to_owned()));
     }
 
     /// Records a stage that passed in an earlier run, with its number of tests.
     pub(crate) fn passed_earlier(&self, name: &str, passed_earlier: usize) {
         println!("          -- {name}: passed earlier");
         let tests = (passed_earlier > 0).then(|| Tests { passed_earlier, ..Tests::default() });
-        self.leave_out(name, tests, StageOutcome::PassedEarlier);
+        self.record_without_running(name, tests, StageOutcome::PassedEarlier);
     }
 
     /// Records a stage that is not started because the time limit was reached.
     pub(crate) fn stopped(&self, name: &str) {
-        self.leave_out(name, None, StageOutcome::Stopped);
+        self.record_without_running(name, None, StageOutcome::Stopped);
     }
 
     /// Prints the summary, and returns success if every stage passed.
@@ -122,7 +122,7 @@ impl<'a> Stages<'a> {
         if self.passed() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
     }
 
-    fn leave_out(&self, name: &str, tests: Option<Tests>, outcome: StageOutcome) {
+    fn record_without_running(&self, name: &str, tests: Option<Tests>, outcome: StageOutcome) {
         self.rows().push(Row { name: name.to_owned(), took: Duration::ZERO, tests, outcome });
     }
 

@@ -48,12 +48,12 @@ pub(crate) fn go_module(workspace: &Workspace, module: &str) -> Result<String> {
     let path = workspace.root.join("e2e/nodeimage/gomod/go.mod");
     let text =
         std::fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))?;
-    required(&text, module)
+    required_version(&text, module)
         .map(str::to_owned)
         .with_context(|| format!("{} does not require {module}", path.display()))
 }
 
-fn required<'a>(go_mod: &'a str, module: &str) -> Option<&'a str> {
+fn required_version<'a>(go_mod: &'a str, module: &str) -> Option<&'a str> {
     go_mod.lines().find_map(|line| {
         let (name, version) = line.trim().split_once(' ')?;
         (name == module).then(|| version.split_whitespace().next())??.strip_prefix('v')
@@ -82,9 +82,9 @@ mod tests {
     fn version_of_a_required_module_is_found() {
         let go_mod =
             "require (\n\tgo.etcd.io/etcd/server/v3 v3.6.8\n\tother v1.0.0 // indirect\n)\n";
-        assert_eq!(required(go_mod, "go.etcd.io/etcd/server/v3"), Some("3.6.8"));
-        assert_eq!(required(go_mod, "other"), Some("1.0.0"));
-        assert_eq!(required(go_mod, "absent"), None);
+        assert_eq!(required_version(go_mod, "go.etcd.io/etcd/server/v3"), Some("3.6.8"));
+        assert_eq!(required_version(go_mod, "other"), Some("1.0.0"));
+        assert_eq!(required_version(go_mod, "absent"), None);
     }
 
     #[test]

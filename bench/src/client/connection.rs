@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout};
 
 use super::credentials::Credentials;
 use super::reply::Reply as _;
-use super::stream::{Stream, secure};
+use super::stream::{Stream, wrap_in_tls};
 
 /// Limits concurrent handshakes. If thousands ran concurrently, none would finish before its
 /// timeout.
@@ -80,7 +80,7 @@ impl Connection {
 
         let (host, _) = address.rsplit_once(':').context("the address has no port")?;
         let log_in = async {
-            let stream = secure(stream, host, credentials.ca.as_deref()).await?;
+            let stream = wrap_in_tls(stream, host, credentials.ca.as_deref()).await?;
             Self::log_in(stream, credentials).await.map_err(anyhow::Error::msg)
         };
         Ok(Self { peer, ..timeout(LOGIN_TIMEOUT, log_in).await.context("timed out logging in")?? })

@@ -24,5 +24,5 @@ pub use queue::{Lengths, Message};
 pub use redis::Value;
 pub use reply::Reply;
 pub use router::{Client, Mode, Target};
-pub use stream::{Stream, secure};
-pub use topology::{SLOTS, Topology, keys_of_partitions, parse_slots, slot_of};
+pub use stream::{Stream, wrap_in_tls};
+pub use topology::{SLOTS, Topology, one_key_per_partition, parse_slots, slot_of};

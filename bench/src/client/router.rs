@@ -18,7 +18,7 @@ use super::topology::{Topology, slot_of};
 const REDIRECTIONS_MAX: usize = 5;
 /// How long the client avoids an address after a failure. Meanwhile, the target forwards the
 /// requests.
-const SUSPICION: Duration = Duration::from_millis(1_000);
+const AVOID_AFTER_FAILURE: Duration = Duration::from_millis(1_000);
 
 /// How requests are routed to nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -78,7 +78,7 @@ impl Client {
     /// Makes one attempt to execute the command `parts`, which operates on `key`. Follows
     /// redirections.
     pub async fn attempt(&mut self, key: &[u8], parts: &[&[u8]]) -> Answer {
-        self.leave_stopped_nodes();
+        self.forget_stopping_nodes();
         let slot = slot_of(key);
         let mut address = self.address_of(slot).await;
 
@@ -107,7 +107,7 @@ impl Client {
 
     /// Stops using nodes that have closed their connections. Such a node is shutting down: it has
     /// given up its leaderships and will soon stop accepting connections.
-    fn leave_stopped_nodes(&mut self) {
+    fn forget_stopping_nodes(&mut self) {
         let Self { topology, connections, suspects, .. } = self;
         connections.retain(|address, connection| {
             let is_closed = connection.is_closed();
@@ -142,7 +142,7 @@ impl Client {
     }
 
     fn suspected(&self, address: &str) -> bool {
-        self.suspects.get(address).is_some_and(|since| since.elapsed() < SUSPICION)
+        self.suspects.get(address).is_some_and(|since| since.elapsed() < AVOID_AFTER_FAILURE)
     }
 
     async fn exchange(&mut self, address: &Arc<str>, parts: &[&[u8]]) -> Result<Value, Fault> {

@@ -19,7 +19,11 @@ impl<S: AsyncRead + AsyncWrite + Send + Sync + Unpin + 'static> Stream for S {}
 ///
 /// # Errors
 /// Fails if the handshake fails.
-pub async fn secure(stream: impl Stream, host: &str, ca: Option<&str>) -> Result<Box<dyn Stream>> {
+pub async fn wrap_in_tls(
+    stream: impl Stream,
+    host: &str,
+    ca: Option<&str>,
+) -> Result<Box<dyn Stream>> {
     let Some(ca) = ca else { return Ok(Box::new(stream)) };
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(ca.as_bytes()) {

@@ -17,7 +17,7 @@ pub fn slot_of(key: &[u8]) -> u16 {
 
 /// Returns one key per partition, in partition order, each starting with `prefix`. A key's
 /// partition is `slot * partitions / SLOTS`.
-pub fn keys_of_partitions(prefix: &str, partitions: u16) -> Vec<String> {
+pub fn one_key_per_partition(prefix: &str, partitions: u16) -> Vec<String> {
     let mut keys = BTreeMap::new();
     for n in 0_u32.. {
         if keys.len() >= usize::from(partitions) {
@@ -111,7 +111,7 @@ mod tests {
     #[test]
     fn there_is_one_key_for_every_partition() {
         for partitions in [1, 8, 64, 1_024] {
-            let keys = keys_of_partitions("k", partitions);
+            let keys = one_key_per_partition("k", partitions);
             let owners = keys.iter().map(|key| {
                 u32::from(slot_of(key.as_bytes())) * u32::from(partitions) / u32::from(SLOTS)
             });

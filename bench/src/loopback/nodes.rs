@@ -170,7 +170,7 @@ impl Nodes {
     /// # Errors
     /// Fails if a node has exited on its own. The error includes the end of the node's log.
     pub(super) fn check_running(&mut self) -> Result<()> {
-        for node in self.all().into_iter().collect::<Vec<_>>() {
+        for node in self.all().collect::<Vec<_>>() {
             if let Some(Some(status)) =
                 self.running.get_mut(&node).map(Child::try_wait).transpose()?
             {

@@ -81,7 +81,7 @@ impl<'a> Archiver<'a> {
 
     fn continue_newest(&mut self, is_first_round: bool) -> Result<u64> {
         let Positions { cluster_id, time_ms, .. } = self.source.positions()?;
-        let names = self.repository.names(&Selection::of_cluster(&cluster_id))?;
+        let names = self.repository.names(&Selection::for_cluster(&cluster_id))?;
         if names != self.known || !self.is_current_stored()? {
             let mut backups = self.repository.read_catalog(&names)?.backups;
             if !is_first_round {
@@ -91,7 +91,7 @@ impl<'a> Archiver<'a> {
             // The log of a backup that is dated in the future could not restore any time before
             // that date.
             backups.retain(|backup| !backup.is_from_future(time_ms));
-            self.switch(backups)?;
+            self.switch_to_newest(backups)?;
             self.known = names;
         }
 
@@ -126,7 +126,7 @@ impl<'a> Archiver<'a> {
 
     /// Switches to the newest of `backups`, after first extending the current log to cover that
     /// backup's time.
-    fn switch(&mut self, mut backups: Vec<Manifest>) -> Result<()> {
+    fn switch_to_newest(&mut self, mut backups: Vec<Manifest>) -> Result<()> {
         let newest = backups.pop();
         if let Some(current) = &mut self.current {
             if Some(&current.backup) == newest.as_ref() {

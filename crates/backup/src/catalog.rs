@@ -41,7 +41,7 @@ pub enum Until {
 
 impl Selection {
     /// Selects all backups of one cluster.
-    pub fn of_cluster(cluster_id: &str) -> Selection {
+    pub fn for_cluster(cluster_id: &str) -> Selection {
         Selection { cluster_id: Some(cluster_id.to_owned()), name: None }
     }
 }
@@ -81,7 +81,7 @@ impl Repository {
     /// # Errors
     /// Returns any error from the store.
     pub fn restorable_until_ms(&self, backup: &Manifest) -> Result<u64> {
-        let chunks = self.without_key(&backup.cluster_id, &backup.id).chunks()?;
+        let chunks = self.open_without_key(&backup.cluster_id, &backup.id).chunks()?;
         Ok(checkpoints(&chunks)
             .into_iter()
             .map(|(_, time_ms)| time_ms)

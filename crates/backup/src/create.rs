@@ -223,7 +223,7 @@ impl Repository {
 
         read(&mut |page| {
             if snapshot.parts == 0 && part.state.is_empty() {
-                (snapshot, part.state) = (describe(partition, page.clone())?, page);
+                (snapshot, part.state) = (snapshot_from_record(partition, page.clone())?, page);
                 return Ok(());
             }
             self.progress.add_bytes(page.len())?;
@@ -239,7 +239,7 @@ impl Repository {
 }
 
 /// Builds a snapshot's description from the partition record that the snapshot begins with.
-fn describe(partition: PartitionId, record: Bytes) -> Result<Snapshot> {
+fn snapshot_from_record(partition: PartitionId, record: Bytes) -> Result<Snapshot> {
     let state = PartitionState::decode(record).map_err(|error| {
         Error::Refused(format!("use a program of the cluster's version: {error}"))
     })?;

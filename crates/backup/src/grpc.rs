@@ -27,8 +27,8 @@ use crate::format::manifest::Manifest;
 use crate::format::payload::{Position, User};
 
 /// How long a call is retried. This is long enough for an election or a node restart.
-const RETRY_TIME: Duration = Duration::from_secs(60);
-const RETRY_PAUSE: Duration = Duration::from_millis(200);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// The timeout for one attempt. The channel's own timeout is not enough, because it only applies
 /// until the response headers arrive.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -59,8 +59,8 @@ impl<I: Interceptor + Clone> GrpcCluster<I> {
     fn send(&self, write: Write, partition: Option<u32>) -> Result<Vec<Reply>> {
         let write = Write::encode_all(&[write]);
         let request = RestoreRequest { write, partition, checks_key_families: true };
-        let response =
-            self.call(RETRY_TIME, async |channel| client(channel).restore(request.clone()).await)?;
+        let response = self
+            .call(RETRY_TIMEOUT, async |channel| client(channel).restore(request.clone()).await)?;
         Reply::decode_all(response.replies).map_err(|error| Error::Unavailable(error.to_string()))
     }
 
@@ -79,7 +79,7 @@ impl<I: Interceptor + Clone> GrpcCluster<I> {
                 .unwrap_or_else(|_| Err(Status::deadline_exceeded("the node is not responding")))
             {
                 Err(status) if is_transient(&status) && Instant::now() < deadline => {
-                    std::thread::sleep(RETRY_PAUSE)
+                    std::thread::sleep(RETRY_DELAY)
                 }
                 result => return result.map(Response::into_inner),
             }
@@ -89,7 +89,7 @@ impl<I: Interceptor + Clone> GrpcCluster<I> {
 
 impl<I: Interceptor + Clone + Send> Source for GrpcCluster<I> {
     fn positions(&self) -> Result<Positions> {
-        let response = self.call(RETRY_TIME, async |channel| {
+        let response = self.call(RETRY_TIMEOUT, async |channel| {
             client(channel).get_positions(GetPositionsRequest {}).await
         })?;
         // Validate the cluster id, because it becomes part of paths in the store.
@@ -131,7 +131,7 @@ impl<I: Interceptor + Clone + Send> Source for GrpcCluster<I> {
         let mut request = ReadSnapshotRequest { partition: partition.0.into(), cursor: None };
         loop {
             // Retrying a call that has a cursor could skip a page.
-            let retry_time = if request.cursor.is_some() { Duration::ZERO } else { RETRY_TIME };
+            let retry_time = if request.cursor.is_some() { Duration::ZERO } else { RETRY_TIMEOUT };
             let response = self
                 .call(retry_time, async |channel| client(channel).read_snapshot(request).await)?;
             if response.cursor.is_none() {
@@ -153,7 +153,7 @@ impl<I: Interceptor + Clone + Send> Source for GrpcCluster<I> {
             after: Some(LogPosition { index, term, time_ms, fingerprint }),
             until,
         };
-        match self.call(RETRY_TIME, async |channel| client(channel).read_log(request).await) {
+        match self.call(RETRY_TIMEOUT, async |channel| client(channel).read_log(request).await) {
             Ok(response) => Ok((response.commands, response.term)),
             Err(status) if status.code() == Code::OutOfRange => Err(Error::Gap(partition)),
             Err(status) => Err(status.into()),
@@ -162,9 +162,9 @@ impl<I: Interceptor + Clone + Send> Source for GrpcCluster<I> {
 
     fn users(&self) -> Result<Option<Vec<User>>> {
         let user = |StoredUser { name, rules, managed_by }| User { name, rules, managed_by };
-        match self
-            .call(RETRY_TIME, async |channel| client(channel).read_users(ReadUsersRequest {}).await)
-        {
+        match self.call(RETRY_TIMEOUT, async |channel| {
+            client(channel).read_users(ReadUsersRequest {}).await
+        }) {
             Ok(response) => Ok(Some(response.users.into_iter().map(user).collect())),
             Err(status) if status.code() == Code::Unimplemented => Ok(None),
             Err(status) => Err(status.into()),
@@ -184,11 +184,11 @@ impl<I: Interceptor + Clone + Send> Target for GrpcCluster<I> {
             tied_partitions: backup.tied_partitions.clone(),
         };
         let adopt = async |channel| client(channel).adopt_ties(request.clone()).await;
-        unless_unimplemented(self.call(RETRY_TIME, adopt))
+        ignore_unimplemented(self.call(RETRY_TIMEOUT, adopt))
     }
 
     fn user_names(&self) -> Result<Vec<String>> {
-        let response = self.call(RETRY_TIME, async |channel| {
+        let response = self.call(RETRY_TIMEOUT, async |channel| {
             UsersClient::new(channel).list_users(ListUsersRequest {}).await
         })?;
         Ok(response.users.into_iter().map(|user| user.name).collect())
@@ -200,7 +200,7 @@ impl<I: Interceptor + Clone + Send> Target for GrpcCluster<I> {
             rules: user.rules.clone(),
             ..PutUserRequest::default()
         };
-        match self.call(RETRY_TIME, async |channel| {
+        match self.call(RETRY_TIMEOUT, async |channel| {
             UsersClient::new(channel).put_user(request.clone()).await
         }) {
             Ok(_) => Ok(()),
@@ -221,13 +221,13 @@ impl<I: Interceptor + Clone + Send> StandbyTarget for GrpcCluster<I> {
     fn adopt_key_families(&self, families: &KeyFamilies) -> Result<()> {
         let request = AdoptKeyFamiliesRequest { key_families: families.patterns() };
         let adopt = async |channel| client(channel).adopt_key_families(request.clone()).await;
-        unless_unimplemented(self.call(RETRY_TIME, adopt))
+        ignore_unimplemented(self.call(RETRY_TIMEOUT, adopt))
     }
 
     fn delete_user(&self, name: &str) -> Result<()> {
         let request = DeleteUserRequest { name: name.into(), managed_by: String::new() };
         let delete = async |channel| UsersClient::new(channel).delete_user(request.clone()).await;
-        Ok(self.call(RETRY_TIME, delete).map(drop)?)
+        Ok(self.call(RETRY_TIMEOUT, delete).map(drop)?)
     }
 }
 
@@ -237,7 +237,7 @@ fn client<I: Interceptor>(channel: Connection<I>) -> BackupClient<Connection<I>>
 
 /// Treats an unimplemented call as a success, because nodes before 0.5.0 have neither key families
 /// nor ties.
-fn unless_unimplemented<T>(answer: GrpcResult<T>) -> Result<()> {
+fn ignore_unimplemented<T>(answer: GrpcResult<T>) -> Result<()> {
     match answer {
         Err(status) if status.code() != Code::Unimplemented => Err(status.into()),
         _ => Ok(()),

@@ -12,24 +12,24 @@ use crate::format::payload::{Position, Run};
 
 /// The number of recent entries per partition that are kept for comparison with a writer that lags
 /// behind.
-const WINDOW: usize = 16_384;
+const RECENT_ENTRIES_MAX: usize = 16_384;
 
 /// Checks that the runs of a log are consistent with each other, and with the positions that the
 /// reader already knows.
 pub(crate) struct HistoryCheck<'a> {
     known: &'a [Position],
-    recent: BTreeMap<u32, Recent>,
+    recent: BTreeMap<u32, RecentFingerprints>,
 }
 
 /// The fingerprints of a partition's most recent entries.
 #[derive(Default)]
-struct Recent {
+struct RecentFingerprints {
     /// The log index of the first fingerprint.
     first: u64,
     fingerprints: VecDeque<u32>,
 }
 
-impl Recent {
+impl RecentFingerprints {
     /// Records an entry. Returns false if a different entry is already recorded at this index.
     fn insert(&mut self, index: u64, fingerprint: u32) -> bool {
         let Some(offset) = index.checked_sub(self.first) else { return true };
@@ -40,7 +40,7 @@ impl Recent {
         if offset > self.fingerprints.len() as u64 {
             self.first = index;
             self.fingerprints.clear();
-        } else if self.fingerprints.len() == WINDOW {
+        } else if self.fingerprints.len() == RECENT_ENTRIES_MAX {
             self.first += 1;
             self.fingerprints.pop_front();
         }

@@ -46,7 +46,7 @@ impl Repository {
     }
 
     /// Opens a backup's objects without the key, which is enough to list and delete them.
-    pub(crate) fn without_key(&self, cluster_id: &str, id: &str) -> Objects<'_> {
+    pub(crate) fn open_without_key(&self, cluster_id: &str, id: &str) -> Objects<'_> {
         Objects::new(&*self.store, cluster_id, id, None)
     }
 }

@@ -19,7 +19,7 @@ use crate::archive;
 use crate::catalog::{Catalog, Selection, check_one_cluster};
 use crate::create::Created;
 use crate::error::{Error, Result};
-use crate::format::manifest::{Manifest, begun_ms};
+use crate::format::manifest::{Manifest, start_time_ms};
 use crate::repository::Repository;
 use crate::verify::Integrity;
 
@@ -44,7 +44,7 @@ pub struct Retention {
 impl Retention {
     /// Returns how many of the oldest `backups` have expired. The backups are given as names and
     /// times, in ascending time order.
-    fn expired(&self, backups: &[(&str, u64)]) -> usize {
+    fn expired_count(&self, backups: &[(&str, u64)]) -> usize {
         let since_ms = self.window_ms.map(|window| self.now_ms.saturating_sub(window));
         let before =
             backups.partition_point(|(_, time)| since_ms.is_none_or(|since| *time <= since));
@@ -111,9 +111,9 @@ impl Repository {
         let past =
             &backups[..backups.partition_point(|backup| !backup.is_from_future(retention.now_ms))];
         let named: Vec<_> = past.iter().map(|backup| (&*backup.name, backup.time_ms)).collect();
-        let mut expired: Vec<_> = past[..retention.expired(&named)].iter().collect();
+        let mut expired: Vec<_> = past[..retention.expired_count(&named)].iter().collect();
         if !expired.is_empty() {
-            let protected = self.protected(past, created)?;
+            let protected = self.protected_backups(past, created)?;
             expired.retain(|backup| !protected.contains(backup));
         }
 
@@ -130,7 +130,7 @@ impl Repository {
 
     /// Returns the backups that are kept regardless of the rules. Reads as few backups as possible,
     /// and each at most once.
-    fn protected<'a>(
+    fn protected_backups<'a>(
         &self,
         backups: &'a [Manifest],
         created: Option<&'a Manifest>,
@@ -167,7 +167,7 @@ impl Repository {
         }
 
         let with_keys = match [newest(Integrity::Intact, 1)?, newest(Integrity::Restorable, 1)?] {
-            [None, None] => [self.with_longest_log(backups)?, None],
+            [None, None] => [self.backup_with_longest_log(backups)?, None],
             found => found,
         };
         let furthest = backups.iter().max_by_key(|backup| backup.log_entries());
@@ -176,7 +176,7 @@ impl Repository {
 
     /// Among the backups with an archived log, returns the one with the most log entries between it
     /// and the next backup.
-    fn with_longest_log<'a>(&self, backups: &'a [Manifest]) -> Result<Option<&'a Manifest>> {
+    fn backup_with_longest_log<'a>(&self, backups: &'a [Manifest]) -> Result<Option<&'a Manifest>> {
         let mut archived = Vec::new();
         for (backup, next) in backups.iter().zip(backups.iter().skip(1)) {
             let entries = next.log_entries().saturating_sub(backup.log_entries());
@@ -193,16 +193,18 @@ impl Repository {
             read => read.ok().flatten(),
         };
         self.store.delete(&Manifest::path(cluster_id, name))?;
-        stored.map_or(Ok(()), |(backup, _)| self.without_key(cluster_id, &backup.id).delete_all())
+        stored.map_or(Ok(()), |(backup, _)| {
+            self.open_without_key(cluster_id, &backup.id).delete_all()
+        })
     }
 
     fn delete_abandoned(&self, newest: &Manifest, backups: &[Manifest]) -> Result<()> {
         let Manifest { cluster_id, time_ms, .. } = newest;
         for id in self.store.list(&format!("{cluster_id}/data"))? {
-            let is_old = begun_ms(&id)
+            let is_old = start_time_ms(&id)
                 .is_some_and(|begun| time_ms.saturating_sub(begun) > ABANDONED_AFTER_MS);
             if is_old && backups.iter().all(|backup| backup.id != id) {
-                self.without_key(cluster_id, &id).delete_all()?;
+                self.open_without_key(cluster_id, &id).delete_all()?;
             }
         }
         Ok(())
@@ -227,7 +229,7 @@ mod tests {
         ] {
             let retention = Retention { count, window_ms, now_ms: 100 };
             assert_eq!(
-                retention.expired(&[10, 20, 30, 40].map(|time| ("daily", time))),
+                retention.expired_count(&[10, 20, 30, 40].map(|time| ("daily", time))),
                 expired,
                 "{retention:?}"
             );
@@ -237,6 +239,6 @@ mod tests {
     #[test]
     fn gap_backups_do_not_count_toward_the_retention_count() {
         let backups = [("gap-1", 1), ("monday", 2), ("gap-3", 3), ("gap-4", 4), ("tuesday", 5)];
-        assert_eq!(Retention { count: 2, window_ms: None, now_ms: 5 }.expired(&backups), 1);
+        assert_eq!(Retention { count: 2, window_ms: None, now_ms: 5 }.expired_count(&backups), 1);
     }
 }

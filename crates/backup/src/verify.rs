@@ -80,7 +80,7 @@ impl Repository {
     /// Verifies a backup's checksums without its key. This cannot detect whether chunks that the
     /// archiver added later are missing.
     fn compare_checksums(&self, backup: &Manifest) -> Result<()> {
-        let objects = self.without_key(&backup.cluster_id, &backup.id);
+        let objects = self.open_without_key(&backup.cluster_id, &backup.id);
         let chunks = objects.chunks()?;
         let user_paths = objects.user_paths()?;
 

@@ -129,7 +129,7 @@ impl Batch {
 
     /// Reconstructs a previously validated batch from its [`count`](Batch::count) and
     /// [`frame`](Batch::frame).
-    pub fn known(count: NonZeroU32, frame: Bytes) -> Batch {
+    pub fn from_validated(count: NonZeroU32, frame: Bytes) -> Batch {
         Batch { count, frame }
     }
 

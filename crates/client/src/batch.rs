@@ -17,11 +17,11 @@ use crate::topic::{Once, Place, Topic, with_once};
 const BATCH_BYTES: usize = 256 * 1024;
 
 /// An entry, paired with its index in the caller's list.
-type Numbered = (usize, Entry);
+type IndexedEntry = (usize, Entry);
 
 /// The locations of published entries, each paired with the entry's index. The location is `None`
 /// if the entry had already been published.
-type Placed = Vec<(usize, Option<Place>)>;
+type IndexedPlaces = Vec<(usize, Option<Place>)>;
 
 impl Topic {
     /// Publishes entries, each consisting of a key and its fields, and returns where each entry was
@@ -91,7 +91,7 @@ impl Publication<'_> {
         // A retried publication must go to the same shard, so that the shard can recognize it as a
         // duplicate.
         let turn = once.map_or_else(|| topic.turn(), |once| once.sequence);
-        let mut parts: BTreeMap<&Bytes, Vec<Numbered>> = BTreeMap::new();
+        let mut parts: BTreeMap<&Bytes, Vec<IndexedEntry>> = BTreeMap::new();
         for entry in entries.iter().cloned().enumerate() {
             parts.entry(topic.shard_of(&shards, &entry.1.key, turn)).or_default().push(entry);
         }
@@ -108,7 +108,7 @@ impl Publication<'_> {
         }
 
         let parts = parts.into_iter().map(|(shard, batches)| self.send(shard, batches));
-        let mut placed = Placed::with_capacity(entries.len());
+        let mut placed = IndexedPlaces::with_capacity(entries.len());
         let mut failed = None;
         for (places, error) in join_all(parts).await {
             placed.extend(places);
@@ -135,8 +135,12 @@ impl Publication<'_> {
     }
 
     /// Sends batches to one shard sequentially, stopping at the first failure.
-    async fn send(self, shard: &Bytes, batches: Vec<Vec<Numbered>>) -> (Placed, Option<Error>) {
-        let mut placed = Placed::new();
+    async fn send(
+        self,
+        shard: &Bytes,
+        batches: Vec<Vec<IndexedEntry>>,
+    ) -> (IndexedPlaces, Option<Error>) {
+        let mut placed = IndexedPlaces::new();
         for batch in batches {
             match self.send_batch(shard, batch).await {
                 Ok(places) => placed.extend(places),
@@ -146,13 +150,13 @@ impl Publication<'_> {
         (placed, None)
     }
 
-    async fn send_batch(self, shard: &Bytes, entries: Vec<Numbered>) -> Result<Placed> {
+    async fn send_batch(self, shard: &Bytes, entries: Vec<IndexedEntry>) -> Result<IndexedPlaces> {
         let Publication { topic, once } = self;
         let effect = if once.is_some() { Effect::Idempotent } else { Effect::NotIdempotent };
 
         // A single entry does not need a batch, and may be too large for one.
         if let [(number, entry)] = &entries[..] {
-            let request = Request::of_key("T.PUBLISH", shard, effect).arg(&entry.key[..]);
+            let request = Request::for_key("T.PUBLISH", shard, effect).arg(&entry.key[..]);
             let fields = entry.fields.iter().map(|field| (&field.name, &field.value));
             let request = with_fields(with_once(request, once), fields);
             let (stream, id): (_, Option<EntryId>) = topic.client.ask(request).await?;
@@ -161,7 +165,7 @@ impl Publication<'_> {
 
         let (numbers, entries): (Vec<_>, _) = entries.into_iter().unzip();
         let batch = Batch::pack(entries).map_err(|error| Error::Refused(error.to_string()))?;
-        let request = Request::of_key("T.BATCH", shard, effect).arg(&batch.frame()[..]);
+        let request = Request::for_key("T.BATCH", shard, effect).arg(&batch.frame()[..]);
         let ends: Option<(EntryId, EntryId)> = topic.client.ask(with_once(request, once)).await?;
         let Some((first, _)) = ends else {
             return Ok(numbers.into_iter().map(|number| (number, None)).collect());
@@ -188,7 +192,7 @@ fn collect<K: AsRef<[u8]>, N: AsRef<[u8]>, V: AsRef<[u8]>>(
 
 /// Splits entries into batches of at most `most` bytes. An entry that exceeds the limit gets a
 /// batch of its own.
-fn split(entries: Vec<Numbered>, most: usize) -> Vec<Vec<Numbered>> {
+fn split(entries: Vec<IndexedEntry>, most: usize) -> Vec<Vec<IndexedEntry>> {
     let mut batches = Vec::<Vec<_>>::new();
     let mut size = 0;
     for entry in entries {

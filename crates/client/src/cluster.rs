@@ -24,14 +24,14 @@ use crate::node::{Failure, Node};
 use crate::request::{Effect, Request};
 
 /// How long to keep retrying a request after its first failure.
-const RETRY_TIME: Duration = Duration::from_secs(10);
-/// The initial backoff before a retry. It doubles with each retry, up to `PAUSE_MAX`.
-const PAUSE_MIN: Duration = Duration::from_millis(5);
-const PAUSE_MAX: Duration = Duration::from_millis(500);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
+/// The initial backoff before a retry. It doubles with each retry, up to `BACKOFF_MAX`.
+const BACKOFF_MIN: Duration = Duration::from_millis(5);
+const BACKOFF_MAX: Duration = Duration::from_millis(500);
 
 /// How long to wait for a reply before looking for a new leader. The cluster replaces a dead leader
 /// in less time than this.
-const SLOW_ANSWER_TIME: Duration = Duration::from_secs(2);
+const SLOW_REPLY_THRESHOLD: Duration = Duration::from_secs(2);
 /// The timeout for `CLUSTER SLOTS`. Without an up-to-date slot map, requests take one extra hop.
 const SLOTS_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -78,7 +78,7 @@ impl Cluster {
         db.operation.name = request.name,
     ))]
     pub(crate) async fn ask(&self, request: &Request) -> Result<Value> {
-        let answer = self.answer(request).await;
+        let answer = self.send_with_retries(request).await;
         if let Err(error) = &answer {
             let span = Span::current();
             span.record("otel.status_code", "ERROR");
@@ -87,13 +87,13 @@ impl Cluster {
         answer
     }
 
-    async fn answer(&self, request: &Request) -> Result<Value> {
+    async fn send_with_retries(&self, request: &Request) -> Result<Value> {
         let mut node = self.leader(request.slot).unwrap_or_else(|| self.seed());
         let mut deadline = None;
         // Once an attempt may have been executed, the request must fail with that unknown outcome.
         // A later error would wrongly suggest that nothing happened.
         let mut maybe_done = None;
-        let mut pause = PAUSE_MIN;
+        let mut pause = BACKOFF_MIN;
 
         loop {
             let error = match self.send(&node, request).await {
@@ -121,7 +121,7 @@ impl Cluster {
                 }
                 _ => false,
             };
-            let deadline = *deadline.get_or_insert_with(|| Instant::now() + RETRY_TIME);
+            let deadline = *deadline.get_or_insert_with(|| Instant::now() + RETRY_TIMEOUT);
             if !may_repeat || Instant::now() + pause > deadline {
                 return Err(maybe_done.unwrap_or(error));
             }
@@ -129,7 +129,7 @@ impl Cluster {
             debug!(%error, "trying again");
             self.switch_seed_from(&node);
             tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(PAUSE_MAX);
+            pause = (pause * 2).min(BACKOFF_MAX);
             self.refresh_slots().await;
             // Retry through a seed, which forwards the request to the current leader. A stale slot
             // map would not know that leader.
@@ -142,7 +142,7 @@ impl Cluster {
     /// can be retried. Any other request refreshes the slot map and keeps waiting.
     async fn send(&self, node: &Node, request: &Request) -> std::result::Result<Value, Failure> {
         let mut answer = pin!(node.send(request));
-        if let Ok(answer) = timeout(SLOW_ANSWER_TIME + request.wait, &mut answer).await {
+        if let Ok(answer) = timeout(SLOW_REPLY_THRESHOLD + request.wait, &mut answer).await {
             return answer;
         }
         match request.effect {

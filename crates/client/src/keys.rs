@@ -39,7 +39,7 @@ const SCAN_COUNT: u32 = 1_000;
 impl Client {
     /// Returns the value of `key`, or `None` if the key does not exist or has expired.
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>> {
-        self.ask(Request::of_key("GET", key.as_ref(), Effect::ReadOnly)).await
+        self.ask(Request::for_key("GET", key.as_ref(), Effect::ReadOnly)).await
     }
 
     /// Returns the values of `keys`, in the same order. Each key is read independently.
@@ -64,7 +64,7 @@ impl Client {
         set: Set,
     ) -> Result<bool> {
         let request =
-            Request::of_key("SET", key.as_ref(), Effect::NotIdempotent).arg(value.as_ref());
+            Request::for_key("SET", key.as_ref(), Effect::NotIdempotent).arg(value.as_ref());
         let request = match set.condition {
             Condition::Always => request,
             Condition::IfAbsent => request.arg("NX"),
@@ -99,7 +99,8 @@ impl Client {
         expected: impl AsRef<[u8]>,
         new: impl AsRef<[u8]>,
     ) -> Result<bool> {
-        let request = Request::of_key("SET", key.as_ref(), Effect::NotIdempotent).arg(new.as_ref());
+        let request =
+            Request::for_key("SET", key.as_ref(), Effect::NotIdempotent).arg(new.as_ref());
         let done: Option<String> = self.ask(request.arg("IFEQ").arg(expected.as_ref())).await?;
         Ok(done.is_some())
     }
@@ -111,18 +112,18 @@ impl Client {
         key: impl AsRef<[u8]>,
         expected: impl AsRef<[u8]>,
     ) -> Result<bool> {
-        let request = Request::of_key("DELIFEQ", key.as_ref(), Effect::NotIdempotent);
+        let request = Request::for_key("DELIFEQ", key.as_ref(), Effect::NotIdempotent);
         self.ask(request.arg(expected.as_ref())).await
     }
 
     /// Deletes `key`, regardless of its type. Returns whether the key existed.
     pub async fn delete(&self, key: impl AsRef<[u8]>) -> Result<bool> {
-        self.ask(Request::of_key("DEL", key.as_ref(), Effect::NotIdempotent)).await
+        self.ask(Request::for_key("DEL", key.as_ref(), Effect::NotIdempotent)).await
     }
 
     /// Adds `by` to the counter at `key` and returns the new value. A missing counter starts at 0.
     pub async fn increment(&self, key: impl AsRef<[u8]>, by: i64) -> Result<i64> {
-        self.ask(Request::of_key("INCRBY", key.as_ref(), Effect::NotIdempotent).arg(by)).await
+        self.ask(Request::for_key("INCRBY", key.as_ref(), Effect::NotIdempotent).arg(by)).await
     }
 
     /// Returns all keys that match a pattern, such as `session:*`. A key that exists throughout the

@@ -16,12 +16,12 @@ use crate::address::Address;
 use crate::request::Request;
 
 /// The timeout for establishing a connection.
-const CONNECT_TIME_MAX: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout for a reply, on top of the wait time of a blocking request. A node spends up to 5 s
 /// looking for a leader and up to 10 s waiting for a quorum.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long to avoid an unreachable node while other nodes are available.
-const UNREACHABLE_TIME: Duration = Duration::from_secs(30);
+const UNREACHABLE_COOLDOWN: Duration = Duration::from_secs(30);
 /// The maximum number of idle connections that are kept for blocking requests.
 const IDLE_MAX: usize = 100;
 
@@ -77,7 +77,7 @@ impl Node {
     /// Returns true unless the node was recently found to be unreachable.
     pub(crate) fn is_reachable(&self) -> bool {
         let since = self.unreachable_since.lock().expect(POISON);
-        since.is_none_or(|since| since.elapsed() > UNREACHABLE_TIME)
+        since.is_none_or(|since| since.elapsed() > UNREACHABLE_COOLDOWN)
     }
 
     /// Sends a request and waits for its reply, which may be an error reply.
@@ -85,7 +85,8 @@ impl Node {
     /// The node still executes the request if this future is dropped.
     pub(crate) async fn send(&self, request: &Request) -> Result<Value, Failure> {
         let waits = !request.wait.is_zero();
-        let connection = if waits { self.own().await } else { self.shared().await };
+        let connection =
+            if waits { self.dedicated_connection().await } else { self.shared().await };
         let mut connection = connection.map_err(Failure::NotSent)?;
 
         connection.requests.set_response_timeout(REPLY_TIMEOUT + request.wait);
@@ -116,7 +117,7 @@ impl Node {
     async fn shared(&self) -> RedisResult<Connection> {
         let requested_at = Instant::now();
         let mut shared = self.shared.lock().await;
-        if let Some(connection) = shared.connection.as_ref().filter(|found| found.is_good()) {
+        if let Some(connection) = shared.connection.as_ref().filter(|found| found.is_alive()) {
             return Ok(connection.clone());
         }
 
@@ -137,10 +138,10 @@ impl Node {
         connected
     }
 
-    async fn own(&self) -> RedisResult<Connection> {
+    async fn dedicated_connection(&self) -> RedisResult<Connection> {
         let idle = {
             let mut idle = self.idle.lock().expect(POISON);
-            idle.retain(Connection::is_good);
+            idle.retain(Connection::is_alive);
             idle.pop()
         };
         match idle {
@@ -160,7 +161,7 @@ impl Node {
         };
 
         let config = AsyncConnectionConfig::new()
-            .set_connection_timeout(Some(CONNECT_TIME_MAX))
+            .set_connection_timeout(Some(CONNECT_TIMEOUT))
             .set_push_sender(on_push);
         let connected =
             self.address.client()?.get_multiplexed_async_connection_with_config(&config).await;
@@ -170,7 +171,7 @@ impl Node {
 }
 
 impl Connection {
-    fn is_good(&self) -> bool {
+    fn is_alive(&self) -> bool {
         !self.is_lost.load(Ordering::Relaxed)
     }
 }

@@ -105,7 +105,7 @@ impl Client {
 
 impl Queue {
     fn request(&self, name: &'static str, effect: Effect) -> Request {
-        Request::of_key(name, &self.key, effect)
+        Request::for_key(name, &self.key, effect)
     }
 
     /// Returns a handle to the same queue that pushes to the FIFO group `name`. The messages of a

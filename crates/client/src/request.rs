@@ -40,13 +40,13 @@ impl Request {
     }
 
     /// Creates a request for a single key.
-    pub(crate) fn of_key(name: &'static str, key: &[u8], effect: Effect) -> Request {
+    pub(crate) fn for_key(name: &'static str, key: &[u8], effect: Effect) -> Request {
         Request { slot: Some(Slot::for_key(key)), ..Request::new(name, effect) }.arg(key)
     }
 
     /// Returns a copy of this request that targets a different key.
     pub(crate) fn about(&self, key: &[u8]) -> Request {
-        let mut request = Request::of_key(self.name, key, self.effect);
+        let mut request = Request::for_key(self.name, key, self.effect);
         for argument in self.command.args_iter().skip(2) {
             if let Arg::Simple(argument) = argument {
                 request.command.arg(argument);

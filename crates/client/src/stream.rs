@@ -48,7 +48,7 @@ pub struct Entry {
 }
 
 /// The entries returned by a read, keyed by stream name.
-pub(crate) type Found = HashMap<Bytes, Vec<Entry>>;
+pub(crate) type EntriesByStream = HashMap<Bytes, Vec<Entry>>;
 
 /// An element of the `T.READ` reply, which is either a single entry or a batch of entries.
 struct Piece(Vec<Entry>);
@@ -117,7 +117,7 @@ impl Stream {
         &self,
         fields: impl IntoIterator<Item = (N, V)>,
     ) -> Result<EntryId> {
-        let request = Request::of_key("XADD", &self.key, Effect::NotIdempotent).arg("*");
+        let request = Request::for_key("XADD", &self.key, Effect::NotIdempotent).arg("*");
         self.client.ask(with_fields(request, fields)).await
     }
 
@@ -151,7 +151,7 @@ impl Stream {
     /// Returns the position at the end of the stream. Reading from this position returns only new
     /// entries.
     pub async fn end(&self) -> Result<EntryId> {
-        let request = Request::of_key("XREVRANGE", &self.key, Effect::ReadOnly);
+        let request = Request::for_key("XREVRANGE", &self.key, Effect::ReadOnly);
         let last: Vec<Entry> =
             self.client.ask(request.arg("+").arg("-").arg("COUNT").arg(1)).await?;
         Ok(last.first().map_or(EntryId::START, |entry| entry.id))
@@ -159,13 +159,13 @@ impl Stream {
 
     /// Returns the number of entries in the stream.
     pub async fn length(&self) -> Result<u64> {
-        self.client.ask(Request::of_key("XLEN", &self.key, Effect::ReadOnly)).await
+        self.client.ask(Request::for_key("XLEN", &self.key, Effect::ReadOnly)).await
     }
 
     /// Removes all but the newest `keep` entries, and returns how many were removed. A single call
     /// removes at most 100,000 entries, unless `keep` is below 100,000.
     pub async fn trim(&self, keep: u64) -> Result<u64> {
-        let request = Request::of_key("XTRIM", &self.key, Effect::NotIdempotent);
+        let request = Request::for_key("XTRIM", &self.key, Effect::NotIdempotent);
         self.client.ask(request.arg("MAXLEN").arg(keep)).await
     }
 }
@@ -176,7 +176,7 @@ pub(crate) async fn read(
     client: &Client,
     places: &[(Bytes, EntryId)],
     wait: Duration,
-) -> Result<Found> {
+) -> Result<EntriesByStream> {
     let count = (READ_COUNT / places.len().max(1)).max(1);
     let mut request = Request::new("T.READ", Effect::ReadOnly).arg("COUNT").arg(count);
     if let [(stream, _)] = places {

@@ -103,7 +103,7 @@ impl Topic {
         let key = key.as_ref();
         let shards = self.shards().await;
         let shard = self.shard_of(&shards, key, self.turn());
-        let request = Request::of_key("T.PUBLISH", shard, Effect::NotIdempotent).arg(key);
+        let request = Request::for_key("T.PUBLISH", shard, Effect::NotIdempotent).arg(key);
         let request = with_fields(request, fields);
 
         let (stream, id) = match self.client.ask(&request).await {

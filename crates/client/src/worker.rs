@@ -14,9 +14,9 @@ use crate::queue::{Message, Queue, Take};
 
 /// How long each request waits for messages. A stopping worker waits for the pending reply, so that
 /// it does not abandon any leases.
-const WAIT: Duration = Duration::from_secs(1);
+const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause after a failed request.
-const PAUSE: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// The maximum number of characters of an error message that are stored with a dead letter.
 const REASON_CHARS_MAX: usize = 1_000;
 
@@ -81,7 +81,7 @@ impl Worker {
     {
         let mut stop = pin!(stop);
         let mut running = JoinSet::new();
-        let take = Take { lease: Some(self.lease), wait: WAIT };
+        let take = Take { lease: Some(self.lease), wait: POLL_TIMEOUT };
 
         let result = loop {
             while running.try_join_next().is_some() {}
@@ -97,9 +97,9 @@ impl Worker {
                 Ok(messages) => messages.into_iter().for_each(|message| {
                     let work = job(message.clone())
                         .map(|result| result.map_err(|error| error.to_string()));
-                    running.spawn(settle(message, self.lease, work));
+                    running.spawn(run_job(message, self.lease, work));
                 }),
-                Err(Error::TryLater(_) | Error::Unknown(_)) => sleep(PAUSE).await,
+                Err(Error::TryLater(_) | Error::Unknown(_)) => sleep(RETRY_DELAY).await,
                 Err(error) => break Err(error),
             }
         };
@@ -110,7 +110,7 @@ impl Worker {
 }
 
 /// Runs `work` for `message`, then acknowledges the message or returns it to the queue.
-async fn settle(
+async fn run_job(
     message: Message,
     lease: Duration,
     work: impl Future<Output = std::result::Result<(), String>> + Send + 'static,
@@ -133,7 +133,7 @@ async fn settle(
                 Some(reason) => message.nack(Duration::ZERO, reason).await,
             };
             match result {
-                Err(Error::TryLater(_) | Error::Unknown(_)) => sleep(PAUSE).await,
+                Err(Error::TryLater(_) | Error::Unknown(_)) => sleep(RETRY_DELAY).await,
                 result => return result.map(drop).map_err(|error| error.to_string()),
             }
         }
@@ -153,7 +153,7 @@ async fn renew(message: &Message, lease: Duration) {
         pause = match message.extend(lease).await {
             Ok(true) => lease / 3,
             Ok(false) => return,
-            Err(_) => PAUSE,
+            Err(_) => RETRY_DELAY,
         };
     }
 }

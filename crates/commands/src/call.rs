@@ -53,7 +53,7 @@ impl Call {
     /// Returns the call's reply, given the `replies` that its procedure produced.
     pub fn reply_to(&self, partitioner: &Partitioner, replies: Vec<Reply>) -> Value {
         let reply = self.run(&mut Tx::dry(partitioner, Some(replies)));
-        reply.unwrap_or(errors::constant(
+        reply.unwrap_or(errors::static_error(
             "ERR the command has several steps, but has begun no transaction",
         ))
     }

@@ -13,22 +13,22 @@ use crate::Command;
 const QUOTED_BYTES_MAX: usize = 128;
 
 /// The error for a client that has not authenticated.
-pub const NOAUTH: Value = constant("NOAUTH Authentication required.");
+pub const NOAUTH: Value = static_error("NOAUTH Authentication required.");
 /// The error that a node returns while it is starting.
-pub const LOADING: Value = constant("LOADING this node does not know its cluster yet");
+pub const LOADING: Value = static_error("LOADING this node does not know its cluster yet");
 /// The error for arguments that do not match the command's syntax.
-pub const SYNTAX: Value = constant("ERR syntax error");
+pub const SYNTAX: Value = static_error("ERR syntax error");
 /// The error for an argument that must be an integer but is not.
-pub const NOT_AN_INTEGER: Value = constant("ERR value is not an integer or out of range");
-pub(crate) const NOT_POSITIVE: Value = constant("ERR value is out of range, must be positive");
+pub const NOT_AN_INTEGER: Value = static_error("ERR value is not an integer or out of range");
+pub(crate) const NOT_POSITIVE: Value = static_error("ERR value is out of range, must be positive");
 /// The error for a request on port 6384 whose keys are in different hash slots.
-pub const CROSSSLOT: Value = constant("CROSSSLOT Keys in request don't hash to the same slot");
+pub const CROSSSLOT: Value = static_error("CROSSSLOT Keys in request don't hash to the same slot");
 /// The error for a failed authentication.
 pub const WRONGPASS: Value =
-    constant("WRONGPASS invalid username-password pair or user is disabled.");
+    static_error("WRONGPASS invalid username-password pair or user is disabled.");
 
 /// Creates an error reply from a constant string, which must start with the error code.
-pub const fn constant(words: &'static str) -> Value {
+pub const fn static_error(words: &'static str) -> Value {
     Value::Error(Cow::Borrowed(words))
 }
 

@@ -6,7 +6,7 @@ use flin_data::operation::{Kind, REPLY_BYTES_MAX, Refusal, Reply};
 use flin_resp::Value;
 
 /// Converts a reply to the corresponding RESP value, without reshaping it.
-pub(crate) fn plain(reply: Reply) -> Value {
+pub(crate) fn to_resp(reply: Reply) -> Value {
     match reply {
         Reply::Ok => Value::OK,
         Reply::Nil => Value::Null,
@@ -36,19 +36,19 @@ pub(crate) fn ok_or_null(reply: Reply) -> Value {
 
 /// Returns the first element of an array reply, or null if the array is empty.
 pub(crate) fn first(reply: Reply) -> Value {
-    let Reply::Array(replies) = reply else { return plain(reply) };
-    replies.into_iter().next().map_or(Value::Null, plain)
+    let Reply::Array(replies) = reply else { return to_resp(reply) };
+    replies.into_iter().next().map_or(Value::Null, to_resp)
 }
 
 /// Returns an array, or a null array if the key does not exist.
 pub(crate) fn array_or_null_array(reply: Reply) -> Value {
-    if reply == Reply::Nil { Value::NullArray } else { plain(reply) }
+    if reply == Reply::Nil { Value::NullArray } else { to_resp(reply) }
 }
 
 /// Converts stream entries. At every nesting level, a missing last element becomes a null array,
 /// which is how deleted entries are represented.
 pub(crate) fn entries(reply: Reply) -> Value {
-    let Reply::Array(mut replies) = reply else { return plain(reply) };
+    let Reply::Array(mut replies) = reply else { return to_resp(reply) };
     let last = replies.pop().map(|last| match last {
         Reply::Nil => Value::NullArray,
         last => entries(last),
@@ -58,37 +58,37 @@ pub(crate) fn entries(reply: Reply) -> Value {
 
 /// Converts an array to an unordered set.
 pub(crate) fn set(reply: Reply) -> Value {
-    let Reply::Array(replies) = reply else { return plain(reply) };
+    let Reply::Array(replies) = reply else { return to_resp(reply) };
     Value::Set(values(replies))
 }
 
 /// Converts an array of alternating names and values to a map.
 pub(crate) fn map(reply: Reply) -> Value {
-    let Reply::Array(replies) = reply else { return plain(reply) };
+    let Reply::Array(replies) = reply else { return to_resp(reply) };
     Value::Map(in_pairs(values(replies)))
 }
 
 /// Converts an array of alternating names and values to an ordered list of pairs.
 pub(crate) fn pairs(reply: Reply) -> Value {
-    let Reply::Array(replies) = reply else { return plain(reply) };
+    let Reply::Array(replies) = reply else { return to_resp(reply) };
     Value::Pairs(in_pairs(values(replies)))
 }
 
 /// Converts an array of values to a map with the given field `names`.
 pub(crate) fn fields(reply: Reply, names: &[&'static str]) -> Value {
-    let Reply::Array(replies) = reply else { return plain(reply) };
+    let Reply::Array(replies) = reply else { return to_resp(reply) };
     Value::map(names.iter().copied().zip(values(replies)))
 }
 
 /// Converts an array of rows to an array of maps with the given field `names`.
 pub(crate) fn table(reply: Reply, names: &[&'static str]) -> Value {
-    let Reply::Array(rows) = reply else { return plain(reply) };
+    let Reply::Array(rows) = reply else { return to_resp(reply) };
     Value::Array(rows.into_iter().map(|row| fields(row, names)).collect())
 }
 
 /// Converts a page of keys to the next cursor and the page's elements.
 pub(crate) fn page(reply: Reply) -> Value {
-    let Reply::Keys(page) = reply else { return plain(reply) };
+    let Reply::Keys(page) = reply else { return to_resp(reply) };
     scan_page(page.next.unwrap_or(0), page.keys)
 }
 
@@ -113,7 +113,7 @@ pub(crate) fn check_size(bytes: usize) -> Result<(), Refusal> {
 }
 
 fn values(replies: Vec<Reply>) -> Vec<Value> {
-    replies.into_iter().map(plain).collect()
+    replies.into_iter().map(to_resp).collect()
 }
 
 fn in_pairs(values: Vec<Value>) -> Vec<(Value, Value)> {

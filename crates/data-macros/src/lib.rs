@@ -82,7 +82,7 @@ fn expand_enum(name: &Ident, data: &mut DataEnum) -> Result<(TokenStream, TokenS
     for variant in &mut data.variants {
         let layout = Layout::of(&mut variant.fields)?;
         let ident = &variant.ident;
-        for (number, flag) in numbers(variant)? {
+        for (number, flag) in variant_tags(variant)? {
             if used.contains(&number) {
                 return Err(Error::new_spanned(ident, format!("{number} is used twice")));
             }
@@ -112,7 +112,7 @@ fn expand_enum(name: &Ident, data: &mut DataEnum) -> Result<(TokenStream, TokenS
 
 /// Returns the variant's tag. If the variant has two tags, each is paired with the flag value that
 /// it encodes.
-fn numbers(variant: &Variant) -> Result<Vec<(u8, Option<bool>)>> {
+fn variant_tags(variant: &Variant) -> Result<Vec<(u8, Option<bool>)>> {
     let number = |expression: &Expr| syn::parse2::<LitInt>(quote!(#expression))?.base10_parse();
     match &variant.discriminant {
         Some((_, Expr::Binary(both))) if matches!(both.op, BinOp::BitOr(_)) => {

@@ -12,7 +12,7 @@ use flin_storage::membership::Configuration;
 pub(crate) const VERSION: u8 = 1;
 /// The maximum size of the header, which consists of the version, the timestamp and the number of
 /// writes.
-const HEAD_BYTES_MAX: usize = 21;
+const HEADER_BYTES_MAX: usize = 21;
 /// The bytes that precede the key in a [`Write::Set`] and in a single-key [`Write::Delete`].
 const SET: &[u8] = &[1];
 const DELETE_ONE: &[u8] = &[5, 1];
@@ -32,7 +32,7 @@ impl Command {
     /// Encodes the command as an entry without sections.
     pub fn encode(&self) -> Bytes {
         let write_bytes: usize = self.writes.iter().map(Write::size_bytes).sum();
-        let mut out = Vec::with_capacity(HEAD_BYTES_MAX + write_bytes);
+        let mut out = Vec::with_capacity(HEADER_BYTES_MAX + write_bytes);
         out.push(VERSION);
         put_varint(&mut out, self.stamp.0);
         self.writes.append_to(&mut out);
@@ -81,17 +81,17 @@ impl CommandBuilder {
 
     /// Returns the total size of the encoded writes.
     pub fn size_bytes(&self) -> usize {
-        self.bytes.len().saturating_sub(HEAD_BYTES_MAX)
+        self.bytes.len().saturating_sub(HEADER_BYTES_MAX)
     }
 
     /// Returns the encoded command and the position of its first byte.
     pub fn finish(mut self, stamp: Timestamp) -> (Bytes, usize) {
-        let end = self.bytes.len().max(HEAD_BYTES_MAX);
+        let end = self.bytes.len().max(HEADER_BYTES_MAX);
         self.bytes.resize(end, 0);
 
         // Encode the header at the end of the buffer, then move it to just before the first write.
         (VERSION, stamp, self.count).append_to(&mut self.bytes);
-        let start = HEAD_BYTES_MAX - (self.bytes.len() - end);
+        let start = HEADER_BYTES_MAX - (self.bytes.len() - end);
         self.bytes.copy_within(end.., start);
         self.bytes.truncate(end);
 
@@ -101,8 +101,8 @@ impl CommandBuilder {
     }
 
     fn begin_write(&mut self, tag: &[u8], key: &[u8], value_bytes: usize) {
-        self.bytes.reserve(3 * HEAD_BYTES_MAX + key.len() + value_bytes);
-        self.bytes.resize(self.bytes.len().max(HEAD_BYTES_MAX), 0);
+        self.bytes.reserve(3 * HEADER_BYTES_MAX + key.len() + value_bytes);
+        self.bytes.resize(self.bytes.len().max(HEADER_BYTES_MAX), 0);
         self.bytes.extend_from_slice(tag);
         put_bytes(&mut self.bytes, key);
         self.count += 1;

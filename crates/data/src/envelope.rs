@@ -22,7 +22,7 @@ use crate::operation::Write;
 use flin_storage::ids::{FeatureLevel, LogIndex, PARTITIONS_MAX, PartitionId, Timestamp};
 
 /// The maximum size of an entry's header, and of each section's header.
-const HEAD_BYTES_MAX: usize = 41;
+const HEADER_BYTES_MAX: usize = 41;
 
 /// A log entry at feature level 3 or later.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,7 +73,7 @@ impl Envelope {
     }
 
     /// Creates the entry for a handover step.
-    pub fn of_step(step: HandoverStep) -> Envelope {
+    pub fn from_step(step: HandoverStep) -> Envelope {
         Envelope {
             level: FeatureLevel::THIRD,
             stamp: Timestamp(0),
@@ -97,7 +97,8 @@ impl Envelope {
     ) -> Bytes {
         debug_assert!(self.sections.is_sorted_by(|a, b| a.partition < b.partition));
 
-        let mut out = Vec::with_capacity(HEAD_BYTES_MAX * (1 + self.sections.len()) + write_bytes);
+        let mut out =
+            Vec::with_capacity(HEADER_BYTES_MAX * (1 + self.sections.len()) + write_bytes);
         out.push(u8::try_from(self.level.0).expect("there are fewer than 256 levels"));
         (self.stamp, self.sections.len() as u64).append_to(&mut out);
 
@@ -117,7 +118,7 @@ impl Envelope {
     /// version, or if the data is corrupted.
     pub fn decode(bytes: Bytes) -> Result<Envelope, Malformed> {
         let mut input = Decoder::new(bytes);
-        let known = FeatureLevel::THIRD..=FeatureLevel::NEWEST_OF_DATA;
+        let known = FeatureLevel::THIRD..=FeatureLevel::NEWEST_DATA_LEVEL;
         let level = input.take_as("feature level", |number: u8| {
             Some(FeatureLevel(number.into())).filter(|level| known.contains(level))
         })?;

@@ -45,7 +45,7 @@ impl Partitioner {
 
     /// Returns the partition of a stored key.
     pub fn partition_of(&self, key: &[u8]) -> PartitionId {
-        let hashed = self.shared_part(key).unwrap_or(key);
+        let hashed = self.colocation_key(key).unwrap_or(key);
         partition_of(slot_of_part(hashed), self.partitions)
     }
 
@@ -65,7 +65,7 @@ impl Partitioner {
 
     /// Returns the family prefix or hash tag of a stored key. Keys with the same prefix or tag
     /// share a partition in every layout.
-    pub fn shared_part<'k>(&self, key: &'k [u8]) -> Option<&'k [u8]> {
+    pub fn colocation_key<'k>(&self, key: &'k [u8]) -> Option<&'k [u8]> {
         let tag = hash_tag(key);
         self.family_prefix(key, tag).or(tag)
     }
@@ -86,7 +86,7 @@ mod tests {
     use crate::slot::slot_of;
 
     fn with_bull() -> Partitioner {
-        Partitioner::new(64).with_families(KeyFamilies::of_new_cluster())
+        Partitioner::new(64).with_families(KeyFamilies::default_for_new_cluster())
     }
 
     #[test]

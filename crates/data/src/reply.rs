@@ -72,7 +72,7 @@ impl Reply {
     }
 
     /// Creates a reply that contains `value`, or `Nil` if there is no value.
-    pub fn of_value(value: Option<Bytes>) -> Reply {
+    pub fn from_value(value: Option<Bytes>) -> Reply {
         value.map_or(Reply::Nil, Reply::Bytes)
     }
 
@@ -88,12 +88,12 @@ impl Reply {
     }
 
     /// Creates an integer reply from a count.
-    pub fn of_count(count: u64) -> Reply {
+    pub fn from_count(count: u64) -> Reply {
         Reply::Int(i64::try_from(count).unwrap_or(i64::MAX))
     }
 
     /// Creates an integer reply from a count or a length.
-    pub(crate) fn of_size(size: usize) -> Reply {
+    pub(crate) fn from_size(size: usize) -> Reply {
         Reply::Int(i64::try_from(size).unwrap_or(i64::MAX))
     }
 }

@@ -54,7 +54,7 @@ pub(crate) use reply_array;
 
 impl ReplyForm for u64 {
     fn into_reply(self) -> Reply {
-        Reply::of_count(self)
+        Reply::from_count(self)
     }
 
     fn from_reply(reply: Reply) -> Result<Self, UnexpectedReply> {

@@ -18,16 +18,16 @@ const SMALL_BYTES: u64 = 64 << 10;
 
 /// The total size of the replies to writes that a pipeline may always hold, even when memory is
 /// exhausted.
-const REPLIES_BYTES_MIN: u64 = 1 << 20;
+const WRITE_REPLY_ALLOWANCE_BYTES: u64 = 1 << 20;
 
 /// The minimum transfer rate. A client that sends or receives a large value more slowly is
 /// eventually disconnected.
-const LEAST_BYTES_PER_SECOND: u64 = 64 << 10;
+const BYTES_PER_SECOND_MIN: u64 = 64 << 10;
 
 /// Returns the timeout for a client that holds memory. The timeout is `stall` if the client
 /// transfers nothing at all, and is extended as the client sends or receives data.
 pub fn progress_timeout(stall: Duration) -> ProgressTimeout {
-    ProgressTimeout::new(stall, LEAST_BYTES_PER_SECOND)
+    ProgressTimeout::new(stall, BYTES_PER_SECOND_MIN)
 }
 
 /// The memory budget for this node's clients, and how much of it is in use.
@@ -140,11 +140,11 @@ impl MemoryReservation {
 
     /// Returns whether the reservation currently counts against the limit.
     pub fn is_open(&self) -> bool {
-        self.counted(self.bytes()) > 0
+        self.charged_bytes(self.bytes()) > 0
     }
 
     /// Returns how much a reservation of `bytes` counts against the limit.
-    fn counted(&self, bytes: u64) -> u64 {
+    fn charged_bytes(&self, bytes: u64) -> u64 {
         if bytes > self.free_bytes { bytes } else { 0 }
     }
 
@@ -157,8 +157,8 @@ impl MemoryReservation {
     /// Returns [`Exhausted`] if the limit would be exceeded. The reservation then keeps its size.
     pub fn try_resize(&self, bytes: u64) -> Result<(), Exhausted> {
         let ClientMemory { bytes_max, reserved, connections, .. } = &*self.memory;
-        let before = self.counted(self.bytes());
-        let after = self.counted(bytes);
+        let before = self.charged_bytes(self.bytes());
+        let after = self.charged_bytes(bytes);
         if after <= before {
             self.resize(bytes);
             return Ok(());
@@ -171,7 +171,7 @@ impl MemoryReservation {
             (next <= limit || total <= before + connections.load(Relaxed)).then_some(next)
         };
 
-        reserved.fetch_update(Relaxed, Relaxed, grown).map_err(|_| self.refuse())?;
+        reserved.fetch_update(Relaxed, Relaxed, grown).map_err(|_| self.record_rejection())?;
         self.bytes.store(bytes, Relaxed);
         Ok(())
     }
@@ -182,12 +182,16 @@ impl MemoryReservation {
     ///
     /// # Errors
     /// Returns [`Exhausted`] if the pipeline has to stop.
-    pub fn check_room(&self) -> Result<(), Exhausted> {
+    pub fn check_memory_available(&self) -> Result<(), Exhausted> {
         let is_full = || self.memory.reserved_bytes() > self.memory.bytes_max;
-        if self.bytes() > REPLIES_BYTES_MIN && is_full() { Err(self.refuse()) } else { Ok(()) }
+        if self.bytes() > WRITE_REPLY_ALLOWANCE_BYTES && is_full() {
+            Err(self.record_rejection())
+        } else {
+            Ok(())
+        }
     }
 
-    fn refuse(&self) -> Exhausted {
+    fn record_rejection(&self) -> Exhausted {
         self.memory.refusals.fetch_add(1, Relaxed);
         Exhausted { bytes_max: self.memory.bytes_max }
     }
@@ -195,8 +199,8 @@ impl MemoryReservation {
     /// Resizes the reservation to `bytes` regardless of the limit. Use this for memory that is
     /// already allocated.
     pub fn resize(&self, bytes: u64) {
-        let before = self.counted(self.bytes.swap(bytes, Relaxed));
-        let after = self.counted(bytes);
+        let before = self.charged_bytes(self.bytes.swap(bytes, Relaxed));
+        let after = self.charged_bytes(bytes);
         if after != before {
             // When the reservation shrinks, the difference wraps around, so adding it subtracts the
             // right amount.

@@ -6,7 +6,7 @@
 //! is `UNKNOWNOUTCOME`.
 
 use flin_commands::Mode;
-use flin_commands::errors::constant;
+use flin_commands::errors::static_error;
 use flin_groups::eviction_policy::CACHE_IS_FULL;
 use flin_groups::routing::requests::{RequestError, Topology};
 use flin_resp::Value;
@@ -28,20 +28,20 @@ pub fn failed(
             match (slot, members.and_then(|members| members.get(leader))) {
                 // During a leadership transfer, two nodes must not redirect a client to each other.
                 _ if *leader == topology.node => {
-                    constant("TRYAGAIN the partition's leadership is moving")
+                    static_error("TRYAGAIN the partition's leadership is moving")
                 }
                 (Some(slot), Some(member)) => {
                     Value::error(format!("MOVED {slot} {}", member.client_address))
                 }
-                _ => constant("CLUSTERDOWN the partition's leader is not known here"),
+                _ => static_error("CLUSTERDOWN the partition's leader is not known here"),
             }
         }
         RequestError::NotLeader { .. } => {
-            constant("CLUSTERDOWN Hash slot not served: it has no leader")
+            static_error("CLUSTERDOWN Hash slot not served: it has no leader")
         }
         RequestError::TryLater(message) => Value::error(format!("TRYAGAIN {message}")),
         RequestError::NoSpace(message) if message == CACHE_IS_FULL => {
-            constant("OOM command not allowed when used memory > 'maxmemory'.")
+            static_error("OOM command not allowed when used memory > 'maxmemory'.")
         }
         // Clients recognize `OOM`, the error code that Redis uses when it is out of memory.
         RequestError::NoSpace(message) => {

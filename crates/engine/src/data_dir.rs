@@ -37,7 +37,7 @@ use flin_storage::ids::{ClusterId, NodeId};
 use rustix::fs::FlockOperation;
 use rustix::io::Errno;
 
-use crate::disk::{self, DRAFT_SUFFIX, if_exists};
+use crate::disk::{self, TEMP_SUFFIX, if_exists};
 pub use embedded::EmbeddedDir;
 pub use identity::Identity;
 use identity::{Owner, read_owner, write_identity_file};
@@ -248,7 +248,7 @@ impl DataDir {
     /// the node never asked to join or is already a member.
     pub fn nonce(&self) -> Result<Option<String>> {
         let file = self.path.join(JOINING);
-        if_exists(fs::read_to_string(&file)).map_err(failed("read", &file))
+        if_exists(fs::read_to_string(&file)).map_err(io_error("read", &file))
     }
 
     /// Durably saves the nonce that the node is about to send in its request to join the cluster.
@@ -281,7 +281,7 @@ impl DataDir {
             let _ = file.write_all(cause.as_bytes());
             file.sync_all()
         };
-        write().map_err(failed("write", &path))?;
+        write().map_err(io_error("write", &path))?;
         sync_dir(&self.path)
     }
 
@@ -293,9 +293,9 @@ impl DataDir {
 
     /// Returns the cause recorded for a mark, or `None` if the mark is not set. The cause is never
     /// an empty string.
-    pub fn marked(&self, mark: Mark) -> Result<Option<String>> {
+    pub fn mark_cause(&self, mark: Mark) -> Result<Option<String>> {
         let file = self.path.join(mark.file());
-        let cause = if_exists(fs::read(&file)).map_err(failed("read", &file))?;
+        let cause = if_exists(fs::read(&file)).map_err(io_error("read", &file))?;
         Ok(cause.map(|cause| match &cause[..] {
             [] => "an unknown cause".to_owned(),
             cause => String::from_utf8_lossy(cause).into_owned(),
@@ -306,7 +306,7 @@ impl DataDir {
     /// if the directory is not a copy.
     pub fn original_addresses(&self) -> Result<Vec<String>> {
         let file = self.path.join(COPY_FILE);
-        let text = if_exists(fs::read_to_string(&file)).map_err(failed("read", &file))?;
+        let text = if_exists(fs::read_to_string(&file)).map_err(io_error("read", &file))?;
         Ok(text.unwrap_or_default().split_whitespace().map(str::to_owned).collect())
     }
 
@@ -319,7 +319,7 @@ impl DataDir {
 /// Creates the directory if it is missing and locks it. Fails if the directory contains foreign
 /// files.
 fn create_and_lock(path: &Path) -> Result<LockedDir> {
-    fs::create_dir_all(path).map_err(failed("create the data directory", path))?;
+    fs::create_dir_all(path).map_err(io_error("create the data directory", path))?;
     reject_foreign(path)?;
     let dir = take_lock(path)?;
     // Check again, because another process may have used the directory before the lock was taken.
@@ -331,7 +331,7 @@ fn create_and_lock(path: &Path) -> Result<LockedDir> {
 fn create_subdirs(path: &Path) -> Result<()> {
     for name in [LOG, STATE] {
         let dir = path.join(name);
-        fs::create_dir_all(&dir).map_err(failed("create", &dir))?;
+        fs::create_dir_all(&dir).map_err(io_error("create", &dir))?;
     }
     sync_dir(path)
 }
@@ -339,7 +339,7 @@ fn create_subdirs(path: &Path) -> Result<()> {
 /// Writes a file like [`disk::write_durably`], but reports a distinct error for each of the two
 /// steps.
 fn write_atomically(path: &Path, name: &str, text: &str, act: &'static str) -> Result<()> {
-    disk::replace_file(&path.join(name), text.as_bytes()).map_err(failed(act, path))?;
+    disk::replace_file(&path.join(name), text.as_bytes()).map_err(io_error(act, path))?;
     sync_dir(path)
 }
 
@@ -352,16 +352,16 @@ fn empty_if_retired(path: &Path) -> Result<bool> {
     }
 
     let file = |name: &str| path.join(name);
-    let draft = |name: &str| path.join(format!("{name}{DRAFT_SUFFIX}"));
+    let draft = |name: &str| path.join(format!("{name}{TEMP_SUFFIX}"));
     let mark = file(RETIRED);
-    let nonce = fs::read_to_string(&mark).map_err(failed("read", &mark))?;
+    let nonce = fs::read_to_string(&mark).map_err(io_error("read", &mark))?;
 
     // In 0.4.0 and earlier, a removed node leaves no nonce.
     if !nonce.is_empty() {
-        set_aside::move_if_room(path).map_err(failed("set aside the data in", path))?;
+        set_aside::set_aside_if_space(path).map_err(io_error("set aside the data in", path))?;
     }
     for dir in [LOG, STATE].map(file) {
-        if_exists(fs::remove_dir_all(&dir)).map_err(failed("empty", &dir))?;
+        if_exists(fs::remove_dir_all(&dir)).map_err(io_error("empty", &dir))?;
     }
 
     let written_by_node = [CLUSTER_STATE_FILE, RECOVERY_FILE, ROTATIONS_FILE];
@@ -386,7 +386,7 @@ fn empty_if_retired(path: &Path) -> Result<bool> {
 
 /// Removes a file if it exists.
 fn remove(file: &Path) -> Result<()> {
-    if_exists(fs::remove_file(file)).map(drop).map_err(failed("remove", file))
+    if_exists(fs::remove_file(file)).map(drop).map_err(io_error("remove", file))
 }
 
 /// Rejects a directory that contains files but has no Flin identity.
@@ -395,14 +395,14 @@ fn reject_foreign(path: &Path) -> Result<()> {
         return Ok(());
     }
 
-    let unreadable = || failed("read the data directory", path);
+    let unreadable = || io_error("read the data directory", path);
     for entry in fs::read_dir(path).map_err(unreadable())? {
         let name = entry.map_err(unreadable())?.file_name().to_string_lossy().into_owned();
         let is_allowed = match name.as_str() {
             BOOTSTRAP_MARKER_FILE | LOCK | JOINING | COPY_FILE | SET_ASIDE => true,
             draft
                 if matches!(
-                    draft.strip_suffix(DRAFT_SUFFIX),
+                    draft.strip_suffix(TEMP_SUFFIX),
                     Some(IDENTITY | JOINING | COPY_FILE)
                 ) =>
             {
@@ -419,38 +419,38 @@ fn reject_foreign(path: &Path) -> Result<()> {
 }
 
 fn has_file(path: &Path, name: &str) -> Result<bool> {
-    path.join(name).try_exists().map_err(failed("read the data directory", path))
+    path.join(name).try_exists().map_err(io_error("read the data directory", path))
 }
 
 fn is_empty_dir(path: &Path) -> Result<bool> {
     match fs::read_dir(path) {
         Ok(mut entries) => Ok(entries.next().is_none()),
         Err(error) if error.kind() == ErrorKind::NotADirectory => Ok(false),
-        Err(error) => Err(failed("read", path)(error)),
+        Err(error) => Err(io_error("read", path)(error)),
     }
 }
 
 fn take_lock(path: &Path) -> Result<LockedDir> {
     // Files are opened by path for as long as the directory is in use. Resolve the path up front,
     // because the working directory or a symbolic link may change in the meantime.
-    let path = fs::canonicalize(path).map_err(failed("find the data directory", path))?;
+    let path = fs::canonicalize(path).map_err(io_error("find the data directory", path))?;
 
     let lock_path = path.join(LOCK);
     let mut options = OpenOptions::new();
     let lock = options.read(true).write(true).create(true).truncate(false).open(&lock_path);
-    let lock = lock.map_err(failed("open the lock file", &lock_path))?;
+    let lock = lock.map_err(io_error("open the lock file", &lock_path))?;
     match rustix::fs::flock(&lock, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(LockedDir { path, lock, pin: None }),
         Err(Errno::WOULDBLOCK) => Err(DataDirError::InUse { path }),
-        Err(error) => Err(failed("lock", &lock_path)(error.into())),
+        Err(error) => Err(io_error("lock", &lock_path)(error.into())),
     }
 }
 
 fn sync_dir(path: &Path) -> Result<()> {
-    disk::sync_dir(path).map_err(failed("sync the data directory", path))
+    disk::sync_dir(path).map_err(io_error("sync the data directory", path))
 }
 
-fn failed(act: &'static str, path: &Path) -> impl FnOnce(io::Error) -> DataDirError {
+fn io_error(act: &'static str, path: &Path) -> impl FnOnce(io::Error) -> DataDirError {
     let path = path.to_path_buf();
     move |source| DataDirError::Disk { act, path, source }
 }

@@ -21,7 +21,7 @@ pub(crate) const MAPPED_BLOCK_BYTES: usize = 64 << 10;
 
 /// The suffix that [`replace_file`] appends to a file name to name its temporary file. A crash may
 /// leave the temporary file behind.
-pub const DRAFT_SUFFIX: &str = ".new";
+pub const TEMP_SUFFIX: &str = ".new";
 
 /// The permissions that [`File::create`] uses, before the umask is applied.
 const DEFAULT_MODE: u32 = 0o666;
@@ -99,7 +99,7 @@ pub fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
 /// Returns any file system error.
 pub fn replace_file_with_mode(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
     let mut draft = path.as_os_str().to_owned();
-    draft.push(DRAFT_SUFFIX);
+    draft.push(TEMP_SUFFIX);
 
     let mut file =
         File::options().write(true).create(true).truncate(true).mode(mode).open(&draft)?;

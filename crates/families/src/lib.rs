@@ -38,7 +38,7 @@ struct Family {
 
 /// The reason why a list of families is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum BadFamilies {
+pub enum InvalidFamilies {
     /// A pattern is malformed.
     #[error("the key family {pattern:?} {problem}, as in \"bull:*:\"")]
     Malformed {
@@ -60,9 +60,9 @@ impl KeyFamilies {
     ///
     /// # Errors
     /// Returns the first rule that the list violates.
-    pub fn new(patterns: &[impl AsRef<str>]) -> Result<Self, BadFamilies> {
+    pub fn new(patterns: &[impl AsRef<str>]) -> Result<Self, InvalidFamilies> {
         if patterns.len() > FAMILIES_MAX {
-            return Err(BadFamilies::TooMany(patterns.len()));
+            return Err(InvalidFamilies::TooMany(patterns.len()));
         }
 
         let families = patterns.iter().map(|pattern| Family::parse(pattern.as_ref()));
@@ -71,13 +71,13 @@ impl KeyFamilies {
 
         // A name can be any text, so only the text before the `*` can tell two families apart.
         match families.windows(2).find(|pair| pair[1].start.starts_with(&pair[0].start)) {
-            Some(pair) => Err(BadFamilies::Overlap(pair[0].pattern(), pair[1].pattern())),
+            Some(pair) => Err(InvalidFamilies::Overlap(pair[0].pattern(), pair[1].pattern())),
             None => Ok(KeyFamilies(families.into())),
         }
     }
 
     /// Returns the default families for a new cluster, which cover BullMQ's queues.
-    pub fn of_new_cluster() -> Self {
+    pub fn default_for_new_cluster() -> Self {
         KeyFamilies([Family { start: "bull:".into(), end: ":".into() }].into())
     }
 
@@ -104,8 +104,9 @@ impl KeyFamilies {
 }
 
 impl Family {
-    fn parse(pattern: &str) -> Result<Self, BadFamilies> {
-        let malformed = |problem| BadFamilies::Malformed { pattern: pattern.to_owned(), problem };
+    fn parse(pattern: &str) -> Result<Self, InvalidFamilies> {
+        let malformed =
+            |problem| InvalidFamilies::Malformed { pattern: pattern.to_owned(), problem };
         let is_reserved = |c: char| c.is_whitespace() || c.is_control() || "{},".contains(c);
 
         if pattern.len() > PATTERN_BYTES_MAX {
@@ -128,9 +129,9 @@ impl Family {
 }
 
 impl FromStr for KeyFamilies {
-    type Err = BadFamilies;
+    type Err = InvalidFamilies;
 
-    fn from_str(text: &str) -> Result<Self, BadFamilies> {
+    fn from_str(text: &str) -> Result<Self, InvalidFamilies> {
         if text == NONE {
             return Ok(KeyFamilies::default());
         }
@@ -151,9 +152,9 @@ impl fmt::Display for KeyFamilies {
 }
 
 impl TryFrom<Vec<String>> for KeyFamilies {
-    type Error = BadFamilies;
+    type Error = InvalidFamilies;
 
-    fn try_from(patterns: Vec<String>) -> Result<Self, BadFamilies> {
+    fn try_from(patterns: Vec<String>) -> Result<Self, InvalidFamilies> {
         KeyFamilies::new(&patterns)
     }
 }
@@ -214,6 +215,6 @@ mod tests {
         for (text, canonical) in [("none", "none"), ("rq:*:,bull:*:", "bull:*:,rq:*:")] {
             assert_eq!(text.parse::<KeyFamilies>().unwrap().to_string(), canonical);
         }
-        assert_eq!("bull:*:".parse(), Ok(KeyFamilies::of_new_cluster()));
+        assert_eq!("bull:*:".parse(), Ok(KeyFamilies::default_for_new_cluster()));
     }
 }

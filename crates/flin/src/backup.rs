@@ -35,7 +35,7 @@ impl Backups {
     /// Returns [`Error::Unusable`] unless the passphrase is a single line of at least 12
     /// characters.
     pub fn encrypted(self, passphrase: &str) -> Result<Backups> {
-        let passphrase = Some(Passphrase::new(passphrase).map_err(failure)?);
+        let passphrase = Some(Passphrase::new(passphrase).map_err(from_backup_error)?);
         Ok(Backups(Repository { passphrase, ..self.0 }))
     }
 }
@@ -58,7 +58,7 @@ impl Flin {
             let now = self.database.clock.now();
             Ok(backups.0.create_embedded(view, self.database.format_of_rows()?, now.0))
         })?;
-        Ok(created.map_err(failure)?.name)
+        Ok(created.map_err(from_backup_error)?.name)
     }
 
     /// Restores the backup `name`, or the newest backup, into this empty database. The backup may
@@ -75,7 +75,9 @@ impl Flin {
         let error = OnceLock::new();
         let target = DatabaseTarget { database: &self.database, format, error };
         let restored = backups.0.restore(&selection, Until::Backup, &target, &std::env::temp_dir());
-        restored.map_err(|error| target.error.into_inner().unwrap_or_else(|| failure(error)))?;
+        restored.map_err(|error| {
+            target.error.into_inner().unwrap_or_else(|| from_backup_error(error))
+        })?;
         self.database.sync()
     }
 }
@@ -113,7 +115,7 @@ impl Target for DatabaseTarget<'_> {
     }
 }
 
-fn failure(error: flin_backup::Error) -> Error {
+fn from_backup_error(error: flin_backup::Error) -> Error {
     match error {
         flin_backup::Error::Engine(error) => Error::from_read_error(error),
         error if error.is_transient() => Error::try_later(error),

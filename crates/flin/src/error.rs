@@ -62,14 +62,14 @@ impl Error {
         let is_any = |codes: &[Errno]| codes.iter().any(|code| is_caused_by(&error, *code));
 
         if is_any(&[Errno::NOSPC, Errno::DQUOT]) {
-            Error::try_later(NotOpened("the disk is full: free a few MiB", error.into()))
+            Error::try_later(OpenFailed("the disk is full: free a few MiB", error.into()))
         } else if is_any(&[Errno::MFILE, Errno::NFILE]) {
             let advice = "too many files are open: close some, or raise `ulimit -n`";
-            Error::try_later(NotOpened(advice, error.into()))
+            Error::try_later(OpenFailed(advice, error.into()))
         } else if is_any(&[Errno::ACCESS, Errno::ROFS]) {
             let advice = "the directory must be writable, even for reading: change its \
                           permissions, or copy it";
-            Error::unusable(NotOpened(advice, error.into()))
+            Error::unusable(OpenFailed(advice, error.into()))
         } else {
             Error::unusable(error)
         }
@@ -77,7 +77,7 @@ impl Error {
 
     /// Converts an engine error that occurred while opening the database.
     pub(crate) fn from_engine_open_error(error: EngineError) -> Error {
-        if is_damage(&error) {
+        if is_corruption(&error) {
             Error::unusable(Damaged(error))
         } else {
             Error::from_open_error(error)
@@ -86,7 +86,7 @@ impl Error {
 
     /// Converts an error from a read.
     pub(crate) fn from_read_error(error: EngineError) -> Error {
-        if is_damage(&error) { Error::unusable(DamagedValue(error)) } else { error.into() }
+        if is_corruption(&error) { Error::unusable(DamagedValue(error)) } else { error.into() }
     }
 }
 
@@ -112,18 +112,18 @@ fn cause(error: BoxedError) -> Cause {
         let message = cause.to_string();
         with_real_paths(&message) != message
     });
-    if has_pinned_path { rewritten(&*error).into() } else { error.into() }
+    if has_pinned_path { copy_with_real_paths(&*error).into() } else { error.into() }
 }
 
 /// Returns a copy of an error with real paths in its messages. Operating system errors keep their
 /// type.
-fn rewritten(error: &(dyn std::error::Error + 'static)) -> BoxedError {
+fn copy_with_real_paths(error: &(dyn std::error::Error + 'static)) -> BoxedError {
     if let Some(code) = error.downcast_ref().and_then(io::Error::raw_os_error) {
         return io::Error::from_raw_os_error(code).into();
     }
 
     let message = with_real_paths(&error.to_string());
-    Rewritten { message, source: error.source().map(rewritten) }.into()
+    Rewritten { message, source: error.source().map(copy_with_real_paths) }.into()
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -135,9 +135,9 @@ struct Rewritten {
 
 #[derive(Debug, thiserror::Error)]
 #[error("cannot open the database, because {0}")]
-struct NotOpened(&'static str, #[source] BoxedError);
+struct OpenFailed(&'static str, #[source] BoxedError);
 
-fn is_damage(error: &EngineError) -> bool {
+fn is_corruption(error: &EngineError) -> bool {
     error.source.downcast_ref().map(io::Error::kind) == Some(ErrorKind::InvalidData)
 }
 

@@ -28,7 +28,7 @@ pub(crate) const LOG_BYTES_MAX: u64 = 128 << 20;
 
 /// The log size above which the log is truncated when the database is opened. Every process that
 /// exits without closing the database leaves a segment behind.
-const OPENED_LOG_BYTES_MAX: u64 = 1 << 20;
+const LOG_BYTES_MAX_AT_OPEN: u64 = 1 << 20;
 
 /// The background threads. Dropping this value stops them and makes all writes durable.
 pub(crate) struct Maintenance {
@@ -41,7 +41,7 @@ impl Maintenance {
     /// Starts the threads for `database`.
     pub fn start(database: Arc<Database>) -> Result<Self> {
         // A failed cleanup does not fail the open, because the database can still be read.
-        if let Err(error) = tidy_after_opening(&database) {
+        if let Err(error) = clean_up_after_opening(&database) {
             report(&database, error);
         }
 
@@ -115,7 +115,7 @@ impl Drop for Maintenance {
 
         if let Err(error) = self.database.sync() {
             warn!(%error, "the last writes to an embedded database may not be durable");
-        } else if let Err(error) = tidy_before_closing(&self.database) {
+        } else if let Err(error) = clean_up_before_closing(&self.database) {
             warn!(%error, "an embedded database was closed without freeing its unused space");
         }
     }
@@ -123,13 +123,13 @@ impl Drop for Maintenance {
 
 /// Finishes any cleanup that the previous process left undone by exiting without closing the
 /// database.
-fn tidy_after_opening(database: &Database) -> Result<()> {
+fn clean_up_after_opening(database: &Database) -> Result<()> {
     database.follow_system_clock()?;
     if !database.is_written()? {
         return Ok(());
     }
 
-    if database.values.log.size_bytes() > OPENED_LOG_BYTES_MAX {
+    if database.values.log.size_bytes() > LOG_BYTES_MAX_AT_OPEN {
         database.checkpoint()?;
     }
 
@@ -140,7 +140,7 @@ fn tidy_after_opening(database: &Database) -> Result<()> {
     Ok(())
 }
 
-fn tidy_before_closing(database: &Database) -> Result<()> {
+fn clean_up_before_closing(database: &Database) -> Result<()> {
     if !database.is_written()? {
         return Ok(());
     }

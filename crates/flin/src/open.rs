@@ -89,7 +89,7 @@ fn open_files(path: &Path, options: &Options, clock: Clock) -> Result<Dependenci
     if !database::exists(&*values.log) {
         // The log is created before the engine's first file, so engine files without a log mean
         // that the log was removed.
-        if !directory.is_without_state()? {
+        if !directory.is_state_dir_empty()? {
             let path = directory.path().display();
             return Err(Error::unusable(format!("the log in {path} was removed; restore it")));
         }

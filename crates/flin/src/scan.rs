@@ -12,7 +12,7 @@ use crate::handle::Flin;
 
 /// The number of key-value pairs in the first page. The first page is small because some callers
 /// need only a few pairs. Each subsequent page doubles in size.
-const PAGE_PAIRS: u32 = 16;
+const FIRST_PAGE_PAIRS: u32 = 16;
 
 /// The maximum number of key-value pairs in a page.
 const PAGE_PAIRS_MAX: u32 = 2_048;
@@ -34,7 +34,7 @@ pub struct Scan {
 
 impl Scan {
     fn new(db: Flin, range: Option<Range>) -> Self {
-        Scan { db, rest: range, page_pairs: PAGE_PAIRS, page: Vec::new().into_iter() }
+        Scan { db, rest: range, page_pairs: FIRST_PAGE_PAIRS, page: Vec::new().into_iter() }
     }
 
     fn read_page(&mut self, (from, to): Range) -> Result<()> {
@@ -74,7 +74,7 @@ impl Flin {
     /// Works like [`Flin::scan`], but returns the keys that start with `prefix`. The prefix `""`
     /// matches all keys.
     pub fn scan_prefix(&self, prefix: impl AsRef<[u8]>) -> Scan {
-        Scan::new(self.clone(), range_of_prefix(prefix.as_ref()))
+        Scan::new(self.clone(), prefix_range(prefix.as_ref()))
     }
 }
 
@@ -112,7 +112,7 @@ fn range_of<K: AsRef<[u8]>>(range: &impl RangeBounds<K>) -> Option<Range> {
 }
 
 /// Returns the range of keys that start with `prefix`.
-fn range_of_prefix(prefix: &[u8]) -> Option<Range> {
+fn prefix_range(prefix: &[u8]) -> Option<Range> {
     Some((Bytes::copy_from_slice(prefix), prefix_end(prefix).map(Bytes::from)))
 }
 
@@ -152,8 +152,8 @@ mod tests {
 
     #[test]
     fn prefix_range_ends_by_incrementing_the_last_byte_below_0xff() {
-        assert_eq!(range_of_prefix(b"a\xFF"), Some((Bytes::from_static(b"a\xFF"), Some(key("b")))));
-        assert_eq!(range_of_prefix(b"\xFF"), Some((Bytes::from_static(b"\xFF"), None)));
-        assert_eq!(range_of_prefix(b""), Some((key(""), None)));
+        assert_eq!(prefix_range(b"a\xFF"), Some((Bytes::from_static(b"a\xFF"), Some(key("b")))));
+        assert_eq!(prefix_range(b"\xFF"), Some((Bytes::from_static(b"\xFF"), None)));
+        assert_eq!(prefix_range(b""), Some((key(""), None)));
     }
 }

@@ -51,7 +51,7 @@ const LATE_REPORTS_MS: u64 = 3_000;
 /// How long a peer's clock still counts after the peer has gone silent.
 const PEER_SILENCE_MS: u64 = 10_000;
 /// How long the agreed time stays valid after all peers have gone silent.
-const ALONE_MS: u64 = 60_000;
+const ISOLATED_VALIDITY_MS: u64 = 60_000;
 
 /// The sentinel value for "no agreed time".
 const NONE: i64 = i64::MIN;
@@ -128,7 +128,7 @@ impl Clock for AgreedClock {
         let machine = self.machine.now();
         let now_ms = self.boot_ms();
         let own = boot_time_ms(machine, now_ms);
-        let agreed = peers.agree(own, self.agreed_boot_time_ms(), now_ms);
+        let agreed = peers.agreed_boot_time(own, self.agreed_boot_time_ms(), now_ms);
         self.boot_time_ms.store(agreed.unwrap_or(NONE), Relaxed);
 
         let offset_ms = agreed.map_or(0, |agreed| own.saturating_sub(agreed));
@@ -158,10 +158,10 @@ impl Clock for AgreedClock {
 impl PeerClocks {
     /// Returns the median of the peers' boot times and this node's `own`. Without a majority,
     /// returns the `last` agreed time, clamped to the range between the two middle times.
-    fn agree(&mut self, own: i64, last: Option<i64>, now_ms: u64) -> Option<i64> {
+    fn agreed_boot_time(&mut self, own: i64, last: Option<i64>, now_ms: u64) -> Option<i64> {
         self.clocks.retain(|_, clock| now_ms <= clock.heard_ms + PEER_SILENCE_MS);
         if self.clocks.is_empty() {
-            let last = last.filter(|_| now_ms <= self.heard_ms + ALONE_MS);
+            let last = last.filter(|_| now_ms <= self.heard_ms + ISOLATED_VALIDITY_MS);
             self.had_majority &= last.is_some();
             return last;
         }

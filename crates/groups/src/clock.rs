@@ -58,7 +58,7 @@ pub trait Clock: Send + Sync + 'static {
 }
 
 /// Runs `work` with a timeout. Returns `None` if it takes longer than `limit`.
-pub async fn within<T>(
+pub async fn with_timeout<T>(
     clock: &dyn Clock,
     limit: Duration,
     work: impl Future<Output = T>,

@@ -136,7 +136,7 @@ impl Installer {
     }
 
     fn install(&self, group: GroupId, partitions: &BTreeSet<PartitionId>) -> Result<GroupState> {
-        self.engine.install(&stage_name(group), &ranges_of(group, partitions))?;
+        self.engine.install(&stage_name(group), &state_ranges(group, partitions))?;
         let state = self.load(group)?;
 
         let mut table = self.ownership.lock();
@@ -164,7 +164,7 @@ impl Installer {
         stage.put(&group_key(group), &state.encode())?;
         stage.finish()?;
 
-        self.engine.install(OWN_STAGE, &ranges_of(group, &state.ownership.partitions))?;
+        self.engine.install(OWN_STAGE, &state_ranges(group, &state.ownership.partitions))?;
         Ok(state)
     }
 
@@ -188,6 +188,6 @@ impl Installer {
 }
 
 /// Returns the key ranges that make up a group's state, in key order.
-fn ranges_of(group: GroupId, partitions: &BTreeSet<PartitionId>) -> Vec<KeyRange> {
+fn state_ranges(group: GroupId, partitions: &BTreeSet<PartitionId>) -> Vec<KeyRange> {
     partitions.iter().copied().map(partition_range).chain([group_range(group)]).collect()
 }

@@ -15,7 +15,7 @@ use flin_replica::Message;
 use flin_storage::ids::{GroupId, LogIndex, NodeId, PartitionId};
 use tokio::sync::{Notify, oneshot};
 
-use crate::clock::within;
+use crate::clock::with_timeout;
 use crate::executor::change_feed::ChangeFeeds;
 use crate::executor::event_sink::EventSink;
 use crate::executor::queue::Executors;
@@ -153,7 +153,7 @@ impl Groups {
     async fn await_engine(&self) {
         let Some(reader) = self.partitions.reader() else { return };
         let caught_up = poll_fn(|context| reader.engine.poll_caught_up(context));
-        within(&*reader.clock, PAGE_WAIT_MAX, caught_up).await;
+        with_timeout(&*reader.clock, PAGE_WAIT_MAX, caught_up).await;
     }
 
     /// Hands a request to the executor of the replica that serves its partition.
@@ -208,7 +208,10 @@ impl Groups {
         if applied == request.after && request.wait_ms > 0 {
             let mut progress = feed.applied.subscribe();
             let next = async { progress.wait_for(|index| *index > request.after).await.is_ok() };
-            if within(clock, Duration::from_millis(request.wait_ms.into()), next).await.is_some() {
+            if with_timeout(clock, Duration::from_millis(request.wait_ms.into()), next)
+                .await
+                .is_some()
+            {
                 applied = read_applied().await?;
             }
         }

@@ -15,13 +15,13 @@ use crate::batch::RequestBatch;
 
 /// The number of records to aim for, which is enough for their memory fetches to overlap. On a busy
 /// CPU, hundreds of records would be evicted from the cache before they are used.
-const RECORDS_GOAL: usize = 32;
+const RECORDS_TARGET: usize = 32;
 /// The maximum number of records. The limit is only reached if a single client's or partition's
 /// requests have this many.
 const RECORDS_MAX: usize = 1_024;
 /// The maximum number of records that are loaded from disk together.
 const PRELOADED_MAX: usize = 128;
-const USUAL_KEY_BYTES: usize = 32;
+const TYPICAL_KEY_BYTES: usize = 32;
 /// The maximum key length. Longer keys are not worth copying, so they are truncated and match no
 /// record.
 const KEY_BYTES_MAX: usize = 256;
@@ -34,9 +34,9 @@ pub(crate) struct Prefetch {
 
 impl Prefetch {
     pub(crate) fn new() -> Self {
-        let keys = 2 * RECORDS_GOAL;
+        let keys = 2 * RECORDS_TARGET;
         Prefetch {
-            bytes: Vec::with_capacity(keys * USUAL_KEY_BYTES),
+            bytes: Vec::with_capacity(keys * TYPICAL_KEY_BYTES),
             ends: Vec::with_capacity(keys),
         }
     }
@@ -44,7 +44,7 @@ impl Prefetch {
     /// Returns whether enough keys have been collected, so that further requests belong in the next
     /// prefetch.
     pub(crate) fn is_large_enough(&self) -> bool {
-        self.ends.len() >= RECORDS_GOAL
+        self.ends.len() >= RECORDS_TARGET
     }
 
     /// Adds the keys of the first `count` requests of `batch`.
@@ -68,13 +68,13 @@ impl Prefetch {
     }
 
     /// Asks `engine` to prefetch the records from memory. Returns approximately how many of the
-    /// [preloaded](Prefetch::preloaded) records are on disk.
+    /// [preloaded](Prefetch::keys_to_preload) records are on disk.
     pub(crate) fn run(&self, engine: &dyn Engine) -> usize {
         engine.prefetch(&mut self.keys()).min(PRELOADED_MAX)
     }
 
     /// Returns the keys whose records are worth loading from disk now.
-    pub(crate) fn preloaded(&self) -> impl Iterator<Item = &[u8]> {
+    pub(crate) fn keys_to_preload(&self) -> impl Iterator<Item = &[u8]> {
         self.keys().take(PRELOADED_MAX)
     }
 

@@ -12,7 +12,7 @@ use flin_storage::ids::{GroupId, ReplicaId, Term};
 use flin_storage::log::{Entry, GroupRecord};
 use flin_storage::membership::Configuration;
 
-use crate::clock::within;
+use crate::clock::with_timeout;
 use crate::dependencies::Dependencies;
 use crate::error::Result;
 use crate::executor::Executor;
@@ -194,7 +194,7 @@ impl RaftLoop {
                 return;
             }
             let input = self.worker.shared.has_inputs.notified();
-            within(&*clock, Duration::from_millis(idle_ms), input).await;
+            with_timeout(&*clock, Duration::from_millis(idle_ms), input).await;
         }
     }
 

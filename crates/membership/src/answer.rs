@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flin_groups::Groups;
-use flin_groups::clock::{Clock, within};
+use flin_groups::clock::{Clock, with_timeout};
 use flin_groups::membership::feature_level::check_versions;
 use flin_groups::routing::cluster_view::{ClusterView, LIVENESS_TIMEOUT_MS};
 use flin_groups::routing::requests::RequestError;
@@ -20,14 +20,14 @@ use tracing::{info, warn};
 
 use crate::copy::AddressBook;
 use crate::join::predecessor;
-use crate::network::wire_state;
+use crate::network::encode_state;
 
 /// How long to wait for a committed change to reach this node.
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The reply to a corrupted node that runs 0.4.0. Without this reply, that node would delete its
 /// data without a proof.
-const NO_REPAIR_OF_0_4_0: &str =
+const UPGRADE_TO_REPAIR_MESSAGE: &str =
     "the other nodes are newer: upgrade this node to let it repair itself";
 
 /// The reason why a join or recovery request failed. Both kinds of request are safe to retry.
@@ -43,7 +43,7 @@ pub enum Refusal {
 
 impl Refusal {
     /// Converts the error from a change that the meta group did not commit.
-    pub(crate) fn of_change(error: RequestError, state: &ClusterState) -> Self {
+    pub(crate) fn from_change_error(error: RequestError, state: &ClusterState) -> Self {
         match error {
             RequestError::Refused(reason) => Refusal::Rejected(state.with_node_names(&reason)),
             error => Refusal::Unavailable(state.with_node_names(&error.to_string())),
@@ -86,8 +86,8 @@ impl Responder {
         Ok(JoinResponse {
             formed: state.as_ref().is_some_and(|state| state.formed),
             node_id: 0,
-            state: state.map(|state| wire_state(&state)),
-            lacking_quorum: request.checks_quorum.then(|| NO_REPAIR_OF_0_4_0.to_owned()),
+            state: state.map(|state| encode_state(&state)),
+            lacking_quorum: request.checks_quorum.then(|| UPGRADE_TO_REPAIR_MESSAGE.to_owned()),
             proof,
         })
     }
@@ -134,7 +134,10 @@ impl Responder {
             zone,
             feature_level: state.allows(FeatureLevel(2)).then_some(FeatureLevel(feature_level)),
         };
-        self.router.change(change).await.map_err(|error| Refusal::of_change(error, &state))?;
+        self.router
+            .change(change)
+            .await
+            .map_err(|error| Refusal::from_change_error(error, &state))?;
 
         // The new node only starts once it gets the reply, so no replica can move to it before it
         // is marked as draining.
@@ -144,7 +147,7 @@ impl Responder {
         }
 
         info!(%node, name, "a node joined");
-        let state = Some(wire_state(&state));
+        let state = Some(encode_state(&state));
         Ok(JoinResponse { formed: true, node_id: node.0, state, ..JoinResponse::default() })
     }
 
@@ -202,14 +205,14 @@ impl Responder {
         let member = async {
             loop {
                 let state = states.borrow_and_update().clone();
-                let node = state.as_ref().and_then(|state| state.member_of_nonce(nonce));
+                let node = state.as_ref().and_then(|state| state.member_by_nonce(nonce));
                 if node.is_some() || states.changed().await.is_err() {
                     return node.zip(state);
                 }
             }
         };
 
-        let member = within(&*self.clock, PROPAGATION_TIMEOUT, member).await.flatten();
+        let member = with_timeout(&*self.clock, PROPAGATION_TIMEOUT, member).await.flatten();
         member.ok_or(Refusal::Unavailable(
             "the cluster added the node, but this node does not have that state yet".into(),
         ))

@@ -25,7 +25,7 @@ use flin_storage::ids::NodeId;
 use flin_storage::mutant::{Bug, is_active};
 use futures::future::join_all;
 
-use crate::network::{Network, state_in};
+use crate::network::{Network, decode_state};
 
 /// How long a starting node waits for another node's cluster state. While any host is down, every
 /// startup takes this much longer.
@@ -33,9 +33,9 @@ const STATE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The peer addresses of the cluster that this node was copied from.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Original(pub BTreeSet<String>);
+pub struct OriginalCluster(pub BTreeSet<String>);
 
-impl Original {
+impl OriginalCluster {
     /// Returns the original cluster if the member `node` of `state` is running.
     ///
     /// The caller must not be listening on its own peer port yet.
@@ -48,9 +48,9 @@ impl Original {
         Some(Self(state.members.values().map(|member| member.peer_address.clone()).collect()))
     }
 
-    /// Works like [`Original::find`], but also tries the address that other nodes have recorded for
-    /// the member. That address differs from the one in `cached` if the member has moved since this
-    /// disk was written.
+    /// Works like [`OriginalCluster::find`], but also tries the address that other nodes have
+    /// recorded for the member. That address differs from the one in `cached` if the member has
+    /// moved since this disk was written.
     pub async fn search(
         network: &impl Network,
         cached: &ClusterState,
@@ -71,7 +71,7 @@ impl Original {
         let seeds = network.seeds().await.addresses;
         let answers = seeds.iter().map(|seed| network.ask(seed, probe.clone(), STATE_TIMEOUT));
         let answers = join_all(answers).await;
-        let states = answers.iter().flatten().flat_map(state_in);
+        let states = answers.iter().flatten().flat_map(decode_state);
         let newest = states.max_by_key(|state| state.revision)?;
 
         if newest.members.get(&node)?.peer_address == *recorded {
@@ -93,7 +93,7 @@ pub fn is_earlier_pod(recorded: &str, own: &str) -> bool {
 /// Decides which address a node uses to reach each member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AddressBook {
-    original: Original,
+    original: OriginalCluster,
     /// The namespace of this node, if it is a pod.
     namespace: Option<String>,
     /// The peer addresses in the bootstrap file, by member name.
@@ -103,7 +103,7 @@ pub struct AddressBook {
 impl AddressBook {
     /// Creates the address book for a node. `join_address` is the address at which the node finds
     /// its cluster, if that setting is present.
-    pub fn new(original: Original, join_address: Option<&str>, genesis: &Genesis) -> Self {
+    pub fn new(original: OriginalCluster, join_address: Option<&str>, genesis: &Genesis) -> Self {
         let members = genesis.members.iter();
         let bootstrap = members.map(|member| (member.name.clone(), member.peer_address.clone()));
         let namespace = join_address.and_then(namespace_of_service).map(str::to_owned);
@@ -167,7 +167,7 @@ pub fn namespace_of_service(address: &str) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::test_network::{TestNetwork, genesis_at, now};
+    use crate::test_network::{TestNetwork, genesis_at, run_ready_future};
 
     const JOIN_ADDRESS: Option<&str> = Some("db-nodes.drill.svc.cluster.local.:6383");
     const IN_DRILL: &str = "n1.db-nodes.drill.svc.cluster.local:6383";
@@ -175,7 +175,8 @@ mod tests {
 
     #[test]
     fn only_pods_of_another_namespace_are_foreign() {
-        let book = AddressBook::new(Original::default(), JOIN_ADDRESS, &genesis_at(&[IN_DRILL]));
+        let book =
+            AddressBook::new(OriginalCluster::default(), JOIN_ADDRESS, &genesis_at(&[IN_DRILL]));
         assert!(book.is_foreign(IN_PRODUCTION));
         assert!(book.is_foreign("n1.db-nodes.production.svc:6383"));
 
@@ -187,29 +188,34 @@ mod tests {
 
     #[test]
     fn member_that_has_moved_is_found_through_the_other_nodes() {
-        let mut network = TestNetwork::of_three();
+        let mut network = TestNetwork::with_three_members();
         let cached = network.state.clone();
         network.down.insert("n2:1");
-        assert_eq!(now(Original::search(&network, &cached, NodeId(2))), None);
+        assert_eq!(run_ready_future(OriginalCluster::search(&network, &cached, NodeId(2))), None);
 
         network.state.members.get_mut(&NodeId(2)).unwrap().peer_address = "moved:1".into();
-        let original = now(Original::search(&network, &cached, NodeId(2))).unwrap();
+        let original =
+            run_ready_future(OriginalCluster::search(&network, &cached, NodeId(2))).unwrap();
         assert!(original.0.contains("moved:1"));
     }
 
     #[test]
     fn node_outside_of_kubernetes_has_no_namespace() {
         for join_address in [None, Some("flin.example.com:6383"), Some("10.0.0.7:6383")] {
-            let book =
-                AddressBook::new(Original::default(), join_address, &genesis_at(&[IN_DRILL]));
+            let book = AddressBook::new(
+                OriginalCluster::default(),
+                join_address,
+                &genesis_at(&[IN_DRILL]),
+            );
             assert!(!book.is_foreign(IN_PRODUCTION), "{join_address:?}");
         }
     }
 
     #[test]
     fn restored_pod_is_fenced_until_the_bootstrap_file_has_its_namespace() {
-        let book =
-            |address| AddressBook::new(Original::default(), JOIN_ADDRESS, &genesis_at(&[address]));
+        let book = |address| {
+            AddressBook::new(OriginalCluster::default(), JOIN_ADDRESS, &genesis_at(&[address]))
+        };
 
         let copied = book(IN_PRODUCTION);
         assert_eq!(copied.fenced_by(None), Some(IN_PRODUCTION));
@@ -225,7 +231,7 @@ mod tests {
 
     #[test]
     fn cloned_host_needs_a_bootstrap_file_with_only_new_addresses() {
-        let original = Original(["old-1:1".to_owned(), "old-2:1".to_owned()].into());
+        let original = OriginalCluster(["old-1:1".to_owned(), "old-2:1".to_owned()].into());
         let book = |addresses| AddressBook::new(original.clone(), None, &genesis_at(addresses));
 
         assert_eq!(book(&["new-1:1", "old-2:1"]).fenced_by(Some("old-1:1")), Some("old-2:1"));

@@ -13,8 +13,8 @@ use flin_storage::ids::NodeId;
 use futures::future::join_all;
 use tracing::{info, warn};
 
-use crate::copy::{Original, is_earlier_pod};
-use crate::network::{Network, PROBE_TIMEOUT, Seeds, state_at, state_in};
+use crate::copy::{OriginalCluster, is_earlier_pod};
+use crate::network::{Network, PROBE_TIMEOUT, Seeds, decode_state, fetch_state};
 
 /// How long to wait for a node to respond to a join request. The cluster must commit the change
 /// within this time.
@@ -55,7 +55,7 @@ pub struct Joined {
 /// The reason why an attempt to join failed.
 enum Failure {
     Retry(String),
-    Copy(Original),
+    Copy(OriginalCluster),
 }
 
 impl From<String> for Failure {
@@ -76,7 +76,7 @@ impl Applicant {
         network: &impl Network,
         clock: &dyn Clock,
         nonce: &str,
-    ) -> Result<Joined, Original> {
+    ) -> Result<Joined, OriginalCluster> {
         let mut request = JoinRequest {
             nonce: nonce.to_owned(),
             name: self.name.clone(),
@@ -133,7 +133,7 @@ async fn join_at(
         return Err(Failure::Retry("the cluster is still forming".into()));
     }
 
-    let state = state_in(&probed)?;
+    let state = decode_state(&probed)?;
     check_seed_version(&probed, state.feature_level)?;
 
     // With mismatched key families, the node would exit right after joining and leave a dead member
@@ -146,7 +146,7 @@ async fn join_at(
     }
 
     if let Some((node, member)) = predecessor(&state, request) {
-        if let Some(original) = Original::find(network, &state, node).await {
+        if let Some(original) = OriginalCluster::find(network, &state, node).await {
             return Err(match is_earlier_pod(&member.peer_address, &request.peer_address) {
                 true => Failure::Retry("an earlier pod of this name is still running".into()),
                 false => Failure::Copy(original),
@@ -159,7 +159,7 @@ async fn join_at(
     }
 
     let answer = network.ask(address, request.clone(), JOIN_TIMEOUT).await?;
-    let state = state_in(&answer)?;
+    let state = decode_state(&answer)?;
     let node = NodeId(answer.node_id);
     if !state.members.contains_key(&node) {
         return Err(Failure::Retry(format!("its cluster state lacks the new node {node}")));
@@ -172,7 +172,7 @@ pub(crate) fn predecessor<'a>(
     state: &'a ClusterState,
     request: &JoinRequest,
 ) -> Option<(NodeId, &'a Member)> {
-    if state.member_of_nonce(&request.nonce).is_some() {
+    if state.member_by_nonce(&request.nonce).is_some() {
         return None;
     }
 
@@ -203,14 +203,14 @@ pub async fn is_formed(network: &impl Network) -> bool {
         info!(lookup_error, "cannot resolve the join address yet");
     }
 
-    let states = join_all(addresses.iter().map(|address| state_at(network, address))).await;
+    let states = join_all(addresses.iter().map(|address| fetch_state(network, address))).await;
     states.into_iter().flatten().any(|state| state.formed)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::test_network::{TestNetwork, now};
+    use crate::test_network::{TestNetwork, run_ready_future};
 
     fn request(name: &str) -> JoinRequest {
         JoinRequest { name: name.into(), nonce: "new".into(), ..JoinRequest::default() }
@@ -231,8 +231,9 @@ mod tests {
 
     #[test]
     fn node_whose_predecessor_answers_is_a_copy_and_never_asks_to_join() {
-        let network = TestNetwork::of_three();
-        let Err(Failure::Copy(original)) = now(join_at(&network, "n1:1", &mut request("n2"), None))
+        let network = TestNetwork::with_three_members();
+        let Err(Failure::Copy(original)) =
+            run_ready_future(join_at(&network, "n1:1", &mut request("n2"), None))
         else {
             panic!("the copy was not detected");
         };
@@ -243,10 +244,11 @@ mod tests {
 
     #[test]
     fn node_with_different_key_families_never_asks_to_join() {
-        let network = TestNetwork::of_three();
-        let families = KeyFamilies::of_new_cluster();
+        let network = TestNetwork::with_three_members();
+        let families = KeyFamilies::default_for_new_cluster();
 
-        let joined = now(join_at(&network, "n1:1", &mut request("n4"), Some(&families)));
+        let joined =
+            run_ready_future(join_at(&network, "n1:1", &mut request("n4"), Some(&families)));
         assert!(
             matches!(joined, Err(Failure::Retry(reason)) if reason.contains("none, not bull:*:"))
         );
@@ -256,24 +258,24 @@ mod tests {
     #[test]
     fn pod_waits_for_the_process_of_a_deleted_pod_and_is_not_treated_as_a_copy() {
         let address = "n2.db-nodes.production.svc:1";
-        let mut network = TestNetwork::of_three();
+        let mut network = TestNetwork::with_three_members();
         network.state.members.get_mut(&NodeId(2)).unwrap().peer_address = address.into();
 
         let mut request = JoinRequest { peer_address: address.into(), ..request("n2") };
-        let joined = now(join_at(&network, "n1:1", &mut request, None));
+        let joined = run_ready_future(join_at(&network, "n1:1", &mut request, None));
         assert!(matches!(joined, Err(Failure::Retry(reason)) if reason.contains("earlier pod")));
         assert!(network.requests.borrow().iter().all(|request| request.probe));
     }
 
     #[test]
     fn successor_of_a_draining_member_asks_to_drain_even_on_retry() {
-        let mut network = TestNetwork::of_three();
+        let mut network = TestNetwork::with_three_members();
         network.down.insert("n2:1");
         let mut request = request("n2");
 
         for state in [MemberState::Draining, MemberState::Replaced] {
             network.state.members.get_mut(&NodeId(2)).unwrap().state = state;
-            now(join_at(&network, "n1:1", &mut request, None)).ok();
+            run_ready_future(join_at(&network, "n1:1", &mut request, None)).ok();
 
             let sent = network.requests.borrow_mut().pop().unwrap();
             assert!(!sent.probe && sent.drains, "{state:?}");

@@ -42,19 +42,19 @@ pub trait Network {
 ///
 /// # Errors
 /// Returns the reason why the state could not be fetched.
-pub async fn state_at(network: &impl Network, address: &str) -> Result<ClusterState, String> {
+pub async fn fetch_state(network: &impl Network, address: &str) -> Result<ClusterState, String> {
     let request = JoinRequest { probe: true, ..JoinRequest::default() };
-    state_in(&network.ask(address, request, PROBE_TIMEOUT).await?)
+    decode_state(&network.ask(address, request, PROBE_TIMEOUT).await?)
 }
 
 /// Decodes the cluster state in a response.
-pub(crate) fn state_in(answer: &JoinResponse) -> Result<ClusterState, String> {
+pub(crate) fn decode_state(answer: &JoinResponse) -> Result<ClusterState, String> {
     let state = answer.state.as_ref().ok_or("it does not know the cluster state yet")?;
     ClusterState::from_json(&state.json)
         .map_err(|error| format!("its cluster state is malformed: {error}"))
 }
 
 /// Encodes a cluster state for sending to another node.
-pub fn wire_state(state: &ClusterState) -> WireState {
+pub fn encode_state(state: &ClusterState) -> WireState {
     WireState { revision: state.revision, json: state.to_json().into() }
 }

@@ -33,14 +33,14 @@ use flin_proto::peer::JoinRequest;
 use flin_storage::ids::NodeId;
 use futures::future::join_all;
 
-use crate::network::{Network, state_at, state_in};
+use crate::network::{Network, decode_state, fetch_state};
 
 /// How long to wait for a member's proof, which takes at least one election timeout.
 const PROOF_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long the other nodes must have had a majority before a corrupted node stops. This gives the
 /// node time to learn about any other corrupted nodes.
-const SETTLING_MS: u64 = 5_000;
+const STOP_DELAY_MS: u64 = 5_000;
 
 /// How often a corrupted node checks the reports.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -54,7 +54,7 @@ const INTERVAL: Duration = Duration::from_millis(500);
 /// Returns the reason why the cluster cannot do without the node.
 pub async fn prove_redundant(network: &impl Network, name: &str) -> Result<(), String> {
     let seeds = network.seeds().await.addresses;
-    let states = join_all(seeds.iter().map(|address| state_at(network, address))).await;
+    let states = join_all(seeds.iter().map(|address| fetch_state(network, address))).await;
     let known = newest(states.into_iter().flatten()).ok_or("no other node is responding")?;
 
     let others = known.members.values();
@@ -67,7 +67,8 @@ pub async fn prove_redundant(network: &impl Network, name: &str) -> Result<(), S
     let answers: Vec<_> = join_all(answers).await.into_iter().flatten().collect();
 
     // A group may have been created since the first state was read.
-    let state = newest(answers.iter().flat_map(state_in)).ok_or("no other node is responding")?;
+    let state =
+        newest(answers.iter().flat_map(decode_state)).ok_or("no other node is responding")?;
     if state.rebalance.paused {
         return Err("rebalancing is paused".into());
     }
@@ -93,11 +94,11 @@ fn newest(states: impl Iterator<Item = ClusterState>) -> Option<ClusterState> {
 
 /// Waits until a corrupted node that is still running should stop in order to repair itself.
 pub async fn until_due(network: &impl Network, cluster_view: &ClusterView, clock: &dyn Clock) {
-    let mut settles_ms = clock.monotonic_ms() + SETTLING_MS;
+    let mut settles_ms = clock.monotonic_ms() + STOP_DELAY_MS;
     loop {
         clock.sleep(INTERVAL).await;
         if !may_stop(cluster_view, clock.monotonic_ms()) {
-            settles_ms = clock.monotonic_ms() + SETTLING_MS;
+            settles_ms = clock.monotonic_ms() + STOP_DELAY_MS;
         }
         if clock.monotonic_ms() < settles_ms {
             continue;
@@ -140,11 +141,11 @@ mod tests {
     use flin_proto::peer::{Defects, LeaderReport, LedGroup, QuorumProof};
 
     use super::*;
-    use crate::test_network::{TestNetwork, now};
+    use crate::test_network::{TestNetwork, run_ready_future};
 
     /// Returns whether node 2 of a three-node cluster may stop.
     fn stops(leader: u64, healthy: u32, damaged: &[u64], now_ms: u64) -> bool {
-        let state = TestNetwork::of_three().state;
+        let state = TestNetwork::with_three_members().state;
         let view = ClusterView::new(NodeId(2));
         for node_id in 1..=3 {
             let led = state.groups().filter(|_| node_id == leader).map(|group| LedGroup {
@@ -179,26 +180,30 @@ mod tests {
 
     #[test]
     fn proofs_of_all_members_together_must_cover_every_group() {
-        let mut network = TestNetwork::of_three();
+        let mut network = TestNetwork::with_three_members();
         network.proofs = [("n1:1", proof(&[0])), ("n3:1", proof(&[1, 2]))].into();
-        assert_eq!(now(prove_redundant(&network, "n2")), Ok(()));
+        assert_eq!(run_ready_future(prove_redundant(&network, "n2")), Ok(()));
 
         network.down.insert("n3:1");
-        let lacking = now(prove_redundant(&network, "n2")).unwrap_err();
+        let lacking = run_ready_future(prove_redundant(&network, "n2")).unwrap_err();
         assert!(lacking.starts_with("Raft group 1 has no intact leader"), "{lacking}");
     }
 
     #[test]
     fn response_from_0_4_0_does_not_count_as_proof() {
-        let lacking = now(prove_redundant(&TestNetwork::of_three(), "n2")).unwrap_err();
+        let lacking = run_ready_future(prove_redundant(&TestNetwork::with_three_members(), "n2"))
+            .unwrap_err();
         assert!(lacking.contains("0.4.0"), "{lacking}");
     }
 
     #[test]
     fn paused_rebalancing_prevents_a_repair() {
-        let mut network = TestNetwork::of_three();
+        let mut network = TestNetwork::with_three_members();
         network.proofs = [("n1:1", proof(&[0, 1, 2]))].into();
         network.state.rebalance.paused = true;
-        assert_eq!(now(prove_redundant(&network, "n2")).unwrap_err(), "rebalancing is paused");
+        assert_eq!(
+            run_ready_future(prove_redundant(&network, "n2")).unwrap_err(),
+            "rebalancing is paused"
+        );
     }
 }

@@ -9,10 +9,10 @@ use flin_proto::peer::{JoinRequest, JoinResponse, QuorumProof};
 use flin_storage::ids::{ClusterId, NodeId};
 use futures::FutureExt as _;
 
-use crate::network::{Network, Seeds, wire_state};
+use crate::network::{Network, Seeds, encode_state};
 
 /// Runs a future that is expected to complete without waiting.
-pub(crate) fn now<T>(future: impl Future<Output = T>) -> T {
+pub(crate) fn run_ready_future<T>(future: impl Future<Output = T>) -> T {
     future.now_or_never().unwrap()
 }
 
@@ -39,7 +39,7 @@ pub(crate) struct TestNetwork {
 
 impl TestNetwork {
     /// Creates a network of three running members. Only the first member is a seed.
-    pub(crate) fn of_three() -> Self {
+    pub(crate) fn with_three_members() -> Self {
         let state = genesis_at(&["n1:1", "n2:1", "n3:1"]).begin().unwrap();
         Self {
             state: ClusterState { formed: true, ..state },
@@ -69,7 +69,7 @@ impl Network for TestNetwork {
         Ok(JoinResponse {
             formed: true,
             node_id: 0,
-            state: Some(wire_state(&self.state)),
+            state: Some(encode_state(&self.state)),
             lacking_quorum: Some(String::new()),
             proof: self.proofs.get(address).cloned(),
         })

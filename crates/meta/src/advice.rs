@@ -78,16 +78,16 @@ fn has_one_busy_leader(state: &ClusterState, usage: &Usage) -> bool {
 /// lower case.
 pub fn advice(state: &ClusterState, usage: &Usage) -> Vec<String> {
     let all = [
-        separated_ties(state, usage),
-        hot_name(state, usage),
-        outgrown_name(state, usage),
-        more_groups(state, usage),
-        unused_nodes(state, usage),
+        advise_on_separated_ties(state, usage),
+        advise_on_hot_key(state, usage),
+        advise_on_oversized_key(state, usage),
+        advise_more_groups(state, usage),
+        advise_on_unused_nodes(state, usage),
     ];
     all.into_iter().flatten().collect()
 }
 
-fn separated_ties(state: &ClusterState, usage: &Usage) -> Option<String> {
+fn advise_on_separated_ties(state: &ClusterState, usage: &Usage) -> Option<String> {
     if !state.allows(FeatureLevel::FIFTH) {
         return (!usage.steady.is_empty()).then(|| {
             "transactions and scripts use keys of several partitions, and become slower if they \
@@ -115,7 +115,7 @@ fn separated_ties(state: &ClusterState, usage: &Usage) -> Option<String> {
     ))
 }
 
-fn hot_name(state: &ClusterState, usage: &Usage) -> Option<String> {
+fn advise_on_hot_key(state: &ClusterState, usage: &Usage) -> Option<String> {
     let total = usage.operations();
     let hot = usage.partitions.iter().find(|partition| partition.operations > total / 2.0)?;
     let name = describe_name(state, hot)?;
@@ -129,7 +129,7 @@ fn hot_name(state: &ClusterState, usage: &Usage) -> Option<String> {
     })
 }
 
-fn outgrown_name(state: &ClusterState, usage: &Usage) -> Option<String> {
+fn advise_on_oversized_key(state: &ClusterState, usage: &Usage) -> Option<String> {
     let partitions = (0..).map(PartitionId).zip(&usage.partitions);
     let (partition, largest) = partitions.max_by_key(|(_, partition)| partition.bytes)?;
     let nodes = state.nodes_of(state.group_of(partition)).into_iter();
@@ -154,7 +154,7 @@ fn describe_name(state: &ClusterState, partition: &PartitionUsage) -> Option<Str
     Some(format!("the {kind} {:?}", String::from_utf8_lossy(name)))
 }
 
-fn more_groups(state: &ClusterState, usage: &Usage) -> Option<String> {
+fn advise_more_groups(state: &ClusterState, usage: &Usage) -> Option<String> {
     let nodes = state.serving().count();
     let commands: f64 = usage.nodes.values().map(|node| node.commands).sum();
     let routed: f64 = usage.nodes.values().map(|node| node.routed_commands).sum();
@@ -171,7 +171,7 @@ fn more_groups(state: &ClusterState, usage: &Usage) -> Option<String> {
     })
 }
 
-fn unused_nodes(state: &ClusterState, usage: &Usage) -> Option<String> {
+fn advise_on_unused_nodes(state: &ClusterState, usage: &Usage) -> Option<String> {
     let first_new = state.scale_up?.first_new_node;
     let (new, old): (Vec<_>, Vec<_>) = state.serving().partition(|node| *node >= first_new);
     let average = |nodes: &[_]| {

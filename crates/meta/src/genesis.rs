@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::placement::place;
 use crate::state::first_handover_id;
 use crate::{
-    ClusterState, DataGroups, FIRST_LATER_GROUP, Member, MemberState, Moved, Placement,
+    ClusterState, DataGroups, FIRST_POST_GENESIS_GROUP, Member, MemberState, MoveTotals, Placement,
     RebalanceSettings, Regrouped, Workload,
 };
 use flin_data::partitioner::KeyFamilies;
@@ -150,7 +150,7 @@ impl Genesis {
             members: self.members.iter().map(|m| (m.node_id, m.to_member())).collect(),
             next_node_id: NodeId(next_node_id),
             next_replica_id,
-            placement: DataGroups::of_genesis(placement),
+            placement: DataGroups::from_genesis(placement),
             meta,
             first_later_replica: next_replica_id,
             begun_anew: BTreeMap::new(),
@@ -159,9 +159,9 @@ impl Genesis {
             next_job_id: 1,
             users: Default::default(),
             rebalance: RebalanceSettings::default(),
-            moved: Moved::default(),
+            moved: MoveTotals::default(),
             feature_level: FeatureLevel::FIRST,
-            next_group_id: FIRST_LATER_GROUP,
+            next_group_id: FIRST_POST_GENESIS_GROUP,
             handovers: BTreeMap::new(),
             next_handover_id: first_handover_id(),
             raft_groups: None,

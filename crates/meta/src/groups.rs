@@ -13,7 +13,7 @@ use flin_data::slot::PARTITIONS_MAX;
 use flin_storage::ids::{GroupId, HandoverId, NodeId, PartitionId, ReplicaId};
 
 /// The id of the first group that is created after the genesis.
-pub const FIRST_LATER_GROUP: GroupId = GroupId(PARTITIONS_MAX + 1);
+pub const FIRST_POST_GENESIS_GROUP: GroupId = GroupId(PARTITIONS_MAX + 1);
 
 /// An id that is never assigned to a group.
 pub(super) const NO_GROUP: GroupId = GroupId(u16::MAX);
@@ -80,7 +80,7 @@ impl DataGroup {
 
 impl DataGroups {
     /// Creates one group per partition, with the given replicas. Group `p + 1` owns partition `p`.
-    pub(super) fn of_genesis(placement: Vec<Vec<Placement>>) -> DataGroups {
+    pub(super) fn from_genesis(placement: Vec<Vec<Placement>>) -> DataGroups {
         let group = |(replicas, id): (_, u16)| {
             let partitions = [PartitionId(id - 1)].into();
             let taken = HandoverId(0);
@@ -94,7 +94,7 @@ impl DataGroups {
 
     /// Builds the groups from a map. Returns `None` unless the partitions are numbered
     /// consecutively from 0 and each has exactly one owner.
-    fn of_map(by_id: BTreeMap<GroupId, DataGroup>) -> Option<DataGroups> {
+    fn from_map(by_id: BTreeMap<GroupId, DataGroup>) -> Option<DataGroups> {
         let count = by_id.values().map(|group| group.partitions.len()).sum();
         let mut owners = vec![None; count];
         for (id, group) in &by_id {
@@ -184,12 +184,12 @@ impl<'de> Visitor<'de> for ListOrMap {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, list: A) -> Result<DataGroups, A::Error> {
-        Vec::deserialize(SeqAccessDeserializer::new(list)).map(DataGroups::of_genesis)
+        Vec::deserialize(SeqAccessDeserializer::new(list)).map(DataGroups::from_genesis)
     }
 
     fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<DataGroups, A::Error> {
         let by_id = BTreeMap::deserialize(MapAccessDeserializer::new(map))?;
-        DataGroups::of_map(by_id)
+        DataGroups::from_map(by_id)
             .ok_or_else(|| de::Error::custom("a partition does not have exactly one group"))
     }
 }

@@ -32,12 +32,12 @@ pub use balance::{
 };
 pub use change::{Change, Move, PlannedHandover};
 pub use genesis::{BadGenesis, Genesis, GenesisMember, MEMBERS_MAX};
-pub use groups::{DataGroups, FIRST_LATER_GROUP, Placement};
-pub use lookup::{Birth, RemovalReason};
+pub use groups::{DataGroups, FIRST_POST_GENESIS_GROUP, Placement};
+pub use lookup::{InitialReplicaState, RemovalReason};
 pub use recovery::{Sighting, Verdict, judge};
 pub use rejected::Rejected;
 pub use state::{
-    ClusterState, Handover, MOVES_MAX, Member, MemberState, MoveJob, Moved, Position,
+    ClusterState, Handover, MOVES_MAX, Member, MemberState, MoveJob, MoveTotals, Position,
     RebalanceSettings, RebalanceUpdate, Regrouped, StoredUser, USERS_BYTES_MAX,
 };
 pub use workload::{Peak, ScaleUp, Separation, Tie, TiePeriod, Workload};

@@ -5,7 +5,7 @@ use std::iter;
 
 use flin_storage::mutant::{Bug, is_active};
 
-use crate::groups::{DataGroup, FIRST_LATER_GROUP, NO_GROUP, Origin};
+use crate::groups::{DataGroup, FIRST_POST_GENESIS_GROUP, NO_GROUP, Origin};
 use crate::workload::Peak;
 use crate::{ClusterState, Handover, MemberState, MoveJob, Placement, Position};
 use flin_data::partitioner::Partitioner;
@@ -24,7 +24,7 @@ pub enum RemovalReason {
 
 /// The initial state of a group's first replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Birth {
+pub struct InitialReplicaState {
     /// The initial configuration, in which all of these replicas are voters.
     pub configuration: Configuration,
     /// The partitions that the group owned when it was created. Empty for the target of a split.
@@ -109,13 +109,13 @@ impl ClusterState {
     /// Returns whether a group existed at some point up to this revision but has been dissolved.
     pub fn is_dissolved(&self, group: GroupId) -> bool {
         let was_assigned = (1..=self.partitions).contains(&group.0)
-            || (FIRST_LATER_GROUP..self.next_group_id).contains(&group);
+            || (FIRST_POST_GENESIS_GROUP..self.next_group_id).contains(&group);
         was_assigned && self.placement.get(group).is_none()
     }
 
     /// Returns the most recent finished handover in which a group received partitions, or 0 if
     /// there is none.
-    pub fn last_taken(&self, group: GroupId) -> HandoverId {
+    pub fn last_received_handover(&self, group: GroupId) -> HandoverId {
         self.placement.get(group).map_or(HandoverId(0), |group| group.taken)
     }
 
@@ -202,7 +202,7 @@ impl ClusterState {
 
     /// Returns a configuration whose voters are the group's replicas in the placement.
     pub fn first_configuration(&self, group: GroupId) -> Configuration {
-        Configuration::of_voters(self.replicas_of(group).iter().map(|p| (p.replica, p.node)))
+        Configuration::from_voters(self.replicas_of(group).iter().map(|p| (p.replica, p.node)))
     }
 
     /// Returns the initial state for a new replica of `group`, provided that the replica is one of
@@ -211,7 +211,11 @@ impl ClusterState {
     ///
     /// If this returns `None`, the replica starts empty and without a vote, and waits for a
     /// snapshot from the group's leader.
-    pub fn birth(&self, group: GroupId, replica: ReplicaId) -> Option<Birth> {
+    pub fn initial_replica_state(
+        &self,
+        group: GroupId,
+        replica: ReplicaId,
+    ) -> Option<InitialReplicaState> {
         let (first, partitions) = match self.placement.get(group).map(|group| &group.origin) {
             Some(Origin::Regrouped) => return None,
             Some(Origin::Created { replicas, partitions }) => (replicas.clone(), partitions),
@@ -222,7 +226,7 @@ impl ClusterState {
         };
 
         let current: BTreeSet<_> = self.replicas_of(group).iter().map(|p| p.replica).collect();
-        (current == first && first.contains(&replica)).then(|| Birth {
+        (current == first && first.contains(&replica)).then(|| InitialReplicaState {
             configuration: self.first_configuration(group),
             partitions: partitions.clone(),
         })
@@ -238,7 +242,7 @@ impl ClusterState {
     }
 
     /// Returns the member that joined with `nonce`, if any.
-    pub fn member_of_nonce(&self, nonce: &str) -> Option<NodeId> {
+    pub fn member_by_nonce(&self, nonce: &str) -> Option<NodeId> {
         let mut joined = self.members.iter().filter(|(_, member)| !member.nonce.is_empty());
         joined.find(|(_, member)| member.nonce == nonce).map(|(node, _)| *node)
     }
@@ -262,7 +266,7 @@ impl ClusterState {
     }
 
     /// Returns whether the replica is in the group's placement or running job.
-    pub fn names_replica(&self, group: GroupId, replica: ReplicaId) -> bool {
+    pub fn contains_replica(&self, group: GroupId, replica: ReplicaId) -> bool {
         self.node_of(group, replica).is_some()
     }
 
@@ -340,8 +344,8 @@ mod tests {
         assert!(state.groups_on(NodeId(1)).any(|here| here == (GroupId(1), ReplicaId(4))));
         assert_eq!(state.node_of(GroupId(1), ReplicaId(10)), Some(NodeId(4)));
         assert_eq!(state.node_of(GroupId(1), ReplicaId(4)), Some(NodeId(1)));
-        assert!(state.names_replica(GroupId(1), ReplicaId(10)));
-        assert!(!state.names_replica(GroupId(2), ReplicaId(10)));
+        assert!(state.contains_replica(GroupId(1), ReplicaId(10)));
+        assert!(!state.contains_replica(GroupId(2), ReplicaId(10)));
         assert_eq!(state.node_of(GroupId(9), ReplicaId(10)), None);
     }
 
@@ -350,34 +354,36 @@ mod tests {
         let mut state = moving();
         for group in state.groups() {
             for placement in state.replicas_of(group) {
-                let born = state.birth(group, placement.replica).map(|birth| birth.configuration);
+                let born = state
+                    .initial_replica_state(group, placement.replica)
+                    .map(|birth| birth.configuration);
                 assert_eq!(born, Some(state.first_configuration(group)), "group {group}");
             }
         }
-        assert_eq!(state.birth(GroupId(1), ReplicaId(10)), None);
-        assert_eq!(state.birth(GroupId(2), ReplicaId(4)), None);
+        assert_eq!(state.initial_replica_state(GroupId(1), ReplicaId(10)), None);
+        assert_eq!(state.initial_replica_state(GroupId(2), ReplicaId(4)), None);
 
         state.replicas_mut(GroupId(1)).unwrap().swap(0, 2);
-        assert!(state.birth(GroupId(1), ReplicaId(5)).is_some());
+        assert!(state.initial_replica_state(GroupId(1), ReplicaId(5)).is_some());
 
         let removed = state.replicas_mut(GroupId(1)).unwrap().remove(0);
-        assert_eq!(state.birth(GroupId(1), ReplicaId(5)), None);
+        assert_eq!(state.initial_replica_state(GroupId(1), ReplicaId(5)), None);
 
         state
             .replicas_mut(GroupId(1))
             .unwrap()
             .push(Placement { replica: ReplicaId(10), ..removed });
-        assert_eq!(state.birth(GroupId(1), ReplicaId(5)), None);
-        assert_eq!(state.birth(GroupId(1), ReplicaId(10)), None);
+        assert_eq!(state.initial_replica_state(GroupId(1), ReplicaId(5)), None);
+        assert_eq!(state.initial_replica_state(GroupId(1), ReplicaId(10)), None);
     }
 
     #[test]
     fn member_is_found_by_its_nonce_but_initial_members_have_none() {
         let mut state = moving();
         state.members.get_mut(&NodeId(2)).expect("a member").nonce = "x".to_owned();
-        assert_eq!(state.member_of_nonce("x"), Some(NodeId(2)));
-        assert_eq!(state.member_of_nonce("y"), None);
-        assert_eq!(state.member_of_nonce(""), None);
+        assert_eq!(state.member_by_nonce("x"), Some(NodeId(2)));
+        assert_eq!(state.member_by_nonce("y"), None);
+        assert_eq!(state.member_by_nonce(""), None);
     }
 
     #[test]

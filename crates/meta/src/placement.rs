@@ -76,11 +76,11 @@ fn separate_zones(zones: &[usize], sets: &mut [Vec<usize>]) {
     let all: BTreeSet<_> = zones.iter().collect();
     for at in 0..sets.len() {
         let share = sets[at].len().div_ceil(all.len());
-        while let Some(place) = crowded(zones, &sets[at], share) {
+        while let Some(place) = find_crowded_member(zones, &sets[at], share) {
             let exchange = (0..sets.len()).filter(|other| *other != at).find_map(|other| {
                 (0..sets[other].len())
                     .find(|other_place| {
-                        exchange_helps(zones, &sets[at], place, &sets[other], *other_place)
+                        swap_improves_zones(zones, &sets[at], place, &sets[other], *other_place)
                     })
                     .map(|other_place| (other, other_place))
             });
@@ -95,13 +95,13 @@ fn separate_zones(zones: &[usize], sets: &mut [Vec<usize>]) {
 }
 
 /// Returns the index of a member whose zone has more than `share` members in the set, if any.
-fn crowded(zones: &[usize], set: &[usize], share: usize) -> Option<usize> {
+fn find_crowded_member(zones: &[usize], set: &[usize], share: usize) -> Option<usize> {
     let alike = |zone| move |member: &&usize| zones[**member] == zone;
     (share..set.len()).find(|at| set[..*at].iter().filter(alike(zones[set[*at]])).count() >= share)
 }
 
 /// Returns whether swapping the two replicas reduces the number of replica pairs that share a zone.
-fn exchange_helps(zones: &[usize], a: &[usize], at: usize, b: &[usize], there: usize) -> bool {
+fn swap_improves_zones(zones: &[usize], a: &[usize], at: usize, b: &[usize], there: usize) -> bool {
     let mine = a[at];
     let theirs = b[there];
     if a.contains(&theirs) || b.contains(&mine) {

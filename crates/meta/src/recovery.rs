@@ -61,10 +61,13 @@ pub fn judge(
     sightings: &BTreeMap<GroupId, Vec<Sighting>>,
 ) -> BTreeMap<GroupId, Verdict> {
     let seen = |group| sightings.get(&group).map_or(&[][..], Vec::as_slice);
-    state.groups().map(|group| (group, judge_group(state, lost, group, seen(group)))).collect()
+    state
+        .groups()
+        .map(|group| (group, plan_group_recovery(state, lost, group, seen(group))))
+        .collect()
 }
 
-fn judge_group(
+fn plan_group_recovery(
     state: &ClusterState,
     lost: &BTreeSet<NodeId>,
     group: GroupId,
@@ -116,7 +119,7 @@ mod tests {
     /// Returns a sighting of replica `id` on node `id`, in a configuration with the given `voters`.
     fn seen(id: u64, voters: &[u64], applied: u64, term: u64, last: u64) -> Sighting {
         let configuration =
-            Configuration::of_voters(voters.iter().map(|id| (ReplicaId(*id), NodeId(*id))));
+            Configuration::from_voters(voters.iter().map(|id| (ReplicaId(*id), NodeId(*id))));
         Sighting {
             node: NodeId(id),
             replica: ReplicaId(id),

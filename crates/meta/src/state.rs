@@ -11,7 +11,7 @@ use flin_storage::ids::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::groups::{DataGroups, FIRST_LATER_GROUP, Placement, is_default};
+use crate::groups::{DataGroups, FIRST_POST_GENESIS_GROUP, Placement, is_default};
 use crate::partition_ranges;
 use crate::workload::{ScaleUp, Workload};
 
@@ -61,7 +61,7 @@ pub struct ClusterState {
     /// The settings for replica moves.
     pub rebalance: RebalanceSettings,
     /// The totals of all moves since the cluster was created.
-    pub moved: Moved,
+    pub moved: MoveTotals,
     /// The cluster's current feature level.
     pub feature_level: FeatureLevel,
     /// The users, by name.
@@ -105,7 +105,7 @@ pub struct ClusterState {
 }
 
 fn first_group_id() -> GroupId {
-    FIRST_LATER_GROUP
+    FIRST_POST_GENESIS_GROUP
 }
 
 fn is_first_group_id(id: &GroupId) -> bool {
@@ -277,7 +277,7 @@ impl RebalanceUpdate {
 /// The totals of all completed moves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Moved {
+pub struct MoveTotals {
     /// The number of partition replicas that completed moves have added. A replica of the meta
     /// group counts as one.
     pub replicas: u64,

@@ -22,7 +22,7 @@ impl Cluster {
     pub fn problems(&self) -> Vec<Problem> {
         let mut problems = Vec::new();
         let mut add = |what, advice| problems.push(Problem { what, advice });
-        let partitions = counted(self.partitions, "partition");
+        let partitions = pluralize(self.partitions, "partition");
 
         if !self.formed {
             let advice = "Wait until all of its initial nodes are running.";
@@ -35,7 +35,7 @@ impl Cluster {
             add(format!("{} of {partitions} without a leader", self.leaderless), NO_MAJORITY);
         }
         if self.under_replicated > 0 {
-            let factor = counted(self.replication_factor, "live replica");
+            let factor = pluralize(self.replication_factor, "live replica");
             let advice = "Do not stop another node until they have all their replicas again.";
             add(
                 format!("{} of {partitions} with fewer than {factor}", self.under_replicated),
@@ -62,6 +62,6 @@ impl Cluster {
     }
 }
 
-fn counted(count: u32, thing: &str) -> String {
+fn pluralize(count: u32, thing: &str) -> String {
     format!("{count} {thing}{}", if count == 1 { "" } else { "s" })
 }

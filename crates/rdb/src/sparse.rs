@@ -12,8 +12,8 @@ static ZEROS: [u8; BLOCK_BYTES] = [0; BLOCK_BYTES];
 
 /// The longest literal run in LZF, and the shortest and longest back-reference in the long form.
 const LITERALS_MAX: usize = 32;
-const REPEATED_MIN: usize = 9;
-const REPEATED_MAX: usize = REPEATED_MIN + 255;
+const BACK_REFERENCE_MIN: usize = 9;
+const BACK_REFERENCE_MAX: usize = BACK_REFERENCE_MIN + 255;
 
 /// A sparse string, which is built by appending to it.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -94,9 +94,9 @@ fn put_literals(bytes: &[u8], out: &mut Vec<u8>) {
 fn put_zeros(count: usize, out: &mut Vec<u8>) {
     put_literals(&ZEROS[..count.min(1)], out);
     let mut rest = count.saturating_sub(1);
-    while rest >= REPEATED_MIN {
-        let repeated = rest.min(REPEATED_MAX);
-        out.put_slice(&[0xE0, (repeated - REPEATED_MIN) as u8, 0]);
+    while rest >= BACK_REFERENCE_MIN {
+        let repeated = rest.min(BACK_REFERENCE_MAX);
+        out.put_slice(&[0xE0, (repeated - BACK_REFERENCE_MIN) as u8, 0]);
         rest -= repeated;
     }
     put_literals(&ZEROS[..rest], out);

@@ -108,7 +108,7 @@ impl CatchUpMessages {
 
     /// Releases the messages that an append response covers. `matched` is the index that the
     /// follower had acknowledged before this response.
-    pub fn answered(&mut self, response: &eraftpb::Message, matched: u64) {
+    pub fn record_response(&mut self, response: &eraftpb::Message, matched: u64) {
         self.in_flight.retain(|message| match response.reject {
             true => message.previous != response.index,
             false => message.last <= matched || message.last > response.index,

@@ -63,7 +63,10 @@ pub(crate) fn conf_state(configuration: &Configuration) -> eraftpb::ConfState {
 
 /// Returns whether Raft's configuration `state` equals `configuration`, ignoring the order of
 /// Raft's replica lists.
-pub(crate) fn is_state_of(state: eraftpb::ConfState, configuration: &Configuration) -> bool {
+pub(crate) fn matches_configuration(
+    state: eraftpb::ConfState,
+    configuration: &Configuration,
+) -> bool {
     let sorted = |mut state: eraftpb::ConfState| {
         let eraftpb::ConfState { voters, learners, voters_outgoing, learners_next, .. } =
             &mut state;

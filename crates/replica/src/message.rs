@@ -83,7 +83,7 @@ impl Message {
         if message.msg_type != MessageType::MsgSnapshot as i32 {
             return Err(Malformed::Impossible("no snapshot where one was expected"));
         }
-        read_head(message.snapshot.as_ref(), message.term)
+        decode_head(message.snapshot.as_ref(), message.term)
     }
 }
 
@@ -97,7 +97,7 @@ pub fn snapshot_message(announced: &Message, head: &SnapshotHead) -> Result<Mess
         return Err(Malformed::Impossible("a snapshot older than announced"));
     }
     let mut message = decode(announced)?;
-    message.snapshot = Some(write_head(head));
+    message.snapshot = Some(encode_head(head));
     Ok(encode(announced.group, &message))
 }
 
@@ -137,7 +137,7 @@ pub(crate) fn decode(message: &Message) -> Result<eraftpb::Message, Malformed> {
 
 /// Encodes a head as a Raft snapshot. Raft's own configuration field is left empty for the receiver
 /// to fill in ([`fill_conf_state`]).
-pub(crate) fn write_head(head: &SnapshotHead) -> eraftpb::Snapshot {
+pub(crate) fn encode_head(head: &SnapshotHead) -> eraftpb::Snapshot {
     let data = serde_json::to_vec(&head.configuration).expect("sets of numbers serialize");
     let metadata =
         eraftpb::SnapshotMetadata { conf_state: None, index: head.index.0, term: head.term.0 };
@@ -145,7 +145,7 @@ pub(crate) fn write_head(head: &SnapshotHead) -> eraftpb::Snapshot {
 }
 
 /// Decodes and validates the head in the `snapshot` of a message that was sent in `term`.
-pub(crate) fn read_head(
+pub(crate) fn decode_head(
     snapshot: Option<&eraftpb::Snapshot>,
     term: u64,
 ) -> Result<SnapshotHead, Malformed> {

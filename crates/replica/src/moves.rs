@@ -39,7 +39,7 @@ pub fn next_move_step(
     own: ReplicaId,
     job: Option<&MoveJob>,
 ) -> MoveStep {
-    if !keeps_leading(status) {
+    if !is_stable_leader(status) {
         return MoveStep::Wait;
     }
     if configuration.is_joint() && !configuration.voters.contains(&own) {
@@ -67,13 +67,13 @@ pub fn next_cleanup_step(
     configuration: &Configuration,
     next_replica_id: ReplicaId,
 ) -> MoveStep {
-    if !keeps_leading(status) || !status.configuration_settled {
+    if !is_stable_leader(status) || !status.configuration_settled {
         return MoveStep::Wait;
     }
     remove_leftover_learner(configuration, next_replica_id).unwrap_or(MoveStep::Wait)
 }
 
-fn keeps_leading(status: &Status) -> bool {
+fn is_stable_leader(status: &Status) -> bool {
     status.role == Role::Leader && status.transferring_to.is_none()
 }
 

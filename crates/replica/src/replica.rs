@@ -91,7 +91,7 @@ impl Replica {
         let persisted = log.hard_state(group);
         let state = restore::hard_state(&options, &*log, &configuration, applied)?;
         let conf_changes = restore::conf_changes(&options, &*log, applied, persisted.commit)?;
-        let leader_stickiness = LeaderStickiness::after_start(state.term, options.election_ticks);
+        let leader_stickiness = LeaderStickiness::after_restart(state.term, options.election_ticks);
 
         let storage = GroupLog {
             group,
@@ -149,7 +149,7 @@ impl Replica {
         }
 
         if let Some(matched) = self.matched_by_responder(&inner) {
-            self.raft.mut_store().catch_up.get_mut().answered(&inner, matched);
+            self.raft.mut_store().catch_up.get_mut().record_response(&inner, matched);
             if self.handle_snapshot_request(&inner) || self.handle_late_rejection(&inner) {
                 return Ok(());
             }
@@ -251,7 +251,7 @@ impl Replica {
 
     /// Returns whether this replica is sending applied entries to a follower that is missing them,
     /// or is waiting to do so.
-    pub fn sends_old_entries(&self) -> bool {
+    pub fn is_catching_up_follower(&self) -> bool {
         // If there are no new entries, Raft retries on each heartbeat response.
         self.raft.store().catch_up.borrow().is_active(self.options.heartbeat_ticks + 1)
     }

@@ -49,7 +49,7 @@ impl GroupLog {
 
     /// Works like `page`, but for a follower that is catching up. Returns no entries if the
     /// follower has to wait for its turn or for the disk.
-    fn old_page(&self, low: u64, high: u64, bytes_max: u64) -> Page {
+    fn catch_up_page(&self, low: u64, high: u64, bytes_max: u64) -> Page {
         let mut catch_up = self.catch_up.borrow_mut();
         let Some(allowed) = catch_up.allowed_bytes() else { return Ok(Vec::new()) };
 
@@ -111,7 +111,7 @@ impl Storage for GroupLog {
         let is_catch_up = context.can_async() && low <= self.applied.0;
         let entries = match max_size.into() {
             None => self.headers(low, high),
-            Some(bytes_max) if is_catch_up => match self.old_page(low, high, bytes_max) {
+            Some(bytes_max) if is_catch_up => match self.catch_up_page(low, high, bytes_max) {
                 Ok(page) if page.is_empty() => {
                     return Err(StorageError::LogTemporarilyUnavailable.into());
                 }
@@ -167,7 +167,7 @@ impl Storage for GroupLog {
             Ok(term) if term.0 > 0 => {
                 let configuration = self.configuration.clone();
                 let head = SnapshotHead { index: self.applied, term, configuration };
-                Ok(message::write_head(&head))
+                Ok(message::encode_head(&head))
             }
             Ok(_) => unavailable,
             Err(error) => {

@@ -30,7 +30,7 @@ pub(crate) fn validate(
         return Err(StepError::WrongReplica { found: message.to, own: replica });
     }
     if message.from.0 == 0 || message.from == replica {
-        return impossible("its sender is nobody or its receiver");
+        return reject_as_impossible("its sender is nobody or its receiver");
     }
 
     let mut inner = message::decode(message)?;
@@ -47,7 +47,7 @@ pub(crate) fn validate(
         MessageType::MsgHeartbeat => check_heartbeat(&inner, raft)?,
         MessageType::MsgReadIndex => check_read(&inner, raft)?,
         MessageType::MsgSnapshot => {
-            let head = message::read_head(inner.snapshot.as_ref(), inner.term)?;
+            let head = message::decode_head(inner.snapshot.as_ref(), inner.term)?;
             if let Some(snapshot) = &mut inner.snapshot {
                 message::fill_conf_state(snapshot, &head);
             }
@@ -57,12 +57,12 @@ pub(crate) fn validate(
     Ok(inner)
 }
 
-fn impossible<T>(what: &'static str) -> Result<T, StepError> {
+fn reject_as_impossible<T>(what: &'static str) -> Result<T, StepError> {
     Err(Malformed::Impossible(what).into())
 }
 
 /// Returns whether `raft` is the leader in the message's term.
-fn concerns_leader(inner: &eraftpb::Message, raft: &Raft<GroupLog>) -> bool {
+fn is_leader_in_term(inner: &eraftpb::Message, raft: &Raft<GroupLog>) -> bool {
     raft.state == StateRole::Leader && inner.term == raft.term
 }
 
@@ -104,27 +104,27 @@ fn check_sender(
 fn check_common(inner: &eraftpb::Message, kind: MessageType) -> Result<(), StepError> {
     // Raft uses term zero for local messages and for forwarded read index requests.
     if (inner.term == 0) != (kind == MessageType::MsgReadIndex) {
-        return impossible("a term where none belongs, or none where one does");
+        return reject_as_impossible("a term where none belongs, or none where one does");
     }
     if inner.term > TERM_MAX.0 || inner.log_term > inner.term {
-        return impossible("a term out of range");
+        return reject_as_impossible("a term out of range");
     }
 
     let snapshot_index = inner.snapshot.as_ref().and_then(|s| s.metadata.as_ref()).map(|m| m.index);
     let indexes = [inner.index, inner.commit, inner.reject_hint, snapshot_index.unwrap_or(0)];
     if indexes.iter().any(|index| *index > INDEX_MAX.0) {
-        return impossible("an index out of range");
+        return reject_as_impossible("an index out of range");
     }
 
     let is_rejection = kind == MessageType::MsgAppendResponse && inner.reject;
     let has_stray_request = inner.request_snapshot != 0 && !is_rejection;
     if inner.priority != 0 || inner.deprecated_priority != 0 || has_stray_request {
-        return impossible("a field that this version does not use");
+        return reject_as_impossible("a field that this version does not use");
     }
 
     let snapshot = kind == MessageType::MsgSnapshot;
     if inner.snapshot.is_some() != snapshot {
-        return impossible("a snapshot where none belongs");
+        return reject_as_impossible("a snapshot where none belongs");
     }
 
     let entries = matches!(
@@ -132,7 +132,7 @@ fn check_common(inner: &eraftpb::Message, kind: MessageType) -> Result<(), StepE
         MessageType::MsgAppend | MessageType::MsgReadIndex | MessageType::MsgReadIndexResp
     );
     if !inner.entries.is_empty() && !entries {
-        return impossible("entries where none belong");
+        return reject_as_impossible("entries where none belong");
     }
     Ok(())
 }
@@ -141,28 +141,28 @@ fn check_common(inner: &eraftpb::Message, kind: MessageType) -> Result<(), StepE
 fn check_append(inner: &eraftpb::Message) -> Result<(), StepError> {
     // Raft reports term zero for indexes outside its log, which would match a zero here.
     if inner.log_term == 0 {
-        return impossible("an append after an entry without a term");
+        return reject_as_impossible("an append after an entry without a term");
     }
 
     let mut index = inner.index;
     let mut term = inner.log_term;
     for entry in &inner.entries {
         if index.checked_add(1) != Some(entry.index) {
-            return impossible("entries with a gap");
+            return reject_as_impossible("entries with a gap");
         }
         if entry.term < term || entry.term > inner.term {
-            return impossible("entries whose terms do not ascend to the leader's");
+            return reject_as_impossible("entries whose terms do not ascend to the leader's");
         }
 
         let kind = EntryType::from_i32(entry.entry_type);
         if !matches!(kind, Some(EntryType::EntryNormal | EntryType::EntryConfChangeV2)) {
-            return impossible("an entry of an unknown kind");
+            return reject_as_impossible("an entry of an unknown kind");
         }
         if kind == Some(EntryType::EntryConfChangeV2) {
             configuration_change(&entry.data)?;
         }
         if !entry.context.is_empty() || entry.sync_log {
-            return impossible("an entry with fields that this version does not use");
+            return reject_as_impossible("an entry with fields that this version does not use");
         }
         (index, term) = (entry.index, entry.term);
     }
@@ -174,8 +174,8 @@ fn check_append(inner: &eraftpb::Message) -> Result<(), StepError> {
 fn check_append_response(inner: &eraftpb::Message, raft: &Raft<GroupLog>) -> Result<(), StepError> {
     // A snapshot request carries the end of the follower's log as its hint, which is not used.
     let hint = if inner.request_snapshot == 0 { inner.reject_hint } else { 0 };
-    if concerns_leader(inner, raft) && inner.index.max(hint) > raft.raft_log.last_index() {
-        return impossible("it acknowledges what the leader does not have");
+    if is_leader_in_term(inner, raft) && inner.index.max(hint) > raft.raft_log.last_index() {
+        return reject_as_impossible("it acknowledges what the leader does not have");
     }
     check_commit(inner, raft)
 }
@@ -184,8 +184,8 @@ fn check_append_response(inner: &eraftpb::Message, raft: &Raft<GroupLog>) -> Res
 /// all committed entries. The leader uses this index to determine whether a configuration change
 /// has settled.
 fn check_commit(inner: &eraftpb::Message, raft: &Raft<GroupLog>) -> Result<(), StepError> {
-    if concerns_leader(inner, raft) && inner.commit > raft.raft_log.last_index() {
-        return impossible("it knows as committed what the leader does not have");
+    if is_leader_in_term(inner, raft) && inner.commit > raft.raft_log.last_index() {
+        return reject_as_impossible("it knows as committed what the leader does not have");
     }
     Ok(())
 }
@@ -196,7 +196,7 @@ fn check_commit(inner: &eraftpb::Message, raft: &Raft<GroupLog>) -> Result<(), S
 fn check_heartbeat(inner: &eraftpb::Message, raft: &Raft<GroupLog>) -> Result<(), StepError> {
     let commit = LogIndex(inner.commit);
     let last = LogIndex(raft.raft_log.last_index());
-    if inner.term >= raft.term && !concerns_leader(inner, raft) && commit > last {
+    if inner.term >= raft.term && !is_leader_in_term(inner, raft) && commit > last {
         return Err(StepError::LostLog { commit, last });
     }
     Ok(())
@@ -206,10 +206,10 @@ fn check_heartbeat(inner: &eraftpb::Message, raft: &Raft<GroupLog>) -> Result<()
 /// forward other requests in circles.
 fn check_read(inner: &eraftpb::Message, raft: &Raft<GroupLog>) -> Result<(), StepError> {
     let [request] = inner.entries.as_slice() else {
-        return impossible("not one context in a read request");
+        return reject_as_impossible("not one context in a read request");
     };
     if request.data.len() != READ_CONTEXT_BYTES {
-        return impossible("a read context of the wrong length");
+        return reject_as_impossible("a read context of the wrong length");
     }
 
     if raft.state != StateRole::Leader {

@@ -12,7 +12,7 @@ use crate::value::Value;
 const DEPTH_MAX: usize = 16;
 /// An array is checked for completeness before it is decoded if the input has at least this many
 /// bytes.
-const LONG_BYTES: usize = 64 << 10;
+const PRECHECK_BYTES_MIN: usize = 64 << 10;
 
 /// An error for input that is not a valid RESP2 or RESP3 reply, or that exceeds the limits.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -59,7 +59,7 @@ impl ReplyDecoder {
     pub fn decode(&self, input: &mut BytesMut) -> Result<Option<Value>, ReplyError> {
         let mut cursor = Cursor { rest: input, limits: self.limits, items: 0, skips_bulks: false };
         // A long array arrives over many reads, so avoid copying its strings until it is complete.
-        if input.len() >= LONG_BYTES && input[0] == b'*' {
+        if input.len() >= PRECHECK_BYTES_MIN && input[0] == b'*' {
             whole!(Cursor { skips_bulks: true, ..cursor }.value(0));
         }
 
@@ -122,9 +122,9 @@ impl<'a> Cursor<'a> {
                 None => Value::NullArray,
                 Some(len) => Value::Array(whole!(self.items(len, depth))),
             },
-            b'~' => Value::Set(whole!(self.items(some_length(head)?, depth))),
-            b'>' => Value::Push(whole!(self.items(some_length(head)?, depth))),
-            b'%' => Value::Map(whole!(self.pairs(some_length(head)?, depth))),
+            b'~' => Value::Set(whole!(self.items(non_null_length(head)?, depth))),
+            b'>' => Value::Push(whole!(self.items(non_null_length(head)?, depth))),
+            b'%' => Value::Map(whole!(self.pairs(non_null_length(head)?, depth))),
             b'_' if head.is_empty() => Value::Null,
             b'#' if head == b"t" => Value::Boolean(true),
             b'#' if head == b"f" => Value::Boolean(false),
@@ -195,6 +195,6 @@ fn length(digits: &[u8]) -> Result<Option<usize>, ReplyError> {
     }
 }
 
-fn some_length(digits: &[u8]) -> Result<usize, ReplyError> {
+fn non_null_length(digits: &[u8]) -> Result<usize, ReplyError> {
     length(digits)?.ok_or(ReplyError::Malformed("length"))
 }

@@ -35,6 +35,6 @@ pub(crate) fn reply(text: impl Into<String>) -> Error {
     Error::Reply(text.into())
 }
 
-pub(crate) fn message(text: impl Into<String>) -> Error {
+pub(crate) fn message_error(text: impl Into<String>) -> Error {
     Error::Message(text.into())
 }

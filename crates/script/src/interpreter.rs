@@ -22,7 +22,7 @@ mod tests;
 /// The memory size above which an interpreter is not reused. This bounds both its garbage and its
 /// compiled code.
 const REUSED_BYTES_MAX: usize = 16 << 20;
-const LOAD_TIME_MAX: Duration = Duration::from_millis(500);
+const LOAD_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub(crate) struct Interpreter {
     state: State,
@@ -56,7 +56,7 @@ impl Interpreter {
             return Ok(*index);
         }
 
-        let index = self.free_index();
+        let index = self.next_free_index();
         let compiled = self.state.enter(|lua| {
             lua.push(SandboxSlot::Compiled.of(lua))?;
             compile(lua, "@user_script", &script.source)?;
@@ -71,13 +71,13 @@ impl Interpreter {
     /// Runs a library's code and returns the functions that it registers. On failure, returns the
     /// text of an error reply.
     pub(crate) fn load(&mut self, digest: Digest, source: &[u8]) -> Result<Vec<Function>, String> {
-        let index = self.libraries.get(&digest).copied().unwrap_or(self.free_index());
+        let index = self.libraries.get(&digest).copied().unwrap_or(self.next_free_index());
         let functions = self.state.enter(|lua| {
             lua.push(SandboxSlot::Load.of(lua))
                 .and_then(|()| compile(lua, "@user_function", source))
                 .map_err(|error| format!("ERR Error compiling function: {error}"))?;
 
-            let deadline = Instant::now() + LOAD_TIME_MAX;
+            let deadline = Instant::now() + LOAD_TIMEOUT;
             let is_late = Box::new(move || Instant::now() > deadline);
             let register =
                 || registration::collect(lua, SandboxSlot::Compiled.table(lua), index, load);
@@ -153,7 +153,7 @@ impl Interpreter {
         Ok(reply.unwrap_or_else(|error| Reply::error(format!("ERR {error}"))))
     }
 
-    fn free_index(&self) -> usize {
+    fn next_free_index(&self) -> usize {
         self.scripts.len() + self.libraries.len() + 1
     }
 }
@@ -168,7 +168,11 @@ fn load(lua: &Lua) -> Result<()> {
     lua.call(1, 2)?;
     let outcome = lua.hold();
     let [succeeded, error] = outcome.values();
-    if succeeded.is_true() { Ok(()) } else { Err(Error::Reply(catch::uncaught(lua, error)?)) }
+    if succeeded.is_truthy() {
+        Ok(())
+    } else {
+        Err(Error::Reply(catch::uncaught_error_text(lua, error)?))
+    }
 }
 
 /// Calls the script or function `name` and returns its reply. The caller must have pushed the
@@ -181,11 +185,11 @@ fn run(lua: &Lua, name: &dyn Display, keys: &[Bytes], arguments: &[Bytes]) -> Re
 
     let outcome = lua.hold();
     let [succeeded, result, position] = outcome.values();
-    if succeeded.is_true() {
+    if succeeded.is_truthy() {
         return convert::to_reply(lua, result, calls::protocol()?);
     }
 
-    let mut text = catch::uncaught(lua, result)?;
+    let mut text = catch::uncaught_error_text(lua, result)?;
     if let Value::String(position) = position {
         text += &format!(" script: {name}, on @{}.", String::from_utf8_lossy(position));
     }

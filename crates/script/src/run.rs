@@ -14,7 +14,7 @@ use crate::shebang;
 
 thread_local! {
     /// The interpreter that this thread used last, or `None` while it is in use.
-    static IDLE: Cell<Option<Interpreter>> = const { Cell::new(None) };
+    static CACHED_INTERPRETER: Cell<Option<Interpreter>> = const { Cell::new(None) };
 }
 
 /// Compiles a script without running it.
@@ -72,9 +72,10 @@ pub fn run_function(
 }
 
 fn with_interpreter<T>(work: impl FnOnce(&mut Interpreter) -> T) -> T {
-    let mut interpreter =
-        IDLE.take().unwrap_or_else(|| Interpreter::new().expect("the sandbox is valid Lua"));
+    let mut interpreter = CACHED_INTERPRETER
+        .take()
+        .unwrap_or_else(|| Interpreter::new().expect("the sandbox is valid Lua"));
     let result = work(&mut interpreter);
-    IDLE.set(Some(interpreter).filter(Interpreter::is_reusable));
+    CACHED_INTERPRETER.set(Some(interpreter).filter(Interpreter::is_reusable));
     result
 }

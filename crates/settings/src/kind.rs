@@ -91,11 +91,11 @@ impl Kind {
             Kind::Address => text.parse().ok().map(Value::Address),
             Kind::OptionalHostPort => (text.is_empty() || is_host_port(text)).then(as_text),
             Kind::Flag => text.parse().ok().map(Value::Flag),
-            Kind::Number { min, max } => within(number(text), min, max),
+            Kind::Number { min, max } => number_in_range(number(text), min, max),
             Kind::OptionalBytes { .. } if text.is_empty() => Some(as_text()),
             Kind::Bytes { min, max } | Kind::OptionalBytes { min, max } => {
                 let Size(bytes) = Size::parse(text).ok_or(UNKNOWN_UNIT)?;
-                within(Some(bytes), min, max)
+                number_in_range(Some(bytes), min, max)
             }
             Kind::OneOf(words) => words.contains(&text).then(as_text),
             Kind::LogFilter => text.split(',').all(is_directive).then(as_text),
@@ -160,7 +160,7 @@ fn unit_bytes(given: &str) -> Option<u64> {
     binary.or_else(|| DECIMAL_UNITS.iter().find(|unit| unit.0 == given)).map(|unit| unit.1)
 }
 
-fn within(number: Option<u64>, min: u64, max: u64) -> Option<Value> {
+fn number_in_range(number: Option<u64>, min: u64, max: u64) -> Option<Value> {
     number.filter(|n| (min..=max).contains(n)).map(Value::Number)
 }
 

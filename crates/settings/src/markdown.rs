@@ -35,7 +35,7 @@ In Kubernetes, the operator sets names, addresses, paths and secrets. A FlinClus
 |---|---|---|---|
 ";
 
-const IN_SPEC: &str = "
+const SPEC_SECTION: &str = "
 ## Settings of a FlinCluster
 
 `spec.config` has the following fields. Their values are numbers or keywords, and sizes are given in bytes, without a unit. Changing a field restarts the nodes one at a time.
@@ -77,7 +77,7 @@ pub fn markdown() -> String {
         row(&mut text, [&format!("`{}`", setting.key), &default, &kind, setting.description()]);
     }
 
-    text += IN_SPEC;
+    text += SPEC_SECTION;
     for setting in in_spec() {
         let field = field_name(setting.key);
         let key = setting.key;

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::ops::RangeInclusive;
 
 /// A node whose share is at least this large may hold one replica more or less than its share.
-const TOLERANT_FROM: usize = 8;
+const TOLERANCE_SHARE_MIN: usize = 8;
 
 /// A division of all partition replicas among the nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,9 +78,9 @@ impl Shares {
     /// Returns the range of loads that are less than two replicas away from the node's share. The
     /// tolerance exists because moving a single partition does not justify creating a group for it,
     /// unless the node holds only a few partitions.
-    pub fn tolerated(&self, node: usize) -> RangeInclusive<usize> {
+    pub fn tolerated_loads(&self, node: usize) -> RangeInclusive<usize> {
         let each = self.each[node];
-        let slack = usize::from(each >= TOLERANT_FROM);
+        let slack = usize::from(each >= TOLERANCE_SHARE_MIN);
         each - slack..=each + usize::from(self.fuller > 0) + slack
     }
 
@@ -89,7 +89,7 @@ impl Shares {
     ///
     /// In the best case, a zone's replicas are dealt out evenly over the partitions in rounds, and
     /// each replica forms a pair with one replica from every earlier round.
-    pub fn least_crowded(&self, zones: &[usize]) -> usize {
+    pub fn min_same_zone_pairs(&self, zones: &[usize]) -> usize {
         let meets = |replica: usize| replica / self.partitions;
         let mut held = vec![0; zones.len()];
         zones.iter().zip(&self.each).for_each(|(zone, each)| held[*zone] += each);

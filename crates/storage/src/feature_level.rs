@@ -67,13 +67,13 @@ impl FeatureLevel {
     /// The newest level that this version supports.
     pub const NEWEST: FeatureLevel = FeatureLevel(LEVELS.len() as u32);
     /// The newest level that extended the format of log entries or rows.
-    pub const NEWEST_OF_DATA: FeatureLevel = FeatureLevel::FOURTH;
+    pub const NEWEST_DATA_LEVEL: FeatureLevel = FeatureLevel::FOURTH;
 
     /// Returns the level of the log entries and rows in a cluster at this level. That is the only
     /// level that a reader of the cluster's backups must support. A level that this version does
     /// not know is returned unchanged.
     pub fn of_data(self) -> FeatureLevel {
-        if self > FeatureLevel::NEWEST { self } else { self.min(FeatureLevel::NEWEST_OF_DATA) }
+        if self > FeatureLevel::NEWEST { self } else { self.min(FeatureLevel::NEWEST_DATA_LEVEL) }
     }
 
     /// Returns the first version that supports this level, or `None` if the level is unknown to

@@ -112,7 +112,7 @@ pub enum LogError {
 
 /// Returns how many bytes to compact from a log that has reached `limit_bytes`. Compaction drops
 /// the oldest 25%.
-pub fn compacted_bytes(limit_bytes: u64) -> u64 {
+pub fn bytes_to_compact(limit_bytes: u64) -> u64 {
     limit_bytes / 4
 }
 

@@ -73,7 +73,7 @@ pub enum ImpossibleChange {
 
 impl Configuration {
     /// Creates a configuration in which every replica is a voter.
-    pub fn of_voters(replicas: impl IntoIterator<Item = (ReplicaId, NodeId)>) -> Self {
+    pub fn from_voters(replicas: impl IntoIterator<Item = (ReplicaId, NodeId)>) -> Self {
         let nodes: BTreeMap<_, _> = replicas.into_iter().collect();
         Configuration { voters: nodes.keys().copied().collect(), nodes, ..Default::default() }
     }
@@ -156,7 +156,7 @@ mod tests {
     }
 
     fn three() -> Configuration {
-        Configuration::of_voters([1, 2, 3].map(|id| (ReplicaId(id), NodeId(id * 10))))
+        Configuration::from_voters([1, 2, 3].map(|id| (ReplicaId(id), NodeId(id * 10))))
     }
 
     fn add(replica: u64) -> ConfigurationChange {
@@ -195,7 +195,7 @@ mod tests {
 
         let done = after(&[add(7), exchange(&[7], &[3]), ConfigurationChange::LeaveJoint]);
         let expected = [1, 2, 7].map(|id| (ReplicaId(id), NodeId(id * 10)));
-        assert_eq!(done, Configuration::of_voters(expected));
+        assert_eq!(done, Configuration::from_voters(expected));
     }
 
     #[test]
@@ -208,7 +208,7 @@ mod tests {
         let more = after(&[add(7), exchange(&[7], &[]), ConfigurationChange::LeaveJoint]);
         assert_eq!(more.voters, replicas(&[1, 2, 3, 7]));
         let fewer = after(&[exchange(&[], &[2, 3]), ConfigurationChange::LeaveJoint]);
-        assert_eq!(fewer, Configuration::of_voters([(ReplicaId(1), NodeId(10))]));
+        assert_eq!(fewer, Configuration::from_voters([(ReplicaId(1), NodeId(10))]));
     }
 
     #[test]

@@ -41,8 +41,9 @@ impl<C: Changes> Overlay<'_, C> {
             return Ok(());
         }
         let mut deleted = self.changes.deleted_ranges();
-        let scan_below =
-            |visit: Visit<'_>| scan_around(direction, self.below, (from, to), &mut deleted, visit);
+        let scan_below = |visit: Visit<'_>| {
+            scan_skipping_ranges(direction, self.below, (from, to), &mut deleted, visit)
+        };
         merge(direction, self.changes.range(from, to, direction), scan_below, visit)
     }
 }
@@ -67,7 +68,7 @@ impl<C: Changes> Reader for Overlay<'_, C> {
 
 /// Scans `reader`, skipping the `deleted` ranges. A deleted range may contain millions of keys, so
 /// the scan jumps over it instead of filtering its keys.
-fn scan_around<'a>(
+fn scan_skipping_ranges<'a>(
     direction: Direction,
     reader: &dyn Reader,
     (mut from, to): (&'a [u8], &'a [u8]),

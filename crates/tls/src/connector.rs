@@ -47,7 +47,7 @@ impl Connector {
     /// # Errors
     /// Returns [`Error::Invalid`] if `pem` contains no valid certificate.
     pub fn from_ca_pem(pem: &str) -> Result<Connector, Error> {
-        Ok(Connector::trusting(Trust::Roots(roots(CA_FILE, pem)?)))
+        Ok(Connector::with_trust(Trust::Roots(roots(CA_FILE, pem)?)))
     }
 
     /// Creates a connector that trusts the CAs in a file. The file is read again for each
@@ -56,7 +56,7 @@ impl Connector {
     /// # Errors
     /// Fails if the file is not currently usable.
     pub fn from_ca_file(path: &Path) -> Result<Connector, Error> {
-        read_ca_file(path).map(|_| Connector::trusting(Trust::File(path.to_owned())))
+        read_ca_file(path).map(|_| Connector::with_trust(Trust::File(path.to_owned())))
     }
 
     /// Creates a connector that trusts the operating system's CAs.
@@ -69,16 +69,16 @@ impl Connector {
         if roots.is_empty() {
             return Err(Error::invalid("this system", "has no CA certificates; name a CA file"));
         }
-        Ok(Connector::trusting(Trust::Roots(Arc::new(roots))))
+        Ok(Connector::with_trust(Trust::Roots(Arc::new(roots))))
     }
 
     /// Creates a connector for other nodes' peer ports, which uses this node's current
     /// certificates.
     pub fn from_node(tls: NodeTls) -> Connector {
-        Connector::trusting(Trust::Node(tls))
+        Connector::with_trust(Trust::Node(tls))
     }
 
-    fn trusting(trust: Trust) -> Connector {
+    fn with_trust(trust: Trust) -> Connector {
         install_provider();
         Connector { trust: Some(trust), ..Connector::default() }
     }
@@ -98,7 +98,7 @@ impl Connector {
     /// Falls back to a plain connection if the handshake fails. This should only be used while a
     /// cluster is changing its TLS mode.
     #[must_use]
-    pub fn or_plain(self) -> Connector {
+    pub fn with_plaintext_fallback(self) -> Connector {
         Connector { falls_back: true, ..self }
     }
 
@@ -117,8 +117,9 @@ impl Connector {
     /// Returns the same errors as [`Connector::connect`].
     pub async fn upgrade(&self, tcp: TcpStream, address: &str) -> io::Result<Stream> {
         let Some(trust) = &self.trust else { return Ok(Stream::Plain(tcp)) };
-        let stream =
-            trust.handshake(tcp, self.identity.as_ref(), self.name_of(address)?, None).await;
+        let stream = trust
+            .handshake(tcp, self.identity.as_ref(), self.server_name_for(address)?, None)
+            .await;
         stream.map_err(|error| explain(&error).unwrap_or(error))
     }
 
@@ -143,7 +144,9 @@ impl Connector {
     pub fn session(&self, address: &str) -> io::Result<Option<ClientConnection>> {
         let Some(trust) = &self.trust else { return Ok(None) };
         let config = Arc::new(trust.config(self.identity.as_ref()).map_err(io::Error::other)?);
-        ClientConnection::new(config, self.name_of(address)?).map(Some).map_err(io::Error::other)
+        ClientConnection::new(config, self.server_name_for(address)?)
+            .map(Some)
+            .map_err(io::Error::other)
     }
 
     fn into_service(
@@ -165,14 +168,17 @@ impl Connector {
     ) -> io::Result<Stream> {
         let tcp = connect_tcp(address).await?;
         let Some(trust) = &self.trust else { return Ok(Stream::Plain(tcp)) };
-        match trust.handshake(tcp, self.identity.as_ref(), self.name_of(address)?, protocol).await {
+        match trust
+            .handshake(tcp, self.identity.as_ref(), self.server_name_for(address)?, protocol)
+            .await
+        {
             Ok(stream) => Ok(stream),
             Err(_) if self.falls_back => connect_tcp(address).await.map(Stream::Plain),
             Err(error) => Err(explain(&error).unwrap_or(error)),
         }
     }
 
-    fn name_of(&self, address: &str) -> io::Result<ServerName<'static>> {
+    fn server_name_for(&self, address: &str) -> io::Result<ServerName<'static>> {
         let name = self.server_name.as_deref().unwrap_or_else(|| host_of(address));
         ServerName::try_from(name.to_owned()).map_err(io::Error::other)
     }

@@ -12,17 +12,17 @@ fn committed(path: &str) -> String {
     fs::read_to_string(path).expect("the file is committed")
 }
 
-const REMEDY: &str = "run `cargo run -p flin-crds -- --write` in the project's root";
+const REGENERATE_HINT: &str = "run `cargo run -p flin-crds -- --write` in the project's root";
 
 #[test]
 fn committed_manifest_matches_the_types() {
-    assert!(committed("crds/flin.yaml") == manifest().expect("it is YAML"), "{REMEDY}");
+    assert!(committed("crds/flin.yaml") == manifest().expect("it is YAML"), "{REGENERATE_HINT}");
 }
 
 #[test]
 fn committed_chart_template_matches_the_types() {
     let template = chart_template().expect("it is YAML");
-    assert!(committed("charts/flin/templates/crd.yaml") == template, "{REMEDY}");
+    assert!(committed("charts/flin/templates/crd.yaml") == template, "{REGENERATE_HINT}");
     let kept = template.matches("helm.sh/resource-policy: keep").count();
     assert_eq!(kept, template.matches("\nkind: ").count(), "an object would not be kept");
     assert!(kept > definitions().len(), "the admission policies are missing");

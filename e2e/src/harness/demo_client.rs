@@ -12,7 +12,7 @@ use super::namespace::TestNamespace;
 use super::{DEMO, DEMO_NAMESPACE, DEMO_RESP};
 
 /// The timeout for a single request.
-const REQUEST: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Connects a Redis client to the demo cluster.
 ///
@@ -21,8 +21,8 @@ const REQUEST: Duration = Duration::from_secs(5);
 pub(crate) async fn connect_demo(kubernetes: &Kubernetes) -> Result<MultiplexedConnection> {
     let credentials = demo_credentials(kubernetes).await?;
     let config = redis::AsyncConnectionConfig::new()
-        .set_connection_timeout(Some(REQUEST))
-        .set_response_timeout(Some(REQUEST));
+        .set_connection_timeout(Some(REQUEST_TIMEOUT))
+        .set_response_timeout(Some(REQUEST_TIMEOUT));
     let client = redis::Client::build_with_tls(
         credentials.url(DEMO_RESP),
         credentials.redis_certificates(),

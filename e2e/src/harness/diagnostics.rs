@@ -142,7 +142,8 @@ async fn logs(api: &Api<Pod>, pod: &Pod, previous: bool) -> String {
     let when = if previous { " before its restart" } else { "" };
     match api.logs(name, &options).await {
         Ok(text) => {
-            let lines: String = text.lines().map(|line| format!("\n    | {}", cut(line))).collect();
+            let lines: String =
+                text.lines().map(|line| format!("\n    | {}", truncate_line(line))).collect();
             format!("\n  log of {name}{when}:{lines}")
         }
         Err(error) => format!("\n  log of {name}{when}: {error}"),
@@ -150,6 +151,6 @@ async fn logs(api: &Api<Pod>, pod: &Pod, previous: bool) -> String {
 }
 
 /// Truncates a log line. Long lines are history records, which are not useful in diagnostics.
-fn cut(line: &str) -> String {
+fn truncate_line(line: &str) -> String {
     line.chars().take(300).collect()
 }

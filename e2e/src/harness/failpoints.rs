@@ -23,7 +23,7 @@ const FAILPOINT: &str = "FLIN_OPERATOR_FAILPOINT";
 
 /// The environment variable that names the directory where the operator records the failpoints it
 /// has already hit.
-const MEMORY: &str = "FLIN_OPERATOR_FAILPOINT_MEMORY";
+const HIT_DIR_VARIABLE: &str = "FLIN_OPERATOR_FAILPOINT_MEMORY";
 /// The volume that holds that directory. It lives as long as the pod.
 const VOLUME: &str = "failpoints";
 /// The name of the container in the operator's pod.
@@ -32,9 +32,9 @@ const CONTAINER: &str = "operator";
 const EXIT_FAILPOINT: i32 = 86;
 
 /// The message that the operator logs, along with the failpoint's name, before it exits.
-const WORDS: &str = "exiting at a failpoint";
+const EXIT_MESSAGE: &str = "exiting at a failpoint";
 /// How long to wait for the operator to hit all failpoints.
-const ENDED_TIMEOUT: Duration = Duration::from_secs(240);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(240);
 /// How long to keep retrying if the API server is unavailable while the Deployment is being
 /// restored.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -81,7 +81,7 @@ impl Failpoints {
     /// # Errors
     /// Fails if `body` fails, if the operator never reaches one of the failpoints, or if it exits
     /// more often than expected.
-    pub(crate) async fn ending_at<T>(
+    pub(crate) async fn with_exits_at<T>(
         &self,
         failpoints: &[&str],
         body: impl AsyncFnOnce() -> Result<T>,
@@ -95,7 +95,7 @@ impl Failpoints {
             .context("set the operator's failpoints")?;
         let pod = self.await_operator(Some(&at)).await?;
 
-        let (value, ()) = futures::try_join!(body(), self.ended(&pod, failpoints))?;
+        let (value, ()) = futures::try_join!(body(), self.await_exits(&pod, failpoints))?;
 
         let pod = self.await_operator(Some(&at)).await?;
         let exits: i32 = containers(&pod).map(|container| container.restart_count).sum();
@@ -108,12 +108,12 @@ impl Failpoints {
     }
 
     /// Waits until the operator in this pod has exited at all of these failpoints.
-    async fn ended(&self, pod: &Pod, failpoints: &[&str]) -> Result<()> {
+    async fn await_exits(&self, pod: &Pod, failpoints: &[&str]) -> Result<()> {
         let name = pod.metadata.name.as_deref().context("the pod has no name")?;
         let pods = self.kubernetes.api::<Pod>(OPERATOR_NAMESPACE);
         let seen = RefCell::new(BTreeSet::<&str>::new());
         let what = format!("the operator exits at {}", failpoints.join(", "));
-        await_condition(&what, ENDED_TIMEOUT, async || {
+        await_condition(&what, EXIT_TIMEOUT, async || {
             let pod = pods.get(name).await?;
             let mut seen = seen.borrow_mut();
             seen.extend(failpoints.iter().copied().filter(|failpoint| exited_at(&pod, failpoint)));
@@ -174,7 +174,7 @@ fn armed(at: &str) -> Value {
             "containers": [{
                 "name": CONTAINER,
                 "terminationMessagePolicy": "FallbackToLogsOnError",
-                "env": [{"name": FAILPOINT, "value": at}, {"name": MEMORY, "value": mount}],
+                "env": [{"name": FAILPOINT, "value": at}, {"name": HIT_DIR_VARIABLE, "value": mount}],
                 "volumeMounts": [{"name": VOLUME, "mountPath": mount}],
             }],
             "volumes": [{"name": VOLUME, "emptyDir": {}}],
@@ -194,7 +194,8 @@ fn without_failpoints(mut spec: DeploymentSpec) -> DeploymentSpec {
     for container in &mut pod.containers {
         let env = &mut container.env;
         let mounts = &mut container.volume_mounts;
-        env.iter_mut().for_each(|all| all.retain(|var| ![FAILPOINT, MEMORY].contains(&&*var.name)));
+        env.iter_mut()
+            .for_each(|all| all.retain(|var| ![FAILPOINT, HIT_DIR_VARIABLE].contains(&&*var.name)));
         mounts.iter_mut().for_each(|all| all.retain(|mount| mount.name != VOLUME));
         container.termination_message_policy = None;
     }
@@ -218,7 +219,7 @@ fn exited_at(pod: &Pod, failpoint: &str) -> bool {
     exits.any(|end| {
         let log = end.message.as_deref().unwrap_or_default();
         let name = format!("\"{failpoint}\"");
-        let is_logged = log.lines().any(|line| line.contains(WORDS) && line.contains(&name));
+        let is_logged = log.lines().any(|line| line.contains(EXIT_MESSAGE) && line.contains(&name));
         end.exit_code == EXIT_FAILPOINT && is_logged
     })
 }
@@ -234,7 +235,7 @@ mod tests {
     #[test]
     fn operator_logs_the_expected_messages() {
         let source = include_str!("../../../operator/src/failpoint.rs");
-        assert!(source.contains(&format!("\"{WORDS}\"")));
+        assert!(source.contains(&format!("\"{EXIT_MESSAGE}\"")));
     }
 
     #[test]

@@ -14,9 +14,9 @@ use super::operator;
 
 /// The quiet period required before the check begins. Kubernetes itself keeps writing objects such
 /// as EndpointSlices for a while after a pod becomes ready.
-const SETTLED: Duration = Duration::from_secs(6);
+const QUIET_PERIOD: Duration = Duration::from_secs(6);
 /// How long to wait for that quiet period.
-const SETTLING: Duration = Duration::from_secs(90);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(90);
 /// The API paths of the collections that must not change. `{ns}` stands for the namespace.
 const COLLECTIONS: [&str; 11] = [
     "apis/flin.io/v1alpha1/{ns}/flinclusters",
@@ -77,11 +77,11 @@ impl IdleCheck {
 struct Versions(BTreeMap<String, (String, String)>);
 
 impl Versions {
-    /// Waits until there has been no write for [`SETTLED`], and returns the versions.
+    /// Waits until there has been no write for [`QUIET_PERIOD`], and returns the versions.
     async fn settled(kubernetes: &Kubernetes, namespaces: &[String]) -> Result<Self> {
-        await_condition("nothing is written any more", SETTLING, async || {
+        await_condition("nothing is written any more", SETTLE_TIMEOUT, async || {
             let before = Self::read(kubernetes, namespaces).await?;
-            sleep(SETTLED).await;
+            sleep(QUIET_PERIOD).await;
             let after = Self::read(kubernetes, namespaces).await?;
             let changed = before.differences(&after);
             Ok(if changed.is_empty() {

@@ -17,13 +17,13 @@ use super::namespace::TestNamespace;
 use crate::traffic::{Note, OutputLine};
 
 /// How long a Job's pod may take to start.
-const START: Duration = Duration::from_secs(90);
+const START_TIMEOUT: Duration = Duration::from_secs(90);
 /// How long after a pod exits its last lines may take to appear in the log.
-const LATE: Duration = Duration::from_secs(10);
+const LOG_LAG_MAX: Duration = Duration::from_secs(10);
 /// The pause before the log is read again.
 const PAUSE: Duration = Duration::from_millis(200);
 /// How long a reconnecting Job uses each connection.
-pub(crate) const RECONNECT: Duration = Duration::from_secs(1);
+pub(crate) const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 /// The path at which the Job's Secret is mounted.
 const CREDENTIALS: &str = "/credentials";
 /// The user id that the images run as.
@@ -36,7 +36,7 @@ pub(crate) struct JobOptions {
     pub(crate) args: Vec<String>,
     /// The name of the Secret that holds the Job's credentials.
     pub(crate) secret: Option<String>,
-    /// Whether the Job replaces each connection after [`RECONNECT`].
+    /// Whether the Job replaces each connection after [`RECONNECT_INTERVAL`].
     pub(crate) reconnects: bool,
     /// The Kubernetes node that the Job must run on, or `None` for any node.
     pub(crate) machine: Option<String>,
@@ -80,7 +80,7 @@ impl TestNamespace {
 
         let label = ListParams::default().labels(&format!("batch.kubernetes.io/job-name={name}"));
         let pods = self.api::<Pod>();
-        let pod = await_condition(&format!("Job {name} runs"), START, async || {
+        let pod = await_condition(&format!("Job {name} runs"), START_TIMEOUT, async || {
             let list = pods.list(&label).await?;
             let Some(pod) = list.items.into_iter().next() else {
                 return Ok(Poll::Pending("no pod".to_owned()));
@@ -130,9 +130,9 @@ impl Job {
                 // The stream ended or broke. Check the pod to find out whether more output may
                 // follow.
                 self.log = None;
-                if self.ended().await? && !self.more().await? {
+                if self.has_exited().await? && !self.has_unread_lines().await? {
                     let ended = *self.ended.get_or_insert_with(Instant::now);
-                    if ended.elapsed() > LATE {
+                    if ended.elapsed() > LOG_LAG_MAX {
                         return Ok(None);
                     }
                     sleep(PAUSE).await;
@@ -201,7 +201,7 @@ impl Job {
         Ok(log)
     }
 
-    async fn ended(&self) -> Result<bool> {
+    async fn has_exited(&self) -> Result<bool> {
         let pod = self.namespace.api::<Pod>().get(&self.pod).await?;
         let phase = pod.status.and_then(|status| status.phase).unwrap_or_default();
         Ok(phase == "Succeeded" || phase == "Failed")
@@ -209,7 +209,7 @@ impl Job {
 
     /// Returns whether the log of an exited pod contains complete lines that have not been read
     /// yet.
-    async fn more(&self) -> Result<bool> {
+    async fn has_unread_lines(&self) -> Result<bool> {
         let text = self.namespace.api::<Pod>().logs(&self.pod, &LogParams::default()).await?;
         Ok(text.matches('\n').count() > self.taken)
     }
@@ -230,11 +230,11 @@ impl Output {
 fn manifest(options: &JobOptions, image: &str, timeout: Duration) -> Value {
     let mut env = vec![
         json!({"name": "RUST_LIB_BACKTRACE", "value": "0"}),
-        json!({"name": "E2E_LINGER_SECONDS", "value": LATE.as_secs().to_string()}),
+        json!({"name": "E2E_LINGER_SECONDS", "value": LOG_LAG_MAX.as_secs().to_string()}),
     ];
     env.push(json!({"name": "E2E_CREDENTIALS", "value": CREDENTIALS}));
     if options.reconnects {
-        env.push(json!({"name": "E2E_RECONNECT_MS", "value": RECONNECT.as_millis().to_string()}));
+        env.push(json!({"name": "E2E_RECONNECT_MS", "value": RECONNECT_INTERVAL.as_millis().to_string()}));
     }
 
     let mut pod = json!({

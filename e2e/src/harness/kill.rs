@@ -60,7 +60,7 @@ impl TestNamespace {
     ///
     /// # Errors
     /// Fails if the API server rejects the request.
-    pub(crate) async fn delete_by_force(&self, pods: &[Pod]) -> Result<()> {
+    pub(crate) async fn force_delete(&self, pods: &[Pod]) -> Result<()> {
         for pod in pods {
             let name = pod.metadata.name.as_deref().context("the pod has no name")?;
             let namespace = pod.metadata.namespace.as_deref().unwrap_or(&self.name);

@@ -17,7 +17,7 @@ use super::namespace::TestNamespace;
 /// The label on every namespace that this module creates.
 const LABEL: &str = "flin.io/e2e=true";
 /// How long deleting a namespace may take, even one with 1,000 clusters.
-const REMOVAL: Duration = Duration::from_secs(600);
+const DELETE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Runs `body` in its own namespace. If an earlier run left a namespace with the same name, that
 /// namespace is removed first.
@@ -58,7 +58,7 @@ pub(crate) async fn with_namespace<T>(
 /// Fails if a namespace is not removed in time.
 pub(crate) async fn await_all_removed(kubernetes: &Kubernetes) -> Result<()> {
     let api: Api<Namespace> = Api::all(kubernetes.client.clone());
-    await_condition("the namespaces of the tests are gone", REMOVAL, async || {
+    await_condition("the namespaces of the tests are gone", DELETE_TIMEOUT, async || {
         let left = api.list_metadata(&ListParams::default().labels(LABEL)).await?.items;
         let names: Vec<_> = left.into_iter().filter_map(|n| n.metadata.name).collect();
         Ok(Poll::when(names.is_empty(), names.join(", ")))
@@ -86,9 +86,13 @@ async fn remove(kubernetes: &Kubernetes, name: &str) -> Result<()> {
 
 async fn await_removal(kubernetes: &Kubernetes, name: &str) -> Result<()> {
     let api: Api<Namespace> = Api::all(kubernetes.client.clone());
-    await_condition(&format!("namespace {name} of an earlier run is gone"), REMOVAL, async || {
-        let left = api.get_metadata_opt(name).await?;
-        Ok(Poll::when(left.is_none(), "it is still being removed"))
-    })
+    await_condition(
+        &format!("namespace {name} of an earlier run is gone"),
+        DELETE_TIMEOUT,
+        async || {
+            let left = api.get_metadata_opt(name).await?;
+            Ok(Poll::when(left.is_none(), "it is still being removed"))
+        },
+    )
     .await
 }

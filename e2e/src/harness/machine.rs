@@ -22,9 +22,9 @@ use super::kubernetes::Kubernetes;
 const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 /// The timeout for a Docker command.
-const SWITCHING: Duration = Duration::from_secs(90);
+const DOCKER_TIMEOUT: Duration = Duration::from_secs(90);
 /// How long a Kubernetes node may take to become ready, or its pods to start running elsewhere.
-const READY: Duration = Duration::from_secs(180);
+const READY_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// A Kubernetes node of the kind cluster.
 pub(crate) struct Machine {
@@ -83,7 +83,7 @@ impl Machine {
             }
 
             let what = format!("the pods of {namespace} run elsewhere");
-            await_condition(&what, READY, async || {
+            await_condition(&what, READY_TIMEOUT, async || {
                 let all = pods.list(&ListParams::default()).await?.items;
                 let missing = |pod: &&Pod| {
                     let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
@@ -128,7 +128,7 @@ impl Machine {
     pub(crate) async fn start(&self) -> Result<()> {
         docker(&["start", &self.name]).await?;
         let nodes = self.nodes();
-        await_condition(&format!("{} is ready", self.name), READY, async || {
+        await_condition(&format!("{} is ready", self.name), READY_TIMEOUT, async || {
             let status = nodes.get(&self.name).await?.status.unwrap_or_default();
             let ready = status.conditions.into_iter().flatten().find(|c| c.type_ == "Ready");
             let message = ready.as_ref().and_then(|c| c.message.clone()).unwrap_or_default();
@@ -228,7 +228,7 @@ async fn docker(args: &[&str]) -> Result<()> {
     let what = format!("docker {}", args.join(" "));
     let mut command = Command::new("docker");
     let command = command.args(args).stdin(Stdio::null()).kill_on_drop(true);
-    let output = timeout(SWITCHING, command.output()).await;
+    let output = timeout(DOCKER_TIMEOUT, command.output()).await;
     let output = output.with_context(|| format!("{what} timed out"))?;
     let output = output.with_context(|| what.clone())?;
     ensure!(output.status.success(), "{what}: {}", String::from_utf8_lossy(&output.stderr).trim());

@@ -35,7 +35,7 @@ pub(crate) use flincluster::{
     FlinCluster, condition, flinclusters, small_spec, small_spec_with, summary,
 };
 pub(crate) use idle_check::IdleCheck;
-pub(crate) use job::{Job, JobOptions, Output, RECONNECT};
+pub(crate) use job::{Job, JobOptions, Output, RECONNECT_INTERVAL};
 pub(crate) use kubernetes::Kubernetes;
 pub(crate) use lifecycle::{await_all_removed, with_namespace};
 pub(crate) use machine::Machine;

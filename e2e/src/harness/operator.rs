@@ -46,7 +46,7 @@ pub(super) async fn active_pod(kubernetes: &Kubernetes) -> Result<Option<Pod>> {
 
     let holder = lease["holderIdentity"].as_str().unwrap_or_default();
     let pods = kubernetes.api::<Pod>(OPERATOR_NAMESPACE).list(&ListParams::default()).await?;
-    let mut running = pods.items.into_iter().filter(runs);
+    let mut running = pods.items.into_iter().filter(is_running);
     Ok(running.find(|pod| pod.metadata.name.as_deref() == Some(holder)))
 }
 
@@ -61,18 +61,18 @@ impl TestNamespace {
         let pods = await_condition("an operator runs", OPERATOR_TIMEOUT, async || {
             let pods = api.list(&ListParams::default()).await?.items;
             let count = pods.len();
-            Ok(if pods.iter().any(runs) {
+            Ok(if pods.iter().any(is_running) {
                 Poll::Ready(pods)
             } else {
                 Poll::Pending(format!("{count} pods"))
             })
         });
-        self.delete_by_force(&pods.await?).await.context("kill the operator")
+        self.force_delete(&pods.await?).await.context("kill the operator")
     }
 }
 
 /// Returns whether all containers of a pod are running, with none waiting for a restart.
-fn runs(pod: &Pod) -> bool {
+fn is_running(pod: &Pod) -> bool {
     let status = pod.status.as_ref();
     let containers = status.and_then(|status| status.container_statuses.as_deref());
     let is_up = |container: &ContainerStatus| {

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use flin_bench::client::{Connection, Credentials, Stream, secure};
+use flin_bench::client::{Connection, Credentials, Stream, wrap_in_tls};
 use k8s_openapi::api::core::v1::Pod;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, copy_bidirectional};
 use tokio::net::TcpListener;
@@ -72,7 +72,7 @@ impl TestNamespace {
     ) -> Result<Box<dyn Stream>> {
         let mut forwarder = self.api::<Pod>().portforward(pod, &[port]).await?;
         let stream = forwarder.take_stream(port).context("the port was not forwarded")?;
-        secure(stream, "localhost", credentials.ca.as_deref()).await
+        wrap_in_tls(stream, "localhost", credentials.ca.as_deref()).await
     }
 }
 

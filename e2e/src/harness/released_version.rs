@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 /// The environment variable that names the directory with one subdirectory per release.
 const RELEASES_DIR: &str = "RELEASES_DIR";
-const REMEDY: &str = "`cargo xtask test --long` builds the releases and loads their images";
+const BUILD_HINT: &str = "`cargo xtask test --long` builds the releases and loads their images";
 
 /// An entry in `releases.toml`.
 #[derive(Debug, Deserialize)]
@@ -34,7 +34,7 @@ impl ReleasedVersion {
         let list: ReleaseList = toml::from_str(include_str!("../../../releases.toml"))?;
         for release in &list.release {
             let chart = release.chart()?;
-            ensure!(Path::new(&chart).is_dir(), "{chart} is missing; {REMEDY}");
+            ensure!(Path::new(&chart).is_dir(), "{chart} is missing; {BUILD_HINT}");
         }
         Ok(list.release.into_iter().rev().collect())
     }
@@ -47,7 +47,7 @@ impl ReleasedVersion {
     /// Returns the directory that contains this release's chart.
     pub(crate) fn chart(&self) -> Result<String> {
         let releases = std::env::var(RELEASES_DIR)
-            .with_context(|| format!("{RELEASES_DIR} is not set; {REMEDY}"))?;
+            .with_context(|| format!("{RELEASES_DIR} is not set; {BUILD_HINT}"))?;
         Ok(format!("{releases}/{}/source/charts/flin", self.version))
     }
 

@@ -23,7 +23,7 @@ const COLLECTIONS: [&str; 7] = [
 ];
 
 /// The objects that Kubernetes creates in every namespace.
-const AUTOMATIC: [&str; 2] = ["default", "kube-root-ca.crt"];
+const BUILT_IN_OBJECTS: [&str; 2] = ["default", "kube-root-ca.crt"];
 
 /// The directory on each Kubernetes node that stores the cloned volumes.
 const CLONES: &str = "/var/e2e-clones";
@@ -36,15 +36,15 @@ pub(crate) async fn copy_objects(from: &TestNamespace, to: &TestNamespace) -> Re
     for collection in COLLECTIONS {
         let list = from.kubernetes.get(&from.path(collection), "application/json").await?;
         for object in list["items"].as_array().context("the list has no items")? {
-            if !AUTOMATIC.iter().any(|name| object["metadata"]["name"] == *name) {
-                to.post(collection, restored(object)).await?;
+            if !BUILT_IN_OBJECTS.iter().any(|name| object["metadata"]["name"] == *name) {
+                to.post(collection, copy_for_restore(object)).await?;
             }
         }
     }
     Ok(())
 }
 
-fn restored(object: &Value) -> Value {
+fn copy_for_restore(object: &Value) -> Value {
     let metadata = &object["metadata"];
     let mut annotations = metadata["annotations"].as_object().cloned().unwrap_or_default();
     annotations.retain(|key, _| key.starts_with("flin.io/"));

@@ -14,7 +14,7 @@ use super::kubernetes::Kubernetes;
 use super::machine::Machine;
 
 /// How long deleting a volume may take.
-const REMOVAL: Duration = Duration::from_secs(60);
+const DELETE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A set of small disks, one on each worker.
 pub(crate) struct SmallDisks {
@@ -68,7 +68,7 @@ impl SmallDisks {
         );
         for machine in &self.machines {
             machine.run(&script).await?;
-            self.offer(&machine.name).await?;
+            self.create_volume(&machine.name).await?;
         }
         Ok(())
     }
@@ -133,11 +133,11 @@ impl SmallDisks {
     }
 
     /// Creates a PersistentVolume for a worker's disk.
-    async fn offer(&self, machine: &str) -> Result<()> {
+    async fn create_volume(&self, machine: &str) -> Result<()> {
         let volumes = self.volumes();
         let name = self.volume_name(machine);
         let what = format!("volume {name} of an earlier run is gone");
-        await_condition(&what, REMOVAL, async || {
+        await_condition(&what, DELETE_TIMEOUT, async || {
             let left = volumes.get_metadata_opt(&name).await?;
             Ok(Poll::when(left.is_none(), "it is still being removed"))
         })

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::{Args, ValueEnum};
-use flin_bench::client::{Topology, keys_of_partitions};
+use flin_bench::client::{Topology, one_key_per_partition};
 use flin_bench::load::closed_loop::{ClosedLoop, Requester, Response};
 use flin_bench::load::store::{Addresses, Store, System};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -59,7 +59,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let end = Instant::now() + Duration::from_secs(options.seconds);
     let topology = Arc::new(Topology::default());
     let mut writers = Vec::new();
-    for (index, key) in keys_of_partitions("outage:", options.partitions).into_iter().enumerate() {
+    for (index, key) in one_key_per_partition("outage:", options.partitions).into_iter().enumerate()
+    {
         let worker = open(&addresses, options.store, index, &topology, key).await?;
         let give_up = end + RECOVERY_MAX;
         writers.push(Writer { worker, give_up, acknowledged: None, longest: Duration::ZERO });

@@ -66,7 +66,7 @@ async fn upgrade(namespace: &TestNamespace, from: &ReleasedVersion, chart: &str)
     let object = cluster.await_available().await?;
     ensure!(object["status"]["phase"] == "Running", "{}", summary(&object));
     if let Some(next) = &from.upgrades_through {
-        refuse_image(&cluster, next)
+        check_image_rejected(&cluster, next)
             .await
             .with_context(|| format!("skip the upgrade to {next}"))?;
     }
@@ -78,7 +78,7 @@ async fn upgrade(namespace: &TestNamespace, from: &ReleasedVersion, chart: &str)
 
 /// Checks that the operator rejects the current version's image, recommends an upgrade to `next`,
 /// and leaves the pod template unchanged.
-async fn refuse_image(cluster: &FlinCluster, next: &str) -> Result<()> {
+async fn check_image_rejected(cluster: &FlinCluster, next: &str) -> Result<()> {
     let image = format!("flin-node:{}", env!("CARGO_PKG_VERSION"));
     cluster.change(json!({"image": image})).await?;
     let message = cluster.await_reason("Progressing", "False", "VersionTooNew").await?;

@@ -18,7 +18,7 @@ const KEYS: u32 = 2_000;
 const PARTITIONS: u32 = 32;
 /// How long the control plane stays frozen. This is the length of the outage under test, not a
 /// timeout.
-const AWAY: Duration = Duration::from_secs(60);
+const OUTAGE_DURATION: Duration = Duration::from_secs(60);
 /// How long each step may take.
 const TIMEOUT: Duration = Duration::from_secs(180);
 
@@ -59,7 +59,7 @@ async fn freeze_during_moves(loaded: &LoadedCluster, control_plane: &Machine) ->
     let before = observation.cluster().map_or(0, |cluster| cluster.replicas_moved);
 
     control_plane.freeze().await?;
-    sleep(AWAY).await;
+    sleep(OUTAGE_DURATION).await;
     let back_us = unix_us();
     control_plane.thaw().await?;
 
@@ -77,6 +77,6 @@ async fn freeze_during_moves(loaded: &LoadedCluster, control_plane: &Machine) ->
     loaded.settled(4, TIMEOUT).await.context("after Kubernetes was back")?;
     Ok(format!(
         "Kubernetes was down for {} s, and {moved} replicas moved in that time",
-        AWAY.as_secs()
+        OUTAGE_DURATION.as_secs()
     ))
 }

@@ -19,7 +19,7 @@ use crate::harness::{
 /// it.
 const ZONE: &str = "topology.kubernetes.io/zone";
 /// How long a new cluster may take to balance its leaders.
-const BALANCED: Duration = Duration::from_secs(30);
+const BALANCE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The columns that `kubectl get flin` must have.
 const COLUMNS: [&str; 7] = ["Ready", "Replicas", "Partitions", "Phase", "Version", "Status", "Age"];
 
@@ -28,23 +28,23 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         TestNamespace { kubernetes: kubernetes.clone(), name: DEMO_NAMESPACE.to_owned() };
     let demo = FlinCluster::named(&namespace, DEMO);
     demo.await_available().await?;
-    let status = demo.await_status("it is balanced", BALANCED, |object| {
+    let status = demo.await_status("it is balanced", BALANCE_TIMEOUT, |object| {
         condition(object, "Rebalancing")["status"] == "False"
     });
     let status = status.await?;
 
     let idle = IdleCheck::begin(kubernetes, &[DEMO_NAMESPACE, OPERATOR_NAMESPACE]).await?;
-    conditions(&status)?;
+    check_conditions(&status)?;
     table(kubernetes).await.context("kubectl get flin")?;
     scale_subresource(&demo, kubernetes).await.context("the scale subresource")?;
-    objects(&demo).await?;
+    check_objects(&demo).await?;
     pods(&demo).await?;
-    from_inside(&demo).await?;
+    check_cli_in_pod(&demo).await?;
     zones(&demo).await.context("zones")?;
     idle.end().await
 }
 
-fn conditions(object: &Value) -> Result<()> {
+fn check_conditions(object: &Value) -> Result<()> {
     for (kind, status) in [
         ("Available", "True"),
         ("Progressing", "False"),
@@ -120,7 +120,7 @@ async fn scale_subresource(demo: &FlinCluster, kubernetes: &Kubernetes) -> Resul
     Ok(())
 }
 
-async fn objects(demo: &FlinCluster) -> Result<()> {
+async fn check_objects(demo: &FlinCluster) -> Result<()> {
     let set = demo.namespace.api::<StatefulSet>().get(DEMO).await?;
     let owner = set.metadata.owner_references.as_deref().unwrap_or_default().first();
     let owner = owner.context("the StatefulSet has no owner")?;
@@ -175,7 +175,7 @@ async fn pods(demo: &FlinCluster) -> Result<()> {
 
 /// Runs the equivalent of `kubectl exec -n flin demo-0 -- flin cluster status`, which must find the
 /// address and password automatically.
-async fn from_inside(demo: &FlinCluster) -> Result<()> {
+async fn check_cli_in_pod(demo: &FlinCluster) -> Result<()> {
     let output = demo.flin(&["cluster", "status"]).await?;
     let healthy = output.lines().any(|line| line.split_whitespace().eq(["Health", "healthy"]));
     ensure!(healthy, "the cluster is not healthy when checked from inside:\n{output}");

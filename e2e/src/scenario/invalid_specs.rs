@@ -68,7 +68,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     for (pointer, value, words) in &creations {
         let mut object = good.clone();
         put(&mut object, pointer, value.clone())?;
-        expect(&format!("{pointer}: {value}"), create(&namespace, &object).await, words)?;
+        expect_rejection(&format!("{pointer}: {value}"), create(&namespace, &object).await, words)?;
     }
 
     let demo = FlinCluster::named(&namespace, DEMO);
@@ -78,7 +78,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         let params = dry_run();
         let patch = Patch::Merge(json!({"spec": spec}));
         let changed = flinclusters(&namespace).patch(DEMO, &params, &patch).await;
-        expect(&format!("the change {spec}"), changed.map(drop), words)?;
+        expect_rejection(&format!("the change {spec}"), changed.map(drop), words)?;
     }
     ensure!(demo.get().await?.metadata.generation == generation, "the demo cluster was changed");
 
@@ -156,7 +156,7 @@ fn dry_run() -> PatchParams {
     PatchParams { dry_run: true, ..PatchParams::default() }.validation_strict()
 }
 
-fn expect(what: &str, result: kube::Result<()>, words: &str) -> Result<()> {
+fn expect_rejection(what: &str, result: kube::Result<()>, words: &str) -> Result<()> {
     match result {
         Err(kube::Error::Api(status)) if status.message.contains(words) => Ok(()),
         Err(kube::Error::Api(status)) => {

@@ -58,7 +58,7 @@ async fn try_changes(namespace: &TestNamespace, disks: &SmallDisks) -> Result<St
 
     write(&cluster).await.context("write")?;
     disks.fill(LEFT_MIB).await.context("fill the disks")?;
-    await_known(&cluster).await?;
+    await_disk_reports(&cluster).await?;
 
     let numbers = more_replicas(&cluster).await.context("replicationFactor 1 -> 3")?;
     one_node_too_many(&cluster).await.context("replicas 3 -> 4")?;
@@ -77,7 +77,7 @@ async fn write(cluster: &FlinCluster) -> Result<()> {
 
 /// Waits until every node reports its data size and disk usage. Nodes only measure their disks
 /// periodically, and the operator queries them when it plans a change.
-async fn await_known(cluster: &FlinCluster) -> Result<()> {
+async fn await_disk_reports(cluster: &FlinCluster) -> Result<()> {
     await_condition("every node reports its data size and disk size", TIMEOUT, async || {
         let members = cluster.flin_json(&["cluster", "members"]).await?;
         let nodes = members.as_array().map(Vec::as_slice).unwrap_or_default();
@@ -106,7 +106,7 @@ async fn more_replicas(cluster: &FlinCluster) -> Result<String> {
     ensure!(status["healthy"] == true, "the cluster is no longer healthy: {status}");
     let object = cluster.get().await?.data;
     ensure!(is_available(&object), "the cluster is not available");
-    ensure_only_disks_are_short(&object)?;
+    ensure_degraded_only_by_disks(&object)?;
 
     cluster.change(json!({"replicationFactor": 1})).await?;
     cluster.await_reason("Progressing", "False", "Settled").await?;
@@ -125,7 +125,7 @@ async fn one_node_too_many(cluster: &FlinCluster) -> Result<()> {
     });
     let object = object.await?;
     ensure!(is_available(&object), "the cluster is not available");
-    ensure_only_disks_are_short(&object).context("a node that never joined counts as missing")?;
+    ensure_degraded_only_by_disks(&object).context("a node that never joined counts as missing")?;
 
     cluster.scale(NODES).await?;
     cluster.await_reason("Progressing", "False", "Settled").await?;
@@ -138,7 +138,7 @@ async fn one_node_too_many(cluster: &FlinCluster) -> Result<()> {
 
 /// Checks that nearly full disks are the reason for `Degraded`. This rules out missing nodes, which
 /// would take precedence as the reason.
-fn ensure_only_disks_are_short(object: &Value) -> Result<()> {
+fn ensure_degraded_only_by_disks(object: &Value) -> Result<()> {
     let degraded = condition(object, "Degraded");
     ensure!(
         degraded["reason"] == "DisksNearlyFull",

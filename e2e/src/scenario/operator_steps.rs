@@ -43,10 +43,10 @@ const NODES: u32 = 3;
 const TIMEOUT: Duration = Duration::from_secs(180);
 /// The time limit for all steps together. It is shorter than the scenario's limit, to leave time
 /// for restoring the operator.
-const LONGEST: Duration = Duration::from_secs(780);
+const STEPS_TIMEOUT: Duration = Duration::from_secs(780);
 
 pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
-    with_failpoints(kubernetes, LONGEST, async |failpoints| {
+    with_failpoints(kubernetes, STEPS_TIMEOUT, async |failpoints| {
         with_namespace(kubernetes, "e2e-operator-create", async |namespace| {
             let cluster = create(failpoints, namespace, CREATIONS[0]).await?;
             with_load(&cluster, &options(), async |loaded| {
@@ -93,7 +93,7 @@ async fn create(
     namespace: &TestNamespace,
     names: FailpointNames,
 ) -> Result<FlinCluster> {
-    let created = failpoints.ending_at(names, async || {
+    let created = failpoints.with_exits_at(names, async || {
         let spec = small_spec_with(json!({
             "replicas": NODES,
             "partitions": PARTITIONS,
@@ -122,7 +122,7 @@ async fn cluster_id(cluster: &FlinCluster) -> Result<Option<String>> {
 
 async fn scale(failpoints: &Failpoints, loaded: &LoadedCluster) -> Result<()> {
     for (nodes, names) in SCALES {
-        let done = failpoints.ending_at(names, async || {
+        let done = failpoints.with_exits_at(names, async || {
             loaded.cluster.scale(nodes).await?;
             loaded.settled(nodes, TIMEOUT).await?;
             loaded.await_no_leftovers(nodes).await
@@ -134,7 +134,7 @@ async fn scale(failpoints: &Failpoints, loaded: &LoadedCluster) -> Result<()> {
 
 /// Reduces the replication factor from three to one.
 async fn fewer_replicas(failpoints: &Failpoints, loaded: &LoadedCluster) -> Result<()> {
-    let done = failpoints.ending_at(FACTOR, async || {
+    let done = failpoints.with_exits_at(FACTOR, async || {
         loaded.cluster.change(json!({"replicationFactor": 1})).await?;
         let is_reduced = |observation: &Observation| {
             let has_one_replica =
@@ -150,7 +150,7 @@ async fn fewer_replicas(failpoints: &Failpoints, loaded: &LoadedCluster) -> Resu
 /// Reverts a rollout before its first restart, and checks that no pod is replaced.
 async fn reverted(failpoints: &Failpoints, loaded: &LoadedCluster) -> Result<()> {
     loaded.observer.forget_pods();
-    let done = failpoints.ending_at(REVERTED, async || {
+    let done = failpoints.with_exits_at(REVERTED, async || {
         loaded.cluster.change(json!({"config": {"logLevel": "warn"}})).await?;
         // The operator has exited by the time this step is seen, and Kubernetes takes ten seconds
         // to restart it.
@@ -170,7 +170,7 @@ async fn reverted(failpoints: &Failpoints, loaded: &LoadedCluster) -> Result<()>
 
 async fn roll_out(failpoints: &Failpoints, loaded: &LoadedCluster) -> Result<()> {
     loaded.observer.forget_pods();
-    let done = failpoints.ending_at(ROLLOUT, async || {
+    let done = failpoints.with_exits_at(ROLLOUT, async || {
         loaded.cluster.change(json!({"resources": {"requests": {"cpu": "60m"}}})).await?;
         let begun = |observation: &Observation| observation.rollout_phase() == "Rolling";
         loaded.observer.until("the rollout begins", TIMEOUT, begun).await?;

@@ -28,10 +28,10 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         let cluster = FlinCluster::create_available(namespace, "bereft", small_spec()).await?;
         let written = namespace.run_job(options(&cluster, "write", epoch_us), TIMEOUT).await?;
         history.extend(written.records);
-        cluster.await_status("it is complete", TIMEOUT, is_whole).await?;
+        cluster.await_status("it is complete", TIMEOUT, is_running).await?;
 
         for victim in VICTIMS {
-            lose(namespace, victim).await?;
+            delete_pod_and_volume(namespace, victim).await?;
         }
         let message = cluster.await_reason("Available", "False", "PartitionsLeaderless").await?;
         ensure!(message.contains("flin cluster recover"), "the remedy is missing: {message}");
@@ -53,7 +53,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         ensure!(output.contains("continued with one replica each"), "the output is: {output}");
         cluster.await_available().await.context("after the recovery")?;
         let whole = "every node is back and every replica restored";
-        cluster.await_status(whole, TIMEOUT, is_whole).await?;
+        cluster.await_status(whole, TIMEOUT, is_running).await?;
 
         let read = namespace.run_job(options(&cluster, "read", epoch_us), TIMEOUT).await?;
         history.extend(read.records);
@@ -70,7 +70,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
 }
 
 /// Deletes a pod and its volume. Kubernetes removes the claim once no pod uses it.
-async fn lose(namespace: &TestNamespace, pod: &str) -> Result<()> {
+async fn delete_pod_and_volume(namespace: &TestNamespace, pod: &str) -> Result<()> {
     let claims = namespace.api::<PersistentVolumeClaim>();
     let claim = format!("data-{pod}");
     claims.delete(&claim, &DeleteParams::default()).await.context("delete the volume")?;
@@ -78,7 +78,7 @@ async fn lose(namespace: &TestNamespace, pod: &str) -> Result<()> {
     Ok(())
 }
 
-fn is_whole(object: &Value) -> bool {
+fn is_running(object: &Value) -> bool {
     object["status"]["phase"] == "Running"
 }
 

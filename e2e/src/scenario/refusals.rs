@@ -38,22 +38,22 @@ const SCALING: [&str; 4] =
 /// and a pod has been chosen.
 const ROLLOUT: [&str; 4] = ["configmaps", "statefulsets", "pods", "poddisruptionbudgets"];
 /// The time within which the status must report a rejection.
-const NAMED: Duration = Duration::from_secs(30);
-const FINISHED: Duration = Duration::from_secs(180);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(30);
+const READY_TIMEOUT: Duration = Duration::from_secs(180);
 
 pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     with_namespace(kubernetes, "e2e-refusals", async |namespace| {
         install_policy(namespace).await?;
-        refuse(namespace, FORMING[0]).await?;
+        reject_kind(namespace, FORMING[0]).await?;
         let cluster = FlinCluster::create(namespace, "db", small_spec()).await?;
-        in_turn(&cluster, &FORMING).await.context("forming")?;
+        reject_each_kind(&cluster, &FORMING).await.context("forming")?;
         cluster.flin(&["kv", "set", "greeting", "hello"]).await?;
 
         let config = json!({"config": {"maxConnections": 500}});
         for (kinds, change) in [(SCALING, json!({"replicas": 4})), (ROLLOUT, config)] {
-            refuse(namespace, kinds[0]).await?;
+            reject_kind(namespace, kinds[0]).await?;
             cluster.change(change.clone()).await?;
-            in_turn(&cluster, &kinds).await.with_context(|| change.to_string())?;
+            reject_each_kind(&cluster, &kinds).await.with_context(|| change.to_string())?;
         }
 
         let found = cluster.flin(&["kv", "get", "greeting"]).await?;
@@ -67,13 +67,15 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
 }
 
 /// Rejects each of `kinds` in turn, and then waits until the cluster matches its spec.
-async fn in_turn(cluster: &FlinCluster, kinds: &[&str]) -> Result<()> {
+async fn reject_each_kind(cluster: &FlinCluster, kinds: &[&str]) -> Result<()> {
     let before = pod_uids(cluster).await?;
     for kind in kinds {
-        refuse(&cluster.namespace, kind).await?;
+        reject_kind(&cluster.namespace, kind).await?;
         let words = words(kind);
         let names_it = |object: &Value| object["status"]["conditions"].to_string().contains(&words);
-        cluster.await_status(&format!("the status says: {words}"), NAMED, names_it).await?;
+        cluster
+            .await_status(&format!("the status says: {words}"), REPORT_TIMEOUT, names_it)
+            .await?;
         ensure!(
             pod_uids(cluster).await?.is_superset(&before),
             "a pod disappeared while the status said: {words}"
@@ -82,7 +84,7 @@ async fn in_turn(cluster: &FlinCluster, kinds: &[&str]) -> Result<()> {
 
     label(&cluster.namespace, "nothing").await?;
     let is_ready = |object: &Value| condition(object, "Ready")["status"] == "True";
-    cluster.await_status("it is ready", FINISHED, is_ready).await.map(drop)
+    cluster.await_status("it is ready", READY_TIMEOUT, is_ready).await.map(drop)
 }
 
 fn words(kind: &str) -> String {
@@ -96,9 +98,9 @@ async fn pod_uids(cluster: &FlinCluster) -> Result<BTreeSet<String>> {
 }
 
 /// Makes the API server reject `kind` and no other kind, and waits until that takes effect.
-async fn refuse(namespace: &TestNamespace, kind: &str) -> Result<()> {
+async fn reject_kind(namespace: &TestNamespace, kind: &str) -> Result<()> {
     label(namespace, kind).await?;
-    await_condition("the policy knows the label", NAMED, async || {
+    await_condition("the policy knows the label", REPORT_TIMEOUT, async || {
         let probe = json!({"metadata": {"name": "probe"}});
         let answer = namespace.post("api/v1/{ns}/resourcequotas?dryRun=All", probe).await;
         let answer = answer.err().map(|error| format!("{error:#}")).unwrap_or_default();

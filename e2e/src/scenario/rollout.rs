@@ -16,7 +16,7 @@ const NODES: u32 = 3;
 /// How long a rollout may take.
 const TIMEOUT: Duration = Duration::from_secs(240);
 /// How long the operator may take to give up on a pod that does not come back.
-const GIVEN_UP: Duration = Duration::from_secs(180);
+const GIVE_UP_TIMEOUT: Duration = Duration::from_secs(180);
 /// An image that does not exist. No registry listens on that port, so the pull fails immediately.
 const BAD_IMAGE: &str = "localhost:1/flin-node:missing";
 
@@ -46,7 +46,8 @@ async fn blocked(loaded: &LoadedCluster) -> Result<()> {
     loaded.observer.forget_pods();
     loaded.cluster.change(json!({"image": BAD_IMAGE})).await?;
     let given_up = |observation: &Observation| observation.rollout_phase() == "Blocked";
-    let observation = loaded.observer.until("the rollout is Blocked", GIVEN_UP, given_up).await?;
+    let observation =
+        loaded.observer.until("the rollout is Blocked", GIVE_UP_TIMEOUT, given_up).await?;
     let current = observation.word("/status/rollout/current").to_owned();
     let message = observation.message("Progressing");
     ensure!(
@@ -64,7 +65,7 @@ async fn blocked(loaded: &LoadedCluster) -> Result<()> {
         observation.summary()
     );
 
-    let before = serving(loaded).await?;
+    let before = check_serving_after_one_replacement(loaded).await?;
     loaded.cluster.scale(NODES + 1).await?;
     let waits = |observation: &Observation| {
         let message = format!(
@@ -97,7 +98,9 @@ async fn blocked(loaded: &LoadedCluster) -> Result<()> {
 
 /// Checks that every partition responds and that exactly one pod was replaced. Returns the pod uids
 /// by name.
-async fn serving(loaded: &LoadedCluster) -> Result<BTreeMap<String, BTreeSet<String>>> {
+async fn check_serving_after_one_replacement(
+    loaded: &LoadedCluster,
+) -> Result<BTreeMap<String, BTreeSet<String>>> {
     let answers = |observation: &Observation| observation.probe.silent == 0;
     loaded.observer.until("every partition answers", TIMEOUT, answers).await?;
     let uids = loaded.observer.pods().uids;

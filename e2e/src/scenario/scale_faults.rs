@@ -15,7 +15,7 @@ use crate::under_load::{LoadOptions, LoadedCluster, summarize, with_load};
 const KEYS: u32 = 2_000;
 const PARTITIONS: u32 = 16;
 /// How long the next step of a change may take to begin, including the start of a new operator.
-const STEP: Duration = Duration::from_secs(150);
+const STEP_TIMEOUT: Duration = Duration::from_secs(150);
 /// How long a change may take.
 const TIMEOUT: Duration = Duration::from_secs(180);
 
@@ -58,7 +58,7 @@ async fn scale_killing_operators(loaded: &LoadedCluster, nodes: u32) -> Result<u
     loop {
         let next =
             |observation: &Observation| !["", last.as_str()].contains(&observation.scale_phase());
-        let observation = loaded.observer.until("the next step begins", STEP, next).await?;
+        let observation = loaded.observer.until("the next step begins", STEP_TIMEOUT, next).await?;
         observation.scale_phase().clone_into(&mut last);
         if last == "Idle" {
             break;
@@ -77,7 +77,7 @@ async fn scale_killing_operators(loaded: &LoadedCluster, nodes: u32) -> Result<u
 async fn revert_draining(loaded: &LoadedCluster) -> Result<()> {
     let pods = uids(loaded).await?;
     loaded.cluster.scale(3).await?;
-    under_way(loaded, "Draining").await?;
+    await_moves_in_step(loaded, "Draining").await?;
     loaded.cluster.scale(4).await?;
     settled(loaded, 4).await?;
     ensure!(uids(loaded).await? == pods, "pods were replaced for a change that was reverted");
@@ -88,7 +88,7 @@ async fn revert_draining(loaded: &LoadedCluster) -> Result<()> {
 /// reverts the change.
 async fn scale_killing_nodes(loaded: &LoadedCluster) -> Result<()> {
     loaded.cluster.scale(5).await?;
-    let observation = under_way(loaded, "Rebalancing").await?;
+    let observation = await_moves_in_step(loaded, "Rebalancing").await?;
     let leader =
         observation.cluster().map(|cluster| cluster.meta_leader.clone()).unwrap_or_default();
     ensure!(!leader.is_empty(), "the meta group has no leader: {}", observation.summary());
@@ -110,10 +110,10 @@ async fn scale_killing_nodes(loaded: &LoadedCluster) -> Result<()> {
 }
 
 /// Waits until replicas are moving during the given step of a change.
-async fn under_way(loaded: &LoadedCluster, step: &str) -> Result<Observation> {
+async fn await_moves_in_step(loaded: &LoadedCluster, step: &str) -> Result<Observation> {
     let moving =
         |observation: &Observation| observation.scale_phase() == step && observation.is_moving();
-    loaded.observer.until(&format!("replicas move while it is {step}"), STEP, moving).await
+    loaded.observer.until(&format!("replicas move while it is {step}"), STEP_TIMEOUT, moving).await
 }
 
 async fn kill(loaded: &LoadedCluster, pod: &str) -> Result<()> {

@@ -30,7 +30,7 @@ const CLIENT_KEYS: u32 = 5_000;
 /// How long the jobs run before the scale-up.
 const WARM_UP: Duration = Duration::from_secs(60);
 /// How long the layout is watched after each change.
-const REST: Duration = Duration::from_secs(45);
+const STABILITY_WINDOW: Duration = Duration::from_secs(45);
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(480);
 
 /// The storage class of the disks that fill up. Each worker has two of them.
@@ -130,7 +130,7 @@ async fn scale(loaded: &LoadedCluster, nodes: u32) -> Result<Observation> {
     loaded.settled(nodes, SETTLE_TIMEOUT).await?;
 
     let before = layout(&loaded.cluster).await?;
-    sleep(REST).await;
+    sleep(STABILITY_WINDOW).await;
     let after = layout(&loaded.cluster).await?;
     ensure!(before == after, "the layout still changes, from {before} to {after}");
     Ok(loaded.observer.now())

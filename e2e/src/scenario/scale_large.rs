@@ -42,7 +42,7 @@ const SLOW_BYTES_PER_SECOND: u64 = 8 << 20;
 /// the Job that kills its sender.
 const BYTES_LEFT_MIN: u64 = 20 * SLOW_BYTES_PER_SECOND;
 /// The time within which a transfer must show progress. Leaders report once per second.
-const PROGRESS_TIME: Duration = Duration::from_secs(3);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long writing or reading all data may take.
 const BULK_TIMEOUT: Duration = Duration::from_secs(540);
 /// How long to wait for a snapshot transfer to start, or for a pod to run again.
@@ -122,8 +122,8 @@ async fn scale_with_faults(loaded: &LoadedCluster, nodes: u32) -> Result<String>
     loaded.observer.until("the nodes have the reduced rate limit", FAULT_TIMEOUT, is_slow).await?;
     cluster.scale(nodes).await?;
 
-    strike(loaded, Fault::DeleteReceiver).await.context("delete a receiving pod")?;
-    strike(loaded, Fault::KillLeader).await.context("kill a leader")?;
+    inject_fault(loaded, Fault::DeleteReceiver).await.context("delete a receiving pod")?;
+    inject_fault(loaded, Fault::KillLeader).await.context("kill a leader")?;
 
     cluster.change(json!({"rebalance": {"bytesPerSecond": null}})).await?;
     loaded.settled(nodes, SETTLE_TIMEOUT).await?;
@@ -141,7 +141,7 @@ enum Fault {
 }
 
 /// Kills one side of a transfer, and waits until the affected pod is running again.
-async fn strike(loaded: &LoadedCluster, fault: Fault) -> Result<()> {
+async fn inject_fault(loaded: &LoadedCluster, fault: Fault) -> Result<()> {
     let cluster = &loaded.cluster;
     let namespace = &loaded.cluster.namespace;
     let transfer = await_transfer(loaded).await?;
@@ -185,7 +185,7 @@ async fn await_transfer(loaded: &LoadedCluster) -> Result<TransferInfo> {
     };
     await_condition("a snapshot is being sent", FAULT_TIMEOUT, async || {
         let before = transfers();
-        sleep(PROGRESS_TIME).await;
+        sleep(PROGRESS_TIMEOUT).await;
         let is_suitable = |now: &TransferInfo| {
             let is_ahead_of = |old: &TransferInfo| {
                 (old.raft_group, &old.leader, &old.receiver)

@@ -14,8 +14,8 @@ use serde_json::{Value, json};
 
 use super::durability::restarts;
 use crate::harness::{
-    FlinCluster, FlinUser, Kubernetes, Poll, RECONNECT, TestNamespace, await_condition, condition,
-    small_spec, small_spec_with, with_namespace,
+    FlinCluster, FlinUser, Kubernetes, Poll, RECONNECT_INTERVAL, TestNamespace, await_condition,
+    condition, small_spec, small_spec_with, with_namespace,
 };
 use crate::traffic::recorder::unix_us;
 use crate::under_load::{LoadOptions, LoadedCluster, summarize, with_load};
@@ -32,9 +32,9 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     with_namespace(kubernetes, "e2e-security", async |namespace| {
         let cluster = FlinCluster::create_available(namespace, NAME, small_spec()).await?;
-        refusals(&cluster).await.context("refusals")?;
+        check_rejected_clients(&cluster).await.context("refusals")?;
         permissions(&cluster).await.context("rights")?;
-        let load = unnoticed(cluster, rotate).await?;
+        let load = change_without_disruption(cluster, rotate).await?;
         Ok(format!("CA and all passwords replaced without a client error; {load}"))
     })
     .await
@@ -46,7 +46,7 @@ pub(super) async fn run_switch_on(kubernetes: &Kubernetes) -> Result<String> {
         let mut cluster = FlinCluster::create(namespace, NAME, spec).await?;
         cluster.add_user().await?;
         cluster.await_available().await?;
-        let load = unnoticed(cluster, switch_on).await?;
+        let load = change_without_disruption(cluster, switch_on).await?;
         Ok(format!("Off -> Optional -> Required without a client error; {load}"))
     })
     .await
@@ -65,7 +65,7 @@ pub(super) async fn run_own_certificate(kubernetes: &Kubernetes) -> Result<Strin
         cluster.add_user().await?;
         cluster.await_available().await?;
 
-        let load = unnoticed(cluster, async |loaded| {
+        let load = change_without_disruption(cluster, async |loaded| {
             let cluster = &loaded.cluster;
             let old = cluster.user().credentials().await?;
             issue(namespace, &second).await?;
@@ -105,7 +105,7 @@ async fn issue(namespace: &TestNamespace, authority: &Authority) -> Result<()> {
 }
 
 /// Makes a change under load. No request may fail, and no node may restart.
-async fn unnoticed(
+async fn change_without_disruption(
     mut cluster: FlinCluster,
     change: impl AsyncFnOnce(&LoadedCluster) -> Result<()>,
 ) -> Result<String> {
@@ -127,7 +127,7 @@ async fn unnoticed(
     Ok(summarize(&result))
 }
 
-async fn refusals(cluster: &FlinCluster) -> Result<()> {
+async fn check_rejected_clients(cluster: &FlinCluster) -> Result<()> {
     let namespace = &cluster.namespace;
     let valid = cluster.user().credentials().await?;
     let foreign = Authority::generate("foreign", valid_for(TIMEOUT))?.certificate_pem().to_owned();
@@ -246,7 +246,7 @@ async fn await_clients(loaded: &LoadedCluster) -> Result<()> {
 
 /// Returns a time by which all current connections will have been replaced.
 fn after_reconnect_us() -> u64 {
-    unix_us() + 2 * RECONNECT.as_secs() * 1_000_000
+    unix_us() + 2 * RECONNECT_INTERVAL.as_secs() * 1_000_000
 }
 
 /// Waits until logging in and sending `PING` yields a reply or an error that contains `expected`.

@@ -47,12 +47,12 @@ async fn upgrade(kubernetes: &Kubernetes, release: &ReleasedVersion) -> Result<S
         let (impact, settled) = with_load(&cluster, &options, async |loaded| {
             loaded.settled(NODES, TIMEOUT).await?;
             let begin_us = unix_us();
-            half_way(loaded).await.context("upgrade half of the nodes")?;
+            upgrade_first_node(loaded).await.context("upgrade half of the nodes")?;
             roll_out(loaded, released).await.context("roll back")?;
             roll_out(loaded, CURRENT).await.context("upgrade all nodes")?;
             if known_level(&loaded.cluster).await? > release.level {
                 finalize(loaded).await.context("finalize the upgrade")?;
-                refuse(loaded, released).await.context("roll back after the upgrade is finalized")?;
+                check_downgrade_rejected(loaded, released).await.context("roll back after the upgrade is finalized")?;
             } else {
                 return_to(loaded, release).await.context("roll back with nothing to finalize")?;
             }
@@ -72,7 +72,7 @@ fn image(version: &str) -> String {
 }
 
 /// Starts the upgrade, and returns when the first node has been upgraded and the second is next.
-async fn half_way(loaded: &LoadedCluster) -> Result<()> {
+async fn upgrade_first_node(loaded: &LoadedCluster) -> Result<()> {
     loaded.cluster.change(json!({"image": image(CURRENT)})).await?;
     let second = format!("{}-{}", loaded.cluster.name, NODES - 2);
     let is_next = |observation: &Observation| observation.word("/status/rollout/current") == second;
@@ -133,7 +133,7 @@ async fn finalize(loaded: &LoadedCluster) -> Result<()> {
 
 /// Checks that the released version is rejected with a message that names the oldest allowed
 /// version, and that no pod is touched.
-async fn refuse(loaded: &LoadedCluster, released: &str) -> Result<()> {
+async fn check_downgrade_rejected(loaded: &LoadedCluster, released: &str) -> Result<()> {
     loaded.observer.forget_pods();
     loaded.cluster.change(json!({"image": image(released)})).await?;
     let message = loaded.cluster.await_reason("Progressing", "False", "VersionTooOld").await?;

@@ -42,8 +42,9 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
             machine: Some(other.name.clone()),
             ..LoadOptions::modest(KEYS, PARTITIONS)
         };
-        let outcome =
-            with_load(&cluster, &options, async |loaded| off_and_on(loaded, &victim).await);
+        let outcome = with_load(&cluster, &options, async |loaded| {
+            stop_and_restart_worker(loaded, &victim).await
+        });
         let outcome = outcome.await;
 
         if outcome.is_err() {
@@ -125,7 +126,7 @@ async fn choose(cluster: &FlinCluster) -> Result<(Machine, Machine)> {
     Ok((victim, others.pop().context("there is only one worker")?))
 }
 
-async fn off_and_on(loaded: &LoadedCluster, victim: &Machine) -> Result<String> {
+async fn stop_and_restart_worker(loaded: &LoadedCluster, victim: &Machine) -> Result<String> {
     let before = loaded.settled(NODES, TIMEOUT).await?;
     let pods = loaded.cluster.pods().await?;
     let pod = pods.iter().find(|pod| victim.hosts(pod)).context("the machine hosts no node")?;
@@ -217,7 +218,7 @@ async fn delete_node(loaded: &LoadedCluster, name: &str) -> Result<()> {
     let claim = format!("data-{name}");
     claims.delete(&claim, &DeleteParams::default()).await.context("delete the claim")?;
     let pod = loaded.cluster.pod(name).await?;
-    namespace.delete_by_force(std::slice::from_ref(&pod)).await
+    namespace.force_delete(std::slice::from_ref(&pod)).await
 }
 
 /// Returns the id of the member with this name, provided that there is exactly one.

@@ -21,9 +21,9 @@ const NODES: [u32; 5] = [3, 5, 3, 4, 3];
 /// How long each change may take.
 const TIMEOUT: Duration = Duration::from_secs(150);
 /// How long the workers may run, including all changes.
-const WORK_MAX: Duration = Duration::from_secs(900);
+const WORKERS_TIMEOUT: Duration = Duration::from_secs(900);
 /// The number of messages processed before the first change.
-const WARM: u64 = 100;
+const WARM_UP_MESSAGES: u64 = 100;
 
 pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     with_namespace(kubernetes, "e2e-workers", async |namespace| {
@@ -106,8 +106,9 @@ async fn with_workers<T>(
 async fn begin(cluster: &FlinCluster, kind: &str, address: &str) -> Result<(Job, Output)> {
     let args = ["traffic", kind, "--target", address].map(str::to_owned);
     let mut output = Output::default();
-    let mut job = cluster.namespace.start_job(cluster.job(kind, args.into()), WORK_MAX).await?;
-    let warm = |note: &Note| matches!(note, Note::Progress { done } if *done >= WARM);
+    let mut job =
+        cluster.namespace.start_job(cluster.job(kind, args.into()), WORKERS_TIMEOUT).await?;
+    let warm = |note: &Note| matches!(note, Note::Progress { done } if *done >= WARM_UP_MESSAGES);
     job.until(&mut output, warm).await.with_context(|| format!("start `traffic {kind}`"))?;
     Ok((job, output))
 }

@@ -35,7 +35,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         readers.spawn(async move {
             let mut records = Vec::<Record>::new();
             for key in keys.share(connection) {
-                match until_answered(&mut client, &keys, key, clock, deadline).await {
+                match read_until_answered(&mut client, &keys, key, clock, deadline).await {
                     Ok(read) => records.push(read.into()),
                     Err(problem) => return (records, Some(problem)),
                 }
@@ -59,7 +59,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     }
 }
 
-async fn until_answered(
+async fn read_until_answered(
     client: &mut Client,
     keys: &KeyOptions,
     key: u32,

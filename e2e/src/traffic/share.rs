@@ -31,12 +31,12 @@ const PUBLISHERS: u64 = 4;
 const CUSTOMERS: u64 = 40;
 /// The number of entries published in one batch. Entries that land in the same shard are compressed
 /// together.
-const TOGETHER: u64 = 8;
+const BATCH_ENTRIES: u64 = 8;
 /// The session timeout. No session expires during a run, so a shard only moves after its member has
 /// released it, which keeps the counts exact.
-const SESSION: Duration = Duration::from_secs(30);
+const SESSION_TIMEOUT: Duration = Duration::from_secs(30);
 /// The interval at which a new member joins and the oldest member leaves.
-const TURN: Duration = Duration::from_secs(4);
+const MEMBER_ROTATION_INTERVAL: Duration = Duration::from_secs(4);
 /// How long publishing an entry may take, and how long to wait for the last entries to be
 /// processed.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -118,11 +118,11 @@ pub(super) async fn run(options: &Options) -> Result<()> {
 /// the number of entries published.
 async fn publish(topic: &Topic, number: u64, state: &GroupState, think: Duration) -> Result<u64> {
     let producer = format!("shop-{number}");
-    for count in (0..).step_by(TOGETHER as usize) {
+    for count in (0..).step_by(BATCH_ENTRIES as usize) {
         if state.is_stopped.load(Ordering::Relaxed) {
             return Ok(count);
         }
-        let entries = (count..count + TOGETHER).map(|count| {
+        let entries = (count..count + BATCH_ENTRIES).map(|count| {
             let entry = count * PUBLISHERS + number;
             ((entry % CUSTOMERS).to_string(), [("number", entry.to_string())])
         });
@@ -136,7 +136,7 @@ async fn publish(topic: &Topic, number: u64, state: &GroupState, think: Duration
             );
             sleep(POLL_INTERVAL).await;
         }
-        sleep(think * TOGETHER as u32).await;
+        sleep(think * BATCH_ENTRIES as u32).await;
     }
     unreachable!("the numbers have no end")
 }
@@ -155,14 +155,14 @@ async fn rotate_members(topic: &Topic, state: &Arc<GroupState>) -> Result<(u64, 
         if let Some(oldest) = members.pop_front() {
             oldest.leave().await?;
         }
-        sleep(TURN).await;
+        sleep(MEMBER_ROTATION_INTERVAL).await;
     }
     Ok((count, members))
 }
 
 impl Member {
     async fn join(topic: &Topic, state: &Arc<GroupState>, name: u64) -> Result<Member> {
-        let membership = Membership { session: SESSION, ..Membership::default() };
+        let membership = Membership { session: SESSION_TIMEOUT, ..Membership::default() };
         let deadline = Instant::now() + TIMEOUT;
         let mut consumer = loop {
             match topic.consume_with(GROUP, membership.clone()).await {
@@ -240,16 +240,16 @@ mod tests {
     use super::*;
 
     /// Returns entries that were processed by two members alternately.
-    fn by_two(numbers: &[u64]) -> Vec<(u64, u64)> {
+    fn processed_alternately(numbers: &[u64]) -> Vec<(u64, u64)> {
         numbers.iter().copied().zip([1, 2].into_iter().cycle()).collect()
     }
 
     #[test]
     fn entry_processed_twice_late_or_never_is_detected() {
         let refused = |numbers: &[u64], published| {
-            check(&by_two(numbers), published, 1).unwrap_err().to_string()
+            check(&processed_alternately(numbers), published, 1).unwrap_err().to_string()
         };
-        let good = by_two(&[1, 0, 40, 41]);
+        let good = processed_alternately(&[1, 0, 40, 41]);
         check(&good, 4, 1).expect("each once and in order");
         assert!(check(&good, 4, 2).is_err(), "three turns are too few for two members");
         assert_eq!(refused(&[0, 40, 40], 3), "customer 0: entry 40 was done after entry 40");

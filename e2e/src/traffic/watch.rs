@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::Args;
-use flin_bench::client::{Answer, Client, Login, Mode, Topology, keys_of_partitions};
+use flin_bench::client::{Answer, Client, Login, Mode, Topology, one_key_per_partition};
 use flin_proto::admin::admin_client::AdminClient;
 use flin_proto::admin::member::State;
 use flin_proto::admin::{Cluster, GetClusterRequest};
@@ -25,7 +25,7 @@ const ASK_INTERVAL: Duration = Duration::from_millis(250);
 /// The interval at which unchanged results are printed. Changes are printed immediately.
 const PRINT_INTERVAL: Duration = Duration::from_secs(1);
 /// The timeout for a single call.
-const CALL: Duration = Duration::from_secs(2);
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time without a reply after which a partition counts as silent, in microseconds.
 const SILENCE_US: u64 = 3_000_000;
 
@@ -54,7 +54,8 @@ pub(super) async fn run(options: &Options) -> Result<()> {
     let answered = Arc::new(answered);
     let mut probes = JoinSet::new();
     let interval = Duration::from_millis(options.probe_ms);
-    for (partition, key) in keys_of_partitions("watch:", options.partitions).into_iter().enumerate()
+    for (partition, key) in
+        one_key_per_partition("watch:", options.partitions).into_iter().enumerate()
     {
         let target = options.target.in_mode(Mode::Plain);
         let client = Client::new(target, Arc::new(Topology::default()));
@@ -108,7 +109,7 @@ struct AdminConnection {
 
 impl AdminConnection {
     fn new(options: &Options) -> Result<Self> {
-        let endpoint = flin_tls::grpc_endpoint(&options.admin, CALL)?.timeout(CALL);
+        let endpoint = flin_tls::grpc_endpoint(&options.admin, CALL_TIMEOUT)?.timeout(CALL_TIMEOUT);
         Ok(Self { endpoint, login: options.target.login.clone(), connection: None, revision: 0 })
     }
 

@@ -22,7 +22,7 @@ use crate::load::report::{DurabilityResult, Second};
 use crate::traffic::{Note, OutputLine};
 
 /// How long the load may run, including its setup and final check.
-const LOAD_MAX: Duration = Duration::from_secs(2_400);
+const LOAD_TIMEOUT: Duration = Duration::from_secs(2_400);
 /// How far the load's reports may lag behind.
 const REPORT_LAG: Duration = Duration::from_secs(30);
 
@@ -140,7 +140,7 @@ async fn start_load(cluster: &FlinCluster, options: &LoadOptions) -> Result<Job>
     }
     let mut job = cluster.job("load", args);
     job.machine.clone_from(&options.machine);
-    cluster.namespace.start_job(job, LOAD_MAX).await
+    cluster.namespace.start_job(job, LOAD_TIMEOUT).await
 }
 
 /// Collects the load's output until the load finishes.
@@ -178,7 +178,7 @@ impl LoadedCluster {
             ))
         })
         .await?;
-        Ok(Impact::of(&self.seconds.borrow(), from_us, to_us))
+        Ok(Impact::from_seconds(&self.seconds.borrow(), from_us, to_us))
     }
 }
 

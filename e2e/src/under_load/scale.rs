@@ -22,11 +22,11 @@ use crate::traffic::recorder::unix_us;
 use crate::traffic::results::{ClusterInfo, MemberInfo};
 
 /// How long the load runs undisturbed before a change, to provide a baseline.
-const BEFORE: Duration = Duration::from_secs(4);
+const BASELINE_DURATION: Duration = Duration::from_secs(4);
 /// How long volumes may take to be deleted after their pods.
-const VOLUMES_GO: Duration = Duration::from_secs(30);
+const VOLUME_DELETION_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a node may take to drop a replica that was moved elsewhere.
-const ORPHANS_GO: Duration = Duration::from_secs(30);
+const ORPHAN_REMOVAL_TIMEOUT: Duration = Duration::from_secs(30);
 /// How far the last event may lag behind the status.
 const EVENTS_LAG: Duration = Duration::from_secs(10);
 
@@ -81,7 +81,7 @@ impl LoadedCluster {
     /// Fails if the change does not finish, moves too many replicas, leaves something behind, or is
     /// not reported.
     pub(crate) async fn scale_to(&self, to: u32, timeout: Duration) -> Result<ScaleResult> {
-        sleep(BEFORE).await;
+        sleep(BASELINE_DURATION).await;
         let before = self.observer.now();
 
         let mut sent = SnapshotTraffic::begin(&self.cluster).await?;
@@ -205,22 +205,30 @@ impl LoadedCluster {
     /// # Errors
     /// Fails if anything is left over.
     pub(crate) async fn await_no_leftovers(&self, nodes: u32) -> Result<()> {
-        await_condition("pods and volumes are gone with their nodes", VOLUMES_GO, async || {
-            let pods = self.cluster.pods().await?.len();
-            let volumes = self.count::<PersistentVolumeClaim>().await?;
-            let is_expected = (pods, volumes) == (nodes as usize, nodes as usize);
-            Ok(Poll::when(is_expected, format!("{pods} pods and {volumes} volumes")))
-        })
+        await_condition(
+            "pods and volumes are gone with their nodes",
+            VOLUME_DELETION_TIMEOUT,
+            async || {
+                let pods = self.cluster.pods().await?.len();
+                let volumes = self.count::<PersistentVolumeClaim>().await?;
+                let is_expected = (pods, volumes) == (nodes as usize, nodes as usize);
+                Ok(Poll::when(is_expected, format!("{pods} pods and {volumes} volumes")))
+            },
+        )
         .await?;
 
         let observation = self.observer.now();
         let factor = observation.cluster().context("no node has answered yet")?.replication_factor;
         // The meta group has as many replicas as each partition.
         let wanted = u64::from((self.partitions + 1) * factor);
-        await_condition("the nodes host exactly the cluster's replicas", ORPHANS_GO, async || {
-            let hosted = self.cluster.metric("flin_raft_replicas").await?;
-            Ok(Poll::when(hosted == wanted, format!("{hosted} replicas, not {wanted}")))
-        })
+        await_condition(
+            "the nodes host exactly the cluster's replicas",
+            ORPHAN_REMOVAL_TIMEOUT,
+            async || {
+                let hosted = self.cluster.metric("flin_raft_replicas").await?;
+                Ok(Poll::when(hosted == wanted, format!("{hosted} replicas, not {wanted}")))
+            },
+        )
         .await?;
 
         let has_own_certificate =
@@ -259,8 +267,9 @@ fn held<'a>(members: impl Iterator<Item = &'a MemberInfo>, to: u32) -> Result<Ve
 impl Impact {
     /// Aggregates the per-second statistics between two times, and compares them with the seconds
     /// just before.
-    pub(super) fn of(seconds: &[Second], from_us: u64, to_us: u64) -> Self {
-        let before_us = from_us.saturating_sub(BEFORE.as_micros().try_into().unwrap_or(u64::MAX));
+    pub(super) fn from_seconds(seconds: &[Second], from_us: u64, to_us: u64) -> Self {
+        let before_us =
+            from_us.saturating_sub(BASELINE_DURATION.as_micros().try_into().unwrap_or(u64::MAX));
         // A second that straddles a boundary counts towards the later period.
         let within = |from: u64, to: u64| {
             seconds.iter().filter(move |second| second.at_us > from && second.at_us <= to)
@@ -353,12 +362,12 @@ mod tests {
             second(11, 40, 700),
             second(12, 80, 20),
         ];
-        let impact = Impact::of(&seconds, 10_000_000, 12_000_000);
+        let impact = Impact::from_seconds(&seconds, 10_000_000, 12_000_000);
         assert_eq!(
             (impact.writes_before, impact.writes, impact.writes_lowest),
             (Some(100), 60, 40)
         );
-        assert_eq!(Impact::of(&seconds, 0, 12_000_000).writes_before, None);
+        assert_eq!(Impact::from_seconds(&seconds, 0, 12_000_000).writes_before, None);
         assert_eq!((impact.longest_ms(), impact.retries), (700, 2));
     }
 }

@@ -10,7 +10,7 @@ use crate::harness::FlinCluster;
 
 /// How often the metric is read. A node that is being removed stays around for longer than this
 /// after sending its last snapshot.
-const ASK_EVERY: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const METRIC: &str = "flin_snapshot_bytes_sent_total";
 
 /// The bytes that each pod has sent. They are tracked by pod uid because a pod's counter is lost
@@ -41,7 +41,7 @@ impl SnapshotTraffic {
     ) -> Result<T> {
         let ask = async {
             loop {
-                sleep(ASK_EVERY).await;
+                sleep(POLL_INTERVAL).await;
                 // Pods that are starting or stopping do not respond. The next read makes up for a
                 // failure.
                 if let Ok(sent) = self.cluster.metric_by_pod(METRIC).await {

@@ -23,7 +23,7 @@ use crate::api::listener::{CONNECTIONS_MAX, Listener, Origin, PortKind, Sockets,
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// How long in-flight responses may take to finish once the node is told to stop.
-const DRAIN_TIME: Duration = Duration::from_secs(1);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Reports whether a node is ready to receive client traffic.
 pub trait Health: Send + Sync + 'static {
@@ -80,7 +80,7 @@ pub async fn serve(
 
     let deadline = async {
         stop.cancelled().await;
-        tokio::time::sleep(DRAIN_TIME).await;
+        tokio::time::sleep(DRAIN_TIMEOUT).await;
     };
     tokio::select! {
         result = server => result,

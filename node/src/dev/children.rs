@@ -16,7 +16,7 @@ use super::DevError;
 use super::plan::{NodePlan, Plan};
 
 /// How long nodes may take to shut down before they are killed.
-const STOP_TIME: Duration = Duration::from_secs(40);
+const STOP_TIMEOUT: Duration = Duration::from_secs(40);
 /// How much of a node's log is shown when the node exits.
 const TAIL_BYTES: u64 = 2_048;
 
@@ -59,7 +59,7 @@ impl Children {
     }
 
     /// Stops every node and waits for it to exit. Kills the nodes that take longer than
-    /// [`STOP_TIME`] or are still running when `hurry` receives a message.
+    /// [`STOP_TIMEOUT`] or are still running when `hurry` receives a message.
     pub(super) async fn stop(mut self, hurry: &mut mpsc::Receiver<()>) {
         if self.running.is_empty() {
             return;
@@ -74,8 +74,8 @@ impl Children {
         }
 
         let in_time = tokio::select! {
-            () = self.all_ended() => true,
-            () = tokio::time::sleep(STOP_TIME) => false,
+            () = self.wait_for_all_exits() => true,
+            () = tokio::time::sleep(STOP_TIMEOUT) => false,
             Some(()) = hurry.recv() => false,
         };
         if in_time {
@@ -89,7 +89,7 @@ impl Children {
         }
     }
 
-    async fn all_ended(&mut self) {
+    async fn wait_for_all_exits(&mut self) {
         while !self.running.is_empty() {
             match self.ended().await {
                 // A node that has only just started has no signal handler yet, so SIGTERM kills it.

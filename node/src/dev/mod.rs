@@ -27,7 +27,7 @@ pub const NODES_MAX: u16 = 9;
 pub const PORTS_PER_NODE: u16 = 10;
 
 /// How long the nodes may take to form a cluster, or to become ready after a restart.
-const START_TIME: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The options of `flin-node dev`.
 #[derive(Clone, Debug, clap::Args)]
@@ -66,7 +66,7 @@ pub enum DevError {
     #[error(
         "{} in use; stop the process that is listening there, such as another `flin-node dev`, or \
          choose another --base-port",
-        list(.ports)
+        format_ports(.ports)
     )]
     PortsInUse { ports: Vec<u16> },
     /// The directory holds a cluster that was created with different options. `path` is its
@@ -92,7 +92,7 @@ pub enum DevError {
     #[error("{name} exited unexpectedly ({status}); {log} ends with:\n{tail}")]
     NodeEnded { name: String, status: ExitStatus, log: PathBuf, tail: String },
     /// The nodes are running but did not become ready in time.
-    #[error("not ready within {} s: {waiting_for}; the logs are in {logs}", START_TIME.as_secs())]
+    #[error("not ready within {} s: {waiting_for}; the logs are in {logs}", START_TIMEOUT.as_secs())]
     NotInTime { waiting_for: String, logs: PathBuf },
 }
 
@@ -162,7 +162,7 @@ async fn supervise(
 /// Forms the cluster, then monitors it until every node has exited.
 async fn watch(plan: &Plan, children: &mut Children) -> Result<(), DevError> {
     let ready = tokio::select! {
-        ready = tokio::time::timeout(START_TIME, forming::form_cluster(plan)) => ready,
+        ready = tokio::time::timeout(START_TIMEOUT, forming::form_cluster(plan)) => ready,
         ended = children.ended() => return Err(ended),
     };
     match ready {
@@ -185,7 +185,7 @@ async fn watch(plan: &Plan, children: &mut Children) -> Result<(), DevError> {
 
 /// Formats ports as the subject of a sentence, such as `port 6380 is` or
 /// `ports 6380, 6381 and 13 more are`.
-fn list(ports: &[u16]) -> String {
+fn format_ports(ports: &[u16]) -> String {
     const NAMED_MAX: usize = 5;
     if let [port] = ports {
         return format!("port {port} is");

@@ -18,7 +18,7 @@ use rustix::io::Errno;
 use super::{DevError, DevOptions, PORTS_PER_NODE};
 use crate::api::listener::PortKind;
 use crate::bootstrap::{self, Phase};
-use crate::procfs::machine_bytes;
+use crate::procfs::host_memory_bytes;
 
 /// The name of the bootstrap file, which is stored next to the nodes' directories.
 const BOOTSTRAP_FILE: &str = "cluster.json";
@@ -122,7 +122,7 @@ impl Plan {
             let (found, phase) = bootstrap::read_genesis(&path)?;
             let partitions = options.partitions.unwrap_or(found.partitions);
             if found != genesis(found.cluster_id, partitions, &nodes) {
-                return Err(DevError::OtherCluster { path, found: describe_found(&found) });
+                return Err(DevError::OtherCluster { path, found: describe_with_ports(&found) });
             }
             (found, phase)
         } else {
@@ -142,7 +142,7 @@ impl Plan {
     /// Returns the memory that each node may use. The nodes share the host with each other and with
     /// other applications.
     pub(super) fn memory_bytes(&self) -> u64 {
-        let part = machine_bytes().unwrap_or_default() / 4 / self.nodes.len() as u64;
+        let part = host_memory_bytes().unwrap_or_default() / 4 / self.nodes.len() as u64;
         part.clamp(*MEMORY_BYTES.start(), *MEMORY_BYTES.end())
     }
 
@@ -259,7 +259,7 @@ fn describe(genesis: &Genesis) -> String {
 }
 
 /// Extends [`describe`] with the ports, which cannot be changed either.
-fn describe_found(genesis: &Genesis) -> String {
+fn describe_with_ports(genesis: &Genesis) -> String {
     let first = genesis.members.first().map_or("nobody", |member| &member.client_address);
     format!("{}, the first one serving clients at {first}", describe(genesis))
 }

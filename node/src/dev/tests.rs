@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use super::*;
 use crate::api::grpc::admin::{AdminError, AdminService, Administration};
 use crate::bootstrap::{Phase, read_genesis};
-use crate::procfs::bytes_in;
+use crate::procfs::parse_bytes_field;
 
 fn options(dir: &TempDir, nodes: u16, base_port: u16) -> DevOptions {
     let data = dir.path().join("data");
@@ -37,12 +37,12 @@ fn script(dir: &TempDir, body: &str) -> PathBuf {
 
 /// A fake admin service that reports a leader for every partition.
 #[derive(Default)]
-struct Led {
+struct FakeAdmin {
     confirmed: AtomicBool,
 }
 
 #[tonic::async_trait]
-impl Administration for Led {
+impl Administration for FakeAdmin {
     async fn get_cluster(&self) -> Result<Cluster, AdminError> {
         Err(AdminError::TryLater("not asked for".into()))
     }
@@ -89,7 +89,7 @@ impl Administration for Led {
 }
 
 /// Serves `led` on a free port, and returns the base port that makes it the first node's gRPC port.
-async fn serve(led: Arc<Led>, stop: CancellationToken) -> u16 {
+async fn serve(led: Arc<FakeAdmin>, stop: CancellationToken) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let admin = flin_proto::admin::admin_server::AdminServer::new(AdminService(led));
@@ -110,7 +110,7 @@ fn phase(data: &Path) -> Phase {
 async fn cluster_is_formed_once_every_partition_has_a_leader_and_stops_on_request() {
     let dir = tempfile::tempdir().unwrap();
     let end = CancellationToken::new();
-    let led = Arc::new(Led::default());
+    let led = Arc::new(FakeAdmin::default());
     let base_port = serve(led.clone(), end.clone()).await;
     let options = options(&dir, 1, base_port);
     // A shell runs traps only between commands, so `sleep` runs in the background, and the trap has
@@ -175,10 +175,10 @@ fn nodes_share_a_quarter_of_the_memory() {
     let plan = Plan::make(&options(&dir, 3, 6380)).unwrap();
     assert!((512 << 20..=4 << 30).contains(&plan.memory_bytes()));
     assert_eq!(
-        bytes_in("MemFree: 7 kB\nMemTotal:       24577436 kB\n", "MemTotal:"),
+        parse_bytes_field("MemFree: 7 kB\nMemTotal:       24577436 kB\n", "MemTotal:"),
         Some(24_577_436 << 10)
     );
-    assert_eq!(bytes_in("nothing", "MemTotal:"), None);
+    assert_eq!(parse_bytes_field("nothing", "MemTotal:"), None);
 }
 
 #[test]
@@ -225,8 +225,8 @@ fn ports_in_use_are_named() {
 
 #[test]
 fn long_port_list_is_abbreviated_with_a_count() {
-    assert_eq!(list(&[6380]), "port 6380 is");
-    assert_eq!(list(&[6380, 6381]), "ports 6380, 6381 are");
+    assert_eq!(format_ports(&[6380]), "port 6380 is");
+    assert_eq!(format_ports(&[6380, 6381]), "ports 6380, 6381 are");
     let ports: Vec<u16> = (6380..6395).collect();
-    assert_eq!(list(&ports), "ports 6380, 6381, 6382, 6383, 6384 and 10 more are");
+    assert_eq!(format_ports(&ports), "ports 6380, 6381, 6382, 6383, 6384 and 10 more are");
 }

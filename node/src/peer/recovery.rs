@@ -102,7 +102,7 @@ impl RecoveryCoordinator {
     /// # Errors
     /// Returns `INVALID_ARGUMENT` if the order cannot be parsed, and `FAILED_PRECONDITION` if a
     /// replica has changed since the survey.
-    pub(crate) async fn take_order(&self, json: &[u8]) -> Result<(), Status> {
+    pub(crate) async fn store_order(&self, json: &[u8]) -> Result<(), Status> {
         let order: Order = serde_json::from_slice(json)
             .map_err(|error| Status::invalid_argument(format!("not a recovery order: {error}")))?;
         let replicas = self.replicas().await?;
@@ -152,7 +152,7 @@ impl Survivors for RecoveryCoordinator {
         let json = serde_json::to_vec(order).expect("an order always serializes to JSON");
         let call = async {
             if node == self.cluster_view.node() {
-                return self.take_order(&json).await;
+                return self.store_order(&json).await;
             }
 
             let request = ForceRecoverRequest { order: json.into() };

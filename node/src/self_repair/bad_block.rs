@@ -13,7 +13,7 @@ use rustix::fs::Advice;
 
 /// How long a block must keep failing to count as bad. Paths to network disks recover or fail over
 /// in less time.
-const BAD_AFTER: Duration = Duration::from_secs(120);
+const BAD_BLOCK_THRESHOLD: Duration = Duration::from_secs(120);
 
 /// The size of one read.
 const BLOCK_BYTES: usize = 256 << 10;
@@ -52,7 +52,7 @@ impl BadBlockWatch {
     /// Reads the file named in the I/O `error` message and returns a verdict. Call this again after
     /// each failure.
     pub(crate) async fn check(&mut self, error: &str) -> Verdict {
-        let Some(file) = file_in(error, &self.data_dir) else {
+        let Some(file) = path_in_error(error, &self.data_dir) else {
             return self.judge(None, Instant::now());
         };
 
@@ -84,12 +84,12 @@ impl BadBlockWatch {
         let since =
             earlier.filter(|(suspect, _)| *suspect == block).map_or(now, |(_, since)| since);
         self.suspect = Some((block, since));
-        if now >= since + BAD_AFTER { Verdict::Bad } else { Verdict::Failing }
+        if now >= since + BAD_BLOCK_THRESHOLD { Verdict::Bad } else { Verdict::Failing }
     }
 }
 
 /// Returns the last path under `data_dir` that appears in an error message.
-fn file_in(error: &str, data_dir: &Path) -> Option<PathBuf> {
+fn path_in_error(error: &str, data_dir: &Path) -> Option<PathBuf> {
     let prefix = data_dir.join("").display().to_string();
     let is_of_name =
         |character: char| character.is_ascii_alphanumeric() || "/.-_".contains(character);
@@ -167,7 +167,7 @@ mod tests {
 
     #[test]
     fn file_is_found_in_errors_of_the_engine_and_of_the_log() {
-        let file = |error| file_in(error, Path::new("/my data"));
+        let file = |error| path_in_error(error, Path::new("/my data"));
         let engine_error = "open the engine /my data/state: IO error: While pread offset 9 len 4: \
                          /my data/state/db/000007.sst: Input/output error";
         let log_error =

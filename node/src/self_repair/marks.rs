@@ -14,11 +14,11 @@ const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
 /// Loads the defects that earlier processes recorded in `directory`.
 pub(crate) fn load_marks(directory: &DataDir, view: &ClusterView) -> Result<(), DataDirError> {
-    if let Some(cause) = directory.marked(Mark::Damaged)? {
+    if let Some(cause) = directory.mark_cause(Mark::Damaged)? {
         view.defects.note_damage(&cause);
     }
-    if directory.marked(Mark::Differs)?.is_some() {
-        view.defects.note_difference();
+    if directory.mark_cause(Mark::Differs)?.is_some() {
+        view.defects.record_divergence();
     }
     Ok(())
 }
@@ -28,20 +28,25 @@ pub(crate) async fn save_marks(directory: Arc<DataDir>, view: Arc<ClusterView>) 
     let damaged = async {
         loop {
             let own = view.defects.until(|own| !own.damage.is_empty()).await;
-            keep_saving(&directory, Mark::Damaged, Some(own.damage)).await;
+            save_mark_with_retries(&directory, Mark::Damaged, Some(own.damage)).await;
 
             view.defects.until(|own| own.damage.is_empty()).await;
-            keep_saving(&directory, Mark::Damaged, None).await;
+            save_mark_with_retries(&directory, Mark::Damaged, None).await;
         }
     };
     let differs = async {
         view.defects.until(|own| own.differs).await;
-        keep_saving(&directory, Mark::Differs, Some("see the log of the node".to_owned())).await;
+        save_mark_with_retries(
+            &directory,
+            Mark::Differs,
+            Some("see the log of the node".to_owned()),
+        )
+        .await;
     };
     tokio::join!(damaged, differs);
 }
 
-async fn keep_saving(directory: &Arc<DataDir>, mark: Mark, cause: Option<String>) {
+async fn save_mark_with_retries(directory: &Arc<DataDir>, mark: Mark, cause: Option<String>) {
     while !save_mark(directory.clone(), mark, cause.clone()).await {
         sleep(RETRY_PAUSE).await;
     }

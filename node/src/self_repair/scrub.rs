@@ -98,7 +98,7 @@ impl Scrubber {
     }
 
     /// Rereads a step that failed earlier, and returns whether its data is still corrupted.
-    pub(crate) async fn is_damaged(&mut self, step: &Step) -> bool {
+    pub(crate) async fn is_corrupted(&mut self, step: &Step) -> bool {
         matches!(self.read_until_certain(step).await, Err(Pass::Damaged(_)))
     }
 
@@ -141,7 +141,7 @@ impl Scrubber {
                 None => false,
             };
             if is_damaged {
-                note_damage(&self.cluster_view, &cause);
+                report_corruption(&self.cluster_view, &cause);
                 return Err(Pass::Damaged(step.clone()));
             }
 
@@ -183,11 +183,11 @@ impl Scrubber {
 /// immediately.
 pub(crate) fn note_corruption(cluster_view: &ClusterView, error: &(dyn Error + 'static)) {
     if Fault::of(error) == Some(Fault::Corruption) {
-        note_damage(cluster_view, &error_chain(error));
+        report_corruption(cluster_view, &error_chain(error));
     }
 }
 
-fn note_damage(cluster_view: &ClusterView, cause: &str) {
+fn report_corruption(cluster_view: &ClusterView, cause: &str) {
     if cluster_view.defects.own().damage.is_empty() {
         error!(cause, "a file is damaged: transferring all leaderships until the node is repaired");
         cluster_view.defects.note_damage(cause);

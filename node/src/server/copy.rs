@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flin_engine::data_dir::{COPY_FILE, DataDir};
-use flin_membership::copy::{AddressBook, Original};
+use flin_membership::copy::{AddressBook, OriginalCluster};
 use tracing::error;
 
 use super::blocking::run_blocking;
@@ -24,7 +24,7 @@ pub(super) fn address_book(
     settings: &Settings,
     bootstrap: &Bootstrap,
 ) -> Result<AddressBook, DataError> {
-    let original = Original(directory.original_addresses()?.into_iter().collect());
+    let original = OriginalCluster(directory.original_addresses()?.into_iter().collect());
     Ok(AddressBook::new(original, settings.join_address.as_deref(), &bootstrap.genesis))
 }
 
@@ -65,7 +65,7 @@ pub(super) fn fence(
 
 /// Records that this node's original is running, so that this node stays out of Raft after a
 /// restart.
-pub(super) async fn mark(directory: Arc<DataDir>, original: Original) -> ServerError {
+pub(super) async fn mark(directory: Arc<DataDir>, original: OriginalCluster) -> ServerError {
     let save = move || {
         let addresses: Vec<_> = original.0.iter().map(String::as_str).collect();
         Ok(directory.mark_as_copy(&addresses)?)

@@ -27,7 +27,7 @@ const RESTART_PAUSE: Duration = Duration::from_secs(3);
 
 /// How long a node that cannot open its data waits for its repair before it exits. It waits because
 /// the other nodes may start later, and it exits to alert administrators to the corruption.
-const WAIT_TIME: Duration = Duration::from_secs(60);
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How often a running node that is waiting for its repair checks that its data is still corrupted.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(30);
@@ -53,7 +53,7 @@ impl DamageHandler {
         let NodeContext { settings, bootstrap, readiness, .. } = context;
         DamageHandler {
             can_rejoin: applicant(settings, bootstrap, &network).is_ok(),
-            earlier_cause: directory.marked(Mark::Damaged).ok().flatten(),
+            earlier_cause: directory.mark_cause(Mark::Damaged).ok().flatten(),
             name: settings.node_name.clone(),
             readiness: readiness.clone(),
             directory,
@@ -99,7 +99,7 @@ impl DamageHandler {
                     error!(cause, "the data is damaged: the node does not vote");
                 }
                 self.readiness.set_stage(Stage::Damaged);
-                let deadline = *deadline.get_or_insert_with(|| Instant::now() + WAIT_TIME);
+                let deadline = *deadline.get_or_insert_with(|| Instant::now() + REPAIR_TIMEOUT);
 
                 let lacking = self.repair().await?;
                 if Instant::now() >= deadline || self.check_repair_is_possible().is_err() {
@@ -134,7 +134,7 @@ impl DamageHandler {
                 };
                 let is_due = timeout(RECHECK_INTERVAL, due).await.is_ok();
 
-                if !scrubber.is_damaged(&step).await {
+                if !scrubber.is_corrupted(&step).await {
                     break;
                 }
                 if is_due {

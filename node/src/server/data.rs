@@ -22,7 +22,7 @@ use flin_groups::HostError;
 use flin_groups::membership::hosting::{NewReplica, create_replicas};
 use flin_membership::join::Joined;
 use flin_membership::recovery::hosted;
-use flin_meta::{Birth, ClusterState};
+use flin_meta::{ClusterState, InitialReplicaState};
 use flin_storage::engine::{Engine, EngineError};
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{ClusterId, GroupId, NodeId};
@@ -232,7 +232,7 @@ impl OpenData {
         bootstrap: &Bootstrap,
     ) -> Result<OpenData> {
         let path = directory.path();
-        if let Some(cause) = directory.marked(Mark::LogLost)? {
+        if let Some(cause) = directory.mark_cause(Mark::LogLost)? {
             return Err(DataError::LogLost { cause });
         }
 
@@ -263,7 +263,7 @@ impl OpenData {
         lower_rocksdb_priority(&options);
         let engine = RocksEngine::open(directory.state_dir(), options)?;
 
-        let options = RowCacheOptions::beside_rocksdb(
+        let options = RowCacheOptions::from_rocksdb_budget(
             to_usize(memory.write_buffer_bytes),
             to_usize(memory.hot_record_bytes),
         );
@@ -301,7 +301,7 @@ fn create_meta_replica(
     let configuration = first.first_configuration(group);
     let replica = configuration.replica_on(node);
     if let Some(replica) = replica.filter(|_| hosted(log, group).is_none()) {
-        let birth = Some(Birth { configuration, partitions: Default::default() });
+        let birth = Some(InitialReplicaState { configuration, partitions: Default::default() });
         create_replicas(engine, log, &[NewReplica { group, replica, birth }])?;
     }
     Ok(())

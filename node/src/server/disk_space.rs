@@ -71,7 +71,7 @@ pub(super) async fn reclaim_space(engine: Arc<dyn Engine>, cluster_view: Arc<Clu
 
         let is_check_due = garbage.is_check_due();
         let ask = move |engine: &dyn Engine| {
-            let held = || partitions().filter(|partition| is_held(engine, *partition));
+            let held = || partitions().filter(|partition| is_hosted(engine, *partition));
             let ranges = is_check_due.then(|| held().map(partition_range).collect::<Vec<_>>());
             let usage = ranges.and_then(|ranges| DiskUsage::of(engine, engine, &ranges).ok());
             (engine.take_reclaim_request(), usage)
@@ -109,7 +109,7 @@ fn with_engine<T: Send + 'static>(
 }
 
 fn reclaim(engine: &dyn Engine, partition: PartitionId) {
-    if is_held(engine, partition) {
+    if is_hosted(engine, partition) {
         let (from, to) = partition_range(partition);
         engine.reclaim(&from, &to);
     }
@@ -117,7 +117,7 @@ fn reclaim(engine: &dyn Engine, partition: PartitionId) {
 
 /// Returns whether this node has a replica of the partition. The installer frees the space of other
 /// partitions.
-fn is_held(engine: &dyn Engine, partition: PartitionId) -> bool {
+fn is_hosted(engine: &dyn Engine, partition: PartitionId) -> bool {
     PartitionState::load(engine, partition).is_ok_and(|state| state.is_some())
 }
 

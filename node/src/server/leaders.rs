@@ -19,7 +19,7 @@ use crate::peer::transport::peers::Peers;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a partition may be without a leader before it is reported. An election takes less time
 /// than this.
-const ELECTION_TIME: Duration = Duration::from_secs(3);
+const LEADERLESS_GRACE_PERIOD: Duration = Duration::from_secs(3);
 /// How often an ongoing outage is logged.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// The node reports that it is not ready after this many consecutive checks without a connection to
@@ -52,7 +52,7 @@ pub(super) async fn watch(
             Report::Lasts => warn!(
                 leaderless = leaderless.len(),
                 partitions = state.partitions,
-                which = named(&leaderless),
+                which = format_partitions(&leaderless),
                 not_heard_of = silent(),
                 "some partitions have no leader, so their keys are unavailable; bring the missing \
                  nodes back"
@@ -98,7 +98,7 @@ fn silent_nodes(cluster_view: &ClusterView, state: &ClusterState, now_ms: u64) -
     silent.map(|(_, member)| member.name.as_str()).collect::<Vec<_>>().join(", ")
 }
 
-fn named(partitions: &[PartitionId]) -> String {
+fn format_partitions(partitions: &[PartitionId]) -> String {
     let names: Vec<_> = partitions.iter().take(NAMED_MAX).map(|id| id.0.to_string()).collect();
     let more = if partitions.len() > NAMED_MAX { ", ..." } else { "" };
     names.join(", ") + more
@@ -130,7 +130,7 @@ impl Outage {
         let after = |from_ms, pause: Duration| u128::from(now_ms - from_ms) >= pause.as_millis();
         let is_due = match self.logged_ms {
             Some(logged_ms) => after(logged_ms, LOG_INTERVAL),
-            None => after(since_ms, ELECTION_TIME),
+            None => after(since_ms, LEADERLESS_GRACE_PERIOD),
         };
         if !is_due {
             return Report::Nothing;
@@ -175,7 +175,7 @@ mod tests {
     #[test]
     fn message_names_a_few_partitions() {
         let partitions: Vec<_> = (0..64).map(PartitionId).collect();
-        assert_eq!(named(&partitions[..2]), "0, 1");
-        assert_eq!(named(&partitions), "0, 1, 2, 3, 4, 5, 6, 7, ...");
+        assert_eq!(format_partitions(&partitions[..2]), "0, 1");
+        assert_eq!(format_partitions(&partitions), "0, 1, 2, 3, 4, 5, 6, 7, ...");
     }
 }

@@ -29,14 +29,15 @@ const DEFAULT_BYTES: u64 = 512 << 20;
 /// volume.
 pub(super) fn fit_log_budget(settings: &mut Settings) {
     let Ok(disk) = disk_space::measure(&settings.data_dir) else { return };
-    let budget = fitting_bytes(settings.log_budget_bytes, settings.log_segment_bytes, disk.total);
+    let budget =
+        budget_for_volume(settings.log_budget_bytes, settings.log_segment_bytes, disk.total);
     if budget < settings.log_budget_bytes {
         info!(volume = disk.total, budget, "lowered log_budget_bytes: the data volume is small");
         settings.log_budget_bytes = budget;
     }
 }
 
-fn fitting_bytes(setting: u64, segment_bytes: u64, volume_bytes: u64) -> u64 {
+fn budget_for_volume(setting: u64, segment_bytes: u64, volume_bytes: u64) -> u64 {
     if setting != DEFAULT_BYTES || volume_bytes == 0 {
         return setting;
     }
@@ -56,7 +57,7 @@ pub(super) async fn enforce_log_budget(
     loop {
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
-            () = until_due(&*log, budget_bytes) => {}
+            () = wait_until_compaction_due(&*log, budget_bytes) => {}
         }
 
         let engine = engine.clone();
@@ -90,7 +91,7 @@ pub(super) async fn mark_log_end(log: Arc<SharedLog<RealDisk>>) {
 }
 
 /// Waits until the interval has elapsed or the log has grown by 25% of its budget.
-async fn until_due(log: &dyn Log, budget_bytes: u64) {
+async fn wait_until_compaction_due(log: &dyn Log, budget_bytes: u64) {
     let due = Instant::now() + INTERVAL;
     let due_bytes = log.size_bytes() + budget_bytes / 4;
     while Instant::now() < due && log.size_bytes() <= due_bytes {
@@ -109,7 +110,7 @@ mod tests {
         given.flag("node_name", "n1");
         given.flag("allow_no_auth", "true");
         let default = Settings::load(&given).unwrap().log_budget_bytes;
-        let mib = |setting, volume: u64| fitting_bytes(setting, 16 << 20, volume << 20) >> 20;
+        let mib = |setting, volume: u64| budget_for_volume(setting, 16 << 20, volume << 20) >> 20;
         assert_eq!(
             [100, 974, 4_096, 100_000].map(|volume_mib| mib(default, volume_mib)),
             [64, 121, 512, 512]

@@ -56,7 +56,7 @@ use data::{DataError, LockedDataDir, OpenData};
 use log_budget::{enforce_log_budget, fit_log_budget};
 use ports::Ports;
 use readiness::{Readiness, Stage};
-use startup::Prepared;
+use startup::PreparedNode;
 use threads::{EventLoops, Threads};
 
 /// The maximum size of the old log entries in flight to followers. This allows 200 MB/s if a
@@ -79,7 +79,7 @@ pub(crate) async fn run(mut settings: Settings, signals: &mut Signals) -> Result
 
     fit_log_budget(&mut settings);
     let context = NodeContext::new(settings, bootstrap);
-    let result = run_within(&context, data_dir, signals).await;
+    let result = run_with_context(&context, data_dir, signals).await;
     shutdown::drain(&context.http_tasks, &context.stop_http).await;
 
     // If the node started successfully, it already drained its tasks before its threads stopped.
@@ -89,7 +89,7 @@ pub(crate) async fn run(mut settings: Settings, signals: &mut Signals) -> Result
     result
 }
 
-async fn run_within(
+async fn run_with_context(
     context: &Arc<NodeContext>,
     data_dir: LockedDataDir,
     signals: &mut Signals,
@@ -171,7 +171,7 @@ struct Node {
     groups: Groups,
     peers: Arc<Peers>,
     network: Arc<PeerNetwork>,
-    /// See [`Prepared::is_copy`].
+    /// See [`PreparedNode::is_copy`].
     is_copy: bool,
     router: Router,
     recovery: Arc<RecoveryCoordinator>,
@@ -184,7 +184,10 @@ struct Node {
 
 impl Node {
     /// Opens the data and starts the replicas. Can be retried after an error.
-    async fn open(context: &Arc<NodeContext>, prepared: &Prepared) -> Result<Self, ServerError> {
+    async fn open(
+        context: &Arc<NodeContext>,
+        prepared: &PreparedNode,
+    ) -> Result<Self, ServerError> {
         let shared = context.clone();
         let directory = prepared.directory.clone();
         let id = prepared.id;
@@ -194,10 +197,10 @@ impl Node {
 
     fn start(
         context: &Arc<NodeContext>,
-        prepared: &Prepared,
+        prepared: &PreparedNode,
         data: OpenData,
     ) -> Result<Self, ServerError> {
-        let Prepared { id, ref network, is_copy, .. } = *prepared;
+        let PreparedNode { id, ref network, is_copy, .. } = *prepared;
         let NodeContext { settings, bootstrap, clock, metrics, tasks, stop, .. } = &**context;
         let timing = Timing {
             tick: Duration::from_millis(settings.tick_ms),

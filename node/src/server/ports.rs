@@ -45,11 +45,11 @@ use crate::peer::transport::{
 /// only retries after a second.
 const LISTEN_BACKLOG: u32 = 4_096;
 /// How long a client that holds memory may stall without making progress.
-const STALL: Duration = Duration::from_secs(30);
+const CLIENT_STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum number of arguments in one request.
 const ARGUMENTS_MAX: usize = 1 << 20;
 /// How long a stopping node may take to finish answering its clients.
-const CLIENTS_DRAIN_TIME: Duration = Duration::from_secs(5);
+const CLIENTS_DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A node's running servers.
 pub(super) struct Ports {
@@ -63,10 +63,10 @@ impl Ports {
         self.servers.join_next().await.map(|ended| ended.unwrap_or("panicked"))
     }
 
-    /// Waits until the servers have stopped, for at most [`CLIENTS_DRAIN_TIME`].
+    /// Waits until the servers have stopped, for at most [`CLIENTS_DRAIN_TIMEOUT`].
     pub(super) async fn drain(mut self) {
         let all = async { while self.servers.join_next().await.is_some() {} };
-        let _ = tokio::time::timeout(CLIENTS_DRAIN_TIME, all).await;
+        let _ = tokio::time::timeout(CLIENTS_DRAIN_TIMEOUT, all).await;
     }
 }
 
@@ -121,7 +121,7 @@ pub(super) fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports, Serv
     for (name, mode, listener) in
         [("RESP", Mode::Proxy, resp), ("cluster RESP", Mode::Redirect, cluster)]
     {
-        let options = front_options(node, mode);
+        let options = resp_options(node, mode);
         let serving = resp::serve(listener, services.clone(), options, stop_clients.clone());
         servers.spawn_on(run(name, serving), &node.threads.loops.handle);
     }
@@ -155,7 +155,7 @@ pub(super) fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports, Serv
         auth: node.auth.clone(),
         request_bytes_max: settings.max_request_bytes,
         connections_max: settings.max_connections,
-        stall: STALL,
+        stall: CLIENT_STALL_TIMEOUT,
         memory: node.metrics.client_memory.clone(),
     };
     let health = node.readiness.clone();
@@ -227,7 +227,7 @@ async fn run<E: std::error::Error>(
     name
 }
 
-fn front_options(node: &Node, mode: Mode) -> RespOptions {
+fn resp_options(node: &Node, mode: Mode) -> RespOptions {
     RespOptions {
         mode,
         server_name: if node.settings.identify_as_redis { "redis" } else { "flin" },
@@ -239,9 +239,9 @@ fn front_options(node: &Node, mode: Mode) -> RespOptions {
             ..Limits::default()
         },
         connections_max: node.settings.max_connections,
-        stall: STALL,
+        stall: CLIENT_STALL_TIMEOUT,
         memory: node.metrics.client_memory.clone(),
-        settings: Arc::new(shown_settings(node)),
+        settings: Arc::new(config_get_settings(node)),
         clock: node.clock.clone(),
         broker: node.peers.broker.clone(),
         stats: node.metrics.resp.clone(),
@@ -252,7 +252,7 @@ fn front_options(node: &Node, mode: Mode) -> RespOptions {
 
 /// Returns the settings that CONFIG GET reports: the names that Redis clients ask for, followed by
 /// all of this node's settings.
-fn shown_settings(node: &Node) -> Vec<(String, String)> {
+fn config_get_settings(node: &Node) -> Vec<(String, String)> {
     let limit = node.settings.evict_above_bytes;
     let known_to_redis: [(&str, String); 7] = [
         ("appendfsync", "always".into()),
@@ -315,7 +315,7 @@ fn serve_peers(
     let service = PeerServer::new(service)
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
-    let replicas = replicas.for_peers(node.peers.credentials.clone());
+    let replicas = replicas.peer_service(node.peers.credentials.clone());
     let stop = node.stop.clone();
 
     async move {
@@ -325,17 +325,17 @@ fn serve_peers(
             .max_frame_size(flin_tls::FRAME_BYTES_MAX)
             .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
             .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
-            .layer(InterceptorLayer::new(refuse_plain_peer))
+            .layer(InterceptorLayer::new(reject_plaintext_peer))
             .add_service(service)
             .add_service(replicas);
         let incoming = listener.sockets(CONNECTIONS_MAX);
         let accept_link = move |incoming| links.accept(incoming, inbox.clone());
-        let incoming = incoming.diverting(LINK_BYTE, accept_link).into_stream();
+        let incoming = incoming.with_diversion(LINK_BYTE, accept_link).into_stream();
         run("peer", server.serve_with_incoming_shutdown(incoming, stop.cancelled_owned())).await;
     }
 }
 
-fn refuse_plain_peer(request: Request<()>) -> Result<Request<()>, Status> {
+fn reject_plaintext_peer(request: Request<()>) -> Result<Request<()>, Status> {
     request.extensions().get().map_or(Ok(()), Origin::check_call).map(|()| request)
 }
 

@@ -48,7 +48,7 @@ impl Readiness {
         *self.stage.write().expect(POISON) = stage;
     }
 
-    fn has_users(&self, are_stale: bool, now: Instant) -> Result<(), String> {
+    fn check_users_loaded(&self, are_stale: bool, now: Instant) -> Result<(), String> {
         let may_wait = now < *self.replicas_ready.get_or_init(|| now) + Auth::CATCH_UP_TIMEOUT;
         if are_stale && may_wait { Err("the node is loading the users".into()) } else { Ok(()) }
     }
@@ -78,7 +78,7 @@ impl Health for Readiness {
             Stage::Copy(reason) => return Err(reason.clone()),
             Stage::Running(cluster_view, auth) => {
                 cluster_view.ready()?;
-                self.has_users(auth.is_stale(), Instant::now())?;
+                self.check_users_loaded(auth.is_stale(), Instant::now())?;
             }
         }
 
@@ -121,9 +121,12 @@ mod tests {
     fn node_is_not_ready_while_it_would_reject_logins_unless_that_persists() {
         let readiness = Readiness::default();
         let start = Instant::now();
-        assert_eq!(readiness.has_users(true, start).unwrap_err(), "the node is loading the users");
-        assert_eq!(readiness.has_users(false, start), Ok(()));
-        assert_eq!(readiness.has_users(true, start + Auth::CATCH_UP_TIMEOUT), Ok(()));
+        assert_eq!(
+            readiness.check_users_loaded(true, start).unwrap_err(),
+            "the node is loading the users"
+        );
+        assert_eq!(readiness.check_users_loaded(false, start), Ok(()));
+        assert_eq!(readiness.check_users_loaded(true, start + Auth::CATCH_UP_TIMEOUT), Ok(()));
     }
 
     #[test]

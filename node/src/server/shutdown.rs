@@ -19,7 +19,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// updates its rules once per second.
 const LEADERSHIP_TRANSFER_TIME: Duration = Duration::from_millis(1_200);
 /// How long connections may take to close.
-const DRAIN_TIME: Duration = Duration::from_secs(3);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The shutdown signals. A signal that arrives after [`Signals::listen`] is kept for the next call
 /// to [`Signals::received`].
@@ -84,11 +84,11 @@ pub(super) async fn transfer_leaderships(
     }
 }
 
-/// Stops all tasks and waits for them to exit, for at most [`DRAIN_TIME`].
+/// Stops all tasks and waits for them to exit, for at most [`DRAIN_TIMEOUT`].
 pub(super) async fn drain(tasks: &TaskTracker, stop: &CancellationToken) {
     tasks.close();
     stop.cancel();
-    if tokio::time::timeout(DRAIN_TIME, tasks.wait()).await.is_err() {
+    if tokio::time::timeout(DRAIN_TIMEOUT, tasks.wait()).await.is_err() {
         warn!("some connections did not close in time");
     }
 }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use flin_engine::data_dir::{CLUSTER_STATE_FILE, DataDir};
-use flin_membership::copy::{Original, is_earlier_pod};
+use flin_membership::copy::{OriginalCluster, is_earlier_pod};
 use flin_membership::fault::Fault;
 use flin_storage::ids::NodeId;
 use tracing::warn;
@@ -20,7 +20,7 @@ use crate::peer::cluster::{PeerNetwork, load_cached};
 use crate::settings::Settings;
 
 /// A node that is ready to open its data.
-pub(super) struct Prepared {
+pub(super) struct PreparedNode {
     pub(super) id: NodeId,
     pub(super) directory: Arc<DataDir>,
     pub(super) network: Arc<PeerNetwork>,
@@ -54,7 +54,7 @@ pub(super) async fn lock(
 pub(super) async fn prepare(
     context: &NodeContext,
     mut data_dir: LockedDataDir,
-) -> Result<Prepared, ServerError> {
+) -> Result<PreparedNode, ServerError> {
     let NodeContext { settings, bootstrap, .. } = context;
     let book = copy::address_book(&data_dir.directory, settings, bootstrap)?;
 
@@ -72,7 +72,7 @@ pub(super) async fn prepare(
     let network = Arc::new(PeerNetwork::new(settings, bootstrap, book));
     let addresses = recorded.zip(settings.advertised_peer_address.as_deref());
     while let Some((node, state)) = known
-        && let Some(original) = Original::search(&*network, state, node).await
+        && let Some(original) = OriginalCluster::search(&*network, state, node).await
     {
         if !addresses.is_some_and(|(recorded, own)| is_earlier_pod(recorded, own)) {
             return Err(copy::mark(data_dir.share(), original).await);
@@ -97,7 +97,7 @@ pub(super) async fn prepare(
     check_key_families(settings, &directory)?;
 
     let damage = DamageHandler::new(directory.clone(), network.clone(), context);
-    Ok(Prepared { id, directory, network, damage, is_copy })
+    Ok(PreparedNode { id, directory, network, damage, is_copy })
 }
 
 /// Checks that the `key_families` setting matches the cluster. The setting only takes effect when a

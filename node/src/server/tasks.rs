@@ -31,7 +31,7 @@ impl Node {
         self.tasks.spawn(form(genesis(), self.groups.clone(), cluster_view(), clock(), stop()));
 
         let description = match self.bootstrap.own_genesis_member().filter(|_| self.is_copy) {
-            Some(listed) => AdvertisedMember::of(&self.settings).of_copy(listed, &genesis()),
+            Some(listed) => AdvertisedMember::of(&self.settings).for_copy(listed, &genesis()),
             None => AdvertisedMember::of(&self.settings),
         };
         self.spawn(description.advertise(cluster_view(), self.router.clone()));

@@ -60,7 +60,7 @@ impl EventLoops {
         builder.on_thread_park(bursts::note_idle);
         let runtime = builder.worker_threads(count).thread_name("loop").enable_all().build()?;
         let handle = runtime.handle().clone();
-        let waker = (count > 1).then(|| tokio::spawn(keep_waking(handle.clone())));
+        let waker = (count > 1).then(|| tokio::spawn(wake_periodically(handle.clone())));
         Ok(EventLoops { handle, runtime: Some(runtime), _waker: waker.map(AbortOnDropHandle::new) })
     }
 }
@@ -68,7 +68,7 @@ impl EventLoops {
 /// Periodically wakes an idle loop. Only one idle loop watches the sockets, and if it starts a slow
 /// disk read, tokio does not wake another loop to take over. Spawning an empty task from outside
 /// the runtime wakes a loop, which then watches the sockets.
-async fn keep_waking(loops: Handle) {
+async fn wake_periodically(loops: Handle) {
     loop {
         tokio::time::sleep(WAKE_INTERVAL).await;
         loops.spawn(async {});
@@ -113,7 +113,7 @@ impl Threads {
         for executor in executors {
             let failed = failed.clone();
             let outcome = AssertUnwindSafe(run_executor(executor)).catch_unwind();
-            let task = outcome.map(move |outcome| report("executor", outcome, &failed));
+            let task = outcome.map(move |outcome| report_fatal_error("executor", outcome, &failed));
             all.executors.spawn_on(task, &all.loops.handle);
         }
 
@@ -166,11 +166,11 @@ fn start(
     work: impl FnOnce() -> Result<(), Fatal> + Send + 'static,
     failed: mpsc::Sender<Fatal>,
 ) -> io::Result<JoinHandle<()>> {
-    let body = move || report(name, catch_unwind(AssertUnwindSafe(work)), &failed);
+    let body = move || report_fatal_error(name, catch_unwind(AssertUnwindSafe(work)), &failed);
     thread::Builder::new().name(name.to_owned()).spawn(body)
 }
 
-fn report(
+fn report_fatal_error(
     name: &'static str,
     outcome: thread::Result<Result<(), Fatal>>,
     failed: &mpsc::Sender<Fatal>,

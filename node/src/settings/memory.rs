@@ -6,7 +6,7 @@ use std::path::Path;
 use super::Settings;
 
 /// The memory size that is assumed if neither `memory_bytes` nor a cgroup limit is set.
-const UNLIMITED_BYTES: u64 = 1 << 30;
+const DEFAULT_MEMORY_BYTES: u64 = 1 << 30;
 
 /// The maximum outbox size. A larger outbox would only make messages wait longer before they are
 /// sent.
@@ -51,7 +51,7 @@ impl Settings {
     pub fn memory(&self) -> Memory {
         let allowed =
             || cgroup_memory_limit(Path::new("/proc/self/cgroup"), Path::new("/sys/fs/cgroup"));
-        let total = self.memory_bytes.or_else(allowed).unwrap_or(UNLIMITED_BYTES);
+        let total = self.memory_bytes.or_else(allowed).unwrap_or(DEFAULT_MEMORY_BYTES);
 
         // Size the table for three times as many 100-byte keys as the cache holds, because lookups
         // of keys that are not in the cache are recorded too.

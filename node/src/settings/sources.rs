@@ -139,7 +139,7 @@ impl Given {
                     self.add(setting.key, Source::Environment, value);
                 }
                 _ if is_foreign(&name) => {}
-                _ => return Err(unknown(&name, "the environment", variable_name)),
+                _ => return Err(unknown_setting_error(&name, "the environment", variable_name)),
             }
         }
         Ok(())
@@ -155,14 +155,18 @@ impl Given {
 
         for (name, value) in parse_file(&path)? {
             let Some(setting) = find(&name) else {
-                return Err(unknown(&name, &path.display().to_string(), str::to_owned));
+                return Err(unknown_setting_error(
+                    &name,
+                    &path.display().to_string(),
+                    str::to_owned,
+                ));
             };
             let wrong = |reason: String| SettingsError::File { path: path.clone(), reason };
             if setting.key == CONFIG_FILE {
                 return Err(wrong("config_file cannot be set in the file itself".to_owned()));
             }
-            let text =
-                text_of(&value).ok_or_else(|| wrong(format!("{name} must be {}", setting.kind)))?;
+            let text = scalar_to_string(&value)
+                .ok_or_else(|| wrong(format!("{name} must be {}", setting.kind)))?;
             self.add(setting.key, Source::File, text);
         }
         Ok(())
@@ -215,7 +219,7 @@ fn parse_file(path: &Path) -> Result<toml::Table, SettingsError> {
 
 /// Returns a scalar as text. Returns `None` for tables, arrays, dates and floats, which no setting
 /// accepts.
-fn text_of(value: &toml::Value) -> Option<String> {
+fn scalar_to_string(value: &toml::Value) -> Option<String> {
     match value {
         toml::Value::String(text) => Some(text.clone()),
         toml::Value::Integer(number) => Some(number.to_string()),
@@ -226,7 +230,7 @@ fn text_of(value: &toml::Value) -> Option<String> {
 
 /// Returns the error for an unknown name, suggesting the most similar known name in the same
 /// notation.
-fn unknown(name: &str, place: &str, spell: impl Fn(&str) -> String) -> SettingsError {
+fn unknown_setting_error(name: &str, place: &str, spell: impl Fn(&str) -> String) -> SettingsError {
     let key = name.strip_prefix("FLIN_").unwrap_or(name).to_lowercase().replace('-', "_");
     let nearest = nearest(&key, SETTINGS.iter().map(|setting| setting.key)).map(spell);
     SettingsError::Unknown { name: name.to_owned(), place: place.to_owned(), nearest }

@@ -59,7 +59,7 @@ const MEMORY_BYTES: u64 = 64 << 20;
 /// any of it.
 const WINDOW_BYTES: u32 = 64 << 10;
 /// A stall timeout that is longer than any client in these tests stalls.
-const STALL: Duration = Duration::from_secs(60);
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 type AuthenticatedChannel = InterceptedService<Channel, Credentials>;
 
@@ -74,12 +74,12 @@ struct TestServer {
 
 impl TestServer {
     async fn open() -> TestServer {
-        TestServer::with_stall_timeout(STALL).await
+        TestServer::with_stall_timeout(STALL_TIMEOUT).await
     }
 
     /// Starts a server on node 2, so that its requests cross the network to the leaders on node 1.
     async fn on_follower(layout: Layout) -> TestServer {
-        TestServer::start(layout, 2, STALL).await
+        TestServer::start(layout, 2, STALL_TIMEOUT).await
     }
 
     /// Starts a server that disconnects a client once it has stalled for `stall`.
@@ -385,7 +385,8 @@ async fn errors_describe_the_outcome() {
 
 #[tokio::test]
 async fn unformed_cluster_reports_that_it_is_not_formed() {
-    let server = TestServer::start(Layout { is_formed: false, ..Layout::ONE_NODE }, 1, STALL).await;
+    let server =
+        TestServer::start(Layout { is_formed: false, ..Layout::ONE_NODE }, 1, STALL_TIMEOUT).await;
     let status = server.keys().set(set("k", "v")).await.unwrap_err();
     assert_eq!(status.code(), Code::Unavailable);
     assert_eq!(status.message(), "the cluster is still forming; try again in a moment");

@@ -8,14 +8,14 @@ use serde_json::{Value, json};
 use tracing::info;
 
 use super::{Applier, Error, Result};
-use crate::requests::{Namespaced, api_of, kind_of, patch_params, post_params};
+use crate::requests::{Namespaced, kind_of, namespaced_api, patch_params, post_params};
 
 impl Applier<'_> {
     /// Creates an object unless it already exists.
     pub(crate) async fn create_missing<K: Namespaced>(&self, object: &K) -> Result<()> {
         let (api, name) = self.locate::<K>(object.meta());
         let result = api.create(&post_params(), object).await;
-        self.finish::<K>("create", name, result.map(drop))
+        self.handle_write_result::<K>("create", name, result.map(drop))
     }
 
     /// Applies a JSON merge patch to the observed object.
@@ -27,7 +27,7 @@ impl Applier<'_> {
         let (api, name) = self.locate::<K>(object);
         patch["metadata"]["uid"] = json!(object.uid);
         let result = api.patch(&name, &patch_params(), &Patch::Merge(patch)).await;
-        self.finish::<K>("patch", name, result.map(drop))
+        self.handle_write_result::<K>("patch", name, result.map(drop))
     }
 
     /// Deletes the observed object, unless it is already being deleted.
@@ -38,16 +38,16 @@ impl Applier<'_> {
         let (api, name) = self.locate::<K>(object);
         let same = Preconditions { uid: object.uid.clone(), resource_version: None };
         let result = api.delete(&name, &DeleteParams::background().preconditions(same)).await;
-        self.finish::<K>("delete", name, result.map(drop))
+        self.handle_write_result::<K>("delete", name, result.map(drop))
     }
 
     pub(super) fn locate<K: Namespaced>(&self, object: &ObjectMeta) -> (Api<K>, String) {
-        (api_of(self.client, object), object.name.clone().unwrap_or_default())
+        (namespaced_api(self.client, object), object.name.clone().unwrap_or_default())
     }
 
     /// Counts and logs a successful write. Losing a race with another writer is not an error,
     /// because the next pass sees the result.
-    fn finish<K: Namespaced>(
+    fn handle_write_result<K: Namespaced>(
         &self,
         verb: &str,
         name: String,

@@ -43,8 +43,8 @@ pub(super) async fn fingerprint(
         store.s3,
         claim_uid(at, store).await?,
         store.path.as_deref().map(|path| path.trim_end_matches('/')),
-        values(at, store.encryption_secret_name.as_ref(), &[KEY_PASSPHRASE]).await?,
-        values(at, credentials, &KEYS_S3).await?,
+        secret_values(at, store.encryption_secret_name.as_ref(), &[KEY_PASSPHRASE]).await?,
+        secret_values(at, credentials, &KEYS_S3).await?,
     ]);
 
     let key = hmac::Key::new(hmac::HMAC_SHA256, key.as_bytes());
@@ -61,7 +61,7 @@ async fn claim_uid(at: Source<'_>, store: &BackupStore) -> Result<Value> {
 }
 
 /// Returns the values of `keys` in the named Secret, with null for each missing key.
-async fn values(at: Source<'_>, name: Option<&String>, keys: &[&str]) -> Result<Value> {
+async fn secret_values(at: Source<'_>, name: Option<&String>, keys: &[&str]) -> Result<Value> {
     let Some(name) = name else { return Ok(Value::Null) };
     let secret = read::<Secret>(at, name.clone()).await?;
     Ok(keys.iter().map(|key| json!(secret.as_ref().and_then(|stored| text(stored, key)))).collect())

@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::fingerprint::ANNOTATION_FINGERPRINT;
-use super::pod::{owned_by, short_hash};
+use super::pod::{owned_metadata, short_hash};
 use crate::apply::Applier;
 use crate::observe::read;
 use crate::reconcile::{Error, Result};
@@ -69,7 +69,7 @@ pub(super) fn is_copy_of_scheduled(backup: &FlinBackup) -> bool {
 }
 
 /// Returns whether this FlinBackup's retention policy may already have been applied.
-pub(super) async fn may_be_repeated(
+pub(super) async fn may_have_applied_retention(
     client: &Client,
     backup: &FlinBackup,
     cluster: &FlinCluster,
@@ -91,7 +91,7 @@ pub(super) async fn may_be_repeated(
 
 /// Records a finished FlinBackup in its annotation and, if necessary, in the ConfigMap. Does
 /// nothing if it already has the annotation.
-pub(super) async fn remember(
+pub(super) async fn record_result(
     applier: Applier<'_>,
     backup: &FlinBackup,
     status: &TransferStatus,
@@ -138,7 +138,7 @@ async fn add_entry(applier: Applier<'_>, backup: &FlinBackup) -> Result<()> {
         return Ok(());
     };
 
-    let metadata = owned_by(&owner, &names::backup_history(cluster));
+    let metadata = owned_metadata(&owner, &names::backup_history(cluster));
     applier.create_missing(&ConfigMap { metadata, ..ConfigMap::default() }).await?;
     let history = config_map(applier.client, backup).await?.ok_or(Error::Conflict)?;
 

@@ -23,7 +23,7 @@ const RETRIES: i32 = 6;
 /// The exit codes that indicate a failure that a retry cannot fix.
 const PERMANENT_FAILURES: [i32; 2] = [2, 65];
 /// How long a finished Job is kept so that its log can be read.
-const KEPT_SECONDS: i32 = 86_400;
+const TTL_AFTER_FINISHED_SECONDS: i32 = 86_400;
 /// The default for `deadlineSeconds`.
 const DEADLINE_SECONDS: i32 = 86_400;
 
@@ -53,7 +53,7 @@ pub(super) async fn start(
 ) -> apply::Result<TransferStatus> {
     let job = job(metadata, template, deadline_seconds);
     let Err(error) = applier.create_missing(&job).await else {
-        return Ok(running(&job, None, None));
+        return Ok(running_status(&job, None, None));
     };
     let refusal = error.refusal().ok_or(error)?;
     let problem = Some(refusal.clone());
@@ -79,7 +79,7 @@ fn job(metadata: ObjectMeta, mut template: PodTemplateSpec, deadline_seconds: i6
         // Setting a failure policy also ensures that a pod is replaced only after it has
         // terminated.
         pod_failure_policy: Some(PodFailurePolicy { rules: vec![give_up] }),
-        ttl_seconds_after_finished: Some(KEPT_SECONDS),
+        ttl_seconds_after_finished: Some(TTL_AFTER_FINISHED_SECONDS),
         ..JobSpec::default()
     };
     Job { metadata, spec: Some(spec), status: None }
@@ -98,12 +98,12 @@ pub(super) async fn track(
 
     let done = pods.iter().find(|pod| output::exit_code(pod) == Some(0));
     if done.is_some() || condition(job, "Complete").is_some() {
-        return Ok(succeeded(job, done));
+        return Ok(succeeded_status(job, done));
     }
 
     let known = prior.and_then(|prior| prior.problem.clone());
     if let Some(failure) = condition(job, "Failed").or_else(|| condition(job, "FailureTarget")) {
-        return Ok(failed(job, failure, &pods, known));
+        return Ok(failed_status(job, failure, &pods, known));
     }
 
     // A Job retries only after the whole pod has terminated, so delete a pod that a sidecar keeps
@@ -117,7 +117,7 @@ pub(super) async fn track(
         Some(_) => None,
         None => diagnose(client, job, &pods).await.or(known.filter(|_| pods.is_empty())),
     };
-    Ok(running(job, progress, problem))
+    Ok(running_status(job, progress, problem))
 }
 
 /// Deletes a Job that a sidecar keeps running after its success has been recorded in `status`.
@@ -137,7 +137,10 @@ pub(super) async fn remove_lingering(
 }
 
 /// Returns the failed status for a backup or restore that has exceeded its deadline.
-pub(super) fn overdue(deadline_seconds: i64, problem: Option<String>) -> TransferStatus {
+pub(super) fn deadline_exceeded_status(
+    deadline_seconds: i64,
+    problem: Option<String>,
+) -> TransferStatus {
     let mut message = format!("not complete after {deadline_seconds} s (deadlineSeconds)");
     message.extend(problem.iter().map(|problem| format!(": {problem}")));
     TransferStatus { problem, ..TransferStatus::new(TransferPhase::Failed, message) }
@@ -151,7 +154,7 @@ async fn diagnose(client: &Client, job: &Job, pods: &[Pod]) -> Option<String> {
     output::diagnose(client, newest).await.or_else(|| older.iter().find_map(output::problem))
 }
 
-fn succeeded(job: &Job, pod: Option<&Pod>) -> TransferStatus {
+fn succeeded_status(job: &Job, pod: Option<&Pod>) -> TransferStatus {
     let backup = pod.and_then(output::result::<BackupSummary>);
     let mut message = match &backup {
         Some(backup) => {
@@ -177,7 +180,7 @@ fn succeeded(job: &Job, pod: Option<&Pod>) -> TransferStatus {
     TransferStatus { backup, problem, ..TransferStatus::new(TransferPhase::Succeeded, message) }
 }
 
-fn failed(
+fn failed_status(
     job: &Job,
     failure: &JobCondition,
     pods: &[Pod],
@@ -186,7 +189,7 @@ fn failed(
     if failure.reason.as_deref() == Some("DeadlineExceeded") {
         // Any remaining pod only reports that it was stopped, so use the last known problem.
         let seconds = job.spec.as_ref().and_then(|spec| spec.active_deadline_seconds);
-        return overdue(seconds.unwrap_or_default(), known);
+        return deadline_exceeded_status(seconds.unwrap_or_default(), known);
     }
 
     let problem = pods.iter().find_map(output::problem).or(known);
@@ -195,7 +198,7 @@ fn failed(
     TransferStatus { problem, ..TransferStatus::new(TransferPhase::Failed, message) }
 }
 
-fn running(
+fn running_status(
     job: &Job,
     progress: Option<TransferProgress>,
     problem: Option<String>,

@@ -16,7 +16,9 @@ use sha2::{Digest, Sha256};
 
 use crate::apply;
 use crate::desired::SerializeError;
-use crate::object_parts::{claim_volume, machines_of, mount, string_map, variable, variable_from};
+use crate::object_parts::{
+    claim_volume, env_var_from, mount, same_host_affinity_term, string_map, variable,
+};
 use crate::pod_template::PodPatch;
 use crate::tls::connect_pod;
 
@@ -30,7 +32,7 @@ const LABEL_VOLUME: &str = "flin.io/backup-volume";
 
 /// The label that excludes an object from Velero backups. Velero would restore a Job or a log
 /// archive Deployment without its owner, and the operator would never stop it.
-const NOT_FOR_VELERO: (&str, &str) = ("velero.io/exclude-from-backup", "true");
+const LABEL_VELERO_EXCLUDE: (&str, &str) = ("velero.io/exclude-from-backup", "true");
 
 pub(super) const DIRECTORY_STORE: &str = "/backups";
 pub(super) const DIRECTORY_SCRATCH: &str = "/scratch";
@@ -103,7 +105,7 @@ impl PodBuilder {
             ("app.kubernetes.io/component", "backup"),
             ("app.kubernetes.io/instance", &self.cluster.name_any()),
             (LABEL_TASK, task.name),
-            NOT_FOR_VELERO,
+            LABEL_VELERO_EXCLUDE,
         ]);
 
         if let Some(scratch) = &task.scratch {
@@ -155,13 +157,13 @@ impl PodBuilder {
 
 /// Returns the metadata for a Job or Deployment that is deleted along with `owner`.
 pub(super) fn task_metadata(owner: &impl Resource<DynamicType = ()>, name: &str) -> ObjectMeta {
-    let mut metadata = owned_by(owner, name);
-    metadata.labels.get_or_insert_default().extend(string_map([NOT_FOR_VELERO]));
+    let mut metadata = owned_metadata(owner, name);
+    metadata.labels.get_or_insert_default().extend(string_map([LABEL_VELERO_EXCLUDE]));
     metadata
 }
 
 /// Returns the metadata for an object that is deleted along with `owner`.
-pub(super) fn owned_by(owner: &impl Resource<DynamicType = ()>, name: &str) -> ObjectMeta {
+pub(super) fn owned_metadata(owner: &impl Resource<DynamicType = ()>, name: &str) -> ObjectMeta {
     ObjectMeta {
         name: Some(name.to_owned()),
         namespace: owner.namespace(),
@@ -216,7 +218,7 @@ fn secret(name: &str, secret: &str, key: &str) -> EnvVar {
         key: key.to_owned(),
         optional: Some(key == OPTIONAL_KEY),
     };
-    variable_from(name, EnvVarSource { secret_key_ref: Some(selector), ..EnvVarSource::default() })
+    env_var_from(name, EnvVarSource { secret_key_ref: Some(selector), ..EnvVarSource::default() })
 }
 
 fn mount_scratch(pod: &mut PodSpec, scratch: &Scratch<'_>) {
@@ -244,7 +246,7 @@ fn mount_scratch(pod: &mut PodSpec, scratch: &Scratch<'_>) {
 fn mount_store(pod: &mut PodSpec, claim: &str) -> BTreeMap<String, String> {
     add_volume(pod, DIRECTORY_STORE, claim_volume(claim));
     let label = string_map([(LABEL_VOLUME, &short_hash(claim))]);
-    let same_machine = machines_of(label.clone());
+    let same_machine = same_host_affinity_term(label.clone());
     let pod_affinity = Some(PodAffinity {
         required_during_scheduling_ignored_during_execution: Some(vec![same_machine]),
         ..PodAffinity::default()

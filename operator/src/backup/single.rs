@@ -62,7 +62,7 @@ pub async fn reconcile(
 
     if status != prior {
         context.write_status(&*backup, status).await?;
-        if let Some(reason) = warning(&backup, &prior.transfer, &transfer) {
+        if let Some(reason) = warning_reason(&backup, &prior.transfer, &transfer) {
             context.warn(&*backup, reason, &transfer.message).await;
         }
     }
@@ -75,7 +75,7 @@ pub async fn reconcile(
 
 /// Records the backup in the history and cleans up its Job, once the result is in the status.
 async fn finish(backup: &FlinBackup, context: &Context, result: &TransferStatus) -> Result<Action> {
-    history::remember(context.applier(), backup, result).await?;
+    history::record_result(context.applier(), backup, result).await?;
     job::remove_lingering(context.applier(), namespace_of(backup), job_name(backup), result)
         .await?;
     Ok(Action::await_change())
@@ -97,7 +97,7 @@ async fn advance(
         return match status_of_copy(backup) {
             Some(status) => Ok(status),
             None if is_overdue && prior.phase == Pending && !prior.message.is_empty() => {
-                Ok(job::overdue(deadline_seconds, Some(prior.message.clone())))
+                Ok(job::deadline_exceeded_status(deadline_seconds, Some(prior.message.clone())))
             }
             None => start(backup, context, deadline_seconds).await,
         };
@@ -108,7 +108,7 @@ async fn advance(
     let has_deadline = job.spec.as_ref().is_some_and(|spec| spec.active_deadline_seconds.is_some());
     if is_overdue && !has_deadline && status.phase == Running {
         applier.delete_observed::<Job>(&job.metadata).await?;
-        return Ok(job::overdue(deadline_seconds, status.problem));
+        return Ok(job::deadline_exceeded_status(deadline_seconds, status.problem));
     }
     Ok(status)
 }
@@ -130,7 +130,7 @@ async fn start(
     };
 
     let is_extra = backup.annotations().contains_key(history::ANNOTATION_EXTRA)
-        || history::may_be_repeated(applier.client, backup, &pods.cluster).await?;
+        || history::may_have_applied_retention(applier.client, backup, &pods.cluster).await?;
     let name = job_name(backup);
     let pod = pods.build(Task {
         name: &name,
@@ -189,7 +189,7 @@ fn earlier_success(backup: &FlinBackup) -> Option<TransferStatus> {
 }
 
 /// Returns the reason for the warning event that a new status calls for, if any.
-fn warning(
+fn warning_reason(
     backup: &FlinBackup,
     prior: &TransferStatus,
     status: &TransferStatus,

@@ -36,7 +36,7 @@ struct Report {
 }
 
 /// Returns whether the Services of a new standby still keep clients away.
-pub(crate) fn is_closed(state: &DesiredState, observed: &Observed) -> bool {
+pub(crate) fn blocks_clients(state: &DesiredState, observed: &Observed) -> bool {
     state.standby.as_ref().is_some_and(|status| status.phase == Loading) && is_new(state, observed)
 }
 
@@ -67,7 +67,7 @@ pub(crate) async fn reconcile(step: ClusterStep<'_>) -> Result<Option<StandbySta
         (_, _, Mode::Paused) => return Ok(Some(status)),
         (None, Pending | Promoted, _) => None,
         (None, ..) if state.bootstrap.phase == BootstrapPhase::Forming => None,
-        (None, ..) => Some(stalled(
+        (None, ..) => Some(with_problem(
             status,
             "spec.standby was removed before a promotion: add it again, or delete the cluster",
         )),
@@ -115,7 +115,7 @@ async fn follow(
     };
     let patch = match guards::parse(spec.pod_template.as_ref()) {
         Ok(patch) => patch,
-        Err(invalid) => return Ok(stalled(status, format!("spec.standby.{invalid}"))),
+        Err(invalid) => return Ok(with_problem(status, format!("spec.standby.{invalid}"))),
     };
 
     let promotion = spec.promote.filter(|_| matches!(status.phase, Following | Promoting));
@@ -137,7 +137,7 @@ async fn follow(
     };
     let desired = deployment(cluster, &pods, task, &fingerprint)?;
     if let Err(error) = step.applier.apply(&desired, running).await {
-        return Ok(stalled(status, error.refusal().ok_or(error)?));
+        return Ok(with_problem(status, error.refusal().ok_or(error)?));
     }
 
     let all = output::pods(step.source(), &name).await?;
@@ -148,7 +148,7 @@ async fn follow(
         result => result,
     };
     if let Some(report) = report {
-        return Ok(reported(status, report, promotion));
+        return Ok(status_from_report(status, report, promotion));
     }
 
     if let Some(done) = output::last_report::<TransferProgress>(client, pod).await {
@@ -160,7 +160,7 @@ async fn follow(
     }
 
     Ok(match diagnose(client, running, pod).await {
-        Some(problem) => stalled(status, problem),
+        Some(problem) => with_problem(status, problem),
         None => StandbyStatus { message: format!("waiting for Deployment {name}"), ..status },
     })
 }
@@ -175,7 +175,11 @@ fn arguments(spec: &StandbySpec, promotion: Option<Promotion>) -> Vec<String> {
     words.iter().map(|word| (*word).to_owned()).chain(source).collect()
 }
 
-fn reported(prior: StandbyStatus, report: Report, promotion: Option<Promotion>) -> StandbyStatus {
+fn status_from_report(
+    prior: StandbyStatus,
+    report: Report,
+    promotion: Option<Promotion>,
+) -> StandbyStatus {
     // Truncate to whole seconds, which is all that the status stores.
     let time = report.data_time.and_then(|time| Timestamp::from_second(time.0.as_second()).ok());
     let (phase, message) = match (time, promotion) {
@@ -205,7 +209,7 @@ fn reported(prior: StandbyStatus, report: Report, promotion: Option<Promotion>) 
     }
 }
 
-fn stalled(status: StandbyStatus, problem: impl Into<String>) -> StandbyStatus {
+fn with_problem(status: StandbyStatus, problem: impl Into<String>) -> StandbyStatus {
     let problem = problem.into();
     StandbyStatus { message: problem.clone(), problem: Some(problem), ..status }
 }

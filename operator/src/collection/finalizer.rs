@@ -9,7 +9,7 @@ use kube::{Client, ResourceExt};
 use serde_json::json;
 
 use crate::reconcile::{Error, Result, write_error};
-use crate::requests::{Namespaced, api_of, patch_params};
+use crate::requests::{Namespaced, namespaced_api, patch_params};
 
 /// Returns whether the resource has the finalizer.
 pub(crate) fn has_finalizer(meta: &ObjectMeta) -> bool {
@@ -39,7 +39,7 @@ pub(crate) async fn set_finalizer<K: Namespaced>(
     let patch = json!({"metadata": {
         "resourceVersion": meta.resource_version, "finalizers": finalizers,
     }});
-    let api = api_of::<K>(client, meta);
+    let api = namespaced_api::<K>(client, meta);
     let written = api.patch(&resource.name_any(), &patch_params(), &Patch::Merge(patch)).await;
     written.map_err(|error| write_error(error, Error::Finalizers))
 }

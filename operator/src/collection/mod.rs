@@ -94,11 +94,11 @@ pub trait Collections<K: Collection>: Send + Sync {
 
 /// Converts a duration in a spec from seconds to the milliseconds that the cluster expects.
 fn milliseconds(seconds: i32) -> u64 {
-    number(seconds.into()) * 1_000
+    to_unsigned(seconds.into()) * 1_000
 }
 
 /// Converts a number in a spec to the unsigned type that the cluster expects. The schema does not
 /// allow negative values.
-fn number(written: i64) -> u64 {
+fn to_unsigned(written: i64) -> u64 {
     written.max(0).unsigned_abs()
 }

@@ -4,10 +4,10 @@ use flin_crds::{CollectionStatus, FlinQueue, FlinQueueSpec, FlinQueueStatus, Mes
 use flin_proto::keys::{Lengths, QueueSettings};
 use kube::runtime::reflector::Store;
 
-use super::{Collection, CollectionRef, Plan, milliseconds, number};
+use super::{Collection, CollectionRef, Plan, milliseconds, to_unsigned};
 use crate::metrics::Metrics;
 use crate::not_ready::NotReady;
-use crate::units::as_i64;
+use crate::units::saturating_i64;
 
 /// The state of a queue in its cluster. Every queue implicitly exists, even if it has no messages
 /// or settings.
@@ -56,7 +56,7 @@ impl Collection for FlinQueue {
 
     fn set_counts(status: &mut FlinQueueStatus, observed: &Queue) {
         let Lengths { ready, leased, delayed, dead } = observed.lengths;
-        let [ready, leased, delayed, dead] = [ready, leased, delayed, dead].map(as_i64);
+        let [ready, leased, delayed, dead] = [ready, leased, delayed, dead].map(saturating_i64);
         status.messages = Some(MessagesStatus { ready, leased, delayed, dead });
     }
 
@@ -73,13 +73,13 @@ impl Collection for FlinQueue {
 /// reverted.
 fn settings(spec: &FlinQueueSpec) -> QueueSettings {
     QueueSettings {
-        max_deliveries: Some(number(spec.max_deliveries.into())),
+        max_deliveries: Some(to_unsigned(spec.max_deliveries.into())),
         visibility_ms: Some(milliseconds(spec.visibility_seconds)),
         retention_ms: Some(milliseconds(spec.retention_seconds)),
-        max_length: Some(number(spec.max_length)),
+        max_length: Some(to_unsigned(spec.max_length)),
         drop_oldest: Some(spec.drop_oldest),
         deduplication_ms: Some(milliseconds(spec.deduplication_seconds)),
-        shards: Some(number(spec.shards.into())),
+        shards: Some(to_unsigned(spec.shards.into())),
         retry_delay_ms: Some(milliseconds(spec.retry_delay_seconds)),
         retry_delay_max_ms: Some(milliseconds(spec.retry_delay_max_seconds)),
     }

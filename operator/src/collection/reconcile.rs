@@ -11,7 +11,7 @@ use kube::runtime::controller::Action;
 use tracing::info;
 
 use super::context::{Context, SyncError};
-use super::reference::{age, with_same_key};
+use super::reference::{creation_order_key, with_same_key};
 use super::{Collection, CollectionRef, Plan, finalizer};
 use crate::not_ready::NotReady;
 use crate::observe::{ClusterAccess, find_cluster};
@@ -99,10 +99,16 @@ async fn delete_collection<K: Collection>(
 }
 
 /// Changes the collection to match the spec, if it differs.
-async fn sync<K: Collection>(resource: &K, context: &Context<K>) -> Result<Settled<K>, SyncError> {
+async fn sync<K: Collection>(
+    resource: &K,
+    context: &Context<K>,
+) -> Result<SyncOutcome<K>, SyncError> {
     let reference = resource.reference();
     let others = with_same_key(resource, &context.all.state());
-    if let Some(oldest) = others.first().filter(|oldest| age(&***oldest) < age(resource)) {
+    if let Some(oldest) = others
+        .first()
+        .filter(|oldest| creation_order_key(&***oldest) < creation_order_key(resource))
+    {
         return Err(NotReady::claimed_twice(&reference, kind_of::<K>(), &oldest.name_any()).into());
     }
 
@@ -128,14 +134,14 @@ async fn sync<K: Collection>(resource: &K, context: &Context<K>) -> Result<Settl
             observed
         }
     };
-    Ok(Settled { cluster_id: endpoint.cluster_id, observed })
+    Ok(SyncOutcome { cluster_id: endpoint.cluster_id, observed })
 }
 
 /// Writes the status if it has changed. After a failure, the previous counts are kept. The same
 /// result always produces the same status, so nothing is written while nothing changes.
 async fn write_status<K: Collection>(
     resource: &K,
-    result: Result<Settled<K>, SyncError>,
+    result: Result<SyncOutcome<K>, SyncError>,
     context: &Context<K>,
 ) -> Result<Action> {
     let mut status = resource.status().cloned().unwrap_or_default();
@@ -162,7 +168,7 @@ async fn write_status<K: Collection>(
 }
 
 /// The result of a successful pass, after which the collection matches its spec.
-struct Settled<K: Collection> {
+struct SyncOutcome<K: Collection> {
     /// The id of the collection's cluster.
     cluster_id: String,
     observed: K::Observed,

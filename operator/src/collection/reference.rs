@@ -30,11 +30,13 @@ pub(super) fn with_same_key<K: Collection>(resource: &K, all: &[Arc<K>]) -> Vec<
     let others = all.iter().filter(|other| other.uid() != resource.uid() && has_same_key(other));
     let mut others: Vec<_> =
         others.filter(|other| other.meta().deletion_timestamp.is_none()).cloned().collect();
-    others.sort_by_key(|other| age(&**other));
+    others.sort_by_key(|other| creation_order_key(&**other));
     others
 }
 
 /// Returns a sort key that puts older resources first.
-pub(super) fn age<K: Collection>(resource: &K) -> (Option<Timestamp>, Option<String>) {
+pub(super) fn creation_order_key<K: Collection>(
+    resource: &K,
+) -> (Option<Timestamp>, Option<String>) {
     (resource.creation_timestamp().map(|time| time.0), resource.uid())
 }

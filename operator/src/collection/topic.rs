@@ -3,9 +3,9 @@
 use flin_crds::{CollectionStatus, FlinTopic, FlinTopicSpec, FlinTopicStatus, GroupStatus, reason};
 use flin_proto::keys::{self, StreamSettings, TopicGroup};
 
-use super::{Collection, CollectionRef, Plan, milliseconds, number};
+use super::{Collection, CollectionRef, Plan, milliseconds, to_unsigned};
 use crate::not_ready::NotReady;
-use crate::units::{as_i32, as_i64};
+use crate::units::{saturating_i32, saturating_i64};
 
 /// The maximum number of consumer groups that a status lists.
 const GROUPS_MAX: usize = 100;
@@ -77,14 +77,14 @@ impl Collection for FlinTopic {
     fn set_counts(status: &mut FlinTopicStatus, observed: &Topic) {
         let shards = &observed.topic.shards;
         let lag = |group: &TopicGroup| group.shards.iter().map(|shard| shard.lag).sum();
-        status.entries = Some(as_i64(shards.iter().map(|shard| shard.length).sum()));
-        status.bytes = Some(as_i64(shards.iter().map(|shard| shard.bytes).sum()));
-        status.lag = observed.groups.iter().map(lag).max().map(as_i64);
+        status.entries = Some(saturating_i64(shards.iter().map(|shard| shard.length).sum()));
+        status.bytes = Some(saturating_i64(shards.iter().map(|shard| shard.bytes).sum()));
+        status.lag = observed.groups.iter().map(lag).max().map(saturating_i64);
 
         let group = |group: &TopicGroup| GroupStatus {
             name: group.name.clone(),
-            members: as_i32(group.members.len()),
-            lag: as_i64(lag(group)),
+            members: saturating_i32(group.members.len()),
+            lag: saturating_i64(lag(group)),
         };
         status.groups = observed.groups.iter().take(GROUPS_MAX).map(group).collect();
     }
@@ -98,9 +98,9 @@ impl Collection for FlinTopic {
 /// reverted.
 fn settings(spec: &FlinTopicSpec) -> StreamSettings {
     StreamSettings {
-        max_length: Some(number(spec.max_length)),
+        max_length: Some(to_unsigned(spec.max_length)),
         retention_ms: Some(milliseconds(spec.retention_seconds)),
-        max_bytes: Some(number(spec.max_bytes)),
+        max_bytes: Some(to_unsigned(spec.max_bytes)),
         compact: Some(spec.compact),
     }
 }

@@ -95,13 +95,13 @@ pub struct SerializeError {
 
 /// Returns the metadata that every object of a cluster gets.
 pub(crate) fn metadata(cluster: &ValidatedCluster, name: String) -> ObjectMeta {
-    let own = own_metadata(cluster, name);
+    let own = metadata_without_spec_labels(cluster, name);
     let labels = cluster.spec.labels.clone().into_iter().chain(own.labels.into_iter().flatten());
     ObjectMeta { labels: Some(labels.collect()), ..own }
 }
 
 /// Returns the metadata for a cluster's object without the labels from `spec.labels`.
-pub(crate) fn own_metadata(cluster: &ValidatedCluster, name: String) -> ObjectMeta {
+pub(crate) fn metadata_without_spec_labels(cluster: &ValidatedCluster, name: String) -> ObjectMeta {
     ObjectMeta {
         name: Some(name),
         namespace: Some(cluster.namespace.clone()),

@@ -16,8 +16,8 @@ use kube::core::ObjectMeta;
 
 use super::PORTS;
 use crate::object_parts::{
-    LABEL_HOSTNAME, label_selector, machines_of, mount, projected_volume, string_map, variable,
-    variable_from,
+    LABEL_HOSTNAME, env_var_from, label_selector, mount, projected_volume, same_host_affinity_term,
+    string_map, variable,
 };
 use crate::plan::DesiredState;
 use crate::pod_config::PodConfig;
@@ -38,7 +38,7 @@ const DIRECTORY_SECRETS: &str = "/etc/flin/secrets";
 const DIRECTORY_TLS: &str = "/etc/flin/tls";
 
 /// The node's user and group id, matching its image. Its volumes get the same group.
-const USER: i64 = 65532;
+const USER_ID: i64 = 65532;
 /// How long a node may take to transfer its leaderships and shut down.
 const TERMINATION_GRACE_SECONDS: i64 = 30;
 /// The mode of files that are mounted from a ConfigMap.
@@ -64,13 +64,13 @@ pub(super) fn template(cluster: &ValidatedCluster, state: &DesiredState) -> PodT
             // The environment variables for a Service named "flin" would look like node settings.
             enable_service_links: Some(false),
             termination_grace_period_seconds: Some(TERMINATION_GRACE_SECONDS),
-            security_context: Some(pod_security(state.sets_user_ids.then_some(USER))),
+            security_context: Some(pod_security(state.sets_user_ids.then_some(USER_ID))),
             containers: vec![container(cluster, pod_config)],
             volumes: Some(volumes(cluster, state.requires_tls)),
             affinity: Some(host_anti_affinity(cluster)),
             topology_spread_constraints: Some(vec![
-                spread(cluster, names::LABEL_ZONE),
-                spread(cluster, LABEL_HOSTNAME),
+                topology_spread_constraint(cluster, names::LABEL_ZONE),
+                topology_spread_constraint(cluster, LABEL_HOSTNAME),
             ]),
             node_selector: Some(scheduling.node_selector.clone()).filter(|all| !all.is_empty()),
             tolerations: Some(scheduling.tolerations.clone()).filter(|all| !all.is_empty()),
@@ -133,12 +133,12 @@ fn environment(cluster: &ValidatedCluster) -> Vec<EnvVar> {
     let client = names::SECRET_CLIENT_PASSWORD;
     let peer = names::SECRET_PEER_SECRET;
     vec![
-        field("FLIN_NODE_NAME", "metadata.name"),
-        field("POD_NAMESPACE", "metadata.namespace"),
+        field_env_var("FLIN_NODE_NAME", "metadata.name"),
+        field_env_var("POD_NAMESPACE", "metadata.namespace"),
         // Kubernetes 1.35 and later copy this label from the Kubernetes node to its pods. On older
         // versions the value is empty, and the node reads its zone from a file next to the
         // bootstrap file.
-        field("FLIN_ZONE", "metadata.labels['topology.kubernetes.io/zone']"),
+        field_env_var("FLIN_ZONE", "metadata.labels['topology.kubernetes.io/zone']"),
         variable("FLIN_ADVERTISED_PEER_ADDRESS", format!("{host}:{}", names::PORT_PEER)),
         variable("FLIN_ADVERTISED_CLIENT_ADDRESS", format!("{host}:{}", names::PORT_CLUSTER)),
         // The initial members may have been removed, so use a name that resolves to all current
@@ -154,10 +154,10 @@ fn environment(cluster: &ValidatedCluster) -> Vec<EnvVar> {
 }
 
 /// Returns an environment variable that holds a field of the pod.
-fn field(name: &str, path: &str) -> EnvVar {
+fn field_env_var(name: &str, path: &str) -> EnvVar {
     let selector =
         ObjectFieldSelector { api_version: Some("v1".to_owned()), field_path: path.to_owned() };
-    variable_from(name, EnvVarSource { field_ref: Some(selector), ..EnvVarSource::default() })
+    env_var_from(name, EnvVarSource { field_ref: Some(selector), ..EnvVarSource::default() })
 }
 
 /// Returns the environment variable with the CPU request, which determines the default for
@@ -170,7 +170,7 @@ fn cpu_request() -> EnvVar {
         container_name: None,
     };
     let source = EnvVarSource { resource_field_ref: Some(selector), ..EnvVarSource::default() };
-    variable_from("POD_CPU_REQUEST", source)
+    env_var_from("POD_CPU_REQUEST", source)
 }
 
 /// Returns the variables that make nodes listen on IPv6, if the platform uses it. Nodes listen on
@@ -263,7 +263,7 @@ fn container_security() -> SecurityContext {
 /// Returns an affinity that prefers a separate host for each node, so that losing a host affects
 /// only one node. Nodes share hosts if there are too few hosts.
 fn host_anti_affinity(cluster: &ValidatedCluster) -> Affinity {
-    let pod_affinity_term = machines_of(names::selector(&cluster.name));
+    let pod_affinity_term = same_host_affinity_term(names::selector(&cluster.name));
     let preference = WeightedPodAffinityTerm { weight: 100, pod_affinity_term };
     let pod_anti_affinity = Some(PodAntiAffinity {
         preferred_during_scheduling_ignored_during_execution: Some(vec![preference]),
@@ -272,7 +272,10 @@ fn host_anti_affinity(cluster: &ValidatedCluster) -> Affinity {
     Affinity { pod_anti_affinity, ..Affinity::default() }
 }
 
-fn spread(cluster: &ValidatedCluster, topology_key: &str) -> TopologySpreadConstraint {
+fn topology_spread_constraint(
+    cluster: &ValidatedCluster,
+    topology_key: &str,
+) -> TopologySpreadConstraint {
     TopologySpreadConstraint {
         max_skew: 1,
         topology_key: topology_key.to_owned(),

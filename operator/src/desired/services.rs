@@ -18,7 +18,7 @@ pub(super) fn headless_service(cluster: &ValidatedCluster) -> Service {
     let spec = ServiceSpec {
         cluster_ip: Some("None".to_owned()),
         publish_not_ready_addresses: Some(true),
-        ..selecting(cluster, None, PORTS.map(|(name, number)| port(name, number)).into())
+        ..spec_with_selector(cluster, None, PORTS.map(|(name, number)| port(name, number)).into())
     };
     service(cluster, names::headless_service(&cluster.name), spec)
 }
@@ -43,7 +43,7 @@ pub(super) fn client_service(cluster: &ValidatedCluster, has_metrics_service: bo
             .external_traffic_policy
             .map(|policy| policy.as_str().to_owned()),
         ip_family_policy: wanted.dual_stack.then(|| "PreferDualStack".to_owned()),
-        ..selecting(cluster, None, ports)
+        ..spec_with_selector(cluster, None, ports)
     };
 
     let mut service = service(cluster, cluster.name.clone(), spec);
@@ -58,7 +58,7 @@ pub(super) fn leader_service(cluster: &ValidatedCluster, selection: &LeaderSelec
         LeaderSelection::AllPods => None,
     };
     let ports = vec![port("resp", names::PORT_RESP), port("grpc", names::PORT_GRPC)];
-    service(cluster, names::leader_service(&cluster.name), selecting(cluster, pod, ports))
+    service(cluster, names::leader_service(&cluster.name), spec_with_selector(cluster, pod, ports))
 }
 
 /// Builds one Service for each of `replicas` nodes, keyed by ordinal. These Services let external
@@ -88,7 +88,7 @@ fn external_service(cluster: &ValidatedCluster, access: &ExternalAccess, ordinal
         external_traffic_policy: access
             .external_traffic_policy
             .map(|policy| policy.as_str().to_owned()),
-        ..selecting(cluster, Some(pod), ports)
+        ..spec_with_selector(cluster, Some(pod), ports)
     };
 
     let mut service = service(cluster, names::external_service(&cluster.name, ordinal), spec);
@@ -111,7 +111,7 @@ fn service(cluster: &ValidatedCluster, name: String, spec: ServiceSpec) -> Servi
 }
 
 /// Returns a spec that selects one of the cluster's pods, or all of them if `pod` is `None`.
-fn selecting(
+fn spec_with_selector(
     cluster: &ValidatedCluster,
     pod: Option<String>,
     ports: Vec<ServicePort>,

@@ -22,7 +22,7 @@ use crate::plan::{DesiredState, Mode};
 use crate::pod_config::{
     ANNOTATION_DEFAULT_IMAGE, ANNOTATION_ORIGIN, ANNOTATION_RESOURCES, VolumeTemplate,
 };
-use crate::units::as_i32;
+use crate::units::saturating_i32;
 use crate::validate::ValidatedCluster;
 
 pub(super) fn statefulset(cluster: &ValidatedCluster, state: &DesiredState) -> Result<StatefulSet> {
@@ -35,7 +35,7 @@ pub(super) fn statefulset(cluster: &ValidatedCluster, state: &DesiredState) -> R
 
     let replicas = match state.mode {
         Mode::Hibernated => 0,
-        Mode::Active | Mode::Paused => as_i32(state.scale.replicas),
+        Mode::Active | Mode::Paused => saturating_i32(state.scale.replicas),
     };
 
     let mut template = pod::template(cluster, state);

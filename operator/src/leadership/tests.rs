@@ -26,7 +26,7 @@ struct Operator {
 }
 
 impl Operator {
-    fn works(&self) -> bool {
+    fn is_working(&self) -> bool {
         Arc::strong_count(&self.work) > 1
     }
 }
@@ -95,9 +95,9 @@ impl ApiServer {
         let other = self.start("other");
         for _ in 0..60 {
             sleep(SECOND).await;
-            assert_ne!(one.works(), other.works());
+            assert_ne!(one.is_working(), other.is_working());
         }
-        if one.works() { (one, other) } else { (other, one) }
+        if one.is_working() { (one, other) } else { (other, one) }
     }
 }
 
@@ -110,10 +110,10 @@ async fn clock_of_the_holder_does_not_matter() {
             let time = format!("{year}-01-01T00:00:{second}.000000Z");
             server.respond(&json!({"spec": {"holderIdentity": "skewed", "renewTime": time}}));
             sleep(RENEW_DEADLINE).await;
-            assert!(!standby.works(), "{year}");
+            assert!(!standby.is_working(), "{year}");
         }
-        sleep(LEASE_TIME).await;
-        assert!(standby.works(), "{year}");
+        sleep(LEASE_DURATION).await;
+        assert!(standby.is_working(), "{year}");
     }
 }
 
@@ -122,9 +122,9 @@ async fn leader_without_the_api_stops_before_the_standby_starts() {
     let (leader, standby) = ApiServer::default().elect().await;
     leader.cut_off.cancel();
     sleep(RENEW_DEADLINE + SECOND).await;
-    assert_eq!((leader.works(), standby.works()), (false, false));
+    assert_eq!((leader.is_working(), standby.is_working()), (false, false));
     sleep(RENEW_DEADLINE).await;
-    assert_eq!((leader.works(), standby.works()), (false, true));
+    assert_eq!((leader.is_working(), standby.is_working()), (false, true));
 }
 
 #[tokio::test(start_paused = true)]
@@ -132,7 +132,7 @@ async fn leader_that_stops_transfers_leadership_immediately() {
     let (leader, standby) = ApiServer::default().elect().await;
     leader.stop.cancel();
     sleep(RETRY_PERIOD + SECOND).await;
-    assert_eq!((leader.works(), standby.works()), (false, true));
+    assert_eq!((leader.is_working(), standby.is_working()), (false, true));
 }
 
 #[tokio::test(start_paused = true)]
@@ -141,5 +141,5 @@ async fn leader_stops_when_another_holds_the_lease() {
     let (leader, _standby) = server.elect().await;
     server.respond(&json!({"spec": {"holderIdentity": "third"}}));
     sleep(2 * RETRY_PERIOD + SECOND).await;
-    assert!(!leader.works());
+    assert!(!leader.is_working());
 }

@@ -54,7 +54,7 @@ impl Credentials {
             return Ok(Connector::plain());
         }
         let tls = Connector::from_ca_pem(&self.trust_bundle)?.with_server_name(&self.server_name);
-        Ok(if self.tls_mode == TlsMode::Optional { tls.or_plain() } else { tls })
+        Ok(if self.tls_mode == TlsMode::Optional { tls.with_plaintext_fallback() } else { tls })
     }
 }
 
@@ -128,7 +128,7 @@ impl NodeConnection {
             let reason = "the client password has characters that are not allowed in a header";
             connection.authorization =
                 authorization.try_into().map_err(|_| invalid(address, reason))?;
-            if connection.is_accepted().await? {
+            if connection.is_password_accepted().await? {
                 break;
             }
         }
@@ -136,7 +136,7 @@ impl NodeConnection {
     }
 
     /// Returns whether the node accepts the password.
-    async fn is_accepted(&self) -> Result<bool> {
+    async fn is_password_accepted(&self) -> Result<bool> {
         match self.admin().get_node(GetNodeRequest {}).await {
             Err(status) if status.code() == Code::Unauthenticated => Ok(false),
             // The call timed out. Fail here, because the next call would wait just as long.

@@ -16,7 +16,7 @@ use std::io;
 use flin_proto::admin::{Member, Rebalance, RebalanceSettings, Transfer};
 use tonic::{Code, Status};
 
-use crate::units::bytes_roughly;
+use crate::units::approximate_bytes;
 
 /// The state of a cluster as reported by one of its nodes. Unlike [`flin_proto::admin::Cluster`],
 /// it identifies the reporting node, always has a [`Rebalance`], and uses `None` for unset values.
@@ -62,13 +62,13 @@ pub struct Report {
 
 /// The feature level from which spreading replicas across zones takes priority over balancing them
 /// evenly.
-pub(crate) const ZONES_FIRST_LEVEL: u32 = 4;
+pub(crate) const ZONE_PRIORITY_FEATURE_LEVEL: u32 = 4;
 
 impl Report {
     /// Returns whether the nodes keep replicas in different zones even if that makes their shares
     /// unequal.
-    pub fn has_zones_first(&self) -> bool {
-        self.feature_level >= ZONES_FIRST_LEVEL
+    pub fn prioritizes_zones(&self) -> bool {
+        self.feature_level >= ZONE_PRIORITY_FEATURE_LEVEL
     }
 
     /// Describes what is stalled or, if nothing is, the slowest of the nodes that are receiving
@@ -80,7 +80,7 @@ impl Report {
         let slow = self.rebalance.transfers.iter().filter(|transfer| transfer.is_slow);
         let slowest = slow.min_by_key(|transfer| transfer.bytes_per_second)?;
         let member = self.members.iter().find(|member| member.node_id == slowest.to)?;
-        let rate = bytes_roughly(slowest.bytes_per_second);
+        let rate = approximate_bytes(slowest.bytes_per_second);
         Some(format!(
             "{} is receiving only {rate} per second (check its disk and network)",
             member.name
@@ -152,7 +152,7 @@ pub struct RaftGroups {
 }
 
 /// The minimum feature level at which a cluster accepts [`AdminCommand::UpdateDraining`].
-pub const UPDATES_FEATURE_LEVEL: u32 = 4;
+pub const PARTIAL_UPDATES_FEATURE_LEVEL: u32 = 4;
 
 /// A command to the cluster, which any node accepts. Commands are idempotent.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -166,7 +166,7 @@ pub enum AdminCommand {
     /// Drains exactly these nodes. All other nodes get their share of replicas.
     SetDraining(BTreeSet<u64>),
     /// Starts and cancels individual drains without affecting any other node. Requires
-    /// [`UPDATES_FEATURE_LEVEL`].
+    /// [`PARTIAL_UPDATES_FEATURE_LEVEL`].
     UpdateDraining {
         /// The nodes to drain.
         drain: BTreeSet<u64>,

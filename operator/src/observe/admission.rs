@@ -10,7 +10,7 @@ use kube::{Client, Resource, ResourceExt};
 use super::quota::fits_after_replacement;
 use super::{Error, Pod, Result};
 use crate::object_parts::claim_volume;
-use crate::requests::{self, Namespaced, api_of};
+use crate::requests::{self, Namespaced, namespaced_api};
 
 /// Returns why the API server would reject the pod with this ordinal in `set` once the pod
 /// `replaced` is gone, or `None` if it would accept the pod.
@@ -48,7 +48,7 @@ pub(super) async fn try_claim(
 }
 
 async fn try_create<K: Namespaced>(client: &Client, object: &K) -> Result<Option<String>> {
-    let api = api_of::<K>(client, object.meta());
+    let api = namespaced_api::<K>(client, object.meta());
     match api.create(&PostParams { dry_run: true, ..requests::post_params() }, object).await {
         Ok(_) => Ok(None),
         // The name is checked last, so the object has passed admission.

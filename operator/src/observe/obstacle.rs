@@ -40,7 +40,7 @@ impl Obstacle {
     }
 
     /// Returns whether the API server rejects pods.
-    pub fn is_refusal(&self) -> bool {
+    pub fn is_rejection(&self) -> bool {
         self.reason == reason::POD_REFUSED
     }
 }
@@ -50,7 +50,7 @@ impl Observer<'_> {
     /// healthy cluster.
     pub(super) async fn obstacle(&self, observed: &Observed) -> Result<Option<Obstacle>> {
         let Some(set) = &observed.statefulset else { return Ok(None) };
-        if let Some(refused) = self.refused_pod(set, observed).await? {
+        if let Some(refused) = self.find_rejected_pod(set, observed).await? {
             return Ok(Some(refused));
         }
 
@@ -78,7 +78,7 @@ impl Observer<'_> {
 
     /// Dry-runs the creation of the first missing pod or, if none is missing, of the pod that a
     /// rollout would delete next.
-    async fn refused_pod(
+    async fn find_rejected_pod(
         &self,
         set: &StatefulSet,
         observed: &Observed,

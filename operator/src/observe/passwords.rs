@@ -64,10 +64,10 @@ pub(super) async fn read(
         read_object::<Secret>(at, passwords.secret_name().to_owned()),
         read_object::<Secret>(at, names::internal_secret(cluster)),
     )?;
-    Ok((observed(secret, internal.as_ref(), names::service_host(cluster, at.1)), internal))
+    Ok((classify_secret(secret, internal.as_ref(), names::service_host(cluster, at.1)), internal))
 }
 
-fn observed(
+fn classify_secret(
     secret: Option<Secret>,
     internal: Option<&Secret>,
     server_name: String,

@@ -20,16 +20,16 @@ const EXIT_DATA_DIR: i32 = 78;
 /// The exit code of a node whose volume is full.
 const EXIT_DISK_FULL: i32 = 73;
 /// The start of the message from a node whose volume is full.
-const DISK_FULL: &str = "the data volume is full";
+const DISK_FULL_MESSAGE: &str = "the data volume is full";
 /// The message that a 0.3.0 node logs instead when its volume is full. It exits with
 /// [`EXIT_DATA_DIR`].
-const NO_SPACE: &str = "No space left on device";
+const LEGACY_DISK_FULL_MESSAGE: &str = "No space left on device";
 /// The exit code of a node that rejects its settings, for example because its version does not know
 /// one of them.
 const EXIT_SETTINGS: i32 = 64;
 /// Part of the message from a node whose version is too old to read its data directory. Such a node
 /// also exits with [`EXIT_DATA_DIR`].
-const VERSION_TOO_OLD: &str = "this version reads up to";
+const VERSION_TOO_OLD_MESSAGE: &str = "this version reads up to";
 /// The maximum length of a node's message when it is quoted in the status.
 const EXIT_REASON_CHARS_MAX: usize = 240;
 
@@ -97,15 +97,15 @@ impl Pod {
 
     /// Returns whether a full volume is the only reason why the node cannot start.
     pub fn has_full_disk(&self) -> bool {
-        self.disk_error
-            .as_deref()
-            .is_some_and(|error| error.contains(DISK_FULL) || error.contains(NO_SPACE))
+        self.disk_error.as_deref().is_some_and(|error| {
+            error.contains(DISK_FULL_MESSAGE) || error.contains(LEGACY_DISK_FULL_MESSAGE)
+        })
     }
 
     /// Returns whether the data directory was written by a newer version that this version cannot
     /// read.
     pub fn is_too_old(&self) -> bool {
-        self.disk_error.as_deref().is_some_and(|error| error.contains(VERSION_TOO_OLD))
+        self.disk_error.as_deref().is_some_and(|error| error.contains(VERSION_TOO_OLD_MESSAGE))
     }
 }
 
@@ -153,7 +153,8 @@ fn parse(cluster: &str, pod: &KubePod) -> Option<Pod> {
     let current_state = container.and_then(|container| container.state.as_ref());
     let last_state = container.and_then(|container| container.last_state.as_ref());
     let exit_with = |code| {
-        let ended = exit(current_state, code).or_else(|| exit(last_state, code));
+        let ended = termination_with_code(current_state, code)
+            .or_else(|| termination_with_code(last_state, code));
         ended.filter(|_| !ready).map(exit_reason)
     };
 
@@ -226,7 +227,10 @@ fn waiting_reason(state: &ContainerState) -> Option<String> {
     }
 }
 
-fn exit(state: Option<&ContainerState>, code: i32) -> Option<&ContainerStateTerminated> {
+fn termination_with_code(
+    state: Option<&ContainerState>,
+    code: i32,
+) -> Option<&ContainerStateTerminated> {
     state?.terminated.as_ref().filter(|ended| ended.exit_code == code)
 }
 
@@ -243,7 +247,7 @@ fn exit_reason(ended: &ContainerStateTerminated) -> String {
     match reason {
         Some(reason) => reason.chars().take(EXIT_REASON_CHARS_MAX).collect(),
         None if ended.exit_code == EXIT_SETTINGS => "the node rejects its settings".to_owned(),
-        None if ended.exit_code == EXIT_DISK_FULL => DISK_FULL.to_owned(),
+        None if ended.exit_code == EXIT_DISK_FULL => DISK_FULL_MESSAGE.to_owned(),
         None => "the node cannot use its data directory".to_owned(),
     }
 }

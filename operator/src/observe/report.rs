@@ -49,7 +49,7 @@ pub(super) async fn query(
     let versions =
         reports.iter().map(|report| &report.version).filter(|version| !version.is_empty());
     let lowest = versions.min_by_key(|version| Version::parse(version)).cloned();
-    let mut best = with_versions(reports)?;
+    let mut best = merge_reports(reports)?;
     best.members.sort_by_key(|member| member.node_id);
     best.version = lowest.unwrap_or_default();
     Some(best)
@@ -57,7 +57,7 @@ pub(super) async fn query(
 
 /// Returns the first report. Nodes running the first release report neither the feature level nor
 /// versions, so those fields are filled in from the next report that has them.
-fn with_versions(reports: Vec<Report>) -> Option<Report> {
+fn merge_reports(reports: Vec<Report>) -> Option<Report> {
     let informed = reports.iter().find(|report| report.feature_level > 0).cloned();
     let mut best = reports.into_iter().next()?;
 
@@ -108,9 +108,9 @@ mod tests {
             ..Report::default()
         };
 
-        let best = with_versions(vec![first_release.clone(), newer]).expect("there are two");
+        let best = merge_reports(vec![first_release.clone(), newer]).expect("there are two");
         assert_eq!((best.revision, best.feature_level), (7, 1));
         assert_eq!(best.members, [member("0.2.0", 2)]);
-        assert_eq!(with_versions(vec![first_release.clone()]), Some(first_release));
+        assert_eq!(merge_reports(vec![first_release.clone()]), Some(first_release));
     }
 }

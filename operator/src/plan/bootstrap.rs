@@ -11,7 +11,7 @@ use super::{NewClusterId, Plan};
 use crate::nodes::Report;
 use crate::observe::{self, Observed, VolumeClaim};
 use crate::pod_config::Origin;
-use crate::units::{as_i32, join_names};
+use crate::units::{join_names, saturating_i32};
 use crate::validate::ValidatedCluster;
 
 /// The leftovers of an attempt to form the cluster with a different spec.
@@ -210,8 +210,8 @@ pub(super) fn new_bootstrap(
     Bootstrap {
         cluster_id: cluster_id.to_owned(),
         phase,
-        partitions: as_i32(cluster.partitions),
-        replication_factor: as_i32(cluster.replication_factor),
+        partitions: saturating_i32(cluster.partitions),
+        replication_factor: saturating_i32(cluster.replication_factor),
         members: (0..cluster.replicas).map(|ordinal| member(cluster, ordinal)).collect(),
         abandoned_cluster_id: None,
     }

@@ -76,7 +76,7 @@ pub(super) fn plan(
 
     rollout.scale_under_way = scale.is_under_way();
     let refusal =
-        observed.obstacle.as_ref().filter(|found| found.is_refusal() && !scale.is_under_way());
+        observed.obstacle.as_ref().filter(|found| found.is_rejection() && !scale.is_under_way());
     let rollout = match refusal {
         Some(refusal) => rollout::block(&rollout, &refusal.message()),
         None => rollout::plan(&rollout),

@@ -29,7 +29,7 @@ pub(super) fn plan(input: PlanInput<'_>, scale: &Scale, is_reserved: bool) -> Di
     let pods = observed.pods.iter().filter(|pod| pod.ordinal < replicas);
     let mut exempt: Vec<_> =
         pods.filter(|pod| is_exempt(pod, report)).map(|pod| pod.name.clone()).collect();
-    if observed.obstacle.as_ref().is_some_and(Obstacle::is_refusal) {
+    if observed.obstacle.as_ref().is_some_and(Obstacle::is_rejection) {
         let never_existed = |name: &String| {
             observed.pods.iter().all(|pod| pod.name != *name)
                 && report.members.iter().all(|member| member.name != *name)

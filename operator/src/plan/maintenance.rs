@@ -44,7 +44,7 @@ pub(super) fn plan(input: PlanInput<'_>) -> Maintenance {
         }
         // Only a running node needs to be released, because a stopped node forgets that it stepped
         // down.
-        Some(_) => plan.release = pod.filter(|pod| runs(pod, report)).map(PodRef::from),
+        Some(_) => plan.release = pod.filter(|pod| is_running(pod, report)).map(PodRef::from),
     }
 
     let is_out = |node: &&str| {
@@ -59,7 +59,7 @@ pub(super) fn plan(input: PlanInput<'_>) -> Maintenance {
 
 /// Returns whether the pod's node is running. A pod on a lost Kubernetes node still appears to run,
 /// so the report from the other nodes is checked too.
-fn runs(pod: &Pod, report: Option<&Report>) -> bool {
+fn is_running(pod: &Pod, report: Option<&Report>) -> bool {
     let is_alive = report.is_none_or(|report| report.is_alive(&pod.name));
     is_alive && pod.ip.is_some() && !pod.terminating
 }

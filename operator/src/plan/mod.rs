@@ -277,7 +277,9 @@ fn desired_state(input: PlanInput<'_>, bootstrap: &Bootstrap) -> DesiredState {
         prior: &cluster.recorded.upgrade,
         now,
     });
-    if let Some(shortage) = report.filter(|_| upgrade.finalize).and_then(capacity::after_upgrade) {
+    if let Some(shortage) =
+        report.filter(|_| upgrade.finalize).and_then(capacity::shortage_after_upgrade)
+    {
         upgrade.finalize = false;
         upgrade
             .refuse(&format!("replicas would then be spread across zones first, and {shortage}"));
@@ -348,7 +350,7 @@ fn plan_pod_config(input: PlanInput<'_>, default_image: &str) -> (PodConfig, Opt
     // the upgrade immediately, with no way back.
     let recorded_version = cluster.recorded.version.as_deref().and_then(Version::parse);
     let versions = versions::ClusterVersions {
-        current: current_image.map_or(recorded_version, Version::of_image),
+        current: current_image.map_or(recorded_version, Version::from_image),
         oldest_running: report.and_then(oldest_running_version).or(recorded_version),
         feature_level: feature_level(cluster, report),
     };

@@ -41,7 +41,7 @@ pub(super) fn plan(input: PlanInput<'_>, is_reserved: bool) -> RaftGroupsPlan {
     if !report.meta_led {
         return waiting("the meta group to have a leader");
     }
-    if let Some(rejection) = desired.and_then(|count| lack_of_space(report, count)) {
+    if let Some(rejection) = desired.and_then(|count| capacity_rejection(report, count)) {
         return RaftGroupsPlan { rejection: Some(rejection), ..RaftGroupsPlan::default() };
     }
 
@@ -52,7 +52,7 @@ pub(super) fn plan(input: PlanInput<'_>, is_reserved: bool) -> RaftGroupsPlan {
 
 /// Rejects a reduction in the number of Raft groups if the data would not fit. Fewer groups put the
 /// data on fewer nodes.
-fn lack_of_space(report: &Report, raft_groups: u32) -> Option<Rejection> {
+fn capacity_rejection(report: &Report, raft_groups: u32) -> Option<Rejection> {
     if raft_groups >= report.raft_groups.count {
         return None;
     }

@@ -22,7 +22,7 @@ use k8s_openapi::jiff::Timestamp;
 use super::disruptions::can_spare_a_node;
 use crate::nodes::Report;
 use crate::observe::Pod;
-use crate::units::{as_i32, join_names};
+use crate::units::{join_names, saturating_i32};
 
 /// How long a restarted pod's container may fail to run before the pod blocks the rollout.
 const STUCK_SECONDS_MAX: i64 = 20;
@@ -129,14 +129,15 @@ pub fn obstacle(input: &Input<'_>) -> Option<String> {
 /// Plans the rollout.
 pub fn plan(input: &Input<'_>) -> Rollout {
     if let Some(broken) = input.broken() {
-        let status = input.status(&broken.name, RolloutStep::Restarting, input.problem_of(broken));
+        let status =
+            input.status(&broken.name, RolloutStep::Restarting, input.describe_problem(broken));
         return Rollout { status, action: Some(PodAction::Delete(broken.into())) };
     }
-    if let Some(stuck) = input.stuck() {
+    if let Some(stuck) = input.find_stuck_pod() {
         return input.blocked(stuck);
     }
     match input.prior.current.as_deref() {
-        Some(name) => input.continue_with(name),
+        Some(name) => input.continue_restart(name),
         None => input.next(None),
     }
 }
@@ -221,7 +222,7 @@ impl Input<'_> {
     }
 
     /// Returns a pod with the desired revision that is failing to become ready during a rollout.
-    fn stuck(&self) -> Option<&Pod> {
+    fn find_stuck_pod(&self) -> Option<&Pod> {
         let is_rolling = self.prior.phase != RolloutPhase::Idle || self.outdated().next().is_some();
         self.pods
             .iter()
@@ -252,7 +253,7 @@ impl Input<'_> {
             && (has_time || transfers.iter().any(|transfer| transfer.bytes_done > 0))
     }
 
-    fn problem_of(&self, pod: &Pod) -> String {
+    fn describe_problem(&self, pod: &Pod) -> String {
         let name = &pod.name;
         match pod.problem() {
             Some(reason) => format!("{name} is not becoming ready: {reason}"),
@@ -267,14 +268,14 @@ impl Input<'_> {
             self.prior.message.clone().filter(|_| self.was_stuck(pod) && pod.problem().is_none());
         let remedy = "the other nodes will not be restarted. Change the spec again, or revert it";
         let message =
-            prior_message.unwrap_or_else(|| format!("{}; {remedy}", self.problem_of(pod)));
+            prior_message.unwrap_or_else(|| format!("{}; {remedy}", self.describe_problem(pod)));
         let mut status = self.status(&pod.name, RolloutStep::Restarting, message);
         status.phase = RolloutPhase::Blocked;
         Rollout { status, action: None }
     }
 
     /// Continues the restart of the named pod.
-    fn continue_with(&self, name: &str) -> Rollout {
+    fn continue_restart(&self, name: &str) -> Rollout {
         let Some(pod) = self.pods.iter().find(|pod| pod.name == name) else {
             // The pod may have been removed by a scale-down.
             let ordinal = name.rsplit('-').next().and_then(|ordinal| ordinal.parse::<u32>().ok());
@@ -352,8 +353,8 @@ impl Input<'_> {
         let updated = self.pods.iter().filter(|pod| {
             pod.ordinal < self.replicas && !pod.terminating && !self.is_outdated(pod)
         });
-        let updated = as_i32(updated.count());
-        let total = as_i32(self.replicas);
+        let updated = saturating_i32(updated.count());
+        let total = saturating_i32(self.replicas);
         RolloutStatus { phase: RolloutPhase::Idle, updated, total, ..RolloutStatus::default() }
     }
 

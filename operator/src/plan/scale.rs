@@ -25,10 +25,10 @@ use flin_proto::admin::Member;
 use flin_proto::admin::member::State;
 
 use super::zones::{self, SharedZones};
-use crate::nodes::{AdminCommand, Report, UPDATES_FEATURE_LEVEL};
+use crate::nodes::{AdminCommand, PARTIAL_UPDATES_FEATURE_LEVEL, Report};
 use crate::observe::Pod;
 use crate::rejection::Rejection;
-use crate::units::{self, as_i32, as_i64, join_names};
+use crate::units::{self, join_names, saturating_i32, saturating_i64};
 use joining_nodes::JoiningNodes;
 use preconditions::UnmetPrecondition;
 
@@ -179,7 +179,7 @@ impl<'a> Planner<'a> {
         };
 
         let may_leave = self.leaving_members().next().is_some()
-            && (self.to_drain().is_subset(&self.draining())
+            && (self.to_drain().is_subset(&self.draining_node_ids())
                 || meets_or_notes(self.check_can_drain()));
         commands.extend(self.drain_command(may_leave));
         let may_remove = may_leave && prior.phase == ScalePhase::Removing && commands.is_empty();
@@ -204,7 +204,7 @@ impl<'a> Planner<'a> {
         };
         let joining = joining_nodes.names().to_vec();
         let mut status = ScaleStatus { phase, joining, ..ScaleStatus::default() };
-        self.describe(&mut status, before, &joining_nodes);
+        self.add_progress(&mut status, before, &joining_nodes);
 
         let shared_zones = self.shared_zones();
         let mut scale =
@@ -253,7 +253,7 @@ impl<'a> Planner<'a> {
         })
     }
 
-    fn draining(&self) -> BTreeSet<u64> {
+    fn draining_node_ids(&self) -> BTreeSet<u64> {
         let draining =
             self.report.members.iter().filter(|member| member.state() == State::Draining);
         draining.map(|member| member.node_id).collect()
@@ -282,7 +282,7 @@ impl<'a> Planner<'a> {
     /// nodes are drained only if `may_leave` is set and the status records the scale-down. A drain
     /// that has become unnecessary is cancelled immediately.
     fn drain_command(&self, may_leave: bool) -> Option<AdminCommand> {
-        let current = self.draining();
+        let current = self.draining_node_ids();
         let mut desired = self.drained_by_user();
         let recorded = self.input.prior.to.and_then(|to| u32::try_from(to).ok());
         if may_leave && recorded.is_some_and(|to| to <= self.input.spec_replicas) {
@@ -294,7 +294,7 @@ impl<'a> Planner<'a> {
         if desired == current {
             return None;
         }
-        if self.report.feature_level < UPDATES_FEATURE_LEVEL {
+        if self.report.feature_level < PARTIAL_UPDATES_FEATURE_LEVEL {
             return Some(AdminCommand::SetDraining(desired));
         }
         // Send only the differences, because the full list would cancel a drain that a user has
@@ -310,7 +310,7 @@ impl<'a> Planner<'a> {
         joining_nodes: &JoiningNodes,
     ) -> ScalePhase {
         let was_joining = self.input.prior.phase == ScalePhase::Joining;
-        let must_drain = !self.to_drain().is_subset(&self.draining());
+        let must_drain = !self.to_drain().is_subset(&self.draining_node_ids());
         let progress = &self.report.rebalance;
 
         if may_leave && (must_drain || self.leaving_members().any(|member| member.holds > 0)) {
@@ -319,7 +319,7 @@ impl<'a> Planner<'a> {
             ScalePhase::Removing
         } else if has_started && self.input.pods.iter().any(|pod| pod.ordinal >= replicas) {
             ScalePhase::Shrinking
-        } else if joining_nodes.are_joining()
+        } else if joining_nodes.has_non_members()
             || (was_joining
                 && self
                     .remaining_members()
@@ -343,21 +343,21 @@ impl<'a> Planner<'a> {
         let all_hold = self.report.raft_groups.uneven.is_none();
         let holders: Vec<_> =
             self.remaining_members().filter(|member| all_hold || member.replicas > 0).collect();
-        let zones_first = self.report.has_zones_first();
+        let zones_first = self.report.prioritizes_zones();
         zones::shared(&holders, self.report.partitions, self.input.replication_factor, zones_first)
     }
 
     /// Adds the progress to the status. `before` is the number of nodes before the change, which is
     /// used if the change starts in this pass.
-    fn describe(&self, status: &mut ScaleStatus, before: u32, joining_nodes: &JoiningNodes) {
+    fn add_progress(&self, status: &mut ScaleStatus, before: u32, joining_nodes: &JoiningNodes) {
         let Input { spec_replicas, prior, pods, .. } = *self.input;
         let progress = &self.report.rebalance;
         if status.phase == ScalePhase::Idle {
             return;
         }
 
-        status.from = prior.from.filter(|_| is_under_way(prior)).or(Some(as_i32(before)));
-        status.to = Some(as_i32(spec_replicas));
+        status.from = prior.from.filter(|_| is_under_way(prior)).or(Some(saturating_i32(before)));
+        status.to = Some(saturating_i32(spec_replicas));
         let (replicas_left, bytes_left) = match status.phase {
             // Count what the leaving nodes hold, which is known before the balancer has planned any
             // moves.
@@ -367,8 +367,8 @@ impl<'a> Planner<'a> {
             ),
             _ => (u64::from(progress.replicas_left), progress.bytes_left),
         };
-        status.replicas_left = Some(as_i64(replicas_left));
-        status.bytes_left = Some(as_i64(bytes_left));
+        status.replicas_left = Some(saturating_i64(replicas_left));
+        status.bytes_left = Some(saturating_i64(bytes_left));
 
         let amount = units::replicas(replicas_left, bytes_left);
         let leaving: Vec<_> = self.leaving_members().map(|member| member.name.as_str()).collect();

@@ -15,7 +15,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::nodes::Report;
-use crate::units::as_i32;
+use crate::units::saturating_i32;
 use crate::version::Version;
 
 /// The feature level of the first release, whose nodes do not report it.
@@ -64,7 +64,7 @@ pub fn plan(input: &Input<'_>) -> Upgrade {
         return unchanged;
     }
 
-    let status = level_of(report, input.prior);
+    let status = status_with_feature_level(report, input.prior);
     match nodes_by_version.keys().collect::<Vec<_>>().as_slice() {
         [] => Upgrade { status, finalize: false },
         [(_, version)] => input.with_one_version(status, version, &members),
@@ -86,8 +86,8 @@ fn count_by_version<'a>(members: &[&'a Member]) -> BTreeMap<(Option<Version>, &'
 
 /// Returns a status with the feature level and the oldest compatible version. The level never
 /// decreases, because a node may be late in reporting an increase.
-fn level_of(report: &Report, prior: &UpgradeStatus) -> UpgradeStatus {
-    let reported = as_i32(report.feature_level);
+fn status_with_feature_level(report: &Report, prior: &UpgradeStatus) -> UpgradeStatus {
+    let reported = saturating_i32(report.feature_level);
     let oldest_version = Some(report.oldest_version.clone()).filter(|version| !version.is_empty());
     UpgradeStatus {
         feature_level: reported.max(prior.feature_level).max(FEATURE_LEVEL_MIN),
@@ -118,8 +118,10 @@ impl Input<'_> {
         version: &str,
         members: &[&Member],
     ) -> Upgrade {
-        let known =
-            members.iter().map(|member| as_i32(member.feature_level)).filter(|level| *level > 0);
+        let known = members
+            .iter()
+            .map(|member| saturating_i32(member.feature_level))
+            .filter(|level| *level > 0);
         if known.min().is_none_or(|level| level <= status.feature_level) {
             return Upgrade { status, finalize: false };
         }

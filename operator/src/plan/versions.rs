@@ -18,7 +18,7 @@ pub(super) fn check_image(
     oldest: Option<&str>,
 ) -> Option<Rejection> {
     let oldest = oldest?;
-    let is_older = Version::of_image(image)? < Version::parse(oldest)?;
+    let is_older = Version::from_image(image)? < Version::parse(oldest)?;
     (is_older && current != Some(image))
         .then(|| Rejection::VersionTooOld { image: image.to_owned(), oldest: oldest.to_owned() })
 }
@@ -37,7 +37,7 @@ impl ClusterVersions {
     /// Returns the upgrade steps that a rollout of `image` would skip. If the feature level is
     /// unknown, the decision is based on the versions.
     pub(super) fn skipped_upgrade(self, image: &str) -> Option<SkippedUpgrade> {
-        let target = Version::of_image(image)?;
+        let target = Version::from_image(image)?;
         // Never reject a version that the cluster has already reached, because its nodes may all
         // have started with that version together.
         let reaches = |version| target >= version && self.current < Some(version);
@@ -59,7 +59,7 @@ impl ClusterVersions {
     /// while a node still runs a version before 0.4.0, because it is the way to back out of an
     /// upgrade that skipped 0.4.0.
     pub(super) fn skips_downgrade(self, image: &str) -> bool {
-        Version::of_image(image).is_some_and(|target| target < V0_4_0)
+        Version::from_image(image).is_some_and(|target| target < V0_4_0)
             && self.current >= Some(V0_5_0)
             && self.oldest_running >= Some(V0_4_0)
     }

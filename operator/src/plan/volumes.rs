@@ -42,7 +42,7 @@ pub(super) fn plan(input: PlanInput<'_>, cluster_id: &str, replicas: u32) -> Vol
     for claim in observed.claims.iter().filter(is_own).filter(|claim| !claim.terminating) {
         let is_deleted = cluster.spec.storage.on_scale_down == RetainPolicy::Delete
             && claim.ordinal >= replicas
-            && is_scaled_away(cluster, observed, claim.ordinal);
+            && is_removed_by_scale_down(cluster, observed, claim.ordinal);
         if is_deleted {
             volumes.delete.push(claim.metadata.clone());
         } else {
@@ -94,7 +94,7 @@ fn progress(small: &[&VolumeClaim], size: &str) -> String {
 }
 
 /// Returns whether the recorded scale-down has removed the node with this ordinal from the cluster.
-fn is_scaled_away(cluster: &ValidatedCluster, observed: &Observed, ordinal: u32) -> bool {
+fn is_removed_by_scale_down(cluster: &ValidatedCluster, observed: &Observed, ordinal: u32) -> bool {
     let Some(from) = cluster.recorded.scale.from else { return false };
     let before = cluster.recorded.replicas.max(from.unsigned_abs());
     let name = names::pod(&cluster.name, ordinal);

@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     /// Returns the message for a cluster that has one node for each entry in `zones`.
-    fn of(zones: &[&str], replication_factor: u32) -> Option<String> {
+    fn shared_zones_message(zones: &[&str], replication_factor: u32) -> Option<String> {
         let member = |zone: &&str| Member { zone: (*zone).to_owned(), ..Member::default() };
         let members: Vec<_> = zones.iter().map(member).collect();
         let remaining_members: Vec<_> = members.iter().collect();
@@ -80,31 +80,37 @@ mod tests {
 
     #[test]
     fn one_equal_sized_zone_per_replica_is_sufficient() {
-        assert_eq!(of(&["a", "b", "c"], 3), None);
-        assert_eq!(of(&["a", "b", "c", "a", "b", "c"], 3), None);
-        assert_eq!(of(&["a"], 1), None, "a single replica cannot share a zone");
+        assert_eq!(shared_zones_message(&["a", "b", "c"], 3), None);
+        assert_eq!(shared_zones_message(&["a", "b", "c", "a", "b", "c"], 3), None);
+        assert_eq!(shared_zones_message(&["a"], 1), None, "a single replica cannot share a zone");
     }
 
     #[test]
     fn fewer_zones_than_replicas_are_reported_with_numbers() {
-        let message = of(&["a", "a", "b"], 3).expect("two of three replicas share a zone");
+        let message =
+            shared_zones_message(&["a", "a", "b"], 3).expect("two of three replicas share a zone");
         assert!(message.starts_with("3 nodes are in 2 zones, 2 of them in one"), "{message}");
         assert!(message.contains("each partition has 3 replicas"), "{message}");
-        let message = of(&["a", "a", "a"], 3).expect("all share one");
+        let message = shared_zones_message(&["a", "a", "a"], 3).expect("all share one");
         assert!(message.starts_with("3 nodes are in 1 zone, 3 of them in one"), "{message}");
     }
 
     #[test]
     fn zone_with_too_many_nodes_has_two_replicas_of_some_partition() {
-        let message = of(&["a", "b", "c", "a"], 3).expect("a holds 96 replicas of 64 partitions");
+        let message = shared_zones_message(&["a", "b", "c", "a"], 3)
+            .expect("a holds 96 replicas of 64 partitions");
         assert!(message.starts_with("4 nodes are in 3 zones, 2 of them in one"), "{message}");
-        assert_eq!(of(&["a", "b", "c", "d", "a", "b"], 3), None, "a holds 64 at most");
+        assert_eq!(
+            shared_zones_message(&["a", "b", "c", "d", "a", "b"], 3),
+            None,
+            "a holds 64 at most"
+        );
     }
 
     #[test]
     fn unknown_zones_are_not_reported() {
-        assert_eq!(of(&["", "", ""], 3), None);
-        assert_eq!(of(&["a", "a", ""], 3), None);
-        assert_eq!(of(&[], 3), None);
+        assert_eq!(shared_zones_message(&["", "", ""], 3), None);
+        assert_eq!(shared_zones_message(&["a", "a", ""], 3), None);
+        assert_eq!(shared_zones_message(&[], 3), None);
     }
 }

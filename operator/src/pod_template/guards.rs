@@ -27,7 +27,7 @@ const NODE_FIELDS: [(&str, &str); 6] = [
 ];
 /// The name suffixes of protected environment variables. These variables hold the node's identity,
 /// files and addresses, or settings that must always be the same on all nodes.
-const VARIABLE_ENDINGS: [&str; 7] =
+const PROTECTED_VARIABLE_SUFFIXES: [&str; 7] =
     ["_NAME", "_DIR", "_FILE", "_ADDRESS", "_AUTH", "_TICKS", "_TICK_MS"];
 const VOLUME_DATA: &str = "data";
 const VOLUMES: [&str; 5] = [VOLUME_DATA, "bootstrap", "config", "secrets", "tls"];
@@ -44,7 +44,7 @@ pub(crate) type PodCheck = fn(&Value) -> Result<(), String>;
 
 /// Checks a patch. The error starts with the path of the offending field.
 pub(super) fn check(patch: &Value, check_pod: PodCheck) -> Result<(), String> {
-    if let Some(path) = removal(patch) {
+    if let Some(path) = find_forbidden_removal(patch) {
         return Err(format!("{path} removes fields: only {} allow that", REMOVABLE.join(", ")));
     }
     check_metadata(&patch["metadata"]).map_err(|problem| format!("metadata.{problem}"))?;
@@ -52,13 +52,13 @@ pub(super) fn check(patch: &Value, check_pod: PodCheck) -> Result<(), String> {
 }
 
 /// Returns the path of the first `null` or directive that is outside the [`REMOVABLE`] fields.
-fn removal(patch: &Value) -> Option<String> {
+fn find_forbidden_removal(patch: &Value) -> Option<String> {
     let mut guarded = fields(patch).filter(|(key, _)| !REMOVABLE.contains(&key.as_str()));
     let in_field = guarded.find_map(|(key, value)| match value.is_null() || key == DIRECTIVE {
         true => Some(key.clone()),
-        false => removal(value).map(|rest| format!("{key}.{rest}")),
+        false => find_forbidden_removal(value).map(|rest| format!("{key}.{rest}")),
     });
-    in_field.or_else(|| elements(patch).find_map(removal))
+    in_field.or_else(|| elements(patch).find_map(find_forbidden_removal))
 }
 
 fn check_metadata(metadata: &Value) -> Result<(), String> {
@@ -102,7 +102,7 @@ pub(super) fn check_node_pod(pod: &Value) -> Result<(), String> {
 fn check_node(container: &Value) -> Result<(), String> {
     check_unset(container, &NODE_FIELDS)?;
     for variable in elements(&container["env"]).map(name).filter(|name| name.starts_with("FLIN_")) {
-        if VARIABLE_ENDINGS.iter().any(|ending| variable.ends_with(ending)) {
+        if PROTECTED_VARIABLE_SUFFIXES.iter().any(|ending| variable.ends_with(ending)) {
             return Err(format!("env[{variable}] cannot be set: the cluster relies on its value"));
         }
     }

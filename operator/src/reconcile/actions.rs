@@ -31,7 +31,7 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 const TRANSFER_POLL: Duration = Duration::from_millis(250);
 /// How long a Service may keep sending clients to a node that has stepped down. Two readiness
 /// probes must fail first, and kube-proxy updates its rules once per second.
-const ENDPOINT_REMOVAL_TIME: Duration = Duration::from_secs(6);
+const ENDPOINT_REMOVAL_DELAY: Duration = Duration::from_secs(6);
 
 /// Sends the planned commands to the nodes. Returns whether there were commands and all of them
 /// took effect, in which case `observed` has been updated and the caller must plan again. Commands
@@ -48,7 +48,7 @@ pub(super) async fn send_commands(
     let mut failed = state.commands.is_empty();
     for command in &state.commands {
         let Err(error) = execute(context, &endpoint, command).await else {
-            reach_after_command(context, command);
+            trigger_command_failpoint(context, command);
             apply_to_report(command, report);
             continue;
         };
@@ -90,7 +90,7 @@ pub(super) async fn execute(
     result
 }
 
-fn reach_after_command(context: &Context, command: &AdminCommand) {
+fn trigger_command_failpoint(context: &Context, command: &AdminCommand) {
     let failpoint = match command {
         AdminCommand::SetDraining(_) | AdminCommand::UpdateDraining { .. } => {
             Failpoint::AfterDrainIntent
@@ -153,7 +153,7 @@ fn change_drains(report: &mut Report, drain: &BTreeSet<u64>, is_undone: impl Fn(
 
 impl Pass<'_> {
     /// Triggers the failpoints that follow a change to the StatefulSet.
-    pub(super) fn reach_after_apply(&self, objects: &DesiredObjects) {
+    pub(super) fn trigger_apply_failpoints(&self, objects: &DesiredObjects) {
         let reach = |failpoint| self.context.failpoints.reach(failpoint);
         let Some(desired) = &objects.statefulset else { return };
         let Some(before) = &self.observed.statefulset else { return reach(Failpoint::AfterCreate) };
@@ -177,8 +177,8 @@ impl Pass<'_> {
             PodAction::Restart(target) => {
                 self.transfer_leaderships(target).await;
                 let report = self.observed.report.as_ref();
-                if report.is_some_and(|report| stops_too_soon(report, &target.pod)) {
-                    sleep(ENDPOINT_REMOVAL_TIME).await;
+                if report.is_some_and(|report| closes_ports_early(report, &target.pod)) {
+                    sleep(ENDPOINT_REMOVAL_DELAY).await;
                 }
                 self.delete_pod(target).await?;
                 status.step = Some(RolloutStep::Restarting);
@@ -309,7 +309,7 @@ pub(super) fn recorded_step(
 
 /// Returns whether a node runs version 0.1.0, which closes its ports before the Service learns that
 /// its pod was deleted. Reports from that version do not include the members' versions.
-fn stops_too_soon(report: &Report, pod: &str) -> bool {
+fn closes_ports_early(report: &Report, pod: &str) -> bool {
     let member = report.members.iter().find(|member| member.name == pod);
     let version = member.map(|member| &member.version).filter(|version| !version.is_empty());
     version.unwrap_or(&report.version) == "0.1.0"

@@ -57,7 +57,7 @@ impl Pass<'_> {
     /// Annotates the StatefulSet once Kubernetes accepts its pods again. This makes its controller
     /// retry immediately rather than after a backoff of up to 15 minutes.
     pub(super) async fn wake_statefulset(&self) -> Result<()> {
-        let is_refused = self.observed.obstacle.as_ref().is_some_and(Obstacle::is_refusal);
+        let is_refused = self.observed.obstacle.as_ref().is_some_and(Obstacle::is_rejection);
         let is_accepted_again = self.cluster.recorded.was_pod_refused && !is_refused;
         let set = self.observed.statefulset.as_ref().filter(|_| is_accepted_again);
         let Some(set) = set else { return Ok(()) };

@@ -9,7 +9,7 @@
 //! | A changed spec, in the dry run | Continues with the last valid spec ([`pass`]) |
 //! | A certificate | Keeps the old certificate and explains why in the TLS condition ([`security`]) |
 //! | One of the cluster's objects | Holds rollouts, but continues with the budget, healing and the status ([`Pass::apply_state`]) |
-//! | Anything that later steps need | Records the reason in the status, then fails ([`report_refusal`]) |
+//! | Anything that later steps need | Records the reason in the status, then fails ([`report_rejection`]) |
 
 mod actions;
 mod annotations;
@@ -280,11 +280,11 @@ async fn converge(
                 let cluster = &validated;
                 Pass { context, object, cluster, observed: &observed }.preflight(&state).await?;
 
-                let plan_again = confirm(context, &state, &mut observed).await
+                let plan_again = confirm_formed(context, &state, &mut observed).await
                     || actions::send_commands(context, cluster, &mut state, &mut observed).await;
                 if !plan_again {
                     let pass = Pass { context, object, cluster, observed: &observed };
-                    return report_refusal(context, object, pass.apply_state(*state).await).await;
+                    return report_rejection(context, object, pass.apply_state(*state).await).await;
                 }
             }
         }
@@ -295,7 +295,7 @@ async fn converge(
 /// Tells the nodes that their cluster is recorded as formed, if the plan calls for that. Returns
 /// whether they confirmed it, in which case the caller must plan again. If the call fails, the pass
 /// continues and the next pass retries it.
-async fn confirm(context: &Context, state: &DesiredState, observed: &mut Observed) -> bool {
+async fn confirm_formed(context: &Context, state: &DesiredState, observed: &mut Observed) -> bool {
     let cluster_id = &state.bootstrap.cluster_id;
     let endpoint = observed.endpoint(cluster_id).filter(|_| state.needs_confirmation);
     let Some(endpoint) = endpoint else { return false };
@@ -362,13 +362,13 @@ impl Pass<'_> {
         let mut objects = desired_objects(cluster, &state).map_err(apply::Error::from)?;
         if state.restore.as_ref().is_some_and(|restore| restore.blocks_clients) {
             ClientBlock::UNTIL_RESTORED.apply(&mut objects);
-        } else if standby::is_closed(&state, observed) {
+        } else if standby::blocks_clients(&state, observed) {
             ClientBlock::UNTIL_LOADED.apply(&mut objects);
         }
 
         let writes = match self.write_objects(&mut state, &objects).await {
             Ok(writes) => {
-                self.reach_after_apply(&objects);
+                self.trigger_apply_failpoints(&objects);
                 writes
             }
             // If an object is rejected, still update the disruption budget and the status.
@@ -389,7 +389,7 @@ impl Pass<'_> {
 
         let mut status = status::applied(status_input(object), cluster, &state, observed);
         tls.report(&mut status, status_input(object));
-        self.keep_pod_monitor(&state, &status).await;
+        self.reconcile_pod_monitor(&state, &status).await;
 
         // Choose the next delay and failpoint before the status is consumed by the write.
         let is_changing = writes > 0 || (tls.is_loading() && observed.ready() > 0);
@@ -440,7 +440,7 @@ impl Pass<'_> {
 
 /// If the API server rejected a write that the rest of the pass needs, records the reason in the
 /// status. The pass still fails.
-async fn report_refusal(
+async fn report_rejection(
     context: &Context,
     cluster: &FlinCluster,
     result: Result<Action>,

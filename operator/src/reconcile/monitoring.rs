@@ -13,7 +13,11 @@ use crate::plan::{DesiredState, Mode};
 impl Pass<'_> {
     /// Creates or updates the PodMonitor. A failure is only logged, because a broken monitoring
     /// stack must not stop the operator from managing a cluster.
-    pub(super) async fn keep_pod_monitor(&self, state: &DesiredState, status: &FlinClusterStatus) {
+    pub(super) async fn reconcile_pod_monitor(
+        &self,
+        state: &DesiredState,
+        status: &FlinClusterStatus,
+    ) {
         let Some(labels) = &self.context.pod_monitor_labels else { return };
         if state.mode == Mode::Paused {
             return;

@@ -12,13 +12,13 @@ use serde_json::json;
 use tracing::warn;
 
 use super::{Error, Pass, Result};
-use crate::desired::{metrics_service, own_metadata};
+use crate::desired::{metadata_without_spec_labels, metrics_service};
 use crate::error_chain::error_chain;
 use crate::not_ready::NotReady;
 use crate::observe;
 use crate::plan::DesiredState;
 use crate::requests::patch_params;
-use crate::secrets::{self, Data, ManagedSecret, random_password, text};
+use crate::secrets::{self, ManagedSecret, SecretData, random_password, text};
 use crate::status::{ConditionStatus, StatusInput};
 use crate::tls::{self, InternalSecret, TlsState};
 
@@ -68,7 +68,7 @@ impl Pass<'_> {
     async fn sync_secrets(&self, has_metrics: bool) -> Result<TlsProgress> {
         let name = &self.cluster.name;
         let metrics = &self.context.metrics;
-        let internal = own_metadata(self.cluster, names::internal_secret(name));
+        let internal = metadata_without_spec_labels(self.cluster, names::internal_secret(name));
         let stored = self.observed.internal_secret.clone();
         let secret = ManagedSecret::observed(&self.context.client, internal, stored)?
             .with_labels(self.cluster.spec.labels.clone());
@@ -113,8 +113,10 @@ impl Pass<'_> {
         let secret = self.read_managed(names::metrics(&self.cluster.name)).await?;
         let stored = secret.stored().and_then(|stored| text(stored, "password"));
         let password = stored.map_or_else(random_password, |stored| Ok(stored.to_owned()))?;
-        let mut data =
-            Data::from([("username", METRICS_USER.to_owned()), ("password", password.clone())]);
+        let mut data = SecretData::from([
+            ("username", METRICS_USER.to_owned()),
+            ("password", password.clone()),
+        ]);
         data.extend(tls.has_certificate().then(|| (CA_FILE, tls.trust_bundle.clone())));
         secret.write(data, &self.context.metrics).await?;
         Ok(password)
@@ -134,8 +136,11 @@ impl Pass<'_> {
     }
 
     async fn read_managed(&self, name: String) -> Result<ManagedSecret, secrets::Error> {
-        let secret =
-            ManagedSecret::read(&self.context.client, own_metadata(self.cluster, name)).await?;
+        let secret = ManagedSecret::read(
+            &self.context.client,
+            metadata_without_spec_labels(self.cluster, name),
+        )
+        .await?;
         Ok(secret.with_labels(self.cluster.spec.labels.clone()))
     }
 
@@ -143,7 +148,7 @@ impl Pass<'_> {
         let lagging = if state.is_loading { self.lagging_node(state).await } else { None };
         state.is_loading = lagging.is_some();
 
-        let given = self.given_certificate().await?;
+        let given = self.user_certificate().await?;
         // The feature level is 0 until the nodes have reported. It is checked in addition to the
         // StatefulSet, because pods may outlive their StatefulSet.
         let feature_level = self.cluster.recorded.upgrade.feature_level;
@@ -171,11 +176,11 @@ impl Pass<'_> {
         if self.observed.pods.is_empty() {
             return Some("there are no pods yet".to_owned());
         }
-        let problems = self.observed.pods.iter().map(|pod| self.lag_of(pod, state));
+        let problems = self.observed.pods.iter().map(|pod| self.describe_lag(pod, state));
         join_all(problems).await.into_iter().flatten().next()
     }
 
-    async fn lag_of(&self, pod: &observe::Pod, state: &TlsState) -> Option<String> {
+    async fn describe_lag(&self, pod: &observe::Pod, state: &TlsState) -> Option<String> {
         let Some(ip) = &pod.ip else { return Some(format!("{} is not running", pod.name)) };
         let problem = match self.context.nodes.loaded_tls(ip).await {
             Ok(loaded) => tls::lagging_node(state, loaded.as_ref())?,
@@ -186,7 +191,7 @@ impl Pass<'_> {
 
     /// Returns the certificate from `spec.tls.secretName` or the reason why it is unusable. Returns
     /// `None` if no such certificate is needed.
-    async fn given_certificate(&self) -> Result<Option<Result<Pem, NotReady>>> {
+    async fn user_certificate(&self) -> Result<Option<Result<Pem, NotReady>>> {
         let spec = &self.cluster.tls;
         let Some(name) = spec.secret_name.as_ref().filter(|_| spec.mode != TlsMode::Off) else {
             return Ok(None);

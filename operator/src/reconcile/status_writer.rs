@@ -11,7 +11,7 @@ use tracing::warn;
 use super::{Context, Error, Result};
 use crate::error_chain::error_chain;
 use crate::metrics::Metrics;
-use crate::requests::{Namespaced, api_of, kind_of, post_params};
+use crate::requests::{Namespaced, kind_of, namespaced_api, post_params};
 use crate::status::{self, ClusterEvent};
 
 /// Records the bootstrap, and returns the updated cluster.
@@ -63,7 +63,7 @@ pub(crate) async fn replace_status<K: Namespaced + HasStatus>(
     let mut object = object.clone();
     *object.status_mut() = Some(status);
     object.meta_mut().managed_fields = None;
-    let api = api_of::<K>(client, object.meta());
+    let api = namespaced_api::<K>(client, object.meta());
     let written = api.replace_status(&object.name_any(), &post_params(), &object).await;
     let stored = written.map_err(|error| write_error(error, Error::Status))?;
     metrics.count_write(kind_of::<K>());

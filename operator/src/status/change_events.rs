@@ -18,7 +18,7 @@ pub(super) fn between(old: &FlinClusterStatus, new: &FlinClusterStatus) -> Vec<C
     let (joined, removed) = membership_changes(old, new);
     events.extend(scale_started(&before, &after));
     events.extend(joined);
-    events.extend(drained(&before, &after, !removed.is_empty()));
+    events.extend(drain_completed_event(&before, &after, !removed.is_empty()));
     events.extend(removed);
     events.extend(scale_progress(&before, &after));
 
@@ -120,7 +120,11 @@ fn with_amount(message: &str, scale: &ScaleStatus) -> String {
 
 /// Returns the event for a drain that completed rather than being cancelled. `has_removed` means
 /// that members were removed, which is only possible after the drain.
-fn drained(old: &ScaleStatus, new: &ScaleStatus, has_removed: bool) -> Option<ClusterEvent> {
+fn drain_completed_event(
+    old: &ScaleStatus,
+    new: &ScaleStatus,
+    has_removed: bool,
+) -> Option<ClusterEvent> {
     let is_over = new.phase != ScalePhase::Draining && old.phase == ScalePhase::Draining;
     let is_done = has_removed || matches!(new.phase, ScalePhase::Removing | ScalePhase::Shrinking);
     // Once the change has ended, only the old status has its node counts.

@@ -14,7 +14,7 @@ const MESSAGE_CHARS_MAX: usize = 4096;
 
 /// The reasons that require action from a user. A missing Secret or cluster is not included,
 /// because a deployment tool may be about to create it.
-const STALLING: [&str; 18] = [
+const STALLED_REASONS: [&str; 18] = [
     reason::ADOPTION_REFUSED,
     reason::COPIED_CLUSTER,
     reason::CLAIMED_TWICE,
@@ -225,7 +225,7 @@ fn with_stalled(mut conditions: Vec<Condition>) -> Vec<Condition> {
     let is_stalling = |entry: &&Condition| {
         [condition::PROGRESSING, condition::READY].contains(&entry.type_.as_str())
             && entry.status == "False"
-            && STALLING.contains(&entry.reason.as_str())
+            && STALLED_REASONS.contains(&entry.reason.as_str())
     };
     let stalled = conditions.iter().find(is_stalling).map(|cause| Condition {
         type_: condition::STALLED.to_owned(),

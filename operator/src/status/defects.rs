@@ -15,8 +15,8 @@ const DATA_DEFECTS: [&str; 2] = [reason::REPLICA_DIFFERS, reason::DATA_DAMAGED];
 const CLOCK_DEFECTS: [&str; 2] = [reason::TIME_AHEAD, reason::CLOCK_SKEW];
 
 /// Returns the condition for the worst defect that puts data at risk.
-pub(super) fn of_data(report: &Report) -> Option<ConditionState> {
-    first_of(DATA_DEFECTS, report)
+pub(super) fn data_defect_condition(report: &Report) -> Option<ConditionState> {
+    first_matching_condition(DATA_DEFECTS, report)
 }
 
 /// Returns the condition for the worst remaining defect, including defects that only newer nodes
@@ -25,10 +25,11 @@ pub(super) fn other(report: &Report) -> Option<ConditionState> {
     let is_unknown = |defect: &Defect| {
         DATA_DEFECTS.iter().chain(&CLOCK_DEFECTS).all(|known| defect.reason != *known)
     };
-    first_of(CLOCK_DEFECTS, report).or_else(|| degraded(reason::NODE_DEFECTIVE, report, is_unknown))
+    first_matching_condition(CLOCK_DEFECTS, report)
+        .or_else(|| degraded(reason::NODE_DEFECTIVE, report, is_unknown))
 }
 
-fn first_of(reasons: [&'static str; 2], report: &Report) -> Option<ConditionState> {
+fn first_matching_condition(reasons: [&'static str; 2], report: &Report) -> Option<ConditionState> {
     reasons
         .into_iter()
         .find_map(|reason| degraded(reason, report, |defect| defect.reason == reason))

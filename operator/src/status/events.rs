@@ -9,7 +9,7 @@ use super::{change_events, raft_groups};
 
 /// The condition reasons that produce no event here, because they are normal states or because
 /// [`change_events`] reports them.
-const WITHOUT_EVENT: [&str; 7] = [
+const SILENT_REASONS: [&str; 7] = [
     reason::FORMING,
     reason::NODES_STARTING,
     reason::SETTLED,
@@ -20,7 +20,7 @@ const WITHOUT_EVENT: [&str; 7] = [
 ];
 
 /// The condition reasons for states that a user asked for. Their events are not warnings.
-const REQUESTED: [&str; 7] = [
+const USER_REQUESTED_REASONS: [&str; 7] = [
     reason::RESTORING,
     reason::STANDBY_LOADING,
     reason::DEMOTED,
@@ -54,13 +54,13 @@ pub fn events(old: Option<&FlinClusterStatus>, new: &FlinClusterStatus) -> Vec<C
         let before = old.and_then(|old| find(old, type_));
         let has_changed = before
             .is_none_or(|old| (&old.status, &old.reason) != (&current.status, &current.reason));
-        let is_silent = WITHOUT_EVENT.contains(&current.reason.as_str())
+        let is_silent = SILENT_REASONS.contains(&current.reason.as_str())
             || (before.is_none() && current.status == good)
             || (type_ != condition::AVAILABLE && current.status == good);
         let is_reported = events.iter().any(|other| other.reason == current.reason);
         if has_changed && !is_silent && !is_reported {
-            let is_warning =
-                current.status != good && !REQUESTED.contains(&current.reason.as_str());
+            let is_warning = current.status != good
+                && !USER_REQUESTED_REASONS.contains(&current.reason.as_str());
             let note = truncated(&current.message);
             events.push(ClusterEvent { is_warning, ..ClusterEvent::normal(&current.reason, note) });
         }

@@ -140,7 +140,7 @@ impl<'a> Health<'a> {
 
     fn available(&self) -> ConditionState {
         if self.all_data_is_lost() {
-            return False.because(reason::DATA_LOST, self.data_lost());
+            return False.because(reason::DATA_LOST, self.data_lost_message());
         }
         if let Some(problem) = &self.state.passwords_problem
             && self.is_forming()
@@ -148,7 +148,7 @@ impl<'a> Health<'a> {
             return False.because(problem.reason, &problem.message);
         }
         if self.is_forming() {
-            return False.because(reason::FORMING, self.forming());
+            return False.because(reason::FORMING, self.forming_message());
         }
 
         let Some(report) = self.report else {
@@ -162,7 +162,7 @@ impl<'a> Health<'a> {
 
         let total = self.state.bootstrap.partitions;
         if report.leaderless > 0 {
-            return False.because(reason::PARTITIONS_LEADERLESS, self.leaderless(report));
+            return False.because(reason::PARTITIONS_LEADERLESS, self.leaderless_message(report));
         }
         if self.ready == 0 {
             let message = "every partition has a leader, but no node is ready to serve clients";
@@ -188,14 +188,14 @@ impl<'a> Health<'a> {
             return False.because(problem.reason, &problem.message);
         }
         if self.all_data_is_lost() {
-            return False.because(reason::DATA_LOST, self.data_lost());
+            return False.because(reason::DATA_LOST, self.data_lost_message());
         }
 
         if self.is_forming() {
-            return True.because(reason::FORMING, self.forming());
+            return True.because(reason::FORMING, self.forming_message());
         }
         if self.is_starting() {
-            return True.because(reason::NODES_STARTING, self.named_missing());
+            return True.because(reason::NODES_STARTING, self.missing_nodes_message());
         }
 
         let rollout = &self.state.rollout.status;
@@ -271,7 +271,7 @@ impl<'a> Health<'a> {
     fn degraded(&self) -> ConditionState {
         // Only the first problem that applies is reported, so the checks are in order of priority.
         if self.all_data_is_lost() {
-            return True.because(reason::DATA_LOST, self.data_lost());
+            return True.because(reason::DATA_LOST, self.data_lost_message());
         }
         if let Some((name, message)) = self.disk_errors.first() {
             let message = format!("{name} cannot use its volume: {message}");
@@ -297,17 +297,17 @@ impl<'a> Health<'a> {
             return False.because(reason::FORMING, "the cluster is being formed");
         }
         if self.is_starting() {
-            return False.because(reason::NODES_STARTING, self.named_missing());
+            return False.because(reason::NODES_STARTING, self.missing_nodes_message());
         }
         if !self.missing.is_empty() {
-            let message = with_transfer_problem(self.named_missing(), self.report);
+            let message = with_transfer_problem(self.missing_nodes_message(), self.report);
             return True.because(reason::NODES_MISSING, message);
         }
 
         let Some(report) = self.report else { return unreachable_nodes() };
         let total = self.state.bootstrap.partitions;
         if report.leaderless > 0 {
-            return True.because(reason::PARTITIONS_LEADERLESS, self.leaderless(report));
+            return True.because(reason::PARTITIONS_LEADERLESS, self.leaderless_message(report));
         }
         if !report.meta_led {
             let message = "the meta group has no leader: clients are served, but no replica can \
@@ -326,7 +326,7 @@ impl<'a> Health<'a> {
             );
             return True.because(reason::DISKS_NEARLY_FULL, message);
         }
-        if let Some(defect) = defects::of_data(report) {
+        if let Some(defect) = defects::data_defect_condition(report) {
             return defect;
         }
 
@@ -349,12 +349,12 @@ impl<'a> Health<'a> {
         }
 
         defects::other(report)
-            .unwrap_or_else(|| False.because(reason::ALL_NODES_HEALTHY, self.healthy()))
+            .unwrap_or_else(|| False.because(reason::ALL_NODES_HEALTHY, self.healthy_message()))
     }
 
     /// Returns the message for a cluster with no missing nodes. Joining nodes are listed
     /// separately.
-    fn healthy(&self) -> String {
+    fn healthy_message(&self) -> String {
         let scale = &self.state.scale;
         let healthy = scale.expected_nodes.len();
         match scale.status.joining.as_slice() {
@@ -370,7 +370,7 @@ impl<'a> Health<'a> {
         }
     }
 
-    fn leaderless(&self, report: &Report) -> String {
+    fn leaderless_message(&self, report: &Report) -> String {
         let total = self.state.bootstrap.partitions;
         let message = format!("{} of {total} partitions have no leader", report.leaderless);
         if self.missing.is_empty() {
@@ -386,7 +386,7 @@ impl<'a> Health<'a> {
         )
     }
 
-    fn forming(&self) -> String {
+    fn forming_message(&self) -> String {
         let Some(report) = self.report else {
             return format!("waiting for the {} nodes to start", self.replicas);
         };
@@ -399,7 +399,7 @@ impl<'a> Health<'a> {
         )
     }
 
-    fn data_lost(&self) -> String {
+    fn data_lost_message(&self) -> String {
         let message = self.disk_errors.first().map_or("", |(_, message)| *message);
         format!(
             "no node has this cluster's data any more ({message}): restore the volumes or a \
@@ -407,7 +407,7 @@ impl<'a> Health<'a> {
         )
     }
 
-    fn named_missing(&self) -> String {
+    fn missing_nodes_message(&self) -> String {
         let missing = join_names(&self.missing);
         format!("{missing} not ready: {} of {} nodes are ready", self.ready, self.replicas)
     }

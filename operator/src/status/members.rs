@@ -9,7 +9,7 @@ use flin_proto::admin::member::State;
 use super::defects;
 use crate::observe::{Observed, Pod};
 use crate::plan::DesiredState;
-use crate::units::{as_i32, replicas};
+use crate::units::{replicas, saturating_i32};
 use crate::validate::ValidatedCluster;
 
 /// Returns an entry for each desired node and for each member that is being removed.
@@ -51,8 +51,8 @@ pub(super) fn members(
             node_id: id.or_else(|| recorded_id(&name).filter(|_| !is_known)),
             ready: pod.is_some_and(|pod| pod.ready),
             alive: member.is_some_and(|member| member.alive),
-            replicas: member.map_or(0, |member| as_i32(member.replicas)),
-            leaders: member.map_or(0, |member| as_i32(member.leaders)),
+            replicas: member.map_or(0, |member| saturating_i32(member.replicas)),
+            leaders: member.map_or(0, |member| saturating_i32(member.leaders)),
             external_address: state.advertisements.addresses.get(&name).cloned(),
             message: message(pod, member),
             name,

@@ -26,7 +26,7 @@ use k8s_openapi::jiff::Timestamp;
 use crate::observe::Observed;
 use crate::plan::{Blocker, DesiredState};
 use crate::rejection::Rejection;
-use crate::units::as_i32;
+use crate::units::saturating_i32;
 use crate::validate::ValidatedCluster;
 use health::Health;
 
@@ -98,8 +98,8 @@ pub fn applied(
         observed_generation: input.generation,
         phase: Some(standby::phase(restore::phase(phase, state), state)),
         ready: Some(format!("{}/{replicas}", observed.ready().min(replicas as usize))),
-        replicas: as_i32(replicas),
-        ready_replicas: as_i32(observed.ready()),
+        replicas: saturating_i32(replicas),
+        ready_replicas: saturating_i32(observed.ready()),
         selector: Some(names::selector_string(&cluster.name)),
         version: version(input, observed),
         conditions: input.conditions(&conditions, observed),
@@ -187,8 +187,8 @@ fn partitions(
     match &observed.report {
         Some(report) => Some(PartitionsStatus {
             total: state.bootstrap.partitions,
-            under_replicated: as_i32(report.under_replicated),
-            leaderless: as_i32(report.leaderless),
+            under_replicated: saturating_i32(report.under_replicated),
+            leaderless: saturating_i32(report.leaderless),
         }),
         None if state.bootstrap.phase == BootstrapPhase::Forming => None,
         None => input.prior.and_then(|prior| prior.partitions),

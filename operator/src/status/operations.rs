@@ -19,7 +19,7 @@ const WAKING_SECONDS_MAX: i64 = 120;
 
 /// The `Degraded` reasons that a healthy cluster passes through while its nodes start. Other
 /// reasons, such as a lost volume, are reported immediately.
-const WHILE_STARTING: [&str; 5] = [
+const STARTUP_REASONS: [&str; 5] = [
     reason::NODES_MISSING,
     reason::NODES_UNREACHABLE,
     reason::PARTITIONS_LEADERLESS,
@@ -34,7 +34,7 @@ pub(super) fn amend(conditions: &mut ConditionStates, state: &DesiredState, obse
             *conditions = hibernated(observed.pods.len());
             // The rejected spec may be the one that would end the hibernation.
             if let Some(refused) =
-                state.rejections.first().filter(|rejection| rejection.is_of_whole_spec())
+                state.rejections.first().filter(|rejection| rejection.blocks_whole_spec())
             {
                 conditions.progressing = False.because(refused.reason(), refused.message());
             }
@@ -85,7 +85,7 @@ pub(super) fn waking_since(
     let prior = input.prior.filter(|prior| prior.phase == Some(Phase::Hibernated))?;
     let since = prior.waking_since.clone().unwrap_or(Time(input.now));
     let is_waking = state.mode != Mode::Hibernated
-        && WHILE_STARTING.contains(&of_nodes.degraded.reason)
+        && STARTUP_REASONS.contains(&of_nodes.degraded.reason)
         && input.now.as_second() - since.0.as_second() < WAKING_SECONDS_MAX;
     is_waking.then_some(since)
 }

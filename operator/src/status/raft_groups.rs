@@ -6,7 +6,7 @@ use flin_proto::raft_groups::WORKLOAD_FEATURE_LEVEL;
 
 use super::event::{ClusterEvent, truncated};
 use crate::nodes::{RaftGroups, Report};
-use crate::units::as_i32;
+use crate::units::saturating_i32;
 
 /// Returns the status of the Raft groups as last reported.
 pub(super) fn status(
@@ -19,7 +19,7 @@ pub(super) fn status(
 
     let groups = &report.raft_groups;
     Some(RaftGroupsStatus {
-        count: as_i32(groups.count),
+        count: saturating_i32(groups.count),
         uneven: groups.uneven.clone(),
         uneven_reason: groups.uneven.as_ref().map(|_| uneven_reason(groups).to_owned()),
         hint: Some(groups.advice.join("; ")).filter(|hint| !hint.is_empty()),

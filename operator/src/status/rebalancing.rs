@@ -96,7 +96,7 @@ mod tests {
         (status, reason, message)
     }
 
-    fn left(now: &mut Rebalance, replicas: u32, bytes: u64) {
+    fn set_remaining(now: &mut Rebalance, replicas: u32, bytes: u64) {
         (now.balanced, now.replicas_left, now.bytes_left) = (false, replicas, bytes);
     }
 
@@ -110,7 +110,7 @@ mod tests {
     #[test]
     fn replicas_that_move_are_counted_with_their_bytes() {
         let (status, reason, message) = state_of(|rebalance| {
-            left(rebalance, 30, 1 << 30);
+            set_remaining(rebalance, 30, 1 << 30);
             rebalance.moving = 4;
         });
         assert_eq!((status, reason), (ConditionStatus::True, "ReplicasMoving"));
@@ -121,7 +121,7 @@ mod tests {
     fn halted_moves_report_a_reason_and_omit_the_changing_byte_count() {
         let paused = |bytes| {
             state_of(|rebalance| {
-                left(rebalance, 9, bytes);
+                set_remaining(rebalance, 9, bytes);
                 rebalance.settings.get_or_insert_default().paused = true;
                 rebalance.blocked = "moves are paused, 9 replicas are waiting".to_owned();
             })
@@ -132,7 +132,7 @@ mod tests {
         assert_eq!(paused(1), paused(2));
 
         let (status, reason, message) = state_of(|rebalance| {
-            left(rebalance, 9, 1);
+            set_remaining(rebalance, 9, 1);
             rebalance.blocked = "there are 2 nodes".to_owned();
         });
         assert_eq!((status, reason), (ConditionStatus::True, "MovesBlocked"));

@@ -10,13 +10,13 @@ use crate::plan::DesiredState;
 pub(super) fn phase(of_nodes: Phase, state: &DesiredState) -> Phase {
     let would_serve =
         matches!(of_nodes, Phase::Running | Phase::Scaling | Phase::RollingOut | Phase::Degraded);
-    if would_serve && blocking(state).is_some() { Phase::Restoring } else { of_nodes }
+    if would_serve && blocking_restore(state).is_some() { Phase::Restoring } else { of_nodes }
 }
 
 /// Marks a cluster as unavailable until its restore is complete. Problems with the nodes take
 /// precedence.
 pub(super) fn amend(conditions: &mut ConditionStates, state: &DesiredState) {
-    if let Some(restore) = blocking(state).filter(|_| conditions.available.status == True) {
+    if let Some(restore) = blocking_restore(state).filter(|_| conditions.available.status == True) {
         let (progresses, reason) = match restore.phase {
             TransferPhase::Failed => (False, reason::RESTORE_FAILED),
             _ => (True, reason::RESTORING),
@@ -38,6 +38,6 @@ pub(super) fn stalled_event(
     is_new.then(|| ClusterEvent::warning(reason::RESTORE_STALLED, &restore.message))
 }
 
-fn blocking(state: &DesiredState) -> Option<&TransferStatus> {
+fn blocking_restore(state: &DesiredState) -> Option<&TransferStatus> {
     state.restore.as_ref().filter(|restore| restore.blocks_clients).map(|restore| &restore.status)
 }

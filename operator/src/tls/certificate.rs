@@ -74,7 +74,7 @@ pub fn given_certificate(
 }
 
 /// Returns the validity period for a certificate that is issued at `now`.
-pub(super) fn valid_from(now: Timestamp, lifetime: Duration) -> Range<SystemTime> {
+pub(super) fn validity_period(now: Timestamp, lifetime: Duration) -> Range<SystemTime> {
     let now = SystemTime::from(now);
     now - BACKDATING..now + lifetime
 }

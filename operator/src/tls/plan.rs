@@ -6,7 +6,7 @@ use flin_crds::{Tls, TlsMode, reason};
 use flin_tls::{Authority, Error, Pem};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use super::certificate::{lifetime_left, valid_from};
+use super::certificate::{lifetime_left, validity_period};
 use super::state::{StoredAuthority, TlsState};
 use crate::nodes::LoadedTls;
 use crate::not_ready::NotReady;
@@ -15,11 +15,11 @@ const DAY_SECONDS: u64 = 86_400;
 const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(90 * DAY_SECONDS);
 const CA_LIFETIME: Duration = Duration::from_secs(3_650 * DAY_SECONDS);
 /// A certificate or CA is renewed when less than this fraction of its lifetime remains.
-const RENEW_BELOW: f64 = 1.0 / 3.0;
+const RENEWAL_THRESHOLD: f64 = 1.0 / 3.0;
 /// When less than this fraction of its lifetime remains, the certificate is replaced even if some
 /// nodes or clients may not trust the new CA yet, because an expired certificate would lock all of
 /// them out.
-const URGENT_BELOW: f64 = 0.1;
+const URGENT_RENEWAL_THRESHOLD: f64 = 0.1;
 
 /// The input for planning the next TLS step.
 #[derive(Clone, Copy)]
@@ -76,12 +76,12 @@ impl Input<'_> {
         let generation = self.spec.ca_generation;
         let is_current = |authority: &StoredAuthority| {
             authority.generation >= generation
-                && lifetime_left(&authority.certificate, self.now) >= RENEW_BELOW
+                && lifetime_left(&authority.certificate, self.now) >= RENEWAL_THRESHOLD
         };
         if !state.authority.as_ref().is_some_and(is_current) {
             // Clients look up a CA by name, so each CA needs a unique name.
             let name = format!("{} CA {generation}-{}", self.cluster, self.now.as_second());
-            let new = Authority::generate(&name, valid_from(self.now, CA_LIFETIME))?;
+            let new = Authority::generate(&name, validity_period(self.now, CA_LIFETIME))?;
             let certificate = new.certificate_pem().to_owned();
             let key = new.key_pem();
             state.authority = Some(StoredAuthority { certificate, key, generation });
@@ -103,8 +103,8 @@ impl Input<'_> {
             state.trust_bundle = ca;
         }
 
-        let is_due =
-            state.names != self.names || lifetime_left(&state.certificate, self.now) < RENEW_BELOW;
+        let is_due = state.names != self.names
+            || lifetime_left(&state.certificate, self.now) < RENEWAL_THRESHOLD;
         if self.given.is_some() || is_due {
             self.replace_certificate(state)?;
         }
@@ -121,7 +121,7 @@ impl Input<'_> {
         let grace = SignedDuration::from_secs(self.spec.ca_grace_seconds.into());
         let use_at = state.trusted_since + grace;
         let is_trusted = !state.is_loading && use_at <= self.now;
-        let is_urgent = lifetime_left(&state.certificate, self.now) < URGENT_BELOW;
+        let is_urgent = lifetime_left(&state.certificate, self.now) < URGENT_RENEWAL_THRESHOLD;
         // If a CA was renewed with the same key, the old CA still verifies its certificates, so
         // there is no need to wait.
         let is_renewed = self
@@ -147,7 +147,7 @@ impl Input<'_> {
             state.key.clone_from(&given.key);
             (state.names, state.authority) = (Vec::new(), None);
         } else if let Some(StoredAuthority { certificate, key, .. }) = &state.authority {
-            let valid = valid_from(self.now, CERTIFICATE_LIFETIME);
+            let valid = validity_period(self.now, CERTIFICATE_LIFETIME);
             let issued = Authority::from_pem(certificate, key)?.issue(self.names, valid)?;
             (state.certificate, state.key) = (issued.certificate, issued.key);
             state.names = self.names.to_vec();

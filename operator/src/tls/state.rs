@@ -9,7 +9,7 @@ use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::certificate::expiry;
-use crate::secrets::{Data, text};
+use crate::secrets::{SecretData, text};
 
 /// The key that holds the complete state as JSON. Pods mount the other keys, which are derived from
 /// it.
@@ -77,7 +77,7 @@ impl InternalSecret {
     }
 
     /// Returns the keys that pods mount.
-    pub(crate) fn files(&self) -> Data {
+    pub(crate) fn files(&self) -> SecretData {
         let mut files = self.tls.files();
         files.insert(names::SECRET_OPERATOR_PASSWORD, self.operator_password.clone());
         files.extend(
@@ -87,7 +87,7 @@ impl InternalSecret {
     }
 
     /// Returns all of the Secret's keys.
-    pub(crate) fn data(&self) -> Data {
+    pub(crate) fn data(&self) -> SecretData {
         let mut data = self.files();
         data.insert(STATE_KEY, serde_json::to_string(self).expect("it has no maps"));
         data
@@ -115,9 +115,9 @@ impl TlsState {
         }
     }
 
-    pub(super) fn files(&self) -> Data {
+    pub(super) fn files(&self) -> SecretData {
         if !self.has_certificate() {
-            return Data::new();
+            return SecretData::new();
         }
         let Pem { certificate, key, ca } = self.pem();
         let mode = self.node_mode().to_string();

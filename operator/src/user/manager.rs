@@ -5,7 +5,7 @@ use flin_crds::FlinUser;
 use flin_proto::admin::User;
 use kube::ResourceExt;
 
-pub(super) fn of(user: &FlinUser) -> String {
+pub(super) fn marker_for(user: &FlinUser) -> String {
     format!("FlinUser {}/{}", user.namespace().unwrap_or_default(), user.name_any())
 }
 

@@ -34,7 +34,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(3);
 /// How often to check which of the watched clusters are due for a comparison.
 const TICK: Duration = Duration::from_secs(1);
 /// The timeout for a comparison.
-const TIME_MAX: Duration = Duration::from_secs(30);
+const COMPARISON_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// An error while comparing a cluster's users or deleting an orphan.
 #[derive(Debug, thiserror::Error)]
@@ -103,7 +103,9 @@ pub async fn keep_deleting_orphans(
     loop {
         let mut earlier = std::mem::take(&mut next_times);
         let mut due = Vec::new();
-        for cluster in clusters.state().into_iter().filter(|cluster| may_respond(cluster)) {
+        for cluster in
+            clusters.state().into_iter().filter(|cluster| should_check_for_orphans(cluster))
+        {
             match earlier.remove_entry(&cluster.uid()) {
                 Some((uid, time)) if time > Instant::now() => next_times.extend([(uid, time)]),
                 _ => due.push(compare(client, users, cluster)),
@@ -116,7 +118,7 @@ pub async fn keep_deleting_orphans(
     }
 }
 
-fn may_respond(cluster: &FlinCluster) -> bool {
+fn should_check_for_orphans(cluster: &FlinCluster) -> bool {
     cluster.status.as_ref().is_some_and(|status| status.ready_replicas > 0)
         && cluster.metadata.deletion_timestamp.is_none()
         && !cluster.is_restoring()
@@ -130,7 +132,8 @@ async fn compare(
 ) -> (Option<String>, Instant) {
     let namespace = cluster.namespace().unwrap_or_default();
     let name = cluster.name_any();
-    let result = timeout(TIME_MAX, delete_orphans(client, users, &namespace, &name)).await;
+    let result =
+        timeout(COMPARISON_TIMEOUT, delete_orphans(client, users, &namespace, &name)).await;
     let result = result.unwrap_or(Err(OrphanError::Unavailable));
 
     match &result {

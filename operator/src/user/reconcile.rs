@@ -123,7 +123,7 @@ impl Context {
         let managed_by = match listed.into_iter().find(|listed| listed.name == name) {
             Some(listed) if manager::is_managed_by_operator(&listed) => listed.managed_by,
             // The node that responded may not know about the user yet.
-            None if was_applied(user) => manager::of(user),
+            None if was_applied(user) => manager::marker_for(user),
             _ => return Ok(()),
         };
         self.users.delete(endpoint, DeleteUserRequest { name, managed_by }).await.map_err(failed)
@@ -221,7 +221,7 @@ fn put_request(user: &FlinUser, passwords: &Passwords) -> PutUserRequest {
         channels: user.spec.channels.clone(),
         passwords: passwords.valid(),
         rules: user.spec.rules.clone(),
-        managed_by: manager::of(user),
+        managed_by: manager::marker_for(user),
         update: false,
     }
 }

@@ -16,7 +16,7 @@ use crate::not_ready::NotReady;
 use crate::object_parts::string_map;
 use crate::observe;
 use crate::requests::is_owned_by;
-use crate::secrets::{self, Data, ManagedSecret, text};
+use crate::secrets::{self, ManagedSecret, SecretData, text};
 
 const PASSWORD_KEY: &str = "password";
 /// The key that holds the rotation state. The leading dot makes it a hidden file.
@@ -103,7 +103,7 @@ pub(super) fn passwords(user: &FlinUser, secret: &Secret, now: Timestamp) -> Opt
     Some(passwords)
 }
 
-pub(super) fn data(user: &FlinUser, passwords: &Passwords, cluster: &Credentials) -> Data {
+pub(super) fn data(user: &FlinUser, passwords: &Passwords, cluster: &Credentials) -> SecretData {
     let name = user.name_any();
     let host = &cluster.server_name;
     let port = names::PORT_RESP;
@@ -111,7 +111,7 @@ pub(super) fn data(user: &FlinUser, passwords: &Passwords, cluster: &Credentials
     let scheme = if has_tls { "rediss" } else { "redis" };
     let encoded = utf8_percent_encode(&passwords.current, NON_ALPHANUMERIC);
 
-    let mut data = Data::from([
+    let mut data = SecretData::from([
         ("url", format!("{scheme}://{name}:{encoded}@{host}:{port}")),
         ("host", host.clone()),
         ("port", port.to_string()),

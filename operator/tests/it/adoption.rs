@@ -8,7 +8,7 @@ fn put_claim(test: &TestCluster, ordinal: usize, annotations: &Value) {
     test.api.put(&path, json!({"metadata": {"annotations": annotations}}));
 }
 
-fn of_cluster(id: &str) -> Value {
+fn claim_annotations(id: &str) -> Value {
     json!({"flin.io/cluster-id": id, "flin.io/partitions": "64",
            "flin.io/replication-factor": "3"})
 }
@@ -16,7 +16,7 @@ fn of_cluster(id: &str) -> Value {
 fn with_claims(ids: [&str; 3]) -> TestCluster {
     let test = TestCluster::new();
     for (ordinal, id) in ids.into_iter().enumerate() {
-        put_claim(&test, ordinal, &of_cluster(id));
+        put_claim(&test, ordinal, &claim_annotations(id));
     }
     test
 }
@@ -122,8 +122,8 @@ async fn volumes_of_different_clusters_are_not_adopted() {
 #[tokio::test]
 async fn incomplete_volumes_are_not_adopted() {
     let test = TestCluster::new();
-    put_claim(&test, 0, &of_cluster("old"));
-    put_claim(&test, 2, &of_cluster("old"));
+    put_claim(&test, 0, &claim_annotations("old"));
+    put_claim(&test, 2, &claim_annotations("old"));
     adopt(&test);
     test.passes(1).await;
     assert_eq!(test.condition_summary("Available"), "False AdoptionRefused");

@@ -100,7 +100,7 @@ impl FakeApiServer {
 
     /// Returns the events since the last call, in the form
     /// `Normal ScaleUpStarted: from 3 to 5 nodes`.
-    pub fn notes(&self) -> Vec<String> {
+    pub fn event_lines(&self) -> Vec<String> {
         std::mem::take(&mut self.0.lock().expect("no test panics while holding the lock").notes)
     }
 
@@ -146,7 +146,7 @@ impl FakeApiServer {
         if let Some((_, words)) =
             state.admission.filter(|(text, _)| is_checked(text) && request.contains(text))
         {
-            return refusal(words);
+            return rejection_response(words);
         }
 
         if query.is_some_and(|query| query.contains("dryRun=All")) {
@@ -172,7 +172,7 @@ impl FakeApiServer {
 
         let respond = match *method {
             Method::GET => state.read(path, query),
-            _ if is_event => state.note_event(&parsed(body)),
+            _ if is_event => state.record_event(&parsed(body)),
             Method::POST => state.create(path, parsed(body)),
             Method::PATCH => state.apply(path, parsed(body)),
             Method::DELETE => state.delete(path, parsed(body)),
@@ -237,7 +237,7 @@ impl State {
         found(json!({"kind": kind, "metadata": {"resourceVersion": "1"}, "items": items}))
     }
 
-    fn note_event(&mut self, event: &Value) -> Response<Body> {
+    fn record_event(&mut self, event: &Value) -> Response<Body> {
         let reason = event["reason"].as_str().unwrap_or("(again)").to_owned();
         let type_ = event["type"].as_str();
         let note = event["note"].as_str();
@@ -357,7 +357,7 @@ fn failure(code: StatusCode, reason: &str) -> Response<Body> {
     respond(code, status)
 }
 
-fn refusal(words: &str) -> Response<Body> {
+fn rejection_response(words: &str) -> Response<Body> {
     let status = json!({"status": "Failure", "message": words, "reason": "Forbidden", "code": 403});
     respond(StatusCode::FORBIDDEN, status)
 }

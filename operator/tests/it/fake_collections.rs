@@ -47,7 +47,7 @@ impl<K: Collection> FakeCollections<K> {
         )
     }
 
-    fn note(&self, done: String) {
+    fn record_call(&self, done: String) {
         self.done.lock().expect("not poisoned").push(done);
     }
 }
@@ -65,7 +65,7 @@ impl<K: Collection<Observed: Clone>> Collections<K> for FakeCollections<K> {
         change: &K::Change,
     ) -> Result<K::Observed, NodeError> {
         self.respond(at, || {
-            self.note(format!("change {key}"));
+            self.record_call(format!("change {key}"));
             let mut found = self.found.lock().expect("not poisoned");
             let made = (self.take_effect)(found.take(), change);
             found.insert(made).clone()
@@ -74,7 +74,7 @@ impl<K: Collection<Observed: Clone>> Collections<K> for FakeCollections<K> {
 
     async fn delete(&self, at: &ClusterEndpoint, key: &str) -> Result<(), NodeError> {
         self.respond(at, || {
-            self.note(format!("delete {key}"));
+            self.record_call(format!("delete {key}"));
             *self.found.lock().expect("not poisoned") = None;
         })
     }

@@ -155,7 +155,7 @@ async fn hibernated_cluster_wakes_up_with_its_previous_nodes() {
 /// Returns a cluster whose hibernation has just ended and whose nodes are not running yet.
 async fn waking() -> TestCluster {
     let test = TestCluster::running().await;
-    test.api.notes();
+    test.api.event_lines();
     set(&test, "hibernated", json!(true)).await;
     test.sync_pods();
     *test.nodes.report.lock().expect("not poisoned") = None;
@@ -165,7 +165,7 @@ async fn waking() -> TestCluster {
 }
 
 fn warnings(test: &TestCluster) -> Vec<String> {
-    test.api.notes().into_iter().filter(|note| note.starts_with("Warning")).collect()
+    test.api.event_lines().into_iter().filter(|note| note.starts_with("Warning")).collect()
 }
 
 #[tokio::test]

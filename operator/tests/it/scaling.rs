@@ -74,7 +74,7 @@ async fn scale_up_adds_pods_immediately_and_ends_when_balanced() {
 #[tokio::test]
 async fn node_that_starts_for_the_first_time_is_not_missing() {
     let test = TestCluster::running().await;
-    test.api.notes();
+    test.api.event_lines();
     test.change_spec(|spec| spec["replicas"] = json!(5));
     test.passes(1).await;
     for ordinal in [3, 4] {
@@ -99,7 +99,7 @@ async fn node_that_starts_for_the_first_time_is_not_missing() {
     assert_eq!(test.scale_phase(), ScalePhase::Rebalancing);
     let message = test.condition("Progressing").message;
     assert!(message.contains("waiting for demo-3, demo-4 to be ready"), "{message}");
-    let notes = test.api.notes();
+    let notes = test.api.event_lines();
     let is_missed = |note: &String| note.contains("NodesMissing");
     assert!(!notes.iter().any(is_missed), "{notes:?}");
 
@@ -114,18 +114,18 @@ async fn node_that_starts_for_the_first_time_is_not_missing() {
     test.put_pod(4, json!({"ready": false}));
     test.passes(1).await;
     assert_eq!(test.condition_summary("Degraded"), "True NodesMissing");
-    assert!(test.api.notes().iter().any(is_missed));
+    assert!(test.api.event_lines().iter().any(is_missed));
 }
 
 #[tokio::test]
 async fn events_have_the_amount_to_move_once_it_is_known() {
     let test = scaled_to_five().await;
-    test.api.notes();
+    test.api.event_lines();
     test.change_report(|report| report.members[4].data_bytes = 734_106);
     test.change_spec(|spec| spec["replicas"] = json!(3));
     test.passes(2).await;
     assert_eq!(
-        test.api.notes(),
+        test.api.event_lines(),
         [
             "Normal ScaleDownStarted: from 5 to 3 nodes",
             "Normal DrainStarted: replicas are moving from the leaving nodes to the remaining \
@@ -135,7 +135,7 @@ async fn events_have_the_amount_to_move_once_it_is_known() {
     test.change_spec(|spec| spec["replicas"] = json!(5));
     test.passes(1).await;
     assert_eq!(
-        test.api.notes(),
+        test.api.event_lines(),
         [
             "Normal ScaleReversed: spec.replicas changed from 3 to 5",
             "Normal RebalanceStarted: replicas and leaders are being balanced",

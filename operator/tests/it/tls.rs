@@ -33,7 +33,7 @@ impl TestCluster {
 
     /// Returns a running cluster that requires TLS and gives clients no grace period to trust a new
     /// CA.
-    pub async fn closed() -> Self {
+    pub async fn with_required_tls() -> Self {
         let test = Self::with_tls(json!({"mode": "Required", "caGraceSeconds": 0})).started().await;
         test.load(&[0, 1, 2]).await;
         test.api.writes();
@@ -101,7 +101,7 @@ async fn new_cluster_requires_tls_from_its_first_start_and_then_causes_no_writes
     let password = test.secret_text("demo-metrics", "password");
     assert_eq!(test.secret_text("demo-internal", "metrics-password"), password);
 
-    let mut test = TestCluster::closed().await;
+    let mut test = TestCluster::with_required_tls().await;
     test.restart_operator();
     test.passes(3).await;
     assert_eq!(test.condition_summary("TLSReady"), "True Settled");
@@ -137,7 +137,7 @@ async fn running_cluster_switches_to_required_tls_step_by_step_without_a_restart
 
 #[tokio::test]
 async fn tls_is_switched_off_only_when_no_node_requires_it() {
-    let test = TestCluster::closed().await;
+    let test = TestCluster::with_required_tls().await;
     test.change_spec(|spec| spec["tls"] = Value::Null);
     test.passes(1).await;
     test.load(&[0, 2]).await;
@@ -152,7 +152,7 @@ async fn nodes_and_clients_trust_all_nodes_throughout_a_ca_rotation_despite_fail
     // A step writes at most two Secrets. Every second pass fails, either between the two writes or
     // after them.
     for (after_writes, takes_effect) in [(0, true), (1, true)] {
-        let mut test = TestCluster::closed().await;
+        let mut test = TestCluster::with_required_tls().await;
         let old = test.node_files();
         let mut nodes = vec![old.clone(); 3];
         test.change_spec(|spec| spec["tls"]["caGeneration"] = json!(1));
@@ -176,7 +176,7 @@ async fn nodes_and_clients_trust_all_nodes_throughout_a_ca_rotation_despite_fail
 
 #[tokio::test]
 async fn corrupted_internal_secret_is_kept_and_a_lost_one_does_not_open_the_cluster() {
-    let test = TestCluster::closed().await;
+    let test = TestCluster::with_required_tls().await;
     test.api.change(&secret_path("demo-internal"), |secret| {
         secret["data"]["state.json"] = json!("YQ==")
     });

@@ -68,7 +68,7 @@ struct TestUser {
 
 impl TestUser {
     async fn new() -> Self {
-        let cluster = TestCluster::closed().await;
+        let cluster = TestCluster::with_required_tls().await;
         cluster.api.change(SERVICE, |service| service["spec"]["clusterIP"] = json!("10.1.0.1"));
         let spec = json!({"cluster": "demo", "access": "write", "keys": ["shop:*"]});
         cluster

@@ -99,8 +99,16 @@ impl fmt::Display for Anomaly {
         if self.kind == AnomalyKind::NeverRead {
             return write!(f, "never read: {:?} after its last acknowledged write", self.key);
         }
-        write!(f, "{}: {:?} was {} at {}", self.kind, self.key, Shown(&self.value), self.at)?;
-        let allowed: Vec<_> = self.allowed.iter().map(|value| Shown(value).to_string()).collect();
+        write!(
+            f,
+            "{}: {:?} was {} at {}",
+            self.kind,
+            self.key,
+            DisplayValue(&self.value),
+            self.at
+        )?;
+        let allowed: Vec<_> =
+            self.allowed.iter().map(|value| DisplayValue(value).to_string()).collect();
         write!(f, ", could only be {}", allowed.join(" or "))
     }
 }
@@ -140,9 +148,9 @@ impl fmt::Display for Verdict {
     }
 }
 
-struct Shown<'a>(&'a Option<String>);
+struct DisplayValue<'a>(&'a Option<String>);
 
-impl fmt::Display for Shown<'_> {
+impl fmt::Display for DisplayValue<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             Some(value) => write!(f, "{value:?}"),

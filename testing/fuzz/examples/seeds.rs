@@ -234,7 +234,7 @@ fn keys() -> Vec<Vec<u8>> {
     let state = PartitionState {
         applied: LogIndex(300),
         applied_term: Term(6),
-        owner: Owner::FirstGroup(Configuration::of_voters(members)),
+        owner: Owner::FirstGroup(Configuration::from_voters(members)),
         last_time: Timestamp(1 << 40),
         keys: 70_000,
         due_from: Timestamp(1 << 39),
@@ -315,7 +315,7 @@ fn messages() -> Vec<Vec<u8>> {
         &[[1, 1].as_slice(), &[0; 7], &[7], &[0; 7], &[4]].concat(),
     );
     let entry = RaftEntry { kind: 2, term: 6, index: 8, data: data.clone() };
-    let configuration = Configuration::of_voters([(ReplicaId(1), NodeId(1))]);
+    let configuration = Configuration::from_voters([(ReplicaId(1), NodeId(1))]);
     let configuration = serde_json::to_vec(&configuration).expect("sets of numbers serialize");
     let snapshot = Some((9, 6, configuration.clone()));
 

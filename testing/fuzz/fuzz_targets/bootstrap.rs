@@ -48,7 +48,8 @@ fn check(bootstrap: &Bootstrap, file: &mut MemoryFile) {
         assert_eq!(replicas.len(), usize::from(genesis.replication_factor));
         for placed in replicas {
             assert!(placed.replica < first && state.members.contains_key(&placed.node));
-            let birth = state.birth(group, placed.replica).map(|birth| birth.configuration);
+            let birth =
+                state.initial_replica_state(group, placed.replica).map(|birth| birth.configuration);
             assert_eq!(birth, Some(state.first_configuration(group)));
         }
     }

@@ -17,12 +17,12 @@ use libfuzzer_sys::fuzz_target;
 
 /// The allocation limit per input byte. Even the smallest element in a list of members or moves
 /// takes several bytes of JSON.
-const BYTES_PER_BYTE: usize = 256;
-const BYTES_ALWAYS: usize = 64 << 10;
+const ALLOCATION_PER_INPUT_BYTE: usize = 256;
+const BASE_ALLOCATION_BYTES: usize = 64 << 10;
 
 fuzz_target!(|data: &[u8]| {
     let [kind, bytes @ ..] = data else { return };
-    let bound = bytes.len() * BYTES_PER_BYTE + BYTES_ALWAYS;
+    let bound = bytes.len() * ALLOCATION_PER_INPUT_BYTE + BASE_ALLOCATION_BYTES;
     match kind % 3 {
         0 => {
             if let Ok(change) = memory::within(bound, || Change::decode(bytes)) {

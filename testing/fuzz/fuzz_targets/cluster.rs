@@ -323,7 +323,9 @@ impl ClusterTest {
                     "{placed:?}"
                 );
                 assert_eq!(state.node_of(group, placed.replica), Some(placed.node));
-                let birth = state.birth(group, placed.replica).map(|birth| birth.configuration);
+                let birth = state
+                    .initial_replica_state(group, placed.replica)
+                    .map(|birth| birth.configuration);
                 assert!(birth.is_none_or(|first| first.voters.contains(&placed.replica)));
             }
         }

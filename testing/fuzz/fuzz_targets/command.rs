@@ -16,10 +16,10 @@ use libfuzzer_sys::fuzz_target;
 
 /// The allocation limit per input byte. The smallest operation takes one byte, and a list doubles
 /// its capacity as it grows.
-const BYTES_PER_BYTE: usize = 512;
+const ALLOCATION_PER_INPUT_BYTE: usize = 512;
 /// The fixed part of the allocation limit. At every nesting level, a list reserves capacity for
 /// some items before it decodes the first one.
-const BYTES_ALWAYS: usize = 256 << 10;
+const BASE_ALLOCATION_BYTES: usize = 256 << 10;
 
 fuzz_target!(|data: &[u8]| {
     let [kind, bytes @ ..] = data else { return };
@@ -54,7 +54,10 @@ fn round_trip<T: Debug + PartialEq>(
     encode: impl Fn(&T) -> Bytes,
 ) -> Option<T> {
     let length = bytes.len();
-    let decoded = memory::within(length * BYTES_PER_BYTE + BYTES_ALWAYS, || decode(bytes));
+    let decoded =
+        memory::within(length * ALLOCATION_PER_INPUT_BYTE + BASE_ALLOCATION_BYTES, || {
+            decode(bytes)
+        });
     let decoded = match decoded {
         Ok(decoded) => decoded,
         Err(Malformed { offset, .. }) => {

@@ -14,13 +14,13 @@ const GIBIBYTE: u64 = 1 << 30;
 fuzz_target!(|data: &[u8]| {
     let [kind, bytes @ ..] = data else { return };
     match kind % 3 {
-        0 => spec(bytes),
+        0 => check_spec(bytes),
         1 => amount(bytes),
-        _ => name(bytes),
+        _ => check_name(bytes),
     }
 });
 
-fn spec(json: &[u8]) {
+fn check_spec(json: &[u8]) {
     let Ok(spec) = serde_json::from_slice::<FlinClusterSpec>(json) else { return };
     let written = serde_json::to_vec(&spec).expect("a spec is JSON");
     let again: FlinClusterSpec = serde_json::from_slice(&written).expect("it was just written");
@@ -65,7 +65,7 @@ fn amount(bytes: &[u8]) {
     }
 }
 
-fn name(bytes: &[u8]) {
+fn check_name(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else { return };
     let ordinal = bytes.len() as u32;
     assert_eq!(names::pod_ordinal(text, &names::pod(text, ordinal)), Some(ordinal));

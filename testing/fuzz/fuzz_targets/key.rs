@@ -21,17 +21,17 @@ use libfuzzer_sys::fuzz_target;
 fuzz_target!(|data: &[u8]| {
     let [kind, bytes @ ..] = data else { return };
     match kind % 5 {
-        0 => parsed_key(bytes),
-        1 => pair_of_keys(&mut Input::new(bytes)),
-        2 => record(bytes),
-        3 => states(bytes),
+        0 => check_unique_encoding(bytes),
+        1 => check_key_order(&mut Input::new(bytes)),
+        2 => check_record(bytes),
+        3 => check_states(bytes),
         _ => partition(bytes),
     }
 });
 
 /// Checks that each key has only one encoding: if `bytes` parse as a key, that key must encode to
 /// the same bytes.
-fn parsed_key(bytes: &[u8]) {
+fn check_unique_encoding(bytes: &[u8]) {
     let Some((partition, key)) = EngineKey::parse(bytes) else { return };
     assert_eq!(key.to_bytes(partition), bytes);
     assert_eq!(key.size_bytes(), bytes.len());
@@ -42,7 +42,7 @@ fn parsed_key(bytes: &[u8]) {
 }
 
 /// Checks that any two keys sort by partition, key space, number and user key.
-fn pair_of_keys(input: &mut Input<'_>) {
+fn check_key_order(input: &mut Input<'_>) {
     let first = parts(input);
     let second = parts(input);
     let a = first.key().to_bytes(first.partition);
@@ -122,7 +122,7 @@ fn within(key: &[u8], (from, to): &(Vec<u8>, Vec<u8>)) -> bool {
     from[..] <= *key && *key < to[..]
 }
 
-fn record(bytes: &[u8]) {
+fn check_record(bytes: &[u8]) {
     let bytes = Bytes::copy_from_slice(bytes);
     let Some(record) = Record::parse(&bytes) else { return };
     let mut out = Vec::new();
@@ -134,7 +134,7 @@ fn record(bytes: &[u8]) {
     }
 }
 
-fn states(bytes: &[u8]) {
+fn check_states(bytes: &[u8]) {
     let bytes = Bytes::copy_from_slice(bytes);
     if let Ok(state) =
         memory::within(bytes.len() * 256 + (64 << 10), || GroupState::decode(bytes.clone()))

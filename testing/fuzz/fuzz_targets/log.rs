@@ -72,7 +72,7 @@ fn write(disk: &MemoryDisk, input: &mut Input<'_>) -> WriteHistory {
                 log = open(disk).expect("nothing is lost");
                 // Everything that is readable after opening the log is durable.
                 history.synced = last;
-                assert_eq!(Model::of(&log).expect("nothing is damaged"), model);
+                assert_eq!(Model::from_log(&log).expect("nothing is damaged"), model);
             }
             _ => {
                 let edits = model.edits(input);
@@ -146,7 +146,7 @@ fn check_recovered(disk: &MemoryDisk, history: &WriteHistory, damaged: bool) {
         Err(error) => panic!("{error}"),
     };
 
-    let held = Model::of(&log).expect("what was opened can be read");
+    let held = Model::from_log(&log).expect("what was opened can be read");
     // If entire files are lost, there is no evidence that they ever existed.
     let least = if damaged { 0 } else { history.synced };
     let moment = history.states.iter().rposition(|moment| *moment == held);
@@ -160,7 +160,7 @@ fn check_recovered(disk: &MemoryDisk, history: &WriteHistory, damaged: bool) {
     drop(log);
     disk.crash(Crash::LoseUnsynced);
     let log = open(disk).expect("it was just opened");
-    assert_eq!(Model::of(&log).expect("it was just read"), held);
+    assert_eq!(Model::from_log(&log).expect("it was just read"), held);
     let groups: BTreeSet<_> = log.groups().into_iter().map(|(group, _)| group).collect();
     assert_eq!(groups, held.0.keys().copied().collect());
 }

@@ -17,29 +17,29 @@ use libfuzzer_sys::fuzz_target;
 const GROUP: GroupId = GroupId(1);
 /// The allocation limit per input byte. A list doubles its capacity as it grows, and an empty entry
 /// takes two bytes on the wire.
-const BYTES_PER_BYTE: usize = 256;
-const BYTES_ALWAYS: usize = 64 << 10;
+const ALLOCATION_PER_INPUT_BYTE: usize = 256;
+const BASE_ALLOCATION_BYTES: usize = 64 << 10;
 
 fuzz_target!(|data: &[u8]| {
     let [choice, bytes @ ..] = data else { return };
     match choice % 3 {
-        0 => raw(bytes),
-        1 => change(bytes),
+        0 => check_raw_message(bytes),
+        1 => check_configuration_change(bytes),
         _ => head(&mut Input::new(bytes)),
     }
 });
 
 /// Checks a message envelope with arbitrary content.
-fn raw(bytes: &[u8]) {
+fn check_raw_message(bytes: &[u8]) {
     let from = ReplicaId(1);
     let to = ReplicaId(2);
     let message = Message { group: GROUP, from, to, bytes: Bytes::copy_from_slice(bytes) };
-    let bound = bytes.len() * BYTES_PER_BYTE + BYTES_ALWAYS;
+    let bound = bytes.len() * ALLOCATION_PER_INPUT_BYTE + BASE_ALLOCATION_BYTES;
     let head = memory::within(bound, || message.snapshot_head());
     assert!(!message.kind().is_empty());
     if let Ok(head) = head {
         assert!(message.is_snapshot() && message.kind() == "snapshot");
-        rewritten(&message, &head);
+        check_head_replacement(&message, &head);
     }
 }
 
@@ -56,16 +56,16 @@ fn head(input: &mut Input<'_>) {
     let message = message.seal(GROUP);
     if let Ok(head) = message.snapshot_head() {
         assert_eq!((head.index, head.term), (LogIndex(index), Term(term)));
-        rewritten(&message, &head);
+        check_head_replacement(&message, &head);
     }
 }
 
 /// Checks that replacing a message's head yields a message with the new head, and that an older
 /// head is rejected.
-fn rewritten(message: &Message, head: &SnapshotHead) {
+fn check_head_replacement(message: &Message, head: &SnapshotHead) {
     let again = snapshot_message(message, head).expect("its own head");
     assert_eq!(again.snapshot_head().as_ref(), Ok(head));
-    let configuration = Configuration::of_voters([(ReplicaId(1), NodeId(1))]);
+    let configuration = Configuration::from_voters([(ReplicaId(1), NodeId(1))]);
     let other =
         |index| SnapshotHead { index, term: head.term, configuration: configuration.clone() };
     let newer = other(LogIndex(head.index.0.saturating_add(1)));
@@ -75,12 +75,14 @@ fn rewritten(message: &Message, head: &SnapshotHead) {
 }
 
 /// Decodes an entry's configuration change the way the applier does, and applies it.
-fn change(bytes: &[u8]) {
+fn check_configuration_change(bytes: &[u8]) {
     let data = Bytes::copy_from_slice(bytes);
-    let bound = bytes.len() * BYTES_PER_BYTE + BYTES_ALWAYS;
-    let Ok(change) = memory::within(bound, || configuration_change(&data)) else { return };
+    let bound = bytes.len() * ALLOCATION_PER_INPUT_BYTE + BASE_ALLOCATION_BYTES;
+    let Ok(change) = memory::within(bound, || configuration_change(&data)) else {
+        return;
+    };
     let mut configuration =
-        Configuration::of_voters([1, 2, 3].map(|id| (ReplicaId(id), NodeId(id))));
+        Configuration::from_voters([1, 2, 3].map(|id| (ReplicaId(id), NodeId(id))));
     for _ in 0..2 {
         if let Ok(next) = configuration.after(&change) {
             assert_ne!(next, configuration, "a valid change has an effect");

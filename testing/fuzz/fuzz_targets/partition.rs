@@ -173,7 +173,7 @@ fn read(mut partition: Partition, records: BTreeMap<Bytes, Record>, later: Times
         let record = live.get(&key);
         let expected = match record {
             Some(record) if record.kind.is_collection() => Reply::Refused(Refusal::WrongType),
-            record => Reply::of_value(record.map(|record| record.value.clone())),
+            record => Reply::from_value(record.map(|record| record.value.clone())),
         };
         assert_eq!(execute_read(Read::Get { key: key.clone() }), expected);
         let ttl = Read::Ttl { key: key.clone(), unit: TtlUnit::Milliseconds, absolute: true };

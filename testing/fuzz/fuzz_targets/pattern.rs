@@ -20,7 +20,7 @@ fuzz_target!(|data: &[u8]| {
     let text = input.rest();
     let found = matches(pattern, text);
     if pattern.len() <= SIMPLE_PATTERN_BYTES_MAX && text.len() <= SIMPLE_TEXT_BYTES_MAX {
-        assert_eq!(found, simple(pattern, text), "{}", pattern.escape_ascii());
+        assert_eq!(found, naive_match(pattern, text), "{}", pattern.escape_ascii());
     }
     let escaped: Vec<u8> = text.iter().flat_map(|byte| [b'\\', *byte]).collect();
     assert!(matches(&escaped, text));
@@ -28,26 +28,28 @@ fuzz_target!(|data: &[u8]| {
 });
 
 /// Implements Redis's `stringmatchlen` with naive backtracking.
-fn simple(pattern: &[u8], text: &[u8]) -> bool {
+fn naive_match(pattern: &[u8], text: &[u8]) -> bool {
     match (pattern, text) {
         ([], text) => text.is_empty(),
         ([b'*', rest @ ..], text) => {
-            simple(rest, text) || (!text.is_empty() && simple(pattern, &text[1..]))
+            naive_match(rest, text) || (!text.is_empty() && naive_match(pattern, &text[1..]))
         }
         (_, []) => false,
-        ([b'?', rest @ ..], [_, text @ ..]) => simple(rest, text),
+        ([b'?', rest @ ..], [_, text @ ..]) => naive_match(rest, text),
         ([b'[', rest @ ..], [byte, text @ ..]) => {
-            let (within, rest) = class(rest, *byte);
-            within && simple(rest, text)
+            let (within, rest) = match_class(rest, *byte);
+            within && naive_match(rest, text)
         }
-        ([b'\\', literal, rest @ ..], [byte, text @ ..]) => literal == byte && simple(rest, text),
-        ([literal, rest @ ..], [byte, text @ ..]) => literal == byte && simple(rest, text),
+        ([b'\\', literal, rest @ ..], [byte, text @ ..]) => {
+            literal == byte && naive_match(rest, text)
+        }
+        ([literal, rest @ ..], [byte, text @ ..]) => literal == byte && naive_match(rest, text),
     }
 }
 
 /// Parses the character class that follows a `[`. Returns whether `byte` matches it, and the rest
 /// of the pattern.
-fn class(pattern: &[u8], byte: u8) -> (bool, &[u8]) {
+fn match_class(pattern: &[u8], byte: u8) -> (bool, &[u8]) {
     let (negated, mut rest) = match pattern {
         [b'^', rest @ ..] => (true, rest),
         rest => (false, rest),

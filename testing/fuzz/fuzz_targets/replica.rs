@@ -67,8 +67,8 @@ impl Host {
         let nodes =
             |ids: &[u64]| ids.iter().map(|id| (ReplicaId(*id), NodeId(*id))).collect::<Vec<_>>();
         let (configuration, index, term) = match input.below(3) {
-            0 => (Configuration::of_voters(nodes(&[1, 2, 3])), INITIAL_INDEX, INITIAL_TERM),
-            1 => (Configuration::of_voters(nodes(&[2])), INITIAL_INDEX, INITIAL_TERM),
+            0 => (Configuration::from_voters(nodes(&[1, 2, 3])), INITIAL_INDEX, INITIAL_TERM),
+            1 => (Configuration::from_voters(nodes(&[2])), INITIAL_INDEX, INITIAL_TERM),
             _ => (Configuration::default(), LogIndex(0), Term(0)),
         };
 

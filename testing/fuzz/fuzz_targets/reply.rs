@@ -31,14 +31,16 @@ const LARGE: Limits = Limits {
 
 /// The allocation limit per input byte. `_\r\n` is a complete value, and a list doubles its
 /// capacity as it grows.
-const BYTES_PER_BYTE: usize = 128;
-const BYTES_ALWAYS: usize = 64 << 10;
+const ALLOCATION_PER_INPUT_BYTE: usize = 128;
+const BASE_ALLOCATION_BYTES: usize = 64 << 10;
 
 fuzz_target!(|data: &[u8]| {
     let [choice, cuts, stream @ ..] = data else { return };
     let limits = if *choice == 0 { Limits::default() } else { SMALL };
     let (values, error) =
-        memory::within(stream.len() * BYTES_PER_BYTE + BYTES_ALWAYS, || decode(limits, &[stream]));
+        memory::within(stream.len() * ALLOCATION_PER_INPUT_BYTE + BASE_ALLOCATION_BYTES, || {
+            decode(limits, &[stream])
+        });
     let (in_pieces, error_in_pieces) = decode(limits, &chunks(stream, *cuts));
     assert_eq!((as_text(&in_pieces), error_in_pieces), (as_text(&values), error), "cut {cuts}");
     values.iter().for_each(check);

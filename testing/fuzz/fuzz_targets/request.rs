@@ -32,8 +32,8 @@ const LIMITS: [Limits; 3] = [
 
 /// The allocation limit per input byte. In an inline request, even a one-letter word needs an
 /// allocation and a handle.
-const BYTES_PER_BYTE: usize = 128;
-const BYTES_ALWAYS: usize = 64 << 10;
+const ALLOCATION_PER_INPUT_BYTE: usize = 128;
+const BASE_ALLOCATION_BYTES: usize = 64 << 10;
 
 type Decoded = (Vec<Vec<Bytes>>, Option<ProtocolError>);
 
@@ -41,7 +41,9 @@ fuzz_target!(|data: &[u8]| {
     let [choice, cuts, stream @ ..] = data else { return };
     let limits = LIMITS[usize::from(*choice) % LIMITS.len()];
     let whole =
-        memory::within(stream.len() * BYTES_PER_BYTE + BYTES_ALWAYS, || decode(limits, &[stream]));
+        memory::within(stream.len() * ALLOCATION_PER_INPUT_BYTE + BASE_ALLOCATION_BYTES, || {
+            decode(limits, &[stream])
+        });
     assert_eq!(decode(limits, &chunks(stream, *cuts)), whole, "cut {cuts}");
     whole.0.iter().for_each(|request| check(limits, request));
 

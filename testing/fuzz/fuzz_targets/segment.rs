@@ -41,11 +41,11 @@ fuzz_target!(|data: &[u8]| {
         Err(error) => panic!("{error}"),
     };
 
-    let Ok(held) = Model::of(&log) else { return };
+    let Ok(held) = Model::from_log(&log) else { return };
     drop(log);
     disk.crash(Crash::LoseUnsynced);
     let log = open(&disk).expect("it was just opened");
-    assert_eq!(Model::of(&log).expect("it was just read"), held);
+    assert_eq!(Model::from_log(&log).expect("it was just read"), held);
     continue_log(&disk, &log, held);
 });
 
@@ -73,7 +73,7 @@ fn continue_log(disk: &MemoryDisk, log: &dyn Log, mut held: Model) {
     log.reclaim().expect("the disk works");
     disk.crash(Crash::LoseUnsynced);
     let log = open(disk).expect("nothing is damaged");
-    assert_eq!(Model::of(&log).expect("nothing is damaged"), held);
+    assert_eq!(Model::from_log(&log).expect("nothing is damaged"), held);
 }
 
 fn is_hosted(record: &GroupRecord) -> bool {

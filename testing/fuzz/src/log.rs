@@ -74,7 +74,7 @@ impl Model {
     ///
     /// # Errors
     /// Returns any error from reading the log.
-    pub fn of(log: &dyn Log) -> Result<Model, LogError> {
+    pub fn from_log(log: &dyn Log) -> Result<Model, LogError> {
         let mut model = Model::default();
         for (id, record) in log.groups() {
             let first = log.first_index(id);

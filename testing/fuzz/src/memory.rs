@@ -17,7 +17,7 @@ static PEAK: AtomicUsize = AtomicUsize::new(0);
 #[global_allocator]
 static METER: Meter = Meter;
 
-fn grown(bytes: usize) {
+fn record_allocation(bytes: usize) {
     let held = HELD.fetch_add(bytes, Relaxed) + bytes;
     PEAK.fetch_max(held, Relaxed);
 }
@@ -29,7 +29,7 @@ unsafe impl GlobalAlloc for Meter {
         if layout.size() > ALLOCATION_BYTES_MAX {
             return std::ptr::null_mut();
         }
-        grown(layout.size());
+        record_allocation(layout.size());
         // SAFETY: The caller upholds the same contract.
         unsafe { System.alloc(layout) }
     }
@@ -38,7 +38,7 @@ unsafe impl GlobalAlloc for Meter {
         if layout.size() > ALLOCATION_BYTES_MAX {
             return std::ptr::null_mut();
         }
-        grown(layout.size());
+        record_allocation(layout.size());
         // SAFETY: as above.
         unsafe { System.alloc_zeroed(layout) }
     }
@@ -53,7 +53,7 @@ unsafe impl GlobalAlloc for Meter {
         if size > ALLOCATION_BYTES_MAX {
             return std::ptr::null_mut();
         }
-        grown(size);
+        record_allocation(size);
         HELD.fetch_sub(layout.size(), Relaxed);
         // SAFETY: as above.
         unsafe { System.realloc(pointer, layout, size) }

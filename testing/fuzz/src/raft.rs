@@ -145,7 +145,7 @@ impl RaftMessage {
                 (4, Field::Number(term)) => opened.term = term,
                 (5, Field::Number(log_term)) => opened.log_term = log_term,
                 (6, Field::Number(index)) => opened.index = index,
-                (7, Field::Bytes(entry)) => opened.entries.push(open_entry(entry)),
+                (7, Field::Bytes(entry)) => opened.entries.push(decode_entry(entry)),
                 (8, Field::Number(commit)) => opened.commit = commit,
                 (10, Field::Number(reject)) => opened.reject = reject != 0,
                 (11, Field::Number(hint)) => opened.reject_hint = hint,
@@ -228,7 +228,7 @@ fn take_field<'a>(rest: &mut &'a [u8]) -> (u64, Field<'a>) {
     (tag >> 3, value)
 }
 
-fn open_entry(mut rest: &[u8]) -> RaftEntry {
+fn decode_entry(mut rest: &[u8]) -> RaftEntry {
     let mut opened = RaftEntry::default();
     while !rest.is_empty() {
         match take_field(&mut rest) {

@@ -46,14 +46,14 @@ fn parents() -> BTreeMap<u32, u32> {
     let parent = |entry: std::fs::DirEntry| {
         let process = entry.file_name().to_str()?.parse().ok()?;
         let stat = std::fs::read_to_string(entry.path().join("stat")).ok()?;
-        Some((process, parent_in(&stat)?))
+        Some((process, parse_parent_id(&stat)?))
     };
     processes.flatten().filter_map(parent).collect()
 }
 
 /// Parses the parent ID from `/proc/<pid>/stat`. It is the second field after the process name,
 /// which is in parentheses and may contain any character.
-fn parent_in(stat: &str) -> Option<u32> {
+fn parse_parent_id(stat: &str) -> Option<u32> {
     let (_, fields) = stat.rsplit_once(')')?;
     fields.split_whitespace().nth(1)?.parse().ok()
 }
@@ -64,8 +64,8 @@ mod tests {
 
     #[test]
     fn parent_pid_is_parsed_after_any_process_name() {
-        assert_eq!(parent_in("42 (a) b (c)) S 7 42 42 0"), Some(7));
-        assert_eq!(parent_in("42"), None);
+        assert_eq!(parse_parent_id("42 (a) b (c)) S 7 42 42 0"), Some(7));
+        assert_eq!(parse_parent_id("42"), None);
     }
 
     #[test]

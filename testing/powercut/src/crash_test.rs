@@ -101,7 +101,7 @@ impl CrashTest {
         for (number, change) in self.changes.iter().enumerate() {
             disk.apply(change);
             if let Change::Note(text) = change {
-                steps = after_note(steps, text);
+                steps = update_step_range(steps, text);
                 continue;
             }
 
@@ -167,7 +167,7 @@ impl CrashPoints {
 
 /// Updates the range of steps that may be the last one to survive a crash. The range extends from
 /// the last durable step to the last step that has started.
-fn after_note(steps: RangeInclusive<usize>, text: &str) -> RangeInclusive<usize> {
+fn update_step_range(steps: RangeInclusive<usize>, text: &str) -> RangeInclusive<usize> {
     let (what, step) = text.split_once(' ').unwrap_or_default();
     match (what, step.parse::<usize>()) {
         (BEGUN, Ok(step)) => *steps.start()..=step,

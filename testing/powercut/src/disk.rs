@@ -132,16 +132,16 @@ impl Disk {
             }
             Change::Link { from, to } => {
                 let names = vec![(self.locate(to), Some(self.expect(from)))];
-                self.rename(names);
+                self.apply_name_change(names);
             }
             Change::Rename { from, to } => {
                 let inode = self.expect(from);
                 let names = vec![(self.locate(from), None), (self.locate(to), Some(inode))];
-                self.rename(names);
+                self.apply_name_change(names);
             }
             Change::Remove(path) => {
                 let names = vec![(self.locate(path), None)];
-                self.rename(names);
+                self.apply_name_change(names);
             }
             Change::Sync { path, begun } => self.sync(path, *begun),
         }
@@ -210,10 +210,10 @@ impl Disk {
     fn add(&mut self, path: &Path, inode: Inode) {
         let names = vec![(self.locate(path), Some(self.inodes.len()))];
         self.inodes.push(inode);
-        self.rename(names);
+        self.apply_name_change(names);
     }
 
-    fn rename(&mut self, names: Vec<((usize, OsString), Option<usize>)>) {
+    fn apply_name_change(&mut self, names: Vec<((usize, OsString), Option<usize>)>) {
         let change = NameChange { number: self.changes, names };
         change.apply(&mut self.names);
         self.name_changes.push(change);

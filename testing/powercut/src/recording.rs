@@ -144,10 +144,10 @@ fn parse(dir: &Path, trace: &str) -> Vec<Change> {
 /// Parses one call of the form `name(arguments) = result`. `strace` prints every byte of a string
 /// as `\x` and two hex digits, so strings never contain punctuation.
 fn parse_call(dir: &Path, call: &str, begun: usize) -> Vec<Change> {
-    changes_of(dir, call, begun).unwrap_or_default()
+    parse_changes(dir, call, begun).unwrap_or_default()
 }
 
-fn changes_of(dir: &Path, call: &str, begun: usize) -> Option<Vec<Change>> {
+fn parse_changes(dir: &Path, call: &str, begun: usize) -> Option<Vec<Change>> {
     let (call, result) = call.rsplit_once(" = ")?;
     let (name, arguments) = call.trim_end().strip_suffix(')')?.split_once('(')?;
     if result.starts_with(['-', '?']) {
@@ -159,11 +159,11 @@ fn changes_of(dir: &Path, call: &str, begun: usize) -> Option<Vec<Change>> {
     let mut names = names(&arguments).into_iter();
     let number = |text: &str| text.parse().expect("a number");
     // The file that the call's descriptor refers to, unless it has been deleted.
-    let file = open_file(arguments[0]).and_then(inside);
+    let file = descriptor_path(arguments[0]).and_then(inside);
 
     let change = match name {
         "write" if arguments[0].starts_with("2<") => {
-            let text = String::from_utf8(string(arguments[1])).ok()?;
+            let text = String::from_utf8(parse_quoted_string(arguments[1])).ok()?;
             return Some(text.lines().map(|line| Change::Note(line.to_owned())).collect());
         }
         "open" | "openat" | "creat" => {
@@ -188,7 +188,7 @@ fn changes_of(dir: &Path, call: &str, begun: usize) -> Option<Vec<Change>> {
             Change::Rename { from: inside(names.next()?)?, to: inside(names.next()?)? }
         }
         "write" | "pwrite64" => {
-            let mut bytes = string(arguments[1]);
+            let mut bytes = parse_quoted_string(arguments[1]);
             bytes.truncate(number(result));
             let offset = arguments.get(3).map(|offset| number(offset));
             Change::Write { path: file?, offset, bytes }
@@ -216,8 +216,8 @@ fn names(arguments: &[&str]) -> Vec<PathBuf> {
     let mut names = Vec::new();
     for argument in arguments {
         if argument.starts_with('"') {
-            names.push(base.join(OsString::from_vec(string(argument))));
-        } else if let Some(dir) = open_file(argument) {
+            names.push(base.join(OsString::from_vec(parse_quoted_string(argument))));
+        } else if let Some(dir) = descriptor_path(argument) {
             base = dir;
         }
     }
@@ -226,12 +226,12 @@ fn names(arguments: &[&str]) -> Vec<PathBuf> {
 
 /// Returns the path of a descriptor such as `3<\x2f\x74>`, or `None` if the file was deleted, as in
 /// `3<\x2f\x74>(deleted)`.
-fn open_file(argument: &str) -> Option<PathBuf> {
+fn descriptor_path(argument: &str) -> Option<PathBuf> {
     let (_, name) = argument.strip_suffix('>')?.split_once('<')?;
     Some(PathBuf::from(OsString::from_vec(bytes(name))))
 }
 
-fn string(argument: &str) -> Vec<u8> {
+fn parse_quoted_string(argument: &str) -> Vec<u8> {
     let quoted = argument.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
     bytes(quoted.expect("the string was not truncated"))
 }

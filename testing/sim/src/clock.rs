@@ -69,7 +69,7 @@ impl MachineClock {
     }
 
     /// Records a suspension, during which the monotonic clock does not advance.
-    pub fn sleep_through(&self, us: u64) {
+    pub fn record_suspension(&self, us: u64) {
         self.error.lock().expect(POISON).suspended_us += us;
     }
 

@@ -106,12 +106,12 @@ impl ControlPlane {
     }
 
     /// Returns whether a join or repair is in progress for a disk.
-    pub(crate) fn is_calling(&self, disk_id: u64) -> bool {
+    pub(crate) fn is_joining_or_repairing(&self, disk_id: u64) -> bool {
         self.0.borrow().calling.contains(&disk_id)
     }
 
     /// Records that a disk's join has ended.
-    pub(crate) fn end_call(&self, disk_id: u64) {
+    pub(crate) fn end_join(&self, disk_id: u64) {
         self.0.borrow_mut().calling.remove(&disk_id);
     }
 

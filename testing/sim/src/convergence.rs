@@ -164,7 +164,7 @@ impl Simulator {
     /// Describes how a Raft group's replicas differ from its placement or from each other, if they
     /// do.
     fn replica_mismatch(&self, group: GroupId, state: &ClusterState) -> Option<String> {
-        let placed = Configuration::of_voters(
+        let placed = Configuration::from_voters(
             state.replicas_of(group).iter().map(|placed| (placed.replica, placed.node)),
         );
         if placed.voters.len() != usize::from(state.replication_factor) {

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use flin_groups::clock::within;
-use flin_membership::copy::Original;
+use flin_groups::clock::with_timeout;
+use flin_membership::copy::OriginalCluster;
 use flin_membership::join::Applicant;
 use flin_membership::network::{Network, Seeds};
 use flin_meta::ClusterState;
@@ -61,7 +61,7 @@ async fn try_to_join(caller: &Caller, network: &impl Network, peer_address: Stri
     let clock = MachineClock::new(caller.time.clone());
 
     if let Some(Ok(joined)) =
-        within(&clock, LIFETIME, applicant.join(network, &clock, &nonce)).await
+        with_timeout(&clock, LIFETIME, applicant.join(network, &clock, &nonce)).await
     {
         let address = &applicant.peer_address;
         let violation = format!("the copy at {address} has joined as node {}", joined.node);
@@ -80,13 +80,13 @@ struct CopyNetwork {
 
 impl CopyNetwork {
     async fn try_to_start(&self, cached: &ClusterState) {
-        if Original::search(self, cached, self.original).await.is_none() {
+        if OriginalCluster::search(self, cached, self.original).await.is_none() {
             let violation = format!("a copy has started with the disk of node {}", self.original);
             self.caller.control_plane.report_violation(violation);
         }
     }
 
-    async fn halt_without_original(&self) {
+    async fn stall_if_original_is_down(&self) {
         let endpoint = self.caller.endpoints.get(self.caller.disk.machine_id);
         if endpoint.is_none_or(|endpoint| endpoint.node != self.original) {
             std::future::pending().await
@@ -116,7 +116,7 @@ impl Network for CopyNetwork {
     }
 
     async fn answers_as(&self, address: &str, node: NodeId) -> bool {
-        self.halt_without_original().await;
+        self.stall_if_original_is_down().await;
         self.caller.answers_as(address, node).await
     }
 }

@@ -14,7 +14,7 @@ const LOG: &str = "/log";
 /// The number of bytes at the end of the log that are never corrupted. A power failure may truncate
 /// or tear them, so corruption there would look like a write that was never acknowledged. If the
 /// last record is longer than this, the whole record is spared.
-const END_BYTES: usize = 16 << 10;
+const SPARED_TAIL_BYTES: usize = 16 << 10;
 
 /// Flips a few bits in the log, or overwrites one sector with the contents of another. Returns
 /// whether the log had anything to corrupt.
@@ -31,7 +31,8 @@ pub fn damage(disk: &MemoryDisk, seed: u64) -> bool {
         let bytes = disk.contents(&path)?;
         let is_last = Some(name) == last.as_ref();
         let end = if is_last { records_end(&bytes) } else { bytes.len() };
-        let excluded = if is_last { END_BYTES.max(last_record_bytes(&bytes[..end])) } else { 0 };
+        let excluded =
+            if is_last { SPARED_TAIL_BYTES.max(last_record_bytes(&bytes[..end])) } else { 0 };
         let written = bytes[..end].iter().rposition(|byte| *byte != 0)? + 1;
         Some((path, written.checked_sub(excluded).filter(|length| *length > 0)?))
     };

@@ -253,7 +253,7 @@ impl Invariants {
         group: GroupId,
         entry: &Entry,
     ) {
-        let needed = older_version::level_of_entry(group, entry);
+        let needed = older_version::required_feature_level(group, entry);
         if needed > known {
             let violation = format!(
                 "machine {} knows feature level {known} and got an entry of level {needed}: index \

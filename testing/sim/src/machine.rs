@@ -20,7 +20,7 @@ use flin_groups::{
     Timing,
 };
 use flin_membership::recovery::{ForceError, Order, carry_out};
-use flin_meta::Birth;
+use flin_meta::InitialReplicaState;
 use flin_meta::{ClusterState, Genesis};
 use flin_proto::peer::{LeaderReport, SnapshotFrame};
 use flin_storage::blocking::Blocking;
@@ -387,7 +387,7 @@ fn create_meta_replica(
             &[NewReplica {
                 group,
                 replica,
-                birth: Some(Birth { configuration, partitions: Default::default() }),
+                birth: Some(InitialReplicaState { configuration, partitions: Default::default() }),
             }],
         )?;
     }

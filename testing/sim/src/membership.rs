@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use flin_groups::clock::{Clock, within};
+use flin_groups::clock::{Clock, with_timeout};
 use flin_membership::join::Applicant;
 use flin_membership::network::{Network, Seeds};
 use flin_membership::repair::prove_redundant;
@@ -18,7 +18,7 @@ use crate::network::{BlockedLinks, LATENCY_US};
 use crate::runtime::{Owner, Spawner, Time};
 
 /// The interval between repair attempts, and between checks of the desired members.
-const PAUSE_US: u64 = 300_000;
+const RETRY_INTERVAL_US: u64 = 300_000;
 
 /// A machine that sends join and repair requests to the running nodes.
 #[derive(Clone)]
@@ -48,7 +48,7 @@ impl Caller {
 
         let is_unwanted = async {
             while self.control_plane.desired_members().contains(&machine_id) {
-                self.time.sleep(PAUSE_US).await;
+                self.time.sleep(RETRY_INTERVAL_US).await;
             }
         };
         tokio::select! {
@@ -59,7 +59,7 @@ impl Caller {
                 let start = StartRequest { machine_id, disk_id, node: joined.node, format };
                 self.control_plane.request_start(start);
             }
-            () = is_unwanted => self.control_plane.end_call(disk_id),
+            () = is_unwanted => self.control_plane.end_join(disk_id),
         }
     }
 
@@ -67,7 +67,7 @@ impl Caller {
     /// that the disk be wiped.
     pub(crate) async fn repair(self) {
         while prove_redundant(&self, &self.disk.machine_id.node_name()).await.is_err() {
-            self.time.sleep(PAUSE_US).await;
+            self.time.sleep(RETRY_INTERVAL_US).await;
         }
         self.control_plane.request_wipe(self.disk);
     }
@@ -78,7 +78,7 @@ impl Caller {
     }
 
     /// Waits for the link's latency, or forever if the link is blocked.
-    async fn travel(&self, from: MachineId, to: MachineId) {
+    async fn wait_for_link(&self, from: MachineId, to: MachineId) {
         self.time.sleep(LATENCY_US.1).await;
         if self.blocked.contains(from, to) {
             std::future::pending().await
@@ -102,7 +102,7 @@ impl Network for Caller {
         let own = self.disk.machine_id;
         let other = self.machine_at(address).ok_or("there is no such machine")?;
         let call = async {
-            self.travel(own, other).await;
+            self.wait_for_link(own, other).await;
             let endpoint = self.endpoints.get(other).ok_or("the connection is refused")?;
 
             // Run the task as part of the responding process, so that it is paused and killed along
@@ -113,12 +113,12 @@ impl Network for Caller {
             });
             let answer = answer.await.map_err(|_| "the connection broke")?;
 
-            self.travel(other, own).await;
+            self.wait_for_link(other, own).await;
             answer.map_err(|refusal| refusal.to_string())
         };
 
         let clock: &dyn Clock = &MachineClock::new(self.time.clone());
-        within(clock, timeout, call).await.unwrap_or_else(|| Err("it does not answer".into()))
+        with_timeout(clock, timeout, call).await.unwrap_or_else(|| Err("it does not answer".into()))
     }
 
     async fn answers_as(&self, address: &str, node: NodeId) -> bool {

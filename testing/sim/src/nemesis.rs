@@ -23,13 +23,13 @@ const TARGET_WAIT_US: u64 = 3_000_000;
 /// The interval between attempts to find such a node.
 const RETRY_US: u64 = 50_000;
 /// How long a disk stays slow.
-const SLOW_US: u64 = 2_000_000;
+const SLOW_DISK_DURATION_US: u64 = 2_000_000;
 /// The time between two leadership transfers of a [`Fault::TransferStorm`].
 const STORM_STEP_US: u64 = 250_000;
 /// How long a corrupted disk stays in place if its node does not repair itself.
-const DAMAGED_DISK_US: u64 = 4_000_000;
+const DISK_REPLACEMENT_DELAY_US: u64 = 4_000_000;
 /// The maximum delay between a handover step and the fault that follows it.
-const HANDOVER_FAULT_US: u64 = 10_000;
+const HANDOVER_FAULT_DELAY_MAX_US: u64 = 10_000;
 
 impl Simulator {
     /// Schedules the plan's faults, relative to the current time.
@@ -72,13 +72,13 @@ impl Simulator {
     /// milliseconds, so the planned faults rarely hit one.
     pub(crate) fn plan_handover_fault(&mut self, machine_id: MachineId) {
         if self.control_plane.regroups() && self.prng.percent(self.handover_fault_percent) {
-            let after_us = self.prng.below(HANDOVER_FAULT_US);
+            let after_us = self.prng.below(HANDOVER_FAULT_DELAY_MAX_US);
             self.schedule(after_us, Event::DisturbHandover(machine_id));
         }
     }
 
     /// Injects a fault that `plan_handover_fault` scheduled.
-    pub(crate) fn disturb_handover(&mut self, machine_id: MachineId) {
+    pub(crate) fn inject_handover_fault(&mut self, machine_id: MachineId) {
         let ms = u16::try_from(self.prng.range(50, 3_000)).unwrap_or(50);
         let faults = [
             Fault::PowerLoss,
@@ -143,7 +143,7 @@ impl Simulator {
                 let usual_us = machine.sync_us;
                 machine.sync_us = u64::from(ms) * 1_000;
                 self.schedule(
-                    SLOW_US,
+                    SLOW_DISK_DURATION_US,
                     Event::EndFault(FaultEnd::RestoreSync(machine_id, usual_us)),
                 );
             }
@@ -239,7 +239,7 @@ impl Simulator {
             }
             FaultEnd::ReplaceDisk { machine_id, disk_id } => {
                 if self.machines[&machine_id].disk_id == disk_id
-                    && !self.control_plane.is_calling(disk_id)
+                    && !self.control_plane.is_joining_or_repairing(disk_id)
                 {
                     self.log(format!("machine {}: the damaged disk is replaced", machine_id.0));
                     self.replace_disk(machine_id);
@@ -368,7 +368,7 @@ impl Simulator {
         machine.log_damaged = damaged;
         if damaged {
             self.schedule(
-                DAMAGED_DISK_US,
+                DISK_REPLACEMENT_DELAY_US,
                 Event::EndFault(FaultEnd::ReplaceDisk { machine_id, disk_id }),
             );
         }

@@ -19,7 +19,7 @@ pub(crate) const LEVEL: FeatureLevel = FeatureLevel::OLDEST_SERVED;
 
 /// Returns the feature level that a node needs in order to read a committed entry. A node that does
 /// not support the level stops at that entry.
-pub(crate) fn level_of_entry(group: GroupId, entry: &Entry) -> FeatureLevel {
+pub(crate) fn required_feature_level(group: GroupId, entry: &Entry) -> FeatureLevel {
     match entry.kind {
         EntryKind::Command if entry.data.is_empty() => FeatureLevel::FIRST,
         EntryKind::Command if group == GroupId::META => {

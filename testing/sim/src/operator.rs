@@ -19,7 +19,7 @@ use crate::prng::Prng;
 use crate::runtime::{Owner, Spawner, Time};
 
 /// The interval between reconciliations.
-const RECONCILE_US: u64 = 300_000;
+const RECONCILE_INTERVAL_US: u64 = 300_000;
 
 /// The percentage of reconciliations that change the number of Raft groups, in runs that regroup.
 const REGROUP_PERCENT: u64 = 30;
@@ -52,7 +52,7 @@ impl Operator {
     /// Reconciles the cluster until the simulation ends.
     pub async fn run(mut self) {
         loop {
-            self.time.sleep(RECONCILE_US).await;
+            self.time.sleep(RECONCILE_INTERVAL_US).await;
             let endpoints = self.endpoints.all();
             let Some((machine_id, endpoint)) = self.prng.pick(&endpoints).cloned() else {
                 continue;

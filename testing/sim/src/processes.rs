@@ -9,7 +9,7 @@ use flin_groups::membership::form::form;
 use flin_groups::membership::rebalance::{RebalanceMetrics, rebalance};
 use flin_groups::transaction::resolve_abandoned;
 use flin_membership::answer::Responder;
-use flin_membership::copy::{AddressBook, Original};
+use flin_membership::copy::{AddressBook, OriginalCluster};
 use flin_membership::fault::Fault;
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::NodeId;
@@ -22,7 +22,7 @@ use crate::ids::{MachineId, ProcessId};
 use crate::machine::StartError;
 use crate::older_version;
 use crate::runtime::Owner;
-use crate::scheduling::{COMPACT_LOG_US, PULL_STATE_US};
+use crate::scheduling::{COMPACT_LOG_INTERVAL_US, PULL_STATE_INTERVAL_US};
 use crate::services;
 use crate::simulator::Simulator;
 
@@ -34,7 +34,7 @@ impl Simulator {
     /// injected into its disk.
     pub(crate) fn fail(&mut self, machine_id: MachineId, fatal: &Fatal) {
         let machine = self.machines.get_mut(&machine_id).expect("its process has just run");
-        let error = with_sources(fatal);
+        let error = format_error_chain(fatal);
         if machine.disk_faulty || machine.log_damaged {
             self.log(format!("machine {} ends: {error}", machine_id.0));
         } else {
@@ -82,7 +82,7 @@ impl Simulator {
         let groups = process.log.groups().into_iter().map(|(group, _)| group);
         machine.last_indexes = groups.map(|group| (group, process.log.last_index(group))).collect();
         drop(process);
-        self.tasks.end_all(Owner::Process(machine_id));
+        self.tasks.drop_tasks(Owner::Process(machine_id));
         self.endpoints.remove(machine_id);
 
         // Packets that were waiting for the log sync are never sent.
@@ -110,7 +110,7 @@ impl Simulator {
         // process that has read it.
         let machine = self.machines.get_mut(&machine_id).expect("the machine is in the plan");
         if let Some(since_us) = machine.suspended_since_us.take() {
-            machine.clock.sleep_through(self.time.now_us() - since_us);
+            machine.clock.record_suspension(self.time.now_us() - since_us);
         }
 
         self.paused.remove(&Owner::Process(machine_id));
@@ -123,7 +123,7 @@ impl Simulator {
     /// being repaired.
     pub(crate) fn restart(&mut self, machine_id: MachineId) {
         let Some(machine) = self.machines.get(&machine_id) else { return };
-        let is_in_repair = self.control_plane.is_calling(machine.disk_id);
+        let is_in_repair = self.control_plane.is_joining_or_repairing(machine.disk_id);
         if let (None, Some(node), false) = (&machine.process, machine.identity, is_in_repair) {
             self.start(machine_id, node);
         }
@@ -168,7 +168,8 @@ impl Simulator {
         let published = self.published.clone();
         let (services, transactions) =
             services::start(id, process.router.clone(), process.clock.clone(), published.clone());
-        let address_book = AddressBook::new(Original::default(), Some(JOIN_ADDRESS), &genesis);
+        let address_book =
+            AddressBook::new(OriginalCluster::default(), Some(JOIN_ADDRESS), &genesis);
         let endpoint = Endpoint {
             engine: Arc::downgrade(&process.engine),
             log: Arc::downgrade(&process.log),
@@ -194,8 +195,8 @@ impl Simulator {
         self.invariants.counts.starts += 1;
         self.log(format!("machine {} runs node {node}", machine_id.0));
         self.spawn_background_tasks(machine_id);
-        self.schedule(PULL_STATE_US, Event::PullState(id));
-        self.schedule(COMPACT_LOG_US, Event::CompactLog(id));
+        self.schedule(PULL_STATE_INTERVAL_US, Event::PullState(id));
+        self.schedule(COMPACT_LOG_INTERVAL_US, Event::CompactLog(id));
         self.after_step(machine_id);
     }
 
@@ -206,7 +207,7 @@ impl Simulator {
             StartError::Recovery(error) => error,
         };
         let is_corruption = Fault::of(error) == Some(Fault::Corruption);
-        let error = with_sources(error);
+        let error = format_error_chain(error);
 
         let machine = &self.machines[&machine_id];
         if is_corruption || (machine.log_damaged && !machine.disk_faulty) {
@@ -265,7 +266,7 @@ impl Simulator {
 }
 
 /// Formats an error along with all of its sources.
-fn with_sources(error: &dyn std::error::Error) -> String {
+fn format_error_chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
     while let Some(error) = source {

@@ -56,7 +56,7 @@ impl Simulator {
         let number = machine_id.0;
         if !machine.log_damaged {
             self.invariants.report_violation(format!("machine {number} gave up intact data"));
-        } else if let Some((group, index)) = self.entry_that_needs(machine_id) {
+        } else if let Some((group, index)) = self.under_replicated_entry(machine_id) {
             self.invariants.report_violation(format!(
                 "machine {number} gave up its data, although no majority without it has the \
                  committed entry {index} of group {group}"
@@ -70,7 +70,7 @@ impl Simulator {
 
     /// Returns an entry that the corrupted machine knew to be committed, and that too few other
     /// machines have.
-    fn entry_that_needs(&self, machine_id: MachineId) -> Option<(GroupId, LogIndex)> {
+    fn under_replicated_entry(&self, machine_id: MachineId) -> Option<(GroupId, LogIndex)> {
         let state = self.newest_state()?;
         let committed = &self.machines[&machine_id].committed_before_damage;
 

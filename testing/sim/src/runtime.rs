@@ -59,13 +59,13 @@ impl Time {
     }
 
     /// Returns a timer that completes at `at_us`.
-    pub fn until(&self, at_us: u64) -> Timer {
+    pub fn sleep_until(&self, at_us: u64) -> Timer {
         Timer { time: self.clone(), at_us, timer: None }
     }
 
     /// Returns a timer that completes after `for_us`.
     pub fn sleep(&self, for_us: u64) -> Timer {
-        self.until(self.now_us() + for_us)
+        self.sleep_until(self.now_us() + for_us)
     }
 
     fn timers(&self) -> std::sync::MutexGuard<'_, Timers> {
@@ -163,7 +163,7 @@ impl Tasks {
     pub fn run(&mut self, prng: &mut Prng, paused: &BTreeSet<Owner>) -> BTreeSet<Owner> {
         let mut ran = BTreeSet::new();
         loop {
-            self.accept_new();
+            self.register_spawned_tasks();
 
             let owner = |task: &u64| self.tasks.get(task).map(|(owner, _)| *owner);
             let awake = self.woken.lock().expect(POISON);
@@ -187,12 +187,12 @@ impl Tasks {
     }
 
     /// Drops all tasks of `owner`.
-    pub fn end_all(&mut self, owner: Owner) {
-        self.accept_new();
+    pub fn drop_tasks(&mut self, owner: Owner) {
+        self.register_spawned_tasks();
         self.tasks.retain(|_, (task_owner, _)| *task_owner != owner);
     }
 
-    fn accept_new(&mut self) {
+    fn register_spawned_tasks(&mut self) {
         for task in std::mem::take(&mut *self.spawner.0.borrow_mut()) {
             self.next += 1;
             self.tasks.insert(self.next, task);
@@ -258,7 +258,7 @@ mod tests {
         });
         tasks.run(&mut prng, &BTreeSet::new());
         assert_eq!(Rc::strong_count(&alive), 2);
-        tasks.end_all(held);
+        tasks.drop_tasks(held);
         assert_eq!(Rc::strong_count(&alive), 1);
     }
 }

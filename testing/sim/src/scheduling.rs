@@ -15,15 +15,15 @@ use crate::outgoing::ONE_THREAD;
 use crate::simulator::Simulator;
 
 /// The minimum interval between pulls of the meta state. The maximum is twice as long.
-pub(crate) const PULL_STATE_US: u64 = 250_000;
+pub(crate) const PULL_STATE_INTERVAL_US: u64 = 250_000;
 /// The interval between checks of the log's size.
-pub(crate) const COMPACT_LOG_US: u64 = 1_000_000;
+pub(crate) const COMPACT_LOG_INTERVAL_US: u64 = 1_000_000;
 /// The duration of a Raft worker round, excluding disk I/O.
 const ROUND_US: u64 = 20;
 /// The maximum delay between a round and the executor's next step.
 const EXECUTOR_DELAY_US: u64 = 1_500;
 /// The range of times that a node takes to notice a broken connection.
-const DISCONNECT_US: (u64, u64) = (1_000, 400_000);
+const DISCONNECT_DELAY_US: (u64, u64) = (1_000, 400_000);
 
 impl Simulator {
     pub(crate) fn run_worker(&mut self, id: ProcessId) {
@@ -192,7 +192,7 @@ impl Simulator {
 
     /// Makes a process notice, after a random delay, that its connection to `peer` has broken.
     pub(crate) fn schedule_disconnect(&mut self, id: ProcessId, peer: NodeId) {
-        let after_us = self.prng.range(DISCONNECT_US.0, DISCONNECT_US.1);
+        let after_us = self.prng.range(DISCONNECT_DELAY_US.0, DISCONNECT_DELAY_US.1);
         self.schedule(after_us, Event::Disconnect(id, peer));
     }
 
@@ -202,12 +202,12 @@ impl Simulator {
         }
         self.request_state(id.machine);
         self.after_step(id.machine);
-        let after_us = PULL_STATE_US + self.prng.below(PULL_STATE_US);
+        let after_us = PULL_STATE_INTERVAL_US + self.prng.below(PULL_STATE_INTERVAL_US);
         self.schedule(after_us, Event::PullState(id));
     }
 
     pub(crate) fn compact_log(&mut self, id: ProcessId) {
-        let after_us = COMPACT_LOG_US + self.prng.below(100_000);
+        let after_us = COMPACT_LOG_INTERVAL_US + self.prng.below(100_000);
         let budget_bytes = self.log_size.budget_bytes;
         let Some(machine) = self.machines.get_mut(&id.machine) else { return };
         let Some(process) = machine.process.as_mut().filter(|process| process.id == id) else {

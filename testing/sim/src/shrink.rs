@@ -8,9 +8,9 @@ use crate::run::{RunOutcome, run};
 /// run, and at most `runs_max` runs are made.
 pub fn shrink(failed: RunOutcome, runs_max: u32) -> RunOutcome {
     let mut search = Search { best: failed, runs: runs_max };
-    search.fewer_faults();
-    search.fewer_operations();
-    search.fewer_faults();
+    search.shrink_faults();
+    search.shrink_operations();
+    search.shrink_faults();
     search.best
 }
 
@@ -22,7 +22,7 @@ struct Search {
 impl Search {
     /// Removes chunks from the fault list, starting with large chunks (delta debugging, Zeller
     /// 1999).
-    fn fewer_faults(&mut self) {
+    fn shrink_faults(&mut self) {
         let mut chunk = self.best.plan.faults.len().div_ceil(2);
         while chunk > 0 {
             let mut at = 0;
@@ -39,7 +39,7 @@ impl Search {
     }
 
     /// Reduces the number of operations, clients and workers.
-    fn fewer_operations(&mut self) {
+    fn shrink_operations(&mut self) {
         while self.best.plan.operations > 50 {
             let mut plan = self.best.plan.clone();
             plan.operations /= 2;

@@ -205,7 +205,7 @@ impl Simulator {
         }
 
         for StartRequest { machine_id, disk_id, node, format } in starts {
-            self.control_plane.end_call(disk_id);
+            self.control_plane.end_join(disk_id);
             let machine = self.machines.get_mut(&machine_id).expect("the machine is in the plan");
             if machine.disk_id == disk_id && machine.identity.is_none() {
                 machine.format = format;
@@ -246,7 +246,7 @@ impl Simulator {
             Event::SnapshotTimeout(process, transfer) => self.abort_transfer(process, transfer),
             Event::Restart(machine) => self.restart(machine),
             Event::InjectFault(index, waited_us) => self.inject_fault(index, waited_us),
-            Event::DisturbHandover(machine_id) => self.disturb_handover(machine_id),
+            Event::DisturbHandover(machine_id) => self.inject_handover_fault(machine_id),
             Event::EndFault(end) => self.end_fault(end),
         }
     }

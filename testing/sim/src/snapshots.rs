@@ -79,7 +79,7 @@ impl Simulator {
         let to = snapshot.transfer.node;
         let group = snapshot.transfer.message.group;
         let Some(mut frame) = snapshot.frames.pop() else { return };
-        snapshot.transfer.meter.add_taken(pair_bytes(&frame), snapshot.frames.is_empty());
+        snapshot.transfer.meter.add_acknowledged(pair_bytes(&frame), snapshot.frames.is_empty());
 
         if snapshot.transfer.cancel.is_cancelled() {
             self.invariants.counts.snapshots_cancelled += 1;

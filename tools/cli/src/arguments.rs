@@ -102,7 +102,7 @@ pub(crate) fn run() -> Result<()> {
 fn parse(matches: &ArgMatches) -> Result<Flin, clap::Error> {
     let flin = Flin::from_arg_matches(matches)?;
     let has_address = matches.value_source("address") == Some(ValueSource::CommandLine);
-    if has_address && matches!(&flin.task, Task::Bench(options) if options.names_servers()) {
+    if has_address && matches!(&flin.task, Task::Bench(options) if options.has_explicit_servers()) {
         let message = "give either --address or the RESP ports to load: flin bench HOST:PORT ...";
         return Err(Flin::command().error(ErrorKind::ArgumentConflict, message));
     }

@@ -74,6 +74,6 @@ impl Command {
             Command::Topic(topic::Task::Publish(publish)) => publish.file.as_ref(),
             _ => None,
         };
-        source.is_some_and(Source::is_standard)
+        source.is_some_and(Source::is_stdin)
     }
 }

@@ -22,9 +22,9 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Response, Status};
 
-use crate::failure::{Failure, Result, TLS_REMEDY};
+use crate::failure::{Failure, Result, TLS_HINT};
 use crate::input;
-use crate::port::{Port, neighbour};
+use crate::port::{Port, with_port_offset};
 use crate::redis_url::RedisUrl;
 
 /// The timeout for establishing a connection.
@@ -34,15 +34,15 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 /// The maximum response size. A node cuts off a list at about 4 MiB plus one more element, which
 /// can be up to 16 MiB.
-const ANSWER_BYTES_MAX: usize = 64 << 20;
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
 /// The maximum size of a password file. A password itself is at most 4 KiB.
 const PASSWORD_FILE_BYTES_MAX: usize = 64 << 10;
 
 /// The environment variable that holds the path of a node's password file. The CLI uses it when it
 /// runs in a node's pod.
-const NODES_PASSWORD_FILE: &str = "FLIN_CLIENT_PASSWORD_FILE";
+const NODE_PASSWORD_FILE_VARIABLE: &str = "FLIN_CLIENT_PASSWORD_FILE";
 /// The default value of a node's `tls_dir` setting.
-const NODES_TLS_DIR: &str = "/etc/flin/tls";
+const NODE_TLS_DIR: &str = "/etc/flin/tls";
 
 /// The node to connect to, and the credentials to use.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Args)]
@@ -76,8 +76,8 @@ impl Target {
     /// Fails if the URL is malformed.
     pub(crate) fn resolve(self) -> Result<Target> {
         let Some(url) = RedisUrl::parse(&self.address)? else { return Ok(self) };
-        let address =
-            neighbour(&url.address, 1).ok_or_else(|| Failure::Address(url.address.clone()))?;
+        let address = with_port_offset(&url.address, 1)
+            .ok_or_else(|| Failure::Address(url.address.clone()))?;
         Ok(Target { address, ..self.with_url(url) })
     }
 
@@ -98,7 +98,7 @@ impl Target {
     /// # Errors
     /// Returns [`Failure::Address`] if the address is malformed.
     pub(crate) fn resp_address(&self) -> Result<String> {
-        neighbour(&self.address, -1).ok_or_else(|| Failure::Address(self.address.clone()))
+        with_port_offset(&self.address, -1).ok_or_else(|| Failure::Address(self.address.clone()))
     }
 
     /// Returns the user to log in as, or `None` for the default user.
@@ -116,20 +116,20 @@ impl Target {
     /// # Errors
     /// Returns [`Failure::Invalid`] if there are no CAs to trust.
     pub(crate) fn connector(&self) -> Result<Connector> {
-        let connector = match self.ca_file.clone().or_else(nodes_ca_file) {
+        let connector = match self.ca_file.clone().or_else(node_ca_file) {
             Some(path) => Connector::from_ca_file(&path),
             None if self.tls => Connector::from_system_roots(),
             None => Ok(Connector::plain()),
         };
-        connector.map_err(|error| Failure::Invalid(format!("{error}\n{TLS_REMEDY}")))
+        connector.map_err(|error| Failure::Invalid(format!("{error}\n{TLS_HINT}")))
     }
 }
 
 /// Returns the path of the node's trust bundle, if the CLI runs in the pod of a node with TLS
 /// enabled.
-fn nodes_ca_file() -> Option<PathBuf> {
-    std::env::var_os(NODES_PASSWORD_FILE)?;
-    let directory = std::env::var_os("FLIN_TLS_DIR").map_or(NODES_TLS_DIR.into(), PathBuf::from);
+fn node_ca_file() -> Option<PathBuf> {
+    std::env::var_os(NODE_PASSWORD_FILE_VARIABLE)?;
+    let directory = std::env::var_os("FLIN_TLS_DIR").map_or(NODE_TLS_DIR.into(), PathBuf::from);
     let is_on = Mode::read(&directory).ok()? != Some(Mode::Off);
     Some(directory.join(CA_FILE)).filter(|path| is_on && path.exists())
 }
@@ -166,7 +166,7 @@ impl Connection {
         let address = target.address.clone();
         let endpoint = endpoint(&address)?;
         let channel = target.connector()?.channel(&endpoint).await;
-        let channel = channel.map_err(|error| Failure::of_connect(&error, &address))?;
+        let channel = channel.map_err(|error| Failure::from_connect_error(&error, &address))?;
         let channel = InterceptedService::new(channel, AuthInterceptor(authorization));
         Ok(Connection { address, channel })
     }
@@ -185,7 +185,7 @@ impl Connection {
     /// Returns the `count` queues and consumer groups that most need attention.
     pub(crate) async fn backlog(&self, count: u32) -> Result<Backlog> {
         let mut catalog =
-            CatalogClient::new(self.channel()).max_decoding_message_size(ANSWER_BYTES_MAX);
+            CatalogClient::new(self.channel()).max_decoding_message_size(RESPONSE_BYTES_MAX);
         self.answer(catalog.get_backlog(GetBacklogRequest { count }).await)
     }
 
@@ -196,22 +196,22 @@ impl Connection {
 
     /// Returns a client for the admin service.
     pub(crate) fn admin(&self) -> AdminClient<AuthenticatedChannel> {
-        AdminClient::new(self.channel()).max_decoding_message_size(ANSWER_BYTES_MAX)
+        AdminClient::new(self.channel()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
     /// Returns a client for the keys service.
     pub(crate) fn keys(&self) -> KeysClient<AuthenticatedChannel> {
-        KeysClient::new(self.channel()).max_decoding_message_size(ANSWER_BYTES_MAX)
+        KeysClient::new(self.channel()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
     /// Returns a client for the queues service.
     pub(crate) fn queues(&self) -> QueuesClient<AuthenticatedChannel> {
-        QueuesClient::new(self.channel()).max_decoding_message_size(ANSWER_BYTES_MAX)
+        QueuesClient::new(self.channel()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
     /// Returns a client for the streams service, which also handles topics.
     pub(crate) fn streams(&self) -> StreamsClient<AuthenticatedChannel> {
-        StreamsClient::new(self.channel()).max_decoding_message_size(ANSWER_BYTES_MAX)
+        StreamsClient::new(self.channel()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
     /// Returns the address of the node's gRPC port.
@@ -254,24 +254,28 @@ fn password(target: &Target, variable: impl Fn(&str) -> Option<String>) -> Resul
     let visible = |password: String, source: &str| {
         let message =
             format!("the password in {source} holds a character that is not visible ASCII");
-        if is_visible(&password) { Ok(Some(password)) } else { Err(Failure::Invalid(message)) }
+        if is_printable_ascii(&password) {
+            Ok(Some(password))
+        } else {
+            Err(Failure::Invalid(message))
+        }
     };
 
     if let Some(password) = target.url.as_ref().and_then(|url| url.password.clone()) {
         return visible(password, "the URL");
     }
     if let Some(path) = &target.password_file {
-        return password_of_file(path).map(Some);
+        return read_password_file(path).map(Some);
     }
     for name in ["FLIN_PASSWORD", "REDISCLI_AUTH"] {
         if let Some(password) = filled(name) {
             return visible(password, name);
         }
     }
-    filled(NODES_PASSWORD_FILE).map(|path| password_of_file(Path::new(&path))).transpose()
+    filled(NODE_PASSWORD_FILE_VARIABLE).map(|path| read_password_file(Path::new(&path))).transpose()
 }
 
-pub(crate) fn password_of_file(path: &Path) -> Result<String> {
+pub(crate) fn read_password_file(path: &Path) -> Result<String> {
     let name = path.display();
     let wrong = |words: &str| Failure::Invalid(format!("cannot use {name} as a password: {words}"));
     let read =
@@ -279,12 +283,12 @@ pub(crate) fn password_of_file(path: &Path) -> Result<String> {
     let bytes = fs::File::open(path).and_then(read).map_err(|error| wrong(&error.to_string()))?;
     match String::from_utf8_lossy(&bytes).trim() {
         "" => Err(wrong("it is empty")),
-        password if is_visible(password) => Ok(password.to_owned()),
+        password if is_printable_ascii(password) => Ok(password.to_owned()),
         _ => Err(wrong("it holds a character that is not visible ASCII")),
     }
 }
 
-fn is_visible(password: &str) -> bool {
+fn is_printable_ascii(password: &str) -> bool {
     password.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
@@ -313,7 +317,10 @@ mod tests {
         Target::of("127.0.0.1:6381", password_file)
     }
 
-    fn sent(target: &Target, variables: &[(&str, &str)]) -> Result<Option<String>, u8> {
+    fn resolved_password(
+        target: &Target,
+        variables: &[(&str, &str)],
+    ) -> Result<Option<String>, u8> {
         let get = |name: &str| {
             variables.iter().find(|(known, _)| *known == name).map(|(_, text)| (*text).to_owned())
         };
@@ -324,22 +331,25 @@ mod tests {
     #[test]
     fn password_comes_from_the_file_or_the_first_variable_that_is_set() {
         let both = [("REDISCLI_AUTH", "redis"), ("FLIN_PASSWORD", "flin")];
-        assert_eq!(sent(&target(None), &[]), Ok(None));
-        assert_eq!(sent(&target(None), &both), Ok(Some("Bearer flin".into())));
-        assert_eq!(sent(&target(None), &both[..1]), Ok(Some("Bearer redis".into())));
+        assert_eq!(resolved_password(&target(None), &[]), Ok(None));
+        assert_eq!(resolved_password(&target(None), &both), Ok(Some("Bearer flin".into())));
+        assert_eq!(resolved_password(&target(None), &both[..1]), Ok(Some("Bearer redis".into())));
         assert_eq!(
-            sent(&target(None), &[("FLIN_PASSWORD", ""), both[0]]),
+            resolved_password(&target(None), &[("FLIN_PASSWORD", ""), both[0]]),
             Ok(Some("Bearer redis".into()))
         );
-        assert_eq!(sent(&target(None), &[("FLIN_PASSWORD", "two words")]), Err(2));
+        assert_eq!(resolved_password(&target(None), &[("FLIN_PASSWORD", "two words")]), Err(2));
 
         let file = std::env::temp_dir().join(format!("flin-cli-password-{}", std::process::id()));
         fs::write(&file, "secret\n").unwrap();
-        assert_eq!(sent(&target(Some(file.clone())), &both), Ok(Some("Bearer secret".into())));
+        assert_eq!(
+            resolved_password(&target(Some(file.clone())), &both),
+            Ok(Some("Bearer secret".into()))
+        );
         fs::write(&file, "\n").unwrap();
-        assert_eq!(sent(&target(Some(file.clone())), &both), Err(2));
+        assert_eq!(resolved_password(&target(Some(file.clone())), &both), Err(2));
         fs::remove_file(&file).unwrap();
-        assert_eq!(sent(&target(Some(file)), &both), Err(2));
+        assert_eq!(resolved_password(&target(Some(file)), &both), Err(2));
     }
 
     #[test]
@@ -351,16 +361,28 @@ mod tests {
         fs::write(&other, "given\n").unwrap();
         let node_file = ("FLIN_CLIENT_PASSWORD_FILE", file.to_str().unwrap());
         let redis = ("REDISCLI_AUTH", "redis");
-        assert_eq!(sent(&target(None), &[node_file]), Ok(Some("Bearer of-the-node".into())));
-        assert_eq!(sent(&target(None), &[node_file, redis]), Ok(Some("Bearer redis".into())));
         assert_eq!(
-            sent(&target(Some(other.clone())), &[node_file]),
+            resolved_password(&target(None), &[node_file]),
+            Ok(Some("Bearer of-the-node".into()))
+        );
+        assert_eq!(
+            resolved_password(&target(None), &[node_file, redis]),
+            Ok(Some("Bearer redis".into()))
+        );
+        assert_eq!(
+            resolved_password(&target(Some(other.clone())), &[node_file]),
             Ok(Some("Bearer given".into()))
         );
-        assert_eq!(sent(&target(None), &[("FLIN_CLIENT_PASSWORD_FILE", "")]), Ok(None));
+        assert_eq!(
+            resolved_password(&target(None), &[("FLIN_CLIENT_PASSWORD_FILE", "")]),
+            Ok(None)
+        );
         fs::remove_file(&file).unwrap();
-        assert_eq!(sent(&target(None), &[node_file]), Err(2));
-        assert_eq!(sent(&target(None), &[node_file, redis]), Ok(Some("Bearer redis".into())));
+        assert_eq!(resolved_password(&target(None), &[node_file]), Err(2));
+        assert_eq!(
+            resolved_password(&target(None), &[node_file, redis]),
+            Ok(Some("Bearer redis".into()))
+        );
         fs::remove_file(&other).unwrap();
     }
 
@@ -391,7 +413,10 @@ mod tests {
     fn url_names_port_tls_user_and_password() {
         let target = Target::of("rediss://ada:p%40ss@[::1]:7380", None).resolve().unwrap();
         assert_eq!((target.address.as_str(), target.tls), ("[::1]:7381", true));
-        assert_eq!(sent(&target, &[("FLIN_PASSWORD", "x")]), Ok(Some("Basic YWRhOnBAc3M=".into())));
+        assert_eq!(
+            resolved_password(&target, &[("FLIN_PASSWORD", "x")]),
+            Ok(Some("Basic YWRhOnBAc3M=".into()))
+        );
         let target = Target::of("redis://demo", None).resolve().unwrap();
         assert_eq!(
             (target.address.as_str(), target.tls, target.user()),

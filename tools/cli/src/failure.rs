@@ -23,7 +23,7 @@ Exit codes:
   65  a backup is missing, damaged or has a different key, or its target is not empty";
 
 /// Advice on how to enable TLS and choose the CAs to trust.
-pub(crate) const TLS_REMEDY: &str =
+pub(crate) const TLS_HINT: &str =
     "--ca-file FILE or FLIN_CA_FILE enables TLS and specifies the CAs to trust";
 
 /// The result of a command, or of one of its steps.
@@ -191,12 +191,12 @@ impl Failure {
     }
 
     /// Converts an error that occurred while connecting to `address` to a failure.
-    pub(crate) fn of_connect(error: &(dyn Error + 'static), address: &str) -> Failure {
+    pub(crate) fn from_connect_error(error: &(dyn Error + 'static), address: &str) -> Failure {
         let address = address.to_owned();
-        let reason = innermost(error);
+        let reason = root_cause(error);
         let causes = std::iter::successors(Some(error), |&error| error.source());
         if causes.filter_map(<dyn Error>::downcast_ref).any(is_tls) {
-            let message = format!("cannot connect to {address}: {reason}\n{TLS_REMEDY}");
+            let message = format!("cannot connect to {address}: {reason}\n{TLS_HINT}");
             return Failure::Invalid(message);
         }
         Failure::Connect { address, reason }
@@ -209,7 +209,7 @@ impl Failure {
 
         // A status that has a source was not sent by the node. It means that the connection could
         // not be established or broke.
-        if let Some(reason) = status.source().map(innermost) {
+        if let Some(reason) = status.source().map(root_cause) {
             return match status.code() {
                 Code::Unavailable => Failure::Connect { address, reason },
                 _ => Failure::Unclear { address, words: reason },
@@ -312,8 +312,8 @@ fn explain_load(error: &LoadError) -> (u8, &'static str) {
     let name_the_port =
         "name the RESP port of a node (6380), or of any Redis: flin bench HOST:PORT";
     match error {
-        LoadError::Connect { source, .. } if is_tls(source) => (1, TLS_REMEDY),
-        LoadError::Refused { message, .. } if message.contains("TLS") => (2, TLS_REMEDY),
+        LoadError::Connect { source, .. } if is_tls(source) => (1, TLS_HINT),
+        LoadError::Refused { message, .. } if message.contains("TLS") => (2, TLS_HINT),
         LoadError::Plan(_) => (2, "`flin bench --help` explains which options can be combined"),
         LoadError::Connect { .. } => (1, name_the_port),
         LoadError::NotResp { .. } => (2, name_the_port),
@@ -336,8 +336,8 @@ fn is_tls(error: &std::io::Error) -> bool {
 }
 
 /// Returns the innermost cause, which is the most informative one for a failed connection.
-fn innermost(error: &(dyn Error + 'static)) -> String {
-    error.source().map_or_else(|| error.to_string(), innermost)
+fn root_cause(error: &(dyn Error + 'static)) -> String {
+    error.source().map_or_else(|| error.to_string(), root_cause)
 }
 
 #[cfg(test)]

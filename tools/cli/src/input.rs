@@ -27,7 +27,7 @@ pub(crate) struct Source(PathBuf);
 
 impl Source {
     /// Returns whether the source is standard input.
-    pub(crate) fn is_standard(&self) -> bool {
+    pub(crate) fn is_stdin(&self) -> bool {
         self.0.as_os_str() == "-"
     }
 
@@ -36,7 +36,7 @@ impl Source {
     /// # Errors
     /// Returns [`Failure::Input`] if the source cannot be opened.
     pub(crate) fn open(&self) -> Result<File> {
-        let file = match self.is_standard() {
+        let file = match self.is_stdin() {
             true => io::stdin().as_fd().try_clone_to_owned().map(File::from),
             false => File::open(&self.0),
         };
@@ -56,7 +56,7 @@ impl Source {
     /// Converts an error from reading this source to a failure.
     pub(crate) fn failure(&self, source: io::Error) -> Failure {
         let name =
-            if self.is_standard() { "the standard input".into() } else { self.0.to_string_lossy() };
+            if self.is_stdin() { "the standard input".into() } else { self.0.to_string_lossy() };
         Failure::Input { name: name.into_owned(), source }
     }
 }
@@ -96,7 +96,7 @@ impl<'a> Lines<'a> {
     /// Returns whether the next line is already buffered.
     pub(crate) fn has_buffered_line(&self) -> bool {
         let mut lines = self.input.buffer().split_inclusive(|byte| *byte == b'\n');
-        lines.find(|line| !content(line).is_empty()).is_some_and(|line| line.ends_with(b"\n"))
+        lines.find(|line| !trim_line(line).is_empty()).is_some_and(|line| line.ends_with(b"\n"))
     }
 }
 
@@ -112,8 +112,8 @@ impl Iterator for Lines<'_> {
             match limited.read_until(b'\n', &mut line) {
                 Ok(0) => return None,
                 Ok(length) if length > LINE_BYTES_MAX => return Some(Err(too_long(self.number))),
-                Ok(_) if content(&line).is_empty() => {}
-                Ok(_) => return Some(Ok((self.number, content(&line).to_vec()))),
+                Ok(_) if trim_line(&line).is_empty() => {}
+                Ok(_) => return Some(Ok((self.number, trim_line(&line).to_vec()))),
                 Err(error) => return Some(Err(error)),
             }
         }
@@ -127,7 +127,7 @@ fn too_long(number: u64) -> io::Error {
 
 /// Strips the byte order mark and trailing whitespace from a line. In concatenated files, a byte
 /// order mark can appear at the start of any line.
-fn content(line: &[u8]) -> &[u8] {
+fn trim_line(line: &[u8]) -> &[u8] {
     line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line).trim_ascii_end()
 }
 

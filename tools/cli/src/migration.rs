@@ -17,7 +17,7 @@ use crate::failure::{Failure, Result};
 use crate::output::{Format, Printable, key_value_table, print};
 use crate::progress::ProgressLine;
 use crate::redis_url::RedisUrl;
-use crate::units::{bytes, counted, seconds};
+use crate::units::{bytes, pluralize, seconds};
 
 const REDIS_PORT: u16 = 6379;
 const REDIS_PASSWORD: &str = "FLIN_REDIS_PASSWORD";
@@ -249,7 +249,7 @@ fn run(
 async fn watch(monitor: &Monitor) -> Result<()> {
     let mut line = ProgressLine::new();
     let mut interrupts = signal(SignalKind::interrupt())?;
-    let pause = Duration::from_millis(if line.is_live() { 200 } else { 2_000 });
+    let pause = Duration::from_millis(if line.is_terminal() { 200 } else { 2_000 });
     loop {
         let is_interrupted = tokio::time::timeout(pause, interrupts.recv()).await.is_ok();
         let progress = monitor.progress();
@@ -264,17 +264,17 @@ async fn watch(monitor: &Monitor) -> Result<()> {
 
 fn describe(progress: Progress) -> String {
     let Progress { stage, keys, writes, lag_bytes, stale_keys, .. } = progress;
-    let mut replayed = format!("{}, {} behind", counted(writes, "write"), bytes(lag_bytes));
+    let mut replayed = format!("{}, {} behind", pluralize(writes, "write"), bytes(lag_bytes));
     if stale_keys > 0 {
-        replayed += &format!(", {} to copy again", counted(stale_keys, "key"));
+        replayed += &format!(", {} to copy again", pluralize(stale_keys, "key"));
     }
     match stage {
         Stage::Preparing => "checking the source".to_owned(),
-        Stage::Copying => format!("copying: {}, {}", counted(keys, "key"), bytes(progress.bytes)),
+        Stage::Copying => format!("copying: {}, {}", pluralize(keys, "key"), bytes(progress.bytes)),
         Stage::Following => format!("following: {replayed}; stop the clients, then press Ctrl-C"),
         Stage::Draining => format!("waiting until Redis receives no more writes: {replayed}"),
         Stage::Finishing => "setting expiry times".to_owned(),
-        Stage::Comparing => format!("comparing: {}", counted(progress.compared, "key")),
+        Stage::Comparing => format!("comparing: {}", pluralize(progress.compared, "key")),
     }
 }
 

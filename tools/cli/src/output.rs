@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use crate::data::Data;
 use crate::failure::Result;
-use crate::units::counted;
+use crate::units::pluralize;
 
 /// The output format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -81,7 +81,7 @@ pub(crate) struct Count {
 
 impl Printable for Count {
     fn table(&self) -> String {
-        format!("{} {}\n", counted(self.count, self.thing), self.done)
+        format!("{} {}\n", pluralize(self.count, self.thing), self.done)
     }
 }
 

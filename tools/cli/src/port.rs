@@ -13,7 +13,7 @@ use tonic::Code;
 
 /// How long to wait for a port to reply. The timeout is short because the port is already known to
 /// be reachable.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A node port other than the gRPC port. The discriminant is the offset from this port to the gRPC
 /// port.
@@ -34,7 +34,7 @@ impl Port {
     /// ports.
     pub(crate) async fn identify(address: &str) -> Option<Port> {
         // A RESP port replies to this command, while an HTTP port rejects it as a bad request.
-        let answer = first_answer(address, b"HELLO\r\n\r\n").await.unwrap_or_default();
+        let answer = first_reply(address, b"HELLO\r\n\r\n").await.unwrap_or_default();
         let has = |text: &[u8]| answer.windows(text.len()).any(|part| part == text);
         match answer.first() {
             Some(b'H') if answer.starts_with(b"HTTP/") => Some(Port::Http),
@@ -47,18 +47,18 @@ impl Port {
     /// Returns the address of the same node's gRPC port, assuming that its ports were not
     /// configured individually.
     pub(crate) fn grpc_address(self, address: &str) -> Option<String> {
-        neighbour(address, self as i16)
+        with_port_offset(address, self as i16)
     }
 }
 
 /// Returns `address` with its port number offset by `distance`.
-pub(crate) fn neighbour(address: &str, distance: i16) -> Option<String> {
+pub(crate) fn with_port_offset(address: &str, distance: i16) -> Option<String> {
     let (host, port) = address.rsplit_once(':')?;
     let port = port.parse::<u16>().ok()?.checked_add_signed(distance)?;
     Some(format!("{host}:{port}"))
 }
 
-async fn first_answer(address: &str, request: &[u8]) -> Option<Vec<u8>> {
+async fn first_reply(address: &str, request: &[u8]) -> Option<Vec<u8>> {
     let exchange = async {
         let mut stream = TcpStream::connect(address).await.ok()?;
         stream.write_all(request).await.ok()?;
@@ -67,14 +67,14 @@ async fn first_answer(address: &str, request: &[u8]) -> Option<Vec<u8>> {
         answer.truncate(count);
         Some(answer)
     };
-    timeout(ANSWER_TIMEOUT, exchange).await.ok()?
+    timeout(REPLY_TIMEOUT, exchange).await.ok()?
 }
 
 /// Returns whether the peer gRPC service is listening at `address`. That service rejects callers
 /// that do not identify their cluster.
 async fn is_peer(address: &str) -> bool {
-    let Ok(endpoint) = grpc_endpoint(address, ANSWER_TIMEOUT) else { return false };
-    let channel = Connector::plain().lazy_channel(&endpoint.timeout(ANSWER_TIMEOUT));
+    let Ok(endpoint) = grpc_endpoint(address, REPLY_TIMEOUT) else { return false };
+    let channel = Connector::plain().lazy_channel(&endpoint.timeout(REPLY_TIMEOUT));
     let mut peer = PeerClient::new(channel);
     let answer = peer.join(JoinRequest { probe: true, ..JoinRequest::default() }).await;
     answer.is_err_and(|status| {
@@ -120,6 +120,6 @@ mod tests {
         ] {
             assert_eq!(port.grpc_address(address).as_deref(), Some("demo:6381"));
         }
-        assert_eq!(neighbour("[::1]:65535", 1), None);
+        assert_eq!(with_port_offset("[::1]:65535", 1), None);
     }
 }

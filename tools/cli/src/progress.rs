@@ -22,7 +22,7 @@ impl ProgressLine {
     }
 
     /// Returns whether the line is shown on a terminal.
-    pub(crate) fn is_live(&self) -> bool {
+    pub(crate) fn is_terminal(&self) -> bool {
         self.over
     }
 

@@ -40,7 +40,7 @@ pub(crate) fn microseconds(count: u64) -> String {
 }
 
 /// Formats a count with a singular or plural noun: `1 replica`, `3 replicas`.
-pub(crate) fn counted(count: u64, thing: &str) -> String {
+pub(crate) fn pluralize(count: u64, thing: &str) -> String {
     format!("{count} {thing}{}", if count == 1 { "" } else { "s" })
 }
 
@@ -101,7 +101,7 @@ mod tests {
         for (count, text) in rows {
             assert_eq!(seconds(count), text);
         }
-        assert_eq!([counted(1, "node"), counted(0, "node")], ["1 node", "0 nodes"]);
+        assert_eq!([pluralize(1, "node"), pluralize(0, "node")], ["1 node", "0 nodes"]);
     }
 
     #[test]

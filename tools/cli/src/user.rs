@@ -9,7 +9,7 @@ use flin_proto::admin::users_client::UsersClient;
 use flin_proto::admin::{self, DeleteUserRequest, ListUsersRequest, PutUserRequest};
 use serde::Serialize;
 
-use crate::connection::{Connection, password_of_file};
+use crate::connection::{Connection, read_password_file};
 use crate::failure::{Failure, Result};
 use crate::output::{
     Count, Format, Printable, columns, key_value_table, non_empty, or_none, print,
@@ -140,7 +140,8 @@ async fn put(connection: &Connection, request: PutUserRequest) -> Result<User> {
 impl NewPassword {
     /// Sends `request` with this password appended as its last rule.
     async fn put(self, connection: &Connection, mut request: PutUserRequest) -> Result<User> {
-        let password = self.new_password_file.as_deref().map_or_else(generate, password_of_file)?;
+        let password =
+            self.new_password_file.as_deref().map_or_else(generate, read_password_file)?;
         request.rules.push(format!(">{password}"));
         let password = self.new_password_file.is_none().then_some(password);
         Ok(User { password, ..put(connection, request).await? })

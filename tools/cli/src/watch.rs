@@ -20,7 +20,7 @@ const CLEAR: &[u8] = b"\x1b[H\x1b[J";
 #[derive(Debug, Args)]
 pub(crate) struct Watch {
     /// The interval between runs, such as 2s
-    #[arg(long = "every", value_name = "TIME", default_value = "2s", value_parser = parse_every)]
+    #[arg(long = "every", value_name = "TIME", default_value = "2s", value_parser = parse_interval)]
     every_ms: u64,
     /// The command without the leading `flin`, such as: queue status mails
     #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
@@ -28,7 +28,7 @@ pub(crate) struct Watch {
 }
 
 /// Parses the interval between runs.
-pub(crate) fn parse_every(text: &str) -> Result<u64, &'static str> {
+pub(crate) fn parse_interval(text: &str) -> Result<u64, &'static str> {
     parse_ms(text).ok().filter(|ms| *ms >= 100).ok_or("expected a duration of at least 100ms")
 }
 
@@ -53,7 +53,7 @@ impl Watch {
     pub(crate) async fn run(mut self, connection: &Connection, output: Format) -> Result<()> {
         if let Some(every) = take_option(&mut self.command, "--every") {
             let wrong = |reason| Failure::Invalid(format!("--every {every}: {reason}"));
-            self.every_ms = parse_every(&every).map_err(wrong)?;
+            self.every_ms = parse_interval(&every).map_err(wrong)?;
         }
 
         let is_terminal = io::stdout().is_terminal();

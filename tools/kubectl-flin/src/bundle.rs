@@ -13,7 +13,7 @@ use crate::json::{items, text};
 use crate::{logs, redact, status};
 
 const WORKLOADS: [&str; 3] = ["statefulsets", "deployments", "jobs"];
-const OWNED: [&str; 5] =
+const OWNED_RESOURCES: [&str; 5] =
     ["pods", "services", "configmaps", "persistentvolumeclaims", "poddisruptionbudgets"];
 
 /// Writes the bundle. A bundle is most needed when something is broken, so if a part cannot be
@@ -65,7 +65,7 @@ fn objects(cluster: &Cluster) -> Vec<(&'static str, Result<Vec<Value>>)> {
     let mut lists = vec![("flinclusters", Ok(vec![cluster.object.clone()]))];
     lists.extend(DEPENDENTS.map(|resource| (resource, cluster.dependents(resource))));
     lists.extend(WORKLOADS.map(|resource| (resource, cluster.workloads(resource))));
-    lists.extend(OWNED.map(|resource| (resource, cluster.owned(resource))));
+    lists.extend(OWNED_RESOURCES.map(|resource| (resource, cluster.owned(resource))));
 
     let is_ours = |event: &Value| {
         let mut objects = lists.iter().flat_map(|(_, list)| list).flatten();

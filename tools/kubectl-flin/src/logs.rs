@@ -11,7 +11,7 @@ use crate::json::{items, name, text};
 const TAIL: &str = "--tail=50000";
 /// The number of lines to show from a crashed node's log.
 const CRASH_TAIL: &str = "--tail=20";
-const OPERATORS: &str =
+const OPERATOR_SELECTOR: &str =
     "--selector=app.kubernetes.io/name=flin,app.kubernetes.io/component=operator";
 
 /// Returns the node and operator logs, merged by time. Errors for logs that cannot be read come
@@ -29,9 +29,11 @@ pub(crate) fn merged(cluster: &Cluster, since: &str, all: bool) -> Result<String
         }
     }
 
-    let operators = cluster.kubectl.list(&["pods", "--all-namespaces", OPERATORS]);
+    let operators = cluster.kubectl.list(&["pods", "--all-namespaces", OPERATOR_SELECTOR]);
     for pod in operators.iter().flatten() {
-        log.read(pod, "operator", &window, |line| is_shown(line) && is_about(cluster, line));
+        log.read(pod, "operator", &window, |line| {
+            is_shown(line) && belongs_to_cluster(cluster, line)
+        });
     }
 
     if log.lines.is_empty() && !log.errors.is_empty() {
@@ -79,7 +81,7 @@ fn is_warning(line: &str) -> bool {
 }
 
 /// Returns whether an operator log line belongs to a reconcile pass for this cluster.
-fn is_about(cluster: &Cluster, line: &str) -> bool {
+fn belongs_to_cluster(cluster: &Cluster, line: &str) -> bool {
     let reference = format!("FlinCluster.v1alpha1.flin.io/{}.{}", cluster.name, cluster.namespace);
     line.split([' ', '=', '"', '}']).any(|word| word == reference)
 }

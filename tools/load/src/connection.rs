@@ -104,7 +104,7 @@ impl Connection {
     pub(crate) fn request_topology(&mut self, workload: &mut Workload<'_>) {
         let Some((socket, _)) = &mut self.socket else { return };
         let request = workload.request_topology(self.server, &mut socket.outgoing.bytes);
-        self.pipeline.begin_unmeasured(request);
+        self.pipeline.record_sent_unmeasured(request);
         self.send(workload);
     }
 

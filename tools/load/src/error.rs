@@ -43,7 +43,7 @@ pub enum LoadError {
         message: String,
     },
     /// Some connections could not be opened.
-    #[error("only {made} of {expected} connections could be made{}", first(.errors))]
+    #[error("only {made} of {expected} connections could be made{}", first_error_suffix(.errors))]
     TooFew {
         /// The number of open connections.
         made: usize,
@@ -63,11 +63,11 @@ pub enum LoadError {
 }
 
 impl LoadError {
-    pub(crate) fn machine(act: &'static str) -> impl FnOnce(io::Error) -> LoadError {
+    pub(crate) fn system(act: &'static str) -> impl FnOnce(io::Error) -> LoadError {
         move |source| LoadError::Machine { act, source }
     }
 }
 
-fn first(errors: &Errors) -> String {
+fn first_error_suffix(errors: &Errors) -> String {
     errors.iter().next().map(|(_, failed)| format!(": {}", failed.first)).unwrap_or_default()
 }

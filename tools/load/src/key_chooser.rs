@@ -15,7 +15,7 @@ const EXPONENT: f64 = 0.99;
 /// The multiplier that scatters popular keys across the key space. It is a prime above
 /// [`KEYS_MAX`], so it maps distinct ranks to distinct keys for any number of keys. Its leading
 /// digits match the golden ratio, which puts neighbouring ranks far apart.
-const SCATTER: u128 = 1_618_033_988_749;
+const SCATTER_MULTIPLIER: u128 = 1_618_033_988_749;
 
 /// How keys are chosen.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -64,7 +64,7 @@ impl KeyChooser {
             KeyChooser::Uniform(keys) => Some(rng.random_range(keys.clone())),
             KeyChooser::Zipfian(zipf) => {
                 let rank = zipf.draw(rng).min(zipf.ranks) - 1;
-                Some((u128::from(rank) * SCATTER % u128::from(zipf.ranks)) as u64)
+                Some((u128::from(rank) * SCATTER_MULTIPLIER % u128::from(zipf.ranks)) as u64)
             }
             KeyChooser::Sequential(keys) => keys.next(),
             KeyChooser::EachOnce(keys) => keys.next(),

@@ -12,7 +12,7 @@ const LATENCY_NS_MAX: u64 = 600_000_000_000;
 /// The latency at or above which a response counts as slow.
 const SLOW_NS: u64 = 100_000_000;
 /// The number of significant digits recorded for latencies.
-const DIGITS: u8 = 3;
+const SIGNIFICANT_DIGITS: u8 = 3;
 /// The maximum number of distinct error kinds. Any further kinds are counted together.
 const KINDS_MAX: usize = 32;
 
@@ -101,8 +101,9 @@ impl Measurements {
 
 impl Default for OperationStats {
     fn default() -> OperationStats {
-        let latency_ns = Histogram::new_with_bounds(LATENCY_NS_MIN, LATENCY_NS_MAX, DIGITS)
-            .expect("the histogram's bounds are valid");
+        let latency_ns =
+            Histogram::new_with_bounds(LATENCY_NS_MIN, LATENCY_NS_MAX, SIGNIFICANT_DIGITS)
+                .expect("the histogram's bounds are valid");
         OperationStats { answered: 0, in_time: 0, slow: 0, latency_ns }
     }
 }

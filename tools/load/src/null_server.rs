@@ -11,7 +11,7 @@ use mio::{Events, Interest, Poll, Token, Waker};
 use crate::socket::Socket;
 
 const LISTENER: Token = Token(usize::MAX - 1);
-const END: Token = Token(usize::MAX - 2);
+const SHUTDOWN: Token = Token(usize::MAX - 2);
 
 /// A no-op server that runs on its own thread until it is dropped.
 pub(crate) struct NullServer {
@@ -30,7 +30,7 @@ impl NullServer {
         let address = listener.local_addr()?;
         let poll = Poll::new()?;
         poll.registry().register(&mut listener, LISTENER, Interest::READABLE)?;
-        let waker = Waker::new(poll.registry(), END)?;
+        let waker = Waker::new(poll.registry(), SHUTDOWN)?;
 
         let mut value = format!("${value_bytes}\r\n").into_bytes();
         value.resize(value.len() + value_bytes, b'x');
@@ -59,7 +59,7 @@ fn serve_all(mut poll: Poll, listener: &TcpListener, value: &[u8]) -> io::Result
         }
 
         for event in &events {
-            if event.token() == END {
+            if event.token() == SHUTDOWN {
                 return Ok(());
             } else if event.token() == LISTENER {
                 while let Ok((stream, _)) = listener.accept() {
@@ -79,7 +79,7 @@ fn serve_all(mut poll: Poll, listener: &TcpListener, value: &[u8]) -> io::Result
 fn serve(client: &mut Socket, value: &[u8]) -> io::Result<()> {
     loop {
         let more = client.read()?;
-        while let Some((letter, bytes)) = first(client.incoming.unread()) {
+        while let Some((letter, bytes)) = peek_request(client.incoming.unread()) {
             client.outgoing.bytes.extend_from_slice(match letter {
                 b'G' => value,
                 b'P' => b"+PONG\r\n",
@@ -95,7 +95,7 @@ fn serve(client: &mut Socket, value: &[u8]) -> io::Result<()> {
 
 /// Returns the first letter and the length of the first request in `input`, or `None` if the
 /// request is incomplete.
-fn first(input: &[u8]) -> Option<(u8, usize)> {
+fn peek_request(input: &[u8]) -> Option<(u8, usize)> {
     let (arguments, mut at) = header(input, 0)?;
     let mut letter = None;
     for _ in 0..arguments {
@@ -122,8 +122,8 @@ mod tests {
     fn request_is_recognized_by_its_first_letter_once_it_is_complete() {
         let request = b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$12\r\na\r\nb\r\nc\r\n123\r\n";
         for len in 0..request.len() {
-            assert_eq!(first(&request[..len]), None, "{len}");
+            assert_eq!(peek_request(&request[..len]), None, "{len}");
         }
-        assert_eq!(first(&[&request[..], b"*1\r\n"].concat()), Some((b'S', request.len())));
+        assert_eq!(peek_request(&[&request[..], b"*1\r\n"].concat()), Some((b'S', request.len())));
     }
 }

@@ -71,7 +71,7 @@ impl Pipeline {
     }
 
     /// Records that an unmeasured request has been sent.
-    pub(crate) fn begin_unmeasured(&mut self, request: Request) {
+    pub(crate) fn record_sent_unmeasured(&mut self, request: Request) {
         self.in_flight.push_back(request);
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use flin_tls::Connector;
 
 use crate::key_chooser::KeyDistribution;
-use crate::versions::STAMP_BYTES;
+use crate::versions::HEADER_BYTES;
 
 /// The maximum value size, which is a Flin node's default limit.
 pub const VALUE_BYTES_MAX: usize = 16 << 20;
@@ -112,7 +112,7 @@ impl Plan {
         }
 
         if self.verify {
-            self.check_verified()?;
+            self.check_verify_options()?;
         }
         if self.prefix.contains(['{', '}']) || self.prefix.chars().any(char::is_control) {
             return Err(
@@ -124,14 +124,14 @@ impl Plan {
         Ok(())
     }
 
-    fn check_verified(&self) -> Result<(), String> {
+    fn check_verify_options(&self) -> Result<(), String> {
         let in_flight = (self.connections * self.pipeline) as u64;
         if self.reads_percent == 0 {
             return Err("only reads can be verified, and the workload has none".into());
         }
-        if self.value_bytes < STAMP_BYTES {
+        if self.value_bytes < HEADER_BYTES {
             return Err(format!(
-                "verified values contain a key, version and checksum, which take {STAMP_BYTES} \
+                "verified values contain a key, version and checksum, which take {HEADER_BYTES} \
                  bytes; {} bytes are not enough",
                 self.value_bytes
             ));

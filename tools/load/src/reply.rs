@@ -25,16 +25,22 @@ pub(crate) enum Reply<'a> {
 /// # Errors
 /// Returns [`ReplyError`] if the input is not valid RESP.
 pub(crate) fn first(input: &[u8]) -> Result<Option<(Reply<'_>, usize)>, ReplyError> {
-    let Some(kind @ (b'+' | b'$')) = input.first() else { return other(input) };
+    let Some(kind @ (b'+' | b'$')) = input.first() else { return parse_other(input) };
     let window = &input[..input.len().min(LINE_BYTES_MAX)];
-    let Some(end) = window.iter().position(|byte| *byte == b'\n') else { return other(input) };
+    let Some(end) = window.iter().position(|byte| *byte == b'\n') else {
+        return parse_other(input);
+    };
     if *kind == b'+' {
         return Ok(Some((Reply::Done, end + 1)));
     }
 
     let digits = std::str::from_utf8(&input[1..end]).unwrap_or_default().trim_end();
     let Ok(len) = digits.parse::<u32>().map(|len| len as usize) else {
-        return if digits == "-1" { Ok(Some((Reply::Missing, end + 1))) } else { other(input) };
+        return if digits == "-1" {
+            Ok(Some((Reply::Missing, end + 1)))
+        } else {
+            parse_other(input)
+        };
     };
 
     let body = end + 1..end + 1 + len;
@@ -46,7 +52,7 @@ pub(crate) fn first(input: &[u8]) -> Result<Option<(Reply<'_>, usize)>, ReplyErr
 }
 
 /// Parses any other kind of reply, which requires copying the input.
-fn other(input: &[u8]) -> Result<Option<(Reply<'_>, usize)>, ReplyError> {
+fn parse_other(input: &[u8]) -> Result<Option<(Reply<'_>, usize)>, ReplyError> {
     let mut rest = BytesMut::from(input);
     let Some(value) = ReplyDecoder::default().decode(&mut rest)? else { return Ok(None) };
     let reply = match value {

@@ -16,9 +16,10 @@ use crate::worker::{StageProgress, Worker};
 use crate::workload::Workload;
 
 /// How often progress is reported.
-const WATCH_INTERVAL: Duration = Duration::from_millis(500);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 /// How long [`ceiling`] warms up, and how long it measures.
-const CEILING_TIME: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(2));
+const CEILING_DURATIONS: (Duration, Duration) =
+    (Duration::from_millis(500), Duration::from_secs(2));
 
 /// The progress of a stage.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -53,7 +54,7 @@ pub fn run(plan: &Plan, mut watch: impl FnMut(Progress)) -> Result<Outcome, Load
         .map(|thread| Workload::new(plan, thread, topology.clone(), versions.as_ref()))
         .map(|workload| Worker::new(workload, &progress))
         .collect::<io::Result<Vec<_>>>()
-        .map_err(LoadError::machine("watch connections"))?;
+        .map_err(LoadError::system("watch connections"))?;
     for connected in run_parallel(&mut workers, |worker| worker.connect(), || {}) {
         connected?;
     }
@@ -94,9 +95,9 @@ pub fn run(plan: &Plan, mut watch: impl FnMut(Progress)) -> Result<Outcome, Load
 /// Fails if a system call fails, or with [`LoadError::Plan`] if the plan is inconsistent.
 pub fn ceiling(plan: &Plan) -> Result<Outcome, LoadError> {
     let null_server = NullServer::start(plan.value_bytes);
-    let null_server = null_server.map_err(LoadError::machine("listen on loopback"))?;
+    let null_server = null_server.map_err(LoadError::system("listen on loopback"))?;
 
-    let (warm_up, time) = CEILING_TIME;
+    let (warm_up, time) = CEILING_DURATIONS;
     let plan = Plan {
         servers: vec![null_server.address.to_string()],
         cluster: false,
@@ -133,7 +134,7 @@ fn run_parallel<T: Send>(
         let threads: Vec<_> = workers.iter_mut().map(start).collect();
         drop(working);
 
-        while done.recv_timeout(WATCH_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+        while done.recv_timeout(PROGRESS_INTERVAL) == Err(RecvTimeoutError::Timeout) {
             watch();
         }
 

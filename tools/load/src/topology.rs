@@ -56,7 +56,7 @@ impl Topology {
 
     /// Returns whether the server leads the key's slot.
     pub(crate) fn leads(&self, server: usize, key: &[u8]) -> bool {
-        self.leaders.is_empty() || self.leaders[slot_of(key)] == server
+        self.leaders.is_empty() || self.leaders[key_slot(key)] == server
     }
 
     /// Returns whether the topology assigns slots to leaders.
@@ -96,7 +96,7 @@ impl Topology {
 
 /// Returns a key's hash slot. Hash tags are not handled, because the generator's keys never contain
 /// them.
-fn slot_of(key: &[u8]) -> usize {
+fn key_slot(key: &[u8]) -> usize {
     usize::from(crc16::State::<crc16::XMODEM>::calculate(key)) % SLOTS
 }
 
@@ -164,7 +164,7 @@ mod tests {
 
     #[test]
     fn keys_belong_to_the_leaders_of_their_slots() {
-        assert_eq!(slot_of(b"foo"), 12_182);
+        assert_eq!(key_slot(b"foo"), 12_182);
         let mut topology = Topology::without_slots(&["127.0.0.1:1".into()]).unwrap();
         assert!(topology.leads(0, b"foo"));
 

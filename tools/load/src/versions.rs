@@ -13,10 +13,10 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::SeqCst};
 use bytes::Buf as _;
 
 /// The length of a verified value's header, which holds the run id, key, version and checksum.
-pub(crate) const STAMP_BYTES: usize = 24;
+pub(crate) const HEADER_BYTES: usize = 24;
 
 /// The position of the checksum within a value.
-const CHECKSUM: std::ops::Range<usize> = 20..STAMP_BYTES;
+const CHECKSUM: std::ops::Range<usize> = 20..HEADER_BYTES;
 
 /// The versions of all keys in a run, shared by all threads.
 #[derive(Debug)]
@@ -121,7 +121,7 @@ impl KeyVersions {
         let Some(value) = value else {
             return if min_version == 0 { Ok(()) } else { Err(ReadAnomaly::Lost(min_version)) };
         };
-        if value.len() < STAMP_BYTES || value[CHECKSUM] != checksum(value).to_le_bytes() {
+        if value.len() < HEADER_BYTES || value[CHECKSUM] != checksum(value).to_le_bytes() {
             return Err(ReadAnomaly::Damaged);
         }
 

@@ -18,7 +18,7 @@ use crate::topology::assign;
 use crate::workload::Workload;
 
 /// The maximum number of events per poll.
-const EVENTS: usize = 256;
+const EVENTS_PER_POLL_MAX: usize = 256;
 /// The timer's token. Connections use tokens starting at 0.
 const TIMER: Token = Token(usize::MAX - 1);
 /// How often connections are checked for timeouts, reconnects and topology changes.
@@ -65,7 +65,7 @@ impl<'a> Worker<'a> {
 
         Ok(Worker {
             poll,
-            events: Events::with_capacity(EVENTS),
+            events: Events::with_capacity(EVENTS_PER_POLL_MAX),
             timer,
             connections: connections.collect(),
             workload,

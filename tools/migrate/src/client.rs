@@ -13,13 +13,13 @@ use crate::endpoint::Endpoint;
 use crate::error::{Error, Result};
 
 /// How long to keep retrying while a server is unavailable.
-const RETRY_TIME: Duration = Duration::from_secs(120);
-const PAUSE_MIN: Duration = Duration::from_millis(20);
-pub(crate) const PAUSE_MAX: Duration = Duration::from_secs(1);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(120);
+const BACKOFF_MIN: Duration = Duration::from_millis(20);
+pub(crate) const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 /// The number of databases in Flin, which is also the Redis default.
 const DATABASES: u64 = 16;
-pub(crate) const SCAN_KEYS: usize = 1_000;
+pub(crate) const SCAN_COUNT: usize = 1_000;
 
 pub(crate) struct Client {
     pub(crate) endpoint: Endpoint,
@@ -154,7 +154,7 @@ impl Client {
     }
 
     /// Fails if the server is in cluster mode, where it redirects clients.
-    pub(crate) fn require_single(mut self) -> Result<Self> {
+    pub(crate) fn require_standalone(mut self) -> Result<Self> {
         let address = self.endpoint.address.clone();
         if self.is_cluster()? { Err(Error::ClusterTarget(address)) } else { Ok(self) }
     }
@@ -189,7 +189,7 @@ impl Client {
         &mut self,
         visit: impl FnMut(&mut Self, u64, Vec<Bytes>) -> Result,
     ) -> Result {
-        self.walk(|cursor| request!["SCAN", cursor, "COUNT", SCAN_KEYS], reply::scan_page, visit)
+        self.walk(|cursor| request!["SCAN", cursor, "COUNT", SCAN_COUNT], reply::scan_page, visit)
     }
 
     /// Visits the pages of a cursor-based command in all databases. `parse` returns the next cursor
@@ -215,13 +215,13 @@ impl Client {
 /// Retries `attempt` with exponential backoff while the server is unavailable.
 pub(crate) fn retry<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     let start = Instant::now();
-    let mut pause = PAUSE_MIN;
+    let mut pause = BACKOFF_MIN;
     loop {
         match attempt() {
-            Err(Error::Unavailable { .. }) if start.elapsed() < RETRY_TIME => sleep(pause),
+            Err(Error::Unavailable { .. }) if start.elapsed() < RETRY_TIMEOUT => sleep(pause),
             result => return result,
         }
-        pause = PAUSE_MAX.min(pause * 2);
+        pause = BACKOFF_MAX.min(pause * 2);
     }
 }
 
@@ -243,7 +243,7 @@ pub(crate) fn info_databases(info: &str) -> impl Iterator<Item = u64> {
 }
 
 /// Builds one `command` request for each key.
-pub(crate) fn for_each_key(command: &'static str, names: &[Bytes]) -> Vec<Request> {
+pub(crate) fn request_per_key(command: &'static str, names: &[Bytes]) -> Vec<Request> {
     names.iter().map(|name| request![command, name]).collect()
 }
 

@@ -43,7 +43,7 @@ pub fn import_file(path: &Path, target: &Target, monitor: &Monitor) -> Result {
     }
 
     file.rewind().map_err(Error::File)?;
-    compare::imported_file(&mut file, &target.endpoint, monitor)
+    compare::compare_imported_file(&mut file, &target.endpoint, monitor)
 }
 
 /// Fails if the RDB data is followed by anything other than a transfer's end mark.
@@ -82,7 +82,7 @@ pub fn export_file(source: &Endpoint, target: &FileTarget, monitor: &Monitor) ->
         }
     }
 
-    let mut client = Client::connect(source)?.require_single()?;
+    let mut client = Client::connect(source)?.require_standalone()?;
     let path = std::path::absolute(path).map_err(Error::File)?;
     let dir = path.parent().unwrap_or(&path);
     let partial =
@@ -93,7 +93,7 @@ pub fn export_file(source: &Endpoint, target: &FileTarget, monitor: &Monitor) ->
     if target.compare {
         let mut file =
             BufReader::with_capacity(BUFFER_BYTES, partial.reopen().map_err(Error::File)?);
-        compare::exported_file(&mut file, ledger, monitor)?;
+        compare::compare_exported_file(&mut file, ledger, monitor)?;
     }
 
     partial.persist(&path).map_err(|failure| Error::File(failure.error))?;
@@ -108,7 +108,7 @@ fn write(
     target: &FileTarget,
     monitor: &Monitor,
 ) -> Result<Ledger> {
-    let output = Uncached { file, bytes: 0 };
+    let output = UncachedWriter { file, bytes: 0 };
     let mut writer = FileWriter::new(output, target.flavor).map_err(Error::File)?;
     let mut ledger = Ledger::new();
     let mut current = None;
@@ -133,7 +133,7 @@ fn write(
             && let Some(key) = &current
         {
             monitor.omit_key(key, &describe(loss));
-            current.take_if(|_| loss.is_total());
+            current.take_if(|_| loss.omits_key());
         }
         Ok(())
     })?;
@@ -155,13 +155,13 @@ fn describe(loss: Loss) -> String {
 }
 
 /// A file writer that flushes to disk as it goes, so that it does not fill the page cache.
-struct Uncached<'a> {
+struct UncachedWriter<'a> {
     file: &'a File,
     /// The number of bytes written since the last writeback.
     bytes: usize,
 }
 
-impl Write for Uncached<'_> {
+impl Write for UncachedWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.bytes >= WRITEBACK_BYTES {
             self.bytes = 0;
@@ -177,7 +177,7 @@ impl Write for Uncached<'_> {
     }
 }
 
-impl Seek for Uncached<'_> {
+impl Seek for UncachedWriter<'_> {
     fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
         self.file.seek(to)
     }

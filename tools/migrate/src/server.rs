@@ -57,7 +57,7 @@ pub fn copy_server(
         followed.and(followers.finish())?;
         require_same_shards(&mut client, &before)?;
         if target.compare {
-            compare::followed_server(&sources, target, monitor)?;
+            compare::compare_after_follow(&sources, target, monitor)?;
         }
         return Ok(());
     }
@@ -66,13 +66,13 @@ pub fn copy_server(
         copy_once(source, target, method, monitor).inspect_err(abort)
     })?;
     require_same_shards(&mut client, &before)?;
-    check_again(&sources, &healths)?;
+    recheck_sources(&sources, &healths)?;
 
     if !target.compare {
         return Ok(());
     }
-    let is_unwritten = || check_again(&sources, &healths);
-    compare::copied_server(&sources, ledgers, is_unwritten, target, monitor)
+    let is_unwritten = || recheck_sources(&sources, &healths);
+    compare::compare_after_copy(&sources, ledgers, is_unwritten, target, monitor)
 }
 
 fn require_same_shards(client: &mut Client, before: &[Shard]) -> Result {
@@ -81,7 +81,7 @@ fn require_same_shards(client: &mut Client, before: &[Shard]) -> Result {
 
 /// Fails if a source may have lost data during the copy. Returns whether all sources are known to
 /// have received no writes.
-fn check_again(sources: &[Endpoint], before: &[Health]) -> Result<bool> {
+fn recheck_sources(sources: &[Endpoint], before: &[Health]) -> Result<bool> {
     let mut is_unwritten = true;
     for (source, before) in sources.iter().zip(before) {
         is_unwritten &= before.check_again(&mut Client::lazy(source))?;

@@ -54,7 +54,7 @@ impl ReplyMatcher {
         }
 
         let Some(reply) = answer.get("reply") else { return false };
-        self.keep(step, reply);
+        self.store_values(step, reply);
 
         let raw = answer.get("raw") == Some(&Value::Bool(true));
         let comparison = Comparison { raw, some: false };
@@ -80,7 +80,7 @@ impl ReplyMatcher {
         }
     }
 
-    fn keep(&mut self, step: &Step, reply: &Value) {
+    fn store_values(&mut self, step: &Step, reply: &Value) {
         for (name, path) in step.get("keep").and_then(Value::as_object).into_iter().flatten() {
             let path = path.as_array().into_iter().flatten().filter_map(Value::as_u64);
             let part = path.fold(reply, |part, index| &part[usize::try_from(index).unwrap_or(0)]);
@@ -99,7 +99,7 @@ impl ReplyMatcher {
                 self.same_pairs(wanted, found, comparison)
             }
             (Value::Object(wanted), Value::Array(list)) if comparison.raw => {
-                paired(list).is_some_and(|found| self.same_pairs(wanted, &found, comparison))
+                pairs_to_map(list).is_some_and(|found| self.same_pairs(wanted, &found, comparison))
             }
             (Value::Array(wanted), Value::Array(found)) => {
                 wanted.len() == found.len()
@@ -128,7 +128,7 @@ impl ReplyMatcher {
 }
 
 /// Builds a map from either a flat list of names and values or a list of pairs.
-fn paired(list: &[Value]) -> Option<Map<String, Value>> {
+fn pairs_to_map(list: &[Value]) -> Option<Map<String, Value>> {
     let in_lists = !list.is_empty()
         && list.iter().all(|element| element.as_array().is_some_and(|pair| pair.len() == 2));
     let flat: Vec<&Value> = if in_lists {
@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     /// Returns the mismatches for the given pairs of step and reply.
-    fn judged(pairs: &[(&str, &str)]) -> Vec<String> {
+    fn mismatches_for(pairs: &[(&str, &str)]) -> Vec<String> {
         let steps: Vec<Step> =
             pairs.iter().map(|(step, _)| serde_json::from_str(step).unwrap()).collect();
         let replies: Vec<&str> = pairs.iter().map(|(_, answer)| *answer).collect();
@@ -161,7 +161,7 @@ mod tests {
     }
 
     fn accepted(step: &str, answer: &str) -> bool {
-        judged(&[(step, answer)]).is_empty()
+        mismatches_for(&[(step, answer)]).is_empty()
     }
 
     #[test]
@@ -202,8 +202,8 @@ mod tests {
     #[test]
     fn captured_value_can_be_matched_in_a_later_step() {
         let kept = (r#"{"is": ["*", "b"], "keep": {"id": [0]}}"#, r#"{"reply": [7, "b"]}"#);
-        assert!(judged(&[kept, (r#"{"is": ["$id"]}"#, r#"{"reply": [7]}"#)]).is_empty());
-        assert_eq!(judged(&[kept, (r#"{"is": ["$id"]}"#, r#"{"reply": [8]}"#)]).len(), 1);
+        assert!(mismatches_for(&[kept, (r#"{"is": ["$id"]}"#, r#"{"reply": [7]}"#)]).is_empty());
+        assert_eq!(mismatches_for(&[kept, (r#"{"is": ["$id"]}"#, r#"{"reply": [8]}"#)]).len(), 1);
     }
 
     #[test]

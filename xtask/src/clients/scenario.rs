@@ -28,7 +28,7 @@ struct ScenarioFile {
 impl Scenario {
     /// Reads the named scenario files, or all files if `names` is empty.
     pub(super) fn read(dir: &Path, names: &[String]) -> Result<Self> {
-        let names = if names.is_empty() { all(dir)? } else { names.to_vec() };
+        let names = if names.is_empty() { scenario_file_names(dir)? } else { names.to_vec() };
         let chapter = |name: &String| {
             let path = dir.join(format!("{name}.json"));
             let text = std::fs::read(&path).with_context(|| format!("read {}", path.display()))?;
@@ -58,7 +58,7 @@ impl Scenario {
 }
 
 /// Returns the sorted names of all scenario files.
-fn all(dir: &Path) -> Result<Vec<String>> {
+fn scenario_file_names(dir: &Path) -> Result<Vec<String>> {
     let entries = std::fs::read_dir(dir).with_context(|| format!("list {}", dir.display()))?;
     let files = entries.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
     let name = |file: &std::path::PathBuf| {
@@ -76,7 +76,7 @@ fn all(dir: &Path) -> Result<Vec<String>> {
 mod tests {
     use super::*;
 
-    fn played(server: &str, mode: &str, client_run: &str) -> Vec<u64> {
+    fn selected_steps(server: &str, mode: &str, client_run: &str) -> Vec<u64> {
         let chapters = r#"[
             {"steps": [{"wait": 1}, {"wait": 2, "mode": "plain"}, {"wait": 3, "server": "flin"},
                        {"wait": 4, "not": {"jedis cluster": "cannot"}}]},
@@ -89,10 +89,10 @@ mod tests {
 
     #[test]
     fn steps_are_skipped_by_their_conditions() {
-        assert_eq!(played("redis", "plain", "jedis plain RESP2"), [1, 2, 4, 5]);
-        assert_eq!(played("redis", "cluster", "jedis cluster RESP2"), [1, 5]);
-        assert_eq!(played("redis", "plain", "redis-rs plain RESP3"), [1, 2, 4]);
-        assert_eq!(played("flin", "cluster", "go-redis cluster RESP3"), [1, 3, 4]);
+        assert_eq!(selected_steps("redis", "plain", "jedis plain RESP2"), [1, 2, 4, 5]);
+        assert_eq!(selected_steps("redis", "cluster", "jedis cluster RESP2"), [1, 5]);
+        assert_eq!(selected_steps("redis", "plain", "redis-rs plain RESP3"), [1, 2, 4]);
+        assert_eq!(selected_steps("flin", "cluster", "go-redis cluster RESP3"), [1, 3, 4]);
     }
 
     #[test]

@@ -33,7 +33,7 @@ const RUNNER: &str = "flin-bench";
 const SECONDS: u32 = 5;
 
 /// The benchmarks other than `--scaling`, none of which accept its options.
-const OTHER_THAN_SCALING: [&str; 10] = [
+const NON_SCALING_BENCHMARKS: [&str; 10] = [
     "kind",
     "local",
     "redis",
@@ -48,7 +48,7 @@ const OTHER_THAN_SCALING: [&str; 10] = [
 
 /// Options of `bench`.
 #[derive(Debug, Args)]
-#[command(group = clap::ArgGroup::new("place").required(true).args(OTHER_THAN_SCALING).arg("scaling"))]
+#[command(group = clap::ArgGroup::new("place").required(true).args(NON_SCALING_BENCHMARKS).arg("scaling"))]
 pub(crate) struct Options {
     /// Run the benchmarks in the kind cluster
     #[arg(long)]
@@ -78,10 +78,10 @@ pub(crate) struct Options {
     #[arg(long, conflicts_with_all = ["peers", "rounds"])]
     scaling: bool,
     /// With --scaling: the amount of data, as a percentage of the default
-    #[arg(long, default_value_t = 100, conflicts_with_all = OTHER_THAN_SCALING)]
+    #[arg(long, default_value_t = 100, conflicts_with_all = NON_SCALING_BENCHMARKS)]
     percent: u32,
     /// With --scaling: measure the latest release instead of this checkout
-    #[arg(long, conflicts_with_all = OTHER_THAN_SCALING)]
+    #[arg(long, conflicts_with_all = NON_SCALING_BENCHMARKS)]
     released: bool,
     /// Measure the gain from adding nodes, compared with three nodes of the latest release
     /// (requires root)
@@ -137,7 +137,7 @@ pub(crate) fn bench(workspace: &Workspace, options: Options) -> Result<()> {
 pub(super) fn stage(workspace: &Workspace, step: &Step) -> Result<()> {
     let dir = workspace.cache.join("benchmarks");
     fs::create_dir_all(&dir).with_context(|| format!("make {}", dir.display()))?;
-    let options = Options::brief(dir.join("kind.json"));
+    let options = Options::short_run(dir.join("kind.json"));
     let bench = in_kind(workspace, &Progress::start(workspace), &options)?;
     step.note(format!("the results are in {}", dir.display()));
     bench.arg("--page").arg(dir.join("no-page.md")).logged(step.log())
@@ -192,7 +192,7 @@ fn on_loopback(workspace: &Workspace, progress: &Progress, options: &Options) ->
     let redis_8 = conda::programs(workspace).map(|dir| dir.join("redis-server"));
     // `--local` only uses commands that Debian's older Redis also supports.
     let redis = redis_8.or_else(|| packages::redis_server().filter(|_| options.local));
-    let redis = redis.with_context(|| format!("Redis 8 is missing: {}", conda::REMEDY))?;
+    let redis = redis.with_context(|| format!("Redis 8 is missing: {}", conda::INSTALL_HINT))?;
 
     let bench = if options.redis {
         let postgres =
@@ -221,11 +221,7 @@ fn compile(workspace: &Workspace, step: &Step, options: &Options) -> Result<()> 
     if options.embedded {
         cargo::build_optimized_example(workspace, step, "throughput")?;
     } else {
-        Profile::Shipped.build(
-            workspace,
-            step,
-            &NODE.programs().into_iter().collect::<Vec<_>>(),
-        )?;
+        Profile::Shipped.build(workspace, step, &NODE.programs().collect::<Vec<_>>())?;
     }
     Profile::Tested.build(workspace, step, &[RUNNER])?;
 
@@ -340,7 +336,7 @@ fn load(
 
 impl Options {
     /// Returns options for one short round of every benchmark in the kind cluster.
-    fn brief(out: PathBuf) -> Self {
+    fn short_run(out: PathBuf) -> Self {
         Self {
             kind: true,
             local: false,
@@ -377,7 +373,7 @@ impl Options {
         if self.kind {
             Profile::Tested.dir(workspace).join(E2E.name)
         } else {
-            Profile::Shipped.folder(workspace).join(RUNNER)
+            Profile::Shipped.dir(workspace).join(RUNNER)
         }
     }
 

@@ -10,7 +10,7 @@ use crate::images::{self, E2E, NODE, OPERATOR};
 use crate::loaded_images;
 use crate::network;
 use crate::nodeimage;
-use crate::packages::docker_answers;
+use crate::packages::is_docker_reachable;
 use crate::progress::{Progress, format_duration};
 use crate::released;
 use crate::workspace::Workspace;
@@ -25,7 +25,7 @@ pub(crate) struct Options {
 
 pub(crate) fn down(workspace: &Workspace, options: Options) -> Result<()> {
     let progress = Progress::start(workspace);
-    if docker_answers() {
+    if is_docker_reachable() {
         if workspace.tool("kind").is_file() && cluster::exists(workspace) {
             progress.step("kind cluster", |_| cluster::delete(workspace))?;
         }
@@ -33,7 +33,9 @@ pub(crate) fn down(workspace: &Workspace, options: Options) -> Result<()> {
             let mut names: Vec<String> =
                 [NODE, OPERATOR, E2E].iter().map(|program| program.image(workspace)).collect();
             for release in released::list(workspace)? {
-                names.extend([NODE, OPERATOR].map(|program| program.image_of(&release.version)));
+                names.extend(
+                    [NODE, OPERATOR].map(|program| program.image_for_version(&release.version)),
+                );
             }
             names.extend(images::all_tags(nodeimage::NAME));
             names.extend(images::all_tags("etcd"));

@@ -222,7 +222,7 @@ fn run_target(
             tail_of_file(log)
         );
     };
-    let kept = keep(&fuzz_dir, target, input)?;
+    let kept = save_crash_input(&fuzz_dir, target, input)?;
     bail!(
         "{target}: {}\n  the input is {}\n  to reproduce: {} {}",
         reason(&output),
@@ -234,7 +234,7 @@ fn run_target(
 
 /// Copies an input that a target failed on into `crashes`, so that it can be committed with the
 /// fix.
-fn keep(own: &Path, target: &str, input: &Path) -> Result<PathBuf> {
+fn save_crash_input(own: &Path, target: &str, input: &Path) -> Result<PathBuf> {
     let dir = own.join("crashes").join(target);
     std::fs::create_dir_all(&dir).with_context(|| format!("make {}", dir.display()))?;
     let name = input.file_name().unwrap_or_default().to_string_lossy();
@@ -296,29 +296,29 @@ fn reason(said: &str) -> String {
 mod tests {
     use super::*;
 
-    const ENDED: &str = "\
+    const SUCCESS_LOG: &str = "\
 INFO: Seed: 1\n#2\tINITED cov: 100 ft: 120 corp: 1/1b exec/s: 0 rss: 30Mb\n\
 #4096\tDONE   cov: 456 ft: 789 corp: 12/345b lim: 4096 exec/s: 1000 rss: 40Mb\n\
 Done 4096 runs in 5 second(s)\nstat::number_of_executed_units: 4096\n\
 stat::new_units_added:          3\n";
 
-    const CRASHED: &str = "\
+    const CRASH_LOG: &str = "\
 thread '<unnamed>' (7) panicked at fuzz_targets/key.rs:1:1:\nattempt to add with overflow\n\
 stack backtrace:\n   0: x\n==7== ERROR: libFuzzer: deadly signal\n\
 artifact_prefix='/c/key-'; Test unit written to /c/key-crash-0a1b\nBase64: AA==\n";
 
     #[test]
     fn stats_are_read_from_the_end_of_the_run() {
-        let stats = FuzzStats::read(ENDED);
+        let stats = FuzzStats::read(SUCCESS_LOG);
         assert_eq!(stats, FuzzStats { runs: 4096, coverage: 456, inputs: 3 });
         assert_eq!(stats.summary(), "4096 runs, coverage 456, 3 new inputs");
-        assert_eq!(failing_input(ENDED), None);
+        assert_eq!(failing_input(SUCCESS_LOG), None);
     }
 
     #[test]
     fn crash_has_its_input_and_reason() {
-        assert_eq!(failing_input(CRASHED), Some(Path::new("/c/key-crash-0a1b")));
-        let reason = reason(CRASHED);
+        assert_eq!(failing_input(CRASH_LOG), Some(Path::new("/c/key-crash-0a1b")));
+        let reason = reason(CRASH_LOG);
         assert!(reason.ends_with("attempt to add with overflow"), "{reason}");
     }
 

@@ -117,7 +117,7 @@ fn run_batch(program: Run, step: &Step) -> Result<Tests> {
     let result = program.when_idle().logged(step.log());
     let output = step.log_from(start)?;
 
-    let tests = count(&output);
+    let tests = parse_results(&output);
     match result {
         Err(error) if tests.failed == 0 => Err(error),
         Err(_) => {
@@ -162,7 +162,7 @@ fn play(workspace: &Workspace, seeds: u64) -> Run {
 }
 
 /// Parses the test results from the output of `flin-sim`.
-fn count(said: &str) -> Tests {
+fn parse_results(said: &str) -> Tests {
     let mut failures = Vec::new();
     let mut lines = said.lines();
     while let Some(line) = lines.next() {
@@ -209,7 +209,7 @@ mod tests {
         let output = "2 recorded seeds, then 100 from 5 on\nseed 7 FAILED: two leaders\n  left: \
                     1\n100 of 102 seeds\n\n102 seeds, 1 failed; 9 operations checked (0 of unknown \
                     outcome) in 3 s of simulated time\n";
-        let tests = count(output);
+        let tests = parse_results(output);
         assert_eq!((tests.passed, tests.failed), (101, 1));
         assert_eq!(tests.failures, [Failure::new("sim::seed_7", "two leaders\n  left: 1")]);
     }
@@ -220,6 +220,6 @@ mod tests {
                     thread '<unnamed>' (9) panicked at b.rs:2:5:\nno entry\n\
                     seed 7 FAILED: a node panicked: no entry\n100 of 102 seeds\n";
         let cause = "panicked at b.rs:2:5:\na node panicked: no entry";
-        assert_eq!(count(output).failures, [Failure::new("sim::seed_7", cause)]);
+        assert_eq!(parse_results(output).failures, [Failure::new("sim::seed_7", cause)]);
     }
 }

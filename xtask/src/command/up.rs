@@ -60,8 +60,10 @@ pub(crate) fn up(workspace: &Workspace, options: Options) -> Result<()> {
 /// Ensures that an up-to-date cluster is running and serving requests.
 pub(crate) fn bring_up(workspace: &Workspace, progress: &Progress, profile: Profile) -> Result<()> {
     prepare(workspace, progress)?;
-    let (node_image, compiled) =
-        both(|| cluster::prepare(workspace, progress), || compile(workspace, progress, profile))?;
+    let (node_image, compiled) = join_if_memory_allows(
+        || cluster::prepare(workspace, progress),
+        || compile(workspace, progress, profile),
+    )?;
     let node_image = node_image?;
     compiled?;
 
@@ -74,7 +76,7 @@ pub(crate) fn bring_up(workspace: &Workspace, progress: &Progress, profile: Prof
 ///
 /// Running them concurrently is faster even on two cores, because each spends time waiting for
 /// downloads, for single-threaded work such as linking, and for processes to start.
-pub(super) fn both<A: Send, B>(
+pub(super) fn join_if_memory_allows<A: Send, B>(
     one: impl FnOnce() -> A + Send,
     other: impl FnOnce() -> B,
 ) -> Result<(A, B)> {

@@ -65,7 +65,7 @@ pub(crate) fn write_image(
         }
 
         manifests.push(add_image(&layout, program, &binaries, architecture, &output.join("work"))?);
-        let sbom = sbom::of_image(workspace, program, &binaries, architecture)?;
+        let sbom = sbom::generate(workspace, program, &binaries, architecture)?;
         let file = sboms.join(format!("{}-{}.cdx.json", program.name, architecture.name()));
         fs::write(&file, format!("{sbom:#}\n"))
             .with_context(|| format!("write {}", file.display()))?;

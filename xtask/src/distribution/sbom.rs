@@ -13,7 +13,7 @@ use crate::images::Program;
 use crate::shell::run;
 use crate::workspace::Workspace;
 
-pub(super) fn of_image(
+pub(super) fn generate(
     workspace: &Workspace,
     program: Program,
     binaries: &[PathBuf],

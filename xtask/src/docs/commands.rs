@@ -39,9 +39,9 @@ const PORTS_PER_CLUSTER: u16 = 25;
 /// The line that the script prints after each block of commands.
 const END_OF_BLOCK: &str = "--- end of block ---";
 /// The time limit for running all commands on a page.
-const PAGE_TIME: Duration = Duration::from_secs(180);
+const PAGE_TIMEOUT: Duration = Duration::from_secs(180);
 /// The time limit for the Kubernetes page, which scales a cluster up and down.
-const KUBERNETES_PAGE_TIME: Duration = Duration::from_secs(900);
+const KUBERNETES_PAGE_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// Runs the pages that do not need Kubernetes.
 pub(crate) fn local(workspace: &Workspace, step: &Step, servers: &ServerOptions) -> Result<Tests> {
@@ -59,10 +59,12 @@ pub(crate) fn local(workspace: &Workspace, step: &Step, servers: &ServerOptions)
     let mut tests = Tests { programs: 1, ..Tests::default() };
     for page in pages(&workspace.root)?.iter().filter(|page| *page != KUBERNETES_PAGE) {
         let first_port = servers.free_ports(2 * PORTS_PER_CLUSTER)?;
-        let text =
-            with_ports(&divide(&fs::read_to_string(workspace.root.join(page))?).0, first_port);
+        let text = with_ports(
+            &split_kubernetes_section(&fs::read_to_string(workspace.root.join(page))?).0,
+            first_port,
+        );
         let shell = shell(workspace, programs)?
-            .timeout(PAGE_TIME)
+            .timeout(PAGE_TIMEOUT)
             .env("FLIN_NODE", &node)
             .env("FIRST_PORT", first_port.to_string())
             .env("FLIN_ADDRESS", format!("127.0.0.1:{}", first_port + 1))
@@ -84,9 +86,9 @@ pub(crate) fn local(workspace: &Workspace, step: &Step, servers: &ServerOptions)
 pub(crate) fn kubernetes(workspace: &Workspace, step: &Step) -> Result<()> {
     gotools::ensure_helm(workspace, step)?;
     let read = |page| fs::read_to_string(workspace.root.join(page));
-    for text in [read(KUBERNETES_PAGE)?, divide(&read("README.md")?).1] {
+    for text in [read(KUBERNETES_PAGE)?, split_kubernetes_section(&read("README.md")?).1] {
         let shell = shell(workspace, &workspace.cache.join("bin"))?
-            .timeout(KUBERNETES_PAGE_TIME)
+            .timeout(KUBERNETES_PAGE_TIMEOUT)
             .env("KUBECTL", gotools::kubectl_program(workspace))
             .env("KUBE_CONTEXT", cluster::CONTEXT);
         run_page(workspace, step, shell, &text)?;
@@ -95,7 +97,7 @@ pub(crate) fn kubernetes(workspace: &Workspace, step: &Step) -> Result<()> {
 }
 
 /// Splits off a page's Kubernetes section. Returns the rest of the page, and the section.
-fn divide(page: &str) -> (String, String) {
+fn split_kubernetes_section(page: &str) -> (String, String) {
     let (before, rest) = page.split_once(KUBERNETES_SECTION).unwrap_or((page, ""));
     let (section, after) = rest.split_once("\n## ").unwrap_or((rest, ""));
     ([before, after].concat(), section.to_owned())
@@ -175,7 +177,7 @@ impl Script {
             let mut lines = block.lines();
             for line in expected.lines() {
                 ensure!(
-                    lines.any(|actual| fits(line, actual)),
+                    lines.any(|actual| matches_pattern(line, actual)),
                     "`{line}` is not printed in:\n{block}"
                 );
             }
@@ -185,12 +187,12 @@ impl Script {
 }
 
 /// Returns whether `line` matches `pattern`, in which `...` matches anything.
-fn fits(pattern: &str, line: &str) -> bool {
+fn matches_pattern(pattern: &str, line: &str) -> bool {
     let Some((start, suffix)) = pattern.split_once("...") else {
         return pattern == line.trim_end();
     };
     let Some(rest) = line.strip_prefix(start) else { return false };
-    (0..=rest.len()).filter_map(|at| rest.get(at..)).any(|end| fits(suffix, end))
+    (0..=rest.len()).filter_map(|at| rest.get(at..)).any(|end| matches_pattern(suffix, end))
 }
 
 /// Returns `page` with its cluster ports remapped to the range that starts at `first_port`.

@@ -62,9 +62,9 @@ pub(super) fn assemble(
     std::fs::create_dir_all(&root)?;
     run("tar").arg("-C").arg(&root).arg("-xpf").arg(&parts.base).logged(step.log())?;
 
-    let names = ImageNames::ask(parts)?;
+    let names = ImageNames::from_kubeadm(parts)?;
     install_files(workspace, &root, parts, &names)?;
-    arrange_units(&root)?;
+    configure_systemd_units(&root)?;
 
     for dir in ["proc", "dev"] {
         work.bind(&format!("/{dir}"), &root.join(dir))?;
@@ -103,7 +103,7 @@ pub(super) fn assemble(
 struct ImageNames(Vec<String>);
 
 impl ImageNames {
-    fn ask(parts: &Parts) -> Result<Self> {
+    fn from_kubeadm(parts: &Parts) -> Result<Self> {
         let output = run(parts.kubernetes.join("kubeadm"))
             .args(["config", "images", "list", "--kubernetes-version", &parts.version])
             .output()?;
@@ -139,11 +139,11 @@ fn install_files(
     install(&parts.programs.join("crictl"), &root.join("usr/local/bin/crictl"), 0o755)?;
     install_programs(&parts.kubernetes, &ON_THE_NODE, &root.join("usr/bin"))?;
     std::fs::write(root.join("kind/version"), &parts.version)?;
-    link_over("/usr/lib/systemd/systemd", &root.join("sbin/init"))
+    replace_symlink("/usr/lib/systemd/systemd", &root.join("sbin/init"))
 }
 
 /// Configures systemd to start only the journal, containerd and the kubelet.
-fn arrange_units(root: &Path) -> Result<()> {
+fn configure_systemd_units(root: &Path) -> Result<()> {
     let system = root.join("lib/systemd/system");
     let own = root.join("etc/systemd/system");
     for target in ["multi-user", "local-fs", "basic"] {
@@ -160,16 +160,16 @@ fn arrange_units(root: &Path) -> Result<()> {
         }
     }
 
-    link_over(
+    replace_symlink(
         "../systemd-journald.service",
         &system.join("sysinit.target.wants/systemd-journald.service"),
     )?;
-    link_over("/lib/systemd/system/multi-user.target", &own.join("default.target"))?;
+    replace_symlink("/lib/systemd/system/multi-user.target", &own.join("default.target"))?;
     let wants = own.join("multi-user.target.wants");
     std::fs::create_dir_all(&wants)?;
-    link_over("/lib/systemd/system/containerd.service", &wants.join("containerd.service"))?;
+    replace_symlink("/lib/systemd/system/containerd.service", &wants.join("containerd.service"))?;
     for unit in ["kubelet.service", "node-unhide.service"] {
-        link_over(&format!("/etc/systemd/system/{unit}"), &wants.join(unit))?;
+        replace_symlink(&format!("/etc/systemd/system/{unit}"), &wants.join(unit))?;
     }
     Ok(())
 }
@@ -349,7 +349,7 @@ fn make_tmp(root: &Path) -> Result<()> {
     Ok(std::fs::set_permissions(dir, std::fs::Permissions::from_mode(0o1777))?)
 }
 
-fn link_over(target: &str, link: &Path) -> Result<()> {
+fn replace_symlink(target: &str, link: &Path) -> Result<()> {
     std::fs::remove_file(link).ok();
     symlink(target, link).with_context(|| format!("link {}", link.display()))
 }

@@ -42,8 +42,8 @@ impl NodeImage {
     /// Chooses which image to use. Prefers Kubernetes from conda-forge, and installs its packages
     /// in that case.
     pub(crate) fn choose(workspace: &Workspace, step: &Step) -> Result<Self> {
-        let prebuilt = Self::described(workspace, Kubernetes::Prebuilt)?;
-        let compiled = Self::described(workspace, Kubernetes::Compiled)?;
+        let prebuilt = Self::for_kubernetes(workspace, Kubernetes::Prebuilt)?;
+        let compiled = Self::for_kubernetes(workspace, Kubernetes::Compiled)?;
 
         // Once Kubernetes has been compiled, keep using it, because switching would recreate the
         // cluster.
@@ -56,11 +56,11 @@ impl NodeImage {
 
     /// Returns whether either variant of the image has already been built and is still cached.
     pub(crate) fn is_any_cached(workspace: &Workspace) -> Result<bool> {
-        Ok(Self::described(workspace, Kubernetes::Prebuilt)?.is_cached()
-            || Self::described(workspace, Kubernetes::Compiled)?.is_cached())
+        Ok(Self::for_kubernetes(workspace, Kubernetes::Prebuilt)?.is_cached()
+            || Self::for_kubernetes(workspace, Kubernetes::Compiled)?.is_cached())
     }
 
-    fn described(workspace: &Workspace, kubernetes: Kubernetes) -> Result<Self> {
+    fn for_kubernetes(workspace: &Workspace, kubernetes: Kubernetes) -> Result<Self> {
         let versions = Versions::read(workspace)?;
         let version = kubernetes.version(&versions);
         let key = Key::default()

@@ -118,7 +118,7 @@ fn config_name(workspace: &Workspace) -> Result<String> {
 
 /// Returns whether another version of Flin, whose `Cargo.lock` is `other_lock`, can link against
 /// the same library.
-pub(crate) fn is_locked_in(workspace: &Workspace, other_lock: &str) -> Result<bool> {
+pub(crate) fn can_share_library(workspace: &Workspace, other_lock: &str) -> Result<bool> {
     Ok(locked_version(other_lock, PACKAGE) == Some(&package_version(workspace)?))
 }
 

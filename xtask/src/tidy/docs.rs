@@ -41,12 +41,12 @@ fn check<'a>(root: &Path, sources: impl Iterator<Item = &'a str>) -> Result<Vec<
 }
 
 /// Returns the broken links among `targets`, which are relative to the repository root.
-fn broken(root: &Path, targets: &[String]) -> Result<Vec<String>> {
+fn broken_links(root: &Path, targets: &[String]) -> Result<Vec<String>> {
     let pages = read_pages(root)?;
     let exists = |path: &str| root.join(path).exists();
     let tree = Tree { pages: &pages, exists: &exists, words: HashSet::new() };
     let from = Page { path: "README.md".into(), text: String::new() };
-    Ok(targets.iter().filter(|target| !tree.leads_somewhere(&from, target)).cloned().collect())
+    Ok(targets.iter().filter(|target| !tree.link_resolves(&from, target)).cloned().collect())
 }
 
 fn read_pages(root: &Path) -> Result<Vec<Page>> {
@@ -80,7 +80,8 @@ impl Tree<'_> {
         let mut problems = Vec::new();
         for commands in page.text.split("```").skip(1).step_by(2) {
             let words = commands.strip_prefix("sh\n").unwrap_or_default().split_whitespace();
-            for word in words.filter(|word| !word.starts_with('.') && !self.knows(word)) {
+            for word in words.filter(|word| !word.starts_with('.') && !self.code_span_exists(word))
+            {
                 problems.push(format!("{}: `{word}` in a command does not exist", page.path));
             }
         }
@@ -90,14 +91,14 @@ impl Tree<'_> {
             for (index, part) in paragraph.split('`').enumerate() {
                 if index % 2 == 0 {
                     prose += part;
-                } else if !self.knows(part) {
+                } else if !self.code_span_exists(part) {
                     problems.push(format!("{}: `{part}` does not exist", page.path));
                 }
             }
 
             for rest in prose.split("](").skip(1) {
                 let target = rest.split(')').next().unwrap_or_default();
-                if !self.leads_somewhere(page, target) {
+                if !self.link_resolves(page, target) {
                     problems.push(format!("{}: the link to {target} leads nowhere", page.path));
                 }
             }
@@ -107,7 +108,7 @@ impl Tree<'_> {
 
     /// Returns whether the text of a code span exists, if it looks like a repository path or a Rust
     /// path. Any other text is accepted.
-    fn knows(&self, code: &str) -> bool {
+    fn code_span_exists(&self, code: &str) -> bool {
         if let Some((_, name)) = code.rsplit_once("::")
             && code.chars().all(|c| is_part_of_name(c) || c == ':')
         {
@@ -123,10 +124,10 @@ impl Tree<'_> {
         }
     }
 
-    fn leads_somewhere(&self, page: &Page, target: &str) -> bool {
+    fn link_resolves(&self, page: &Page, target: &str) -> bool {
         if let Some(path) = target.strip_prefix(REPOSITORY) {
             let up = "../".repeat(page.path.matches('/').count());
-            return self.leads_somewhere(page, &(up + path));
+            return self.link_resolves(page, &(up + path));
         }
         if target.contains("://") {
             return true;
@@ -216,7 +217,7 @@ mod tests {
         // Exclude these two files, because their tests mention made-up pages.
         let paths = [":!*.md", ":!xtask/src/tidy/docs.rs", ":!xtask/src/docs/links.rs"];
         let mentions = grep(&workspace, MENTION, None, &paths);
-        assert_eq!(broken(&workspace.root, &mentions).unwrap(), [""; 0]);
+        assert_eq!(broken_links(&workspace.root, &mentions).unwrap(), [""; 0]);
     }
 
     /// A release cannot be changed, and its alerts link to the latest docs.
@@ -229,7 +230,7 @@ mod tests {
             targets.extend(grep(&workspace, MENTION, Some(&release.commit), &shipped));
         }
         assert!(targets.iter().any(|target| target == "docs/MONITORING.md#flinclusterunavailable"));
-        assert_eq!(broken(&workspace.root, &targets).unwrap(), [""; 0]);
+        assert_eq!(broken_links(&workspace.root, &targets).unwrap(), [""; 0]);
     }
 
     /// `helm upgrade --reuse-values` combines the alerts of this version with the `runbookUrl` of
@@ -242,7 +243,7 @@ mod tests {
         let pages = ["docs/MONITORING.md", "docs/operate/runbooks.md"];
         let targets = anchors.flat_map(|anchor| pages.map(|page| format!("{page}#{anchor}")));
         assert_eq!(
-            broken(&workspace.root, &targets.into_iter().collect::<Vec<_>>()).unwrap(),
+            broken_links(&workspace.root, &targets.into_iter().collect::<Vec<_>>()).unwrap(),
             [""; 0]
         );
     }

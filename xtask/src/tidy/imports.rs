@@ -121,7 +121,7 @@ const TEST_TOOLS: [&str; 10] =
     ["baseline", "bench", "check", "e2e", "fakes", "fuzz", "kit", "powercut", "sim", "xtask"];
 
 /// Restricted libraries, each with the parts that may depend on it.
-const HIDDEN: &[(&str, &[&str])] = &[
+const RESTRICTED_LIBRARIES: &[(&str, &[&str])] = &[
     ("rocksdb", &["engine", "baseline"]),
     ("raft", &["replica"]),
     ("mlua-sys", &["script"]),
@@ -161,7 +161,8 @@ pub(super) fn check_manifest(part: &str, manifest: &str) -> Result<Vec<String>> 
             {
                 problems.push(format!("{part}/Cargo.toml: {name} belongs in dev-dependencies"));
             }
-            if let Some((_, owners)) = HIDDEN.iter().find(|(library, _)| library == name)
+            if let Some((_, owners)) =
+                RESTRICTED_LIBRARIES.iter().find(|(library, _)| library == name)
                 && !owners.contains(&part)
             {
                 problems.push(format!(

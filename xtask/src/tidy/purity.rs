@@ -54,7 +54,7 @@ pub(super) fn check(file: &SourceFile) -> Vec<String> {
         .iter()
         .filter(|(word, _)| !ALLOWED.contains(&(&file.path, word)))
         .filter_map(|(word, what)| {
-            let line = line_with(&code, word).or_else(|| used(&code, word))?;
+            let line = line_with(&code, word).or_else(|| line_with_qualified_type(&code, word))?;
             Some(format!("{}:{line}: {} is pure: `{word}` brings in {what}", file.path, file.part))
         })
         .collect();
@@ -75,7 +75,7 @@ pub(super) fn check(file: &SourceFile) -> Vec<String> {
 
 /// Returns the number of the first line that refers to the type `word` through a path, as in
 /// `std::collections::HashMap`.
-fn used(code: &str, word: &str) -> Option<usize> {
+fn line_with_qualified_type(code: &str, word: &str) -> Option<usize> {
     let path = format!("::{word}");
     let is_type = word.starts_with(char::is_uppercase);
     let found = |line: &str| {

@@ -12,7 +12,7 @@ pub(super) fn code_with_tests(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
     while let Some(c) = rest.chars().next() {
-        let skipped = skip(rest, out.chars().next_back());
+        let skipped = comment_or_string_length(rest, out.chars().next_back());
         if skipped == 0 {
             out.push(c);
             rest = &rest[c.len_utf8()..];
@@ -53,7 +53,7 @@ fn tests_start(text: &str) -> Option<usize> {
 
 /// Returns the length of the comment or string literal at the start of `rest`, or 0 if there is
 /// none.
-fn skip(rest: &str, before: Option<char>) -> usize {
+fn comment_or_string_length(rest: &str, before: Option<char>) -> usize {
     if rest.starts_with("//") {
         return rest.find('\n').unwrap_or(rest.len());
     }

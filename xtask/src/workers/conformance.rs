@@ -27,8 +27,8 @@ use crate::shell::{Run, run};
 /// The number of messages that a producer sends.
 const COUNT: usize = 200;
 /// The number of the job that takes longer than a lease.
-const SLOW: usize = 1_000;
-const PATIENCE: Duration = Duration::from_secs(90);
+const SLOW_JOB: usize = 1_000;
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// A three-node cluster, and the directory for the programs' output.
 pub(super) struct Test<'a> {
@@ -99,7 +99,7 @@ impl Test<'_> {
                 processes[process].signal(Signal::TERM)?;
             }
             let queue = format!("{name}-jobs");
-            let slow = SLOW.to_string();
+            let slow = SLOW_JOB.to_string();
             until("the slow job", || {
                 let push =
                     ["Q.PUSH", &queue, "ID", "slow", "HEADER", "ms", "10000", "VALUES", &slow];
@@ -142,7 +142,7 @@ impl Test<'_> {
         })?;
         programs.until("all entries", |lines| lines.matches("entry ").count() >= COUNT)?;
         programs.processes.values_mut().try_for_each(stop)?;
-        judge(&read(&programs.output))
+        verify_output(&read(&programs.output))
     }
 
     fn start(&self, command: Run, output: &Path, name: &str) -> Result<Process> {
@@ -166,20 +166,20 @@ fn stop(process: &mut Process) -> Result<()> {
 
 /// Waits for the process to exit, and fails unless it exits successfully.
 fn wait_for_success(process: &mut Process) -> Result<()> {
-    let status = process.wait(PATIENCE)?;
+    let status = process.wait(TIMEOUT)?;
     ensure!(status.success(), process.failure(&format!("ended with {status}")));
     Ok(())
 }
 
 fn until(what: &str, mut holds: impl FnMut() -> Result<bool>) -> Result<()> {
-    let outcome = poll(PATIENCE, || holds().map(|holds| holds.then_some(())).transpose());
+    let outcome = poll(TIMEOUT, || holds().map(|holds| holds.then_some(())).transpose());
     outcome.with_context(|| format!("timed out waiting for {what}"))?
 }
 
 /// Verifies the programs' output. Every job must complete in order within its FIFO group, and may
 /// only restart after it failed or its worker was killed. Every topic entry must be handled exactly
 /// once, in order within its key.
-fn judge(output: &str) -> Result<()> {
+fn verify_output(output: &str) -> Result<()> {
     let mut events = BTreeMap::<(&str, usize), Vec<&str>>::new();
     let mut last = BTreeMap::<(bool, usize), usize>::new();
     for line in output.lines() {
@@ -189,13 +189,13 @@ fn judge(output: &str) -> Result<()> {
         };
         let number = number.parse().with_context(|| format!("unexpected output: {line}"))?;
         events.entry((event, number)).or_default().push(process);
-        if number != SLOW {
+        if number != SLOW_JOB {
             let before = last.insert((event == "entry", number % 10), number).unwrap_or(0);
             ensure!(before <= number, "`{line}` comes after {before}");
         }
     }
 
-    for number in (0..COUNT).chain([SLOW]) {
+    for number in (0..COUNT).chain([SLOW_JOB]) {
         let of = |event| events.get(&(event, number)).cloned().unwrap_or_default();
         let of_living = |event| of(event).iter().filter(|process| **process != "killed").count();
         let started = of("start");
@@ -204,7 +204,10 @@ fn judge(output: &str) -> Result<()> {
         let starts_max = if number % 50 == 7 { 2 } else { 1 };
         ensure!(of_living("start") <= starts_max, "job {number} was begun by {started:?}");
         let handled = of("entry");
-        ensure!(handled.len() == usize::from(number != SLOW), "entry {number} went to {handled:?}");
+        ensure!(
+            handled.len() == usize::from(number != SLOW_JOB),
+            "entry {number} went to {handled:?}"
+        );
     }
     Ok(())
 }
@@ -223,13 +226,19 @@ mod tests {
         let again = |process| {
             history().replace("start worker 5\n", &format!("start {process} 5\nstart worker 5\n"))
         };
-        judge(&again("killed")).unwrap();
-        assert!(judge(&again("stopped")).unwrap_err().to_string().contains("job 5 was begun by"));
+        verify_output(&again("killed")).unwrap();
+        assert!(
+            verify_output(&again("stopped"))
+                .unwrap_err()
+                .to_string()
+                .contains("job 5 was begun by")
+        );
     }
 
     #[test]
     fn lost_repeated_and_reordered_work_is_found() {
-        let problem = |from, to| judge(&history().replace(from, to)).unwrap_err().to_string();
+        let problem =
+            |from, to| verify_output(&history().replace(from, to)).unwrap_err().to_string();
         assert_eq!(problem("done worker 5\n", ""), "job 5 was done by []");
         let twice = "entry leaving 5\nentry consumer 5\n";
         assert!(problem("entry consumer 5\n", twice).starts_with("entry 5 went to"));

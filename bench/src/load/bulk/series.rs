@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use rand::rngs::SmallRng;
 use rand::{RngCore as _, SeedableRng as _};
 
-use crate::client::keys_of_partitions;
+use crate::client::one_key_per_partition;
 
 /// The default number of partitions. If the cluster has a different number, the data is merely
 /// spread less evenly.
@@ -18,7 +18,7 @@ const BATCH_BYTES: usize = 1 << 20;
 const BATCH_VALUES_MAX: usize = 1_000;
 
 /// A hash tag for each partition.
-static TAGS: LazyLock<Vec<String>> = LazyLock::new(|| keys_of_partitions("", PARTITIONS));
+static TAGS: LazyLock<Vec<String>> = LazyLock::new(|| one_key_per_partition("", PARTITIONS));
 
 /// A series of random values, numbered `0..count`.
 #[derive(Debug, Clone)]

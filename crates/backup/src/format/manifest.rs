@@ -169,7 +169,7 @@ impl Manifest {
     }
 
     fn is_valid(&self) -> bool {
-        begun_ms(&self.id).is_some()
+        start_time_ms(&self.id).is_some()
             && self
                 .snapshots
                 .iter()
@@ -203,7 +203,7 @@ impl Envelope {
 }
 
 /// Returns the start time of the backup with this id, or `None` if `id` is not a valid backup id.
-pub(crate) fn begun_ms(id: &str) -> Option<u64> {
+pub(crate) fn start_time_ms(id: &str) -> Option<u64> {
     let (time, random) = id.split_once('-')?;
     hex::decode(random).ok().and(time.parse().ok())
 }

@@ -61,7 +61,7 @@ impl<'a> Ingest<'a> {
     }
 
     pub fn begin(&self, index_offset: u64) -> Result<()> {
-        self.expect(RestoreWrite::Begin { index_offset }, &[Running])
+        self.step_expecting(RestoreWrite::Begin { index_offset }, &[Running])
     }
 
     pub fn send(&self, rows: Vec<Row>) -> Result<()> {
@@ -70,11 +70,11 @@ impl<'a> Ingest<'a> {
             keys.filter(|key| Database::of(key) != Database::SYSTEM).count() as u64,
             Relaxed,
         );
-        self.expect(RestoreWrite::Rows(rows), &[Running, Finished, FinishedEmpty])
+        self.step_expecting(RestoreWrite::Rows(rows), &[Running, Finished, FinishedEmpty])
     }
 
     pub fn finish(&self) -> Result<()> {
-        self.expect(RestoreWrite::Finish, &[Finished, FinishedEmpty])
+        self.step_expecting(RestoreWrite::Finish, &[Finished, FinishedEmpty])
     }
 
     /// Returns the number of client keys that have been sent.
@@ -82,7 +82,7 @@ impl<'a> Ingest<'a> {
         self.keys.load(Relaxed)
     }
 
-    fn expect(&self, write: RestoreWrite, expected: &[RestoreStatus]) -> Result<()> {
+    fn step_expecting(&self, write: RestoreWrite, expected: &[RestoreStatus]) -> Result<()> {
         if self.step(write)?.iter().all(|status| expected.contains(status)) {
             return Ok(());
         }

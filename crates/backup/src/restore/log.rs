@@ -73,7 +73,7 @@ impl<'a> Log<'a> {
             let linked = [(ScratchTable::Prepares, id), (ScratchTable::Commits, id)]
                 .into_iter()
                 .filter(|_| link != 0);
-            for (table, id) in writes.iter().filter_map(step).chain(linked) {
+            for (table, id) in writes.iter().filter_map(transaction_step).chain(linked) {
                 let id = [id.started.0, id.nonce].map(u64::to_be_bytes).concat();
                 scratch.put([key(table, partition, index), id].concat().into(), Bytes::new())?;
             }
@@ -148,7 +148,7 @@ pub(crate) fn decode_entry(partition: PartitionId, encoded: Bytes) -> Result<Arc
     })
 }
 
-fn step(write: &Write) -> Option<(ScratchTable, TransactionId)> {
+fn transaction_step(write: &Write) -> Option<(ScratchTable, TransactionId)> {
     let Write::Transaction { id, write } = write else { return None };
     match write {
         step if step.participants().is_some_and(|all| all.len() > 1) => {

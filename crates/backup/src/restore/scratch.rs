@@ -91,7 +91,7 @@ impl<'a> Scratch<'a> {
             let content = command.map_or(Content::Nothing, Content::Command);
             run.entry(partition, level, Committed { index, term, content })?;
             if digest.is_some_and(|digest| digest != run.digest(partition)) {
-                return Err(replay_differs(partition, index, stamp));
+                return Err(replay_mismatch_error(partition, index, stamp));
             }
         }
 
@@ -100,7 +100,7 @@ impl<'a> Scratch<'a> {
     }
 }
 
-fn replay_differs(partition: PartitionId, index: LogIndex, stamp: Timestamp) -> Error {
+fn replay_mismatch_error(partition: PartitionId, index: LogIndex, stamp: Timestamp) -> Error {
     let time = jiff::Timestamp::from_millisecond(stamp.0.cast_signed());
     let time = time.map_or_else(|_| format!("{stamp} ms"), |time| time.to_string());
     Error::ReplayDiffers { partition, index, time }

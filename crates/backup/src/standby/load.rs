@@ -6,7 +6,7 @@ use flin_storage::ids::FeatureLevel;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::cursor::Cursor;
-use super::partitions::{FIRST, Partitions};
+use super::partitions::{FIRST_PARTITION, Partitions};
 use super::{Follower, logs};
 use crate::error::{Error, Result};
 use crate::format::manifest::{Manifest, Snapshot};
@@ -47,7 +47,7 @@ impl<'a> Follower<'a> {
         backup: &Manifest,
     ) -> Result<(Partitions<'a>, Vec<StandbyPhase>)> {
         let partitions = Partitions::of(self.target)?.with_id(xxh3_64(backup.id.as_bytes()).max(1));
-        check_fit(backup, &partitions)?;
+        check_compatible(backup, &partitions)?;
         let objects = self.backups.open(backup)?;
         let statuses = partitions.inquire()?;
 
@@ -61,7 +61,7 @@ impl<'a> Follower<'a> {
         }
 
         (self.current, self.moment) = (None, None);
-        partitions.step(FIRST, StandbyWrite::Begin { replaces: replaced[0] })?;
+        partitions.step(FIRST_PARTITION, StandbyWrite::Begin { replaces: replaced[0] })?;
         let phases = partitions.map(|partition| {
             let replaces = replaced[usize::from(partition.0)];
             Ok(partitions.step(partition, StandbyWrite::Begin { replaces })?.phase)
@@ -87,7 +87,7 @@ impl<'a> Follower<'a> {
     }
 }
 
-fn check_fit(backup: &Manifest, standby: &Partitions<'_>) -> Result<()> {
+fn check_compatible(backup: &Manifest, standby: &Partitions<'_>) -> Result<()> {
     let needed = backup.partitions();
     let count = standby.count;
     let families = &standby.layout.key_families;

@@ -71,7 +71,7 @@ impl<'a> Backups<'a> {
             }
 
             let from = if is_current { cursor.resume_sequence } else { 0 };
-            let objects = self.repository.without_key(&backup.cluster_id, &backup.id);
+            let objects = self.repository.open_without_key(&backup.cluster_id, &backup.id);
             let chunks = objects.chunks_from(from.saturating_sub(OVERLAP_CHUNKS))?;
             let is_extended = chunks.iter().any(|chunk| chunk.time_ms > Some(backup.time_ms));
             let span = next_span(cursor, backup, chunks).filter(|_| is_current || is_extended);
@@ -107,7 +107,7 @@ impl<'a> Backups<'a> {
 
     fn refresh(&mut self, cluster_id: &str) -> Result<()> {
         self.repository.store.check_exists()?;
-        let names = self.repository.names(&Selection::of_cluster(cluster_id))?;
+        let names = self.repository.names(&Selection::for_cluster(cluster_id))?;
         if names.is_empty() {
             return Err(Error::Refused(format!(
                 "the store has no backup of cluster {cluster_id}, which this standby follows: \

@@ -34,7 +34,7 @@ use crate::format::manifest::Manifest;
 use crate::repository::Repository;
 use cursor::Cursor;
 use logs::Backups;
-use partitions::{FIRST, Partitions};
+use partitions::{FIRST_PARTITION, Partitions};
 use users::UserMirror;
 
 /// The interval at which a standby's ties are renewed from its source.
@@ -81,7 +81,7 @@ pub enum Round {
 }
 
 /// The cluster's state, as reported by its first partition.
-enum Found<'a> {
+enum ClusterState<'a> {
     NoStandby,
     /// The standby has no round to continue from yet.
     Loading,
@@ -145,7 +145,7 @@ impl<'a> Follower<'a> {
     /// # Errors
     /// Returns any error from the cluster.
     pub fn recover(&mut self) -> Result<()> {
-        if let Found::Following(partitions, cursor) = self.inquire()? {
+        if let ClusterState::Following(partitions, cursor) = self.inquire()? {
             self.reach(&partitions, &cursor)?;
             self.current = Some((partitions, cursor));
         }
@@ -176,15 +176,15 @@ impl<'a> Follower<'a> {
 
     fn next_round(&mut self, on_gap: OnGap) -> Result<Round> {
         let found = match self.current.clone() {
-            Some((partitions, cursor)) => Found::Following(partitions, cursor),
+            Some((partitions, cursor)) => ClusterState::Following(partitions, cursor),
             None => self.inquire()?,
         };
         let (partitions, cursor) = match found {
-            Found::NoStandby | Found::Loading => {
+            ClusterState::NoStandby | ClusterState::Loading => {
                 return self.load_newest().map(|()| Round::Advanced);
             }
-            Found::Following(partitions, cursor) => (partitions, cursor),
-            Found::Promoting(_, cursor) | Found::Promoted(cursor) => {
+            ClusterState::Following(partitions, cursor) => (partitions, cursor),
+            ClusterState::Promoting(_, cursor) | ClusterState::Promoted(cursor) => {
                 self.moment = Some(cursor.moment());
                 return Ok(Round::Promoted);
             }
@@ -214,18 +214,24 @@ impl<'a> Follower<'a> {
         }
     }
 
-    fn inquire(&mut self) -> Result<Found<'a>> {
+    fn inquire(&mut self) -> Result<ClusterState<'a>> {
         let partitions = Partitions::of(self.target)?;
-        let status = partitions.send(FIRST, StandbyWrite::Inquire)?;
+        let status = partitions.send(FIRST_PARTITION, StandbyWrite::Inquire)?;
         Ok(match (status.role, status.cursor.map(Cursor::parse).transpose()?) {
             (Role::Standby(standby), Some(cursor)) => match standby.phase {
-                StandbyPhase::Promoting => Found::Promoting(partitions.with_id(standby.id), cursor),
-                _ => Found::Following(partitions.with_id(standby.id), cursor),
+                StandbyPhase::Promoting => {
+                    ClusterState::Promoting(partitions.with_id(standby.id), cursor)
+                }
+                _ => ClusterState::Following(partitions.with_id(standby.id), cursor),
             },
-            (Role::Promoted { .. }, Some(cursor)) => Found::Promoted(cursor),
+            (Role::Promoted { .. }, Some(cursor)) => ClusterState::Promoted(cursor),
             (role, _) => {
                 (self.current, self.moment) = (None, None);
-                if matches!(role, Role::Standby(_)) { Found::Loading } else { Found::NoStandby }
+                if matches!(role, Role::Standby(_)) {
+                    ClusterState::Loading
+                } else {
+                    ClusterState::NoStandby
+                }
             }
         })
     }

@@ -12,7 +12,7 @@ use crate::format::manifest::Manifest;
 use crate::parallel;
 
 /// The partition that decides each round. It is the first to start loading, and the last to open.
-pub(super) const FIRST: PartitionId = PartitionId(0);
+pub(super) const FIRST_PARTITION: PartitionId = PartitionId(0);
 
 /// The partitions of a standby that was initialized from a particular backup.
 #[derive(Clone)]
@@ -89,7 +89,7 @@ impl<'a> Partitions<'a> {
 }
 
 /// Decodes the source's partition state. See [`Standby::source`].
-pub(super) fn source_of(standby: &Standby) -> Result<PartitionState> {
+pub(super) fn source_state(standby: &Standby) -> Result<PartitionState> {
     PartitionState::decode(standby.source.clone())
         .map_err(|error| Error::Refused(format!("use a newer version of this tool: {error}")))
 }

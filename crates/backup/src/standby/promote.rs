@@ -10,8 +10,8 @@ use flin_data::standby::{Role, StandbyPhase, StandbyStatus, StandbyWrite};
 use flin_data::transaction::Phase;
 
 use super::cursor::Cursor;
-use super::partitions::{FIRST, Partitions, source_of, standby_changed_error};
-use super::{Follower, Found, Moment, OnGap, Round};
+use super::partitions::{FIRST_PARTITION, Partitions, source_state, standby_changed_error};
+use super::{ClusterState, Follower, Moment, OnGap, Round};
 use crate::error::{Error, Result};
 use crate::restore::cut;
 
@@ -28,8 +28,8 @@ impl Follower<'_> {
     /// the cluster.
     pub fn has_begun_promotion(&mut self) -> Result<bool> {
         match self.inquire()? {
-            Found::NoStandby => Err(Error::Refused("the cluster is not a standby".into())),
-            found => Ok(matches!(found, Found::Promoting(..) | Found::Promoted(_))),
+            ClusterState::NoStandby => Err(Error::Refused("the cluster is not a standby".into())),
+            found => Ok(matches!(found, ClusterState::Promoting(..) | ClusterState::Promoted(_))),
         }
     }
 
@@ -69,15 +69,16 @@ impl Follower<'_> {
     pub fn promote(&mut self) -> Result<Moment> {
         let (partitions, cursor) = loop {
             match self.inquire()? {
-                Found::Following(partitions, cursor) => {
+                ClusterState::Following(partitions, cursor) => {
                     self.reach(&partitions, &cursor)?;
                     // If a follower has decided another round in the meantime, the next iteration
                     // completes it.
-                    partitions.step(FIRST, StandbyWrite::Close { round: cursor.round })?;
+                    partitions
+                        .step(FIRST_PARTITION, StandbyWrite::Close { round: cursor.round })?;
                 }
-                Found::Promoting(partitions, cursor) => break (partitions, cursor),
-                Found::Promoted(cursor) => return Ok(cursor.moment()),
-                Found::NoStandby | Found::Loading => {
+                ClusterState::Promoting(partitions, cursor) => break (partitions, cursor),
+                ClusterState::Promoted(cursor) => return Ok(cursor.moment()),
+                ClusterState::NoStandby | ClusterState::Loading => {
                     return Err(Error::Refused(
                         "the cluster is not a standby, or has not loaded a complete backup yet"
                             .into(),
@@ -87,7 +88,7 @@ impl Follower<'_> {
         };
 
         self.current = None;
-        resolve(&partitions, &cursor)?;
+        resolve_transactions(&partitions, &cursor)?;
         open(&partitions, cursor.index_max + SKIPPED_INDEXES)?;
         Ok(cursor.moment())
     }
@@ -97,13 +98,13 @@ impl Follower<'_> {
 /// clients gets a blank record, because it has no unfinished transactions from the source.
 fn sources(statuses: &[StandbyStatus]) -> Result<Vec<PartitionState>> {
     let source = |status: &StandbyStatus| match &status.role {
-        Role::Standby(standby) => source_of(standby),
+        Role::Standby(standby) => source_state(standby),
         _ => Ok(PartitionState::blank()),
     };
     statuses.iter().map(source).collect()
 }
 
-fn resolve(partitions: &Partitions<'_>, cursor: &Cursor) -> Result<()> {
+fn resolve_transactions(partitions: &Partitions<'_>, cursor: &Cursor) -> Result<()> {
     let statuses = partitions.inquire()?;
     let committed: Vec<_> =
         cut::committed(&sources(&statuses)?, &cursor.forgotten_ids()).into_iter().collect();
@@ -112,7 +113,7 @@ fn resolve(partitions: &Partitions<'_>, cursor: &Cursor) -> Result<()> {
         let mut role = statuses[usize::from(partition.0)].role.clone();
         while matches!(role, Role::Standby(_)) {
             let standby = partitions.standby(partition, role)?;
-            let entries = source_of(&standby)?.transactions.entries;
+            let entries = source_state(&standby)?.transactions.entries;
             if standby.phase == StandbyPhase::Promoting
                 && entries.values().all(|entry| entry.phase == Phase::Committed)
             {
@@ -133,6 +134,7 @@ fn open(partitions: &Partitions<'_>, index_offset: u64) -> Result<()> {
             Role::Standby(_) => Err(standby_changed_error()),
             _ => Ok(()),
         };
-    partitions.map(|partition| if partition == FIRST { Ok(()) } else { open(partition) })?;
-    open(FIRST)
+    partitions
+        .map(|partition| if partition == FIRST_PARTITION { Ok(()) } else { open(partition) })?;
+    open(FIRST_PARTITION)
 }

@@ -11,7 +11,7 @@ use prost::Message;
 
 use super::cursor::Cursor;
 use super::logs::new_checkpoints;
-use super::partitions::{FIRST, Partitions, source_of, standby_changed_error};
+use super::partitions::{FIRST_PARTITION, Partitions, source_state, standby_changed_error};
 use super::{Follower, Round};
 use crate::catalog::now_ms;
 use crate::error::{Error, Result};
@@ -71,17 +71,17 @@ impl<'a> Follower<'a> {
         self.renew_ties(backup);
         let objects = self.backups.open(backup)?;
         let first = new_checkpoints(cursor, backup, &span.chunks).first().map_or(0, |at| at + 1);
-        match self.take_round(partitions, cursor, (&objects, backup), &span) {
+        match self.run_round(partitions, cursor, (&objects, backup), &span) {
             Err(Error::Damaged { .. }) if (1..span.chunks.len()).contains(&first) => {
                 span.chunks.truncate(first);
-                self.take_round(partitions, cursor, (&objects, backup), &span)
+                self.run_round(partitions, cursor, (&objects, backup), &span)
             }
             result => result,
         }
     }
 
     /// Stages, decides and completes the round that reads `span`.
-    fn take_round(
+    fn run_round(
         &mut self,
         partitions: &Partitions<'a>,
         cursor: &Cursor,
@@ -112,8 +112,8 @@ impl<'a> Follower<'a> {
         // Another follower may have decided this round.
         let decide =
             StandbyWrite::Decide { round: next.round, cursor: next.encode_to_vec().into() };
-        let status = partitions.send(FIRST, decide)?;
-        if partitions.standby(FIRST, status.role)?.round != next.round {
+        let status = partitions.send(FIRST_PARTITION, decide)?;
+        if partitions.standby(FIRST_PARTITION, status.role)?.round != next.round {
             return Err(standby_changed_error());
         }
         let decided = Cursor::parse(status.cursor.ok_or_else(standby_changed_error)?)?;
@@ -138,7 +138,7 @@ impl<'a> Follower<'a> {
             while index < Some(until) {
                 progress.check()?;
                 let standby = partitions.step(partition, StandbyWrite::Apply { until })?;
-                let current = Some(source_of(&standby)?.applied.0);
+                let current = Some(source_state(&standby)?.applied.0);
                 if mem::replace(&mut index, current) == current {
                     return Err(standby_changed_error());
                 }

@@ -29,7 +29,7 @@ impl DirectoryStore {
     }
 
     /// Calls `work` with the path of `name`. Returns `None` if there is no such file or directory.
-    fn at<T: Send + 'static>(
+    fn with_path<T: Send + 'static>(
         &self,
         verb: &str,
         name: &str,
@@ -42,18 +42,18 @@ impl DirectoryStore {
             {
                 Ok(None)
             }
-            done => done.map(Some).map_err(|error| self.failed(verb, name, &error)),
+            done => done.map(Some).map_err(|error| self.storage_error(verb, name, &error)),
         }
     }
 
-    fn failed(&self, verb: &str, name: &str, error: &io::Error) -> Error {
+    fn storage_error(&self, verb: &str, name: &str, error: &io::Error) -> Error {
         Error::storage(format!("{verb} {}", self.0.join(name).display()), error)
     }
 }
 
 impl Store for DirectoryStore {
     fn check_exists(&self) -> Result<()> {
-        self.at("list", "", |path| fs::read_dir(path).map(drop))?.ok_or_else(|| {
+        self.with_path("list", "", |path| fs::read_dir(path).map(drop))?.ok_or_else(|| {
             Error::Refused(format!(
                 "the folder {} does not exist: check the path of the store, and that its volume is \
                  mounted here",
@@ -65,38 +65,41 @@ impl Store for DirectoryStore {
     fn put(&self, name: &str, content: Bytes) -> Result<()> {
         let path = self.0.join(name);
         let written = with_timeout(TIMEOUT, move || write(&std::path::absolute(path)?, &content));
-        written.map_err(|error| self.failed("write", name, &error))
+        written.map_err(|error| self.storage_error("write", name, &error))
     }
 
     fn get(&self, name: &str) -> Result<Option<Bytes>> {
-        let Some(metadata) = self.at("read", name, fs::metadata)? else { return Ok(None) };
+        let Some(metadata) = self.with_path("read", name, fs::metadata)? else { return Ok(None) };
         check_size(name, metadata.len())?;
-        Ok(self.at("read", name, fs::read)?.map(Bytes::from))
+        Ok(self.with_path("read", name, fs::read)?.map(Bytes::from))
     }
 
     fn list(&self, dir: &str) -> Result<Vec<String>> {
         let name =
             |entry: io::Result<fs::DirEntry>| Ok(entry?.file_name().to_string_lossy().into_owned());
         Ok(self
-            .at("list", dir, move |path| fs::read_dir(path)?.map(name).collect())?
+            .with_path("list", dir, move |path| fs::read_dir(path)?.map(name).collect())?
             .unwrap_or_default())
     }
 
     fn delete(&self, name: &str) -> Result<()> {
-        self.at("delete", name, |path| fs::remove_file(&path).and_then(|()| sync_parent(&path)))
-            .map(drop)
+        self.with_path("delete", name, |path| {
+            fs::remove_file(&path).and_then(|()| sync_parent(&path))
+        })
+        .map(drop)
     }
 
     fn delete_dir(&self, dir: &str) -> Result<()> {
-        if !self.at("delete", dir, fs::symlink_metadata)?.is_some_and(|found| found.is_dir()) {
-            return self.at("delete", dir, fs::remove_file).map(drop);
+        if !self.with_path("delete", dir, fs::symlink_metadata)?.is_some_and(|found| found.is_dir())
+        {
+            return self.with_path("delete", dir, fs::remove_file).map(drop);
         }
         // Delete the files one by one, because a long log has too many files to delete within one
         // timeout.
         for name in self.list(dir)? {
             self.delete_dir(&format!("{dir}/{name}"))?;
         }
-        self.at("delete", dir, fs::remove_dir_all).map(drop)
+        self.with_path("delete", dir, fs::remove_dir_all).map(drop)
     }
 }
 

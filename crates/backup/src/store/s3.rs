@@ -18,19 +18,19 @@ use crate::format::object::check_size;
 use crate::store::Store;
 
 /// The minimum delay before each of a request's ten retries.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The timeout for one request. Retries stop after three minutes.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// The error code that Amazon returns for a stalled upload. It comes with status 400, which the
 /// client does not retry.
-const STALLED: &str = "<Code>RequestTimeout<";
+const STALLED_UPLOAD_CODE: &str = "<Code>RequestTimeout<";
 /// The maximum number of attempts for a stalled upload. There is no delay between attempts, because
 /// the server has already waited each time.
 const UPLOAD_ATTEMPTS: usize = 5;
 /// Substrings that identify errors caused by rejected credentials. The text has to be matched
 /// because the client only reports a failed listing's status in its message, and because Amazon
 /// returns status 400 for an expired session token.
-const DENIALS: [&str; 4] =
+const AUTH_ERROR_MARKERS: [&str; 4] =
     ["status code: 401", "status code: 403", "<Code>ExpiredToken<", "<Code>InvalidToken<"];
 
 /// A store for the objects under a prefix in a bucket. Its methods block, so they must not be
@@ -62,7 +62,7 @@ impl S3 {
         let builder = configure(variables).map_err(refused)?.with_bucket_name(bucket);
         check(&builder, ambient_credentials).map_err(refused)?;
         flin_tls::install_provider();
-        let client = builder.build().map_err(|error| refused(explain(&error)))?;
+        let client = builder.build().map_err(|error| refused(format_error(&error)))?;
         Ok(S3 { client, prefix, runtime })
     }
 
@@ -84,8 +84,8 @@ impl S3 {
     ) -> Result<T> {
         let done = self.runtime.block_on(request);
         done.map_err(|error| {
-            let reason = explain(&error);
-            if !DENIALS.iter().any(|denial| reason.contains(denial)) {
+            let reason = format_error(&error);
+            if !AUTH_ERROR_MARKERS.iter().any(|denial| reason.contains(denial)) {
                 return Error::storage(format!("{verb} /{path}"), reason);
             }
             Error::Denied(format!(
@@ -102,7 +102,7 @@ impl Store for S3 {
         let upload = || self.run("write", &path, self.client.put(&path, content.clone().into()));
         for _ in 1..UPLOAD_ATTEMPTS {
             match upload() {
-                Err(Error::Storage { reason, .. }) if reason.contains(STALLED) => {}
+                Err(Error::Storage { reason, .. }) if reason.contains(STALLED_UPLOAD_CODE) => {}
                 done => return done.map(drop),
             }
         }
@@ -111,7 +111,7 @@ impl Store for S3 {
 
     fn get(&self, name: &str) -> Result<Option<Bytes>> {
         let path = self.path(name);
-        let found = match self.run("read", &path, if_found(self.client.get(&path))) {
+        let found = match self.run("read", &path, none_if_not_found(self.client.get(&path))) {
             // Older Ceph versions return 403 for a missing object if the list permission is limited
             // to a prefix.
             Err(Error::Denied(_)) if self.is_unlisted(name) => None,
@@ -142,14 +142,16 @@ impl Store for S3 {
 
     fn delete(&self, name: &str) -> Result<()> {
         let path = self.path(name);
-        self.run("delete", &path, if_found(self.client.delete(&path))).map(drop)
+        self.run("delete", &path, none_if_not_found(self.client.delete(&path))).map(drop)
     }
 
     fn delete_dir(&self, dir: &str) -> Result<()> {
         let path = self.path(dir);
         let objects = self.client.list(Some(&path)).map_ok(|object| object.location).boxed();
-        let deleted =
-            self.client.delete_stream(objects).then(|result| if_found(future::ready(result)));
+        let deleted = self
+            .client
+            .delete_stream(objects)
+            .then(|result| none_if_not_found(future::ready(result)));
         self.run("delete", &path, deleted.try_for_each(async |_| Ok(())))
     }
 }
@@ -158,7 +160,7 @@ fn configure(
     variables: impl IntoIterator<Item = (String, String)>,
 ) -> std::result::Result<AmazonS3Builder, String> {
     let options = ClientOptions::new().with_timeout(REQUEST_TIMEOUT);
-    let backoff = BackoffConfig { init_backoff: RETRY_PAUSE, ..BackoffConfig::default() };
+    let backoff = BackoffConfig { init_backoff: RETRY_DELAY, ..BackoffConfig::default() };
     let retry = RetryConfig { backoff, ..RetryConfig::default() };
 
     // Not every store can delete several objects in one request.
@@ -235,7 +237,7 @@ fn check(builder: &AmazonS3Builder, ambient_credentials: bool) -> std::result::R
     Ok(())
 }
 
-async fn if_found<T>(
+async fn none_if_not_found<T>(
     request: impl Future<Output = object_store::Result<T>>,
 ) -> object_store::Result<Option<T>> {
     match request.await {
@@ -245,7 +247,7 @@ async fn if_found<T>(
 }
 
 /// Formats the error and its innermost cause as a single line.
-fn explain(error: &object_store::Error) -> String {
+fn format_error(error: &object_store::Error) -> String {
     let mut text = error.to_string();
     let cause = std::iter::successors(error.source(), |cause| (*cause).source()).last();
     if let Some(cause) = cause.map(ToString::to_string).filter(|cause| !text.contains(cause)) {

@@ -77,7 +77,7 @@ impl Cluster {
             state: Mutex::new(State {
                 id: 7,
                 feature_level: FeatureLevel::NEWEST,
-                entry_level: FeatureLevel::NEWEST_OF_DATA,
+                entry_level: FeatureLevel::NEWEST_DATA_LEVEL,
                 groups,
                 ..State::default()
             }),

@@ -33,7 +33,7 @@ fn cluster_with_transaction() -> (Cluster, Repository) {
 
 /// Alters the logged write to `a`, so that replaying it produces a record that differs from the
 /// cluster's.
-fn falsify_write(source: &Cluster) {
+fn tamper_with_write(source: &Cluster) {
     let mut state = source.lock();
     let entry = &mut state.groups[0].1[1];
     let mut envelope = Envelope::decode(entry.clone()).unwrap();
@@ -68,7 +68,7 @@ fn archive_from_a_released_version_reproduces_its_digests() {
 #[test]
 fn restore_fails_on_a_prepare_with_a_digest_mismatch() {
     let (source, repository) = cluster_with_transaction();
-    falsify_write(&source);
+    tamper_with_write(&source);
     archive(&source, &repository);
 
     let error = Cluster::new(1).restore_from(&repository, Until::Latest).unwrap_err();
@@ -80,7 +80,7 @@ fn restore_fails_on_a_prepare_with_a_digest_mismatch() {
 #[test]
 fn time_before_a_mismatching_prepare_can_be_restored_into_the_same_target() {
     let (source, repository) = cluster_with_transaction();
-    falsify_write(&source);
+    tamper_with_write(&source);
     archive(&source, &repository);
 
     let target = Cluster::new(1);

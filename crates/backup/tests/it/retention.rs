@@ -82,7 +82,7 @@ fn pruning_spares_other_clusters_and_backups_that_may_be_running() {
     let begun: Vec<u64> =
         dirs.iter().map(|id| id.split_once('-').unwrap().0.parse().unwrap()).collect();
     assert_eq!(begun, [3, WEEK_MS - 1, WEEK_MS]);
-    repository.verify(&Selection::of_cluster(&other)).unwrap();
+    repository.verify(&Selection::for_cluster(&other)).unwrap();
 }
 
 #[test]

@@ -22,7 +22,7 @@ pub fn steps(cluster: &Cluster, nonce: u64, keys: [&str; 2]) -> Vec<Step> {
     let mut writes = cluster.prepares(keys.map(|key| put_field(key, "new")));
     assert_eq!(writes.len(), 2, "{keys:?} are in different partitions");
     writes.extend(vec![TransactionWrite::Finish { commit: true }; 2]);
-    in_turn(nonce, writes)
+    alternating_steps(nonce, writes)
 }
 
 /// Returns the steps of a transaction that flushes database 0, with `rounds` rounds of `Finish`.
@@ -32,10 +32,10 @@ pub fn flush_steps(rounds: usize) -> Vec<Step> {
     let flush = PrepareFlush { participants, read_index: LogIndex(u64::MAX), database };
     let mut writes = vec![TransactionWrite::PrepareFlush(flush.into()); 2];
     writes.extend(vec![TransactionWrite::Finish { commit: true }; 2 * rounds]);
-    in_turn(9, writes)
+    alternating_steps(9, writes)
 }
 
-pub fn in_turn(nonce: u64, mut writes: Vec<TransactionWrite>) -> Vec<Step> {
+pub fn alternating_steps(nonce: u64, mut writes: Vec<TransactionWrite>) -> Vec<Step> {
     writes.extend(vec![TransactionWrite::Forget { by_coordinator: true }; 2]);
     let id = TransactionId { started: Timestamp(0), nonce };
     [0, 1]
@@ -202,7 +202,7 @@ pub fn rename_steps(cluster: &Cluster) -> (Vec<Step>, usize) {
 
     let committed = writes.len();
     writes.extend(vec![TransactionWrite::Finish { commit: true }; 2]);
-    (in_turn(1, writes), committed)
+    (alternating_steps(1, writes), committed)
 }
 
 #[test]
@@ -217,7 +217,7 @@ fn paged_rename_is_restored_atomically_at_any_snapshot_and_cut_position() {
         let writes = fields("a").into_iter().chain([put_field("b", "old")]);
         writes.for_each(|write| drop(cluster.write(write)));
         // The first transaction step in a partition raises the partition's fence.
-        in_turn(0, Vec::new()).iter().for_each(|step| take(&cluster, step));
+        alternating_steps(0, Vec::new()).iter().for_each(|step| take(&cluster, step));
         cluster
     };
     let renamed = Cluster::new(2);

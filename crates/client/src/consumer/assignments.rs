@@ -6,7 +6,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 
 use bytes::Bytes;
 
-use crate::stream::{Entry, EntryId, Found};
+use crate::stream::{EntriesByStream, Entry, EntryId};
 
 /// A shard that the group has assigned to the member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -103,7 +103,7 @@ impl Assignments {
 
     /// Adds the entries that were fetched from the positions last returned by
     /// [`Assignments::to_read`].
-    pub(super) fn keep(&mut self, mut found: Found) {
+    pub(super) fn keep(&mut self, mut found: EntriesByStream) {
         for assignment in self.assignments.values_mut().filter(|shard| !shard.is_releasing) {
             let entries = found.remove(&assignment.stream).unwrap_or_default();
             assignment.read = entries.last().map_or(assignment.read, |entry| entry.id);
@@ -234,7 +234,7 @@ mod tests {
         assert!(assignments.update(vec![grant(1, false)]).is_empty());
         assert_eq!(assignments.to_read(), [("s".into(), START)]);
         let entries = (1..=4).map(|ms| Entry { id: id(ms), fields: Vec::new() }).collect();
-        assignments.keep(Found::from([("s".into(), entries)]));
+        assignments.keep(EntriesByStream::from([("s".into(), entries)]));
         let next = (0..3).map(|_| assignments.next().unwrap().2.id);
         assert!(next.eq((1..=3).map(id)));
         assignments

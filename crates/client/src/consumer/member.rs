@@ -25,10 +25,10 @@ const HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_secs(3);
 
 /// The pause after a fetch that returned entries, which lets more entries accumulate. Fetching
 /// entries one by one would cost the nodes more than the entries themselves.
-const GATHER: Duration = Duration::from_millis(5);
+const FETCH_DELAY: Duration = Duration::from_millis(5);
 
 /// How often positions are committed.
-const COMMIT_EVERY: Duration = Duration::from_millis(250);
+const COMMIT_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(super) struct Member {
     topic: Topic,
@@ -85,8 +85,8 @@ impl Member {
 
     async fn work(&mut self, program: &mpsc::Sender<Result<Delivery>>) -> Result<()> {
         let mut heartbeat =
-            interval((self.membership.session / 3).clamp(COMMIT_EVERY, HEARTBEAT_INTERVAL_MAX));
-        let mut commits = interval(COMMIT_EVERY);
+            interval((self.membership.session / 3).clamp(COMMIT_INTERVAL, HEARTBEAT_INTERVAL_MAX));
+        let mut commits = interval(COMMIT_INTERVAL);
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         commits.set_missed_tick_behavior(MissedTickBehavior::Delay);
 
@@ -121,12 +121,12 @@ impl Member {
                 }
                 found = &mut reading => {
                     let found = ignore_transient(found)?;
-                    pause = if found.is_empty() { Duration::ZERO } else { GATHER };
+                    pause = if found.is_empty() { Duration::ZERO } else { FETCH_DELAY };
                     places.clear();
                     self.assignments.keep(found);
                 }
                 Ok(permit) = program.reserve(), if self.has_delivery() => {
-                    if let Some(news) = self.news() {
+                    if let Some(news) = self.next_delivery() {
                         permit.send(news);
                     }
                 }
@@ -141,7 +141,7 @@ impl Member {
         has_entries || !self.lost.is_empty()
     }
 
-    fn news(&mut self) -> Option<Result<Delivery>> {
+    fn next_delivery(&mut self) -> Option<Result<Delivery>> {
         if let Some(stream) = self.lost.pop_front() {
             let stream = String::from_utf8_lossy(&stream).into_owned();
             return Some(Err(Error::ShardLost { stream }));
@@ -176,20 +176,24 @@ impl Member {
     /// Commits the current positions and releases shards to other members.
     async fn commit(&mut self) -> Result<()> {
         let done = self.assignments.to_commit();
-        let answers = self.tell("T.COMMIT", &done).await?;
+        let answers = self.send_positions("T.COMMIT", &done).await?;
         for (position, is_good) in done.into_iter().zip(answers) {
             self.lost.extend(self.assignments.commit(position, is_good));
         }
 
         let releasable = self.assignments.to_release();
-        self.tell("T.RELEASE", &releasable).await?;
+        self.send_positions("T.RELEASE", &releasable).await?;
         for position in releasable {
             self.assignments.release(position);
         }
         Ok(())
     }
 
-    async fn tell(&self, name: &'static str, positions: &[Position]) -> Result<Vec<bool>> {
+    async fn send_positions(
+        &self,
+        name: &'static str,
+        positions: &[Position],
+    ) -> Result<Vec<bool>> {
         if positions.is_empty() {
             return Ok(Vec::new());
         }

@@ -72,7 +72,7 @@ impl Topics {
     }
 
     /// Reassigns all shards to an unrelated owner, as if every member's session had expired.
-    pub fn take_away(&self) {
+    pub fn revoke_shards(&self) {
         let mut state = self.0.lock().unwrap();
         for shard in &mut state.shards {
             shard.generation += 1;

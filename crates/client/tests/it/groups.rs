@@ -124,7 +124,7 @@ async fn member_is_notified_when_it_loses_its_shards() {
     let topic = orders(&topics, 1).await;
     let mut consumer = join(&topic).await;
     let delivery = next(&mut consumer).await;
-    topics.take_away();
+    topics.revoke_shards();
     delivery.done();
     for _ in 0..SHARDS {
         let outcome = consumer.next().await.unwrap();

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use flin_client::{Client, Error, Push};
 use flin_resp::Value;
 
-use crate::server::{Action, Server, greeting, led_by};
+use crate::server::{Action, Server, greeting, slots_reply};
 
 async fn client_of(server: &Server) -> Client {
     Client::connect(&format!("redis://{}", server.address)).await.unwrap()
@@ -14,7 +14,7 @@ async fn client_of(server: &Server) -> Client {
 
 /// Starts a server that responds to the first key request with `act`, and replies 7 to all later
 /// ones.
-fn at_first(act: impl Fn() -> Action + Send + Sync + 'static) -> Server {
+fn server_with_first_action(act: impl Fn() -> Action + Send + Sync + 'static) -> Server {
     let count = AtomicUsize::new(0);
     Server::start(move |request| match &request[0][..] {
         b"HELLO" | b"CLUSTER" => Action::Reply(Value::Null),
@@ -29,7 +29,7 @@ fn says(words: &'static str) -> impl Fn() -> Action {
 
 #[tokio::test]
 async fn write_with_a_lost_reply_is_not_retried() {
-    let server = at_first(|| Action::HangUp);
+    let server = server_with_first_action(|| Action::HangUp);
     let outcome = client_of(&server).await.increment("a", 1).await;
     assert!(matches!(outcome, Err(Error::Unknown(_))), "{outcome:?}");
     assert_eq!(server.count("INCRBY"), 1);
@@ -37,7 +37,7 @@ async fn write_with_a_lost_reply_is_not_retried() {
 
 #[tokio::test]
 async fn write_with_an_unknown_outcome_is_not_retried() {
-    let server = at_first(says("UNKNOWNOUTCOME the leader is gone"));
+    let server = server_with_first_action(says("UNKNOWNOUTCOME the leader is gone"));
     let outcome = client_of(&server).await.increment("a", 1).await;
     assert!(matches!(outcome, Err(Error::Unknown(_))), "{outcome:?}");
     assert_eq!(server.count("INCRBY"), 1);
@@ -45,7 +45,7 @@ async fn write_with_an_unknown_outcome_is_not_retried() {
 
 #[tokio::test]
 async fn read_with_a_lost_reply_is_retried() {
-    let server = at_first(|| Action::HangUp);
+    let server = server_with_first_action(|| Action::HangUp);
     let value = client_of(&server).await.get("a").await.unwrap();
     assert_eq!(value, Some(Bytes::from("7")));
     assert_eq!(server.count("GET"), 2);
@@ -55,7 +55,7 @@ async fn read_with_a_lost_reply_is_retried() {
 async fn request_that_definitely_did_not_execute_is_retried() {
     let refusals = ["MOVED 1 a:1", "TRYAGAIN busy", "CLUSTERDOWN no leader", "LOADING not yet"];
     for error in refusals {
-        let server = at_first(says(error));
+        let server = server_with_first_action(says(error));
         assert_eq!(client_of(&server).await.increment("a", 1).await, Ok(7), "{error}");
         assert_eq!(server.count("INCRBY"), 2);
     }
@@ -77,7 +77,7 @@ async fn unknown_outcome_stays_unknown_regardless_of_later_replies() {
 
 #[tokio::test]
 async fn full_disk_is_reported_immediately() {
-    let server = at_first(says("OOM command not allowed: the disk is nearly full"));
+    let server = server_with_first_action(says("OOM command not allowed: the disk is nearly full"));
     let outcome = client_of(&server).await.set("a", "1").await;
     assert!(matches!(outcome, Err(Error::Full(_))), "{outcome:?}");
     assert_eq!(server.count("SET"), 1);
@@ -85,7 +85,7 @@ async fn full_disk_is_reported_immediately() {
 
 #[tokio::test]
 async fn write_is_never_sent_on_a_closed_connection() {
-    let server = at_first(|| Action::ReplyAndClose(Value::Integer(6)));
+    let server = server_with_first_action(|| Action::ReplyAndClose(Value::Integer(6)));
     let client = client_of(&server).await;
     assert_eq!(client.increment("a", 1).await, Ok(6));
     while !server.has_left() {
@@ -96,11 +96,11 @@ async fn write_is_never_sent_on_a_closed_connection() {
 
 #[tokio::test]
 async fn client_contacts_the_leader_directly_and_falls_back_to_other_nodes() {
-    let leader = at_first(says("MOVED 1 a:1"));
+    let leader = server_with_first_action(says("MOVED 1 a:1"));
     let address = leader.address.clone();
     let seed = Server::start(move |request| match &request[0][..] {
         b"HELLO" => Action::Reply(Value::Null),
-        b"CLUSTER" => Action::Reply(led_by(&address)),
+        b"CLUSTER" => Action::Reply(slots_reply(&address)),
         _ => Action::Reply(Value::Integer(1)),
     });
     let client = client_of(&seed).await;
@@ -110,7 +110,7 @@ async fn client_contacts_the_leader_directly_and_falls_back_to_other_nodes() {
 
     let nobody = Server::start(|request| match &request[0][..] {
         b"HELLO" => Action::Reply(Value::Null),
-        b"CLUSTER" => Action::Reply(led_by("127.0.0.1:1")),
+        b"CLUSTER" => Action::Reply(slots_reply("127.0.0.1:1")),
         _ => Action::Reply(Value::Integer(2)),
     });
     assert_eq!(client_of(&nobody).await.increment("a", 1).await, Ok(2));
@@ -118,7 +118,7 @@ async fn client_contacts_the_leader_directly_and_falls_back_to_other_nodes() {
 
 #[tokio::test]
 async fn client_uses_other_hosts_when_one_is_down() {
-    let server = at_first(|| Action::Reply(Value::Integer(6)));
+    let server = server_with_first_action(|| Action::Reply(Value::Integer(6)));
     let url = format!("redis://127.0.0.1:1,{}", server.address);
     assert_eq!(Client::connect(&url).await.unwrap().increment("a", 1).await, Ok(6));
 }

@@ -39,7 +39,7 @@ impl Server {
             has_left: Arc::default(),
         };
         let answer: Arc<Handler> = Arc::new(answer);
-        let handle: _ = server.clone();
+        let handle = server.clone();
         thread::spawn(move || {
             for stream in listener.incoming() {
                 let stream = stream.unwrap();
@@ -111,7 +111,7 @@ pub fn greeting(mode: &'static str) -> Value {
 }
 
 /// Returns a reply to `CLUSTER SLOTS` in which the server at `address` leads all slots.
-pub fn led_by(address: &str) -> Value {
+pub fn slots_reply(address: &str) -> Value {
     let (host, port) = address.rsplit_once(':').unwrap();
     let port = Value::Integer(port.parse().unwrap());
     let node = [Value::bulk(host.to_owned()), port, Value::text("id"), Value::Array(Vec::new())];

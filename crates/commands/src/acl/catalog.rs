@@ -116,12 +116,12 @@ pub fn categories_of(command: &Command, container: Option<&Command>) -> Vec<&'st
         ("info", _) => vec!["dangerous"],
         ("lastsave" | "role", _) => vec!["admin", "dangerous"],
         ("sort" | "sort_ro", _) => vec!["set", "sortedset", "list", "dangerous"],
-        _ => of_group(command.category).into_iter().collect::<Vec<_>>(),
+        _ => category_for_group(command.category).into_iter().collect::<Vec<_>>(),
     };
 
     // A script's reads and writes are checked individually as the script performs them.
     if command.category != CommandCategory::Scripting || container.is_some() {
-        categories.extend(command.flags.iter().flat_map(|flag| of_flag(*flag)));
+        categories.extend(command.flags.iter().flat_map(|flag| categories_for_flag(*flag)));
     }
 
     let is_fast = command.has(Flag::Fast) || matches!(family, "dbsize" | "move" | "renamenx");
@@ -129,7 +129,7 @@ pub fn categories_of(command: &Command, container: Option<&Command>) -> Vec<&'st
     categories
 }
 
-fn of_flag(flag: Flag) -> &'static [&'static str] {
+fn categories_for_flag(flag: Flag) -> &'static [&'static str] {
     match flag {
         Flag::Write => &["write"],
         Flag::ReadOnly => &["read"],
@@ -139,7 +139,7 @@ fn of_flag(flag: Flag) -> &'static [&'static str] {
     }
 }
 
-fn of_group(group: CommandCategory) -> Option<&'static str> {
+fn category_for_group(group: CommandCategory) -> Option<&'static str> {
     match group {
         CommandCategory::Generic => Some("keyspace"),
         CommandCategory::SortedSet => Some("sortedset"),

@@ -45,7 +45,7 @@ impl CommandRules {
         }
     }
 
-    fn of_role(role: &str) -> Result<Self, Problem> {
+    fn for_role(role: &str) -> Result<Self, Problem> {
         let parts: &[&str] = match role {
             "read" => &[READ_ROLE],
             "write" => &[READ_ROLE, WRITE_ROLE],
@@ -62,7 +62,7 @@ impl CommandRules {
         *self = match (rule, rule.strip_prefix("role:")) {
             ("+@all" | "allcommands", _) => CommandRules::new(true),
             ("-@all" | "nocommands", _) => CommandRules::new(false),
-            (_, Some(role)) => CommandRules::of_role(role)?,
+            (_, Some(role)) => CommandRules::for_role(role)?,
             _ => return self.append(rule),
         };
         Ok(())

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::acl::catalog::CommandInfo;
-use crate::{Flag, CommandCategory};
+use crate::{CommandCategory, Flag};
 
 /// How a command uses a key, expressed as the flags of Redis's key specifications.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,13 +35,13 @@ impl KeyUse {
 
 /// Returns the position of each key in `request`, along with how `command` uses that key.
 pub fn keys_of(command: &CommandInfo, request: &[Bytes]) -> impl Iterator<Item = (usize, KeyUse)> {
-    let (first, others) = uses(command, request);
+    let (first, others) = key_uses(command, request);
     let outermost = command.container.unwrap_or(command.command);
 
     // The command table lists shard channels as keys so that they can be routed. Skip them.
     let listed =
         outermost.key_positions(request).filter(|_| outermost.category != CommandCategory::PubSub);
-    let destinations = options(command, request)
+    let destinations = key_options(command, request)
         .filter(|(name, _)| name.starts_with("store"))
         .map(|(_, position)| (position, OVERWRITE));
 
@@ -55,7 +55,7 @@ pub(super) fn returns_values(command: &CommandInfo, request: &[Bytes]) -> bool {
             !request.iter().skip(6).any(|word| word.eq_ignore_ascii_case(b"justid"))
         }
         "zadd" => {
-            let option = |word: &Bytes| one_of(&["nx", "xx", "gt", "lt", "ch", "incr"], word);
+            let option = |word: &Bytes| match_name(&["nx", "xx", "gt", "lt", "ch", "incr"], word);
             request.iter().skip(2).map_while(option).any(|name| name == "incr")
         }
         _ => false,
@@ -65,12 +65,13 @@ pub(super) fn returns_values(command: &CommandInfo, request: &[Bytes]) -> bool {
 /// Returns the position of a `SORT` command's `BY` or `GET` pattern. Such a pattern can read any
 /// key.
 pub(super) fn lookup_pattern(command: &CommandInfo, request: &[Bytes]) -> Option<usize> {
-    let mut lookups = options(command, request).filter(|(name, _)| matches!(*name, "by" | "get"));
+    let mut lookups =
+        key_options(command, request).filter(|(name, _)| matches!(*name, "by" | "get"));
     lookups.find_map(|(_, position)| request[position].contains(&b'*').then_some(position))
 }
 
 /// Returns the options in `request` that name keys, each with the position of its value.
-fn options(
+fn key_options(
     command: &CommandInfo,
     request: &[Bytes],
 ) -> impl Iterator<Item = (&'static str, usize)> {
@@ -83,17 +84,17 @@ fn options(
 
     let mut positions = first..request.len();
     std::iter::from_fn(move || {
-        let name = positions.find_map(|position| one_of(names, &request[position]))?;
+        let name = positions.find_map(|position| match_name(names, &request[position]))?;
         Some((name, positions.next()?))
     })
 }
 
-fn one_of(names: &[&'static str], word: &[u8]) -> Option<&'static str> {
+fn match_name(names: &[&'static str], word: &[u8]) -> Option<&'static str> {
     names.iter().copied().find(|name| word.eq_ignore_ascii_case(name.as_bytes()))
 }
 
 /// Returns how the command uses its first key, and how it uses its remaining keys.
-fn uses(command: &CommandInfo, request: &[Bytes]) -> (KeyUse, KeyUse) {
+fn key_uses(command: &CommandInfo, request: &[Bytes]) -> (KeyUse, KeyUse) {
     match command.name.as_str() {
         "bitop" | "geosearchstore" | "sdiffstore" | "sinterstore" | "sunionstore"
         | "zdiffstore" | "zinterstore" | "zrangestore" | "zunionstore" => (OVERWRITE, READ),
@@ -111,7 +112,7 @@ fn uses(command: &CommandInfo, request: &[Bytes]) -> (KeyUse, KeyUse) {
 /// much by default.
 fn uniform_key_use(command: &CommandInfo, request: &[Bytes]) -> KeyUse {
     let has_option =
-        |first, names| request.iter().skip(first).any(|word| one_of(names, word).is_some());
+        |first, names| request.iter().skip(first).any(|word| match_name(names, word).is_some());
     match command.name.as_str() {
         "set" if !has_option(3, &["get", "ifeq", "ifne", "ifdeq", "ifdne"]) => OVERWRITE,
         "delex" if request.len() == 2 => REMOVE,

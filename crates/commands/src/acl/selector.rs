@@ -8,7 +8,7 @@ use crate::acl::catalog::CommandInfo;
 use crate::acl::command_rules::CommandRules;
 use crate::acl::error::{Denial, Problem};
 use crate::acl::keys::{KeyUse, keys_of, lookup_pattern, returns_values};
-use crate::{Flag, CommandCategory};
+use crate::{CommandCategory, Flag};
 
 /// A set of commands, and the keys and channels that they may use. A new selector allows nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]

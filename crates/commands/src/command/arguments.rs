@@ -137,7 +137,7 @@ pub(crate) fn from_text<T: FromStr>(argument: &[u8]) -> Option<T> {
 
 /// Parses a non-negative element count. A count that is too large for `u32` saturates, and then
 /// stands for all elements.
-pub(crate) fn natural(argument: &Bytes) -> Result<u32, Value> {
+pub(crate) fn parse_count(argument: &Bytes) -> Result<u32, Value> {
     match integer(argument) {
         Ok(number) if number >= 0 => Ok(u32::try_from(number).unwrap_or(u32::MAX)),
         _ => Err(NOT_POSITIVE),
@@ -152,11 +152,11 @@ pub(crate) fn item_count(argument: &Bytes) -> Option<usize> {
 }
 
 /// The allowed range for a non-negative number with no upper limit.
-pub(crate) const NOT_NEGATIVE: RangeInclusive<u64> = 0..=u64::MAX;
+pub(crate) const NON_NEGATIVE: RangeInclusive<u64> = 0..=u64::MAX;
 
 /// Parses the value of the option `name`, which must be in the `allowed` range. The error states
 /// the unit and the range.
-pub(crate) fn number_in(
+pub(crate) fn parse_in_range(
     name: &str,
     unit: &str,
     argument: &Bytes,
@@ -167,10 +167,10 @@ pub(crate) fn number_in(
     number.filter(|number| allowed.contains(number)).ok_or_else(refused)
 }
 
-/// Parses a count like [`natural`], but fails with the error from [`number_in`] instead of the
-/// Redis error.
-pub fn named_natural(name: &str, unit: &str, argument: &Bytes) -> Result<u32, Value> {
-    let number = number_in(name, unit, argument, NOT_NEGATIVE)?;
+/// Parses a count like [`parse_count`], but fails with the error from [`parse_in_range`] instead of
+/// the Redis error.
+pub fn parse_named_count(name: &str, unit: &str, argument: &Bytes) -> Result<u32, Value> {
+    let number = parse_in_range(name, unit, argument, NON_NEGATIVE)?;
     Ok(u32::try_from(number).unwrap_or(u32::MAX))
 }
 

@@ -15,7 +15,7 @@ use super::tx::{HandlerStop, Result, SHARED_ELEMENTS_MAX, Tx};
 
 /// The time since a pop's arrival after which it makes no further attempts on a dedicated thread.
 /// An attempt that took longer would outlast its locks.
-const ATTEMPTS_MS_MAX: u64 = 1_000;
+const RETRY_TIMEOUT_MS: u64 = 1_000;
 
 impl Tx<'_, '_> {
     /// Interrupts the request if `write` is a large pop that has to run elsewhere.
@@ -41,7 +41,7 @@ impl Tx<'_, '_> {
         self.begin()?;
         self.require_own_thread()?;
 
-        let deadline_ms = environment.received_us() / 1_000 + ATTEMPTS_MS_MAX;
+        let deadline_ms = environment.received_us() / 1_000 + RETRY_TIMEOUT_MS;
         if environment.scripting().monotonic_ms() > deadline_ms {
             Err(HandlerStop::NeedsBulk)
         } else {

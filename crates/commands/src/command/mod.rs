@@ -17,7 +17,7 @@ use self::tx::{Result, Tx};
 
 /// A command handler, which parses the arguments, executes the command and returns the reply. A
 /// handler may run several times, so its side effects belong in [`Tx::after_commit`].
-pub(crate) type Function = fn(&mut Tx<'_, '_>, &mut Args<'_>) -> Result;
+pub(crate) type Handler = fn(&mut Tx<'_, '_>, &mut Args<'_>) -> Result;
 
 /// An entry in the command table.
 #[derive(Clone, Debug)]
@@ -43,7 +43,7 @@ pub struct Command {
     /// The command's subcommands, such as `ID` for `CLIENT`.
     pub subcommands: &'static [Command],
     /// The command's handler. It is not used for commands that the connection answers itself.
-    pub(crate) function: Function,
+    pub(crate) function: Handler,
 }
 
 /// A property of a command.

@@ -164,7 +164,7 @@ impl Operation {
 impl Source {
     /// Returns whether `reply`, the result of this source's operation, contains anything to return
     /// to the client.
-    pub fn is_something(&self, reply: &Reply) -> bool {
+    pub fn has_data(&self, reply: &Reply) -> bool {
         let is_nothing = match reply {
             Reply::Nil => true,
             Reply::Array(found) => found.is_empty(),

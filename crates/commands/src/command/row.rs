@@ -3,14 +3,14 @@
 
 pub(crate) use super::CommandCategory::*;
 pub(crate) use super::Flag::*;
-use super::{Command, CommandCategory, Flag, Function};
+use super::{Command, CommandCategory, Flag, Handler};
 pub(crate) use super::{Keys, Scope};
 use crate::errors;
 
 pub(crate) const ONE_KEY: Keys = Keys::Range { first: 1, last: 1, step: 1 };
 pub(crate) const TWO_KEYS: Keys = Keys::Range { first: 1, last: 2, step: 1 };
 pub(crate) const ALL_KEYS: Keys = Keys::Range { first: 1, last: -1, step: 1 };
-pub(crate) const KEY_OF_SUBCOMMAND: Keys = Keys::Range { first: 2, last: 2, step: 1 };
+pub(crate) const SUBCOMMAND_KEY: Keys = Keys::Range { first: 2, last: 2, step: 1 };
 pub(crate) const PAIRS: Keys = Keys::Range { first: 1, last: -1, step: 2 };
 
 /// Starts a table entry. Unless the entry is given a handler, the connection answers the command
@@ -36,7 +36,7 @@ pub(crate) const fn command(
 }
 
 impl Command {
-    pub(crate) const fn handler(self, function: Function) -> Command {
+    pub(crate) const fn handler(self, function: Handler) -> Command {
         Command { function, ..self }
     }
 

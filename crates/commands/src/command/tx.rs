@@ -136,7 +136,7 @@ impl HandlerStop {
 
     /// Turns a rejection into a rollback of the whole request if `has_changed` is set, which means
     /// that an earlier step has changed data.
-    pub(crate) fn after_steps(self, has_changed: bool) -> HandlerStop {
+    pub(crate) fn rollback_if_changed(self, has_changed: bool) -> HandlerStop {
         match self {
             HandlerStop::Refused(refusal) if has_changed => {
                 HandlerStop::Rollback(errors::refused(refusal))
@@ -149,15 +149,15 @@ impl HandlerStop {
 impl<'a, 't> Tx<'a, 't> {
     /// Creates a run that operates on the rows of `transaction`.
     pub fn new(transaction: &'a mut Transaction<'t>, environment: &'a dyn Environment) -> Self {
-        Tx::on(Rows::Of(transaction, environment))
+        Tx::with_rows(Rows::Of(transaction, environment))
     }
 
     /// Creates a dry run.
     pub(crate) fn dry(partitioner: &'a Partitioner, replies: Option<Vec<Reply>>) -> Self {
-        Tx::on(Rows::Dry(partitioner, replies))
+        Tx::with_rows(Rows::Dry(partitioner, replies))
     }
 
-    fn on(rows: Rows<'a, 't>) -> Self {
+    fn with_rows(rows: Rows<'a, 't>) -> Self {
         let database = Database::DEFAULT;
         let report = RunReport::default();
         Tx { rows, database, shard: None, renames_events: false, monitored_bytes: 0, report }
@@ -257,7 +257,7 @@ impl<'a, 't> Tx<'a, 't> {
     /// Executes a write that follows other writes of the same command. If it is rejected, the
     /// earlier writes are rolled back.
     pub(crate) fn write_or_roll_back(&mut self, write: Write) -> Result<Reply> {
-        self.write(write).map_err(|stop| stop.after_steps(true))
+        self.write(write).map_err(|stop| stop.rollback_if_changed(true))
     }
 
     /// Executes a `read` of one key. The read does not conflict with later changes to the key,
@@ -361,7 +361,7 @@ impl<'a, 't> Tx<'a, 't> {
         let mut found = Vec::new();
         for source in sources {
             let reply = self.execute(source.operation.clone())?;
-            if source.is_something(&reply) {
+            if source.has_data(&reply) {
                 found.push((key_name(&source.key), reply));
                 if !uses_all {
                     break;
@@ -373,7 +373,7 @@ impl<'a, 't> Tx<'a, 't> {
 
     /// Delegates the command `name` to the client's node, which runs `procedure` and builds the
     /// reply. Inside a transaction, the command returns an error instead.
-    pub(crate) fn on_clients_node(&mut self, name: &str, procedure: Procedure) -> Result {
+    pub(crate) fn delegate_to_client_node(&mut self, name: &str, procedure: Procedure) -> Result {
         match self.rows {
             Rows::Of(..) => Ok(errors::not_in_transaction(name)),
             Rows::Dry(..) => Err(HandlerStop::NeedsProcedure(procedure.into())),

@@ -10,8 +10,8 @@ use flin_resp::Value;
 
 use super::steps::rename_events;
 use crate::arguments::integer;
-use crate::errors::{SYNTAX, constant};
-use crate::reply::{first, plain};
+use crate::errors::{SYNTAX, static_error};
+use crate::reply::{first, to_resp};
 use crate::{Args, Command, HandlerStop, Result, Tx};
 
 pub(super) const COMMANDS: &[Command] = {
@@ -61,9 +61,9 @@ pub(super) const COMMANDS: &[Command] = {
     ]
 };
 
-const INVALID_BIT: Value = constant("ERR bit is not an integer or out of range");
-const INVALID_OFFSET: Value = constant("ERR bit offset is not an integer or out of range");
-const INVALID_TYPE: Value = constant(
+const INVALID_BIT: Value = static_error("ERR bit is not an integer or out of range");
+const INVALID_OFFSET: Value = static_error("ERR bit offset is not an integer or out of range");
+const INVALID_TYPE: Value = static_error(
     "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 \
      is.",
 );
@@ -87,14 +87,15 @@ fn bitcount(tx: &mut Tx, args: &mut Args) -> Result {
     if args.rest().len() == 1 {
         return Ok(SYNTAX);
     }
-    tx.read(Read::Bitmap { key, read: BitmapRead::Count(range(args.rest())?) }).map(plain)
+    tx.read(Read::Bitmap { key, read: BitmapRead::Count(range(args.rest())?) }).map(to_resp)
 }
 
 fn bitpos(tx: &mut Tx, args: &mut Args) -> Result {
     let (key, bit @ 0..=1) = args.parse::<(Bytes, i64)>()? else {
-        return Ok(constant("ERR The bit argument must be 1 or 0."));
+        return Ok(static_error("ERR The bit argument must be 1 or 0."));
     };
-    tx.read(Read::Bitmap { key, read: BitmapRead::Find(bit == 1, range(args.rest())?) }).map(plain)
+    tx.read(Read::Bitmap { key, read: BitmapRead::Find(bit == 1, range(args.rest())?) })
+        .map(to_resp)
 }
 
 fn bitfield(tx: &mut Tx, args: &mut Args, may_write: bool) -> Result {
@@ -102,11 +103,11 @@ fn bitfield(tx: &mut Tx, args: &mut Args, may_write: bool) -> Result {
     let actions = actions(args)?;
     if actions.iter().all(|(_, action)| *action == BitFieldAction::Get) {
         let fields = actions.into_iter().map(|(field, _)| field).collect();
-        tx.read(Read::Bitmap { key, read: BitmapRead::Fields(fields) }).map(plain)
+        tx.read(Read::Bitmap { key, read: BitmapRead::Fields(fields) }).map(to_resp)
     } else if may_write {
-        tx.write_string(key, StringWrite::BitFields(actions)).map(plain)
+        tx.write_string(key, StringWrite::BitFields(actions)).map(to_resp)
     } else {
-        Ok(constant("ERR BITFIELD_RO only supports the GET subcommand"))
+        Ok(static_error("ERR BITFIELD_RO only supports the GET subcommand"))
     }
 }
 
@@ -117,7 +118,7 @@ fn bitop(tx: &mut Tx, args: &mut Args) -> Result {
 
     let operator: fn(u8, OtherBits) -> u8 = match name.as_str() {
         "NOT" if keys.len() != 1 => {
-            return Ok(constant("ERR BITOP NOT must be called with a single source key."));
+            return Ok(static_error("ERR BITOP NOT must be called with a single source key."));
         }
         "DIFF" | "DIFF1" | "ANDOR" if keys.len() < 2 => {
             let error = format!("ERR BITOP {name} must be called with at least two source keys.");
@@ -226,7 +227,7 @@ fn actions(args: &mut Args) -> Result<Vec<(BitField, BitFieldAction)>, Value> {
                     "WRAP" => Overflow::Wrap,
                     "SAT" => Overflow::Saturate,
                     "FAIL" => Overflow::Fail,
-                    _ => return Err(constant("ERR Invalid OVERFLOW type specified")),
+                    _ => return Err(static_error("ERR Invalid OVERFLOW type specified")),
                 };
             }
             _ => return Err(SYNTAX),

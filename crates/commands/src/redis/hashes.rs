@@ -13,8 +13,8 @@ use flin_resp::Value;
 use super::scan::{SCAN_COUNT, ScanOptions, parse_cursor};
 use super::steps::rename_events;
 use crate::arguments::{integer, item_count, milliseconds, unit_of};
-use crate::errors::{SYNTAX, constant};
-use crate::reply::{first, map, page, pairs, plain};
+use crate::errors::{SYNTAX, static_error};
+use crate::reply::{first, map, page, pairs, to_resp};
 use crate::{Args, Command, Result, Tx};
 
 pub(super) const COMMANDS: &[Command] = {
@@ -204,7 +204,7 @@ fn hset(tx: &mut Tx, args: &mut Args) -> Result {
     let (pairs, []) = args.rest().as_chunks::<2>() else { return Err(args.wrong_arity().into()) };
 
     let members = pairs.iter().cloned().map(Into::into).collect();
-    tx.write_hash(key, MembersWrite::Put { members, if_absent: false }).map(plain)
+    tx.write_hash(key, MembersWrite::Put { members, if_absent: false }).map(to_resp)
 }
 
 fn hmset(tx: &mut Tx, args: &mut Args) -> Result {
@@ -214,33 +214,33 @@ fn hmset(tx: &mut Tx, args: &mut Args) -> Result {
 fn hsetnx(tx: &mut Tx, args: &mut Args) -> Result {
     let key = args.value()?;
     let members = vec![args.parse()?];
-    tx.write_hash(key, MembersWrite::Put { members, if_absent: true }).map(plain)
+    tx.write_hash(key, MembersWrite::Put { members, if_absent: true }).map(to_resp)
 }
 
 fn hincrby(tx: &mut Tx, args: &mut Args) -> Result {
     let key = args.value()?;
     let (member, by) = args.parse()?;
-    tx.write_hash(key, MembersWrite::Increment { member, by }).map(plain)
+    tx.write_hash(key, MembersWrite::Increment { member, by }).map(to_resp)
 }
 
 fn hincrbyfloat(tx: &mut Tx, args: &mut Args) -> Result {
     let key = args.value()?;
     let (member, by) = args.parse()?;
-    tx.write_hash(key, MembersWrite::IncrementFloat { member, by }).map(plain)
+    tx.write_hash(key, MembersWrite::IncrementFloat { member, by }).map(to_resp)
 }
 
 pub(super) fn remove(tx: &mut Tx, args: &mut Args, kind: Kind) -> Result {
     let key = args.parse()?;
     let write = MembersWrite::Remove { members: args.rest().to_vec() };
-    tx.write(Write::Members { key, kind, write }).map(plain)
+    tx.write(Write::Members { key, kind, write }).map(to_resp)
 }
 
 fn hget(tx: &mut Tx, args: &mut Args) -> Result {
-    tx.read_hash(args.value()?, MembersRead::Get { member: args.parse()? }).map(plain)
+    tx.read_hash(args.value()?, MembersRead::Get { member: args.parse()? }).map(to_resp)
 }
 
 fn hmget(tx: &mut Tx, args: &mut Args) -> Result {
-    tx.read_hash(args.value()?, MembersRead::GetMany { members: args.rest().to_vec() }).map(plain)
+    tx.read_hash(args.value()?, MembersRead::GetMany { members: args.rest().to_vec() }).map(to_resp)
 }
 
 pub(super) fn has(tx: &mut Tx, args: &mut Args, kind: Kind) -> Result<Reply> {
@@ -250,15 +250,15 @@ pub(super) fn has(tx: &mut Tx, args: &mut Args, kind: Kind) -> Result<Reply> {
 }
 
 fn hstrlen(tx: &mut Tx, args: &mut Args) -> Result {
-    tx.read_hash(args.value()?, MembersRead::Length { member: args.parse()? }).map(plain)
+    tx.read_hash(args.value()?, MembersRead::Length { member: args.parse()? }).map(to_resp)
 }
 
 pub(super) fn count(tx: &mut Tx, args: &mut Args, kind: Kind) -> Result {
-    tx.read(Read::Members { key: args.parse()?, kind, read: MembersRead::Count }).map(plain)
+    tx.read(Read::Members { key: args.parse()?, kind, read: MembersRead::Count }).map(to_resp)
 }
 
 fn all(tx: &mut Tx, args: &mut Args, part: MemberPart) -> Result {
-    let format = if part == MemberPart::Both { map } else { plain };
+    let format = if part == MemberPart::Both { map } else { to_resp };
     tx.read_hash(args.value()?, MembersRead::All { part }).map(format)
 }
 
@@ -270,7 +270,7 @@ pub(super) fn random(tx: &mut Tx, args: &mut Args, kind: Kind) -> Result {
     };
     match args.rest() {
         [] => pick(1, MemberPart::Member).map(first),
-        [count] => pick(integer(count)?, MemberPart::Member).map(plain),
+        [count] => pick(integer(count)?, MemberPart::Member).map(to_resp),
         [count, option] if kind == Kind::Hash && option.eq_ignore_ascii_case(b"withvalues") => {
             pick(integer(count)?, MemberPart::Both).map(pairs)
         }
@@ -286,7 +286,7 @@ pub(super) fn scan(tx: &mut Tx, args: &mut Args, kind: Kind) -> Result {
     while let Some(name) = args.option() {
         match name.as_str() {
             "NOVALUES" if kind == Kind::Hash => part = MemberPart::Member,
-            "NOVALUES" => return Ok(constant("ERR NOVALUES option can only be used in HSCAN")),
+            "NOVALUES" => return Ok(static_error("ERR NOVALUES option can only be used in HSCAN")),
             name => options.option(name, args)?,
         }
     }
@@ -308,20 +308,20 @@ fn hexpire(tx: &mut Tx, args: &mut Args, unit: TtlUnit, time: fn(i64) -> ExpireT
     };
 
     let members = fields(args)?.to_vec();
-    tx.write_hash(key, MembersWrite::Expire { members, at, condition }).map(plain)
+    tx.write_hash(key, MembersWrite::Expire { members, at, condition }).map(to_resp)
 }
 
 fn httl(tx: &mut Tx, args: &mut Args, unit: TtlUnit, absolute: bool) -> Result {
     let key = args.value()?;
     let members = fields(args)?.to_vec();
-    let format = if unit == TtlUnit::Seconds { seconds } else { plain };
+    let format = if unit == TtlUnit::Seconds { seconds } else { to_resp };
     tx.read_hash(key, MembersRead::Ttl { members, absolute }).map(format)
 }
 
 fn hpersist(tx: &mut Tx, args: &mut Args) -> Result {
     let key = args.value()?;
     let members = fields(args)?.to_vec();
-    tx.write_hash(key, MembersWrite::Persist { members }).map(plain)
+    tx.write_hash(key, MembersWrite::Persist { members }).map(to_resp)
 }
 
 fn hgetdel(tx: &mut Tx, args: &mut Args) -> Result {
@@ -333,7 +333,7 @@ fn hgetdel(tx: &mut Tx, args: &mut Args) -> Result {
     if values.iter().any(|value| *value != Reply::Nil) {
         tx.write_hash(key, MembersWrite::Remove { members: fields.to_vec() })?;
     }
-    Ok(plain(Reply::Array(values)))
+    Ok(to_resp(Reply::Array(values)))
 }
 
 fn hgetex(tx: &mut Tx, args: &mut Args) -> Result {
@@ -341,7 +341,7 @@ fn hgetex(tx: &mut Tx, args: &mut Args) -> Result {
     let Update { items: fields, at, has_ttl_flag: persists, .. } = Update::parse(args, false)?;
 
     tx.begin()?;
-    let removes = has_passed(tx, at)?;
+    let removes = is_expiry_in_past(tx, at)?;
     let values = get(tx, key, fields, removes)?;
     if values.iter().any(|value| *value != Reply::Nil) {
         if let Some(at) = at {
@@ -350,7 +350,7 @@ fn hgetex(tx: &mut Tx, args: &mut Args) -> Result {
             tx.write_hash(key, MembersWrite::Persist { members: fields.to_vec() })?;
         }
     }
-    Ok(plain(Reply::Array(values)))
+    Ok(to_resp(Reply::Array(values)))
 }
 
 fn hsetex(tx: &mut Tx, args: &mut Args) -> Result {
@@ -361,7 +361,7 @@ fn hsetex(tx: &mut Tx, args: &mut Args) -> Result {
     tx.begin()?;
 
     // Reject an invalid expiry before anything is written.
-    has_passed(tx, update.at)?;
+    is_expiry_in_past(tx, update.at)?;
     if !update.conditions_hold(tx, key, &fields)? {
         return Ok(Value::Integer(0));
     }
@@ -422,11 +422,13 @@ impl<'a> Update<'a> {
             match name.as_str() {
                 "FIELDS" if update.items.is_empty() => {
                     let count = args.value().ok().and_then(item_count);
-                    let count = count.ok_or(constant("ERR invalid number of fields"))?;
+                    let count = count.ok_or(static_error("ERR invalid number of fields"))?;
                     let items = args.values(count * width);
-                    update.items = items.ok_or(constant("ERR wrong number of arguments"))?;
+                    update.items = items.ok_or(static_error("ERR wrong number of arguments"))?;
                 }
-                "FIELDS" => return Err(constant("ERR FIELDS keyword specified multiple times")),
+                "FIELDS" => {
+                    return Err(static_error("ERR FIELDS keyword specified multiple times"));
+                }
                 "NX" | "XX" if update.key_exists.is_some() => return only_one("XX or NX"),
                 "NX" | "XX" if sets => update.key_exists = Some(name == "XX"),
                 "FNX" | "FXX" if update.fields_exist.is_some() => return only_one("FXX or FNX"),
@@ -435,7 +437,7 @@ impl<'a> Update<'a> {
                 _ if !is_time => {
                     return Err(Value::error(format!("ERR unknown argument: {word:.128}")));
                 }
-                _ if args.rest().is_empty() => return Err(constant("ERR missing expire time")),
+                _ if args.rest().is_empty() => return Err(static_error("ERR missing expire time")),
                 _ => {
                     let time = if name.ends_with("AT") { ExpireTime::At } else { ExpireTime::In };
                     update.at = Some(time(expiry_ms(args, unit_of(&name))?));
@@ -444,7 +446,7 @@ impl<'a> Update<'a> {
         }
 
         if update.items.is_empty() {
-            return Err(constant("ERR missing FIELDS argument"));
+            return Err(static_error("ERR missing FIELDS argument"));
         }
         Ok(update)
     }
@@ -464,7 +466,7 @@ impl<'a> Update<'a> {
 
 /// Returns whether the expiry time `at` has passed. Rejects a time that is too far in the future,
 /// so call this before writing anything.
-fn has_passed(tx: &mut Tx, at: Option<ExpireTime>) -> Result<bool> {
+fn is_expiry_in_past(tx: &mut Tx, at: Option<ExpireTime>) -> Result<bool> {
     let now_ms = tx.transaction()?.now().0.cast_signed();
     let at_ms = match at {
         None => return Ok(false),
@@ -501,7 +503,7 @@ fn expire(key: &Bytes, members: Vec<Bytes>, at: ExpireTime) -> Write {
 /// Parses an expiry time into milliseconds. The time may be zero, but not negative.
 fn expiry_ms(args: &mut Args, unit: TtlUnit) -> Result<i64, Value> {
     match milliseconds(args.value()?, unit, args.name)? {
-        ..0 => Err(constant("ERR invalid expire time, must be >= 0")),
+        ..0 => Err(static_error("ERR invalid expire time, must be >= 0")),
         ms => Ok(ms),
     }
 }
@@ -509,7 +511,7 @@ fn expiry_ms(args: &mut Args, unit: TtlUnit) -> Result<i64, Value> {
 /// Parses `FIELDS numfields field [field ...]`.
 fn fields<'a>(args: &mut Args<'a>) -> Result<&'a [Bytes], Value> {
     if !args.flag("fields") {
-        return Err(constant(
+        return Err(static_error(
             "ERR Mandatory argument FIELDS is missing or not at the right position",
         ));
     }
@@ -517,9 +519,9 @@ fn fields<'a>(args: &mut Args<'a>) -> Result<&'a [Bytes], Value> {
     match args.parse::<i64>() {
         Ok(count @ 1..) if usize::try_from(count) == Ok(args.rest().len()) => Ok(args.rest()),
         Ok(1..) => {
-            Err(constant("ERR The `numfields` parameter must match the number of arguments"))
+            Err(static_error("ERR The `numfields` parameter must match the number of arguments"))
         }
-        _ => Err(constant("ERR Parameter `numFields` should be greater than 0")),
+        _ => Err(static_error("ERR Parameter `numFields` should be greater than 0")),
     }
 }
 
@@ -528,6 +530,6 @@ fn seconds(reply: Reply) -> Value {
     match reply {
         Reply::Array(times) => Value::Array(times.into_iter().map(seconds).collect()),
         Reply::Int(ms @ 0..) => Value::Integer(ms.saturating_add(999) / 1_000),
-        reply => plain(reply),
+        reply => to_resp(reply),
     }
 }

@@ -5,7 +5,7 @@ use flin_data::operation::{Expiry, HyperLogLog, StringWrite};
 use flin_resp::Value;
 
 use super::steps::{get_string, set_string};
-use crate::reply::plain;
+use crate::reply::to_resp;
 use crate::{Args, Command, Result, Tx};
 
 pub(super) const COMMANDS: &[Command] = {
@@ -35,7 +35,7 @@ pub(super) const COMMANDS: &[Command] = {
 fn pfadd(tx: &mut Tx, args: &mut Args) -> Result {
     let key = args.parse()?;
     let hashes = args.rest().iter().map(|element| HyperLogLog::hash(element)).collect();
-    tx.write_string(key, StringWrite::AddToHyperLogLog { hashes }).map(plain)
+    tx.write_string(key, StringWrite::AddToHyperLogLog { hashes }).map(to_resp)
 }
 
 fn pfcount(tx: &mut Tx, args: &mut Args) -> Result {

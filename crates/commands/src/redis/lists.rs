@@ -5,9 +5,9 @@ use flin_data::operation::{End, ListRead, ListWrite, Read, Reply, WaitFor, Write
 use flin_resp::Value;
 
 use super::pops::{self, PopEnd};
-use crate::arguments::{integer, natural};
+use crate::arguments::{integer, parse_count};
 use crate::errors::{self, SYNTAX};
-use crate::reply::{array_or_null_array, first, plain};
+use crate::reply::{array_or_null_array, first, to_resp};
 use crate::{Args, Command, Result, Tx};
 
 pub(super) const COMMANDS: &[Command] = {
@@ -132,7 +132,8 @@ pub(super) const COMMANDS: &[Command] = {
 
 fn push(tx: &mut Tx, args: &mut Args, end: End, if_present: bool) -> Result {
     let key = args.parse()?;
-    tx.write_list(key, ListWrite::Push { values: args.rest().to_vec(), end, if_present }).map(plain)
+    tx.write_list(key, ListWrite::Push { values: args.rest().to_vec(), end, if_present })
+        .map(to_resp)
 }
 
 fn pop(tx: &mut Tx, args: &mut Args, end: End) -> Result {
@@ -140,29 +141,29 @@ fn pop(tx: &mut Tx, args: &mut Args, end: End) -> Result {
     let pop = |count| tx.write(end.pop(key, count));
     match args.rest() {
         [] => pop(1).map(first),
-        [count] => pop(natural(count)?).map(array_or_null_array),
+        [count] => pop(parse_count(count)?).map(array_or_null_array),
         _ => Ok(args.wrong_arity()),
     }
 }
 
 fn lindex(tx: &mut Tx, args: &mut Args) -> Result {
     let (key, index) = args.parse()?;
-    tx.read_list(key, ListRead::Get { index }).map(plain)
+    tx.read_list(key, ListRead::Get { index }).map(to_resp)
 }
 
 fn linsert(tx: &mut Tx, args: &mut Args) -> Result {
     let key = args.parse()?;
     let before = args.one_of([("before", true), ("after", false)])?;
     let (pivot, value) = args.parse()?;
-    tx.write_list(key, ListWrite::Insert { pivot, value, before }).map(plain)
+    tx.write_list(key, ListWrite::Insert { pivot, value, before }).map(to_resp)
 }
 
 fn llen(tx: &mut Tx, args: &mut Args) -> Result {
-    tx.read_list(args.parse()?, ListRead::Length).map(plain)
+    tx.read_list(args.parse()?, ListRead::Length).map(to_resp)
 }
 
 fn lmove(tx: &mut Tx, args: &mut Args) -> Result {
-    tx.write_list(args.parse()?, move_to(args)?).map(plain)
+    tx.write_list(args.parse()?, move_to(args)?).map(to_resp)
 }
 
 fn lpos(tx: &mut Tx, args: &mut Args) -> Result {
@@ -182,27 +183,27 @@ fn lpos(tx: &mut Tx, args: &mut Args) -> Result {
     let from = if rank > 0 { End::Front } else { End::Back };
     let skip = rank.unsigned_abs() - 1;
     let read = ListRead::Find { value, from, skip, count: count.unwrap_or(1), within };
-    tx.read_list(key, read).map(if count.is_some() { plain } else { first })
+    tx.read_list(key, read).map(if count.is_some() { to_resp } else { first })
 }
 
 fn lrange(tx: &mut Tx, args: &mut Args) -> Result {
     let (key, start, stop) = args.parse()?;
-    tx.read_list(key, ListRead::Range { start, stop }).map(plain)
+    tx.read_list(key, ListRead::Range { start, stop }).map(to_resp)
 }
 
 fn lrem(tx: &mut Tx, args: &mut Args) -> Result {
     let (key, count, value) = args.parse()?;
-    tx.write_list(key, ListWrite::Remove { count, value }).map(plain)
+    tx.write_list(key, ListWrite::Remove { count, value }).map(to_resp)
 }
 
 fn lset(tx: &mut Tx, args: &mut Args) -> Result {
     let (key, index, value) = args.parse()?;
-    tx.write_list(key, ListWrite::Set { index, value }).map(plain)
+    tx.write_list(key, ListWrite::Set { index, value }).map(to_resp)
 }
 
 fn ltrim(tx: &mut Tx, args: &mut Args) -> Result {
     let (key, start, stop) = args.parse()?;
-    tx.write_list(key, ListWrite::Trim { start, stop }).map(plain)
+    tx.write_list(key, ListWrite::Trim { start, stop }).map(to_resp)
 }
 
 fn blocking_pop(tx: &mut Tx, args: &mut Args, end: End) -> Result {
@@ -215,7 +216,8 @@ fn blmove(tx: &mut Tx, args: &mut Args) -> Result {
     let write = move_to(args)?;
     let move_from = |key| Write::List { key, write: write.clone() };
     let sources = pops::sources(&[key], End::AWAITED, move_from);
-    Ok(pops::first_within(tx, sources, seconds)?.map_or(Value::Null, |(_, value)| plain(value)))
+    Ok(pops::pop_first_with_timeout(tx, sources, seconds)?
+        .map_or(Value::Null, |(_, value)| to_resp(value)))
 }
 
 impl Tx<'_, '_> {
@@ -237,7 +239,7 @@ impl PopEnd for End {
     }
 
     fn elements(popped: Reply) -> Value {
-        plain(popped)
+        to_resp(popped)
     }
 }
 
@@ -252,7 +254,7 @@ fn move_to(args: &mut Args) -> Result<ListWrite, Value> {
 
 fn nonzero_rank(rank: i64) -> Result<i64, Value> {
     match rank {
-        0 => Err(errors::constant(
+        0 => Err(errors::static_error(
             "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... \
              or use negative to start from the end of the list",
         )),

@@ -61,7 +61,7 @@ static COMMANDS: LazyLock<Vec<Command>> = LazyLock::new(|| {
 
 /// A command name in a form that can be hashed and compared without a loop: the lowercase name,
 /// padded with zeros and packed into two integers, followed by its length.
-type Name = (u128, u64, usize);
+type PackedName = (u128, u64, usize);
 
 impl Command {
     /// Returns all commands, sorted by name.
@@ -77,19 +77,19 @@ impl Command {
     /// Returns the index in [`Command::all`] of the command called `name`. This allows per-command
     /// counters to be stored in an array.
     pub fn position(name: &[u8]) -> Option<usize> {
-        static POSITIONS: LazyLock<AHashMap<Name, usize>> = LazyLock::new(|| {
+        static POSITIONS: LazyLock<AHashMap<PackedName, usize>> = LazyLock::new(|| {
             COMMANDS
                 .iter()
-                .filter_map(|command| comparable(command.name.as_bytes()))
+                .filter_map(|command| pack_name(command.name.as_bytes()))
                 .zip(0..)
                 .collect()
         });
-        POSITIONS.get(&comparable(name)?).copied()
+        POSITIONS.get(&pack_name(name)?).copied()
     }
 }
 
 /// Packs `name` for lookup. Returns `None` if it is too long to be a command name.
-fn comparable(name: &[u8]) -> Option<Name> {
+fn pack_name(name: &[u8]) -> Option<PackedName> {
     let mut lower = [0_u8; 24];
     lower.get_mut(..name.len())?.copy_from_slice(name);
     lower.make_ascii_lowercase();

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use flin_data::operation::{Reply, WaitFor, Write};
 use flin_resp::Value;
 
-use crate::arguments::{from_text, natural};
+use crate::arguments::{from_text, parse_count};
 use crate::errors::{self, SYNTAX};
 use crate::procedure::{Source, Wait};
 use crate::{Args, Operation, Result, Tx};
@@ -42,14 +42,14 @@ pub(super) fn multi_pop<E: PopEnd>(tx: &mut Tx, args: &mut Args) -> Result {
 pub(super) fn blocking_multi_pop<E: PopEnd>(tx: &mut Tx, args: &mut Args) -> Result {
     let seconds = args.value()?;
     let sources = counted_sources::<E>(args)?;
-    Ok(with_name(first_within(tx, sources, seconds)?, E::elements))
+    Ok(with_name(pop_first_with_timeout(tx, sources, seconds)?, E::elements))
 }
 
 /// Parses `key [key ...] timeout`, and pops one element from the first non-empty key, blocking if
 /// necessary.
 pub(super) fn blocking_pop<E: PopEnd>(tx: &mut Tx, args: &mut Args, end: E) -> Result<Popped> {
     let seconds = args.last()?;
-    first_within(tx, sources(args.rest(), E::AWAITED, |key| end.pop(key, 1)), seconds)
+    pop_first_with_timeout(tx, sources(args.rest(), E::AWAITED, |key| end.pop(key, 1)), seconds)
 }
 
 /// Parses `numkeys key [key ...] end [COUNT count]`.
@@ -64,20 +64,22 @@ fn counted_sources<E: PopEnd>(args: &mut Args) -> Result<Vec<Source>, Value> {
 }
 
 fn positive(name: &str, argument: &Bytes) -> Result<u32, Value> {
-    let number = natural(argument).ok().filter(|number| *number > 0);
+    let number = parse_count(argument).ok().filter(|number| *number > 0);
     number.ok_or_else(|| Value::error(format!("ERR {name} should be greater than 0")))
 }
 
 /// Parses a timeout in seconds, which may be fractional. Returns `None` for 0, which means no
 /// timeout.
 fn timeout(seconds: &Bytes) -> Result<Option<Duration>, Value> {
-    const NO_NUMBER: Value = errors::constant("ERR timeout is not a float or out of range");
-    let seconds = from_text::<f64>(seconds).filter(|number| number.is_finite()).ok_or(NO_NUMBER)?;
+    const INVALID_TIMEOUT: Value =
+        errors::static_error("ERR timeout is not a float or out of range");
+    let seconds =
+        from_text::<f64>(seconds).filter(|number| number.is_finite()).ok_or(INVALID_TIMEOUT)?;
     if seconds < 0.0 {
-        return Err(errors::constant("ERR timeout is negative"));
+        return Err(errors::static_error("ERR timeout is negative"));
     }
 
-    let limit = Duration::try_from_secs_f64(seconds).map_err(|_too_long| NO_NUMBER)?;
+    let limit = Duration::try_from_secs_f64(seconds).map_err(|_too_long| INVALID_TIMEOUT)?;
     Ok(Some(limit).filter(|limit| !limit.is_zero()))
 }
 
@@ -97,7 +99,11 @@ pub(super) fn sources(
 }
 
 /// Pops from the first non-empty source, waiting for up to `seconds` if all sources are empty.
-pub(super) fn first_within(tx: &mut Tx, sources: Vec<Source>, seconds: &Bytes) -> Result<Popped> {
+pub(super) fn pop_first_with_timeout(
+    tx: &mut Tx,
+    sources: Vec<Source>,
+    seconds: &Bytes,
+) -> Result<Popped> {
     Ok(tx.wait(Wait { sources, timeout: timeout(seconds)?, uses_all: false })?.pop())
 }
 

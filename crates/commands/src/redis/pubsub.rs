@@ -86,7 +86,7 @@ fn publish(tx: &mut Tx, args: &mut Args, is_sharded: bool) -> Result {
 /// Rejects the command, because a transaction cannot change subscriptions.
 fn refuse(tx: &mut Tx, _: &mut Args) -> Result {
     tx.begin()?;
-    Ok(errors::constant("ERR Command not allowed inside a transaction"))
+    Ok(errors::static_error("ERR Command not allowed inside a transaction"))
 }
 
 /// Parses the arguments `rest` of `PUBLISH` or `SPUBLISH` into a publication.

@@ -11,10 +11,10 @@ use flin_data::operation::{
 use flin_resp::Value;
 
 use super::databases::list_names;
-use crate::arguments::{NOT_NEGATIVE, named_natural, number_in, setting_position};
+use crate::arguments::{NON_NEGATIVE, parse_in_range, parse_named_count, setting_position};
 use crate::errors::{self, SYNTAX};
 use crate::procedure::QueueAction;
-use crate::reply::{fields, first, plain};
+use crate::reply::{fields, first, to_resp};
 use crate::shards::in_transaction::on_queue;
 use crate::{Args, Command, Result, Tx};
 
@@ -154,7 +154,8 @@ fn q_push(tx: &mut Tx, args: &mut Args) -> Result {
             "DELAY" => delay_ms = milliseconds("DELAY", args.value()?)?,
             "TTL" => ttl_ms = Some(milliseconds("TTL", args.value()?)?),
             "PRIORITY" => {
-                let number = number_in("PRIORITY", "", args.value()?, 0..=PRIORITY_MAX.into())?;
+                let number =
+                    parse_in_range("PRIORITY", "", args.value()?, 0..=PRIORITY_MAX.into())?;
                 priority = u8::try_from(number).unwrap_or(PRIORITY_MAX);
             }
             "ID" => deduplication = Some(args.parse::<Bytes>()?),
@@ -168,7 +169,7 @@ fn q_push(tx: &mut Tx, args: &mut Args) -> Result {
         return Ok(SYNTAX);
     }
     if deduplication.is_some() && args.rest().len() > 1 {
-        return Ok(errors::constant(
+        return Ok(errors::static_error(
             "ERR syntax error: ID names one message, so VALUES takes one payload",
         ));
     }
@@ -181,7 +182,7 @@ fn q_push(tx: &mut Tx, args: &mut Args) -> Result {
     };
     let messages = args.rest().iter().map(message).collect();
     let push = QueueWrite::Push { messages, priority, delay_ms, ttl_ms, to_shard: false };
-    on_queue(tx, key, QueueAction::Write(push)).map(if has_options { plain } else { first })
+    on_queue(tx, key, QueueAction::Write(push)).map(if has_options { to_resp } else { first })
 }
 
 /// Implements `Q.TAKE` and `Q.POP`. `Q.POP` passes a `visible_ms` of 0, which acknowledges the
@@ -203,7 +204,7 @@ fn take(tx: &mut Tx, args: &mut Args, mut visible_ms: Option<u64>) -> Result {
     }
 
     let wait = if count > 0 { wait } else { Duration::ZERO };
-    on_queue(tx, key, QueueAction::Take(QueueWrite::Lease { count, visible_ms }, wait)).map(plain)
+    on_queue(tx, key, QueueAction::Take(QueueWrite::Lease { count, visible_ms }, wait)).map(to_resp)
 }
 
 fn q_ack(tx: &mut Tx, args: &mut Args) -> Result {
@@ -248,9 +249,9 @@ fn settle(
     if writes.len() == 1
         && let Some(write) = writes.remove(&0)
     {
-        return tx.write(Write::Queue { key, write }).map(plain);
+        return tx.write(Write::Queue { key, write }).map(to_resp);
     }
-    on_queue(tx, key, QueueAction::Settle(writes)).map(plain)
+    on_queue(tx, key, QueueAction::Settle(writes)).map(to_resp)
 }
 
 fn q_config(tx: &mut Tx, args: &mut Args) -> Result {
@@ -266,22 +267,22 @@ fn q_config(tx: &mut Tx, args: &mut Args) -> Result {
     let setting = |[name, value]: &[Bytes; 2]| {
         let setting = QueueSetting::ALL[setting_position(name, &names)?];
         let (unit, allowed) = setting.unit_and_range();
-        Ok((setting, number_in(setting.as_str(), unit, value, allowed)?))
+        Ok((setting, parse_in_range(setting.as_str(), unit, value, allowed)?))
     };
     let settings = pairs.iter().map(setting).collect::<Result<_, Value>>()?;
-    on_queue(tx, key, QueueAction::Write(QueueWrite::Configure { settings })).map(plain)
+    on_queue(tx, key, QueueAction::Write(QueueWrite::Configure { settings })).map(to_resp)
 }
 
 fn q_dead(tx: &mut Tx, args: &mut Args) -> Result {
     let key = args.parse()?;
     let count = count_or(args, 10)?;
-    on_queue(tx, key, QueueAction::Read(QueueRead::Dead { count })).map(plain)
+    on_queue(tx, key, QueueAction::Read(QueueRead::Dead { count })).map(to_resp)
 }
 
 fn q_peek(tx: &mut Tx, args: &mut Args) -> Result {
     let key = args.parse()?;
     let count = count_or(args, 1)?;
-    on_queue(tx, key, QueueAction::Read(QueueRead::Peek { count })).map(plain)
+    on_queue(tx, key, QueueAction::Read(QueueRead::Peek { count })).map(to_resp)
 }
 
 fn q_len(tx: &mut Tx, args: &mut Args) -> Result {
@@ -291,14 +292,14 @@ fn q_len(tx: &mut Tx, args: &mut Args) -> Result {
 
 /// Implements the commands whose only argument is the queue's name.
 fn on_shards(tx: &mut Tx, args: &mut Args, action: QueueAction) -> Result {
-    on_queue(tx, args.parse()?, action).map(plain)
+    on_queue(tx, args.parse()?, action).map(to_resp)
 }
 
 fn q_remove(tx: &mut Tx, args: &mut Args) -> Result {
     let key = args.parse()?;
-    let ids = args.rest().iter().map(|id| number_in("the id", "", id, NOT_NEGATIVE));
+    let ids = args.rest().iter().map(|id| parse_in_range("the id", "", id, NON_NEGATIVE));
     let remove = QueueWrite::Remove { ids: ids.collect::<Result<_, Value>>()? };
-    on_queue(tx, key, QueueAction::Write(remove)).map(plain)
+    on_queue(tx, key, QueueAction::Write(remove)).map(to_resp)
 }
 
 fn q_redrive(tx: &mut Tx, args: &mut Args) -> Result {
@@ -319,12 +320,12 @@ fn q_redrive(tx: &mut Tx, args: &mut Args) -> Result {
 
 /// Parses the value of the option `name` as a time in milliseconds.
 fn milliseconds(name: &str, argument: &Bytes) -> Result<u64, Value> {
-    number_in(name, "milliseconds", argument, 0..=QUEUE_MS_MAX)
+    parse_in_range(name, "milliseconds", argument, 0..=QUEUE_MS_MAX)
 }
 
 /// Parses the value of the `COUNT` option.
 fn message_count(args: &mut Args) -> Result<u32, Value> {
-    named_natural("COUNT", "messages", args.value()?)
+    parse_named_count("COUNT", "messages", args.value()?)
 }
 
 /// Parses `[COUNT count]`, and returns `otherwise` if the option is missing.

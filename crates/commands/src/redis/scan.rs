@@ -33,5 +33,5 @@ impl ScanOptions {
 }
 
 pub(super) fn parse_cursor(digits: &Bytes) -> Result<u64, Value> {
-    from_text(digits).ok_or(errors::constant("ERR invalid cursor"))
+    from_text(digits).ok_or(errors::static_error("ERR invalid cursor"))
 }

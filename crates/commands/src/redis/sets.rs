@@ -9,9 +9,9 @@ use flin_data::operation::{
 use flin_resp::Value;
 
 use super::hashes::{count, has, random, remove, scan};
-use crate::arguments::{integer, natural};
-use crate::errors::{SYNTAX, constant};
-use crate::reply::{check_size, first, plain, set};
+use crate::arguments::{integer, parse_count};
+use crate::errors::{SYNTAX, static_error};
+use crate::reply::{check_size, first, set, to_resp};
 use crate::{Args, Command, HandlerStop, Result, Tx};
 
 pub(super) const COMMANDS: &[Command] = {
@@ -66,7 +66,7 @@ pub(super) const COMMANDS: &[Command] = {
             .key_spec(ONE_KEY, Scope::Key)
             .docs("key", "Returns all members."),
         command("smismember", -3, &[ReadOnly, Fast], Set)
-            .handler(|tx, args| has(tx, args, Kind::Set).map(plain))
+            .handler(|tx, args| has(tx, args, Kind::Set).map(to_resp))
             .key_spec(ONE_KEY, Scope::Key)
             .docs("key member [member ...]", "Like `SISMEMBER`, but for several members."),
         command("smove", 4, &[Write, Fast], Set)
@@ -128,7 +128,7 @@ type Operator = fn(&mut Tx, &[Bytes]) -> Result<Members>;
 fn sadd(tx: &mut Tx, args: &mut Args) -> Result {
     let key = args.value()?;
     let members = args.rest().iter().map(|member| (member.clone(), Bytes::new())).collect();
-    tx.write_set(key, MembersWrite::Put { members, if_absent: false }).map(plain)
+    tx.write_set(key, MembersWrite::Put { members, if_absent: false }).map(to_resp)
 }
 
 fn smembers(tx: &mut Tx, args: &mut Args) -> Result {
@@ -140,7 +140,9 @@ fn spop(tx: &mut Tx, args: &mut Args) -> Result {
     let dice = rand::random();
     match args.rest() {
         [] => tx.write_set(key, MembersWrite::Pop { count: 1, dice }).map(first),
-        [count] => tx.write_set(key, MembersWrite::Pop { count: natural(count)?, dice }).map(set),
+        [count] => {
+            tx.write_set(key, MembersWrite::Pop { count: parse_count(count)?, dice }).map(set)
+        }
         _ => Ok(SYNTAX),
     }
 }
@@ -157,7 +159,7 @@ fn smove(tx: &mut Tx, args: &mut Args) -> Result {
     // Reject a destination of the wrong type before anything is removed.
     tx.set_size(destination)?;
 
-    let moved = common(tx, source, &Members::from([member.clone()]))?;
+    let moved = intersect_with(tx, source, &Members::from([member.clone()]))?;
     let exists = !moved.is_empty();
     if exists && source != destination {
         tx.write_set(source, MembersWrite::Remove { members: vec![member.clone()] })?;
@@ -184,10 +186,10 @@ fn store(tx: &mut Tx, args: &mut Args, operator: Operator) -> Result {
 
 fn sintercard(tx: &mut Tx, args: &mut Args) -> Result {
     let Ok(count @ 1..) = args.parse::<i64>() else {
-        return Ok(constant("ERR numkeys should be greater than 0"));
+        return Ok(static_error("ERR numkeys should be greater than 0"));
     };
     let Some(keys) = args.values(count as usize) else {
-        return Ok(constant("ERR Number of keys can't be greater than number of args"));
+        return Ok(static_error("ERR Number of keys can't be greater than number of args"));
     };
     let limit = count_limit(args)?;
 
@@ -228,7 +230,7 @@ pub(super) fn count_limit(args: &mut Args) -> Result<i64, Value> {
         limit = match (name.as_str(), integer(args.value()?)) {
             ("LIMIT", Ok(0)) => i64::MAX,
             ("LIMIT", Ok(limit @ 1..)) => limit,
-            ("LIMIT", _) => return Err(constant("ERR LIMIT can't be negative")),
+            ("LIMIT", _) => return Err(static_error("ERR LIMIT can't be negative")),
             _ => return Err(SYNTAX),
         };
     }
@@ -241,13 +243,13 @@ fn intersection(tx: &mut Tx, keys: &[Bytes]) -> Result<Members> {
     let mut by_size = sizes.collect::<Result<BTreeSet<_>>>()?.into_iter();
     let Some((_, smallest)) = by_size.next() else { return Ok(Members::new()) };
     let members = all(tx, smallest)?;
-    by_size.try_fold(members, |members, (_, key)| common(tx, key, &members))
+    by_size.try_fold(members, |members, (_, key)| intersect_with(tx, key, &members))
 }
 
 fn difference(tx: &mut Tx, keys: &[Bytes]) -> Result<Members> {
     let mut members = all(tx, &keys[0])?;
     for key in &keys[1..] {
-        for member in common(tx, key, &members)? {
+        for member in intersect_with(tx, key, &members)? {
             members.remove(&member);
         }
     }
@@ -269,7 +271,7 @@ fn union(tx: &mut Tx, keys: &[Bytes]) -> Result<Members> {
 
 /// Returns the `candidates` that are members of the set at `key`. The cost depends on the number of
 /// candidates, not on the size of the set.
-fn common(tx: &mut Tx, key: &Bytes, candidates: &Members) -> Result<Members> {
+fn intersect_with(tx: &mut Tx, key: &Bytes, candidates: &Members) -> Result<Members> {
     // Reading a small set in full is cheaper than looking up each candidate.
     if tx.set_size(key)? < candidates.len() * MEMBERS_PER_LOOKUP {
         match all(tx, key) {

@@ -11,10 +11,12 @@ use flin_resp::Value;
 use super::databases::list_names;
 use super::streams::arguments::{id, position};
 use super::streams::reads::t_read;
-use crate::arguments::{NOT_NEGATIVE, named_natural, natural, number_in, setting_position};
+use crate::arguments::{
+    NON_NEGATIVE, parse_count, parse_in_range, parse_named_count, setting_position,
+};
 use crate::errors::{self, SYNTAX};
 use crate::procedure::{GroupMember, Limits, TopicAction};
-use crate::reply::plain;
+use crate::reply::to_resp;
 use crate::shards::in_transaction::on_topic;
 use crate::shards::topics::SESSION_MS;
 use crate::{Args, Command, Result, Tx};
@@ -152,7 +154,7 @@ fn on_shards(tx: &mut Tx, args: &mut Args, action: TopicAction) -> Result {
 
 fn t_create(tx: &mut Tx, args: &mut Args) -> Result {
     let key = args.parse()?;
-    let shards = natural_or(args.value()?, Refusal::ShardsOutOfRange)?;
+    let shards = parse_count_or(args.value()?, Refusal::ShardsOutOfRange)?;
     on_topic(tx, key, TopicAction::Create { shards, limits: limits(args.rest())? })
 }
 
@@ -193,7 +195,7 @@ fn t_join(tx: &mut Tx, args: &mut Args) -> Result {
     let mut start = StartPosition::After(EntryId::default());
     for [name, value] in pairs {
         match &name.to_ascii_uppercase()[..] {
-            b"SESSION" => session_ms = natural_or(value, Refusal::SessionOutOfRange)?.into(),
+            b"SESSION" => session_ms = parse_count_or(value, Refusal::SessionOutOfRange)?.into(),
             b"START" => start = position(value)?,
             _ => return Ok(SYNTAX),
         }
@@ -216,7 +218,7 @@ fn commit(tx: &mut Tx, args: &mut Args, release: bool) -> Result {
     let (key, group) = args.parse()?;
     let (positions, []) = args.rest().as_chunks::<3>() else { return Ok(SYNTAX) };
     let parse = |[shard, generation, last]: &[Bytes; 3]| {
-        let shard = named_natural("the shard", "", shard)?;
+        let shard = parse_named_count("the shard", "", shard)?;
         let generation = number("the generation", "", generation)?;
         Ok(Position { shard, generation, id: id(last)?, release })
     };
@@ -235,7 +237,7 @@ fn t_forget(tx: &mut Tx, args: &mut Args) -> Result {
 }
 
 fn write_group(tx: &mut Tx, key: Bytes, name: Bytes, write: TopicGroupWrite) -> Result {
-    tx.write(Write::Topic { key, write: TopicWrite::Group { name, write } }).map(plain)
+    tx.write(Write::Topic { key, write: TopicWrite::Group { name, write } }).map(to_resp)
 }
 
 /// Parses `[ONCE producer sequence]`.
@@ -257,8 +259,8 @@ fn limits(arguments: &[Bytes]) -> Result<Limits, Value> {
             name @ "max-length" => number(name, "entries", value)?,
             name @ "retention-ms" => number(name, "milliseconds", value)?,
             name @ "max-bytes" => number(name, "bytes", value)?,
-            name @ "compact" => number_in(name, "", value, 0..=1)
-                .map_err(|_| errors::constant("ERR compact is 0 or 1"))?,
+            name @ "compact" => parse_in_range(name, "", value, 0..=1)
+                .map_err(|_| errors::static_error("ERR compact is 0 or 1"))?,
             name => number(name, "", value)?,
         });
     }
@@ -266,11 +268,11 @@ fn limits(arguments: &[Bytes]) -> Result<Limits, Value> {
 }
 
 fn number(name: &str, unit: &str, argument: &Bytes) -> Result<u64, Value> {
-    number_in(name, unit, argument, NOT_NEGATIVE)
+    parse_in_range(name, unit, argument, NON_NEGATIVE)
 }
 
 /// Parses a number whose range is checked later by the operation. An argument that is not a
 /// non-negative integer gets the same `out_of_range` error, which states the valid range.
-fn natural_or(argument: &Bytes, out_of_range: Refusal) -> Result<u32, Value> {
-    natural(argument).map_err(|_| Value::error(format!("ERR {out_of_range}")))
+fn parse_count_or(argument: &Bytes, out_of_range: Refusal) -> Result<u32, Value> {
+    parse_count(argument).map_err(|_| Value::error(format!("ERR {out_of_range}")))
 }

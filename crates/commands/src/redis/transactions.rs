@@ -26,5 +26,5 @@ pub(super) const COMMANDS: &[Command] = &[
 ];
 
 fn watch(tx: &mut Tx, args: &mut Args) -> Result {
-    tx.on_clients_node(args.name, Procedure::Watch(args.rest().to_vec()))
+    tx.delegate_to_client_node(args.name, Procedure::Watch(args.rest().to_vec()))
 }

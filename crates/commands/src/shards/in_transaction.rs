@@ -44,12 +44,12 @@ impl<'r, 'a, 't> InTransaction<'r, 'a, 't> {
 impl Store for InTransaction<'_, '_, '_> {
     type Error = HandlerStop;
 
-    fn refusal_in(error: &HandlerStop) -> Option<Refusal> {
+    fn as_rejection(error: &HandlerStop) -> Option<Refusal> {
         if let HandlerStop::Refused(refusal) = error { Some(*refusal) } else { None }
     }
 
     fn error_after_steps(error: HandlerStop, has_changed: bool) -> HandlerStop {
-        error.after_steps(has_changed)
+        error.rollback_if_changed(has_changed)
     }
 
     fn collect_step_results<T>(results: Vec<Result<T>>) -> Result<Vec<T>> {
@@ -66,7 +66,7 @@ impl Store for InTransaction<'_, '_, '_> {
         }
 
         let has_changed = !done.is_empty();
-        refusal.map_or(Ok(done), |stop| Err(stop.after_steps(has_changed)))
+        refusal.map_or(Ok(done), |stop| Err(stop.rollback_if_changed(has_changed)))
     }
 
     fn now(&self) -> Timestamp {

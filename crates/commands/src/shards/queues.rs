@@ -32,7 +32,7 @@ pub struct Queues<S> {
 
 /// The position at which a scan of dead letters resumes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct DeadMessageCursor {
+pub struct DeadLetterCursor {
     /// The shard being scanned.
     pub shard: u32,
     /// The id of the last message that was examined.
@@ -139,7 +139,7 @@ impl<S: Store> Queues<S> {
         let writes = writes.into_iter().map(|(shard, write)| self.write_shard(queue, shard, write));
         let counts =
             S::collect_step_results(join_all(writes).await)?.into_iter().map(Reply::parse::<u64>);
-        Ok(Reply::of_count(counts.sum::<Result<u64, _>>()?))
+        Ok(Reply::from_count(counts.sum::<Result<u64, _>>()?))
     }
 
     /// Adds messages to the queue. If a shard rejects messages because they belong elsewhere, they
@@ -206,7 +206,7 @@ impl<S: Store> Queues<S> {
     ) -> Result<Vec<Reply>, S::Error> {
         match self.write_shard(queue, shard, push).await {
             Ok(ids) => Ok(ids.into_array()?),
-            Err(error) => S::refusal_in(&error).map(|why| vec![why.into(); count]).ok_or(error),
+            Err(error) => S::as_rejection(&error).map(|why| vec![why.into(); count]).ok_or(error),
         }
     }
 
@@ -267,8 +267,8 @@ impl<S: Store> Queues<S> {
         queue: &Bytes,
         count: u32,
         reason: Bytes,
-        from: DeadMessageCursor,
-    ) -> Result<(u64, Option<DeadMessageCursor>), S::Error> {
+        from: DeadLetterCursor,
+    ) -> Result<(u64, Option<DeadLetterCursor>), S::Error> {
         let shards = self.store.queue_shards(queue).await?;
         if from.shard >= shards {
             return Ok((0, None));
@@ -276,8 +276,8 @@ impl<S: Store> Queues<S> {
         let redrive = QueueWrite::Redrive { count, after: from.after, reason };
         let redriven: Redriven = self.write_shard(queue, from.shard, redrive).await?.parse()?;
         let next = match redriven.last {
-            0 => DeadMessageCursor { shard: from.shard + 1, after: 0 },
-            after => DeadMessageCursor { after, ..from },
+            0 => DeadLetterCursor { shard: from.shard + 1, after: 0 },
+            after => DeadLetterCursor { after, ..from },
         };
         Ok((redriven.count, Some(next).filter(|next| next.shard < shards)))
     }
@@ -310,7 +310,7 @@ impl<S: Store> Queues<S> {
             }
             self.check_growth(queue, before.shards(), wanted.shards()).await?;
 
-            let whole = wanted.to_send();
+            let whole = wanted.compatible_settings();
             let of_shard = |shard| if shard < before.shards() { &settings } else { &whole };
             let writes = (0..wanted.shards()).map(|shard| write(shard, of_shard(shard).clone()));
 
@@ -407,7 +407,7 @@ impl<S: Store> Queues<S> {
 /// left unchanged.
 pub fn add_shard_to_receipts(messages: &mut [Reply], shard: u32) {
     if shard > 0 {
-        for receipt in messages.iter_mut().filter_map(QueueMessage::note_in) {
+        for receipt in messages.iter_mut().filter_map(QueueMessage::note_mut) {
             *receipt = [&receipt[..], format!("-{shard}").as_bytes()].concat().into();
         }
     }

@@ -12,7 +12,7 @@ pub trait Store {
     type Error: From<Refusal> + From<UnexpectedReply>;
 
     /// Returns the rejection that `error` represents, if any.
-    fn refusal_in(error: &Self::Error) -> Option<Refusal>;
+    fn as_rejection(error: &Self::Error) -> Option<Refusal>;
 
     /// Returns the error for a command in which one step failed with `error`. If `has_changed` is
     /// set, an earlier step has changed data, so the returned error must not claim that the command

@@ -8,7 +8,7 @@ use flin_resp::Value;
 use super::store::Store;
 use super::topics::{ConsumerGroup, Entry, Topics};
 use crate::command::procedure::TopicAction as Action;
-use crate::reply::{key_name, plain, table};
+use crate::reply::{key_name, table, to_resp};
 
 impl<S: Store> Topics<S> {
     /// Runs `action` and returns the reply to its command.
@@ -52,10 +52,10 @@ impl<S: Store> Topics<S> {
                 for shard in &mut shards {
                     shard.stream = Database::split(&shard.stream).1;
                 }
-                table(Reply::of(shards), TopicGroupWrite::SHARE)
+                table(Reply::of(shards), TopicGroupWrite::ASSIGNMENT_FIELDS)
             }
             Action::Commit { group, positions } => {
-                plain(self.commit(name, &group, positions).await?)
+                to_resp(self.commit(name, &group, positions).await?)
             }
             Action::Seek { group, start } => {
                 self.seek(name, &group, start).await.map(|()| Value::OK)?

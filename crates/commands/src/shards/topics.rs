@@ -211,7 +211,7 @@ impl<S: Store> Topics<S> {
         let chosen = self.chosen.map(|shard| shard_key(name, shard));
         if let Some(key) = chosen.or_else(|| split_shard(name).map(|_| name.clone())) {
             let result = append(Destination { key, shards: None, if_present: true }).await;
-            match result.as_ref().err().and_then(S::refusal_in) {
+            match result.as_ref().err().and_then(S::as_rejection) {
                 // The name only looks like a shard's name, and may belong to a topic.
                 Some(Refusal::WrongType) => {}
                 Some(Refusal::NoTopic) if self.chosen.is_some() => {}
@@ -312,11 +312,11 @@ impl<S: Store> Topics<S> {
         if start == StartPosition::Now {
             // Only a new consumer group needs each shard's last id, so try without them first.
             match self.change(topic, &group, join(None)).await {
-                Err(error) if S::refusal_in(&error) == Some(Refusal::NoGroup) => {}
+                Err(error) if S::as_rejection(&error) == Some(Refusal::NoGroup) => {}
                 result => return Ok(result?.parse()?),
             }
         }
-        let start = self.start(topic, start).await?;
+        let start = self.resolve_start(topic, start).await?;
         Ok(self.change(topic, &group, join(Some(start))).await?.parse()?)
     }
 
@@ -327,7 +327,7 @@ impl<S: Store> Topics<S> {
         group: &Bytes,
         start: StartPosition,
     ) -> Result<(), S::Error> {
-        let start = self.start(topic, start).await?;
+        let start = self.resolve_start(topic, start).await?;
         self.change(topic, group, TopicGroupWrite::Seek { start }).await.map(drop)
     }
 
@@ -353,7 +353,8 @@ impl<S: Store> Topics<S> {
             |position: &&Position| position.id != EntryId::default() && position.shard < SHARDS_MAX;
         let shards: BTreeSet<_> =
             positions.iter().filter(is_checked).map(|position| position.shard).collect();
-        let ends = self.ends(shards.iter().map(|shard| shard_key(topic, *shard)).collect()).await?;
+        let ends =
+            self.last_ids(shards.iter().map(|shard| shard_key(topic, *shard)).collect()).await?;
         let ends: BTreeMap<_, _> = shards.into_iter().zip(ends).collect();
         let mut beyond = positions.clone();
         beyond.retain(|position| ends.get(&position.shard).is_some_and(|end| position.id > *end));
@@ -390,13 +391,13 @@ impl<S: Store> Topics<S> {
 
     /// Resolves `since` to a start position in every shard. Each shard reports its own last id,
     /// because the shards' clocks differ.
-    async fn start(&self, topic: &Bytes, since: StartPosition) -> Result<Start, S::Error> {
+    async fn resolve_start(&self, topic: &Bytes, since: StartPosition) -> Result<Start, S::Error> {
         if let StartPosition::After(id) = since
             && id.ms <= self.store.now().0 + CLOCK_TOLERANCE_MS
         {
             return Ok(Start::After(id));
         }
-        let ends = self.ends(self.streams(topic).await?.0).await?;
+        let ends = self.last_ids(self.streams(topic).await?.0).await?;
         match since {
             StartPosition::Now => Ok(Start::AfterEach(ends)),
             StartPosition::After(id) if ends.iter().any(|end| id <= *end) => Ok(Start::After(id)),
@@ -405,7 +406,7 @@ impl<S: Store> Topics<S> {
     }
 
     /// Returns the last id of each stream.
-    async fn ends(&self, streams: Vec<Bytes>) -> Result<Vec<EntryId>, S::Error> {
+    async fn last_ids(&self, streams: Vec<Bytes>) -> Result<Vec<EntryId>, S::Error> {
         let last = |key| self.store.read_committed(Read::Stream { key, read: StreamRead::Last });
         let ends = try_join_all(streams.into_iter().map(last)).await?;
         Ok(ends.into_iter().map(Reply::parse).collect::<Result<_, _>>()?)

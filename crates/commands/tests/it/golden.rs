@@ -95,7 +95,8 @@ fn shown(value: &Value) -> String {
 
 fn run_script(name: &str) -> std::io::Result<()> {
     let txns = [(); 2].map(|()| {
-        OptimisticTxn::new(Partitioner::new(PARTITIONS), NOW).at_level(FeatureLevel::NEWEST)
+        OptimisticTxn::new(Partitioner::new(PARTITIONS), NOW)
+            .with_feature_level(FeatureLevel::NEWEST)
     });
     let mut runner = ScriptRunner { txns, environments: Default::default() };
     goldenscript::run(&mut runner, format!("tests/scripts/{name}"))

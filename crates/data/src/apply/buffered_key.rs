@@ -60,7 +60,7 @@ impl BufferedKey {
     }
 
     /// Creates a buffered key for a plain string that is known only from its index entry.
-    pub fn of_index(entry: &Record) -> Self {
+    pub fn from_index_entry(entry: &Record) -> Self {
         BufferedKey {
             stored_length: entry.value.first_chunk().copied().map(u32::from_be_bytes),
             without_value: true,
@@ -106,7 +106,7 @@ impl BufferedKey {
             .filter(|(record, _)| record.extent().count > 0)
             .map(|(record, name)| Record { namespace: Some(name.clone()), ..record.clone() });
         let replaced =
-            self.stored.map(|header| indexes::entry_of_header(header, self.stored_length));
+            self.stored.map(|header| indexes::entry_from_header(header, self.stored_length));
         let record = placed.as_ref().or(self.current.as_ref());
         edits.record(partition, key, record, replaced.unwrap_or_default());
 

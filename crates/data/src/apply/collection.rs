@@ -43,7 +43,7 @@ pub(crate) struct Collection<'o> {
 /// Returns whether the metadata of a collection of this kind starts with the index of the log entry
 /// that last changed it. Without that index, `WATCH` would miss changes that leave the extent
 /// unchanged.
-fn keeps_last_change(kind: Kind) -> bool {
+fn tracks_last_change(kind: Kind) -> bool {
     matches!(kind, Kind::Hash | Kind::Set | Kind::List)
 }
 
@@ -169,7 +169,7 @@ impl Collection<'_> {
         first: &[(T, usize)],
         element: impl Fn(T) -> Bytes,
     ) {
-        if !self.removes_as_range(first.len() as u64) {
+        if !self.can_remove_as_range(first.len() as u64) {
             for (element, bytes) in first.iter().map(|(id, bytes)| (element(*id), bytes)) {
                 let value_bytes = bytes - element.len();
                 self.remove_existing(element, value_bytes);
@@ -184,7 +184,7 @@ impl Collection<'_> {
 
     /// Returns whether `count` elements may be [removed as a range](Collection::remove_range). An
     /// optimistic transaction never removes a range, because its `Prepare` lists each element.
-    pub fn removes_as_range(&self, count: u64) -> bool {
+    pub fn can_remove_as_range(&self, count: u64) -> bool {
         count >= RANGE_ELEMENTS_MIN && !self.entry.ledger.is_optimistic
     }
 
@@ -240,7 +240,7 @@ impl Collection<'_> {
             if let Some(version) = version {
                 self.extent.set_version(if self.allows_format_3() { 0 } else { version.0 });
             }
-        } else if keeps_last_change(self.kind) {
+        } else if tracks_last_change(self.kind) {
             if self.extent.count == 0 {
                 self.metadata = Bytes::new();
             } else if let Some(version) = version {

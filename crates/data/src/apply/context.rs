@@ -34,7 +34,7 @@ pub(crate) type WriteResult<T = Reply> = std::result::Result<T, WriteError>;
 /// Converts a write's result to its reply, which may be a rejection. Collections use this instead
 /// of `?` because they must be finished even after a rejection: expired elements or the first items
 /// of the write may already have changed them.
-pub(crate) fn reply_of(result: WriteResult) -> Result<Reply> {
+pub(crate) fn result_to_reply(result: WriteResult) -> Result<Reply> {
     match result {
         Ok(reply) => Ok(reply),
         Err(WriteError::Refused(refusal)) => Ok(refusal.into()),

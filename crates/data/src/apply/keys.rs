@@ -23,7 +23,7 @@ impl ApplyContext<'_> {
                 self.buffer.event_log.record(key, "del");
             }
         }
-        Ok(Reply::of_size(deleted))
+        Ok(Reply::from_size(deleted))
     }
 
     pub(super) fn rename(&mut self, from: &Bytes, to: &Bytes) -> WriteResult {
@@ -59,7 +59,7 @@ impl ApplyContext<'_> {
     pub(super) fn change_databases(&mut self, write: DatabaseWrite) -> WriteResult {
         match write {
             DatabaseWrite::Flush(only) => {
-                let remaining = self.buffer.flush_unless_shared(&Database::selected(only));
+                let remaining = self.buffer.flush_if_all_selected(&Database::selected(only));
                 let number = |database: &Database| Reply::Int(database.number().into());
                 Ok(Reply::Array(remaining.iter().map(number).collect()))
             }
@@ -81,10 +81,10 @@ impl ApplyContext<'_> {
                         self.buffer.event_log.record(key, "evicted");
                     }
                 }
-                Ok(Reply::of_size(evicted))
+                Ok(Reply::from_size(evicted))
             }
             DatabaseWrite::ResetTime { tolerance_ms } => {
-                Ok(Reply::of_count(self.reset_time(tolerance_ms)))
+                Ok(Reply::from_count(self.reset_time(tolerance_ms)))
             }
             DatabaseWrite::Remove(keys) => {
                 for key in &keys {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::database::Database;
-use crate::keys::removals::{ALL_KEYS, bucket_of, stamp_of_expiry};
+use crate::keys::removals::{ALL_KEYS, bucket_of, expiry_stamp};
 use crate::keys::{DataSize, EngineKey};
 use flin_storage::engine::{Edit, WriteBatch};
 use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Timestamp};
@@ -71,7 +71,7 @@ impl Ledger {
         if let Some(version) = self.version {
             let expired = expires.filter(|at| *at <= self.now);
             self.removals
-                .insert(bucket_of(key), expired.map_or(version, |at| stamp_of_expiry(key, at)));
+                .insert(bucket_of(key), expired.map_or(version, |at| expiry_stamp(key, at)));
         }
     }
 

@@ -38,7 +38,7 @@ use std::mem;
 
 use flin_storage::mutant::{Bug, is_active};
 
-use crate::apply::context::{ApplyContext, PartitionRun, WriteResult, reply_of};
+use crate::apply::context::{ApplyContext, PartitionRun, WriteResult, result_to_reply};
 use crate::apply::write_buffer::WriteBuffer;
 use crate::command::{Command, Committed, Content};
 use crate::database::operation::DatabaseWrite;
@@ -140,7 +140,7 @@ impl<'a> Apply<'a> {
             Content::Command(Command { stamp, writes }) => {
                 context.begin_command(level, entry.index, stamp);
                 for write in writes {
-                    replies.push(context.next_write(write)?);
+                    replies.push(context.apply_next_write(write)?);
                 }
             }
         }
@@ -163,7 +163,7 @@ impl<'a> Apply<'a> {
     ) -> Result<()> {
         let mut context = self.context(section.partition);
         context.begin_command(level, section.index, stamp);
-        writes.into_iter().try_for_each(|write| context.next_write(write).map(drop))?;
+        writes.into_iter().try_for_each(|write| context.apply_next_write(write).map(drop))?;
         context.end_section(section.link != 0);
         Ok(())
     }
@@ -235,7 +235,7 @@ impl ApplyContext<'_> {
     /// Applies the next write of a command. Once a write hits a lock, the later writes are rejected
     /// too, because they may come from the same client and must not overtake it. Only leaders
     /// running 0.2.0 log such writes.
-    fn next_write(&mut self, write: Write) -> Result<Reply> {
+    fn apply_next_write(&mut self, write: Write) -> Result<Reply> {
         if obeys_locks(&write) {
             self.command.has_hit_lock = self.command.has_hit_lock || is_locked(self.state, &write);
             if self.command.has_hit_lock {
@@ -244,7 +244,7 @@ impl ApplyContext<'_> {
         }
 
         let filled = &mut self.command.effects.filled;
-        write.each_filled(&mut |key, count| filled.push((key.clone(), count)));
+        write.for_each_ready_key(&mut |key, count| filled.push((key.clone(), count)));
         let earlier = self.buffer.event_log.events.len();
         let reply = self.write(write)?;
 
@@ -263,7 +263,7 @@ impl ApplyContext<'_> {
                 let reply = transaction::apply::apply(self, id, write)?;
                 Ok(self.add_to_digest(reply))
             }
-            Write::Atomic(writes) => self.batch(writes),
+            Write::Atomic(writes) => self.apply_batch(writes),
             Write::IfUnchanged { marks, writes } => {
                 // Check the role first, because reading a key's version removes the key if it has
                 // expired.
@@ -275,22 +275,22 @@ impl ApplyContext<'_> {
                         return Ok(Reply::Nil);
                     }
                 }
-                self.batch(writes)
+                self.apply_batch(writes)
             }
-            write => self.single(write),
+            write => self.apply_single(write),
         }
     }
 
-    fn batch(&mut self, writes: Vec<Write>) -> Result<Reply> {
+    fn apply_batch(&mut self, writes: Vec<Write>) -> Result<Reply> {
         let replies = writes.into_iter().map(|write| match write.is_batch() {
             true => Ok(Refusal::NestedBatch.into()),
-            false => self.single(write),
+            false => self.apply_single(write),
         });
         Ok(Reply::Array(replies.collect::<Result<_>>()?))
     }
 
     /// Applies a single write that is not a batch.
-    fn single(&mut self, write: Write) -> Result<Reply> {
+    fn apply_single(&mut self, write: Write) -> Result<Reply> {
         self.buffer.ledger.begin_write();
         // A standby's cursor is not included in backups, so replaying a standby's `Inquire`
         // produces a different reply. Like a read, `Inquire` is therefore left out of the digest.
@@ -310,11 +310,11 @@ impl ApplyContext<'_> {
 
     fn execute_with_events(&mut self, write: Write) -> Result<Reply> {
         if !self.buffer.event_log.is_enabled {
-            return reply_of(self.execute(write));
+            return result_to_reply(self.execute(write));
         }
 
         let keys_before = self.buffer.key_count();
-        let reply = reply_of(self.execute(write.clone()))?;
+        let reply = result_to_reply(self.execute(write.clone()))?;
 
         let buffer = &mut self.buffer;
         let is_absent = write.keys().first().is_some_and(|key| buffer.is_absent(key));
@@ -368,7 +368,7 @@ impl ApplyContext<'_> {
                 return Ok(standby::apply(self, id, write)?);
             }
             Write::Restore { id, write } => restore::apply::apply(self, id, write)?,
-            Write::IndexTimers => timers::apply::index_older(self).map(|()| Reply::Ok)?,
+            Write::IndexTimers => timers::apply::index_legacy_keys(self).map(|()| Reply::Ok)?,
             Write::Database(write) => self.change_databases(write)?,
             Write::Flush => {
                 self.buffer.flush();
@@ -378,7 +378,7 @@ impl ApplyContext<'_> {
                 let limit = limit.min(EXPIRE_DUE_MAX) as usize;
                 let (removed, due_from) = self.buffer.remove_due(self.state, limit)?;
                 self.state.due_from = due_from.min(timers::apply::fire_due(self, limit)?);
-                Reply::of_size(removed)
+                Reply::from_size(removed)
             }
         };
 

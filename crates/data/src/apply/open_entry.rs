@@ -28,14 +28,14 @@ use flin_storage::ids::{FeatureLevel, GroupId, LogIndex, PartitionId, Timestamp}
 
 /// The number of [steps](MeteredReader) after which an entry is full. The limit keeps its replies
 /// from waiting for more than a millisecond of other work.
-const STEPS_MAX: usize = 2_000;
+const ENTRY_STEPS_MAX: usize = 2_000;
 /// The total size of the writes, and of the rows, at which an entry is also full. A request is
 /// never split across entries.
 const WRITE_BYTES_MAX: usize = 1 << 20;
 const ROW_BYTES_MAX: usize = 4 << 20;
 /// The initial capacity for the encoded writes, which is enough for a typical entry. Growing the
 /// buffer would cost more than the extra memory.
-const ENCODED_BYTES_MIN: usize = 2 << 10;
+const INITIAL_ENCODED_CAPACITY: usize = 2 << 10;
 
 /// A function that returns a partition's state before the entry, or `None` if the entry's Raft
 /// group does not serve that partition.
@@ -112,7 +112,7 @@ impl<'a> OpenEntry<'a> {
             stamp,
             apply: Apply::new(reader),
             writes: Vec::new(),
-            encoded: Vec::with_capacity(ENCODED_BYTES_MIN),
+            encoded: Vec::with_capacity(INITIAL_ENCODED_CAPACITY),
             is_closed: false,
         }
     }
@@ -121,8 +121,8 @@ impl<'a> OpenEntry<'a> {
     /// writes. Growing the buffers would copy the writes several times.
     pub fn reserve(&mut self, writes: usize, bytes: usize) {
         if self.writes.is_empty() && bytes > 0 {
-            self.writes.reserve(writes.min(STEPS_MAX));
-            self.apply.reserve(writes.min(STEPS_MAX));
+            self.writes.reserve(writes.min(ENTRY_STEPS_MAX));
+            self.apply.reserve(writes.min(ENTRY_STEPS_MAX));
             self.encoded.reserve(bytes.min(WRITE_BYTES_MAX));
         }
     }
@@ -134,7 +134,7 @@ impl<'a> OpenEntry<'a> {
 
     /// Returns whether the next request should go into a new entry.
     pub fn is_full(&self) -> bool {
-        self.reader.steps() >= STEPS_MAX
+        self.reader.steps() >= ENTRY_STEPS_MAX
             || self.encoded.len() >= WRITE_BYTES_MAX
             || self.apply.buffer.memory_bytes() >= ROW_BYTES_MAX
             || self.is_closed
@@ -143,7 +143,7 @@ impl<'a> OpenEntry<'a> {
     /// Returns whether the next request must go into a new entry, even if its client has other
     /// requests in this entry and would then have to wait for them to commit.
     pub fn is_exhausted(&self) -> bool {
-        self.reader.steps() >= 8 * STEPS_MAX
+        self.reader.steps() >= 8 * ENTRY_STEPS_MAX
             || self.encoded.len() >= 2 * WRITE_BYTES_MAX
             || self.apply.buffer.memory_bytes() >= 4 * ROW_BYTES_MAX
             || self.is_closed
@@ -242,7 +242,7 @@ impl<'a> OpenEntry<'a> {
         let bytes = start..self.encoded.len();
         self.writes.push(LoggedWrite { partition, bytes, is_linked: false });
 
-        let reply = context.next_write(write);
+        let reply = context.apply_next_write(write);
         self.is_closed |= context.command.has_hit_lock;
         self.is_closed |= self.apply.is_full();
         reply
@@ -302,7 +302,7 @@ impl<'a> OpenEntry<'a> {
             }
             let mut context = self.apply.context(partition);
             for write in decode_to_end::<Write>(kept.into()).expect("we encoded these writes") {
-                context.next_write(write)?;
+                context.apply_next_write(write)?;
             }
         }
 

@@ -26,10 +26,10 @@ impl OpenEntry<'_> {
     ///
     /// # Errors
     /// Returns the engine's errors.
-    pub fn removed_rows(&mut self, partition: PartitionId, write: &Write) -> Result<u64> {
+    pub fn estimate_removed_rows(&mut self, partition: PartitionId, write: &Write) -> Result<u64> {
         match write {
             Write::Atomic(writes) | Write::IfUnchanged { writes, .. } => {
-                writes.iter().map(|write| self.removed_rows(partition, write)).sum()
+                writes.iter().map(|write| self.estimate_removed_rows(partition, write)).sum()
             }
             Write::Delete { keys } => {
                 let buffer = self.context(partition).buffer;
@@ -37,10 +37,10 @@ impl OpenEntry<'_> {
                 Ok(changes.map(ElementChanges::rows_to_clear).sum())
             }
             Write::SortedSet { key, write: SortedSetWrite::RemoveRange { range } } => {
-                let removed = self.members(partition, key, range.clone())?;
+                let removed = self.count_members(partition, key, range.clone())?;
                 // A sorted set that loses all its members is deleted as one range.
-                let is_cleared =
-                    removed == 0 || removed == self.members(partition, key, SortedRange::ALL)?;
+                let is_cleared = removed == 0
+                    || removed == self.count_members(partition, key, SortedRange::ALL)?;
                 Ok(if is_cleared { 0 } else { removed })
             }
             Write::Stream { key, write: StreamWrite::Group { name, write } } => {
@@ -57,7 +57,12 @@ impl OpenEntry<'_> {
         }
     }
 
-    fn members(&mut self, partition: PartitionId, key: &Bytes, range: SortedRange) -> Result<u64> {
+    fn count_members(
+        &mut self,
+        partition: PartitionId,
+        key: &Bytes,
+        range: SortedRange,
+    ) -> Result<u64> {
         let read = Read::SortedSet { key: key.clone(), read: SortedSetRead::Count { range } };
         Ok(self.read(partition, &read)?.to_integer().map_or(0, i64::unsigned_abs))
     }

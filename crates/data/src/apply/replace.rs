@@ -6,7 +6,8 @@ use bytes::Bytes;
 use crate::apply::element_changes::ElementChanges;
 use crate::database::Database;
 use crate::keys::{
-    EngineKey, PartitionState, Record, RecordHeader, indexes, unreadable_record, user_key_of_data,
+    EngineKey, PartitionState, Record, RecordHeader, indexes, unreadable_record,
+    user_key_from_data_key,
 };
 use crate::queue::state::has_several_shards;
 use crate::refusal::Refusal;
@@ -27,7 +28,7 @@ pub fn replace_record(
     record: Option<Bytes>,
     out: &mut WriteBatch,
 ) -> Result<Reply> {
-    let name = user_key_of_data(&key);
+    let name = user_key_from_data_key(&key);
     if record.is_some()
         && Database::of(name) == Database::DEFAULT
         && engine.allows_blind_write(&key)

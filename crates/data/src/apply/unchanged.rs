@@ -38,14 +38,16 @@ impl ApplyContext<'_> {
         match &*write {
             Write::Delete { keys } if keys.is_empty() => Ok(Some(Reply::Int(0))),
             Write::String { key, write: StringWrite::BitFields(actions) } => {
-                let Some(record) = self.target(write, key, Kind::String)? else { return Ok(None) };
+                let Some(record) = self.writable_record(write, key, Kind::String)? else {
+                    return Ok(None);
+                };
                 string::update::reply_if_unchanged(self, key, record, actions)
             }
             Write::Stream {
                 key,
                 write: StreamWrite::Trim(Trim { keep: TrimStrategy::From(first), .. }),
             } => {
-                let is_unchanged = self.target(write, key, Kind::Stream)?.is_some()
+                let is_unchanged = self.writable_record(write, key, Kind::Stream)?.is_some()
                     && !stream::apply::has_entry_before(self, key, *first)?;
                 Ok(is_unchanged.then_some(Reply::Int(0)))
             }
@@ -79,7 +81,12 @@ impl ApplyContext<'_> {
 
     /// Returns the record at `key` if it has type `kind` and has not expired, and the partition
     /// accepts `write`.
-    fn target(&mut self, write: &Write, key: &Bytes, kind: Kind) -> Result<Option<Record>> {
+    fn writable_record(
+        &mut self,
+        write: &Write,
+        key: &Bytes,
+        kind: Kind,
+    ) -> Result<Option<Record>> {
         if !self.accepts_writes() || is_locked(self.state, write) {
             return Ok(None);
         }

@@ -29,7 +29,7 @@ use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Timestamp};
 const KEY_OVERHEAD_BYTES: usize = 160;
 /// The initial capacity in keys, which is enough for a typical run. Growing the map would cost more
 /// than the extra memory.
-const KEYS_MIN: usize = 7;
+const INITIAL_KEY_CAPACITY: usize = 7;
 /// The capacity of the scratch buffer, which is enough for a typical engine key.
 const SCRATCH_BYTES: usize = 128;
 
@@ -114,7 +114,7 @@ impl WriteBuffer {
     }
 
     pub fn reserve(&mut self, keys: usize) {
-        self.keys.reserve(keys.max(KEYS_MIN));
+        self.keys.reserve(keys.max(INITIAL_KEY_CAPACITY));
         self.scratch.reserve(SCRATCH_BYTES);
     }
 
@@ -425,7 +425,7 @@ impl PartitionBuffer<'_> {
         load: impl FnOnce(&mut Vec<u8>) -> Result<BufferedKey>,
     ) -> Result<usize> {
         if self.shared.keys.capacity() == 0 {
-            self.shared.reserve(KEYS_MIN);
+            self.shared.reserve(INITIAL_KEY_CAPACITY);
         }
 
         let WriteBuffer { keys, memory_bytes, scratch, .. } = &mut *self.shared;
@@ -478,7 +478,7 @@ fn load_header(
             // Load the full record of a key with elements, because it is short and says where the
             // elements are stored.
             Some(entry) if entry.header().has_elements() => {}
-            Some(entry) => return Ok(BufferedKey::of_index(&entry)),
+            Some(entry) => return Ok(BufferedKey::from_index_entry(&entry)),
         }
     }
 

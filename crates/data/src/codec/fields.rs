@@ -218,7 +218,7 @@ impl Wire for Batch {
 
     fn take(input: &mut Decoder) -> Result<Self, Malformed> {
         let count = input.take_as("number of entries", std::num::NonZeroU32::new)?;
-        Ok(Batch::known(count, input.take()?))
+        Ok(Batch::from_validated(count, input.take()?))
     }
 }
 

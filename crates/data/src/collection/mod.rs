@@ -95,7 +95,7 @@ pub(crate) trait Stored: Wire {
 
     /// Decodes the value from a record's `metadata`. Returns `None` if the metadata is empty, which
     /// means that there is no record.
-    fn of_metadata(metadata: &Bytes) -> Result<Option<Self>> {
+    fn from_metadata(metadata: &Bytes) -> Result<Option<Self>> {
         (!metadata.is_empty()).then(|| Self::decode(metadata.clone())).transpose()
     }
 }

@@ -65,7 +65,7 @@ impl Database {
     /// Returns the database that a stored key belongs to.
     pub fn of(key: &[u8]) -> Database {
         let number = key.strip_prefix(PREFIX).and_then(<[u8]>::first);
-        number.and_then(|number| Database::stored(*number)).unwrap_or_default()
+        number.and_then(|number| Database::from_stored_number(*number)).unwrap_or_default()
     }
 
     /// Returns the key under which the transaction called `name` stages the elements of a large
@@ -100,7 +100,7 @@ impl Database {
         numbers.map(|range| range.map(|number| Database(number).key(&Bytes::new())))
     }
 
-    fn stored(number: u8) -> Option<Database> {
+    fn from_stored_number(number: u8) -> Option<Database> {
         (number < Self::COUNT || number == Self::SYSTEM.0).then_some(Database(number))
     }
 }
@@ -111,6 +111,6 @@ impl Wire for Database {
     }
 
     fn take(input: &mut Decoder) -> Result<Self, Malformed> {
-        input.take_as("database", Database::stored)
+        input.take_as("database", Database::from_stored_number)
     }
 }

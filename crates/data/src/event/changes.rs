@@ -30,9 +30,9 @@ pub struct Changes {
 impl Changes {
     /// Converts the changes to the reply that is sent to the node.
     pub fn into_reply(self) -> Reply {
-        let pair = |(index, key): (LogIndex, _)| [Reply::of_count(index.0), Reply::Bytes(key)];
+        let pair = |(index, key): (LogIndex, _)| [Reply::from_count(index.0), Reply::Bytes(key)];
         let keys = self.keys.map(|keys| keys.into_iter().flat_map(pair).collect());
-        Reply::Array(vec![Reply::of_count(self.applied.0), keys.map_or(Reply::Nil, Reply::Array)])
+        Reply::Array(vec![Reply::from_count(self.applied.0), keys.map_or(Reply::Nil, Reply::Array)])
     }
 
     /// Parses the output of [`Changes::into_reply`].

@@ -32,7 +32,7 @@ pub(crate) fn record(log: &mut EventLog, write: &Write, reply: &Reply, is_remove
 }
 
 /// Returns whether a reply that counts or lists the changed items indicates that nothing changed.
-fn is_nothing(reply: &Reply) -> bool {
+fn is_no_change(reply: &Reply) -> bool {
     match reply {
         Reply::Array(replies) => replies.is_empty(),
         reply => matches!(reply, Reply::Nil | Reply::Int(..=0)),
@@ -51,8 +51,8 @@ fn names(write: &Write, reply: &Reply, is_removed: bool) -> Names {
             &["zincr"]
         }
         Write::Append { .. } => &["append"],
-        Write::Members { kind, write, .. } => members(*kind, write, reply),
-        _ if is_nothing(reply) => &[],
+        Write::Members { kind, write, .. } => members_events(*kind, write, reply),
+        _ if is_no_change(reply) => &[],
         Write::CompareAndSet { value: Some(_), .. } if *reply == Reply::Ok => &["set"],
         Write::CompareAndSet { expected: Some(_), .. } if *reply == Reply::Ok => &["del"],
         Write::SetRange { value, .. } if !value.is_empty() => &["setrange"],
@@ -64,10 +64,10 @@ fn names(write: &Write, reply: &Reply, is_removed: bool) -> Names {
         Write::GetEx { expiry: Expiry::Keep, .. } => &[],
         Write::GetEx { expiry: Expiry::None, .. } | Write::Persist { .. } => &["persist"],
         Write::GetEx { .. } | Write::Expire { .. } => &["expire"],
-        Write::List { write, .. } => list(write),
-        Write::String { write, .. } => string(write, reply),
-        Write::SortedSet { write, .. } => sorted_set(write, reply),
-        Write::Stream { write, .. } => stream(write),
+        Write::List { write, .. } => list_events(write),
+        Write::String { write, .. } => string_events(write, reply),
+        Write::SortedSet { write, .. } => sorted_set_events(write, reply),
+        Write::Stream { write, .. } => stream_events(write),
         _ => &[],
     }
 }
@@ -80,7 +80,7 @@ fn was_set(condition: &Condition, return_old: bool, reply: &Reply) -> bool {
     }
 }
 
-fn members(kind: Kind, write: &MembersWrite, reply: &Reply) -> Names {
+fn members_events(kind: Kind, write: &MembersWrite, reply: &Reply) -> Names {
     let has = |code| matches!(reply, Reply::Array(codes) if codes.contains(&Reply::Int(code)));
     match (kind, write) {
         (Kind::Hash, MembersWrite::Put { if_absent: false, .. }) => &["hset"],
@@ -89,7 +89,7 @@ fn members(kind: Kind, write: &MembersWrite, reply: &Reply) -> Names {
         (_, MembersWrite::Persist { .. }) if has(1) => &["hpersist"],
         (_, MembersWrite::Increment { .. }) => &["hincrby"],
         (_, MembersWrite::IncrementFloat { .. }) => &["hincrbyfloat"],
-        _ if is_nothing(reply) => &[],
+        _ if is_no_change(reply) => &[],
         (Kind::Hash, MembersWrite::Put { .. }) => &["hset"],
         (Kind::Hash, MembersWrite::Remove { .. }) => &["hdel"],
         (Kind::Set, MembersWrite::Put { .. }) => &["sadd"],
@@ -99,7 +99,7 @@ fn members(kind: Kind, write: &MembersWrite, reply: &Reply) -> Names {
     }
 }
 
-fn string(write: &StringWrite, reply: &Reply) -> Names {
+fn string_events(write: &StringWrite, reply: &Reply) -> Names {
     match (write, reply) {
         (StringWrite::SetIfEqual { .. }, Reply::Array(parts)) if !parts.contains(&Reply::Ok) => &[],
         (StringWrite::SetIfEqual { expiry: Expiry::None | Expiry::Keep, .. }, _) => &["set"],
@@ -110,9 +110,9 @@ fn string(write: &StringWrite, reply: &Reply) -> Names {
     }
 }
 
-fn sorted_set(write: &SortedSetWrite, reply: &Reply) -> Names {
+fn sorted_set_events(write: &SortedSetWrite, reply: &Reply) -> Names {
     match write {
-        SortedSetWrite::Add { .. } if matches!(reply, Reply::Array(counts) if !counts.iter().all(is_nothing)) => {
+        SortedSetWrite::Add { .. } if matches!(reply, Reply::Array(counts) if !counts.iter().all(is_no_change)) => {
             &["zadd"]
         }
         SortedSetWrite::Remove { .. } => &["zrem"],
@@ -125,7 +125,7 @@ fn sorted_set(write: &SortedSetWrite, reply: &Reply) -> Names {
     }
 }
 
-fn list(write: &ListWrite) -> Names {
+fn list_events(write: &ListWrite) -> Names {
     match write {
         ListWrite::Push { end: End::Front, .. } => &["lpush"],
         ListWrite::Push { .. } => &["rpush"],
@@ -140,7 +140,7 @@ fn list(write: &ListWrite) -> Names {
     }
 }
 
-fn stream(write: &StreamWrite) -> Names {
+fn stream_events(write: &StreamWrite) -> Names {
     match write {
         StreamWrite::Add { .. } | StreamWrite::Append { .. } | StreamWrite::AppendBatch { .. } => {
             &["xadd"]

@@ -109,7 +109,7 @@ impl GroupState {
             ControlFlow::Continue(())
         })?;
         let decode =
-            |(group, record)| Ok((group, GroupState::decode(record).map_err(unreadable(group))?));
+            |(group, record)| Ok((group, GroupState::decode(record).map_err(decode_error(group))?));
         records.into_iter().map(decode).collect()
     }
 
@@ -119,13 +119,13 @@ impl GroupState {
         if let Some(partition) = group.first_partition()
             && let Some(record) = get(&PartitionState::key(partition))?
             && let Some(mut state) = GroupState::from_partition_record(
-                PartitionState::decode(record).map_err(unreadable(group))?,
+                PartitionState::decode(record).map_err(decode_error(group))?,
             )
         {
             state.ownership.partitions.insert(partition);
             return Ok(Some(state));
         }
-        get(&group_key(group))?.map(GroupState::decode).transpose().map_err(unreadable(group))
+        get(&group_key(group))?.map(GroupState::decode).transpose().map_err(decode_error(group))
     }
 
     fn from_partition_record(record: PartitionState) -> Option<GroupState> {
@@ -183,6 +183,6 @@ impl GroupState {
     }
 }
 
-fn unreadable(group: GroupId) -> impl Fn(Malformed) -> EngineError {
+fn decode_error(group: GroupId) -> impl Fn(Malformed) -> EngineError {
     move |error| EngineError::new(format!("read the record of group {group}"), error)
 }

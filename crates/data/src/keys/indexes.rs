@@ -13,13 +13,15 @@
 use bytes::{BufMut, Bytes};
 
 use crate::database::Database;
-use crate::keys::{EngineKey, RecordHeader, Space, hash_of, partition_of_row, user_key_of_data};
+use crate::keys::{
+    EngineKey, RecordHeader, Space, hash_of, partition_of_row, user_key_from_data_key,
+};
 use flin_storage::engine::{Edit, IndexEntry, RowEdit};
 use flin_storage::ids::Timestamp;
 
 /// Returns the index entry for a record with this `header`, including `length` if the index should
 /// store it.
-pub(crate) fn entry_of_header(header: RecordHeader, length: Option<u32>) -> IndexEntry {
+pub(crate) fn entry_from_header(header: RecordHeader, length: Option<u32>) -> IndexEntry {
     let mut bytes = [0; IndexEntry::BYTES_MAX];
     let mut rest = &mut bytes[..];
     header.write(0, &mut rest);
@@ -33,7 +35,7 @@ pub fn entry_of(record: Option<&[u8]>) -> IndexEntry {
     let entry = |record: &[u8]| {
         let (header, start) = RecordHeader::parse(record)?;
         let has_length = RecordHeader::has_version(record) && !header.has_elements();
-        Some(entry_of_header(header, has_length.then_some((record.len() - start) as u32)))
+        Some(entry_from_header(header, has_length.then_some((record.len() - start) as u32)))
     };
     record.and_then(entry).unwrap_or_default()
 }
@@ -51,7 +53,7 @@ fn expiry_row(entry: &IndexEntry) -> Option<(Timestamp, &[u8])> {
 
 /// Returns the key space of the hash index that covers the record at `record_key`.
 pub fn hash_space(record_key: &[u8]) -> Space {
-    match Database::of(user_key_of_data(record_key)) {
+    match Database::of(user_key_from_data_key(record_key)) {
         Database::DEFAULT => Space::Hash,
         _ => Space::DatabaseHash,
     }
@@ -61,7 +63,7 @@ pub fn hash_space(record_key: &[u8]) -> Space {
 /// index if `expires` is set, and in the hash index otherwise.
 pub fn write_key(record_key: &[u8], expires: Option<Timestamp>, out: &mut Vec<u8>) {
     let partition = partition_of_row(record_key).expect("a record belongs to a partition");
-    let key = user_key_of_data(record_key);
+    let key = user_key_from_data_key(record_key);
     match expires {
         Some(expires) => EngineKey::Expiry(expires, key).write(partition, out),
         None => EngineKey::Hash(hash_of(key), key).write(partition, out),

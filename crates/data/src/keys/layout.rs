@@ -296,7 +296,7 @@ pub fn is_user_record(engine_key: &[u8]) -> bool {
 }
 
 /// Extracts the user key from an engine key in the data space.
-pub fn user_key_of_data(engine_key: &[u8]) -> &[u8] {
+pub fn user_key_from_data_key(engine_key: &[u8]) -> &[u8] {
     &engine_key[PREFIX_BYTES.min(engine_key.len())..]
 }
 

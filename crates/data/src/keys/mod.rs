@@ -45,7 +45,7 @@ pub use group_state::GroupState;
 pub use layout::{
     CLUSTER_KEY, EngineKey, HASH_BITS, Space, expiry_range, group_key, group_range, hash_of,
     hash_range, holds_only_elements, is_user_record, may_hold_user_records, partition_of_row,
-    partition_range, prefix_end, space_range, successor, user_key_of_data,
+    partition_range, prefix_end, space_range, successor, user_key_from_data_key,
 };
 pub(crate) use layout::{element_of, element_range, prefix_of, timer_range};
 pub use partition_state::{DataSize, Owner, PartitionState, PartitionVersion};

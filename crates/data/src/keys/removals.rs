@@ -25,7 +25,7 @@ pub(crate) fn bucket_of(key: &[u8]) -> u16 {
 
 /// Returns the removal stamp for an expired key. The stamp is known before the record is removed,
 /// so the removal itself does not change the key's version.
-pub(crate) fn stamp_of_expiry(key: &[u8], expires: Timestamp) -> u64 {
+pub(crate) fn expiry_stamp(key: &[u8], expires: Timestamp) -> u64 {
     xxh3_64_with_seed(key, expires.0)
 }
 
@@ -48,7 +48,7 @@ pub(crate) fn absent_mark(
     };
 
     let own = match expired {
-        Some(Record { version: Some(_), expires: Some(at), .. }) => stamp_of_expiry(key, *at),
+        Some(Record { version: Some(_), expires: Some(at), .. }) => expiry_stamp(key, *at),
         _ => stamp(bucket_of(key))?,
     };
     Ok(match (own, stamp(ALL_KEYS)?) {

@@ -17,11 +17,15 @@ const UNIFORM_MAX: u64 = 64;
 
 /// In a larger collection, a random hash is drawn, and the member is chosen from among this many
 /// members that follow it. This evens out most of the variation in the gaps between hashes.
-const NEIGHBOURS: u64 = 16;
+const CANDIDATE_MEMBERS: u64 = 16;
 
 /// Returns the elements of `count` distinct random members. The collection must have more than
 /// `count` members.
-pub(crate) fn distinct(members: &dyn Elements, count: u64, seed: u64) -> Result<BTreeSet<Bytes>> {
+pub(crate) fn distinct_members(
+    members: &dyn Elements,
+    count: u64,
+    seed: u64,
+) -> Result<BTreeSet<Bytes>> {
     let mut random = Random(seed);
     let mut chosen = BTreeSet::new();
     let member_count = members.extent().count;
@@ -50,7 +54,7 @@ fn random_member(members: &dyn Elements, random: &mut Random) -> Result<Option<B
     let (hash, skipped) = if member_count <= UNIFORM_MAX {
         (0, random.below(member_count.max(1)))
     } else {
-        (random.below(1 << HASH_BITS), random.below(NEIGHBOURS))
+        (random.below(1 << HASH_BITS), random.below(CANDIDATE_MEMBERS))
     };
 
     let mut found = None;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::apply::context::{ApplyContext, WriteResult, reply_of};
+use crate::apply::context::{ApplyContext, WriteResult, result_to_reply};
 use crate::collection::continue_if;
 use crate::keys::Kind;
 use crate::legacy::list::PositionalList;
@@ -19,7 +19,7 @@ pub(crate) fn apply(context: &mut ApplyContext<'_>, key: &Bytes, write: ListWrit
         ListWrite::Move { from, to, into } if to != key => {
             move_value(context, key, from, &to, into)
         }
-        write => with_list(context, key, |list| reply_of(change(list, write))),
+        write => with_list(context, key, |list| result_to_reply(change(list, write))),
     }
 }
 
@@ -68,7 +68,7 @@ fn move_value(
 }
 
 fn push_moved(list: &mut dyn SequenceMut, popped: Vec<Bytes>, end: End) -> Result<Reply> {
-    let reply = Reply::of_value(popped.first().cloned());
+    let reply = Reply::from_value(popped.first().cloned());
     list.push(popped, end).map(|()| reply)
 }
 
@@ -79,7 +79,7 @@ fn change(list: &mut dyn SequenceMut, write: ListWrite) -> WriteResult {
             if !(if_present && length == 0) {
                 list.push(values, end)?;
             }
-            Reply::of_count(list.length())
+            Reply::from_count(list.length())
         }
         ListWrite::Pop { .. } if length == 0 => Reply::Nil,
         ListWrite::Pop { count, end } => {
@@ -98,7 +98,7 @@ fn change(list: &mut dyn SequenceMut, write: ListWrite) -> WriteResult {
             if !found.is_empty() {
                 list.remove(&found)?;
             }
-            Reply::of_size(found.len())
+            Reply::from_size(found.len())
         }
         ListWrite::Set { .. } if length == 0 => return Err(Refusal::NoSuchKey.into()),
         ListWrite::Set { index, value } => {
@@ -113,7 +113,7 @@ fn change(list: &mut dyn SequenceMut, write: ListWrite) -> WriteResult {
             };
             let index = if before { found } else { found + 1 };
             list.splice(index..index, vec![value])?;
-            Reply::of_count(length + 1)
+            Reply::from_count(length + 1)
         }
         ListWrite::Trim { start, stop } => {
             let kept = list.index_range(start, stop);

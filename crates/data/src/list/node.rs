@@ -53,7 +53,7 @@ pub(super) fn children(branch: &[u8]) -> impl DoubleEndedIterator<Item = Child> 
 /// Returns the rest of a leaf after its first `count` values.
 pub(super) fn skip(mut leaf: &[u8], count: u64) -> Result<&[u8]> {
     for _ in 0..count {
-        split_bytes(&mut leaf).ok_or_else(corrupt)?;
+        split_bytes(&mut leaf).ok_or_else(corruption_error)?;
     }
     Ok(leaf)
 }
@@ -70,7 +70,10 @@ pub(super) fn split(slots: &[u8], height: u8) -> Result<Vec<(&[u8], u64)>> {
     while end < slots.len() {
         let (next, values) = match height {
             0 => (slots.len() - skip(&slots[end..], 1)?.len(), 1),
-            _ => (end + CHILD_BYTES, children(&slots[end..]).next().ok_or_else(corrupt)?.count),
+            _ => (
+                end + CHILD_BYTES,
+                children(&slots[end..]).next().ok_or_else(corruption_error)?.count,
+            ),
         };
         if end > start && (end - start >= target || next - start > limit) {
             nodes.push((&slots[start..end], count));
@@ -84,6 +87,6 @@ pub(super) fn split(slots: &[u8], height: u8) -> Result<Vec<(&[u8], u64)>> {
 }
 
 /// Returns the error for corrupted rows.
-pub(super) fn corrupt() -> EngineError {
+pub(super) fn corruption_error() -> EngineError {
     EngineError::new("read a list", "the list's nodes are inconsistent")
 }

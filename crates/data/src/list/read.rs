@@ -24,10 +24,10 @@ pub(crate) fn read(stored: StoredCollection<'_>, read: &ListRead) -> Result<Repl
 
 fn reply_to(list: &dyn Sequence, read: &ListRead) -> Result<Reply> {
     Ok(match read {
-        ListRead::Length => Reply::of_count(list.length()),
+        ListRead::Length => Reply::from_count(list.length()),
         ListRead::Get { index } => {
             let found = list.values(list.index_range(*index, *index), usize::MAX)?;
-            Reply::of_value(found.and_then(|mut values| values.pop()))
+            Reply::from_value(found.and_then(|mut values| values.pop()))
         }
         ListRead::Range { start, stop } => {
             let values = list.values(list.index_range(*start, *stop), REPLY_BYTES_MAX)?;
@@ -38,7 +38,7 @@ fn reply_to(list: &dyn Sequence, read: &ListRead) -> Result<Reply> {
             let mut seen = 0;
             let mut found = Vec::new();
             list.find(value, list.at_end(*from, *within), *from, &mut |index| {
-                found.extend(wanted.contains(&seen).then(|| Reply::of_count(index)));
+                found.extend(wanted.contains(&seen).then(|| Reply::from_count(index)));
                 seen += 1;
                 continue_if(seen < wanted.end && found.len() <= INDEXES_MAX)
             })?;

@@ -17,7 +17,7 @@ use crate::apply::collection::Collection;
 use crate::apply::context::WriteResult;
 use crate::codec::{Decoder, put_bytes, put_varint, split_bytes};
 use crate::collection::Elements;
-use crate::list::node::{CHILD_BYTES, Child, bytes_max, children, corrupt, skip, split};
+use crate::list::node::{CHILD_BYTES, Child, bytes_max, children, corruption_error, skip, split};
 use crate::list::operation::End;
 use crate::list::sequence::{Sequence, SequenceMut, VisitValue};
 use flin_storage::engine::Result;
@@ -39,7 +39,8 @@ impl<E: Elements> ListTree<E> {
     pub fn open(metadata: Bytes, rows: E) -> Result<Self> {
         let is_new = metadata.is_empty();
         let mut input = Decoder::new(metadata);
-        let mut number = || if is_new { Ok(0) } else { input.varint().map_err(|_| corrupt()) };
+        let mut number =
+            || if is_new { Ok(0) } else { input.varint().map_err(|_| corruption_error()) };
         let length = number()?;
         let last_id = number()?;
         let height = number()? as u8;
@@ -48,7 +49,7 @@ impl<E: Elements> ListTree<E> {
 
     fn load(&self, child: Child) -> Result<Bytes> {
         let node = self.rows.get(&child.element())?;
-        node.filter(|node| node.len() == child.bytes).ok_or_else(corrupt)
+        node.filter(|node| node.len() == child.bytes).ok_or_else(corruption_error)
     }
 
     /// Visits the `wanted` values in a node that covers the indexes `own`.
@@ -65,14 +66,15 @@ impl<E: Elements> ListTree<E> {
             let mut rest = skip(node, indexes.start - own.start)?;
             let mut values = Vec::with_capacity(indexes.size_hint().0.min(rest.len()));
             for index in indexes {
-                values.push((index, split_bytes(&mut rest).ok_or_else(corrupt)?));
+                values.push((index, split_bytes(&mut rest).ok_or_else(corruption_error)?));
             }
             let mut values = direction.order(values.into_iter());
             return Ok(values.try_for_each(|(index, value)| visit(index, value)));
         }
 
         for child in direction.order(children(node)) {
-            let others = (own.end - own.start).checked_sub(child.count).ok_or_else(corrupt)?;
+            let others =
+                (own.end - own.start).checked_sub(child.count).ok_or_else(corruption_error)?;
             let indexes;
             (indexes, own) = match direction {
                 Direction::Ascending => (own.start..own.end - others, own.end - others..own.end),
@@ -89,7 +91,7 @@ impl<E: Elements> ListTree<E> {
             }
         }
 
-        if own.is_empty() { Ok(ControlFlow::Continue(())) } else { Err(corrupt()) }
+        if own.is_empty() { Ok(ControlFlow::Continue(())) } else { Err(corruption_error()) }
     }
 }
 

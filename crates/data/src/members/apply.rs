@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::apply::collection::Collection;
-use crate::apply::context::{ApplyContext, WriteResult, reply_of};
+use crate::apply::context::{ApplyContext, WriteResult, result_to_reply};
 use crate::apply::expiry::{holds, resolve};
 use crate::collection::Elements;
 use crate::keys::Kind;
@@ -13,7 +13,7 @@ use crate::members::expiry::apply::ExpiringHash;
 use crate::members::expiry::layout::{EXPIRY_MAX, RESERVED};
 use crate::members::layout::{decode, element_of};
 use crate::members::operation::{MemberPart, MembersWrite, NO_EXPIRY, NO_FIELD};
-use crate::members::random::Draws;
+use crate::members::random::Sampler;
 use crate::members::read;
 use crate::members::table::MemberTable;
 use crate::refusal::Refusal;
@@ -33,7 +33,7 @@ pub(crate) fn apply(
     let collection = context.collection(key, kind)?.ok_or(Refusal::WrongType)?;
     let mut members = MemberTable::open(collection, now)?;
     let prepared = prepare(&mut members.rows, kind, &write);
-    let reply = reply_of(prepared.and_then(|()| change(&mut members, write)))?;
+    let reply = result_to_reply(prepared.and_then(|()| apply_write(&mut members, write)))?;
     if members.finish()? > 0 {
         context.buffer.event_log.record(key, "hexpired");
     }
@@ -62,7 +62,7 @@ fn prepare(hash: &mut ExpiringHash<'_>, kind: Kind, write: &MembersWrite) -> Wri
     Ok(fields.into_iter().try_for_each(|field| hash.prepare(field, keeps_expiry))?)
 }
 
-fn change(table: &mut MemberTable<'_>, write: MembersWrite) -> WriteResult {
+fn apply_write(table: &mut MemberTable<'_>, write: MembersWrite) -> WriteResult {
     Ok(match write {
         MembersWrite::Expire { members, at, condition } => expire(table, &members, at, condition)?,
         MembersWrite::Persist { members } => {
@@ -80,11 +80,11 @@ fn change(table: &mut MemberTable<'_>, write: MembersWrite) -> WriteResult {
                     false => table.put(&member, value)?,
                 });
             }
-            Reply::of_size(new)
+            Reply::from_size(new)
         }
         MembersWrite::Remove { members } => {
             let removed = members.iter().map(|member| table.remove(member).map(usize::from));
-            Reply::of_size(removed.sum::<Result<_>>()?)
+            Reply::from_size(removed.sum::<Result<_>>()?)
         }
         MembersWrite::Increment { member, by } => {
             let old = table.get(&member)?.map_or(Some(0), |value| integer(&value));
@@ -100,7 +100,7 @@ fn change(table: &mut MemberTable<'_>, write: MembersWrite) -> WriteResult {
             Reply::Bytes(sum)
         }
         MembersWrite::Pop { count, dice } => {
-            let draws = Draws { count: count.into(), may_repeat: false, seed: dice };
+            let draws = Sampler { count: count.into(), may_repeat: false, seed: dice };
             let Some(packed) = &table.packed else {
                 return pop_rows(&mut table.rows.collection, draws);
             };
@@ -138,7 +138,7 @@ fn expire(
     table.rows.expire(fields, expires, condition)
 }
 
-fn pop_rows(collection: &mut Collection<'_>, draws: Draws) -> WriteResult {
+fn pop_rows(collection: &mut Collection<'_>, draws: Sampler) -> WriteResult {
     if draws.count >= collection.extent.count {
         let all = read::all(collection, MemberPart::Member)?.accepted()?;
         collection.clear();
@@ -146,8 +146,8 @@ fn pop_rows(collection: &mut Collection<'_>, draws: Draws) -> WriteResult {
     }
 
     let elements = match collection.allows_format_3() {
-        true => draws.of_rows(collection)?,
-        false => legacy::random::distinct(collection, draws.count, draws.seed)?
+        true => draws.draw_from_rows(collection)?,
+        false => legacy::random::distinct_members(collection, draws.count, draws.seed)?
             .into_iter()
             .collect::<Vec<_>>(),
     };

@@ -41,7 +41,7 @@ impl Packed {
 
     /// Returns the members with their values.
     pub fn pairs(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
-        self.places().map(|(_, member, value)| (member, value))
+        self.entries_with_ranges().map(|(_, member, value)| (member, value))
     }
 
     pub fn get(&self, member: &[u8]) -> Option<Bytes> {
@@ -79,10 +79,12 @@ impl Packed {
     }
 
     fn find(&self, member: &[u8]) -> Option<Range<usize>> {
-        self.places().find(|(_, candidate, _)| *candidate == member).map(|(place, ..)| place)
+        self.entries_with_ranges()
+            .find(|(_, candidate, _)| *candidate == member)
+            .map(|(place, ..)| place)
     }
 
-    fn places(&self) -> impl Iterator<Item = (Range<usize>, &[u8], &[u8])> {
+    fn entries_with_ranges(&self) -> impl Iterator<Item = (Range<usize>, &[u8], &[u8])> {
         let mut rest = &self.bytes[..];
         iter::from_fn(move || {
             let start = self.bytes.len() - rest.len();

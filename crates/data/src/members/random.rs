@@ -26,7 +26,7 @@ const MISSES_MAX: u32 = 256;
 
 /// The parameters for drawing random members.
 #[derive(Clone, Copy)]
-pub(super) struct Draws {
+pub(super) struct Sampler {
     pub count: u64,
     pub may_repeat: bool,
     pub seed: u64,
@@ -45,7 +45,7 @@ impl Random {
     }
 }
 
-impl Draws {
+impl Sampler {
     /// Draws random items from `all`.
     pub fn among<T: Clone>(self, mut all: Vec<T>) -> Vec<T> {
         let mut random = Random(self.seed);
@@ -58,7 +58,7 @@ impl Draws {
     }
 
     /// Returns the elements of randomly drawn members.
-    pub fn of_rows(self, members: &dyn Elements) -> Result<Vec<Bytes>> {
+    pub fn draw_from_rows(self, members: &dyn Elements) -> Result<Vec<Bytes>> {
         // A draw reads about as many rows as a range has slots.
         if self.count < members.extent().count / RANGE_SLOTS
             && let Some(chosen) = self.sample(members)?

@@ -13,7 +13,7 @@ use crate::members::expiry::read::LiveMembers;
 use crate::members::layout::{decode, hash_of_element, start_of_hash, value_of};
 use crate::members::operation::{MemberPart, MembersRead, NO_EXPIRY, NO_FIELD};
 use crate::members::packed::Packed;
-use crate::members::random::Draws;
+use crate::members::random::Sampler;
 use crate::read::view::{PartitionView, ReadResult};
 use crate::refusal::Refusal;
 use crate::reply::{KeyPage, Reply};
@@ -51,12 +51,12 @@ fn reply_to(members: &Members<'_>, read: &MembersRead) -> Result<Reply> {
     };
 
     match read {
-        MembersRead::Count => Ok(Reply::of_count(members.count())),
-        MembersRead::Get { member } => Ok(Reply::of_value(value(member)?)),
-        MembersRead::GetMany { members } => many(members, Reply::of_value),
+        MembersRead::Count => Ok(Reply::from_count(members.count())),
+        MembersRead::Get { member } => Ok(Reply::from_value(value(member)?)),
+        MembersRead::GetMany { members } => many(members, Reply::from_value),
         MembersRead::Has { members } => many(members, |value| Reply::of(value.is_some())),
         MembersRead::Length { member } => {
-            Ok(Reply::of_size(value(member)?.map_or(0, |value| value.len())))
+            Ok(Reply::from_size(value(member)?.map_or(0, |value| value.len())))
         }
         MembersRead::Ttl { members: wanted, absolute } => {
             let ttls = wanted.iter().map(|member| members.ttl(member, *absolute));
@@ -101,7 +101,7 @@ impl Members<'_> {
 
     /// Returns random members. A negative `count` allows members to repeat.
     fn random(&self, count: i64, seed: u64, part: MemberPart) -> Result<Reply> {
-        let draws = Draws { count: count.unsigned_abs(), may_repeat: count < 0, seed };
+        let draws = Sampler { count: count.unsigned_abs(), may_repeat: count < 0, seed };
         if self.count() == 0 || (!draws.may_repeat && draws.count >= self.count()) {
             return self.all(part);
         }
@@ -200,9 +200,9 @@ pub(super) fn all(members: &dyn Elements, part: MemberPart) -> Result<Reply> {
     Ok(if fits { Reply::Array(replies.all) } else { Refusal::ReplyTooLarge.into() })
 }
 
-fn random(members: &dyn Elements, draws: Draws, part: MemberPart) -> Result<Reply> {
+fn random(members: &dyn Elements, draws: Sampler, part: MemberPart) -> Result<Reply> {
     let mut replies = Replies::default();
-    for element in draws.of_rows(members)? {
+    for element in draws.draw_from_rows(members)? {
         let value = members.get(&element)?.unwrap_or_default();
         if !replies.push_part(&element, &value, part) {
             return Ok(Refusal::ReplyTooLarge.into());

@@ -39,7 +39,7 @@ pub use crate::sorted_set::operation::{
 };
 pub use crate::sorted_set::score::{Score, scored_members};
 pub use crate::stream::operation::{
-    Claim, ConsumerGroupWrite, Delivered, ENTRIES_MAX, EntryId, NewEntryId, Producer,
+    Claim, ConsumerGroupWrite, DeliveryTime, ENTRIES_MAX, EntryId, NewEntryId, Producer,
     STREAM_LIMITS, StartPosition, StreamRead, StreamWrite, Trim, TrimStrategy,
 };
 pub use crate::stream::results::{StreamEntry, StreamGroup, StreamSummary};

@@ -131,7 +131,7 @@ impl Read {
     }
 
     /// Returns whether this read only accesses the keys that it names.
-    pub fn names_its_keys(&self) -> bool {
+    pub fn accesses_only_named_keys(&self) -> bool {
         if let Read::Database(read) = self {
             return !read.keys().is_empty();
         }

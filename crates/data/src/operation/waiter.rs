@@ -42,7 +42,7 @@ impl WaitFor {
 
     /// Returns whether a client keeps waiting while the key holds another data type. Consumers of a
     /// consumer group or a queue stop waiting.
-    pub fn outlasts_other_types(&self) -> bool {
+    pub fn keeps_waiting_on_wrong_type(&self) -> bool {
         !matches!(self, WaitFor::Message | WaitFor::Delivery { .. })
     }
 }

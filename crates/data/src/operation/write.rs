@@ -170,7 +170,7 @@ impl Write {
 
     /// Calls `note` for each key at which this write may make items available to blocked clients,
     /// passing the key and the number of clients that can be served.
-    pub fn each_filled(&self, note: &mut dyn FnMut(&Bytes, usize)) {
+    pub fn for_each_ready_key(&self, note: &mut dyn FnMut(&Bytes, usize)) {
         match self {
             Write::List { key, write: ListWrite::Push { values, .. } } => note(key, values.len()),
             Write::List { write: ListWrite::Move { to, .. }, .. } => note(to, 1),
@@ -190,9 +190,9 @@ impl Write {
             Write::SortedSet { key, write: SortedSetWrite::Increment { .. } } => note(key, 1),
             // Every blocked reader receives a new entry, and any consumer in a consumer group may
             // be next in line.
-            Write::Stream { key, write } if write.fills() => note(key, usize::MAX),
+            Write::Stream { key, write } if write.may_unblock_clients() => note(key, usize::MAX),
             Write::Atomic(writes) | Write::IfUnchanged { writes, .. } => {
-                writes.iter().for_each(|write| write.each_filled(note));
+                writes.iter().for_each(|write| write.for_each_ready_key(note));
             }
             _ => {}
         }
@@ -247,7 +247,7 @@ impl Write {
                 marks.iter().try_for_each(|(key, _)| check_key(key))?;
                 writes.iter().try_for_each(Write::check_in_batch)
             }
-            Write::Ask(read) if !read.names_its_keys() => Err(Refusal::NotInBatch),
+            Write::Ask(read) if !read.accesses_only_named_keys() => Err(Refusal::NotInBatch),
             Write::Ask(read) => read.check(),
             Write::Set { key, value, .. } | Write::Append { key, value } => check_pair(key, value),
             Write::SetRange { key, value, .. } => check_pair(key, value),

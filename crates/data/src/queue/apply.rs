@@ -8,7 +8,7 @@ mod timers;
 use bytes::Bytes;
 
 use crate::apply::collection::Collection;
-use crate::apply::context::{ApplyContext, WriteError, WriteResult, reply_of};
+use crate::apply::context::{ApplyContext, WriteError, WriteResult, result_to_reply};
 use crate::apply::unique_ids::UniqueIds;
 use crate::collection::{Elements, Stored};
 use crate::keys::Kind;
@@ -44,8 +44,9 @@ struct Queue<'o> {
 }
 
 pub(crate) fn apply(context: &mut ApplyContext<'_>, key: &Bytes, write: QueueWrite) -> WriteResult {
-    let updated =
-        update(context, key, TIMERS_MAX, |queue, ids| reply_of(queue.change(key, write, ids)))?;
+    let updated = update(context, key, TIMERS_MAX, |queue, ids| {
+        result_to_reply(queue.change(key, write, ids))
+    })?;
     Ok(updated.ok_or(Refusal::WrongType)?.0)
 }
 
@@ -212,7 +213,7 @@ impl Queue<'_> {
                 if self.state.is_format_4 =>
             {
                 for receipt in receipts {
-                    if let Some(status) = self.leased(receipt)?
+                    if let Some(status) = self.leased_status(receipt)?
                         && !self.is_last_delivery(status)
                         && (1..=delay_ms).contains(&status.expires.saturating_sub(self.now))
                     {
@@ -270,14 +271,14 @@ impl Queue<'_> {
                     let Some(status) = load_status(&self.elements, id)? else { continue };
                     removed += usize::from(self.remove(id, status)?);
                 }
-                Reply::of_size(removed)
+                Reply::from_size(removed)
             }
             QueueWrite::Purge => {
                 let removed = self.state.live_count() + self.state.dead;
                 self.elements.clear();
                 let QueueState { settings, is_format_4, .. } = self.state;
                 self.state = QueueState { settings, is_format_4, ..QueueState::default() };
-                Reply::of_count(removed)
+                Reply::from_count(removed)
             }
             QueueWrite::Delete => {
                 // If the queue has default settings and its last messages have just expired, it
@@ -319,7 +320,7 @@ impl Queue<'_> {
         ids: &mut UniqueIds<'_>,
     ) -> WriteResult<u64> {
         if let Some(deduplication) = &message.deduplication
-            && let Some(id) = self.message_pushed_with(deduplication)?
+            && let Some(id) = self.find_duplicate(deduplication)?
         {
             return Ok(id);
         }
@@ -358,7 +359,7 @@ impl Queue<'_> {
 
     /// Returns the id of the message that was pushed with this deduplication id, if the queue still
     /// remembers it.
-    fn message_pushed_with(&mut self, id: &Bytes) -> Result<Option<u64>> {
+    fn find_duplicate(&mut self, id: &Bytes) -> Result<Option<u64>> {
         let Some(value) = self.elements.get(&deduplication(id))? else { return Ok(None) };
         let Some((until, id)) = value.split_first_chunk::<8>() else { return Ok(None) };
         Ok((u64::from_be_bytes(*until) > self.now).then(|| id_of(id)))
@@ -418,7 +419,7 @@ impl Queue<'_> {
 
     /// Returns the status of the message that `receipt` refers to, or `None` if the receipt is no
     /// longer valid.
-    fn leased(&self, receipt: &Receipt) -> Result<Option<Status>> {
+    fn leased_status(&self, receipt: &Receipt) -> Result<Option<Status>> {
         Ok(load_status(&self.elements, receipt.id)?.filter(|status| {
             let is_leased = status.state == MessageState::Leased && status.until > self.now;
             is_leased && status.deliveries == receipt.delivery
@@ -434,12 +435,12 @@ impl Queue<'_> {
     ) -> Result<Reply> {
         let mut valid = 0;
         for receipt @ Receipt { id, .. } in receipts {
-            let Some(status) = self.leased(receipt)? else { continue };
+            let Some(status) = self.leased_status(receipt)? else { continue };
             self.state.leased = self.state.leased.saturating_sub(1);
             self.elements.remove_existing(timer(status.until, &Timer::EndWait(*id)), 1);
             act(self, *id, status)?;
             valid += 1;
         }
-        Ok(Reply::of_size(valid))
+        Ok(Reply::from_size(valid))
     }
 }

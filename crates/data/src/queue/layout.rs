@@ -23,7 +23,7 @@ use crate::reply::Reply;
 use flin_storage::engine::{EngineError, Result};
 
 /// The maximum number of dead letters that one operation examines.
-pub(super) const DEAD_EXAMINED_MAX: u32 = 10_000;
+pub(super) const DEAD_LETTER_SCAN_LIMIT: u32 = 10_000;
 
 /// The metadata of a message, including everything that changes while it is in a queue.
 #[wire]
@@ -42,14 +42,14 @@ pub(super) struct Status {
     /// The size of the message's body, which consists of the headers and the payload.
     pub bytes: u64,
     /// The [number](Message::group_number) of the message's FIFO group.
-    #[wire(UnlessZero)]
+    #[wire(OmitIfZero)]
     pub group: u64,
 }
 
 /// The encoding of a trailing field that older formats lack. A zero value is omitted.
-struct UnlessZero;
+struct OmitIfZero;
 
-impl UnlessZero {
+impl OmitIfZero {
     fn put(number: &u64, out: &mut impl Encoder) {
         if *number != 0 {
             number.put(out);
@@ -101,32 +101,32 @@ pub(super) enum Timer {
     Forget(Bytes),
 }
 
-fn by_id(space: &[u8], id: u64) -> Bytes {
+fn id_key(space: &[u8], id: u64) -> Bytes {
     [space, &id.to_be_bytes()].concat().into()
 }
 
 pub(super) fn dead(id: u64) -> Bytes {
-    by_id(b"D", id)
+    id_key(b"D", id)
 }
 
 pub(super) fn body(id: u64) -> Bytes {
-    by_id(b"M", id)
+    id_key(b"M", id)
 }
 
 pub(super) fn status(id: u64) -> Bytes {
-    by_id(b"S", id)
+    id_key(b"S", id)
 }
 
 pub(super) fn fifo_group(group: u64) -> Bytes {
-    by_id(b"G", group)
+    id_key(b"G", group)
 }
 
 pub(super) fn blocked(group: u64, id: u64) -> Bytes {
-    by_id(&by_id(b"B", group), id)
+    id_key(&id_key(b"B", group), id)
 }
 
 pub(super) fn ready(rank: usize, id: u64) -> Bytes {
-    by_id(&[b'R', rank as u8], id)
+    id_key(&[b'R', rank as u8], id)
 }
 
 pub(super) fn deduplication(id: &[u8]) -> Bytes {
@@ -196,8 +196,8 @@ pub(super) fn next_ready(
     for (rank, ready) in state.ready.iter().enumerate() {
         let head = ready.head.iter().take(count - found.len());
         found.extend(head.map(|id| (rank, *id)));
-        let others = ready.behind_head().min((count - found.len()) as u64);
-        let others = first_behind_head(queue, state, rank, others as usize)?;
+        let others = ready.count_after_head().min((count - found.len()) as u64);
+        let others = first_ids_after_head(queue, state, rank, others as usize)?;
         found.extend(others.into_iter().map(|id| (rank, id)));
     }
     Ok(found)
@@ -205,7 +205,7 @@ pub(super) fn next_ready(
 
 /// Returns the ids of the first `count` ready messages of a rank that are stored as elements rather
 /// than in the record's head list. At least `count` such messages must exist.
-pub(super) fn first_behind_head(
+pub(super) fn first_ids_after_head(
     queue: &dyn Elements,
     state: &QueueState,
     rank: usize,

@@ -36,7 +36,7 @@ pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &QueueRead) -> Re
         QueueRead::Lengths => lengths(&queue, &state, view.now.0)?,
         QueueRead::Inspect(inspection) => inspect::read(&queue, &state, view.now.0, inspection)?,
         QueueRead::Settings => Reply::of(state.settings),
-        QueueRead::Grouped => Reply::of_count(state.grouped),
+        QueueRead::Grouped => Reply::from_count(state.grouped),
         QueueRead::Existing { ids } => {
             let existing = |id: &u64| Ok(load_status(&queue, *id)?.map(|_| Reply::of(*id)));
             let found = ids.iter().map(existing).filter_map(Result::transpose);
@@ -52,7 +52,7 @@ pub(crate) fn wait_ms(view: &PartitionView<'_>, key: &[u8]) -> ReadResult {
     Ok(match state.next_timer {
         _ if state.ready_count() > 0 => Reply::AVAILABLE,
         u64::MAX => Reply::Nil,
-        time => Reply::of_count(time.saturating_sub(view.now.0)),
+        time => Reply::from_count(time.saturating_sub(view.now.0)),
     })
 }
 
@@ -83,7 +83,7 @@ fn messages(
 }
 
 fn lengths(queue: &dyn Elements, state: &QueueState, now: u64) -> Result<Reply> {
-    let (leases_ended, delays_ended) = ended_waits(queue, state, now)?;
+    let (leases_ended, delays_ended) = count_ended_waits(queue, state, now)?;
     let ready = state.ready_count() + leases_ended + delays_ended;
     let leased = state.leased.saturating_sub(leases_ended);
     let delayed = state.delayed.saturating_sub(delays_ended) + state.blocked;
@@ -91,7 +91,7 @@ fn lengths(queue: &dyn Elements, state: &QueueState, now: u64) -> Result<Reply> 
 }
 
 /// Counts the leases and the delays that have ended by `now` but whose timers have not fired yet.
-fn ended_waits(queue: &dyn Elements, state: &QueueState, now: u64) -> Result<(u64, u64)> {
+fn count_ended_waits(queue: &dyn Elements, state: &QueueState, now: u64) -> Result<(u64, u64)> {
     let mut leases = 0;
     let mut delays = 0;
     if now < state.next_timer {

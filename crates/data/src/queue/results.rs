@@ -26,7 +26,7 @@ reply_array! { QueueMessage: id, note, payload, deliveries, headers }
 impl QueueMessage {
     /// Returns the note within a message's reply, so that the caller can modify it without copying
     /// the other fields.
-    pub fn note_in(message: &mut Reply) -> Option<&mut Bytes> {
+    pub fn note_mut(message: &mut Reply) -> Option<&mut Bytes> {
         let Reply::Array(fields) = message else { return None };
         if let Some(Reply::Bytes(note)) = fields.get_mut(1) { Some(note) } else { None }
     }
@@ -123,7 +123,9 @@ impl ReplyForm for MessageState {
 
 impl ReplyForm for QueueSettings {
     fn into_reply(self) -> Reply {
-        Reply::Array(self.to_send().into_iter().map(|(_, value)| Reply::of(value)).collect())
+        Reply::Array(
+            self.compatible_settings().into_iter().map(|(_, value)| Reply::of(value)).collect(),
+        )
     }
 
     /// Settings that the sender does not know about keep their defaults.

@@ -47,9 +47,9 @@ pub enum QueueSetting {
 }
 
 /// The number of settings in the earliest builds.
-const SETTINGS_MIN: usize = 6;
+const ORIGINAL_SETTING_COUNT: usize = 6;
 /// The number of settings up to feature level 3.
-const SETTINGS_OF_LEVEL_3: usize = 7;
+const LEVEL_3_SETTING_COUNT: usize = 7;
 
 /// The settings of a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,7 +81,7 @@ impl QueueSetting {
 
     /// Returns whether the setting requires feature level 4.
     pub fn is_of_level_4(self) -> bool {
-        self as usize >= SETTINGS_OF_LEVEL_3
+        self as usize >= LEVEL_3_SETTING_COUNT
     }
 
     /// Returns whether `value` is allowed for this setting.
@@ -109,10 +109,10 @@ impl QueueSettings {
 
     /// Like [`QueueSettings::all`], but omits the settings of feature level 4 if they all have
     /// their default values, because nodes running 0.3.0 reject them.
-    pub fn to_send(&self) -> Vec<(QueueSetting, u64)> {
+    pub fn compatible_settings(&self) -> Vec<(QueueSetting, u64)> {
         let mut all = self.all().to_vec();
-        if self.0[SETTINGS_OF_LEVEL_3..] == QueueSettings::default().0[SETTINGS_OF_LEVEL_3..] {
-            all.truncate(SETTINGS_OF_LEVEL_3);
+        if self.0[LEVEL_3_SETTING_COUNT..] == QueueSettings::default().0[LEVEL_3_SETTING_COUNT..] {
+            all.truncate(LEVEL_3_SETTING_COUNT);
         }
         all
     }
@@ -129,7 +129,7 @@ impl QueueSettings {
 
     /// Returns the length above which the oldest messages are dropped, or `None` if the queue does
     /// not drop messages.
-    pub(super) fn dropping_limit(&self) -> Option<u64> {
+    pub(super) fn drop_threshold(&self) -> Option<u64> {
         let limit = self.get(QueueSetting::MaxLength);
         (limit > 0 && self.get(QueueSetting::DropOldest) > 0).then_some(limit)
     }
@@ -142,8 +142,8 @@ impl QueueSettings {
     }
 
     pub(crate) fn put(&self, is_format_4: bool, out: &mut Vec<u8>) {
-        let all = if is_format_4 { &self.0[..] } else { &self.0[..SETTINGS_OF_LEVEL_3] };
-        let (first, later) = all.split_at(SETTINGS_MIN);
+        let all = if is_format_4 { &self.0[..] } else { &self.0[..LEVEL_3_SETTING_COUNT] };
+        let (first, later) = all.split_at(ORIGINAL_SETTING_COUNT);
         first.iter().for_each(|value| put_varint(out, *value));
         put_varint(out, later.len() as u64);
         later.iter().for_each(|value| put_varint(out, *value));
@@ -151,7 +151,7 @@ impl QueueSettings {
 
     pub(crate) fn take(input: &mut Decoder) -> Result<Self, Malformed> {
         let mut settings = QueueSettings::default();
-        let (first, later) = settings.0.split_at_mut(SETTINGS_MIN);
+        let (first, later) = settings.0.split_at_mut(ORIGINAL_SETTING_COUNT);
         for value in first {
             *value = input.varint()?;
         }

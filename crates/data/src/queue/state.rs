@@ -75,7 +75,7 @@ impl Default for QueueState {
 
 impl ReadyMessages {
     /// Returns the number of ready messages that are not in the head.
-    pub fn behind_head(&self) -> u64 {
+    pub fn count_after_head(&self) -> u64 {
         self.count.saturating_sub(self.head.len() as u64)
     }
 }

@@ -9,7 +9,7 @@ pub(crate) mod collection;
 mod scan;
 pub(crate) mod view;
 
-pub use scan::has_due;
+pub use scan::has_due_work;
 
 pub use crate::glob::{matches, matches_all_under};
 
@@ -51,7 +51,7 @@ pub fn read_partition(
     now: Timestamp,
     read: &Read,
 ) -> Result<ReadOutcome> {
-    outcome(reply_to(&PartitionView::new(reader, partition, state, now), read))
+    into_outcome(reply_to(&PartitionView::new(reader, partition, state, now), read))
 }
 
 /// Serves all of `reads` at a single point in time (see [`read_partition`]). Once the replies
@@ -76,7 +76,7 @@ pub fn read_all(
         bytes += reply.value_bytes();
         Ok(reply)
     });
-    outcome(replies.collect())
+    into_outcome(replies.collect())
 }
 
 /// Serves a read that names its keys. The read runs at the partition's own time and sees the
@@ -87,7 +87,7 @@ pub(crate) fn read_buffered(
     read: &Read,
 ) -> Result<Reply> {
     let view = PartitionView::new(buffer.reader, buffer.partition(), state, state.last_time);
-    match outcome(reply_to(&PartitionView { buffer: Some(buffer), ..view }, read))? {
+    match into_outcome(reply_to(&PartitionView { buffer: Some(buffer), ..view }, read))? {
         ReadOutcome::Reply(reply) => Ok(reply),
         // This cannot happen, because a key that has expired by the partition's time is treated as
         // absent.
@@ -95,7 +95,7 @@ pub(crate) fn read_buffered(
     }
 }
 
-fn outcome<T>(result: ReadResult<T>) -> Result<ReadOutcome<T>> {
+fn into_outcome<T>(result: ReadResult<T>) -> Result<ReadOutcome<T>> {
     match result {
         Ok(reply) => Ok(ReadOutcome::Reply(reply)),
         Err(ReadError::ExpireFirst) => Ok(ReadOutcome::ExpireFirst),
@@ -137,7 +137,7 @@ fn serve(view: &PartitionView<'_>, read: &Read) -> ReadResult {
             for key in keys {
                 existing += usize::from(view.record(key)?.is_some());
             }
-            Reply::of_size(existing)
+            Reply::from_size(existing)
         }
         Read::Ttl { key, unit, absolute } => {
             Reply::Int(match view.record(key)?.as_ref().map(Record::key_expiry) {
@@ -149,7 +149,7 @@ fn serve(view: &PartitionView<'_>, read: &Read) -> ReadResult {
         }
         Read::Type { key } => Reply::Type(view.record(key)?.map(|record| record.kind)),
         Read::Version { key } => Reply::Int(view.mark(key)?.cast_signed()),
-        Read::Count => Reply::of_count(view.key_count(Database::DEFAULT)?),
+        Read::Count => Reply::from_count(view.key_count(Database::DEFAULT)?),
         Read::Database(read) => view.read_databases(read)?,
         Read::ScanByHash { position, count, pattern, kind } => {
             view.scan_by_hash(Database::DEFAULT, *position, *count, pattern.as_deref(), *kind)?

@@ -14,7 +14,7 @@ use crate::database::operation::DatabaseRead;
 use crate::glob;
 use crate::keys::{
     EngineKey, Kind, Record, RecordHeader, Space, expiry_range, hash_range, space_range,
-    timer_range, user_key_of_data,
+    timer_range, user_key_from_data_key,
 };
 use crate::limits::{PAGE_BYTES_MAX, SCAN_COUNT_MAX};
 use crate::read::view::{PartitionView, ReadError, ReadResult};
@@ -36,7 +36,7 @@ const SAMPLE_KEYS: u64 = 32;
 ///
 /// # Errors
 /// Returns storage engine errors.
-pub fn has_due(
+pub fn has_due_work(
     reader: &dyn Reader,
     partition: PartitionId,
     from: Timestamp,
@@ -49,14 +49,14 @@ pub fn has_due(
 impl PartitionView<'_> {
     pub(super) fn read_databases(&self, read: &DatabaseRead) -> ReadResult {
         Ok(match read {
-            DatabaseRead::Count(database) => Reply::of_count(self.key_count(*database)?),
+            DatabaseRead::Count(database) => Reply::from_count(self.key_count(*database)?),
             DatabaseRead::Scan { database, position, count, pattern, kind } => {
                 self.scan_by_hash(*database, *position, *count, pattern.as_deref(), *kind)?
             }
             DatabaseRead::Statistics => {
                 let mut numbers = Vec::new();
                 for database in Database::selected(None) {
-                    numbers.extend(self.statistics(database)?.map(Reply::of_count));
+                    numbers.extend(self.statistics(database)?.map(Reply::from_count));
                 }
                 Reply::Array(numbers)
             }
@@ -64,7 +64,7 @@ impl PartitionView<'_> {
             DatabaseRead::Catalog { from } => catalog::page(self, from)?,
             DatabaseRead::Size(key) => self.record(key)?.map_or(Reply::Nil, |record| {
                 let head_bytes = key.len() + record.header().size_bytes();
-                Reply::of_count(head_bytes as u64 + record.data_bytes())
+                Reply::from_count(head_bytes as u64 + record.data_bytes())
             }),
         })
     }
@@ -152,7 +152,7 @@ impl PartitionView<'_> {
         let mut result = Ok(());
 
         self.scan_default_database(from, to, &mut |engine_key, record| {
-            let key = user_key_of_data(engine_key);
+            let key = user_key_from_data_key(engine_key);
             if found.len() >= limit || bytes >= PAGE_BYTES_MAX || examined >= SCAN_COUNT_MAX {
                 next = Some(Bytes::copy_from_slice(key));
                 return ControlFlow::Break(());

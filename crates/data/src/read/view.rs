@@ -47,7 +47,7 @@ impl<'a> PartitionView<'a> {
 
     /// Returns a key's record, or `None` if the key is absent or has expired.
     pub fn record(&self, key: &[u8]) -> ReadResult<Option<Record>> {
-        match self.stored(key)? {
+        match self.stored_record(key)? {
             Some(record) if self.has_expired(record.expires)? => Ok(None),
             record => Ok(record),
         }
@@ -55,7 +55,7 @@ impl<'a> PartitionView<'a> {
 
     /// Returns a key's version. See [`Read::Version`](crate::operation::Read::Version).
     pub fn mark(&self, key: &[u8]) -> ReadResult<u64> {
-        match self.stored(key)? {
+        match self.stored_record(key)? {
             Some(record) if !self.has_expired(record.expires)? => Ok(record.mark()),
             expired => {
                 let none = BTreeMap::new();
@@ -65,7 +65,7 @@ impl<'a> PartitionView<'a> {
         }
     }
 
-    fn stored(&self, key: &[u8]) -> Result<Option<Record>, EngineError> {
+    fn stored_record(&self, key: &[u8]) -> Result<Option<Record>, EngineError> {
         if let Some(buffer) = self.buffer {
             return buffer.record(key);
         }

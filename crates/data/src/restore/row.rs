@@ -9,7 +9,7 @@ use crate::codec::{Malformed, decode_to_end, put_bytes, wire};
 use crate::collection::continue_if;
 use crate::keys::{
     EngineKey, PartitionState, Record, RecordHeader, Space, element_of, element_range, space_range,
-    user_key_of_data,
+    user_key_from_data_key,
 };
 use crate::limits::PAGE_BYTES_MAX;
 use flin_storage::engine::{self, KeyRange, Reader};
@@ -142,7 +142,7 @@ impl<T: FnMut(Bytes) -> Result<(), E>, E> Pages<'_, T, E> {
 
     fn add_collection(&mut self, engine_key: &[u8], record: &Bytes) -> engine::Result<()> {
         let partition = self.partition;
-        let key = user_key_of_data(engine_key);
+        let key = user_key_from_data_key(engine_key);
         let record = Record::read(record, partition)?;
         let namespace = record.namespace.as_deref().unwrap_or(key);
         self.scan(element_range(partition, namespace), |pages, element, value| {

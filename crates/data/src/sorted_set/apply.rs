@@ -32,7 +32,7 @@ pub(crate) fn apply(
         SortedSetWrite::RemoveRange { range } => {
             let ranks = set.ranks(&range)?;
             set.remove(ranks.clone())?;
-            Reply::of_count(ranks.end - ranks.start)
+            Reply::from_count(ranks.end - ranks.start)
         }
         SortedSetWrite::Pop { count, direction } => pop(&mut set, count, direction)?,
     };

@@ -134,6 +134,6 @@ pub(super) fn node_element(id: u64) -> Bytes {
 }
 
 /// Returns the error for corrupted elements.
-pub(super) fn corrupt() -> EngineError {
+pub(super) fn corruption_error() -> EngineError {
     EngineError::new("read a sorted set", "the elements are inconsistent")
 }

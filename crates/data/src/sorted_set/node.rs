@@ -9,7 +9,7 @@ use std::vec::Drain;
 
 use bytes::{BufMut, Bytes};
 
-use crate::sorted_set::layout::{Entry, MemberKey, SCORE_BYTES, corrupt};
+use crate::sorted_set::layout::{Entry, MemberKey, SCORE_BYTES, corruption_error};
 use flin_storage::engine::Result;
 
 /// The size above which a node is split. Every write rewrites one node on each level.
@@ -46,7 +46,7 @@ impl Node {
     pub fn decode(bytes: &[u8]) -> Result<Node> {
         // Copy the bytes first, which brings them into the CPU cache. Otherwise the search for
         // slots would stall on a memory access at each slot.
-        let (&height, stored) = bytes.split_first().ok_or_else(corrupt)?;
+        let (&height, stored) = bytes.split_first().ok_or_else(corruption_error)?;
         let mut slots = Vec::with_capacity(stored.len() + SPARE_BYTES);
         slots.extend_from_slice(stored);
 
@@ -58,7 +58,7 @@ impl Node {
             offset += fixed_bytes + MemberKey::size_bytes(*first);
         }
         if offset != slots.len() || offsets.is_empty() {
-            return Err(corrupt());
+            return Err(corruption_error());
         }
         Ok(Node { height, slots, offsets })
     }
@@ -90,12 +90,12 @@ impl Node {
 
     pub fn child(&self, slot: usize) -> Child {
         let end = self.offset(slot + 1);
-        Child { id: self.number_before(end - NUMBER_BYTES), count: self.number_before(end) }
+        Child { id: self.number_ending_at(end - NUMBER_BYTES), count: self.number_ending_at(end) }
     }
 
     /// Returns the number that ends at offset `end`. Reading a full eight bytes is safe because an
     /// entry always precedes the number.
-    fn number_before(&self, end: usize) -> u64 {
+    fn number_ending_at(&self, end: usize) -> u64 {
         let bytes = self.slots[..end].last_chunk().expect("an entry has more than two bytes");
         u64::from_be_bytes(*bytes) & ((1 << (8 * NUMBER_BYTES)) - 1)
     }

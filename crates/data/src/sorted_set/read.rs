@@ -14,7 +14,7 @@ use crate::limits::{PAGE_BYTES_MAX, REPLY_BYTES_MAX, SCAN_COUNT_MAX};
 use crate::read::collection::StoredCollection;
 use crate::refusal::Refusal;
 use crate::reply::{KeyPage, Reply};
-use crate::sorted_set::layout::{Entry, MemberKey, SCORE_BYTES, corrupt, index_start};
+use crate::sorted_set::layout::{Entry, MemberKey, SCORE_BYTES, corruption_error, index_start};
 use crate::sorted_set::operation::SortedSetRead;
 use crate::sorted_set::set::{Member, SortedSet};
 use flin_storage::engine::Result;
@@ -34,7 +34,7 @@ pub(crate) fn read(collection: StoredCollection<'_>, read: &SortedSetRead) -> Re
     let set = SortedSet::open(collection.metadata.clone(), collection)?;
     match read {
         SortedSetRead::Count { range } => {
-            set.ranks(range).map(|ranks| Reply::of_count(ranks.end - ranks.start))
+            set.ranks(range).map(|ranks| Reply::from_count(ranks.end - ranks.start))
         }
         SortedSetRead::Scores { members } => {
             let score =
@@ -101,7 +101,7 @@ fn rank(set: &Set<'_>, member: &Member<'_>, direction: Direction) -> Result<Repl
         Direction::Ascending => rank,
         Direction::Descending => set.tree.count().saturating_sub(rank + 1),
     };
-    Ok(Reply::Array(vec![Reply::of_count(rank), score.into()]))
+    Ok(Reply::Array(vec![Reply::from_count(rank), score.into()]))
 }
 
 fn random(set: &Set<'_>, count: i64, seed: u64) -> Result<Reply> {
@@ -135,7 +135,7 @@ fn scan(set: &Set<'_>, position: u64, count: u32, pattern: Option<&[u8]>) -> Res
     let mut found = Vec::new();
     let mut bytes = 0;
     for entry in &page.keys {
-        let entry = Entry::parse(entry).ok_or_else(corrupt)?;
+        let entry = Entry::parse(entry).ok_or_else(corruption_error)?;
         let member = set.member(entry.key)?;
         if pattern.is_none_or(|pattern| glob::matches(pattern, &member)) {
             bytes += member.len();
@@ -145,7 +145,7 @@ fn scan(set: &Set<'_>, position: u64, count: u32, pattern: Option<&[u8]>) -> Res
             return Ok(Refusal::ReplyTooLarge.into());
         }
     }
-    Ok(Reply::Array(vec![Reply::of_count(page.next.unwrap_or(0)), Reply::Array(found)]))
+    Ok(Reply::Array(vec![Reply::from_count(page.next.unwrap_or(0)), Reply::Array(found)]))
 }
 
 /// Returns a page of the index as encoded entries. For a small set, returns all entries in sorted
@@ -186,7 +186,7 @@ fn visit_index(set: &Set<'_>, position: u64, visit: VisitByHash<'_>) -> Result<(
     let mut result = Ok(());
     set.tree.elements.visit(&index_start(position), &mut |element, value| {
         let Some((hash, entry)) = Entry::parse_index(element, value) else {
-            result = Err(corrupt());
+            result = Err(corruption_error());
             return ControlFlow::Break(());
         };
         visit(hash, entry)

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use crate::apply::collection::Collection;
 use crate::collection::Elements;
-use crate::sorted_set::layout::{Entry, MemberKey, SCORE_BYTES, corrupt, parse_score};
+use crate::sorted_set::layout::{Entry, MemberKey, SCORE_BYTES, corruption_error, parse_score};
 use crate::sorted_set::operation::{Boundary, SortedRange};
 use crate::sorted_set::score::Score;
 use crate::sorted_set::tree::Tree;
@@ -17,7 +17,7 @@ use flin_storage::merge::Direction;
 
 /// The minimum set size at which removing all members clears the set in a single step. Clearing
 /// scans the engine, which is too expensive for a small set that is used as a queue.
-const CLEAR_COUNT_MIN: u64 = 1024;
+const CLEAR_THRESHOLD: u64 = 1024;
 
 pub(super) struct SortedSet<E> {
     pub tree: Tree<E>,
@@ -50,7 +50,7 @@ impl<E: Elements> SortedSet<E> {
             return Ok(entries.find(|entry| entry.key == member.key()).map(|entry| entry.score));
         }
         let value = self.tree.elements.get(&member.key().index_element())?;
-        value.map(|value| parse_score(&value).ok_or_else(corrupt)).transpose()
+        value.map(|value| parse_score(&value).ok_or_else(corruption_error)).transpose()
     }
 
     /// Returns the rank that `member` has, or would have, with `score`.
@@ -88,7 +88,7 @@ impl<E: Elements> SortedSet<E> {
         if !key.is_long() {
             return Ok(Bytes::copy_from_slice(key.prefix()));
         }
-        self.tree.elements.get(&key.long_member_element())?.ok_or_else(corrupt)
+        self.tree.elements.get(&key.long_member_element())?.ok_or_else(corruption_error)
     }
 
     fn count_before<T>(
@@ -147,13 +147,13 @@ impl SortedSet<Collection<'_>> {
     }
 
     pub fn remove(&mut self, ranks: Range<u64>) -> Result<()> {
-        if ranks.end >= CLEAR_COUNT_MIN && ranks == (0..self.tree.count()) {
+        if ranks.end >= CLEAR_THRESHOLD && ranks == (0..self.tree.count()) {
             self.tree.clear();
             return Ok(());
         }
         for rank in ranks.rev() {
             let entry = self.tree.remove(rank)?;
-            let key = Entry::parse(&entry).ok_or_else(corrupt)?.key;
+            let key = Entry::parse(&entry).ok_or_else(corruption_error)?.key;
             if self.has_index() {
                 self.tree.elements.remove_existing(key.index_element(), SCORE_BYTES);
             }

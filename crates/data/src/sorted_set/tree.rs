@@ -13,7 +13,7 @@ use bytes::Bytes;
 use crate::apply::collection::Collection;
 use crate::codec::{Decoder, put_varint};
 use crate::collection::Elements;
-use crate::sorted_set::layout::{Entry, corrupt, node_element};
+use crate::sorted_set::layout::{Entry, corruption_error, node_element};
 use crate::sorted_set::node::Node;
 use flin_storage::engine::Result;
 use flin_storage::merge::Direction;
@@ -45,7 +45,7 @@ impl<E: Elements> Tree<E> {
             (0, Node::default())
         } else {
             let mut input = Decoder::new(metadata);
-            (input.varint().map_err(|_| corrupt())?, Node::decode(&input.rest())?)
+            (input.varint().map_err(|_| corruption_error())?, Node::decode(&input.rest())?)
         };
         let root = Rc::new(root);
         let cache = RefCell::default();
@@ -111,13 +111,13 @@ impl<E: Elements> Tree<E> {
         let child = parent.child(slot);
         if let Some(cached) = self.cache.borrow().get(&child.id) {
             let node = cached.node.clone();
-            return node.filter(|node| node.height < parent.height).ok_or_else(corrupt);
+            return node.filter(|node| node.height < parent.height).ok_or_else(corruption_error);
         }
 
-        let bytes = self.elements.get(&node_element(child.id))?.ok_or_else(corrupt)?;
+        let bytes = self.elements.get(&node_element(child.id))?.ok_or_else(corruption_error)?;
         let node = Rc::new(Node::decode(&bytes)?);
         if node.height != parent.height - 1 || node.count() != child.count {
-            return Err(corrupt());
+            return Err(corruption_error());
         }
 
         let stored_bytes = Some(bytes.len());
@@ -137,7 +137,7 @@ impl Tree<Collection<'_>> {
         self.edit(rank, |leaf, slot| {
             (slot < leaf.slot_count()).then(|| leaf.remove(slot).collect())
         })?
-        .ok_or_else(corrupt)
+        .ok_or_else(corruption_error)
     }
 
     /// Removes all entries, along with all other elements of the collection.

@@ -75,7 +75,7 @@ impl StoredEntries {
         match self {
             StoredEntries::Entry(entry) => Ok(vec![(last, entry)]),
             StoredEntries::Batch(number, batch) => {
-                let first = first_of(last, u64::from(batch.count().get()));
+                let first = first_id(last, u64::from(batch.count().get()));
                 let entries = unpack(&batch)?;
                 let entry = |(index, entry): (u64, flin_batch::Entry)| {
                     let (_, fields) = entry.into_parts();
@@ -94,7 +94,7 @@ pub(super) fn unpack(batch: &Batch) -> Result<Vec<flin_batch::Entry>> {
 }
 
 /// Returns the first of `count` consecutive ids that end at `last`.
-fn first_of(last: EntryId, count: u64) -> EntryId {
+fn first_id(last: EntryId, count: u64) -> EntryId {
     EntryId { sequence: last.sequence.saturating_sub(count - 1), ..last }
 }
 
@@ -118,7 +118,7 @@ impl IdRange {
             0 => (next()?, next()?.max(1)),
             number => (number, 1),
         };
-        let start = first_of(last, count);
+        let start = first_id(last, count);
         let first = start.max(from);
         Ok(IdRange { first, last, number: number + (first.sequence - start.sequence) })
     }
@@ -184,7 +184,7 @@ pub(super) fn batch_of(
     }
 
     let mut found = Ok(None);
-    stream.visit_range(&entry(id), Some(&end_of_batches(id)), &mut |element, value| {
+    stream.visit_range(&entry(id), Some(&batch_key_upper_bound(id)), &mut |element, value| {
         found = IdRange::of(element, value, id).map(Some);
         ControlFlow::Break(())
     })?;
@@ -193,7 +193,7 @@ pub(super) fn batch_of(
 
 /// Returns all entries of the element that contains `id`, or that would contain it if the entry
 /// existed.
-pub(super) fn entries_around(
+pub(super) fn entries_in_same_element(
     stream: &dyn Elements,
     state: &StreamState,
     id: EntryId,
@@ -203,7 +203,7 @@ pub(super) fn entries_around(
         return stored.map_or(Ok(Vec::new()), |stored| stored.entries(id));
     }
     let mut found = Ok(Vec::new());
-    stream.visit_range(&entry(id), Some(&end_of_batches(id)), &mut |element, value| {
+    stream.visit_range(&entry(id), Some(&batch_key_upper_bound(id)), &mut |element, value| {
         found = StoredEntries::decode(Bytes::copy_from_slice(value))
             .and_then(|stored| stored.entries(id_of(element)));
         ControlFlow::Break(())
@@ -213,7 +213,7 @@ pub(super) fn entries_around(
 
 /// Returns the exclusive upper bound on the element key of any batch that contains the entry `id`.
 /// The bound follows from a batch having at most [`BATCH_ENTRIES_MAX`] entries.
-pub(super) fn end_of_batches(id: EntryId) -> Bytes {
+pub(super) fn batch_key_upper_bound(id: EntryId) -> Bytes {
     let sequence = id.sequence.saturating_add(BATCH_ENTRIES_MAX as u64);
     entry(EntryId { sequence, ..id })
 }
@@ -251,8 +251,11 @@ pub(super) fn entries(
     let from = from.max(state.first);
     let mut found = EntryCollector::new((from, to), limit);
     if from <= to && limit.entries > 0 {
-        let end =
-            if to < state.last_batched { end_of_batches(to) } else { successor(&entry(to)).into() };
+        let end = if to < state.last_batched {
+            batch_key_upper_bound(to)
+        } else {
+            successor(&entry(to)).into()
+        };
         stream.visit_range(&entry(from), Some(&end), &mut |element, value| {
             found.add(element, value)
         })?;
@@ -280,10 +283,10 @@ pub(super) fn batches(
                 found.push(entry_reply(last, Some(entry.fields)));
             }
             Ok(StoredEntries::Batch(_, batch)) => {
-                let start = first_of(last, u64::from(batch.count().get()));
+                let start = first_id(last, u64::from(batch.count().get()));
                 let next = start.max(from);
                 count += last.sequence - next.sequence + 1;
-                let skipped = Reply::of_count(next.sequence - start.sequence);
+                let skipped = Reply::from_count(next.sequence - start.sequence);
                 let frame = Reply::Bytes(batch.frame().clone());
                 found.push(Reply::Array(vec![Reply::of(next), skipped, frame]));
             }

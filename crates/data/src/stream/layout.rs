@@ -113,7 +113,7 @@ pub(super) struct Entry {
 
 impl StreamState {
     /// Returns the client-visible number of entries ever added.
-    pub fn shown_added(&self) -> u64 {
+    pub fn reported_added_count(&self) -> u64 {
         self.added.saturating_add_signed(self.added_offset)
     }
 
@@ -172,7 +172,7 @@ impl ConsumerGroupState {
         let from = from.max(self.first_pending);
         let element = match consumer {
             None => pending(name, from),
-            Some(consumer) => pending_of_consumer(name, consumer, from),
+            Some(consumer) => consumer_pending_element(name, consumer, from),
         };
         let to = prefix_end(&element[..element.len() - ID_BYTES]);
         let count = count.min(self.pending as usize);
@@ -237,11 +237,11 @@ pub(super) fn producer(name: &[u8]) -> Bytes {
     Bytes::from([b"I", name].concat())
 }
 
-pub(super) fn key_of_entry(id: EntryId) -> Bytes {
+pub(super) fn compaction_key_element(id: EntryId) -> Bytes {
     ElementBuilder::new(b'J').id(id)
 }
 
-pub(super) fn last_entry_of_key(key: &[u8]) -> Bytes {
+pub(super) fn latest_entry_element(key: &[u8]) -> Bytes {
     Bytes::from([b"K", key].concat())
 }
 
@@ -265,7 +265,7 @@ pub(super) fn pending(group: &[u8], id: EntryId) -> Bytes {
     ElementBuilder::new(b'P').name(group).id(id)
 }
 
-pub(super) fn pending_of_consumer(group: &[u8], consumer: &[u8], id: EntryId) -> Bytes {
+pub(super) fn consumer_pending_element(group: &[u8], consumer: &[u8], id: EntryId) -> Bytes {
     ElementBuilder::new(b'Q').name(group).name(consumer).id(id)
 }
 

@@ -13,7 +13,7 @@ use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::stream::claimable::longest_idle;
 use crate::stream::entries::{
-    EntryCollector, IdRange, ReadLimit, added_until, batches, end_of_batches, entries,
+    EntryCollector, IdRange, ReadLimit, added_until, batch_key_upper_bound, batches, entries,
     entries_reply, first_ids, visit_ids,
 };
 use crate::stream::layout::{
@@ -51,7 +51,7 @@ pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &StreamRead) -> R
     let stream = Stream::open(view, key)?;
     let state = stream.state;
     Ok(match read {
-        StreamRead::Length => Reply::of_count(state.entries),
+        StreamRead::Length => Reply::from_count(state.entries),
         StreamRead::Last => Reply::of(state.last),
         StreamRead::Range { from, to, count, reversed } => {
             let count = count.map_or(usize::MAX, |count| count as usize);
@@ -77,7 +77,7 @@ pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &StreamRead) -> R
             None => Vec::new(),
             Some(from) => batches(&stream.elements, from.max(state.first), ReadLimit::of(*count))?,
         }),
-        StreamRead::Behind { id } => Reply::of_count(stream.lag(*id)?.entries),
+        StreamRead::Behind { id } => Reply::from_count(stream.lag(*id)?.entries),
         StreamRead::Lag { id } => {
             let Lag { entries, oldest_ms, .. } = stream.lag(*id)?;
             Reply::of(vec![entries, oldest_ms])
@@ -100,7 +100,7 @@ pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &StreamRead) -> R
             let group = load(&stream.elements, &group(name))?.unwrap_or_default();
             let found = longest_idle(&stream.elements, &state, (name, &group), u64::MAX, 1)?.pop();
             found.map_or(Reply::Nil, |(_, entry)| {
-                Reply::of_count(view.now.0.saturating_sub(entry.delivered_ms))
+                Reply::from_count(view.now.0.saturating_sub(entry.delivered_ms))
             })
         }
         StreamRead::Pending { group } => stream.pending(group)?,
@@ -115,7 +115,7 @@ pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &StreamRead) -> R
             )?;
             let replies = entries.into_iter().map(|(id, entry)| {
                 let idle_ms = view.now.0.saturating_sub(entry.delivered_ms);
-                let numbers = [idle_ms, entry.deliveries].map(Reply::of_count);
+                let numbers = [idle_ms, entry.deliveries].map(Reply::from_count);
                 let names = [Reply::of(id), Reply::Bytes(entry.consumer)];
                 Reply::Array(names.into_iter().chain(numbers).collect())
             });
@@ -127,7 +127,7 @@ pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &StreamRead) -> R
 impl<'a> Stream<'a> {
     pub fn open(view: &'a PartitionView<'_>, key: &'a [u8]) -> ReadResult<Stream<'a>> {
         let elements = view.collection(key, Kind::Stream)?;
-        let state = StreamState::of_metadata(&elements.metadata)?;
+        let state = StreamState::from_metadata(&elements.metadata)?;
         Ok(Stream { elements, exists: state.is_some(), state: state.unwrap_or_default() })
     }
 
@@ -161,7 +161,7 @@ impl<'a> Stream<'a> {
         if from <= to && limit.entries > 0 {
             if let Some(next) = to.next().filter(|next| *next <= self.state.last_batched) {
                 // A batch that ends after `to` may still start within the range.
-                let end = end_of_batches(to);
+                let end = batch_key_upper_bound(to);
                 self.elements.visit_range(&entry(next), Some(&end), &mut |element, value| {
                     let _ = found.add(element, value);
                     ControlFlow::Break(())
@@ -190,15 +190,15 @@ impl<'a> Stream<'a> {
         };
 
         Ok(Reply::Array(vec![
-            Reply::of_count(state.entries),
+            Reply::from_count(state.entries),
             // The sizes of Redis's radix tree. Flin has none, but clients expect these fields.
             Reply::Int(0),
             Reply::Int(0),
             Reply::of(state.last),
             Reply::of(state.deleted),
-            Reply::of_count(state.shown_added()),
+            Reply::from_count(state.reported_added_count()),
             Reply::of(first_id),
-            Reply::of_count(state.groups),
+            Reply::from_count(state.groups),
             optional_reply(oldest),
             optional_reply(newest),
         ]))
@@ -245,7 +245,7 @@ impl<'a> Stream<'a> {
                 consumers: group.consumers,
                 pending: group.pending,
                 last_id: group.last,
-                entries_read: read.min(self.state.shown_added()),
+                entries_read: read.min(self.state.reported_added_count()),
                 lag: lag.is_exact.then_some(lag.entries),
             }));
         }
@@ -277,7 +277,7 @@ impl<'a> Stream<'a> {
         }
 
         let [first, last] = [first.unwrap_or_default(), last].map(Reply::of);
-        Ok(Reply::Array(vec![Reply::of_count(count), first, last, Reply::Array(by_consumer)]))
+        Ok(Reply::Array(vec![Reply::from_count(count), first, last, Reply::Array(by_consumer)]))
     }
 
     /// Returns the first `count` pending entries with `from <= id <= to` that satisfy `matches`.

@@ -44,7 +44,7 @@ pub(crate) fn set(
     }
 
     if return_old {
-        return Ok(Reply::of_value(old));
+        return Ok(Reply::from_value(old));
     }
     Ok(if is_condition_met { Reply::Ok } else { Reply::Nil })
 }
@@ -66,7 +66,7 @@ pub(crate) fn admit(context: &mut ApplyContext<'_>, write: &Write) -> WriteResul
     let entry = context.entry(key)?;
     let Some(record) = entry.record() else { return Ok(()) };
     let refusal = match write {
-        _ if record.kind != Kind::String => Some(refusal_of_other_type(write, now)),
+        _ if record.kind != Kind::String => Some(wrong_type_error(write, now)),
         _ if record.layout == Layout::Plain => None,
         Write::Increment { .. } => Some(Refusal::NotAnInteger),
         Write::Append { .. }
@@ -80,7 +80,7 @@ pub(crate) fn admit(context: &mut ApplyContext<'_>, write: &Write) -> WriteResul
 
 /// Returns the error for a string write to a key of another data type. As in Redis, `SET` validates
 /// its expiry first.
-fn refusal_of_other_type(write: &Write, now: Timestamp) -> Refusal {
+fn wrong_type_error(write: &Write, now: Timestamp) -> Refusal {
     match write {
         Write::Set { expiry, .. }
         | Write::String { write: StringWrite::SetIfEqual { expiry, .. }, .. } => {
@@ -93,7 +93,7 @@ fn refusal_of_other_type(write: &Write, now: Timestamp) -> Refusal {
 pub(crate) fn get_del(context: &mut ApplyContext<'_>, key: &Bytes) -> WriteResult {
     let old = whole_value(context, key)?;
     context.entry(key)?.remove();
-    Ok(Reply::of_value(old))
+    Ok(Reply::from_value(old))
 }
 
 pub(crate) fn get_ex(context: &mut ApplyContext<'_>, key: &Bytes, expiry: Expiry) -> WriteResult {
@@ -120,7 +120,7 @@ pub(crate) fn append(context: &mut ApplyContext<'_>, key: &Bytes, tail: &Bytes) 
     let mut entry = context.entry(key)?;
     let Some(record) = entry.record() else {
         entry.set(Record::string(None, tail.clone()));
-        return Ok(Reply::of_size(tail.len()));
+        return Ok(Reply::from_size(tail.len()));
     };
     let length = length_of(record)?;
     overwrite(context, key, length, length, tail)
@@ -135,7 +135,7 @@ pub(crate) fn set_range(
     let offset = usize::try_from(offset).map_err(|_| Refusal::OffsetOutOfRange)?;
     let length = context.entry(key)?.record().map_or(Ok(0), length_of)?;
     if part.is_empty() {
-        return Ok(Reply::of_size(length));
+        return Ok(Reply::from_size(length));
     }
     overwrite(context, key, length, offset, part)
 }
@@ -159,7 +159,7 @@ fn overwrite(
 
     let length = old_length.max(end);
     if change_in_place(context, key, length, |string| string.write(offset, part))?.is_some() {
-        return Ok(Reply::of_size(length));
+        return Ok(Reply::from_size(length));
     }
 
     let mut entry = context.entry(key)?;
@@ -169,7 +169,7 @@ fn overwrite(
     value[offset..end].copy_from_slice(part);
     entry.set_string(value.into());
     context.count_value_bytes(length);
-    Ok(Reply::of_size(length))
+    Ok(Reply::from_size(length))
 }
 
 pub(crate) fn compare_and_set(
@@ -180,7 +180,7 @@ pub(crate) fn compare_and_set(
 ) -> WriteResult {
     let current = whole_value(context, key)?;
     if current.as_ref() != expected && !is_active(Bug::IgnoreExpected) {
-        return Ok(Reply::of_value(current));
+        return Ok(Reply::from_value(current));
     }
     let mut entry = context.entry(key)?;
     match value {

@@ -81,7 +81,7 @@ impl BitField {
 
     /// Returns the same field, positioned relative to a string that contains only [its
     /// bytes](BitField::bytes).
-    pub(super) fn in_its_bytes(self) -> Self {
+    pub(super) fn relative_to_own_bytes(self) -> Self {
         self.at(self.offset % 8)
     }
 
@@ -116,18 +116,18 @@ impl BitField {
         self.offset as usize..self.offset as usize + usize::from(self.bits)
     }
 
-    fn values(self) -> Range<i128> {
+    fn value_range(self) -> Range<i128> {
         let least = if self.signed { -(1 << (self.bits - 1)) } else { 0 };
         least..least + (1 << self.bits)
     }
 
     fn wrap(self, number: i128) -> i64 {
-        let Range { start, end } = self.values();
+        let Range { start, end } = self.value_range();
         (start + (number - start).rem_euclid(end - start)) as i64
     }
 
     fn fit(self, number: i128, overflow: Overflow) -> Option<i64> {
-        let values = self.values();
+        let values = self.value_range();
         match overflow {
             Overflow::Wrap => Some(self.wrap(number)),
             Overflow::Saturate => Some(number.clamp(values.start, values.end - 1) as i64),

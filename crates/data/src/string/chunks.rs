@@ -20,7 +20,7 @@ use flin_storage::engine::{EngineError, Result};
 pub(super) const CHUNK_BYTES: usize = 4_096;
 /// The maximum length of a string that is never split into chunks. It is large enough for a
 /// HyperLogLog.
-const WHOLE_BYTES_MAX: usize = 4 * CHUNK_BYTES;
+const INLINE_BYTES_MAX: usize = 4 * CHUNK_BYTES;
 
 /// A callback that receives the offset and bytes of each part of a string, until it breaks.
 pub(super) type VisitPart<'a> = &'a mut dyn FnMut(usize, &[u8]) -> ControlFlow<()>;
@@ -147,7 +147,7 @@ pub(super) fn change_in_place<T>(
     let old = entry.record().cloned().unwrap_or_else(|| Record::string(None, Bytes::new()));
     let length = length.max(length_of(&old)?);
     if old.layout == Layout::Plain {
-        if length <= WHOLE_BYTES_MAX || entry.next_version().is_none() {
+        if length <= INLINE_BYTES_MAX || entry.next_version().is_none() {
             return Ok(None);
         }
         let value = Extent::default().encode(&[]);

@@ -51,8 +51,8 @@ impl LongDouble {
         let exponent = (bits >> 64) as u32;
         let significand = bits as u64;
         let digits = match exponent.checked_sub(INTEGER_EXPONENT) {
-            Some(shift) => shifted_left(significand, shift),
-            None => shifted_right(significand, INTEGER_EXPONENT - exponent),
+            Some(shift) => format_shifted_left(significand, shift),
+            None => format_shifted_right(significand, INTEGER_EXPONENT - exponent),
         };
         let sign = if sum.is_negative() && digits != "0" { "-" } else { "" };
         Ok(format!("{sign}{digits}").into())
@@ -60,7 +60,7 @@ impl LongDouble {
 }
 
 /// Formats `significand * 2^shift` as a decimal number.
-fn shifted_left(significand: u64, shift: u32) -> String {
+fn format_shifted_left(significand: u64, shift: u32) -> String {
     const BASE: u128 = 10_u128.pow(18);
     let mut limbs = vec![1];
     let powers = (0..shift).step_by(64).map(|done| 1_u128 << (shift - done).min(64));
@@ -82,7 +82,7 @@ fn shifted_left(significand: u64, shift: u32) -> String {
 
 /// Formats `significand / 2^shift` as a decimal number, rounding half to even. `shift` must be
 /// positive.
-fn shifted_right(significand: u64, shift: u32) -> String {
+fn format_shifted_right(significand: u64, shift: u32) -> String {
     const SCALE: u128 = 10_u128.pow(DECIMALS as u32);
     let scaled = u128::from(significand) * SCALE;
     let shift = shift.min(127);

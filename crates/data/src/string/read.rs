@@ -13,7 +13,7 @@ use crate::string::chunks::{StringValue, length_of};
 use crate::string::content::BitmapRead;
 
 pub(crate) fn get(view: &PartitionView<'_>, key: &[u8]) -> ReadResult {
-    Ok(Reply::of_value(string(view, key)?.map(|record| whole(view, key, record)).transpose()?))
+    Ok(Reply::from_value(string(view, key)?.map(|record| whole(view, key, record)).transpose()?))
 }
 
 pub(crate) fn get_with_ttl(view: &PartitionView<'_>, key: &[u8]) -> ReadResult {
@@ -32,13 +32,13 @@ pub(crate) fn get_many(view: &PartitionView<'_>, keys: &[Bytes]) -> ReadResult {
         if bytes > REPLY_BYTES_MAX {
             return Ok(Refusal::ReplyTooLarge.into());
         }
-        replies.push(Reply::of_value(value));
+        replies.push(Reply::from_value(value));
     }
     Ok(Reply::Array(replies))
 }
 
 pub(crate) fn length(view: &PartitionView<'_>, key: &[u8]) -> ReadResult {
-    Ok(Reply::of_size(string(view, key)?.as_ref().map_or(Ok(0), length_of)?))
+    Ok(Reply::from_size(string(view, key)?.as_ref().map_or(Ok(0), length_of)?))
 }
 
 pub(crate) fn get_range(view: &PartitionView<'_>, key: &[u8], start: i64, end: i64) -> ReadResult {
@@ -53,14 +53,14 @@ pub(crate) fn bitmap(view: &PartitionView<'_>, key: &[u8], read: &BitmapRead) ->
         Ok(match read {
             BitmapRead::Fields(fields) => {
                 let values = fields.iter().map(|field| {
-                    Ok(Reply::Int(field.in_its_bytes().get(&bitmap.slice(field.bytes())?)))
+                    Ok(Reply::Int(field.relative_to_own_bytes().get(&bitmap.slice(field.bytes())?)))
                 });
                 Reply::Array(values.collect::<ReadResult<_>>()?)
             }
-            BitmapRead::Count(range) => Reply::of_size(range.count(bitmap)?),
+            BitmapRead::Count(range) => Reply::from_size(range.count(bitmap)?),
             BitmapRead::Find(false, _) if is_absent => Reply::Int(0),
             BitmapRead::Find(bit, range) => {
-                range.find(bitmap, *bit)?.map_or(Reply::Int(-1), Reply::of_size)
+                range.find(bitmap, *bit)?.map_or(Reply::Int(-1), Reply::from_size)
             }
         })
     })

@@ -62,10 +62,10 @@ fn set_if_equal(
 ) -> WriteResult {
     let expires = resolve_expiry(expiry, entry.record().and_then(|record| record.expires), now)?;
     if old.as_ref() != Some(expected) {
-        return Ok(Reply::Array(vec![Reply::Nil, Reply::of_value(old)]));
+        return Ok(Reply::Array(vec![Reply::Nil, Reply::from_value(old)]));
     }
     entry.set_unless_due(Record::string(expires, new), now);
-    Ok(Reply::Array(vec![Reply::Ok, Reply::of_value(old)]))
+    Ok(Reply::Array(vec![Reply::Ok, Reply::from_value(old)]))
 }
 
 fn increment_float(entry: &mut KeyEntry<'_>, old: Option<Bytes>, by: &[u8]) -> WriteResult {
@@ -76,7 +76,7 @@ fn increment_float(entry: &mut KeyEntry<'_>, old: Option<Bytes>, by: &[u8]) -> W
 }
 
 /// Returns the byte range of each field that is written.
-fn written(actions: Actions<'_>) -> impl Iterator<Item = Range<usize>> {
+fn written_ranges(actions: Actions<'_>) -> impl Iterator<Item = Range<usize>> {
     let writes = actions.iter().filter(|(_, action)| *action != BitFieldAction::Get);
     writes.map(|(field, _)| field.bytes())
 }
@@ -90,7 +90,7 @@ pub(crate) fn reply_if_unchanged(
     actions: Actions<'_>,
 ) -> engine::Result<Option<Reply>> {
     let length = length_of(&record)?;
-    if written(actions).any(|bytes| bytes.end > length) {
+    if written_ranges(actions).any(|bytes| bytes.end > length) {
         return Ok(None);
     }
 
@@ -107,7 +107,7 @@ pub(crate) fn reply_if_unchanged(
     for (field, action) in actions {
         let old = bitmap.slice(field.bytes())?;
         let mut new = old.to_vec();
-        let result = field.in_its_bytes().apply(*action, &mut new);
+        let result = field.relative_to_own_bytes().apply(*action, &mut new);
         if new != old {
             return Ok(None);
         }
@@ -123,17 +123,18 @@ fn change_fields_in_place(
     key: &Bytes,
     actions: Actions<'_>,
 ) -> engine::Result<Option<Reply>> {
-    let chunks: BTreeSet<_> = written(actions).map(|bytes| bytes.start / CHUNK_BYTES).collect();
+    let chunks: BTreeSet<_> =
+        written_ranges(actions).map(|bytes| bytes.start / CHUNK_BYTES).collect();
     if chunks.len() * CHUNK_BYTES > COMMAND_BYTES_MAX / 2 && context.buffer.ledger.is_enabled() {
         return Ok(Some(Refusal::BatchTooLarge.into()));
     }
 
-    let length = written(actions).map(|bytes| bytes.end).max().unwrap_or(0);
+    let length = written_ranges(actions).map(|bytes| bytes.end).max().unwrap_or(0);
     change_in_place(context, key, length, |bitmap| {
         let replies = actions.iter().map(|(field, action)| {
             let old = bitmap.value().slice(field.bytes())?;
             let mut new = old.to_vec();
-            let result = field.in_its_bytes().apply(*action, &mut new);
+            let result = field.relative_to_own_bytes().apply(*action, &mut new);
             if new != old {
                 bitmap.write(field.bytes().start, &new)?;
             }
@@ -144,7 +145,7 @@ fn change_fields_in_place(
 }
 
 fn change_fields(entry: &mut KeyEntry<'_>, actions: Actions<'_>) -> WriteResult {
-    let length = written(actions).map(|bytes| bytes.end).max().unwrap_or(0);
+    let length = written_ranges(actions).map(|bytes| bytes.end).max().unwrap_or(0);
     if length > VALUE_BYTES_MAX {
         return Err(Refusal::ValueTooLong.into());
     }

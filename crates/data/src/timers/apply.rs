@@ -39,7 +39,7 @@ pub(crate) fn fire_due(context: &mut ApplyContext<'_>, mut limit: usize) -> Resu
 
 /// Adds the next batch of queues and streams that predate feature level 4 to the timer index. Stops
 /// at the first one that is locked.
-pub(crate) fn index_older(context: &mut ApplyContext<'_>) -> Result<()> {
+pub(crate) fn index_legacy_keys(context: &mut ApplyContext<'_>) -> Result<()> {
     let from = context.state.timers_indexed_until;
     let Some(database) = context.buffer.database_from(from) else {
         context.state.timers_indexed_until = u64::MAX;

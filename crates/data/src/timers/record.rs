@@ -9,17 +9,17 @@ use crate::stream::layout::StreamState;
 
 /// The granularity of queue and stream times in the timer index. Rounding to a multiple of this
 /// value makes a busy key's row move less often.
-const STEP_MS: u64 = 100;
+const GRANULARITY_MS: u64 = 100;
 
 /// Returns the index time for a timer at `ms`, or `None` for `u64::MAX`, which means never.
 pub(crate) fn indexed_time(ms: u64) -> Option<Timestamp> {
-    ms.checked_next_multiple_of(STEP_MS).map(Timestamp)
+    ms.checked_next_multiple_of(GRANULARITY_MS).map(Timestamp)
 }
 
 /// Returns a time for a timer that should fire immediately. It is due at `now_ms` even after it has
 /// been rounded for the index.
 pub(crate) fn at_once(now_ms: u64) -> u64 {
-    now_ms - now_ms % STEP_MS
+    now_ms - now_ms % GRANULARITY_MS
 }
 
 impl Record {

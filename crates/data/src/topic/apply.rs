@@ -18,7 +18,7 @@ pub(crate) fn apply(context: &mut ApplyContext<'_>, key: &Bytes, write: TopicWri
     let rejects_rewinding = context.allows_format_4();
     let (mut topic, mut ids) =
         context.collection_with_ids(key, Kind::Topic)?.ok_or(Refusal::WrongType)?;
-    let state = TopicState::of_metadata(&topic.metadata)?;
+    let state = TopicState::from_metadata(&topic.metadata)?;
 
     let (shards, reply) = match (write, state) {
         (TopicWrite::Create { shards }, None) => (shards, Reply::Int(1)),

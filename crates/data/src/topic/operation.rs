@@ -57,7 +57,7 @@ pub enum Start {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TopicGroupWrite {
     /// Adds a member or renews its session. Returns an `Array` of the member's shards, each of
-    /// which is an `Array` of the fields in [`TopicGroupWrite::SHARE`].
+    /// which is an `Array` of the fields in [`TopicGroupWrite::ASSIGNMENT_FIELDS`].
     Join {
         member: Bytes,
         /// The session timeout in milliseconds, within [`SESSION_MS`].
@@ -108,7 +108,7 @@ pub enum TopicRead {
 
 impl TopicGroupWrite {
     /// The fields that describe a shard in the reply to a join.
-    pub const SHARE: &'static [&'static str] =
+    pub const ASSIGNMENT_FIELDS: &'static [&'static str] =
         &["shard", "stream", "generation", "position", "wanted"];
 }
 

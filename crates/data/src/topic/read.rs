@@ -16,7 +16,7 @@ pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &TopicRead) -> Re
     }
 
     let topic = view.collection(key, Kind::Topic)?;
-    let state = TopicState::of_metadata(&topic.metadata)?.ok_or(Refusal::NoTopic)?;
+    let state = TopicState::from_metadata(&topic.metadata)?.ok_or(Refusal::NoTopic)?;
     let group_reply = |name, mut group: TopicGroup| {
         group.remove_expired(view.now.0);
         group.reply(name, view.now.0)

@@ -40,10 +40,10 @@ pub struct Rows {
 impl Rows {
     pub(super) fn into_reply(self) -> Reply {
         let parts = [
-            Reply::of_count(self.applied.0),
-            Reply::of_count(self.index_offset),
-            Reply::of_count(self.time.0),
-            Reply::of_value(self.record.as_ref().map(Record::encode)),
+            Reply::from_count(self.applied.0),
+            Reply::from_count(self.index_offset),
+            Reply::from_count(self.time.0),
+            Reply::from_value(self.record.as_ref().map(Record::encode)),
             Reply::Pairs(self.page),
         ];
         let mark = self.absent_mark.map(|mark| Reply::Int(mark.cast_signed()));

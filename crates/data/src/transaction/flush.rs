@@ -87,7 +87,7 @@ pub(super) fn step(
 /// Removes the next batch of keys, and returns whether the flush is complete.
 fn remove_keys(context: &mut ApplyContext<'_>, flush: &mut Flush) -> Result<bool> {
     let mut remaining = STEP_KEYS;
-    for database in context.buffer.flush_unless_shared(&Database::selected(flush.database)) {
+    for database in context.buffer.flush_if_all_selected(&Database::selected(flush.database)) {
         let position = match database.cmp(&flush.next.0) {
             Ordering::Less => continue,
             Ordering::Equal => flush.next.1,

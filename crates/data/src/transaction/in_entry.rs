@@ -138,7 +138,7 @@ impl InEntry<'_, '_> {
         })
     }
 
-    fn checked(&mut self, result: engine::Result<Reply>) -> Result<Reply, Abort> {
+    fn decline_if_entry_full(&mut self, result: engine::Result<Reply>) -> Result<Reply, Abort> {
         match self.check_time_slice(result)? {
             // The limit applies to the whole entry, and other requests have used it up.
             Reply::Refused(Refusal::BatchTooLarge) => Err(Abort::Declined),
@@ -146,14 +146,14 @@ impl InEntry<'_, '_> {
         }
     }
 
-    fn read_here(&mut self, read: &Read) -> Result<(PartitionId, Reply), Abort> {
+    fn read_locally(&mut self, read: &Read) -> Result<(PartitionId, Reply), Abort> {
         let partition = self.admit(read.keys(), None)?;
         if self.read_bytes > COMMAND_BYTES_MAX {
             return Ok((partition, Refusal::ReplyTooLarge.into()));
         }
 
         let result = self.entry.read(partition, read);
-        let reply = self.checked(result)?;
+        let reply = self.decline_if_entry_full(result)?;
         self.read_bytes += reply.value_bytes();
         Ok((partition, reply))
     }
@@ -170,7 +170,7 @@ impl Scope for InEntry<'_, '_> {
 
         let removed_rows = match self.slice {
             Some(Slice::Short) => Ok(0),
-            Some(Slice::Bulk) | None => self.entry.removed_rows(partition, &write),
+            Some(Slice::Bulk) | None => self.entry.estimate_removed_rows(partition, &write),
         };
         let removed_rows = self.check_time_slice(removed_rows)?;
         self.admission.admit_write(partition, &write, removed_rows, self.slice.is_some())?;
@@ -189,12 +189,12 @@ impl Scope for InEntry<'_, '_> {
         for event in log.events.extract_if(earlier.., |event| event.name != "expired") {
             call.event_log.record(&event.key, event.name);
         }
-        self.checked(result)
+        self.decline_if_entry_full(result)
     }
 
     fn read(&mut self, read: Read, _: Call<'_>) -> Result<Reply, Abort> {
         self.admission.admit_keys(read.keys(), None)?;
-        let (partition, reply) = self.read_here(&read)?;
+        let (partition, reply) = self.read_locally(&read)?;
         self.note_used(partition, read.keys());
         Ok(reply)
     }
@@ -205,10 +205,13 @@ impl Scope for InEntry<'_, '_> {
         read: Read,
         call: Call<'_>,
     ) -> Result<Reply, Abort> {
-        match (self.entry.has(partition), read.names_its_keys() && !read.keys().is_empty()) {
+        match (
+            self.entry.has(partition),
+            read.accesses_only_named_keys() && !read.keys().is_empty(),
+        ) {
             (false, _) => call.source.read(partition, read),
             // The read has to see the same client's earlier requests, which are not committed yet.
-            (true, true) => Ok(self.read_here(&read)?.1),
+            (true, true) => Ok(self.read_locally(&read)?.1),
             (true, false) => Err(Abort::Declined),
         }
     }

@@ -164,7 +164,7 @@ impl TransactionWrite {
 
 impl Vote {
     pub(super) fn into_reply(self) -> Reply {
-        Reply::Array(vec![Reply::Int(self.status as i64), Reply::of_count(self.index.0)])
+        Reply::Array(vec![Reply::Int(self.status as i64), Reply::from_count(self.index.0)])
     }
 
     /// Parses the vote from a reply. Returns `None` if the reply is not a vote.

@@ -39,7 +39,7 @@ const EXPECTED_KEYS_MAX: usize = 1 << 18;
 pub struct OptimisticTxn {
     partitioner: Partitioner,
     now: Timestamp,
-    /// See [`OptimisticTxn::at_level`].
+    /// See [`OptimisticTxn::with_feature_level`].
     level: FeatureLevel,
     shares: BTreeMap<PartitionId, Share>,
     /// The total memory usage of the transaction's state for all partitions.
@@ -108,7 +108,7 @@ impl OptimisticTxn {
     /// partitions whose fetched rows confirm it, because a leader running 0.3.0 may still log the
     /// commit at level 2.
     #[must_use]
-    pub fn at_level(self, level: FeatureLevel) -> Self {
+    pub fn with_feature_level(self, level: FeatureLevel) -> Self {
         if level > FeatureLevel::THIRD { OptimisticTxn { level, ..self } } else { self }
     }
 

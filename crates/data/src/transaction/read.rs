@@ -77,8 +77,8 @@ pub(crate) fn read(view: &PartitionView<'_>, read: &TransactionRead) -> ReadResu
             .into_reply()
         }
         TransactionRead::Unlocked { .. } => Reply::Ok,
-        TransactionRead::Commits => Reply::of_count(view.state.transactions.commits),
-        TransactionRead::Applied => Reply::of_count(view.state.applied.0),
+        TransactionRead::Commits => Reply::from_count(view.state.transactions.commits),
+        TransactionRead::Applied => Reply::from_count(view.state.applied.0),
     })
 }
 

@@ -146,7 +146,8 @@ impl<'a> Transaction<'a> {
 
     /// Executes a read. The read is rejected unless it names keys that all belong to one partition.
     pub fn read(&mut self, read: Read) -> Result<Reply, Abort> {
-        let names_keys = read.names_its_keys() || matches!(read, Read::Await { ms: 0, .. });
+        let names_keys =
+            read.accesses_only_named_keys() || matches!(read, Read::Await { ms: 0, .. });
         let keys = if names_keys { read.keys() } else { &[] };
         if let Err(refusal) = self.check_keys(keys).and_then(|()| read.check()) {
             return Ok(refusal.into());

@@ -46,7 +46,7 @@ fn lease(partition: &mut Partition, now: u64, count: u32, visible_ms: u64) -> us
 
 #[test]
 fn message_expired_by_a_skewed_clock_does_not_remove_other_messages() {
-    let mut partition = Partition::of_format_3();
+    let mut partition = Partition::at_level_3();
     let ids = [Some(500), Some(500), None].map(|ttl_ms| push(&mut partition, 1_000, ttl_ms));
     assert_eq!(lease(&mut partition, 1_000, 2, 30_000), 2);
     let receipts = [ids[0], ids[1]].map(|id| Receipt { id, delivery: 1 }).to_vec();
@@ -59,14 +59,14 @@ fn message_expired_by_a_skewed_clock_does_not_remove_other_messages() {
 
 #[test]
 fn lease_shorter_than_the_clock_skew_still_expires() {
-    let mut partition = Partition::of_format_3();
+    let mut partition = Partition::at_level_3();
     push(&mut partition, 5_000, Some(60_000));
     assert_eq!(lease(&mut partition, 1_000, 1, 100), 1);
     assert_eq!(lease(&mut partition, 1_099, 1, 100), 0);
     assert_eq!(lease(&mut partition, 1_100, 1, 100), 1);
 }
 
-fn set_for(key: &'static str, ms: i64) -> Write {
+fn set_with_ttl(key: &'static str, ms: i64) -> Write {
     let expiry = Expiry::In(ms);
     let condition = Condition::Always;
     Write::Set { key: key.into(), value: "v".into(), expiry, condition, return_old: false }
@@ -74,8 +74,8 @@ fn set_for(key: &'static str, ms: i64) -> Write {
 
 #[test]
 fn coordinator_whose_clock_is_ahead_neither_misses_nor_removes_a_live_key() {
-    let mut partition = Partition::of_format_3();
-    partition.write(NOW, set_for("session", 60_000));
+    let mut partition = Partition::at_level_3();
+    partition.write(NOW, set_with_ttl("session", 60_000));
 
     let mut txn = OptimisticTxn::new(Partitioner::new(1), Timestamp(NOW + 90_000));
     let found = txn.transaction(&partition).read(Read::Get { key: "session".into() });
@@ -89,7 +89,7 @@ fn keys_and_leases_expire_on_time_again_after_a_time_reset() {
     let reset = Write::Database(DatabaseWrite::ResetTime { tolerance_ms: 5_000 });
     let reset = Write::decode_all(Write::encode_all(&[reset])).expect("it is read back").remove(0);
     let expire = Write::ExpireDue { limit: 10 };
-    let mut partition = Partition::of_format_3();
+    let mut partition = Partition::at_level_3();
     push(&mut partition, NOW + DAY_MS, None);
     partition.write(NOW + DAY_MS, expire.clone());
 
@@ -97,7 +97,7 @@ fn keys_and_leases_expire_on_time_again_after_a_time_reset() {
     assert_eq!(partition.write(NOW, reset), Reply::Int(DAY_MS.cast_signed()));
     assert_eq!(partition.state.last_time, Timestamp(NOW));
 
-    partition.write(NOW, set_for("lock", 500));
+    partition.write(NOW, set_with_ttl("lock", 500));
     assert_eq!(lease(&mut partition, NOW, 1, 500), 1);
     assert_eq!(partition.write(NOW + 499, expire.clone()), Reply::Int(0));
     assert_eq!(partition.write(NOW + 500, expire), Reply::Int(1));
@@ -109,7 +109,7 @@ proptest! {
     fn records_match_their_rows_with_out_of_order_timestamps(
         writes in vec((0..300_u64, transaction_write()), 1..60), is_format_3: bool,
     ) {
-        let mut partition = if is_format_3 { Partition::of_format_3() } else { Partition::default() };
+        let mut partition = if is_format_3 { Partition::at_level_3() } else { Partition::default() };
         for (now, write) in writes {
             write_at(&mut partition, now, write);
             prop_assert_eq!(partition.records().len() as u64, partition.state.keys);
@@ -120,7 +120,7 @@ proptest! {
     fn queue_keeps_every_non_expiring_message_with_out_of_order_timestamps(
         steps in vec((0..100_u64, 0..6_u8, 1..50_u64), 1..60),
     ) {
-        let mut partition = Partition::of_format_3();
+        let mut partition = Partition::at_level_3();
         let mut ids = Vec::new();
         let mut lasting = 0;
         for (now, action, ms) in steps {

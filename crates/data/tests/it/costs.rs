@@ -200,7 +200,7 @@ impl transaction::Source for Remote {
 #[test]
 fn transaction_fetches_a_long_list_in_pages() {
     for end in [End::Front, End::Back] {
-        let mut remote = Remote(Partition::of_format_3(), Cell::new(0));
+        let mut remote = Remote(Partition::at_level_3(), Cell::new(0));
         (0..1_000).for_each(|number| {
             drop(remote.0.write(1, push(vec![format!("{number:1500}").into()], end)))
         });
@@ -234,7 +234,7 @@ fn change_in_a_long_string_touches_one_chunk() {
 
 #[test]
 fn longest_bitmap_uses_one_chunk_and_is_only_read_in_parts() {
-    let mut partition = Partition::of_format_3();
+    let mut partition = Partition::at_level_3();
     let key = || Bytes::from("k");
     partition.write(1, set_bit(u32::MAX));
     assert!(partition.state.data_bytes().unwrap() < 5_000);

@@ -48,7 +48,7 @@ proptest! {
 
 #[test]
 fn eviction_stops_at_the_limit_however_often_it_is_proposed() {
-    let mut partition = Partition::of_format_3();
+    let mut partition = Partition::at_level_3();
     let keys = fill(&mut partition, Database::DEFAULT, 10);
     for evicted in [3, 0] {
         assert_eq!(partition.write(1, evict(&keys, 700, true)), Reply::Int(evicted));
@@ -58,7 +58,7 @@ fn eviction_stops_at_the_limit_however_often_it_is_proposed() {
 
 #[test]
 fn eviction_spares_keys_outside_its_policy() {
-    let mut partition = Partition::of_format_3();
+    let mut partition = Partition::at_level_3();
     let without_ttl = fill(&mut partition, Database::DEFAULT, 1);
     assert_eq!(partition.write(1, evict(&without_ttl, 0, false)), Reply::Int(0));
 

@@ -207,7 +207,7 @@ fn steps_of_a_handover_are_read_back() {
         HandoverStep::CallOff { id },
         HandoverStep::Resolve(Outcome { id, is_taken: true }),
     ] {
-        let entry = Envelope::of_step(step.clone()).encode();
+        let entry = Envelope::from_step(step.clone()).encode();
         assert!(Envelope::is_step(&entry) && !Envelope::is_step(TWO_SECTIONS));
         assert_eq!(Envelope::decode(entry).unwrap().step, Some(step));
     }
@@ -221,7 +221,7 @@ fn two_sections_of_one_partition_are_malformed() {
 
 #[test]
 fn unknown_level_is_rejected_with_a_specific_error() {
-    for level in [0, 2, FeatureLevel::NEWEST_OF_DATA.0 as u8 + 1] {
+    for level in [0, 2, FeatureLevel::NEWEST_DATA_LEVEL.0 as u8 + 1] {
         let error = Envelope::decode(vec![level, 0, 0].into()).unwrap_err();
         assert_eq!(error.to_string(), "malformed feature level at byte 0");
     }

@@ -8,7 +8,7 @@ use flin_data::operation::{
     ExpireCondition, ExpireTime, Kind, MemberPart, MembersRead, MembersWrite, Read, Reply, TtlUnit,
     Write,
 };
-use flin_data::read::{ReadOutcome, has_due};
+use flin_data::read::{ReadOutcome, has_due_work};
 use flin_storage::ids::Timestamp;
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -150,7 +150,7 @@ proptest! {
         prop_assert_eq!(&other.store, &partition.store);
 
         partition.write(now + 100, Write::ExpireDue { limit: 100 });
-        prop_assert!(!has_due(&partition.store, PARTITION, Timestamp(0), Timestamp(u64::MAX)).unwrap());
+        prop_assert!(!has_due_work(&partition.store, PARTITION, Timestamp(0), Timestamp(u64::MAX)).unwrap());
     }
 }
 
@@ -159,7 +159,8 @@ fn read_requests_expiry_first_if_a_field_expired_only_by_the_readers_clock() {
     let mut partition = Partition::default();
     partition.write(1, put(fields(0..2), false));
     partition.write(1, expire(fields([0]), 9));
-    let is_due = |now| has_due(&partition.store, PARTITION, Timestamp(0), Timestamp(now)).unwrap();
+    let is_due =
+        |now| has_due_work(&partition.store, PARTITION, Timestamp(0), Timestamp(now)).unwrap();
     assert_eq!([9, 10].map(is_due), [false, true]);
     for operation in [MembersRead::Count, MembersRead::Has { members: fields([0]) }] {
         assert_eq!(partition.try_read(10, &read(operation)), ReadOutcome::ExpireFirst);

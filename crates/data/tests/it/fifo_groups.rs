@@ -52,7 +52,7 @@ impl Jobs {
     }
 
     pub fn new(settings: &[(QueueSetting, u64)]) -> Self {
-        Jobs::with(Partition::of_format_4(), settings)
+        Jobs::with(Partition::at_level_4(), settings)
     }
 
     pub fn apply(&mut self, write: Write) -> Reply {
@@ -290,7 +290,7 @@ proptest! {
             jobs.partition.records();
         }
 
-        let mut follower = Partition::of_format_4();
+        let mut follower = Partition::at_level_4();
         follower.run(jobs.log.clone());
         prop_assert_eq!(&follower.store, &jobs.partition.store);
 

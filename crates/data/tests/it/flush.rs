@@ -21,7 +21,7 @@ fn key(database: i64, name: impl ToString) -> Bytes {
     Database::new(database).expect("a client database").key(&name.to_string().into())
 }
 
-fn script() -> Bytes {
+fn script_key() -> Bytes {
     Database::SYSTEM.key(&"script".into())
 }
 
@@ -41,7 +41,7 @@ fn prepare_after(read_index: LogIndex, database: Option<i64>) -> TransactionWrit
     }))
 }
 
-fn of_flush(write: TransactionWrite) -> Write {
+fn flush_step(write: TransactionWrite) -> Write {
     Write::Transaction { id: TransactionId { started: Timestamp(NOW), nonce: FLUSH }, write }
 }
 
@@ -54,7 +54,7 @@ fn prepared_flush_locks_its_databases_and_no_others() {
     for (database, locked) in [(Some(1), [false, true, false]), (None, [true, true, false])] {
         let mut partition = Partition::default();
         assert_eq!(step(&mut partition, FLUSH, prepare(database)), Status::Prepared);
-        for (key, locked) in [key(0, "a"), key(1, "a"), script()].into_iter().zip(locked) {
+        for (key, locked) in [key(0, "a"), key(1, "a"), script_key()].into_iter().zip(locked) {
             let read = [Read::Get { key: key.clone() }];
             assert_eq!(is_locked(&partition.state.transactions, &read, LogIndex(0)), locked);
             assert_eq!(partition.write(NOW, Write::set(key.clone(), "v")) == LOCKED, locked);
@@ -117,9 +117,9 @@ fn flush_prepare_succeeds_at_its_read_index_unless_it_was_fenced_out() {
 #[test]
 fn flush_alongside_other_keys_takes_the_same_steps_regardless_of_run_boundaries() {
     for sizes in [[0, 0], [999, 0], [1_000, 0], [1_000, 1], [700, 700], [2_500, 600]] {
-        let mut writes = vec![Write::set(script(), "v"), fill(0, sizes[0]), fill(3, sizes[1])];
-        writes.push(of_flush(prepare(None)));
-        writes.extend(vec![of_flush(COMMIT); (sizes[0] + sizes[1]) / 1_000 + 1]);
+        let mut writes = vec![Write::set(script_key(), "v"), fill(0, sizes[0]), fill(3, sizes[1])];
+        writes.push(flush_step(prepare(None)));
+        writes.extend(vec![flush_step(COMMIT); (sizes[0] + sizes[1]) / 1_000 + 1]);
         let commands =
             writes.into_iter().map(|write| Command { stamp: Timestamp(NOW), writes: vec![write] });
         let commands: Vec<_> = commands.collect();
@@ -128,7 +128,7 @@ fn flush_alongside_other_keys_takes_the_same_steps_regardless_of_run_boundaries(
             let mut partition = Partition::default();
             let runs = commands.chunks(run_length);
             let replies: Vec<_> = runs.flat_map(|run| partition.run(run.to_vec())).collect();
-            assert_eq!(keys(&partition), [script()], "{sizes:?}");
+            assert_eq!(keys(&partition), [script_key()], "{sizes:?}");
             assert!(!partition.state.transactions.has_locks(), "{sizes:?}");
             (replies, partition.store)
         });

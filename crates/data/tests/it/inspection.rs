@@ -56,7 +56,7 @@ fn browse(partition: &mut Partition, now: u64, mut request: Browse) -> Vec<Vec<B
     }
 }
 
-fn everything(count: u32) -> Browse {
+fn browse_all_request(count: u32) -> Browse {
     let (prefix, from) = Default::default();
     Browse {
         database: Database::DEFAULT,
@@ -90,7 +90,7 @@ proptest! {
                 expected.insert(name.slice(..end.map_or(name.len(), |at| prefix.len() + at + 1)));
             }
         }
-        let request = Browse { database: database(number), prefix, delimiter, ..everything(count) };
+        let request = Browse { database: database(number), prefix, delimiter, ..browse_all_request(count) };
         prop_assert_eq!(browse(&mut partition, 1, request).concat(), expected.into_iter().collect::<Vec<_>>());
     }
 }
@@ -101,7 +101,7 @@ fn browsing_skips_expired_keys_and_ends_a_page_at_a_large_value() {
     set(&mut partition, "a".into(), "v".into(), Expiry::In(5));
     set(&mut partition, "b".into(), vec![0; 2 << 20].into(), Expiry::None);
     set(&mut partition, "c".into(), "v".into(), Expiry::None);
-    assert_eq!(browse(&mut partition, 10, everything(100)), [["b"], ["c"]]);
+    assert_eq!(browse(&mut partition, 10, browse_all_request(100)), [["b"], ["c"]]);
 }
 
 #[test]

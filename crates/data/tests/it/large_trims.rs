@@ -30,7 +30,7 @@ fn command(writes: Vec<Write>) -> Command {
 }
 
 fn with_entries(count: usize) -> Partition {
-    let mut partition = Partition::of_format_4();
+    let mut partition = Partition::at_level_4();
     partition.run([command(add(count))]);
     partition
 }
@@ -98,7 +98,7 @@ fn trim_keeping_few_entries_matches_small_trims_even_after_deletions() {
 #[test]
 fn trim_keeping_few_entries_is_unlimited_from_feature_level_4() {
     let count = ENTRIES_MAX as usize + 500;
-    for (mut partition, left) in [(Partition::of_format_4(), 3), (Partition::of_format_3(), 500)] {
+    for (mut partition, left) in [(Partition::at_level_4(), 3), (Partition::at_level_3(), 500)] {
         partition.run([command(add(count)), command(vec![trim(3)])]);
         assert!((left..left + 10).contains(&partition.store.0.len()));
     }

@@ -204,7 +204,7 @@ fn a_batch_inside_a_batch_is_rejected() {
 fn entries_without_a_command_still_count_as_applied() {
     let mut partition = Partition::default();
     let before = partition.state.applied;
-    let members = Configuration::of_voters([(ReplicaId(4), NodeId(2))]);
+    let members = Configuration::from_voters([(ReplicaId(4), NodeId(2))]);
     let replies =
         partition.run_contents(vec![Content::Nothing, Content::Configuration(members.clone())]);
     assert_eq!(replies, [vec![], vec![]]);

@@ -32,7 +32,7 @@ pub fn put(names: &[Bytes]) -> Write {
 
 #[test]
 fn small_hash_is_returned_in_one_page_in_insertion_order() {
-    let mut partition = Partition::of_format_3();
+    let mut partition = Partition::at_level_3();
     let keys = names(0..128);
     partition.write(1, put(&keys));
     partition.write(1, put(&keys[5..9]));
@@ -42,7 +42,7 @@ fn small_hash_is_returned_in_one_page_in_insertion_order() {
 
 #[test]
 fn expiries_of_small_hashes_do_not_fill_a_batch() {
-    let mut partition = Partition::of_format_3();
+    let mut partition = Partition::at_level_3();
     let members = (0..128)
         .map(|number| Bytes::from(format!("{number:64}")))
         .map(|name| (name.clone(), name))
@@ -63,7 +63,7 @@ fn expiries_of_small_hashes_do_not_fill_a_batch() {
 /// Draws 40 times per member, and runs a chi-squared test with a margin of five standard
 /// deviations.
 fn assert_uniform(members: &[Bytes], draw: impl Fn(&mut Partition, u64) -> Reply) {
-    let mut partition = Partition::of_format_3();
+    let mut partition = Partition::at_level_3();
     partition.write(1, put(members));
 
     let mut counts: BTreeMap<_, _> = members.iter().map(|member| (member.clone(), 0.0)).collect();
@@ -100,7 +100,7 @@ fn all_members_are_equally_likely_to_be_picked() {
 
 #[test]
 fn huge_value_in_a_small_hash_gets_a_row_or_changes_nothing() {
-    let mut partition = Partition::of_format_3();
+    let mut partition = Partition::at_level_3();
     partition.write(1, put(&names(0..5)));
     let before = partition.records();
     let huge = |bytes| {

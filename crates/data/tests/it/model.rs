@@ -63,7 +63,7 @@ impl Model {
 
     /// Returns the value and expiry of a live string. String operations on other data types are
     /// rejected before this is called.
-    fn live(&self, key: &Bytes) -> Option<(Vec<u8>, Option<i64>)> {
+    fn live_string(&self, key: &Bytes) -> Option<(Vec<u8>, Option<i64>)> {
         match self.any(key)? {
             (Held::String(value), at) => Some((value, at)),
             _ => None,
@@ -71,10 +71,10 @@ impl Model {
     }
 
     fn put(&mut self, key: &Bytes, value: Vec<u8>, at: Option<i64>) {
-        self.hold(key, Held::String(value), at);
+        self.store(key, Held::String(value), at);
     }
 
-    fn hold(&mut self, key: &Bytes, held: Held, at: Option<i64>) {
+    fn store(&mut self, key: &Bytes, held: Held, at: Option<i64>) {
         if at.is_some_and(|at| at <= self.now) || held.is_empty() {
             self.keys.remove(&key[..]);
         } else {
@@ -82,14 +82,14 @@ impl Model {
         }
     }
 
-    fn expects(&self, key: &Bytes, kind: Kind) -> Result<(), Refusal> {
+    fn check_kind(&self, key: &Bytes, kind: Kind) -> Result<(), Refusal> {
         match self.any(key) {
             Some((held, _)) if held.kind() != kind => Err(Refusal::WrongType),
             _ => Ok(()),
         }
     }
 
-    fn positive(&self, expiry: Expiry, old: Option<i64>) -> Result<Option<i64>, Refusal> {
+    fn resolve_expiry(&self, expiry: Expiry, old: Option<i64>) -> Result<Option<i64>, Refusal> {
         match expiry {
             Expiry::None => Ok(None),
             Expiry::Keep => Ok(old),
@@ -104,22 +104,22 @@ impl Model {
     fn single(&mut self, write: &Write) -> Outcome {
         match write {
             Write::Set { key, expiry, return_old: true, .. } => {
-                self.positive(*expiry, None)?;
-                self.expects(key, Kind::String)?;
+                self.resolve_expiry(*expiry, None)?;
+                self.check_kind(key, Kind::String)?;
             }
             Write::GetDel { key }
             | Write::GetEx { key, .. }
             | Write::Increment { key, .. }
             | Write::Append { key, .. }
             | Write::SetRange { key, .. }
-            | Write::CompareAndSet { key, .. } => self.expects(key, Kind::String)?,
+            | Write::CompareAndSet { key, .. } => self.check_kind(key, Kind::String)?,
             _ => {}
         }
 
         Ok(match write {
             Write::Set { key, value, expiry, condition, return_old } => {
                 let old = self.any(key);
-                let at = self.positive(*expiry, old.as_ref().and_then(|old| old.1))?;
+                let at = self.resolve_expiry(*expiry, old.as_ref().and_then(|old| old.1))?;
                 let holds = match condition {
                     Condition::Always => true,
                     Condition::IfAbsent => old.is_none(),
@@ -145,13 +145,13 @@ impl Model {
                 Reply::Ok
             }
             Write::GetDel { key } => {
-                let old = self.live(key);
+                let old = self.live_string(key);
                 self.keys.remove(&key[..]);
-                Reply::of_value(old.map(|old| old.0.into()))
+                Reply::from_value(old.map(|old| old.0.into()))
             }
             Write::GetEx { key, expiry } => {
-                let Some((value, old)) = self.live(key) else { return Ok(Reply::Nil) };
-                let at = self.positive(*expiry, old)?;
+                let Some((value, old)) = self.live_string(key) else { return Ok(Reply::Nil) };
+                let at = self.resolve_expiry(*expiry, old)?;
                 self.put(key, value.clone(), at);
                 Reply::Bytes(value.into())
             }
@@ -164,7 +164,7 @@ impl Model {
                 Reply::Int(deleted)
             }
             Write::Increment { key, by } => {
-                let (text, at) = self.live(key).unwrap_or((b"0".to_vec(), None));
+                let (text, at) = self.live_string(key).unwrap_or((b"0".to_vec(), None));
                 let text = String::from_utf8(text).map_err(|_| Refusal::NotAnInteger)?;
                 let number: i64 = text.parse().map_err(|_| Refusal::NotAnInteger)?;
                 if number.to_string() != text {
@@ -175,7 +175,7 @@ impl Model {
                 Reply::Int(sum)
             }
             Write::Append { key, value } => {
-                let (old, at) = self.live(key).unwrap_or_default();
+                let (old, at) = self.live_string(key).unwrap_or_default();
                 let new = [&old[..], value].concat();
                 let length = new.len() as i64;
                 self.put(key, new, at);
@@ -183,7 +183,7 @@ impl Model {
             }
             Write::SetRange { key, offset, value } => {
                 let offset = usize::try_from(*offset).map_err(|_| Refusal::OffsetOutOfRange)?;
-                let (mut new, at) = self.live(key).unwrap_or_default();
+                let (mut new, at) = self.live_string(key).unwrap_or_default();
                 if !value.is_empty() {
                     new.resize(new.len().max(offset + value.len()), 0);
                     new[offset..offset + value.len()].copy_from_slice(value);
@@ -208,21 +208,21 @@ impl Model {
                     ExpireCondition::XxLt => old.is_some() && new < old.unwrap_or(i64::MAX),
                 };
                 if holds {
-                    self.hold(key, held, Some(new));
+                    self.store(key, held, Some(new));
                 }
                 Reply::Int(i64::from(holds))
             }
             Write::Persist { key } => match self.any(key) {
                 Some((held, Some(_))) => {
-                    self.hold(key, held, None);
+                    self.store(key, held, None);
                     Reply::Int(1)
                 }
                 _ => Reply::Int(0),
             },
             Write::CompareAndSet { key, expected, value } => {
-                let current = self.live(key).map(|current| Bytes::from(current.0));
+                let current = self.live_string(key).map(|current| Bytes::from(current.0));
                 if current != *expected {
-                    return Ok(Reply::of_value(current));
+                    return Ok(Reply::from_value(current));
                 }
                 match value {
                     Some(value) => self.put(key, value.to_vec(), None),
@@ -231,23 +231,23 @@ impl Model {
                 Reply::Ok
             }
             Write::Members { key, kind, write } => {
-                self.expects(key, *kind)?;
+                self.check_kind(key, *kind)?;
                 let (held, at) =
                     self.any(key).unwrap_or((Held::Members(*kind, BTreeMap::new()), None));
                 let Held::Members(_, mut members) = held else { return Err(Refusal::WrongType) };
                 let reply = change_members(&mut members, write)?;
-                self.hold(key, Held::Members(*kind, members), at);
+                self.store(key, Held::Members(*kind, members), at);
                 reply
             }
             Write::List { key, write: ListWrite::Move { from, to, into } } => {
-                self.expects(key, Kind::List)?;
+                self.check_kind(key, Kind::List)?;
                 let Some((Held::List(mut source), at)) = self.any(key) else {
                     return Ok(Reply::Nil);
                 };
-                self.expects(to, Kind::List)?;
+                self.check_kind(to, Kind::List)?;
                 let value = source.remove(if *from == End::Front { 0 } else { source.len() - 1 });
                 if to != key {
-                    self.hold(key, Held::List(source), at);
+                    self.store(key, Held::List(source), at);
                     source = Vec::new();
                 }
                 let (mut target, at) = match self.any(to) {
@@ -256,18 +256,18 @@ impl Model {
                     _ => (source, at),
                 };
                 target.insert(if *into == End::Front { 0 } else { target.len() }, value.clone());
-                self.hold(to, Held::List(target), at);
+                self.store(to, Held::List(target), at);
                 Reply::Bytes(value)
             }
             Write::Transaction { .. } | Write::Restore { .. } | Write::Database(_) => {
                 panic!("{write:?} is not generated")
             }
             Write::List { key, write } => {
-                self.expects(key, Kind::List)?;
+                self.check_kind(key, Kind::List)?;
                 let (held, at) = self.any(key).unwrap_or((Held::List(Vec::new()), None));
                 let Held::List(mut values) = held else { return Err(Refusal::WrongType) };
                 let reply = change_list(&mut values, write)?;
-                self.hold(key, Held::List(values), at);
+                self.store(key, Held::List(values), at);
                 reply
             }
             Write::SortedSet { .. }
@@ -296,13 +296,13 @@ impl Model {
     }
 
     fn answer(&self, read: &Read) -> Outcome {
-        let value = |key: &Bytes| self.live(key).map(|entry| Bytes::from(entry.0));
+        let value = |key: &Bytes| self.live_string(key).map(|entry| Bytes::from(entry.0));
         if let Read::Get { key } | Read::GetWithTtl { key } | Read::Length { key } = read {
-            self.expects(key, Kind::String)?;
+            self.check_kind(key, Kind::String)?;
         }
         Ok(match read {
-            Read::Get { key } => Reply::of_value(value(key)),
-            Read::GetWithTtl { key } => match self.live(key) {
+            Read::Get { key } => Reply::from_value(value(key)),
+            Read::GetWithTtl { key } => match self.live_string(key) {
                 None => Reply::Nil,
                 Some((value, at)) => Reply::Array(vec![
                     Reply::Bytes(value.into()),
@@ -310,7 +310,7 @@ impl Model {
                 ]),
             },
             Read::GetMany { keys } => {
-                Reply::Array(keys.iter().map(|key| Reply::of_value(value(key))).collect())
+                Reply::Array(keys.iter().map(|key| Reply::from_value(value(key))).collect())
             }
             Read::Exists { keys } => {
                 Reply::Int(keys.iter().filter(|key| self.any(key).is_some()).count() as i64)
@@ -326,14 +326,14 @@ impl Model {
             }),
             Read::Type { key } => Reply::Type(self.any(key).map(|(held, _)| held.kind())),
             Read::Members { key, kind, read } => {
-                self.expects(key, *kind)?;
+                self.check_kind(key, *kind)?;
                 match self.any(key) {
                     Some((Held::Members(_, members), _)) => query_members(&members, read),
                     _ => query_members(&BTreeMap::new(), read),
                 }
             }
             Read::List { key, read } => {
-                self.expects(key, Kind::List)?;
+                self.check_kind(key, Kind::List)?;
                 match self.any(key) {
                     Some((Held::List(values), _)) => query_list(&values, read),
                     _ => query_list(&[], read),
@@ -350,7 +350,7 @@ impl Model {
     }
 }
 
-fn place(member: &Bytes) -> (u64, Bytes) {
+fn member_sort_key(member: &Bytes) -> (u64, Bytes) {
     (hash_of(member), member.clone())
 }
 
@@ -359,25 +359,26 @@ fn change_members(stored: &mut BTreeMap<(u64, Bytes), Bytes>, write: &MembersWri
         MembersWrite::Put { members, if_absent } => {
             let before = stored.len();
             for (member, value) in members {
-                if !(*if_absent && stored.contains_key(&place(member))) {
-                    stored.insert(place(member), value.clone());
+                if !(*if_absent && stored.contains_key(&member_sort_key(member))) {
+                    stored.insert(member_sort_key(member), value.clone());
                 }
             }
             Reply::Int((stored.len() - before) as i64)
         }
         MembersWrite::Remove { members } => {
-            let removed = members.iter().filter(|member| stored.remove(&place(member)).is_some());
+            let removed =
+                members.iter().filter(|member| stored.remove(&member_sort_key(member)).is_some());
             Reply::Int(removed.count() as i64)
         }
         MembersWrite::Increment { member, by } => {
-            let old = stored.get(&place(member)).map_or("0".into(), |old| old.clone());
+            let old = stored.get(&member_sort_key(member)).map_or("0".into(), |old| old.clone());
             let text = String::from_utf8(old.to_vec()).map_err(|_| Refusal::MemberNotAnInteger)?;
             let number: i64 = text.parse().map_err(|_| Refusal::MemberNotAnInteger)?;
             if number.to_string() != text {
                 return Err(Refusal::MemberNotAnInteger);
             }
             let sum = number.checked_add(*by).ok_or(Refusal::Overflow)?;
-            stored.insert(place(member), sum.to_string().into());
+            stored.insert(member_sort_key(member), sum.to_string().into());
             Reply::Int(sum)
         }
         MembersWrite::IncrementFloat { .. } => unreachable!("tested against Redis"),
@@ -391,12 +392,12 @@ fn change_members(stored: &mut BTreeMap<(u64, Bytes), Bytes>, write: &MembersWri
 }
 
 fn query_members(stored: &BTreeMap<(u64, Bytes), Bytes>, read: &MembersRead) -> Reply {
-    let value = |member: &Bytes| stored.get(&place(member)).cloned();
+    let value = |member: &Bytes| stored.get(&member_sort_key(member)).cloned();
     match read {
         MembersRead::Count => Reply::Int(stored.len() as i64),
-        MembersRead::Get { member } => Reply::of_value(value(member)),
+        MembersRead::Get { member } => Reply::from_value(value(member)),
         MembersRead::GetMany { members } => {
-            Reply::Array(members.iter().map(|member| Reply::of_value(value(member))).collect())
+            Reply::Array(members.iter().map(|member| Reply::from_value(value(member))).collect())
         }
         MembersRead::Has { members } => Reply::Array(
             members.iter().map(|member| Reply::Int(i64::from(value(member).is_some()))).collect(),
@@ -485,7 +486,7 @@ fn query_list(values: &[Bytes], read: &ListRead) -> Reply {
     match read {
         ListRead::Length => Reply::Int(values.len() as i64),
         ListRead::Get { index } => {
-            Reply::of_value(values[span(values.len(), *index, *index)].first().cloned())
+            Reply::from_value(values[span(values.len(), *index, *index)].first().cloned())
         }
         ListRead::Find { value, from, skip, count, within } => {
             let mut indexes: Vec<usize> = (0..values.len()).collect();

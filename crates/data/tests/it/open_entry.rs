@@ -37,7 +37,7 @@ impl Replica {
         let reader = MeteredReader::new(&self.store);
         let before = |partition: PartitionId| self.states.get(usize::from(partition.0));
         let mut entry =
-            OpenEntry::new(&reader, &before, FeatureLevel::NEWEST_OF_DATA, Timestamp(stamp));
+            OpenEntry::new(&reader, &before, FeatureLevel::NEWEST_DATA_LEVEL, Timestamp(stamp));
         fill(&mut entry);
         PARTITIONS.into_iter().for_each(|partition| entry.require(partition));
         let executed = entry.finish(GroupId(1), LogIndex(9)).expect("the store does not fail");
@@ -162,7 +162,7 @@ proptest! {
 
     #[test]
     fn reads_in_an_entry_see_its_writes(entries in entries(), reads in vec(read(), 40)) {
-        let reads = reads.into_iter().filter(|read| read.names_its_keys() && read.keys().len() == 1);
+        let reads = reads.into_iter().filter(|read| read.accesses_only_named_keys() && read.keys().len() == 1);
         let reads = reads.into_iter().collect::<Vec<_>>();
         let mut leader = Replica::new();
         for (requests, stamp) in entries.iter().zip((100..).step_by(20)) {

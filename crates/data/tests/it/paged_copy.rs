@@ -94,7 +94,7 @@ fn lock(partition: &mut Partition) {
     assert_eq!(step(partition, ID.nonce, TransactionWrite::Lock { keys }), Status::Locked);
 }
 
-fn only_share(txn: OptimisticTxn) -> Prepare {
+fn single_prepare(txn: OptimisticTxn) -> Prepare {
     txn.with_pages_of(u32::MAX)
         .into_commit()
         .expect("it is small")
@@ -118,7 +118,7 @@ fn begin(partition: &mut Partition, others: u16) -> (Vec<TransactionWrite>, Tran
     let mut copy = txn.paged_copy().expect("the value is large");
     let pages = std::iter::from_fn(|| next_page(partition, &mut copy));
     let pages = pages.map(|page| TransactionWrite::Stage(page.expect("it is unchanged"))).collect();
-    let mut share = only_share(txn);
+    let mut share = single_prepare(txn);
     share.participants.extend((1..=others).map(PartitionId));
     (pages, TransactionWrite::Prepare(share.into()))
 }
@@ -296,7 +296,7 @@ fn transaction_may_change_the_value_before_or_after_it_renames_it() {
         }
 
         assert!(txn.paged_copy().is_none());
-        let prepare = TransactionWrite::Prepare(only_share(txn).into());
+        let prepare = TransactionWrite::Prepare(single_prepare(txn).into());
         assert_eq!(step(&mut partition, ID.nonce, prepare), Status::Committed);
         assert_eq!(keys(&partition), ["target"]);
         let all = Read::List { key: "target".into(), read: ListRead::Range { start: 0, stop: -1 } };
@@ -310,7 +310,7 @@ fn computed_value_is_the_same_in_pages_and_in_a_single_prepare() {
     for writes in values() {
         let [whole, paged] =
             [OptimisticTxn::new(Partitioner::new(1), Timestamp(NOW)), txn()].map(|txn| {
-                let mut txn = txn.at_level(FeatureLevel::FOURTH);
+                let mut txn = txn.with_feature_level(FeatureLevel::FOURTH);
                 let mut partition = Partition { level: FeatureLevel::FOURTH, ..with_list() };
                 let mut transaction = txn.transaction(&partition);
                 for write in
@@ -373,7 +373,7 @@ fn popping_a_whole_pre_format_3_list_puts_no_values_in_the_prepare() {
             values.reverse();
         }
         assert!(popped == Reply::Array(values));
-        let share = only_share(txn);
+        let share = single_prepare(txn);
         assert!(share.size_bytes() < 200);
         let prepare = TransactionWrite::Prepare(share.into());
         assert_eq!(step(&mut partition, ID.nonce, prepare), Status::Committed);

@@ -94,15 +94,15 @@ fn forwarded(replies: Vec<Reply>) -> Vec<Reply> {
 
 impl Partition {
     /// Creates an empty partition whose entries are at feature level 3.
-    pub fn of_format_3() -> Self {
+    pub fn at_level_3() -> Self {
         let mut partition = Partition { level: FeatureLevel::THIRD, ..Partition::default() };
         partition.state.separate();
         partition
     }
 
     /// Creates an empty partition whose entries are at feature level 4.
-    pub fn of_format_4() -> Self {
-        Partition { level: FeatureLevel::FOURTH, ..Partition::of_format_3() }
+    pub fn at_level_4() -> Self {
+        Partition { level: FeatureLevel::FOURTH, ..Partition::at_level_3() }
     }
 
     /// Applies commands as one run.

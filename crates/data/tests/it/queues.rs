@@ -21,7 +21,7 @@ enum Place {
 }
 
 #[derive(Clone, Debug)]
-struct Held {
+struct ModelMessage {
     id: u64,
     payload: Bytes,
     priority: u8,
@@ -34,7 +34,7 @@ struct Held {
 /// A model queue that keeps all of its messages in id order.
 #[derive(Default)]
 struct Model {
-    messages: Vec<Held>,
+    messages: Vec<ModelMessage>,
     known: BTreeMap<Bytes, (u64, u64)>,
     settings: BTreeMap<QueueSetting, u64>,
     now: u64,
@@ -118,7 +118,7 @@ impl Model {
     }
 
     /// Returns the index of the message that `receipt` refers to, if the receipt is still valid.
-    fn good(&self, receipt: Receipt) -> Option<usize> {
+    fn find_leased(&self, receipt: Receipt) -> Option<usize> {
         let at = self.messages.iter().position(|held| held.id == receipt.id)?;
         let held = &self.messages[at];
         let is_leased = matches!(held.place, Place::Leased(_));
@@ -159,15 +159,17 @@ impl Model {
                 }
                 Reply::Array(leased)
             }
-            QueueWrite::Acknowledge { receipts } => self.each(receipts, |model, at| {
+            QueueWrite::Acknowledge { receipts } => self.for_each_leased(receipts, |model, at| {
                 model.messages.remove(at);
             }),
             QueueWrite::Return { receipts, delay_ms, .. } => {
-                self.each(receipts, |model, at| model.take_back(at, *delay_ms, "no"))
+                self.for_each_leased(receipts, |model, at| model.take_back(at, *delay_ms, "no"))
             }
-            QueueWrite::Extend { receipts, visible_ms } => self.each(receipts, |model, at| {
-                model.messages[at].place = Place::Leased(model.now + visible_ms.max(&1));
-            }),
+            QueueWrite::Extend { receipts, visible_ms } => {
+                self.for_each_leased(receipts, |model, at| {
+                    model.messages[at].place = Place::Leased(model.now + visible_ms.max(&1));
+                })
+            }
             QueueWrite::Redrive { count, after, reason } => {
                 let reason_part = std::str::from_utf8(reason).expect("words");
                 let mut dead = Vec::new();
@@ -194,7 +196,7 @@ impl Model {
             }
             QueueWrite::RedriveOne { id } | QueueWrite::RemoveDead { id } => {
                 let is_target =
-                    |held: &Held| held.id == *id && matches!(held.place, Place::Dead(_));
+                    |held: &ModelMessage| held.id == *id && matches!(held.place, Place::Dead(_));
                 let Some(at) = self.messages.iter().position(is_target) else {
                     return Reply::Int(0);
                 };
@@ -269,7 +271,7 @@ impl Model {
 
         let kept_ms = ttl_ms.unwrap_or(self.setting(QueueSetting::RetentionMs));
         let place = if delay_ms > 0 { Place::Delayed(self.now + delay_ms) } else { Place::Ready };
-        self.messages.push(Held {
+        self.messages.push(ModelMessage {
             id,
             payload: message.payload.clone(),
             priority,
@@ -281,10 +283,14 @@ impl Model {
         Ok(id)
     }
 
-    fn each(&mut self, receipts: &[Receipt], mut act: impl FnMut(&mut Self, usize)) -> Reply {
+    fn for_each_leased(
+        &mut self,
+        receipts: &[Receipt],
+        mut act: impl FnMut(&mut Self, usize),
+    ) -> Reply {
         let mut valid_count = 0;
         for receipt in receipts {
-            if let Some(at) = self.good(*receipt) {
+            if let Some(at) = self.find_leased(*receipt) {
                 act(self, at);
                 valid_count += 1;
             }
@@ -306,10 +312,10 @@ impl Model {
     }
 }
 
-fn message_reply(held: &Held, note: Option<String>) -> Reply {
+fn message_reply(held: &ModelMessage, note: Option<String>) -> Reply {
     Reply::Array(vec![
         Reply::Int(held.id as i64),
-        Reply::of_value(note.map(Bytes::from)),
+        Reply::from_value(note.map(Bytes::from)),
         Reply::Bytes(held.payload.clone()),
         Reply::Int(i64::from(held.deliveries)),
         Reply::Array(Vec::new()),
@@ -413,7 +419,7 @@ fn list(partition: &mut Partition, now: u64, state: MessageState) -> Vec<u64> {
 impl Model {
     /// Returns the ids of all messages in a state, in listing order.
     fn listed(&self, state: MessageState, now: u64) -> Vec<u64> {
-        let order = |held: &Held| match (held.place, state) {
+        let order = |held: &ModelMessage| match (held.place, state) {
             (Place::Ready, MessageState::Ready) => Some(u64::from(9 - held.priority)),
             (Place::Delayed(until) | Place::Leased(until), MessageState::Ready) => {
                 (until <= now).then_some(until)

@@ -24,10 +24,10 @@ use crate::partition::{PARTITION, Store};
 const ROUNDS: u64 = 300;
 /// The maximum number of tombstones and elements that one round may scan, regardless of earlier
 /// rounds.
-const PASSED_MAX: usize = 20;
+const SCANNED_MAX: usize = 20;
 
 #[derive(Default)]
-struct Marked {
+struct TombstoneStore {
     store: Store,
     removed: BTreeSet<Vec<u8>>,
     /// The number of tombstones that scans have skipped, plus the number of elements that they have
@@ -35,7 +35,7 @@ struct Marked {
     passed: Cell<usize>,
 }
 
-impl Marked {
+impl TombstoneStore {
     fn write(&mut self, batch: WriteBatch) {
         indexes::for_each_row(&batch.edits, &mut |edit| match edit {
             RowEdit::Put { key, .. } => drop(self.removed.remove(key)),
@@ -46,7 +46,7 @@ impl Marked {
     }
 }
 
-impl Reader for Marked {
+impl Reader for TombstoneStore {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
         self.store.get(key)
     }
@@ -72,8 +72,8 @@ impl Reader for Marked {
 
 /// Runs `round` repeatedly, applying each round's commands in a single run, as a follower does when
 /// it catches up. `round` receives the log index of its first entry.
-fn play(mut round: impl FnMut(u64) -> Vec<Write>) {
-    let mut engine = Marked::default();
+fn run_rounds(mut round: impl FnMut(u64) -> Vec<Write>) {
+    let mut engine = TombstoneStore::default();
     let mut state = PartitionState::initial();
     for number in 1..=ROUNDS {
         engine.passed.set(0);
@@ -94,7 +94,7 @@ fn play(mut round: impl FnMut(u64) -> Vec<Write>) {
         apply.finish(&mut batch, |_, after| state = after).expect("the store does not fail");
         let passed = engine.passed.get();
         engine.write(batch);
-        assert!(passed <= PASSED_MAX, "{passed} tombstones were skipped in round {number}");
+        assert!(passed <= SCANNED_MAX, "{passed} tombstones were skipped in round {number}");
     }
 }
 
@@ -103,7 +103,7 @@ fn play(mut round: impl FnMut(u64) -> Vec<Write>) {
 fn work(is_empty_between: bool) {
     let queue = |write| Write::Queue { key: "jobs".into(), write };
     let mut held = None;
-    play(|entry| {
+    run_rounds(|entry| {
         let messages = vec![Message { payload: "a".into(), ..Message::default() }];
         // The first entry pushes the message, or the second entry if an acknowledgement comes
         // first.
@@ -135,7 +135,7 @@ fn queue_cost_does_not_grow_if_the_queue_is_sometimes_empty() {
 #[test]
 fn expired_keys_cost_nothing_however_many_there_were() {
     let mut last = None;
-    play(|entry| {
+    run_rounds(|entry| {
         let key = Bytes::from(entry.to_string());
         let set = Write::Set {
             key,
@@ -155,7 +155,7 @@ fn group_cost_does_not_grow_with_consumed_entries() {
     let stream = |write| Write::Stream { key: "events".into(), write };
     let group = |write| stream(StreamWrite::Group { name: "g".into(), write });
     let mut number = 0;
-    play(|_| {
+    run_rounds(|_| {
         number += 1;
         let since = StartPosition::After(EntryId::default());
         let entries = vec![(Bytes::new(), vec!["n".into(), "1".into()])];
@@ -183,7 +183,7 @@ fn list_cost_does_not_grow_with_removed_values() {
     let pop = || ListWrite::Pop { end: End::Front, count: 1 };
     for leftovers in [0, 3] {
         let mut length = 0;
-        play(|_| {
+        run_rounds(|_| {
             let missing = leftovers + 1 - length;
             length = leftovers;
             (0..missing).map(|_| list(push())).chain([list(pop())]).collect()
@@ -195,7 +195,7 @@ fn list_cost_does_not_grow_with_removed_values() {
 fn list_search_does_not_iterate_over_popped_values() {
     let list = |write| Write::List { key: "active".into(), write };
     let mut length = 0;
-    play(|_| {
+    run_rounds(|_| {
         let mut values = vec![Bytes::from("running"); 6 - length];
         values.push("done".into());
         length = 5;
@@ -213,7 +213,7 @@ fn value_at_an_end_is_removed_without_a_scan_of_the_list() {
     let list = |write| Write::List { key: "active".into(), write };
     for (end, count) in [(End::Back, -1), (End::Front, 1)] {
         let mut last = None;
-        play(|entry| {
+        run_rounds(|entry| {
             let value = Bytes::from(entry.to_string());
             let remove =
                 last.replace(value.clone()).map(|value| ListWrite::Remove { count, value });

@@ -63,7 +63,7 @@ fn partition() -> Partition {
 }
 
 /// Returns operations with deeply nested replies, each with the expected nesting depth.
-fn deep() -> Vec<(Write, usize)> {
+fn deeply_nested_cases() -> Vec<(Write, usize)> {
     let claim = Claim::default();
     let consumer = Bytes::from("two");
     let read = |read| Write::Ask(Read::Stream { key: "events".into(), read });
@@ -101,7 +101,7 @@ fn depth(reply: &Reply) -> usize {
 #[test]
 fn the_deepest_replies_can_be_forwarded() {
     let mut partition = partition();
-    for (write, expected) in deep() {
+    for (write, expected) in deeply_nested_cases() {
         assert_eq!(depth(&partition.write(2, write.clone())), expected, "{write:?}");
     }
 }
@@ -109,7 +109,7 @@ fn the_deepest_replies_can_be_forwarded() {
 #[test]
 fn the_deepest_replies_can_be_forwarded_from_inside_a_transaction() {
     for batch in [Write::Atomic, |writes| Write::IfUnchanged { marks: Vec::new(), writes }] {
-        let (writes, depths): (Vec<_>, Vec<_>) = deep().into_iter().unzip();
+        let (writes, depths): (Vec<_>, Vec<_>) = deeply_nested_cases().into_iter().unzip();
         let Reply::Array(replies) = partition().write(2, batch(writes)) else {
             panic!("no replies")
         };

@@ -67,7 +67,7 @@ impl Step {
 }
 
 fn empty(is_format_3: bool) -> Partition {
-    if is_format_3 { Partition::of_format_3() } else { Partition::default() }
+    if is_format_3 { Partition::at_level_3() } else { Partition::default() }
 }
 
 /// Checks that applying `commands` in a single run matches `apart`, which applied each command in a
@@ -79,7 +79,7 @@ fn assert_same_in_one_run(apart: &Partition, commands: Vec<Command>, replies: &[
     assert_eq!(whole.state, apart.state);
 }
 
-fn assert_same_however_cut(commands: Vec<Command>, is_format_3: bool) {
+fn assert_independent_of_run_boundaries(commands: Vec<Command>, is_format_3: bool) {
     let mut apart = empty(is_format_3);
     let replies: Vec<_> =
         commands.iter().flat_map(|command| apart.run([command.clone()])).collect();
@@ -96,7 +96,7 @@ fn inquiry_as_the_first_transaction_versions_streams_written_in_the_same_run() {
     ];
     let commands = writes.map(|write| Command { stamp: Timestamp(NOW), writes: vec![write] });
     for is_format_3 in [false, true] {
-        assert_same_however_cut(commands.to_vec(), is_format_3);
+        assert_independent_of_run_boundaries(commands.to_vec(), is_format_3);
     }
 }
 
@@ -105,7 +105,7 @@ proptest! {
 
     #[test]
     fn plain_writes_do_not_depend_on_runs(commands in commands(), is_format_3: bool) {
-        assert_same_however_cut(commands, is_format_3);
+        assert_independent_of_run_boundaries(commands, is_format_3);
     }
 
     #[test]

@@ -41,7 +41,7 @@ fn expiry() -> impl Strategy<Value = Expiry> {
     ]
 }
 
-fn moment() -> impl Strategy<Value = ExpireTime> {
+fn expire_time() -> impl Strategy<Value = ExpireTime> {
     prop_oneof![ms().prop_map(ExpireTime::In), at_ms().prop_map(ExpireTime::At)]
 }
 
@@ -73,15 +73,15 @@ pub fn single_write() -> impl Strategy<Value = Write> {
         2 => (key(), prop_oneof![-3..4_i64, any::<i64>()])
             .prop_map(|(key, by)| Write::Increment { key, by }),
         1 => (key(), value()).prop_map(|(key, value)| Write::Append { key, value }),
-        3 => read().prop_filter("it asks about all keys", Read::names_its_keys).prop_map(Write::Ask),
+        3 => read().prop_filter("it asks about all keys", Read::accesses_only_named_keys).prop_map(Write::Ask),
         1 => (key(), -1..9_i64, value())
             .prop_map(|(key, offset, value)| Write::SetRange { key, offset, value }),
-        3 => (key(), moment(), expire_condition())
+        3 => (key(), expire_time(), expire_condition())
             .prop_map(|(key, at, condition)| Write::Expire { key, at, condition }),
         1 => key().prop_map(|key| Write::Persist { key }),
         2 => (key(), prop::option::of(value()), prop::option::of(value()))
             .prop_map(|(key, expected, value)| Write::CompareAndSet { key, expected, value }),
-        10 => (key(), table(), members_write())
+        10 => (key(), hash_or_set(), members_write())
             .prop_map(|(key, kind, write)| Write::Members { key, kind, write }),
         14 => (key(), list_write()).prop_map(|(key, write)| Write::List { key, write }),
         1 => Just(Write::Flush),
@@ -89,7 +89,7 @@ pub fn single_write() -> impl Strategy<Value = Write> {
     ]
 }
 
-fn table() -> impl Strategy<Value = Kind> {
+fn hash_or_set() -> impl Strategy<Value = Kind> {
     prop::sample::select(vec![Kind::Hash, Kind::Set])
 }
 
@@ -183,7 +183,7 @@ pub fn read() -> impl Strategy<Value = Read> {
             absolute
         }),
         key().prop_map(|key| Read::Type { key }),
-        (key(), table(), members_read()).prop_map(|(key, kind, read)| Read::Members {
+        (key(), hash_or_set(), members_read()).prop_map(|(key, kind, read)| Read::Members {
             key,
             kind,
             read
@@ -332,11 +332,11 @@ pub fn any_read() -> impl Strategy<Value = Read> {
         3 => read(),
         1 => (key(), any::<i64>(), any::<i64>())
             .prop_map(|(key, start, end)| Read::GetRange { key, start, end }),
-        1 => (any::<u64>(), any::<u32>(), prop::option::of(value()), prop::option::of(table()))
+        1 => (any::<u64>(), any::<u32>(), prop::option::of(value()), prop::option::of(hash_or_set()))
             .prop_map(|(position, count, pattern, kind)| {
                 Read::ScanByHash { position, count, pattern, kind }
             }),
-        1 => (key(), table(), any::<i64>(), any::<u64>(), part()).prop_map(
+        1 => (key(), hash_or_set(), any::<i64>(), any::<u64>(), part()).prop_map(
             |(key, kind, count, dice, part)| {
                 Read::Members { key, kind, read: MembersRead::Random { count, dice, part } }
             }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use flin_batch::{Batch, Entry, Field};
 use flin_data::operation::{
-    Claim, ConsumerGroupWrite, Delivered, EntryId, NewEntryId, Producer, StartPosition,
+    Claim, ConsumerGroupWrite, DeliveryTime, EntryId, NewEntryId, Producer, StartPosition,
     StreamWrite, Trim, TrimStrategy,
 };
 use proptest::prelude::*;
@@ -40,8 +40,8 @@ fn claim() -> impl Strategy<Value = Claim> {
     let maybe = || prop::option::weighted(0.2, 0..60_u64);
     let delivered = prop_oneof![
         4 => Just(None),
-        1 => (0..60_u64).prop_map(|ms| Some(Delivered::Ago(ms))),
-        1 => (0..60_u64).prop_map(|ms| Some(Delivered::At(ms))),
+        1 => (0..60_u64).prop_map(|ms| Some(DeliveryTime::Ago(ms))),
+        1 => (0..60_u64).prop_map(|ms| Some(DeliveryTime::At(ms))),
     ];
     (0..30_u64, any::<bool>(), delivered, maybe(), any::<bool>()).prop_map(
         |(idle_ms, names_only, delivered, deliveries, force)| Claim {
@@ -85,7 +85,7 @@ pub fn group_write() -> impl Strategy<Value = ConsumerGroupWrite> {
     ]
 }
 
-fn packed() -> impl Strategy<Value = Entry> {
+fn batch_entry() -> impl Strategy<Value = Entry> {
     let field =
         (word(&["a", "b"]), word(&["", "1"])).prop_map(|(name, value)| Field { name, value });
     (word(&["", "k"]), prop::collection::vec(field, 0..3))
@@ -113,7 +113,7 @@ pub fn stream_write() -> impl Strategy<Value = StreamWrite> {
             StreamWrite::Append { entries, producer, if_present }
         }),
         4 => (
-            prop::collection::vec(packed(), 1..5),
+            prop::collection::vec(batch_entry(), 1..5),
             prop::option::weighted(0.2, (word(&["p", "q"]), 0..9_u64)),
             prop::bool::weighted(0.1),
         ).prop_map(|(entries, producer, if_present)| {

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use flin_batch::{Batch, Entry};
 use flin_data::operation::{
-    Claim, ConsumerGroupWrite, Delivered, EntryId, NewEntryId, Read, Refusal, Reply, StartPosition,
-    StreamRead, StreamWrite, Trim, TrimStrategy, WaitFor, Write,
+    Claim, ConsumerGroupWrite, DeliveryTime, EntryId, NewEntryId, Read, Refusal, Reply,
+    StartPosition, StreamRead, StreamWrite, Trim, TrimStrategy, WaitFor, Write,
 };
 use proptest::prelude::*;
 
@@ -50,7 +50,7 @@ fn message_reply(id: EntryId, fields: Option<&Vec<Bytes>>) -> Reply {
     Reply::Array(vec![name(id), fields.unwrap_or(Reply::Nil)])
 }
 
-fn at_most(count: u32) -> usize {
+fn count_limit(count: u32) -> usize {
     if count == 0 { usize::MAX } else { count as usize }
 }
 
@@ -181,7 +181,7 @@ impl Model {
             ConsumerGroupWrite::ClaimAndDeliver { consumer, count, acknowledged, idle_ms } => {
                 let row = |id: &EntryId, numbers: [u64; 2]| {
                     let entry = message_reply(*id, entries.get(id)).into_array().expect("an array");
-                    Reply::Array([entry, numbers.map(Reply::of_count).into()].concat())
+                    Reply::Array([entry, numbers.map(Reply::from_count).into()].concat())
                 };
                 let delivered = |deliveries| Pending {
                     consumer: consumer.clone(),
@@ -194,13 +194,13 @@ impl Model {
                     entries.contains_key(id) && now - old.delivered_ms >= *idle_ms
                 });
                 idle.sort_by_key(|(_, old)| old.delivered_ms);
-                for (id, old) in idle.into_iter().take(at_most(*count)) {
+                for (id, old) in idle.into_iter().take(count_limit(*count)) {
                     rows.push(row(id, [now - old.delivered_ms, old.deliveries]));
                     *old = delivered(old.deliveries + 1);
                 }
                 for (id, _) in entries
                     .range(state.last.next().expect("the id is not the maximum")..)
-                    .take(at_most(*count) - rows.len())
+                    .take(count_limit(*count) - rows.len())
                 {
                     rows.push(row(id, [0, 0]));
                     state.last = *id;
@@ -233,7 +233,7 @@ impl Model {
             }
             ConsumerGroupWrite::Deliver { consumer, count, acknowledged } => {
                 let from = state.last.next().expect("no test uses the maximum id");
-                let found: Vec<_> = entries.range(from..).take(at_most(*count)).collect();
+                let found: Vec<_> = entries.range(from..).take(count_limit(*count)).collect();
                 let Some((last, _)) = found.last() else { return Reply::Nil };
                 state.last = **last;
                 state.consumers.insert(consumer.clone(), now);
@@ -250,7 +250,7 @@ impl Model {
                     .pending
                     .iter_mut()
                     .filter(|(id, p)| p.consumer == consumer && *id > after);
-                let again = own.take(at_most(*count)).map(|(id, pending)| {
+                let again = own.take(count_limit(*count)).map(|(id, pending)| {
                     if entries.contains_key(id) {
                         (pending.delivered_ms, pending.deliveries) = (now, pending.deliveries + 1);
                     }
@@ -318,8 +318,8 @@ impl ConsumerGroup {
         let pending = Pending {
             consumer: consumer.clone(),
             delivered_ms: match claim.delivered {
-                Some(Delivered::Ago(ms)) if ms <= now => now - ms,
-                Some(Delivered::At(ms)) if ms <= now => ms,
+                Some(DeliveryTime::Ago(ms)) if ms <= now => now - ms,
+                Some(DeliveryTime::At(ms)) if ms <= now => ms,
                 _ => now,
             },
             deliveries: claim.deliveries.unwrap_or(counted),

@@ -6,7 +6,7 @@ use flin_data::operation::{
     NewEntryId, QueueRead, QueueSetting, QueueWrite, Read, Refusal, Reply, StreamRead,
     StreamSummary, StreamWrite, Write,
 };
-use flin_data::read::has_due;
+use flin_data::read::has_due_work;
 use flin_storage::ids::{FeatureLevel, Timestamp};
 
 use crate::fifo_groups::{Jobs, REDRIVE, nack, push};
@@ -16,7 +16,7 @@ use crate::partition::{PARTITION, Partition};
 /// that this took.
 fn sweep(partition: &mut Partition, now: u64) -> usize {
     let mut entries = 0;
-    while has_due(&partition.store, PARTITION, partition.state.due_from, Timestamp(now))
+    while has_due_work(&partition.store, PARTITION, partition.state.due_from, Timestamp(now))
         .expect("readable")
     {
         partition.write(now, Write::ExpireDue { limit: 1_000 });
@@ -133,7 +133,7 @@ fn redrive_does_not_exceed_the_max_length_of_a_drop_oldest_queue() {
 
 #[test]
 fn idle_stream_loses_its_entries_after_their_retention() {
-    let mut partition = Partition::of_format_4();
+    let mut partition = Partition::at_level_4();
     partition.write(1_000, stream(StreamWrite::Limit([None, Some(499), None, None])));
     add(&mut partition, 1_000, 25_000);
     add(&mut partition, 1_200, 1);
@@ -145,7 +145,7 @@ fn idle_stream_loses_its_entries_after_their_retention() {
 
 #[test]
 fn stream_exceeds_max_length_by_at_most_10_percent_and_no_op_sweep_logs_nothing() {
-    let mut partition = Partition::of_format_4();
+    let mut partition = Partition::at_level_4();
     partition.write(1_000, stream(StreamWrite::Limit([Some(10), None, None, None])));
     for _ in 0..50 {
         let fields = vec!["f".into(), "v".into()];
@@ -160,7 +160,7 @@ fn stream_exceeds_max_length_by_at_most_10_percent_and_no_op_sweep_logs_nothing(
 
 #[test]
 fn queues_and_streams_of_level_3_are_found_among_many_keys() {
-    let mut jobs = Jobs::with(Partition::of_format_3(), &[(QueueSetting::MaxDeliveries, 1)]);
+    let mut jobs = Jobs::with(Partition::at_level_3(), &[(QueueSetting::MaxDeliveries, 1)]);
     jobs.push(push(None, 0, None));
     jobs.take(1, 100);
     jobs.apply(stream(StreamWrite::Limit([None, Some(100), None, None])));

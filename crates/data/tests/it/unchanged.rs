@@ -132,7 +132,7 @@ fn lead(writes: &[Write]) -> (bool, Reply) {
 #[test]
 fn no_op_write_keeps_the_version_and_returns_its_usual_reply() {
     for (create, write) in without_change() {
-        let mut partition = Partition::of_format_3();
+        let mut partition = Partition::at_level_3();
         partition.write(NOW, create.clone());
         let usual = partition.write(NOW, write.clone());
         assert_eq!(lead(&[create, write.clone()]), (false, usual), "{write:?}");
@@ -142,7 +142,7 @@ fn no_op_write_keeps_the_version_and_returns_its_usual_reply() {
 #[test]
 fn no_op_write_does_not_count_as_a_change_in_an_optimistic_transaction() {
     for (create, write) in without_change() {
-        let mut partition = Partition::of_format_3();
+        let mut partition = Partition::at_level_3();
         partition.write(NOW, create);
         let (_, TransactionWrite::Prepare(prepare)) =
             transactions::run(&partition, vec![write.clone()])

@@ -36,8 +36,8 @@ fn watch(partition: &mut Partition, now: u64) -> u64 {
 
 /// Returns whether EXEC runs if the writes in `during` happen after WATCH. The writes are 10 ms
 /// apart.
-fn runs(before: &[Write], during: &[Write]) -> bool {
-    let mut partition = Partition::of_format_3();
+fn exec_succeeds(before: &[Write], during: &[Write]) -> bool {
+    let mut partition = Partition::at_level_3();
     let mut times = (NOW..).step_by(10);
     let mut now = || times.next().expect("endless");
     // A final no-op write advances the clock without removing expired records.
@@ -56,7 +56,7 @@ fn runs(before: &[Write], during: &[Write]) -> bool {
 #[test]
 fn value_changed_and_changed_back_aborts_the_transaction() {
     for change in [Write::set("k", "taken"), delete("k"), Write::Flush, delete("absent")] {
-        assert!(!runs(&[set()], &[change, set()]));
+        assert!(!exec_succeeds(&[set()], &[change, set()]));
     }
 }
 
@@ -72,7 +72,7 @@ fn key_created_and_deleted_aborts_the_transaction() {
     ];
     for before in histories.iter().chain([&Vec::new()]) {
         for during in &histories {
-            assert!(!runs(before, during), "{before:?}, then {during:?}");
+            assert!(!exec_succeeds(before, during), "{before:?}, then {during:?}");
         }
     }
 }
@@ -84,13 +84,13 @@ fn other_keys_and_removal_of_already_expired_keys_do_not_abort() {
         .flat_map(|key| [Write::set(key.clone(), "1"), delete(&key)]);
     let during: Vec<_> = others.chain([Write::ExpireDue { limit: 9 }]).collect();
     for before in [&[][..], &[set()], &[set(), delete("k")], &[set_expiring()]] {
-        assert!(runs(before, &during), "{before:?}");
+        assert!(exec_succeeds(before, &during), "{before:?}");
     }
 }
 
 #[test]
 fn key_created_and_deleted_in_a_transaction_fails_only_prepares_that_watch_it() {
-    let mut partition = Partition::of_format_3();
+    let mut partition = Partition::at_level_3();
     step(&mut partition, 0, COMMIT);
     let mark = Read::Version { key: "k".into() };
     let get = Read::Get { key: "k".into() };
@@ -127,7 +127,7 @@ fn transactional_push_aborts_if_its_queue_was_created_and_deleted_with_the_same_
         })
     };
     for (has_come, status) in [(false, Status::Prepared), (true, Status::Aborted)] {
-        let mut partition = Partition::of_format_3();
+        let mut partition = Partition::at_level_3();
         step(&mut partition, 0, COMMIT);
         let (ids, prepare) = run(&partition, vec![push()]);
 
@@ -144,7 +144,7 @@ fn transactional_push_does_not_watch_other_absent_keys() {
     let messages = vec![Message::default()];
     let to_shard = false;
     let write = QueueWrite::Push { messages, priority: 0, delay_ms: 0, ttl_ms: None, to_shard };
-    let mut partition = Partition::of_format_3();
+    let mut partition = Partition::at_level_3();
     step(&mut partition, 0, COMMIT);
     let (_, prepare) = run(&partition, vec![set(), Write::Queue { key: "queue".into(), write }]);
 
@@ -157,7 +157,7 @@ fn transactional_push_does_not_watch_other_absent_keys() {
 /// yet.
 #[test]
 fn lower_level_entry_changes_the_version_of_a_key_with_blocks() {
-    let mut partition = Partition::of_format_3();
+    let mut partition = Partition::at_level_3();
     let marks = [(3, "a"), (2, "b"), (2, "c")].map(|(level, value)| {
         partition.level = FeatureLevel(level);
         partition

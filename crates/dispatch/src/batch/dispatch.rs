@@ -86,9 +86,9 @@ impl RequestBatch {
     async fn run_first(&mut self, count: usize, reservation: &MemoryReservation) {
         let later = self.requests.len() - count;
         while self.requests.len() > later {
-            if let Err(exhausted) = reservation.check_room() {
+            if let Err(exhausted) = reservation.check_memory_available() {
                 let is_typed = matches!(self.requests[0].content, Content::Typed(_));
-                self.reply_to_first(refusal(is_typed, exhausted));
+                self.reply_to_first(out_of_memory_answer(is_typed, exhausted));
                 continue;
             }
 
@@ -140,7 +140,7 @@ impl RequestBatch {
         }
 
         self.deliver_messages().await;
-        reserve(&mut self.finished[earlier..], reservation);
+        charge_replies(&mut self.finished[earlier..], reservation);
     }
 
     /// Makes one attempt to run the requests at the front of the batch, on the node that is best
@@ -220,7 +220,7 @@ impl RequestBatch {
 /// Charges replies to the client's memory reservation. The reply to a read is replaced with an
 /// error if it does not fit. A write has already taken effect, so its reply is sent regardless of
 /// the limit, and the following requests are rejected instead.
-pub(super) fn reserve(finished: &mut [FinishedRequest], reservation: &MemoryReservation) {
+pub(super) fn charge_replies(finished: &mut [FinishedRequest], reservation: &MemoryReservation) {
     for run in finished.chunk_by_mut(|previous, next| previous.only_reads == next.only_reads) {
         let bytes = reservation.bytes() + run.iter().map(|reply| reply.bytes as u64).sum::<u64>();
         if !run[0].only_reads {
@@ -228,14 +228,15 @@ pub(super) fn reserve(finished: &mut [FinishedRequest], reservation: &MemoryRese
         } else if let Err(exhausted) = reservation.try_resize(bytes) {
             for read in run {
                 read.bytes = 0;
-                read.reply = refusal(matches!(read.reply, ClientReply::Typed(_)), exhausted);
+                read.reply =
+                    out_of_memory_answer(matches!(read.reply, ClientReply::Typed(_)), exhausted);
             }
         }
     }
 }
 
 /// Returns the error reply for a request that is rejected because there is no memory for its reply.
-fn refusal(is_typed: bool, exhausted: Exhausted) -> ClientReply {
+fn out_of_memory_answer(is_typed: bool, exhausted: Exhausted) -> ClientReply {
     match is_typed {
         true => ClientReply::Typed(Err(RequestError::TryLater(exhausted.to_string()))),
         false => ClientReply::Value(errors::exhausted(exhausted)),

@@ -24,7 +24,7 @@ use flin_storage::guarded_bytes::attach_guard;
 use flin_storage::ids::NodeId;
 use prost::Message as _;
 
-use super::dispatch::reserve;
+use super::dispatch::charge_replies;
 use super::request::{Content, LocatedRequest};
 use super::typed::TypedRequest;
 use super::{ClientReply, FinishedRequest, RequestBatch, StepError};
@@ -39,7 +39,7 @@ const MESSAGE_BYTES_MAX: usize = PREPARE_BYTES_MAX + (3 << 20);
 
 /// The time after which a leader starts no further steps for a forwarded batch. The next step could
 /// be a slow script, which would need all the time that is left until the sender times out.
-const SERVING_US_GOAL: u64 = 500_000;
+const SERVE_TIME_BUDGET_US: u64 = 500_000;
 
 /// The maximum size of a forwarded request. A larger request might not fit into one message
 /// together with the rest of its batch. `RESTORE` and `EXEC` can exceed this size.
@@ -60,7 +60,7 @@ impl RequestBatch {
     pub(super) fn forwardable(&self, count: usize) -> usize {
         let stays = |request: &LocatedRequest| {
             request.location.bytes > REQUEST_BYTES_MAX
-                || (known_steps(request).is_some() && request.content.has_script())
+                || (partly_answered_steps(request).is_some() && request.content.has_script())
         };
         self.requests.iter().take(count).take_while(|request| !stays(request)).count()
     }
@@ -83,7 +83,7 @@ impl RequestBatch {
 
         let done = replies.len();
         let complete_reply = |(reply, request)| match reply {
-            Reply::Bytes(encoded) => complete(request, encoded),
+            Reply::Bytes(encoded) => merge_forwarded_reply(request, encoded),
             _ => None,
         };
         let replies =
@@ -173,7 +173,7 @@ impl RequestBatch {
             // Reply early if the replies are large or the sender has waited for a while. The sender
             // resends the remaining requests.
             if self.finished.iter().map(|reply| reply.bytes).sum::<usize>() >= STEP_BYTES_MAX
-                || services.clock.monotonic_us() > received_us + SERVING_US_GOAL
+                || services.clock.monotonic_us() > received_us + SERVE_TIME_BUDGET_US
             {
                 break;
             }
@@ -204,7 +204,7 @@ pub async fn serve_batch(services: &Arc<Services>, message: Bytes) -> BatchResul
 
     let RequestBatch { submission, mut finished, .. } = batch;
     let reservation = services.memory.reservation_above(FREE_REPLY_BYTES);
-    reserve(&mut finished, &reservation);
+    charge_replies(&mut finished, &reservation);
     let mut replies = encode_replies(finished, &protocols, reservation);
     replies.extend(submission.is_returned_to_origin().then_some(RETURNED_TO_ORIGIN));
     Ok(replies)
@@ -266,13 +266,13 @@ fn encode_replies(
 
 /// Builds the reply to `request` from the leader's `encoded` reply. The leader never sees the
 /// `EXEC` steps that the connection has already answered, so their replies are merged in here.
-fn complete(request: &LocatedRequest, encoded: Bytes) -> Option<ClientReply> {
+fn merge_forwarded_reply(request: &LocatedRequest, encoded: Bytes) -> Option<ClientReply> {
     if let Content::Typed(_) = request.content {
         return ClientReply::decode_typed(encoded);
     }
 
     let reply = ClientReply::Encoded(encoded);
-    let Some(steps) = known_steps(request) else { return Some(reply) };
+    let Some(steps) = partly_answered_steps(request) else { return Some(reply) };
     let Value::Array(replies) = reply.decoded(request.protocol)? else { return Some(reply) };
 
     let mut replies = replies.into_iter();
@@ -284,7 +284,7 @@ fn complete(request: &LocatedRequest, encoded: Bytes) -> Option<ClientReply> {
 }
 
 /// Returns the steps of an `EXEC` request if the connection has already answered some of them.
-fn known_steps(request: &LocatedRequest) -> Option<&[Step]> {
+fn partly_answered_steps(request: &LocatedRequest) -> Option<&[Step]> {
     let Content::Exec(exec) = &request.content else { return None };
     (exec.calls().count() < exec.steps.len()).then_some(&exec.steps)
 }

@@ -2,7 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use flin_data::operation::Reply;
-use flin_groups::routing::forward::{outcome, result_of};
+use flin_groups::routing::forward::{decode_outcome, outcome};
 use flin_groups::routing::requests::BatchResult;
 use flin_proto::peer::ForwardResult;
 use flin_resp::{Limits, Protocol, ReplyDecoder, Value};
@@ -21,7 +21,7 @@ pub(crate) enum ClientReply {
 impl ClientReply {
     /// Decodes the `encoded` reply to a typed request.
     pub(super) fn decode_typed(encoded: Bytes) -> Option<ClientReply> {
-        result_of(ForwardResult::decode(encoded).ok()?.result?).ok().map(ClientReply::Typed)
+        decode_outcome(ForwardResult::decode(encoded).ok()?.result?).ok().map(ClientReply::Typed)
     }
 
     /// Returns the approximate size of the reply in bytes.

@@ -3,7 +3,7 @@
 use std::{mem, slice};
 
 use bytes::{Bytes, BytesMut};
-use flin_commands::errors::constant;
+use flin_commands::errors::static_error;
 use flin_commands::{
     Call, CommandCategory, Exec, HandlerStop, Procedure, RunReport, Scheduling, Scope, Tx,
 };
@@ -23,8 +23,8 @@ use crate::Services;
 use crate::transaction::optimistic::Interrupt;
 use crate::transaction::submission::Submission;
 
-const OVERDUE: Value =
-    constant("TRYAGAIN the leader could not finish the request in time; nothing was written");
+const OVERDUE_ERROR: Value =
+    static_error("TRYAGAIN the leader could not finish the request in time; nothing was written");
 
 /// A request that accesses keys.
 pub(crate) struct LocatedRequest {
@@ -343,7 +343,7 @@ impl LocatedRequest {
         // a retry would block their Raft group again. Their sender may lose the reply as a result.
         let may_roll_back = !self.only_reads && environment.scheduling != Scheduling::Bulk;
         match may_roll_back && environment.submission.is_overdue() {
-            true => Err(HandlerStop::Rollback(OVERDUE)),
+            true => Err(HandlerStop::Rollback(OVERDUE_ERROR)),
             false => Ok(reply),
         }
     }

@@ -61,7 +61,7 @@ impl Rounds {
         let calls = |names: &[&str]| content.calls().any(|call| names.contains(&call.command.name));
         let has_script = content.has_script();
         let is_barrier = has_script
-            && !has_one_shared_part(content, partitioner)
+            && !keys_share_tag_or_family(content, partitioner)
             && !is_active(Bug::SkipScriptBarrier);
         let is_push = is_push(content);
 
@@ -103,11 +103,11 @@ impl Rounds {
 }
 
 /// Returns whether all declared keys have the same hash tag or key family.
-fn has_one_shared_part(content: &Content, partitioner: &Partitioner) -> bool {
+fn keys_share_tag_or_family(content: &Content, partitioner: &Partitioner) -> bool {
     let mut keys = Vec::new();
     content.each_key(&mut |key| keys.push(key.clone()));
 
-    let mut parts = keys.iter().map(|key| partitioner.shared_part(key));
+    let mut parts = keys.iter().map(|key| partitioner.colocation_key(key));
     parts.next().flatten().is_some_and(|first| parts.all(|part| part == Some(first)))
 }
 
@@ -137,7 +137,7 @@ mod tests {
     /// Returns the round of each request in `pipeline`. Each request is prefixed with a letter that
     /// names its Raft group.
     fn rounds(pipeline: &str) -> Vec<usize> {
-        let partitioner = Partitioner::new(1).with_families(KeyFamilies::of_new_cluster());
+        let partitioner = Partitioner::new(1).with_families(KeyFamilies::default_for_new_cluster());
         let mut rounds = Rounds::default();
 
         let assign = |line: &str| {

@@ -66,7 +66,7 @@ pub enum OperationError {
 impl OperationError {
     /// Converts the error to an unknown outcome. Use this when an earlier step has already changed
     /// data, because the error must not claim that nothing was done.
-    pub fn after_a_change(self) -> Self {
+    pub fn into_unknown_outcome(self) -> Self {
         Self::unknown(format!("a part of the request may be done: {}", self.reason()))
     }
 
@@ -158,8 +158,9 @@ impl<'a> Keyspace<'a> {
         }
 
         let (positions, writes): (Vec<_>, Vec<_>) = by_partition.into_values().unzip();
-        let results =
-            all_writes(self.run_each(writes.into_iter().map(Operations::Writes).collect()).await)?;
+        let results = combine_write_results(
+            self.run_each(writes.into_iter().map(Operations::Writes).collect()).await,
+        )?;
 
         for (position, reply) in positions.into_iter().flatten().zip(results.into_iter().flatten())
         {
@@ -285,7 +286,7 @@ fn single_reply(mut replies: Vec<Reply>) -> Result<Reply> {
 /// Any error other than [`RequestError::Unknown`] promises that nothing was done, so such an error
 /// is only returned if none of the writes took effect. Otherwise a client that retries would repeat
 /// the writes that succeeded.
-pub fn all_writes<T>(results: Vec<Result<T>>) -> Result<Vec<T>> {
+pub fn combine_write_results<T>(results: Vec<Result<T>>) -> Result<Vec<T>> {
     let total = results.len();
     let mut done = Vec::with_capacity(total);
     let mut errors = Vec::new();
@@ -326,7 +327,7 @@ mod tests {
     }
 
     fn error_of(results: Vec<Result<(), OperationError>>) -> RequestError {
-        match all_writes(results) {
+        match combine_write_results(results) {
             Err(OperationError::Failed { error, .. }) => error,
             other => panic!("{other:?} is not a failed request"),
         }
@@ -336,7 +337,7 @@ mod tests {
     fn partly_executed_request_is_never_reported_as_not_executed() {
         let busy = || failed(RequestError::TryLater("busy".into()));
         let lost = || failed(RequestError::Unknown("lost".into()));
-        assert!(all_writes(vec![Ok(()), Ok(())]).is_ok());
+        assert!(combine_write_results(vec![Ok(()), Ok(())]).is_ok());
         assert_eq!(error_of(vec![busy(), busy()]), RequestError::TryLater("busy".into()));
         assert_eq!(error_of(vec![lost()]), RequestError::Unknown("lost".into()));
         for results in [
@@ -346,7 +347,7 @@ mod tests {
         ] {
             assert!(matches!(error_of(results), RequestError::Unknown(_)));
         }
-        let refused = all_writes(vec![busy(), Err(Refusal::WrongType.into())]);
+        let refused = combine_write_results(vec![busy(), Err(Refusal::WrongType.into())]);
         assert!(refused.is_err_and(|error| error.had_no_effect()));
     }
 }

@@ -11,7 +11,7 @@ use flin_storage::ids::Timestamp;
 use tokio::time::timeout;
 
 use super::take::LAST_GRACE;
-use super::{Keyspace, OperationError, Result, all_writes};
+use super::{Keyspace, OperationError, Result, combine_write_results};
 
 impl Keyspace<'_> {
     /// Returns the queues in this keyspace.
@@ -36,16 +36,16 @@ impl Keyspace<'_> {
 impl Store for Keyspace<'_> {
     type Error = OperationError;
 
-    fn refusal_in(error: &OperationError) -> Option<Refusal> {
+    fn as_rejection(error: &OperationError) -> Option<Refusal> {
         if let OperationError::Refused(refusal) = error { Some(*refusal) } else { None }
     }
 
     fn error_after_steps(error: OperationError, has_changed: bool) -> OperationError {
-        if has_changed { error.after_a_change() } else { error }
+        if has_changed { error.into_unknown_outcome() } else { error }
     }
 
     fn collect_step_results<T>(results: Vec<Result<T>>) -> Result<Vec<T>> {
-        all_writes(results)
+        combine_write_results(results)
     }
 
     fn now(&self) -> Timestamp {

@@ -16,7 +16,7 @@ use super::{Keyspace, Result};
 
 /// The maximum time that a leader is asked to wait per request. If the leader misses a change, the
 /// command sees it after this time at the latest.
-const SLICE: Duration = Duration::from_secs(2);
+const WAIT_SLICE: Duration = Duration::from_secs(2);
 
 /// The point in time at which a command stops waiting.
 pub struct Deadline {
@@ -36,7 +36,7 @@ impl Deadline {
     pub fn next_slice(&self) -> Duration {
         let elapsed =
             Duration::from_micros(self.clock.monotonic_us().saturating_sub(self.start_us));
-        self.limit.saturating_sub(elapsed).min(SLICE)
+        self.limit.saturating_sub(elapsed).min(WAIT_SLICE)
     }
 
     /// Returns whether the deadline has passed.

@@ -15,7 +15,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_commands::errors::{CROSSSLOT, LOADING, constant};
+use flin_commands::errors::{CROSSSLOT, LOADING, static_error};
 use flin_commands::{Call, Command, CommandCategory, Exec, Flag, Mode, Procedure, Scope};
 use flin_data::operation::PREPARE_BYTES_MAX;
 use flin_groups::routing::requests::{Requests, Topology};
@@ -35,7 +35,7 @@ const UNSPLIT_KEYS_MAX: usize = 1_024;
 /// The error for an oversized transaction. The executor would reject the transaction too, but with
 /// a different message than version 0.3.0 returns.
 const TOO_LARGE: Value =
-    constant("ERR the transaction writes more than 64 MiB to one partition, use smaller ones");
+    static_error("ERR the transaction writes more than 64 MiB to one partition, use smaller ones");
 
 /// Requests from one client that are executed together.
 pub struct Pipeline {

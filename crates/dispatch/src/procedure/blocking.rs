@@ -11,7 +11,7 @@ use flin_data::operation::{
     ConsumerGroupWrite, EntryId, ListWrite, Read, Refusal, Reply, SortedSetWrite, StreamRead,
     StreamWrite, WaitFor, WaiterId, WaiterRequest, WaiterStep, Write,
 };
-use flin_groups::clock::{Clock, within};
+use flin_groups::clock::{Clock, with_timeout};
 use flin_groups::routing::requests::RequestError;
 use flin_resp::Value;
 use futures::future::{FutureExt as _, join_all, try_join_all};
@@ -50,7 +50,7 @@ pub(super) async fn run(context: &Context<'_>, mut wait: Wait) -> Result<Vec<Rep
 }
 
 /// Returns whether the source's operation consumes data, as opposed to only reading it.
-fn takes(source: &Source) -> bool {
+fn consumes_data(source: &Source) -> bool {
     matches!(source.operation, Operation::Write(_))
 }
 
@@ -78,7 +78,7 @@ impl Run<'_> {
         self.resolve_last_entries(&mut wait.sources).await?;
 
         loop {
-            if let found @ Some(_) = self.try_all(wait).await? {
+            if let found @ Some(_) = self.try_sources(wait).await? {
                 return Ok(found);
             }
             if deadline.has_passed() {
@@ -103,7 +103,7 @@ impl Run<'_> {
     /// that only reads, because it does not need to queue.
     fn new_waiter(&self, sources: &[Source]) -> Option<WaiterId> {
         static SEQUENCE: AtomicU64 = AtomicU64::new(0);
-        let is_taker = sources.iter().any(takes);
+        let is_taker = sources.iter().any(consumes_data);
         let since = self.clock().now();
         let node = self.context.topology.node;
         let several = sources.iter().any(takes_several);
@@ -124,7 +124,7 @@ impl Run<'_> {
             requests.push(self.keyspace.read_partition(partition, Read::Waiter(request.into())));
         }
 
-        let _ = within(self.clock(), GRACE, join_all(requests)).await;
+        let _ = with_timeout(self.clock(), GRACE, join_all(requests)).await;
     }
 
     /// Waits until it is worth trying the sources again.
@@ -146,7 +146,7 @@ impl Run<'_> {
     }
 
     /// Tries every source once.
-    async fn try_all(&mut self, wait: &Wait) -> Result<Found, KeyError> {
+    async fn try_sources(&mut self, wait: &Wait) -> Result<Found, KeyError> {
         if wait.uses_all {
             return self.collect(wait).await;
         }
@@ -166,25 +166,25 @@ impl Run<'_> {
     /// the other sources.
     async fn collect(&self, wait: &Wait) -> Result<Found, KeyError> {
         let sources = &wait.sources;
-        let is_taker = sources.iter().any(takes);
+        let is_taker = sources.iter().any(consumes_data);
         if is_taker && sources.len() > 1 {
             // The reply cannot contain both data and an error, so check that all sources are
             // reachable before taking anything.
-            try_join_all(sources.iter().map(|source| self.has_something(source))).await?;
+            try_join_all(sources.iter().map(|source| self.has_data(source))).await?;
         }
 
         let try_source =
             |(position, source)| async move { (position, self.try_source(source).await) };
         let mut replies: FuturesUnordered<_> = sources.iter().enumerate().map(try_source).collect();
         let mut found: Found = None;
-        let mut unreachable: _ = None;
+        let mut unreachable = None;
 
         loop {
             // Data that was taken must be delivered, so a command that takes data waits for all
             // replies. A read only waits briefly once it has found something.
             let next = match is_taker || found.is_none() {
                 true => replies.next().await,
-                false => within(self.clock(), GRACE, replies.next()).await.flatten(),
+                false => with_timeout(self.clock(), GRACE, replies.next()).await.flatten(),
             };
             let Some((position, reply)) = next else { break };
 
@@ -207,7 +207,7 @@ impl Run<'_> {
     /// Takes or reads the data that a source currently has. Returns `None` if it has none.
     async fn try_source(&self, source: &Source) -> Result<Option<Reply>, KeyError> {
         // Check with a read first, because a write that finds nothing would waste a log entry.
-        if takes(source) && !self.has_something(source).await? && !source.replies_always {
+        if consumes_data(source) && !self.has_data(source).await? && !source.replies_always {
             return Ok(None);
         }
 
@@ -219,7 +219,7 @@ impl Run<'_> {
 
         let error = match self.execute(source).await {
             // The reply is empty if another client got there first.
-            Ok(reply) => return Ok(Some(reply).filter(|reply| source.is_something(reply))),
+            Ok(reply) => return Ok(Some(reply).filter(|reply| source.has_data(reply))),
             Err(error) => error,
         };
 
@@ -228,7 +228,7 @@ impl Run<'_> {
         let is_refused_move = matches!(error, OperationError::Refused(_))
             && matches!(&source.operation, Operation::Write(write) if write.keys().len() > 1);
         if !self.keeps_waiting_after(source, &error)
-            || (is_refused_move && self.has_something(source).await?)
+            || (is_refused_move && self.has_data(source).await?)
         {
             return Err((source.key.clone(), error));
         }
@@ -265,7 +265,7 @@ impl Run<'_> {
     }
 
     /// Returns whether a source has data, without taking it.
-    async fn has_something(&self, source: &Source) -> Result<bool, KeyError> {
+    async fn has_data(&self, source: &Source) -> Result<bool, KeyError> {
         let key = source.key.clone();
         let what = source.awaited.clone();
         let wait_ms = match self.time_until_claim(source).await {
@@ -287,7 +287,7 @@ impl Run<'_> {
         self.is_blocked
             && match error {
                 OperationError::Refused(Refusal::WrongType) => {
-                    source.awaited.outlasts_other_types()
+                    source.awaited.keeps_waiting_on_wrong_type()
                 }
                 OperationError::Failed {
                     error: RequestError::TryLater(_) | RequestError::NotLeader { leader: None },

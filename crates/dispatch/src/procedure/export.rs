@@ -2,7 +2,7 @@
 //! `GET`, it reads the disk sequentially and only once.
 
 use bytes::Bytes;
-use flin_commands::errors::constant;
+use flin_commands::errors::static_error;
 use flin_data::database::Database;
 use flin_data::operation::{Browse, BrowsePage, BrowseRow, DatabaseRead, Read};
 use flin_resp::Value;
@@ -33,13 +33,13 @@ pub(super) async fn page(
     cursor: &Bytes,
 ) -> Result<Value> {
     if !context.caller.as_ref().is_some_and(|caller| caller.user().reads_all_under(b"")) {
-        return Ok(constant("NOPERM EXPORT needs the right to read all keys"));
+        return Ok(static_error("NOPERM EXPORT needs the right to read all keys"));
     }
 
     let partitions = context.keyspace.partitions;
     let Some((partition, from)) = parse_cursor(cursor).filter(|(index, _)| *index < partitions)
     else {
-        return Ok(constant("ERR invalid cursor"));
+        return Ok(static_error("ERR invalid cursor"));
     };
 
     let browse = Browse {

@@ -7,7 +7,7 @@ use flin_groups::routing::requests::Route;
 
 use super::Context;
 use crate::batch::typed::batch_of;
-use crate::keyspace::{Keyspace, Result, all_writes};
+use crate::keyspace::{Keyspace, Result, combine_write_results};
 
 /// Executes one operation in each of several partitions.
 pub(super) async fn run(context: &Context<'_>, operations: Vec<Operation>) -> Result<Vec<Reply>> {
@@ -23,5 +23,9 @@ pub(super) async fn run(context: &Context<'_>, operations: Vec<Operation>) -> Re
     let results = Keyspace { route, ..context.keyspace }.run_each(batches).await;
 
     let replies = results.into_iter().map(|result| Ok(result?.remove(0).accepted()?));
-    if context.command.has(Flag::Write) { all_writes(replies.collect()) } else { replies.collect() }
+    if context.command.has(Flag::Write) {
+        combine_write_results(replies.collect())
+    } else {
+        replies.collect()
+    }
 }

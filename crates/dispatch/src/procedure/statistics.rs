@@ -16,7 +16,7 @@ use crate::keyspace::partitions::VisiblePartitions;
 
 /// The timeout for reading a partition's statistics. Slower partitions are omitted, because clients
 /// send `INFO` when they connect, and that has to work even during a failover.
-const READ_TIME: Duration = Duration::from_millis(250);
+const READ_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Returns the reply to `INFO`, which consists of the `other` sections followed by the `Keyspace`
 /// section.
@@ -47,7 +47,7 @@ pub(crate) async fn info(context: &Context<'_>, other: &[u8]) -> Value {
 /// not arrive in time.
 async fn numbers(context: &Context<'_>, partition: PartitionId) -> Vec<Reply> {
     let read = Read::Database(DatabaseRead::Statistics);
-    match timeout(READ_TIME, context.keyspace.read_partition(partition, read)).await {
+    match timeout(READ_TIMEOUT, context.keyspace.read_partition(partition, read)).await {
         Ok(Ok(Reply::Array(numbers))) => numbers,
         _ => Vec::new(),
     }

@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard};
 use flin_storage::mutex::lock;
 
 /// The number of backoff slots. Kinds that hash to the same slot share a backoff.
-const KINDS: usize = 256;
+const SLOTS: usize = 256;
 /// The cap on the count of consecutive rejections. At the cap, a kind skips `2^REFUSALS_MAX - 1`
 /// attempts after each rejection.
 const REFUSALS_MAX: u8 = 6;
@@ -22,7 +22,7 @@ struct KindBackoff {
 
 impl Default for Backoff {
     fn default() -> Self {
-        Backoff((0..KINDS).map(|_| Mutex::default()).collect())
+        Backoff((0..SLOTS).map(|_| Mutex::default()).collect())
     }
 }
 
@@ -50,7 +50,7 @@ impl Backoff {
     }
 
     fn of(&self, kind: u64) -> MutexGuard<'_, KindBackoff> {
-        lock(&self.0[kind as usize % KINDS])
+        lock(&self.0[kind as usize % SLOTS])
     }
 }
 

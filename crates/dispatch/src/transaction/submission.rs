@@ -4,15 +4,15 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use flin_commands::acl::User;
 use flin_commands::Mode;
+use flin_commands::acl::User;
 
 use crate::{Caller, Services};
 
 /// The time limit for running a forwarded request, after which the request is rolled back. The
 /// sender's timeout is longer, which leaves time to commit before the client would be told that the
 /// outcome is unknown.
-const FORWARDED_TIME_US: u64 = 8_000_000;
+const FORWARDED_TIMEOUT_US: u64 = 8_000_000;
 
 /// The state that all requests of one pipeline share.
 pub(crate) struct Submission {
@@ -61,7 +61,7 @@ impl Submission {
     /// Returns whether the requests were forwarded and have exceeded their time limit.
     pub(crate) fn is_overdue(&self) -> bool {
         self.is_forwarded()
-            && self.services.clock.monotonic_us() > self.received_us + FORWARDED_TIME_US
+            && self.services.clock.monotonic_us() > self.received_us + FORWARDED_TIMEOUT_US
     }
 
     pub(crate) fn is_returned_to_origin(&self) -> bool {

@@ -5,10 +5,10 @@ use std::path::Path;
 
 use flin_storage::feature_level::FeatureLevel;
 
-use super::identity::{EMBEDDED_LINE, ROWS};
+use super::identity::{EMBEDDED_LINE, ROW_FORMAT_PREFIX};
 use super::{
     DataDirError, IDENTITY, JOINING, LockedDir, Owner, RETIRED, Result, TITLE, create_and_lock,
-    create_subdirs, failed, has_file, is_empty_dir, pinned, read_owner, write_atomically,
+    create_subdirs, has_file, io_error, is_empty_dir, pinned, read_owner, write_atomically,
 };
 use crate::disk::sync_dir;
 
@@ -87,7 +87,7 @@ impl EmbeddedDir {
             // Sync anyway, because an earlier process may have been killed before the identity file
             // was durable.
             [FORMAT, marked] if marked >= rows => {
-                sync_dir(&self.path).map_err(failed("sync", &self.path))
+                sync_dir(&self.path).map_err(io_error("sync", &self.path))
             }
             [_, marked] => write_identity(&self.path, marked.max(rows)),
         }
@@ -105,12 +105,12 @@ impl EmbeddedDir {
     ///
     /// # Errors
     /// Fails if the directory cannot be read.
-    pub fn is_without_state(&self) -> Result<bool> {
+    pub fn is_state_dir_empty(&self) -> Result<bool> {
         is_empty_dir(&self.state_dir())
     }
 }
 
 fn write_identity(path: &Path, rows: FeatureLevel) -> Result<()> {
-    let text = format!("{TITLE}\nformat = {FORMAT}\n{EMBEDDED_LINE}\n{ROWS}{rows}\n");
+    let text = format!("{TITLE}\nformat = {FORMAT}\n{EMBEDDED_LINE}\n{ROW_FORMAT_PREFIX}{rows}\n");
     write_atomically(path, IDENTITY, &text, "write the identity in")
 }

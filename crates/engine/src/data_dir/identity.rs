@@ -17,7 +17,7 @@ use std::path::Path;
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{ClusterId, NodeId};
 
-use super::{DataDirError, IDENTITY, Result, TITLE, failed, write_atomically};
+use super::{DataDirError, IDENTITY, Result, TITLE, io_error, write_atomically};
 use crate::disk::if_exists;
 
 /// The third line of an embedded database's identity file. A node's identity file has the cluster
@@ -25,7 +25,7 @@ use crate::disk::if_exists;
 pub(super) const EMBEDDED_LINE: &str = "embedded";
 /// The prefix of the fourth line of an embedded database's identity file. If the line is missing,
 /// the rows have the same format as the directory.
-pub(super) const ROWS: &str = "rows = ";
+pub(super) const ROW_FORMAT_PREFIX: &str = "rows = ";
 
 const CHECKSUM: &str = "checksum = ";
 
@@ -51,7 +51,7 @@ pub(super) enum Owner {
 
 pub(super) fn read_owner(path: &Path) -> Result<Option<Owner>> {
     let file = path.join(IDENTITY);
-    let bytes = if_exists(fs::read(&file)).map_err(failed("read", &file))?;
+    let bytes = if_exists(fs::read(&file)).map_err(io_error("read", &file))?;
     let Some(text) = bytes.as_deref().map(String::from_utf8_lossy) else { return Ok(None) };
 
     let bad = |what: &str| DataDirError::BadIdentity { path: file.clone(), what: what.to_owned() };
@@ -77,7 +77,8 @@ pub(super) fn read_owner(path: &Path) -> Result<Option<Owner>> {
     }
 
     if text.lines().nth(2) == Some(EMBEDDED_LINE) {
-        let rows = text.lines().nth(3).and_then(|line| line.strip_prefix(ROWS)?.parse().ok());
+        let rows =
+            text.lines().nth(3).and_then(|line| line.strip_prefix(ROW_FORMAT_PREFIX)?.parse().ok());
         return Ok(Some(Owner::Embedded([format, rows.map_or(format, FeatureLevel)])));
     }
 

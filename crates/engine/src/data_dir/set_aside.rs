@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use super::{CLUSTER_STATE_FILE, DataDir, IDENTITY, LOG, Result, STATE, failed};
+use super::{CLUSTER_STATE_FILE, DataDir, IDENTITY, LOG, Result, STATE, io_error};
 use crate::disk::{if_exists, sync_dir};
 
 /// The subdirectory that holds the old data. It has the same layout as a data directory.
@@ -28,16 +28,16 @@ impl DataDir {
 
     /// Returns whether there is enough free space for the new data to grow `extra_bytes` larger
     /// than the data that was set aside.
-    pub fn has_room_for_set_aside(&self, extra_bytes: u64) -> io::Result<bool> {
+    pub fn has_space_for_set_aside(&self, extra_bytes: u64) -> io::Result<bool> {
         let missing_bytes =
             data_bytes(&self.set_aside_dir())?.saturating_sub(data_bytes(&self.path)?);
-        has_room(&self.path, missing_bytes.saturating_add(extra_bytes))
+        has_free_space(&self.path, missing_bytes.saturating_add(extra_bytes))
     }
 
     /// Deletes the data from before a repair. Succeeds even if there is no such data.
     pub fn delete_set_aside(&self) -> Result<()> {
         let dir = self.set_aside_dir();
-        if_exists(fs::remove_dir_all(&dir)).map(drop).map_err(failed("delete", &dir))
+        if_exists(fs::remove_dir_all(&dir)).map(drop).map_err(io_error("delete", &dir))
     }
 }
 
@@ -47,7 +47,7 @@ impl DataDir {
 /// # Errors
 /// Returns I/O errors that may be transient. If the data can never be moved, the call succeeds
 /// without moving it.
-pub(super) fn move_if_room(path: &Path) -> io::Result<()> {
+pub(super) fn set_aside_if_space(path: &Path) -> io::Result<()> {
     use ErrorKind::{CrossesDevices, QuotaExceeded, ResourceBusy, StorageFull};
 
     let permanent = [StorageFull, QuotaExceeded, CrossesDevices, ResourceBusy];
@@ -58,7 +58,7 @@ pub(super) fn move_if_room(path: &Path) -> io::Result<()> {
 }
 
 fn try_move(path: &Path) -> io::Result<()> {
-    if !has_room(path, data_bytes(path)?)? {
+    if !has_free_space(path, data_bytes(path)?)? {
         return Ok(());
     }
 
@@ -70,7 +70,7 @@ fn try_move(path: &Path) -> io::Result<()> {
     sync_dir(&aside)
 }
 
-fn has_room(path: &Path, bytes: u64) -> io::Result<bool> {
+fn has_free_space(path: &Path, bytes: u64) -> io::Result<bool> {
     let volume = rustix::fs::statvfs(path)?;
     Ok(volume.f_bavail.saturating_mul(volume.f_frsize) > bytes.saturating_add(MARGIN_BYTES))
 }

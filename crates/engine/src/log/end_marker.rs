@@ -25,7 +25,7 @@ impl Position {
         format!("synced-{}-{}", self.sequence, self.offset)
     }
 
-    fn of_name(name: &str) -> Option<Position> {
+    fn from_file_name(name: &str) -> Option<Position> {
         let (sequence, offset) = name.strip_prefix("synced-")?.split_once('-')?;
         Some(Position { sequence: sequence.parse().ok()?, offset: offset.parse().ok()? })
     }
@@ -38,7 +38,7 @@ pub(super) struct EndMarker(Mutex<Option<Position>>);
 impl EndMarker {
     /// Finds the furthest marker among a directory's file `names`.
     pub fn find(names: &[String]) -> Self {
-        EndMarker(Mutex::new(names.iter().filter_map(|name| Position::of_name(name)).max()))
+        EndMarker(Mutex::new(names.iter().filter_map(|name| Position::from_file_name(name)).max()))
     }
 
     pub fn position(&self) -> Option<Position> {

@@ -237,7 +237,7 @@ mod tests {
         Change::Compact { index: LogIndex(index), term: None }
     }
 
-    fn refused(metadata: GroupMetadata, change: Change) -> bool {
+    fn is_rejected(metadata: GroupMetadata, change: Change) -> bool {
         apply(GROUP, Some(metadata), change, |_| Some(Term(5))).is_err()
     }
 
@@ -246,17 +246,17 @@ mod tests {
         let metadata = apply(GROUP, Some(hosted()), appended(6, 8), |_| Some(Term(5)));
         let metadata = metadata.expect("contiguous");
         assert_eq!((metadata.last, metadata.last_term), (LogIndex(8), Term(6)));
-        assert!(refused(metadata, appended(10, 11)));
-        assert!(refused(metadata, appended(5, 6)));
-        assert!(!refused(metadata, appended(6, 6)));
+        assert!(is_rejected(metadata, appended(10, 11)));
+        assert!(is_rejected(metadata, appended(5, 6)));
+        assert!(!is_rejected(metadata, appended(6, 6)));
         let next = GroupMetadata { last_term: Term(5), ..metadata };
-        assert!(!refused(next, appended(9, 9)));
+        assert!(!is_rejected(next, appended(9, 9)));
     }
 
     #[test]
     fn entry_of_an_older_term_cannot_follow() {
         let newer = GroupMetadata { base_term: Term(9), last_term: Term(9), ..hosted() };
-        assert!(refused(newer, appended(6, 8)));
+        assert!(is_rejected(newer, appended(6, 8)));
         let long = apply(GROUP, Some(hosted()), appended(6, 8), |_| None).expect("contiguous");
         assert!(apply(GROUP, Some(long), appended(7, 8), |_| Some(Term(9))).is_err());
     }
@@ -264,9 +264,9 @@ mod tests {
     #[test]
     fn log_rejects_the_maximum_index() {
         let reset = |index| Change::Reset { index: LogIndex(index), term: Term(5) };
-        assert!(refused(hosted(), reset(u64::MAX)));
+        assert!(is_rejected(hosted(), reset(u64::MAX)));
         let full = apply(GROUP, Some(hosted()), reset(u64::MAX - 1), |_| None);
-        assert!(refused(full.expect("there is a next one"), appended(u64::MAX, u64::MAX)));
+        assert!(is_rejected(full.expect("there is a next one"), appended(u64::MAX, u64::MAX)));
     }
 
     #[test]
@@ -275,10 +275,13 @@ mod tests {
         let metadata = apply(GROUP, Some(hosted()), Change::HardState(voted), |_| None);
         let metadata = metadata.expect("a first vote");
         let other = HardState { vote: ReplicaId(2), ..voted };
-        assert!(refused(metadata, Change::HardState(other)));
-        assert!(refused(metadata, Change::HardState(HardState { term: Term(6), ..voted })));
-        assert!(!refused(metadata, Change::HardState(HardState { term: Term(8), ..other })));
-        assert!(!refused(metadata, Change::HardState(HardState { commit: LogIndex(6), ..voted })));
+        assert!(is_rejected(metadata, Change::HardState(other)));
+        assert!(is_rejected(metadata, Change::HardState(HardState { term: Term(6), ..voted })));
+        assert!(!is_rejected(metadata, Change::HardState(HardState { term: Term(8), ..other })));
+        assert!(!is_rejected(
+            metadata,
+            Change::HardState(HardState { commit: LogIndex(6), ..voted })
+        ));
     }
 
     #[test]
@@ -287,17 +290,17 @@ mod tests {
         let tombstone = tombstone.expect("it is hosted");
         let again =
             |id| Change::Create { replica: ReplicaId(id), index: LogIndex(0), term: Term(0) };
-        assert!(refused(tombstone, again(4)));
-        assert!(refused(tombstone, again(3)));
-        assert!(refused(tombstone, appended(1, 1)));
-        assert!(!refused(tombstone, again(5)));
-        assert!(refused(hosted(), again(9)), "already hosted");
+        assert!(is_rejected(tombstone, again(4)));
+        assert!(is_rejected(tombstone, again(3)));
+        assert!(is_rejected(tombstone, appended(1, 1)));
+        assert!(!is_rejected(tombstone, again(5)));
+        assert!(is_rejected(hosted(), again(9)), "already hosted");
     }
 
     #[test]
     fn compaction_stays_inside_the_log() {
         let metadata = apply(GROUP, Some(hosted()), appended(6, 8), |_| None).expect("contiguous");
-        assert!(refused(metadata, compacted(9)));
+        assert!(is_rejected(metadata, compacted(9)));
         let all = apply(GROUP, Some(metadata), compacted(8), |_| None);
         let all = all.expect("the last index is in the log");
         assert_eq!((all.base, all.base_term, all.last), (LogIndex(8), Term(6), LogIndex(8)));

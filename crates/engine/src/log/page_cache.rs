@@ -26,7 +26,7 @@ const CACHED_SEGMENTS: usize = 4;
 pub(super) const REPLAYED_SEGMENTS: usize = 10;
 
 /// The number of log bytes to prefetch ahead of a reader.
-const AHEAD_BYTES: u64 = 64 << 20;
+const READ_AHEAD_BYTES: u64 = 64 << 20;
 const QUEUED_MAX: usize = 64;
 const READ_BYTES: usize = 1 << 20;
 
@@ -36,11 +36,11 @@ const READ_BYTES: usize = 1 << 20;
 pub(super) struct PageCache<F> {
     /// The thread, which is started for the first job. The value is `None` if the thread could not
     /// be started.
-    running: OnceLock<Option<Running<F>>>,
+    running: OnceLock<Option<PageCacheThread<F>>>,
 }
 
 #[derive(Debug)]
-struct Running<F> {
+struct PageCacheThread<F> {
     queue: SyncSender<(PageCacheTask, Weak<Segment<F>>)>,
     thread: JoinHandle<()>,
 }
@@ -51,11 +51,11 @@ enum PageCacheTask {
     Evict,
 }
 
-impl<F: DiskFile> Running<F> {
+impl<F: DiskFile> PageCacheThread<F> {
     fn start() -> Option<Self> {
         let (queue, queued) = sync_channel(QUEUED_MAX);
         let thread = Builder::new().name("log-page-cache".to_owned()).spawn(move || run(&queued));
-        Some(Running { queue, thread: thread.ok()? })
+        Some(PageCacheThread { queue, thread: thread.ok()? })
     }
 }
 
@@ -68,7 +68,8 @@ impl<F: DiskFile> PageCache<F> {
     /// no thread or its queue is full, eviction is left to the kernel.
     pub fn evict_old(&self, index: &Index<F>) {
         if let Some(old) = index.segments.values().nth_back(CACHED_SEGMENTS)
-            && let Some(Running { queue, .. }) = self.running.get_or_init(Running::start)
+            && let Some(PageCacheThread { queue, .. }) =
+                self.running.get_or_init(PageCacheThread::start)
         {
             let _ = queue.try_send((PageCacheTask::Evict, Arc::downgrade(&old.segment)));
         }
@@ -93,9 +94,10 @@ impl<F: DiskFile> PageCache<F> {
         sources.truncate(cold.map_or(usize::MAX, |(at, _)| at));
     }
 
-    /// Queues `segments` for prefetching, in order, until they cover `AHEAD_BYTES`.
+    /// Queues `segments` for prefetching, in order, until they cover `READ_AHEAD_BYTES`.
     fn prefetch<'a>(&self, segments: impl Iterator<Item = &'a Arc<Segment<F>>>) {
-        let Some(Running { queue, .. }) = self.running.get_or_init(Running::start) else {
+        let Some(PageCacheThread { queue, .. }) = self.running.get_or_init(PageCacheThread::start)
+        else {
             // Without a thread, let readers go ahead and wait for the disk themselves.
             for segment in segments {
                 segment.advance_prefetch(Prefetch::Done);
@@ -111,7 +113,7 @@ impl<F: DiskFile> PageCache<F> {
                 return segment.reset_prefetch();
             }
             bytes += segment.length;
-            if bytes >= AHEAD_BYTES {
+            if bytes >= READ_AHEAD_BYTES {
                 return;
             }
         }
@@ -120,7 +122,7 @@ impl<F: DiskFile> PageCache<F> {
 
 impl<F> Drop for PageCache<F> {
     fn drop(&mut self) {
-        if let Some(Running { queue, thread }) = self.running.take().flatten() {
+        if let Some(PageCacheThread { queue, thread }) = self.running.take().flatten() {
             drop(queue);
             let _ = thread.join();
         }

@@ -221,7 +221,7 @@ mod tests {
 
     /// Returns the last segment worth moving in a log that is over its budget. The log's segments
     /// are 100 bytes long and have the given `live_bytes`.
-    fn prefix(live_bytes: &[u64]) -> Option<u64> {
+    fn last_moved_segment(live_bytes: &[u64]) -> Option<u64> {
         let mut index = Index::new(0);
         for (&live_bytes, sequence) in live_bytes.iter().zip(1..) {
             let segment = Arc::new(Segment::new(sequence, PathBuf::new(), (), 100, 0));
@@ -232,9 +232,9 @@ mod tests {
 
     #[test]
     fn only_prefixes_that_are_at_least_half_dead_are_moved() {
-        assert_eq!(prefix(&[10, 100]), Some(1));
-        assert_eq!(prefix(&[90, 10, 100]), Some(2));
-        assert_eq!(prefix(&[100, 90, 80]), None);
-        assert_eq!(prefix(&[]), None);
+        assert_eq!(last_moved_segment(&[10, 100]), Some(1));
+        assert_eq!(last_moved_segment(&[90, 10, 100]), Some(2));
+        assert_eq!(last_moved_segment(&[100, 90, 80]), None);
+        assert_eq!(last_moved_segment(&[]), None);
     }
 }

@@ -24,7 +24,7 @@ use std::time::Duration;
 use std::{io, mem};
 
 use flin_storage::disk::{Disk, DiskFile};
-use flin_storage::log::compacted_bytes;
+use flin_storage::log::bytes_to_compact;
 
 use super::LogOptions;
 use super::segment::Segment;
@@ -119,7 +119,7 @@ impl<D: Disk> SegmentPool<D> {
         recycle: bool,
     ) -> io::Result<Self> {
         let LogOptions { segment_bytes, budget_bytes, prefill, .. } = *options;
-        let free_files_max = (compacted_bytes(budget_bytes) / segment_bytes).max(2) as usize;
+        let free_files_max = (bytes_to_compact(budget_bytes) / segment_bytes).max(2) as usize;
         let recycle = recycle && sizing == Sizing::Fixed;
         let mut state = State {
             free: Vec::new(),

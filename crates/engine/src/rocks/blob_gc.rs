@@ -63,7 +63,7 @@ impl BlobGc {
         db_dir: &Path,
         free_bytes: u64,
     ) -> Self {
-        let cutoff = fitting_cutoff(AGE_CUTOFF, free_bytes, blob_bytes_in_dir(db_dir));
+        let cutoff = cutoff_within_free_space(AGE_CUTOFF, free_bytes, blob_bytes_in_dir(db_dir));
         options.set_blob_gc_age_cutoff(cutoff);
 
         let state = State { free_bytes, cutoff, pauses: 0, uncounted: None };
@@ -87,7 +87,7 @@ impl BlobGc {
     pub(super) fn set_cutoff(&self, db: &DB, wanted: f64) {
         let mut state = self.state.lock().expect(POISONED);
         let wanted = if state.pauses > 0 { 0.0 } else { wanted };
-        let cutoff = fitting_cutoff(wanted, state.free_bytes, file_bytes(db));
+        let cutoff = cutoff_within_free_space(wanted, state.free_bytes, file_bytes(db));
         let option = [("blob_garbage_collection_age_cutoff", &*cutoff.to_string())];
         // If this fails, the next call retries it.
         if cutoff != state.cutoff && db.set_options(&option).is_ok() {
@@ -134,7 +134,7 @@ impl BlobGc {
 
     /// Returns whether another pass over all tables should run to collect the garbage that dropped
     /// tables left behind.
-    pub(super) fn take_pass(&self, db: &DB) -> bool {
+    pub(super) fn should_run_pass(&self, db: &DB) -> bool {
         let mut state = self.state.lock().expect(POISONED);
         // Postpone collection while there is not enough space to copy even one file.
         let has_room = state.free_bytes / 2 >= file_bytes(db) / file_count(db).max(1);
@@ -156,7 +156,7 @@ impl BlobGc {
 
 /// Returns the fraction of blob files to collect, given their total size `file_bytes`. This is
 /// `wanted`, capped so that the files fit in half of the free space.
-fn fitting_cutoff(wanted: f64, free_bytes: u64, file_bytes: u64) -> f64 {
+fn cutoff_within_free_space(wanted: f64, free_bytes: u64, file_bytes: u64) -> f64 {
     let fitting = (free_bytes / 2).max(1) as f64 / file_bytes.max(1) as f64;
     // Round down to a power of two so that the value rarely changes, because RocksDB writes a file
     // every time an option changes.

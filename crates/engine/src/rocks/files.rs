@@ -33,7 +33,7 @@ pub(super) enum Level {
 
 /// Makes compactions start a new file at each partition boundary.
 #[expect(unsafe_code, reason = "the C API has no safe binding")]
-pub(super) fn cut_at_partitions(options: &mut Options) {
+pub(super) fn split_files_at_partitions(options: &mut Options) {
     // SAFETY: `options` is borrowed exclusively. The handle is not used after it is destroyed, and
     // by then `options` holds its own reference to the factory.
     unsafe {

@@ -86,7 +86,7 @@ fn has_tables(db: &Path) -> io::Result<bool> {
 pub(super) fn truncate_torn_end(db: &Path) -> io::Result<()> {
     let Some(path) = current_manifest(db)? else { return Ok(()) };
     let Ok(manifest) = fs::read(&path) else { return Ok(()) };
-    let Some(damage) = find_damage(&manifest) else { return Ok(()) };
+    let Some(damage) = find_corruption(&manifest) else { return Ok(()) };
 
     // A power failure can only tear the last few edits. Anything else is real corruption.
     if damage.edits_before < SYNCED_EDITS_MIN || damage.edits_after > UNSYNCED_EDITS_MAX {
@@ -104,7 +104,7 @@ pub(super) fn truncate_torn_end(db: &Path) -> io::Result<()> {
 
 /// A description of the first corrupted region in a MANIFEST.
 #[derive(Debug, PartialEq, Eq)]
-struct Damage {
+struct Corruption {
     /// The offset of the first incomplete edit.
     offset: usize,
     edits_before: usize,
@@ -113,7 +113,7 @@ struct Damage {
     edits_after: usize,
 }
 
-fn find_damage(manifest: &[u8]) -> Option<Damage> {
+fn find_corruption(manifest: &[u8]) -> Option<Corruption> {
     let mut offset = 0;
     let mut at = 0;
     let mut edits_before = 0;
@@ -140,7 +140,7 @@ fn find_damage(manifest: &[u8]) -> Option<Damage> {
         edits_after += usize::from([FULL, FIRST].contains(&kind));
     }
 
-    Some(Damage { offset, edits_before, edits_after })
+    Some(Corruption { offset, edits_before, edits_after })
 }
 
 /// Reads the fragment at offset `at`. Returns its type and the offset of the next fragment.
@@ -214,11 +214,11 @@ mod tests {
         let (manifest, lengths) = flush(dir.path(), 3);
         let manifest = fs::read(manifest).expect("read");
         assert_eq!(manifest.len(), lengths[2]);
-        assert_eq!(find_damage(&manifest), None);
-        assert_eq!(find_damage(&[]), None);
+        assert_eq!(find_corruption(&manifest), None);
+        assert_eq!(find_corruption(&[]), None);
         assert_eq!(
-            find_damage(&[0; 100]),
-            Some(Damage { offset: 0, edits_before: 0, edits_after: 0 })
+            find_corruption(&[0; 100]),
+            Some(Corruption { offset: 0, edits_before: 0, edits_after: 0 })
         );
     }
 
@@ -229,8 +229,8 @@ mod tests {
         let whole = fs::read(manifest).expect("read");
 
         // A flush may write several edits.
-        let Damage { offset: last, edits_before, .. } =
-            find_damage(&whole[..whole.len() - 1]).expect("the last edit is incomplete");
+        let Corruption { offset: last, edits_before, .. } =
+            find_corruption(&whole[..whole.len() - 1]).expect("the last edit is incomplete");
         assert!(last >= lengths[1], "{last} is in the last of {lengths:?}");
 
         for at in last + 1..whole.len() {
@@ -239,8 +239,8 @@ mod tests {
             without_end[at..].fill(0);
             without_begin[last..at].fill(0);
             for torn in [&whole[..at], &without_end, &without_begin] {
-                let expected = Damage { offset: last, edits_before, edits_after: 0 };
-                assert_eq!(find_damage(torn), (torn != whole).then_some(expected), "at {at}");
+                let expected = Corruption { offset: last, edits_before, edits_after: 0 };
+                assert_eq!(find_corruption(torn), (torn != whole).then_some(expected), "at {at}");
             }
         }
     }

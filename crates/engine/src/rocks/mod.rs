@@ -48,7 +48,7 @@ use self::block_cache::BlockCache;
 use self::flush::flush_despite_backlog;
 use self::large_values::LargeValues;
 use self::read::{RocksReader, get};
-use self::replacements::{LastingReader, Replacements};
+use self::replacements::{LongLivedReader, Replacements};
 use self::throttle::Throttle;
 use self::tombstones::TombstoneCompactor;
 use self::truncation::Truncator;
@@ -196,7 +196,7 @@ impl RocksEngine {
         let block_cache = BlockCache::new(options.block_cache_bytes);
         let mut options =
             db_options(&options, &block_cache.cache).map_err(|e| EngineError::new(act(), e))?;
-        files::cut_at_partitions(&mut options);
+        files::split_files_at_partitions(&mut options);
         let blob_gc = BlobGc::configure(&mut options, path, &db, free_bytes);
 
         manifest::truncate_torn_end(&db).map_err(|e| EngineError::new(act(), e))?;
@@ -229,7 +229,7 @@ impl RocksEngine {
 
     /// Reads a row with `read`, but reports the row as absent while an install is replacing its
     /// range.
-    fn unless_replaced(
+    fn read_unless_replaced(
         &self,
         key: &[u8],
         read: impl FnOnce() -> Result<Option<Bytes>>,
@@ -331,7 +331,9 @@ fn without_wal() -> WriteOptions {
 
 impl Reader for RocksEngine {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        self.unless_replaced(key, || get(self.db.get_opt(key, self.block_cache.options_for(key))))
+        self.read_unless_replaced(key, || {
+            get(self.db.get_opt(key, self.block_cache.options_for(key)))
+        })
     }
 
     fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
@@ -405,7 +407,7 @@ impl Engine for RocksEngine {
     fn get_persisted(&self, key: &[u8]) -> Result<Option<Bytes>> {
         let mut options = ReadOptions::default();
         options.set_read_tier(ReadTier::Persisted);
-        self.unless_replaced(key, || get(self.db.get_opt(key, &options)))
+        self.read_unless_replaced(key, || get(self.db.get_opt(key, &options)))
     }
 
     fn get_many(&self, keys: &[&[u8]]) -> Result<Vec<Option<Bytes>>> {
@@ -416,7 +418,7 @@ impl Engine for RocksEngine {
 
         let options = self.block_cache.options_for(keys[0]);
         let found = keys.iter().zip(self.db.multi_get_opt(keys, options));
-        found.map(|(key, value)| self.unless_replaced(key, || get(value))).collect()
+        found.map(|(key, value)| self.read_unless_replaced(key, || get(value))).collect()
     }
 
     fn has_large_values(&self) -> bool {
@@ -433,7 +435,7 @@ impl Engine for RocksEngine {
 
     fn with_lasting_snapshot(&self, read: ReadView<'_>) -> Result<()> {
         let replaced = self.replacements.watch();
-        self.with_snapshot(&mut |view| read(&LastingReader { view, replaced: &replaced }))
+        self.with_snapshot(&mut |view| read(&LongLivedReader { view, replaced: &replaced }))
     }
 
     fn with_memory(&self, read: ReadView<'_>) -> Result<bool> {
@@ -451,7 +453,7 @@ impl Engine for RocksEngine {
     }
 
     fn take_reclaim_request(&self) -> bool {
-        self.blob_gc.take_pass(&self.db)
+        self.blob_gc.should_run_pass(&self.db)
     }
 
     fn disk_bytes(&self, (from, to): &KeyRange) -> DiskBytes {

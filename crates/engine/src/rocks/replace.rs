@@ -43,7 +43,7 @@ use super::{RocksEngine, compact_options, without_wal};
 
 /// How long a replacement waits for running compactions to finish. If it gives up, its files may
 /// have to be rewritten once.
-const COMPACTIONS_WAIT: Duration = Duration::from_secs(60);
+const COMPACTION_WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl RocksEngine {
@@ -78,7 +78,7 @@ impl RocksEngine {
             return Ok(());
         }
         self.drop_files(ranges)?;
-        if self.is_small_part(ranges) {
+        if self.is_too_small_to_compact(ranges) {
             self.delete_rows(ranges)?;
         } else {
             self.without_compactions(|| self.drop_rows(ranges))?;
@@ -88,7 +88,7 @@ impl RocksEngine {
     }
 
     fn replace_partitions(&self, ranges: &[KeyRange], files: &[PathBuf]) -> io::Result<()> {
-        let is_new = self.with_rows(ranges)?.is_empty();
+        let is_new = self.non_empty_ranges(ranges)?.is_empty();
         let try_last_level = || is_new && ingest(&self.db, files, Level::Last).is_ok();
         if try_last_level() {
             return Ok(());
@@ -126,13 +126,13 @@ impl RocksEngine {
     /// Returns whether the old rows in `ranges` may take up more space than a small snapshot. All
     /// blob files count, because any of them may contain the rows' values.
     fn may_have_many_rows(&self, ranges: &[KeyRange]) -> io::Result<bool> {
-        let ranges = self.with_rows(ranges)?;
+        let ranges = self.non_empty_ranges(ranges)?;
         let bytes: u64 = ranges.iter().map(|range| self.disk_bytes(range).rows).sum();
         Ok(!ranges.is_empty() && bytes + file_bytes(&self.db) > FIRST_FILE_BYTES as u64)
     }
 
     /// Returns whether `ranges` take up too little space to be worth a dedicated compaction.
-    fn is_small_part(&self, ranges: &[KeyRange]) -> bool {
+    fn is_too_small_to_compact(&self, ranges: &[KeyRange]) -> bool {
         let bytes: u64 = ranges.iter().map(|range| self.disk_bytes(range).rows).sum();
         bytes < property(&self.db, "rocksdb.live-sst-files-size") / 16
     }
@@ -148,7 +148,7 @@ impl RocksEngine {
     }
 
     fn wait_for_compactions(&self) {
-        let deadline = Instant::now() + COMPACTIONS_WAIT;
+        let deadline = Instant::now() + COMPACTION_WAIT_TIMEOUT;
         while property(&self.db, "rocksdb.num-running-compactions") > 0 && Instant::now() < deadline
         {
             thread::sleep(POLL_INTERVAL);
@@ -167,7 +167,9 @@ impl RocksEngine {
     /// Writes a range tombstone for each range that contains rows.
     fn delete_rows(&self, ranges: &[KeyRange]) -> io::Result<()> {
         let mut batch = WriteBatch::default();
-        self.with_rows(ranges)?.into_iter().for_each(|(from, to)| batch.delete_range(from, to));
+        self.non_empty_ranges(ranges)?
+            .into_iter()
+            .for_each(|(from, to)| batch.delete_range(from, to));
         if batch.is_empty() {
             return Ok(());
         }
@@ -175,7 +177,7 @@ impl RocksEngine {
     }
 
     /// Returns the `ranges` that contain at least one row.
-    fn with_rows<'a>(&self, ranges: &'a [KeyRange]) -> io::Result<Vec<&'a KeyRange>> {
+    fn non_empty_ranges<'a>(&self, ranges: &'a [KeyRange]) -> io::Result<Vec<&'a KeyRange>> {
         let mut found = Vec::new();
         for range in ranges {
             if self.has_any(&range.0, &range.1).map_err(io::Error::other)? {

@@ -34,7 +34,7 @@ pub(super) struct Replacement<'a>(&'a Replacements);
 pub(super) struct Replaced(Arc<Mutex<Vec<KeyRange>>>);
 
 /// A view whose reads fail in ranges that have been replaced.
-pub(super) struct LastingReader<'a> {
+pub(super) struct LongLivedReader<'a> {
     pub(super) view: &'a dyn Reader,
     pub(super) replaced: &'a Replaced,
 }
@@ -75,7 +75,7 @@ impl Drop for Replacement<'_> {
     }
 }
 
-impl LastingReader<'_> {
+impl LongLivedReader<'_> {
     /// Fails if a replacement affects the read. This must be called after the read, because a read
     /// is only valid if no replacement had begun by the time it finished.
     fn check(&self, is_affected: impl Fn(&KeyRange) -> bool) -> Result<()> {
@@ -90,7 +90,7 @@ impl LastingReader<'_> {
     }
 }
 
-impl Reader for LastingReader<'_> {
+impl Reader for LongLivedReader<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
         let value = self.view.get(key)?;
         self.check(|range| contains(range, key)).map(|()| value)

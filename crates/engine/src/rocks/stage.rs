@@ -39,7 +39,7 @@ pub(super) const FIRST_FILE_BYTES: usize = 64 << 20;
 
 const FINISHED: &str = "finished";
 const INSTALLING: &str = "installing";
-const GONE: &str = "gone";
+const REMOVING_EXTENSION: &str = "gone";
 
 /// A stage that is being written.
 struct RocksStage {
@@ -93,7 +93,7 @@ impl RocksEngine {
 
         for dir in list().map_err(&recover)? {
             let marker_path = dir.join(INSTALLING);
-            if dir.extension().is_some_and(|extension| extension == GONE) {
+            if dir.extension().is_some_and(|extension| extension == REMOVING_EXTENSION) {
                 fs::remove_dir_all(&dir).map_err(&recover)?;
             } else if let Some(marker) = if_exists(fs::read(&marker_path)).map_err(&recover)? {
                 let act = || format!("complete the install of the stage {}", dir.display());
@@ -134,7 +134,7 @@ impl RocksEngine {
 
     /// Removes a stage atomically by renaming it before deleting it.
     fn clear(&self, dir: &Path) -> io::Result<()> {
-        let gone = dir.with_extension(GONE);
+        let gone = dir.with_extension(REMOVING_EXTENSION);
         if gone.try_exists()? {
             fs::remove_dir_all(&gone)?;
         }

@@ -17,9 +17,9 @@ use rocksdb::{DB, Options};
 use super::blob_gc::property;
 
 /// The number of level 0 files at which throttling starts, limiting writers to
-/// [`FIRST_BYTES_PER_SECOND`].
-const FIRST_FILES: u64 = 20;
-const FIRST_BYTES_PER_SECOND: f64 = (64 << 20) as f64;
+/// [`THROTTLE_START_BYTES_PER_SECOND`].
+const THROTTLE_START_FILES: u64 = 20;
+const THROTTLE_START_BYTES_PER_SECOND: f64 = (64 << 20) as f64;
 /// The number of additional files that halves the rate.
 const FILES_PER_HALVING: f64 = 4.0;
 /// The longest pause. It is far below the timeout after which an executor is considered stuck.
@@ -52,16 +52,18 @@ impl Throttle {
     /// Returns how long a writer should pause for a write of `bytes`.
     pub(super) fn pause(&self, db: &DB, bytes: usize) -> Duration {
         match self.level_0_files.load(Ordering::Relaxed) {
-            ..FIRST_FILES => Duration::ZERO,
+            ..THROTTLE_START_FILES => Duration::ZERO,
             _ => pause(self.update(db), bytes),
         }
     }
 }
 
 fn pause(level_0_files: u64, bytes: usize) -> Duration {
-    let Some(excess) = level_0_files.checked_sub(FIRST_FILES) else { return Duration::ZERO };
+    let Some(excess) = level_0_files.checked_sub(THROTTLE_START_FILES) else {
+        return Duration::ZERO;
+    };
     let seconds =
-        bytes as f64 / FIRST_BYTES_PER_SECOND * (excess as f64 / FILES_PER_HALVING).exp2();
+        bytes as f64 / THROTTLE_START_BYTES_PER_SECOND * (excess as f64 / FILES_PER_HALVING).exp2();
     Duration::try_from_secs_f64(seconds).map_or(PAUSE_MAX, |pause| pause.min(PAUSE_MAX))
 }
 

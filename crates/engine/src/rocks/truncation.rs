@@ -181,8 +181,7 @@ mod tests {
 
         fs::remove_file(path.with_extension("sst.trash")).unwrap();
         tables.scan(dir.path()).unwrap();
-        let lengths: Vec<_> =
-            iter::from_fn(|| tables.step().map(|_| length(&file))).into_iter().collect();
+        let lengths: Vec<_> = iter::from_fn(|| tables.step().map(|_| length(&file))).collect();
         assert_eq!(lengths, [2 * STEP_BYTES, STEP_BYTES, STEP_BYTES]);
     }
 

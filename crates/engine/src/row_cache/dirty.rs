@@ -35,7 +35,7 @@ const SORTED_KEY_OVERHEAD_BYTES: usize = 64;
 const TOMBSTONES_PER_FLUSHED_ROW: usize = 32;
 /// The minimum number of skipped tombstones that justifies a flush. Below this number, scans have
 /// lost too little time to matter.
-const PASSED_TOMBSTONES_MIN: usize = 1 << 16;
+const SKIPPED_TOMBSTONES_MIN: usize = 1 << 16;
 
 #[derive(Debug, Default)]
 pub(super) struct DirtyRows(RwLock<Content>);
@@ -162,7 +162,7 @@ impl Content {
     /// a range tombstone is keeping records out of the cache.
     pub(super) fn slows_down_reads(&self) -> bool {
         let flush_cost = self.histories.len() * TOMBSTONES_PER_FLUSHED_ROW;
-        self.passed_tombstones.load(Ordering::Relaxed) >= flush_cost.max(PASSED_TOMBSTONES_MIN)
+        self.passed_tombstones.load(Ordering::Relaxed) >= flush_cost.max(SKIPPED_TOMBSTONES_MIN)
             || self.hides_records()
     }
 

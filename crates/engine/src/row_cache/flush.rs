@@ -53,7 +53,7 @@ impl<'a> FlushedRows<'a> {
                     || content.hides(key, Sequence::LATEST)
             };
             let is_hidden = content.row(history, Sequence::LATEST).is_none();
-            if is_hidden || (value.is_none() && is_absent_below()) || is_lost(key) {
+            if is_hidden || (value.is_none() && is_absent_below()) || is_dropped_by_bug(key) {
                 continue;
             }
 
@@ -131,7 +131,7 @@ impl IndexRow {
 }
 
 /// Returns whether a deliberate bug drops this row.
-fn is_lost(key: &[u8]) -> bool {
+fn is_dropped_by_bug(key: &[u8]) -> bool {
     is_active(Bug::FlushWithoutAppliedIndex)
         && matches!(EngineKey::parse(key), Some((_, EngineKey::Meta)))
 }

@@ -97,7 +97,7 @@ impl Slot {
         is_cacheable(row) && (*was_read || !is_released || row.size_bytes() <= room_bytes)
     }
 
-    fn is_of(&self, hash: KeyHash, key: &[u8]) -> bool {
+    fn matches_key(&self, hash: KeyHash, key: &[u8]) -> bool {
         self.hash == hash && self.version.row.key() == key
     }
 
@@ -159,13 +159,13 @@ impl Index {
     }
 
     pub(super) fn has(&self, hash: KeyHash, key: &[u8]) -> bool {
-        self.shard(hash).slots.find(hash.0, |slot| slot.is_of(hash, key)).is_some()
+        self.shard(hash).slots.find(hash.0, |slot| slot.matches_key(hash, key)).is_some()
     }
 
     /// Returns the slot for `key` and marks it as read.
     pub(super) fn read(&self, hash: KeyHash, key: &[u8]) -> Option<Slot> {
         let mut shard = self.shard(hash);
-        let slot = shard.slots.find_mut(hash.0, |slot| slot.is_of(hash, key))?;
+        let slot = shard.slots.find_mut(hash.0, |slot| slot.matches_key(hash, key))?;
         slot.was_read = true;
         Some(slot.clone())
     }
@@ -209,7 +209,11 @@ impl Index {
         place: impl FnOnce(Option<&Slot>) -> u32,
     ) -> u32 {
         let Shard { slots, clean_bytes, .. } = &mut *self.shard(hash);
-        match slots.entry(hash.0, |slot| slot.is_of(hash, version.row.key()), |slot| slot.hash.0) {
+        match slots.entry(
+            hash.0,
+            |slot| slot.matches_key(hash, version.row.key()),
+            |slot| slot.hash.0,
+        ) {
             Entry::Occupied(entry) => {
                 let slot = entry.into_mut();
                 *clean_bytes -= slot.clean_bytes();
@@ -248,7 +252,7 @@ impl Index {
         }
 
         if let Entry::Vacant(entry) =
-            shard.slots.entry(hash.0, |slot| slot.is_of(hash, key), |slot| slot.hash.0)
+            shard.slots.entry(hash.0, |slot| slot.matches_key(hash, key), |slot| slot.hash.0)
         {
             entry.insert(Slot { was_read: reuse == Reuse::Soon, ..Slot::new(hash, version, None) });
             shard.clean_bytes += bytes;
@@ -284,7 +288,9 @@ impl Index {
     /// Marks the dirty row for `key` so that it is not kept in a full cache after it has been
     /// flushed.
     pub(super) fn release(&self, hash: KeyHash, key: &[u8]) {
-        if let Some(slot) = self.shard(hash).slots.find_mut(hash.0, |slot| slot.is_of(hash, key)) {
+        if let Some(slot) =
+            self.shard(hash).slots.find_mut(hash.0, |slot| slot.matches_key(hash, key))
+        {
             (slot.was_read, slot.is_released) = (false, slot.position.is_some());
         }
     }

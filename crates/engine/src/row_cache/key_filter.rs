@@ -59,15 +59,15 @@ impl KeyFilter {
 
     /// Returns whether the engine definitely has no record with this hash that has an expiry or
     /// elements.
-    pub(super) fn has_no_other_rows(&self, hash: KeyHash) -> bool {
-        self.lacks(with_other_rows(hash))
+    pub(super) fn is_plain_or_absent(&self, hash: KeyHash) -> bool {
+        self.lacks(extra_rows_hash(hash))
     }
 
     pub(super) fn add(&self, hash: KeyHash, record: &[u8]) {
         let (word, mut bits) = self.bits_of(hash);
         let header = RecordHeader::parse(record);
         if header.is_none_or(|(parsed, _)| parsed.expires.is_some() || parsed.has_elements()) {
-            bits |= self.bits_of(with_other_rows(hash)).1;
+            bits |= self.bits_of(extra_rows_hash(hash)).1;
         }
         let before = word.load(Relaxed);
         word.store(before | bits, Relaxed);
@@ -117,7 +117,7 @@ impl KeyFilter {
 }
 
 /// Returns a hash that selects different bits in the same word.
-fn with_other_rows(KeyHash(hash): KeyHash) -> KeyHash {
+fn extra_rows_hash(KeyHash(hash): KeyHash) -> KeyHash {
     KeyHash(hash ^ (hash >> 16 << 40))
 }
 
@@ -150,7 +150,7 @@ mod tests {
     }
 
     /// Returns how many of 1,000 absent keys the filter rules out without an engine lookup.
-    fn spared(row_cache: &RowCache<MemoryEngine>) -> usize {
+    fn lookups_avoided(row_cache: &RowCache<MemoryEngine>) -> usize {
         (0..1_000_u32)
             .filter(|number| row_cache.shared.lacks(row_cache.shared.index.hash(&key(!number))))
             .count()
@@ -164,7 +164,7 @@ mod tests {
                 assert!((0..20_000).all(|number| row_cache.get(&key(number)).unwrap().is_some()));
                 row_cache.shared.build_filter();
             }
-            assert!(spared_in_the_end.contains(&spared(&row_cache)));
+            assert!(spared_in_the_end.contains(&lookups_avoided(&row_cache)));
         }
     }
 
@@ -181,6 +181,6 @@ mod tests {
             );
             write(&row_cache, first..first + 100, false);
         }
-        assert!(spared(&row_cache) > 700);
+        assert!(lookups_avoided(&row_cache) > 700);
     }
 }

@@ -87,7 +87,7 @@ use self::snapshot::Snapshot;
 /// `FLUSHALL` deletes dirty rows one by one.
 const DIRTY_BYTES_MAX: usize = 64 << 20;
 
-type StateOf<'a> = (PartitionId, &'a PartitionState);
+type PartitionStateRef<'a> = (PartitionId, &'a PartitionState);
 
 /// The memory limits of a [`RowCache`].
 #[derive(Clone, Copy, Debug)]
@@ -103,7 +103,7 @@ impl RowCacheOptions {
     /// Dirty rows can be in memory in up to four forms: active, sealed, in a RocksDB batch, and in
     /// a RocksDB memtable. The dirty rows may take more than one write buffer, because the cache
     /// frees up space for the sealed rows.
-    pub fn beside_rocksdb(write_buffer_bytes: usize, cache_bytes: usize) -> Self {
+    pub fn from_rocksdb_budget(write_buffer_bytes: usize, cache_bytes: usize) -> Self {
         let borrowed = (write_buffer_bytes / 2).min(cache_bytes / 8);
         let dirty_bytes = write_buffer_bytes.saturating_add(borrowed).min(DIRTY_BYTES_MAX);
         RowCacheOptions { dirty_bytes, cache_bytes: cache_bytes - borrowed }
@@ -179,7 +179,7 @@ impl<E: Engine> RowCache<E> {
     /// `key`. The result is only a hint, because a flush can make it stale.
     pub fn has_plain_record_or_none(&self, key: &[u8]) -> bool {
         let Shared { key_filter, index, .. } = &*self.shared;
-        key_filter.get().is_some_and(|filter| filter.has_no_other_rows(index.hash(key)))
+        key_filter.get().is_some_and(|filter| filter.is_plain_or_absent(index.hash(key)))
     }
 
     /// Signals that `key` was just written, but not on behalf of a user, so its record should not
@@ -195,7 +195,7 @@ impl<E: Engine> RowCache<E> {
     ///
     /// # Errors
     /// Returns any error from the engine.
-    pub fn write_with_state(&self, batch: WriteBatch, state: StateOf<'_>) -> Result<()> {
+    pub fn write_with_state(&self, batch: WriteBatch, state: PartitionStateRef<'_>) -> Result<()> {
         self.write_and_pause(batch, Some(state), Blocking::DIRECT)
     }
 
@@ -211,13 +211,13 @@ impl<E: Engine> RowCache<E> {
     fn write_and_pause(
         &self,
         batch: WriteBatch,
-        state: Option<StateOf<'_>>,
+        state: Option<PartitionStateRef<'_>>,
         blocking: Blocking,
     ) -> Result<()> {
         let bytes = batch.edits.iter().map(Edit::size_bytes).sum();
         let pause = match self.publish(batch, state)? {
             Some(pause) => pause,
-            None => blocking.run(|| self.wait_for_room()).map(|()| Duration::ZERO)?,
+            None => blocking.run(|| self.wait_for_capacity()).map(|()| Duration::ZERO)?,
         };
 
         let pause = pause.max(self.shared.engine.write_pause(bytes));
@@ -229,7 +229,11 @@ impl<E: Engine> RowCache<E> {
 
     /// Adds and publishes a batch. Returns how long the writer should pause, or `None` if the
     /// active rows are full.
-    fn publish(&self, batch: WriteBatch, state: Option<StateOf<'_>>) -> Result<Option<Duration>> {
+    fn publish(
+        &self,
+        batch: WriteBatch,
+        state: Option<PartitionStateRef<'_>>,
+    ) -> Result<Option<Duration>> {
         let shared = &*self.shared;
         shared.check()?;
 
@@ -258,7 +262,7 @@ impl<E: Engine> RowCache<E> {
 
     /// Seals the active rows once they are full. If the engine cannot keep up with the writes, this
     /// is where writers wait for it.
-    fn wait_for_room(&self) -> Result<()> {
+    fn wait_for_capacity(&self) -> Result<()> {
         let bytes = self.shared.dirty().active.read().size_bytes();
         while !self.seal_if_full() {
             self.finish_flush()?;
@@ -395,7 +399,7 @@ impl<E: Engine> Engine for RowCache<E> {
         // Check the index first, because a row is added to the filter before it leaves the index.
         !shared.index.has(hash, key) && !shared.lacks(hash) && {
             let _no_reset = shared.dirty();
-            shared.key_filter.get().is_some_and(|filter| filter.has_no_other_rows(hash))
+            shared.key_filter.get().is_some_and(|filter| filter.is_plain_or_absent(hash))
         }
     }
 

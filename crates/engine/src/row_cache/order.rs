@@ -147,7 +147,7 @@ impl KeySpace {
         }
 
         while let Some(&Reverse((expires, position))) = self.expiries.peek()
-            && !is_after(key_at(position), expires, last)
+            && !expiry_sorts_after(key_at(position), expires, last)
         {
             self.expiries.pop();
             self.sorted.extend([index_key(position, Some(expires))]);
@@ -158,7 +158,7 @@ impl KeySpace {
 
 /// Returns whether all rows with an expiry time of `expires` or later sort after `last`, in the
 /// expiry index that contains the record at `record_key`.
-fn is_after(record_key: &[u8], expires: Timestamp, last: &[u8]) -> bool {
+fn expiry_sorts_after(record_key: &[u8], expires: Timestamp, last: &[u8]) -> bool {
     let is_earlier = |(_, key)| matches!(key, EngineKey::Expiry(until, _) if until < expires);
     last.get(..2) == record_key.get(..2) && EngineKey::parse(last).is_some_and(is_earlier)
 }

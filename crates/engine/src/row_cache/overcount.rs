@@ -49,7 +49,7 @@ fn overcount(view: &dyn Reader, partition: PartitionId) -> Result<u64> {
         records += 1;
         ControlFlow::Continue(())
     })?;
-    Ok(counted(view, partition)?.saturating_sub(records))
+    Ok(recorded_key_count(view, partition)?.saturating_sub(records))
 }
 
 fn stored(view: &dyn Reader) -> Result<u64> {
@@ -57,7 +57,7 @@ fn stored(view: &dyn Reader) -> Result<u64> {
     Ok(row.and_then(|row| row.first_chunk().copied()).map_or(0, u64::from_be_bytes))
 }
 
-fn counted(view: &dyn Reader, partition: PartitionId) -> Result<u64> {
+fn recorded_key_count(view: &dyn Reader, partition: PartitionId) -> Result<u64> {
     Ok(PartitionState::load(view, partition)?.map_or(0, |state| state.keys))
 }
 
@@ -116,7 +116,9 @@ pub(super) fn overcount_after<'a>(
     if before == UNKNOWN || keys.is_empty() {
         return Ok(None);
     }
-    if keys.len() as u64 * SCANNED_PER_LOOKUP > counted(engine, partition)?.saturating_sub(before) {
+    if keys.len() as u64 * SCANNED_PER_LOOKUP
+        > recorded_key_count(engine, partition)?.saturating_sub(before)
+    {
         return Ok(Some(UNKNOWN));
     }
 

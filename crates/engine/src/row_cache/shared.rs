@@ -24,7 +24,7 @@ use super::row::{POISONED, Row, SMALL_VALUE_BYTES_MAX, Sequence};
 /// How often the flusher checks for deletions that slow down reads.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How often the flusher rebalances memory between the record cache and the engine's cache.
-const LOAN_INTERVAL: Duration = Duration::from_secs(5);
+const CACHE_REBALANCE_INTERVAL: Duration = Duration::from_secs(5);
 /// The pause between two steps of building the filter, which gives other threads a chance to start
 /// a flush.
 const STEP_INTERVAL: Duration = Duration::from_millis(1);
@@ -259,7 +259,7 @@ impl<E: Engine> Shared<E> {
         while !self.closed.load(Ordering::Acquire) {
             if Instant::now() >= next_loan {
                 self.index.lend(|bytes_max| self.engine.borrow_cache(bytes_max));
-                next_loan = Instant::now() + LOAN_INTERVAL;
+                next_loan = Instant::now() + CACHE_REBALANCE_INTERVAL;
             }
 
             // A writer that seals rows wakes this thread, even if it does so before the thread

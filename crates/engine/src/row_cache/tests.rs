@@ -18,7 +18,7 @@ use super::*;
 
 /// Returns options with a cache that holds about two records per shard, so that records are
 /// constantly evicted.
-fn sealing_at(dirty_bytes: usize) -> RowCacheOptions {
+fn options_sealing_at(dirty_bytes: usize) -> RowCacheOptions {
     RowCacheOptions { dirty_bytes, cache_bytes: SHARDS * 2 * (ROW_OVERHEAD_BYTES + 20) }
 }
 
@@ -75,9 +75,9 @@ proptest! {
         let plain = MemoryEngine::new();
         let below = MemoryEngine::new();
         let engine = if has_flusher {
-            RowCache::with_flusher(below.clone(), sealing_at(dirty_bytes)).expect("a thread")
+            RowCache::with_flusher(below.clone(), options_sealing_at(dirty_bytes)).expect("a thread")
         } else {
-            RowCache::new(below.clone(), sealing_at(dirty_bytes))
+            RowCache::new(below.clone(), options_sealing_at(dirty_bytes))
         };
         let mut states = vec![content(&plain)];
         let mut flushed = 0;
@@ -127,7 +127,7 @@ proptest! {
         scans in prop::collection::vec((any_key(), any_key(), 1..60_usize), 8),
     ) {
         let plain = MemoryEngine::new();
-        let engine = RowCache::new(MemoryEngine::new(), sealing_at(dirty_bytes));
+        let engine = RowCache::new(MemoryEngine::new(), options_sealing_at(dirty_bytes));
         let write = |edit: &Edit| engine.write(WriteBatch { edits: vec![edit.clone()] });
         before.iter().try_for_each(write).unwrap();
         plain.write(WriteBatch { edits: before }).unwrap();
@@ -156,8 +156,9 @@ proptest! {
 #[test]
 fn readers_see_whole_batches_in_order_while_rows_are_flushed() {
     const BATCHES: u32 = 20_000;
-    let engine = RowCache::with_flusher(MemoryEngine::new(), sealing_at(2 * ROW_OVERHEAD_BYTES))
-        .expect("a thread");
+    let engine =
+        RowCache::with_flusher(MemoryEngine::new(), options_sealing_at(2 * ROW_OVERHEAD_BYTES))
+            .expect("a thread");
     let number =
         |value: &[u8]| -> u32 { String::from_utf8_lossy(value).parse().expect("a number") };
 
@@ -196,7 +197,7 @@ fn readers_see_whole_batches_in_order_while_rows_are_flushed() {
 #[test]
 fn failed_flush_keeps_rows_readable_and_fails_later_writes() {
     let below = MemoryEngine::new();
-    let engine = RowCache::new(below.clone(), sealing_at(usize::MAX));
+    let engine = RowCache::new(below.clone(), options_sealing_at(usize::MAX));
     let put =
         |key, value| Edit::Put { key: Bytes::from_static(key), value: Bytes::from_static(value) };
     engine.write(WriteBatch { edits: vec![put(b"a", b"1")] }).unwrap();
@@ -355,8 +356,9 @@ fn range_of_elements_is_deleted_with_one_edit_and_never_reaches_the_engine() {
 #[test]
 fn reads_are_monotonic_and_never_see_a_partial_batch() {
     const WRITES: u32 = 20_000;
-    let engine = RowCache::with_flusher(MemoryEngine::new(), sealing_at(2 * ROW_OVERHEAD_BYTES))
-        .expect("a thread");
+    let engine =
+        RowCache::with_flusher(MemoryEngine::new(), options_sealing_at(2 * ROW_OVERHEAD_BYTES))
+            .expect("a thread");
     let number = |name| -> u32 {
         let found = get(&engine, name).map(|value| String::from_utf8_lossy(&value).into_owned());
         found.map_or(0, |digits| digits.parse().expect("a number"))
@@ -471,7 +473,7 @@ fn peek_does_not_return_elements() {
 #[test]
 fn overwritten_row_uses_memory_only_once() {
     let below = MemoryEngine::new();
-    let engine = RowCache::new(below.clone(), sealing_at(3 * ROW_OVERHEAD_BYTES));
+    let engine = RowCache::new(below.clone(), options_sealing_at(3 * ROW_OVERHEAD_BYTES));
     (0..1_000).for_each(|number| write(&engine, vec![put("a", &number.to_string())]));
     assert_eq!(below.unflushed_batches(), 0);
 }

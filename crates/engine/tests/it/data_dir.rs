@@ -167,7 +167,8 @@ fn identity_with_any_flipped_bit_is_rejected_or_still_correct() {
 fn marks_stay_until_the_directory_is_emptied() {
     let dir = tempfile::tempdir().expect("a directory");
     let open = || DataDir::open(dir.path()).expect("open");
-    let marks = || [Mark::Damaged, Mark::Differs].map(|mark| open().marked(mark).expect("read"));
+    let marks =
+        || [Mark::Damaged, Mark::Differs].map(|mark| open().mark_cause(mark).expect("read"));
     open().write_identity(CLUSTER, NodeId(7), FeatureLevel::FIRST).expect("write the identity");
     open().mark(Mark::Damaged, "a wrong checksum").expect("mark");
     assert_eq!(marks(), [Some("a wrong checksum".to_owned()), None]);
@@ -184,7 +185,7 @@ fn mark_that_cannot_be_read_is_an_error() {
     let dir = tempfile::tempdir().expect("a directory");
     let data = DataDir::open(dir.path()).expect("open");
     fs::create_dir(dir.path().join("log-lost")).expect("something that is not a file");
-    assert!(data.marked(Mark::LogLost).is_err());
+    assert!(data.mark_cause(Mark::LogLost).is_err());
 }
 
 #[test]

@@ -32,12 +32,12 @@ impl CrashTest {
     fn act(&mut self, action: u8) {
         let result = match action {
             0..10 => self.write(),
-            10..12 => self.log.sync().map(|()| self.all_durable()),
+            10..12 => self.log.sync().map(|()| self.mark_all_durable()),
             12 => {
                 self.log.mark_end();
                 Ok(())
             }
-            13 => self.log.reclaim().map(|()| self.all_durable()),
+            13 => self.log.reclaim().map(|()| self.mark_all_durable()),
             14 => {
                 let operations = self.random.below(12);
                 self.disk.power_off_after(operations);
@@ -67,7 +67,7 @@ impl CrashTest {
         self.log.write(&edits)
     }
 
-    fn all_durable(&mut self) {
+    fn mark_all_durable(&mut self) {
         self.history.drain(..self.history.len() - 1);
     }
 

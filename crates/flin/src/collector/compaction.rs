@@ -23,7 +23,7 @@ const CHANGE_DIVISOR: u64 = 32;
 /// The minimum time after which a compaction that freed nothing is retried anyway, because a
 /// snapshot may have kept the garbage alive.
 const RETRY_PAUSE_MIN: Duration = Duration::from_secs(30);
-const RETRY_PAUSE_PER_COMPACTION: u32 = 20;
+const RETRY_PAUSE_MULTIPLE: u32 = 20;
 
 /// The scheduler that decides when to compact RocksDB.
 pub(super) struct Compactor {
@@ -67,7 +67,7 @@ impl Compactor {
         census.futile_disk_bytes = if has_freed { 0 } else { after };
         census.futile_engine_bytes = census.engine_bytes;
         self.retry_at =
-            Instant::now() + RETRY_PAUSE_MIN.max(begun.elapsed() * RETRY_PAUSE_PER_COMPACTION);
+            Instant::now() + RETRY_PAUSE_MIN.max(begun.elapsed() * RETRY_PAUSE_MULTIPLE);
         Ok(has_freed)
     }
 

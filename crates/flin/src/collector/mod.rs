@@ -25,9 +25,9 @@ use tracing::debug;
 
 pub(crate) use self::census::Census;
 use self::compaction::{Compactor, ENGINE_MARGIN_BYTES};
-use self::values::Collected;
+use self::values::CollectionOutcome;
 use crate::database::Database;
-use crate::database::space::{CLOSING, DUE, IDLE, allows_reuse};
+use crate::database::space::{COLLECT_THRESHOLD, IDLE, OPEN_CLOSE_THRESHOLD, allows_reuse};
 use crate::error::{Error, Result};
 use crate::value_log::ValueDisk;
 
@@ -36,21 +36,21 @@ use crate::value_log::ValueDisk;
 /// 10% of this value.
 const INTERVAL: Duration = Duration::from_secs(10);
 /// The minimum interval between collections, as a multiple of the time that a census takes.
-const INTERVAL_PER_COUNT: u32 = 50;
+const INTERVAL_CENSUS_MULTIPLE: u32 = 50;
 /// The pause after a collection that freed nothing, as a multiple of that collection's duration.
 /// The collector pauses even if writers are waiting.
-const REST_PER_COLLECTION: u32 = 4;
+const FUTILE_PAUSE_MULTIPLE: u32 = 4;
 
 /// How long emptied files are kept for the log to reuse.
-const REUSE_TIME: Duration = Duration::from_secs(3);
+const REUSE_WINDOW: Duration = Duration::from_secs(3);
 
 /// The census budget for short-lived processes, in bytes read per new log segment. A process that
 /// writes starts two segments, so the budget amounts to about two milliseconds per process.
-const COUNT_BUDGET_BYTES: u64 = 128 << 10;
+const CENSUS_BUDGET_BYTES: u64 = 128 << 10;
 
 /// The occasion on which a collection runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Occasion {
+pub(crate) enum Trigger {
     Background,
     /// The application is waiting, so the collection tolerates more garbage and does not pause.
     OpeningOrClosing,
@@ -101,7 +101,7 @@ impl Collector {
         }
 
         let mut collector = Collector::new();
-        let collected = collector.collect(database, Occasion::OpeningOrClosing, &|| false);
+        let collected = collector.collect(database, Trigger::OpeningOrClosing, &|| false);
         collector.remove_released(database, &|| true).and(collected).map(|_| true)
     }
 
@@ -117,11 +117,12 @@ impl Collector {
         }
 
         let begun = Instant::now();
-        let result = self.collect(database, Occasion::Background, is_closing);
+        let result = self.collect(database, Trigger::Background, is_closing);
         let has_freed = matches!(result, Ok(true));
 
         self.ended = Instant::now();
-        self.rest = if has_freed { Duration::ZERO } else { begun.elapsed() * REST_PER_COLLECTION };
+        self.rest =
+            if has_freed { Duration::ZERO } else { begun.elapsed() * FUTILE_PAUSE_MULTIPLE };
         self.has_failed = result.is_err();
         // On a full disk, the space that was freed may let the next collection free more.
         let is_finished = result.is_ok() && !(lacks_room && has_freed);
@@ -144,7 +145,7 @@ impl Collector {
         }
 
         let file_bytes = database.values.files().bytes;
-        let is_overdue = database.space.exceeds(file_bytes, DUE);
+        let is_overdue = database.space.exceeds(file_bytes, COLLECT_THRESHOLD);
         if is_overdue && !self.has_failed {
             return true;
         }
@@ -159,7 +160,7 @@ impl Collector {
     pub fn collect<D: ValueDisk>(
         &mut self,
         database: &Database<D>,
-        occasion: Occasion,
+        occasion: Trigger,
         is_cancelled: &dyn Fn() -> bool,
     ) -> Result<bool> {
         // Truncating the log is the cheapest way to free space, and it is often enough.
@@ -168,9 +169,9 @@ impl Collector {
             database.space.wake_writers();
         }
 
-        let Collected { mut census, count_time, released } =
+        let CollectionOutcome { mut census, count_time, released } =
             values::collect(database, occasion, is_cancelled)?;
-        self.interval = INTERVAL.max(count_time * INTERVAL_PER_COUNT);
+        self.interval = INTERVAL.max(count_time * INTERVAL_CENSUS_MULTIPLE);
 
         // Treat garbage that cannot be freed, for example in a corrupted file, as live data.
         // Otherwise it would keep the collector busy and throttle the writers.
@@ -199,8 +200,8 @@ impl Collector {
     ) -> Result<()> {
         while values.log.released_bytes() > 0 {
             let is_urgent = is_closing() || !allows_reuse(values, space.live_bytes.load(Relaxed));
-            let may_wait =
-                self.ended.elapsed() < REUSE_TIME || space.exceeds(values.files().bytes, DUE);
+            let may_wait = self.ended.elapsed() < REUSE_WINDOW
+                || space.exceeds(values.files().bytes, COLLECT_THRESHOLD);
             if may_wait && !is_urgent {
                 break;
             }
@@ -222,7 +223,7 @@ fn is_worth_waiting_for<D: ValueDisk>(database: &Database<D>) -> Result<bool> {
     let file_bytes = database.values.files().bytes;
     let engine_bytes = database.engine_bytes();
     let has_garbage = |census: Census| {
-        file_bytes > CLOSING.bytes(census.live_bytes)
+        file_bytes > OPEN_CLOSE_THRESHOLD.bytes(census.live_bytes)
             || is_mostly_dead(engine_bytes, census.engine_bytes, ENGINE_MARGIN_BYTES)
     };
 
@@ -234,7 +235,7 @@ fn is_worth_waiting_for<D: ValueDisk>(database: &Database<D>) -> Result<bool> {
     let keys = database.approximate_keys()?;
     let census = Census::load(&database.engine)?.scaled_down_to(keys);
     let segments = database.active_segment()?.saturating_sub(census.segment) + 1;
-    let is_affordable = census.recount_cost(keys) <= segments.saturating_mul(COUNT_BUDGET_BYTES);
+    let is_affordable = census.recount_cost(keys) <= segments.saturating_mul(CENSUS_BUDGET_BYTES);
     Ok(is_affordable || has_garbage(census) || database.lacks_room())
 }
 

@@ -16,10 +16,12 @@ use flin_data::keys::{Space, ValuePointer, space_range};
 use flin_storage::engine::{Engine, Reader};
 use tracing::warn;
 
-use super::{Census, Occasion, pause_after_removal};
+use super::{Census, Trigger, pause_after_removal};
 use crate::batch::PARTITION;
 use crate::database::Database;
-use crate::database::space::{CLOSING, COLLECTED_PERCENT, DUE, IDLE, allows_reuse};
+use crate::database::space::{
+    COLLECT_THRESHOLD, COLLECTION_TARGET_PERCENT, IDLE, OPEN_CLOSE_THRESHOLD, allows_reuse,
+};
 use crate::error::{Error, Result};
 use crate::value_log::{Files, ValueDisk, block_of};
 
@@ -32,7 +34,7 @@ const SORTED_BYTES_MAX: usize = 2 << 20;
 const REWRITTEN_BYTES: u32 = 256 << 10;
 
 /// The outcome of collecting the value files.
-pub(super) struct Collected {
+pub(super) struct CollectionOutcome {
     pub census: Census,
     pub count_time: Duration,
     /// The number of files that were released.
@@ -84,9 +86,9 @@ struct Collection<'a, D: ValueDisk> {
 /// Counts the live data, and frees value files if they contain too much garbage.
 pub(super) fn collect<D: ValueDisk>(
     database: &Database<D>,
-    occasion: Occasion,
+    occasion: Trigger,
     is_cancelled: &dyn Fn() -> bool,
-) -> Result<Collected> {
+) -> Result<CollectionOutcome> {
     let space = &database.space;
     let active = database.active_segment()?;
 
@@ -107,7 +109,11 @@ pub(super) fn collect<D: ValueDisk>(
         space.moving_bytes.store(0, Relaxed);
 
         let emptied = emptied?;
-        Ok((Collected { census, count_time, released: emptied.len() }, moved_bytes, emptied))
+        Ok((
+            CollectionOutcome { census, count_time, released: emptied.len() },
+            moved_bytes,
+            emptied,
+        ))
     })?;
 
     // A file must not be released while a crash could still bring back a pointer to it.
@@ -117,7 +123,7 @@ pub(super) fn collect<D: ValueDisk>(
         database.checkpoint_flushed_rows()?;
     }
 
-    let is_hurried = || occasion == Occasion::OpeningOrClosing || is_cancelled();
+    let is_hurried = || occasion == Trigger::OpeningOrClosing || is_cancelled();
     release(database, &emptied, collected.census.live_bytes, &is_hurried)?;
     Ok(collected)
 }
@@ -131,8 +137,11 @@ fn release<D: ValueDisk>(
 ) -> Result<()> {
     let Database { values, space, .. } = database;
     let are_names_durable = !emptied.is_empty() && values.log.sync_kept_names().is_ok();
-    let is_urgent =
-        || space.exceeds(values.files().bytes, DUE) || database.lacks_room() || is_hurried();
+    let is_urgent = || {
+        space.exceeds(values.files().bytes, COLLECT_THRESHOLD)
+            || database.lacks_room()
+            || is_hurried()
+    };
 
     for segment in emptied {
         let begun = Instant::now();
@@ -190,16 +199,16 @@ impl<D: ValueDisk> Collection<'_, D> {
         Ok((census, usages.into_values().collect()))
     }
 
-    fn goal(&self, live_bytes: u64, occasion: Occasion) -> Goal {
+    fn goal(&self, live_bytes: u64, occasion: Trigger) -> Goal {
         let tolerated = match occasion {
-            Occasion::Background => IDLE,
-            Occasion::OpeningOrClosing => CLOSING,
+            Trigger::Background => IDLE,
+            Trigger::OpeningOrClosing => OPEN_CLOSE_THRESHOLD,
         };
         let lacks_room = self.database.lacks_room();
         let excess_bytes = match self.files.bytes {
             bytes if lacks_room => bytes,
             bytes if bytes <= tolerated.bytes(live_bytes) => 0,
-            bytes => bytes - live_bytes * COLLECTED_PERCENT / 100,
+            bytes => bytes - live_bytes * COLLECTION_TARGET_PERCENT / 100,
         };
 
         let free_bytes = self.database.values.free_bytes();

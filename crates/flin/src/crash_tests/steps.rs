@@ -6,7 +6,7 @@ use bytes::Bytes;
 use flin_data::operation::{Read, Reply};
 
 use crate::batch::Batch;
-use crate::collector::{Collector, Occasion};
+use crate::collector::{Collector, Trigger};
 use crate::database::Database;
 use crate::error::Result;
 use crate::value_log::ValueDisk;
@@ -27,7 +27,7 @@ pub fn batch(step: usize) -> Batch {
 }
 
 pub fn collect<D: ValueDisk>(database: &Database<D>) -> Result<()> {
-    Collector::new().collect(database, Occasion::Background, &|| false).map(drop)
+    Collector::new().collect(database, Trigger::Background, &|| false).map(drop)
 }
 
 /// Checks that the database matches the state after some step, and returns that step.

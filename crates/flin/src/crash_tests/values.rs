@@ -15,7 +15,7 @@ use super::machine::{Database, Machine, SEGMENT_BYTES};
 use super::steps::{batch, collect, last_step, value};
 use super::{get, set};
 use crate::batch::{Batch, record_key};
-use crate::collector::{Collector, Occasion};
+use crate::collector::{Collector, Trigger};
 use crate::database::Condition;
 use crate::error::{Error, Result};
 use crate::options::Durability::{Fsync, Relaxed};
@@ -131,7 +131,7 @@ fn collection_does_not_revert_writes_made_after_its_snapshot() {
         }
         false
     };
-    Collector::new().collect(&database, Occasion::Background, &write_meanwhile).unwrap();
+    Collector::new().collect(&database, Trigger::Background, &write_meanwhile).unwrap();
 
     assert_eq!(
         [get(&database, "set"), get(&database, "deleted")],

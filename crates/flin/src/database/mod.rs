@@ -175,7 +175,7 @@ impl<D: ValueDisk> Database<D> {
     /// Returns the newest format that the database's rows can have in a backup.
     pub fn format_of_rows(&self) -> Result<FeatureLevel> {
         let directory = self.directory.as_ref();
-        Ok(directory.map_or(Ok(FeatureLevel::NEWEST_OF_DATA), EmbeddedDir::format_of_rows)?)
+        Ok(directory.map_or(Ok(FeatureLevel::NEWEST_DATA_LEVEL), EmbeddedDir::format_of_rows)?)
     }
 
     /// Returns the index of the last write.

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use flin_data::keys::{PartitionState, user_key_of_data};
+use flin_data::keys::{PartitionState, user_key_from_data_key};
 use flin_data::operation::{REPLY_BYTES_MAX, Read, Refusal, Reply, check_key};
 use flin_data::read::{ReadOutcome, read_partition};
 use flin_engine::row_cache::exact_state;
@@ -18,7 +18,7 @@ use crate::value_log::{Resolver, ValueDisk};
 impl<D: ValueDisk> Database<D> {
     /// Returns the value of the string whose record is stored at the engine key `key`.
     pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        check_key(user_key_of_data(key))?;
+        check_key(user_key_from_data_key(key))?;
         let view = Resolver { stored: &self.engine, files: &self.values.files() };
         match view.plain_string(key, || self.clock.now()) {
             Ok(Some(value)) => Ok(value),
@@ -32,7 +32,7 @@ impl<D: ValueDisk> Database<D> {
     /// Returns the values of several keys from one snapshot. A key that does not hold a string
     /// counts as missing.
     pub fn get_many(&self, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>> {
-        keys.iter().try_for_each(|key| check_key(user_key_of_data(key)))?;
+        keys.iter().try_for_each(|key| check_key(user_key_from_data_key(key)))?;
         self.engine.preload(&mut keys.iter().map(|key| &key[..]))?;
 
         self.with_view(Engine::with_snapshot, |view| {
@@ -59,7 +59,7 @@ impl<D: ValueDisk> Database<D> {
         if let Some(value) = snapshot.plain_string(key, || now).map_err(Error::from_read_error)? {
             return Ok(value);
         }
-        let get = Read::Get { key: bytes(user_key_of_data(key)) };
+        let get = Read::Get { key: bytes(user_key_from_data_key(key)) };
         read_at(snapshot, PartitionState::initial(), now, &get)?.parse().map_err(Error::stopped)
     }
 

@@ -22,19 +22,19 @@ use crate::error::{Error, Result};
 use crate::value_log::{ValueDisk, ValueLog};
 
 /// The total size of the value files that a collection aims for, as a percentage of the live data.
-pub(crate) const COLLECTED_PERCENT: u64 = 160;
+pub(crate) const COLLECTION_TARGET_PERCENT: u64 = 160;
 /// The size above which a background collection moves values.
 pub(crate) const IDLE: Threshold = Threshold { percent: 200, bytes_min: 0, margin_bytes: 0 };
 /// The size above which opening and closing wait for a collection.
-pub(crate) const CLOSING: Threshold =
+pub(crate) const OPEN_CLOSE_THRESHOLD: Threshold =
     Threshold { percent: 270, bytes_min: 2 << 20, margin_bytes: 0 };
 /// The size at which a collection starts immediately. The minimum keeps a small database from being
 /// collected too often.
-pub(crate) const DUE: Threshold =
+pub(crate) const COLLECT_THRESHOLD: Threshold =
     Threshold { percent: 235, bytes_min: 400 << 20, margin_bytes: MARGIN_BYTES };
 /// The size at which writers are throttled. Values that the collector has yet to move count too,
 /// because they will be on disk twice.
-const SLOWED: Threshold =
+const THROTTLE_THRESHOLD: Threshold =
     Threshold { percent: 275, bytes_min: 490 << 20, margin_bytes: MARGIN_BYTES };
 /// Headroom for the segment that crosses a threshold and for RocksDB's files.
 const MARGIN_BYTES: u64 = 16 << 20;
@@ -59,13 +59,13 @@ pub(crate) const MEASURE_INTERVAL_BYTES: usize = 1 << 20;
 const SEGMENT_DIVISOR: u64 = 8;
 
 /// How long a write waits for the collector to free space.
-const ROOM_WAIT_MAX: Duration = Duration::from_secs(3);
+const SPACE_WAIT_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long writes are rejected without waiting after a collection fails to free any space.
-const EXHAUSTED_TIME: Duration = Duration::from_secs(30);
+const FAIL_FAST_PERIOD: Duration = Duration::from_secs(30);
 
 /// A throttled writer pauses for one millisecond per this many bytes, unless the collector catches
 /// up.
-const BYTES_PER_MS: usize = 2 << 10;
+const THROTTLED_BYTES_PER_MS: usize = 2 << 10;
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// A permit that must be held for the duration of a write.
@@ -157,10 +157,15 @@ impl<D: ValueDisk> Database<D> {
             self.wait_for_space(2 * bytes as u64)?;
         }
 
-        let is_slowed =
-            || space.exceeds(self.values.files().bytes + space.moving_bytes.load(Relaxed), SLOWED);
+        let is_slowed = || {
+            space.exceeds(
+                self.values.files().bytes + space.moving_bytes.load(Relaxed),
+                THROTTLE_THRESHOLD,
+            )
+        };
         if is_slowed() {
-            let pause = Duration::from_millis(bytes.div_ceil(BYTES_PER_MS) as u64).min(PAUSE_MAX);
+            let pause =
+                Duration::from_millis(bytes.div_ceil(THROTTLED_BYTES_PER_MS) as u64).min(PAUSE_MAX);
             drop(space.collected.wait_timeout_while(lock(&space.demand), pause, |_| is_slowed()));
         }
         Ok(admission)
@@ -239,7 +244,7 @@ impl<D: ValueDisk> Database<D> {
     /// deletion succeed without a retry, even though the collector frees the space in the
     /// background.
     fn wait_for_space(&self, bytes: u64) -> Result<()> {
-        let deadline = Instant::now() + ROOM_WAIT_MAX;
+        let deadline = Instant::now() + SPACE_WAIT_TIMEOUT;
         let last_index = self.last_index();
 
         while self.measure_spare_bytes() <= bytes {
@@ -249,7 +254,7 @@ impl<D: ValueDisk> Database<D> {
             let time_left = deadline.saturating_duration_since(Instant::now());
             let is_exhausted = demand
                 .exhausted
-                .is_some_and(|(index, at)| index >= last_index && at.elapsed() < EXHAUSTED_TIME);
+                .is_some_and(|(index, at)| index >= last_index && at.elapsed() < FAIL_FAST_PERIOD);
             if is_exhausted || time_left.is_zero() {
                 return Err(disk_full());
             }
@@ -263,7 +268,7 @@ impl<D: ValueDisk> Database<D> {
 /// Returns whether emptied files may be kept for the log to reuse. They count towards the space
 /// limit for `live_bytes`, and RocksDB cannot use the space that they occupy.
 pub(crate) fn allows_reuse<D: ValueDisk>(values: &ValueLog<D>, live_bytes: u64) -> bool {
-    values.files().bytes + values.log.released_bytes() <= SLOWED.bytes(live_bytes)
+    values.files().bytes + values.log.released_bytes() <= THROTTLE_THRESHOLD.bytes(live_bytes)
         && values.free_bytes() >= AMPLE_BYTES
 }
 

@@ -1,7 +1,7 @@
 //! Expires keys, and recovers from a system clock that was ahead.
 
 use flin_data::operation::{CLOCK_TOLERANCE_MS, DatabaseWrite, Write};
-use flin_data::read::has_due;
+use flin_data::read::has_due_work;
 use flin_storage::ids::Timestamp;
 use tracing::warn;
 
@@ -19,7 +19,7 @@ impl<D: ValueDisk> Database<D> {
     pub fn remove_expired(&self) -> Result<bool> {
         // Searching can take a while, so writers are blocked only if there is something to remove.
         let due_from = self.with_writer(|writer| Ok(writer.state.due_from))?;
-        if !has_due(&self.engine, PARTITION, due_from, self.clock.now())? {
+        if !has_due_work(&self.engine, PARTITION, due_from, self.clock.now())? {
             return Ok(false);
         }
 
@@ -58,7 +58,7 @@ impl<D: ValueDisk> Database<D> {
     fn expire_some(&self, writer: &mut Writer) -> Result<bool> {
         let state = &writer.state;
         if state.restore.is_running
-            || !has_due(&self.engine, PARTITION, state.due_from, self.clock.now())?
+            || !has_due_work(&self.engine, PARTITION, state.due_from, self.clock.now())?
         {
             return Ok(false);
         }

@@ -9,7 +9,7 @@ use std::mem;
 
 use bytes::Bytes;
 use flin_data::command::Command;
-use flin_data::keys::{RecordHeader, ValuePointer, user_key_of_data};
+use flin_data::keys::{RecordHeader, ValuePointer, user_key_from_data_key};
 use flin_data::operation::{Expiry, Read, Refusal, Reply, Write};
 use flin_storage::engine::{Engine, Reader};
 use flin_storage::ids::{FeatureLevel, LogIndex};
@@ -70,7 +70,7 @@ impl Request {
                 .binary_search_by_key(&&batch.writes[0].key, |write| &write.key)
                 .is_ok(),
             (Request::Batch(batch, _), LoggedWrite::Command(earlier)) => {
-                let is_own = |key: &Bytes| key == user_key_of_data(&batch.writes[0].key);
+                let is_own = |key: &Bytes| key == user_key_from_data_key(&batch.writes[0].key);
                 Write::written_keys(&earlier.writes).is_none_or(|keys| keys.iter().any(is_own))
             }
         }
@@ -131,7 +131,7 @@ impl<D: ValueDisk> Database<D> {
                 if let Some((header, _)) = record.as_deref().and_then(RecordHeader::parse) {
                     let expiry =
                         header.expires.map_or(Expiry::None, |at| Expiry::At(at.0.cast_signed()));
-                    batch.put(user_key_of_data(key), Some(value), expiry);
+                    batch.put(user_key_from_data_key(key), Some(value), expiry);
                 }
             }
 
@@ -268,7 +268,7 @@ impl<D: ValueDisk> Database<D> {
         let (holds, found) = match &condition {
             Condition::Always => return Ok((true, None)),
             Condition::Absent => {
-                let exists = Read::Exists { keys: vec![bytes(user_key_of_data(key()))] };
+                let exists = Read::Exists { keys: vec![bytes(user_key_from_data_key(key()))] };
                 (self.read_header(&exists)? == Reply::Int(0), None)
             }
             Condition::String => self.get(key()).map(|found| (found.is_some(), found))?,

@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind};
 use std::ops::ControlFlow;
 
 use bytes::{Buf, Bytes};
-use flin_data::keys::{Layout, RecordHeader, ValuePointer, is_user_record, user_key_of_data};
+use flin_data::keys::{Layout, RecordHeader, ValuePointer, is_user_record, user_key_from_data_key};
 use flin_storage::engine::{EngineError, Reader, Result, Visit};
 use flin_storage::ids::Timestamp;
 
@@ -29,7 +29,7 @@ impl Files {
     pub fn read(&self, key: &[u8], pointer: ValuePointer, mut out: Vec<u8>) -> Result<Bytes> {
         let ValuePointer { segment, offset, length, checksum } = pointer;
         let failed = |why: io::Error| {
-            let key = user_key_of_data(key).escape_ascii();
+            let key = user_key_from_data_key(key).escape_ascii();
             let act =
                 format!("read the value of `{key}` at byte {offset} of log segment {segment}");
             EngineError::new(act, why)

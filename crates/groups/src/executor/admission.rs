@@ -70,7 +70,7 @@ impl<'a> BatchAdmission<'a> {
     }
 
     /// Returns the keys whose blocked clients must be served before the batch replies.
-    pub(super) fn into_awaited(self) -> Vec<(PartitionId, Bytes)> {
+    pub(super) fn into_keys_with_waiters(self) -> Vec<(PartitionId, Bytes)> {
         self.pushes
     }
 
@@ -78,7 +78,7 @@ impl<'a> BatchAdmission<'a> {
     fn check(&self, write: &Write) -> Result<(), RequestError> {
         // The request's entry would not fit in a message between nodes.
         if self.request.write_bytes > WRITE_BYTES_MAX {
-            return Err(too_large());
+            return Err(too_large_error());
         }
         let writes = slice::from_ref(write);
         self.executor.check_limits(
@@ -104,7 +104,7 @@ impl Admission for BatchAdmission<'_> {
         // Allow further pushes, because they take nothing away from the blocked clients.
         let mut filled = Vec::new();
         if let Some(write) = write {
-            write.each_filled(&mut |key, _| filled.push(key.clone()));
+            write.for_each_ready_key(&mut |key, _| filled.push(key.clone()));
         }
         match self.pushes.iter().any(|(_, key)| keys.contains(key) && !filled.contains(key)) {
             true => Err(self.stop(AdmissionStop::Yield)),
@@ -126,7 +126,7 @@ impl Admission for BatchAdmission<'_> {
 
         let queues = &self.executor.worker.wait_queues;
         if queues.is_used() && !is_sliced {
-            write.each_filled(&mut |key, _| {
+            write.for_each_ready_key(&mut |key, _| {
                 let push = (partition, key.clone());
                 if !self.pushes.contains(&push) && queues.has_waiters(partition, key) {
                     self.request.pushes.push(push);
@@ -153,7 +153,7 @@ fn adds_to_cache(write: &Write) -> bool {
         }
 }
 
-pub(super) fn too_large() -> RequestError {
+pub(super) fn too_large_error() -> RequestError {
     let mib = PREPARE_BYTES_MAX >> 20;
     RequestError::Refused(format!(
         "the request writes more than {mib} MiB at once: use smaller ones"
@@ -198,13 +198,13 @@ impl Executor {
     /// that does not fit.
     fn check_disks(&self, group: GroupId, writes: &[Write]) -> Result<(), RequestError> {
         let view = &self.cluster_view;
-        if !view.space_is_short() || !writes.iter().any(Write::grows) {
+        if !view.is_any_disk_low() || !writes.iter().any(Write::grows) {
             return Ok(());
         }
 
         let nodes = self.groups[&group].state.configuration.nodes.values().copied();
         let nodes = nodes.filter(|node| !view.awaits_snapshot(group, *node));
-        view.short_of_space(nodes, self.clock.monotonic_ms()).map_or(Ok(()), |node| {
+        view.first_low_on_space(nodes, self.clock.monotonic_ms()).map_or(Ok(()), |node| {
             Err(RequestError::NoSpace(format!(
                 "the disk of node {} is nearly full; delete keys, or give the nodes larger disks",
                 view.name_of(node)

@@ -144,7 +144,7 @@ impl Executor {
     /// running, because the leader may be the one at fault, in which case all its followers would
     /// stop.
     fn report_mismatch(&mut self, partition: PartitionId, index: LogIndex) {
-        self.cluster_view.defects.note_difference();
+        self.cluster_view.defects.record_divergence();
         self.metrics.digest_mismatches.inc();
         let now_ms = self.clock.monotonic_ms();
         if now_ms >= self.next_mismatch_log_ms {

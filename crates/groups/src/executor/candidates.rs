@@ -167,12 +167,17 @@ impl Candidates {
 
         let mut sample = Sample::default();
         for &led in &search.partitions {
-            sample::by_hash(search.engine, led, start..start + width, |key, entry| {
-                match entry.is_some_and(|entry| entry.is_evictable(key, search.all_keys)) {
+            sample::visit_by_hash(
+                search.engine,
+                led,
+                start..start + width,
+                |key, entry| match entry
+                    .is_some_and(|entry| entry.is_evictable(key, search.all_keys))
+                {
                     true => sample.add(search.candidate(led.0, key, Timestamp::default())),
                     false => ControlFlow::Continue(()),
-                }
-            })?;
+                },
+            )?;
         }
         Ok(sample)
     }
@@ -186,7 +191,7 @@ impl Search<'_> {
         for &led in &self.partitions {
             let share = led.1.keys * count as u64 / self.keys();
             let end = sample.keys.len() + SAMPLED_PER_EVICTION + share as usize;
-            sample::by_expiry(self.engine, led, from, |key, expires| {
+            sample::visit_by_expiry(self.engine, led, from, |key, expires| {
                 let flow = sample.add(self.candidate(led.0, key, expires));
                 if flow.is_continue() && sample.keys.len() < end {
                     return flow;

@@ -15,13 +15,13 @@ use std::time::Duration;
 use super::Executor;
 use super::queue::Work;
 use super::task::Task;
-use crate::clock::{within, yield_now};
+use crate::clock::{with_timeout, yield_now};
 use crate::error::Result;
 
 /// The maximum number of tasks whose entries are written in one batch.
 const TASKS_PER_TURN: usize = 256;
 /// How often an idle executor checks for requests that have waited too long.
-const IDLE_TIME: Duration = Duration::from_secs(1);
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The duration at which a turn counts as slow. Such a turn indicates a slow disk or a backlog, so
 /// the turns during the following `SLOW_PHASE_US` are expected to be slow too.
 const SLOW_TURN_US: u64 = 10_000;
@@ -74,7 +74,7 @@ impl ExecutorLoop {
         // A timer costs as much as a request, so set one only if requests are waiting.
         match busy.is_empty() {
             true => queue.woken().await,
-            false => _ = within(&**clock, IDLE_TIME, queue.woken()).await,
+            false => _ = with_timeout(&**clock, IDLE_CHECK_INTERVAL, queue.woken()).await,
         }
 
         // The first request woke the executor. Yield so that other ready connections can submit
@@ -92,9 +92,10 @@ fn may_be_slow(work: &Work) -> bool {
             bytes += entries.iter().map(|entry| entry.data.len()).sum::<usize>();
             bytes >= SLOW_TURN_BYTES
         }
-        Task::Read { batches, .. } => {
-            batches.iter().flat_map(|batch| &batch.reads).any(|read| !read.names_its_keys())
-        }
+        Task::Read { batches, .. } => batches
+            .iter()
+            .flat_map(|batch| &batch.reads)
+            .any(|read| !read.accesses_only_named_keys()),
         Task::Permit { .. } | Task::Revoke { .. } => false,
         _ => true,
     })

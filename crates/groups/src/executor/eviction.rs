@@ -50,7 +50,7 @@ pub(super) struct Eviction {
 
 /// The reason why eviction stopped.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Evicted {
+pub(super) enum EvictionOutcome {
     /// As many keys were evicted as necessary or possible.
     Enough,
     /// The entry has reached its eviction limit.
@@ -67,7 +67,7 @@ impl Executor {
     /// Sets the budget of `group`, and tells the other groups whether it can evict keys.
     pub(super) fn plan_eviction(&mut self, group: GroupId) -> Result<()> {
         let Some(policy) = self.eviction.filter(|_| self.may_execute(group)) else { return Ok(()) };
-        let mut eviction = mem::take(self.eviction_of(group));
+        let mut eviction = mem::take(self.eviction_mut(group));
         let view = &self.cluster_view;
         let partitions = &self.groups[&group].partitions;
 
@@ -95,7 +95,7 @@ impl Executor {
 
         eviction.is_due = is_too_large && policy.order.is_some() && !eviction.cannot_evict;
         self.busy.extend(eviction.is_due.then_some(group));
-        *self.eviction_of(group) = eviction;
+        *self.eviction_mut(group) = eviction;
         Ok(())
     }
 
@@ -115,7 +115,7 @@ impl Executor {
         others.into_values().collect()
     }
 
-    fn eviction_of(&mut self, group: GroupId) -> &mut Eviction {
+    fn eviction_mut(&mut self, group: GroupId) -> &mut Eviction {
         &mut self.groups.get_mut(&group).expect("it may execute").leader.eviction
     }
 }
@@ -128,20 +128,20 @@ impl Eviction {
         executor: &Executor,
         machine: &StateMachine,
         (entry, is_first): (&mut OpenEntry<'_>, bool),
-    ) -> Result<Evicted> {
+    ) -> Result<EvictionOutcome> {
         let awaits_commit = mem::take(&mut self.awaits_commit) && !is_first;
         (self.is_due, self.is_full) = (false, false);
 
         let budget = self.budget.filter(|(_, partitions)| *partitions == machine.partitions.len());
         let Some((Budget { target_bytes, bytes_max }, _)) = budget else {
-            return Ok(Evicted::Enough);
+            return Ok(EvictionOutcome::Enough);
         };
 
         let mut bytes =
             machine.partitions.keys().map(|id| self.bytes_of(*id, entry.size_of(*id))).sum();
         if bytes <= target_bytes {
             self.last_turn = Some((bytes, true));
-            return Ok(Evicted::Enough);
+            return Ok(EvictionOutcome::Enough);
         }
 
         // The requests that pushed the group over its target may have added evictable keys.
@@ -151,20 +151,20 @@ impl Eviction {
 
         let search = self.search(executor, machine).filter(|_| !self.cannot_evict);
         let mut evicted = match &search {
-            None => Evicted::Enough,
-            Some(_) if awaits_commit => Evicted::UntilCommit,
+            None => EvictionOutcome::Enough,
+            Some(_) if awaits_commit => EvictionOutcome::UntilCommit,
             Some(search) => {
                 self.evict(executor, search, (entry, is_first), &mut bytes, target_bytes)?
             }
         };
         (self.is_due, self.awaits_commit) =
-            (evicted == Evicted::ForNow, evicted == Evicted::UntilCommit);
+            (evicted == EvictionOutcome::ForNow, evicted == EvictionOutcome::UntilCommit);
 
         // Hold requests back if eviction is making progress but has not caught up with them.
-        if evicted == Evicted::ForNow && turn_bytes < bytes && bytes < bytes_before {
-            evicted = Evicted::Behind;
+        if evicted == EvictionOutcome::ForNow && turn_bytes < bytes && bytes < bytes_before {
+            evicted = EvictionOutcome::Behind;
         }
-        let has_turn = matches!(evicted, Evicted::Enough | Evicted::ForNow);
+        let has_turn = matches!(evicted, EvictionOutcome::Enough | EvictionOutcome::ForNow);
         self.last_turn = Some((if has_turn { bytes } else { turn_bytes }, false));
 
         // Never reject writes based on an estimated size.
@@ -196,14 +196,14 @@ impl Eviction {
         (entry, is_first): (&mut OpenEntry<'_>, bool),
         bytes: &mut u64,
         target_bytes: u64,
-    ) -> Result<Evicted> {
+    ) -> Result<EvictionOutcome> {
         let mut tried = 0;
         let mut samples = 0;
         let mut is_fruitless = false;
 
         while *bytes > target_bytes {
             if tried == EVICTED_MAX || samples > SAMPLES_MAX || entry.is_exhausted() {
-                return Ok(Evicted::ForNow);
+                return Ok(EvictionOutcome::ForNow);
             }
 
             if let Some((partition, key, last_use)) = self.candidates.pop(search) {
@@ -234,11 +234,15 @@ impl Eviction {
             if is_fruitless || !executor.blocking.run(|| self.candidates.refill(search))? {
                 let is_committed = is_first && !entry.is_required();
                 self.cannot_evict = is_committed && !is_fruitless;
-                return Ok(if is_committed { Evicted::Enough } else { Evicted::UntilCommit });
+                return Ok(if is_committed {
+                    EvictionOutcome::Enough
+                } else {
+                    EvictionOutcome::UntilCommit
+                });
             }
             (samples, is_fruitless) = (samples + 1, !self.candidates.is_empty());
         }
-        Ok(Evicted::Enough)
+        Ok(EvictionOutcome::Enough)
     }
 
     /// Returns the write that evicts `key`, provided that the policy still allows it. `Evict` has

@@ -16,10 +16,10 @@ use flin_storage::mutant::{Bug, is_active};
 use flin_storage::mutex::lock;
 use tokio::sync::oneshot;
 
-use super::admission::{AdmissionStop, BatchAdmission, too_large};
+use super::admission::{AdmissionStop, BatchAdmission, too_large_error};
 use super::batch::{BatchOutcome, OtherPartitions, SubmittedBatch};
-use super::eviction::{Evicted, Eviction};
-use super::leader::{ExecutedRequest, Expiring, HeldReply, Leader, WaitingRequest};
+use super::eviction::{Eviction, EvictionOutcome};
+use super::leader::{ExecutedRequest, ExpiryQueue, HeldReply, Leader, WaitingRequest};
 use super::progress::{Proposal, TransactionStep};
 use super::sweep::EXPIRED_PER_COMMAND;
 use super::task::{Permit, Request};
@@ -47,7 +47,7 @@ struct Execution<'a> {
     is_first: bool,
     waiting: &'a mut VecDeque<WaitingRequest>,
     parked: &'a mut Vec<WaitingRequest>,
-    expiring: &'a mut Expiring,
+    expiring: &'a mut ExpiryQueue,
     eviction: &'a mut Eviction,
     executed: Vec<ExecutedRequest>,
     step: TransactionStep,
@@ -150,7 +150,7 @@ impl Executor {
             |partition| uncommitted.state(partition).or_else(|| machine.partitions.get(&partition));
 
         let index = uncommitted.last_index().unwrap_or(machine.state.applied).next();
-        let level = self.cluster_view.topology().level_of_entries();
+        let level = self.cluster_view.topology().entry_feature_level();
         let mut entry = OpenEntry::new(&reader, &before, level, self.clock.now());
         let has_events = self.worker.change_feeds.is_used() || self.worker.event_sink().is_some();
         entry.event_log().is_enabled = has_events;
@@ -175,7 +175,7 @@ impl Executor {
         let term = permit.term;
         if let Some(ExecutedEntry { data, batch, sections }) = entry.finish(group, index)? {
             if data.len() > ENTRY_BYTES_MAX {
-                refuse_too_large(executed);
+                fail_oversized_entry(executed);
                 return Ok(has_more);
             }
 
@@ -221,9 +221,9 @@ impl Execution<'_> {
         if !mem::take(&mut self.expiring.has_filled_entry) || self.waiting.is_empty() {
             self.remove_expired()?;
             match self.evict()? {
-                Evicted::UntilCommit => return Ok(false),
-                Evicted::Behind => return Ok(true),
-                Evicted::Enough | Evicted::ForNow => {}
+                EvictionOutcome::UntilCommit => return Ok(false),
+                EvictionOutcome::Behind => return Ok(true),
+                EvictionOutcome::Enough | EvictionOutcome::ForNow => {}
             }
         }
 
@@ -303,13 +303,14 @@ impl Execution<'_> {
         Ok(())
     }
 
-    fn evict(&mut self) -> Result<Evicted> {
+    fn evict(&mut self) -> Result<EvictionOutcome> {
         let entry = (&mut self.entry, self.is_first);
         let evicted = match self.eviction.run(self.executor, self.machine, entry)? {
-            Evicted::Behind if self.has_waited_long() => Evicted::ForNow,
+            EvictionOutcome::Behind if self.has_waited_long() => EvictionOutcome::ForNow,
             evicted => evicted,
         };
-        self.expiring.has_filled_entry |= evicted == Evicted::ForNow && self.entry.is_full();
+        self.expiring.has_filled_entry |=
+            evicted == EvictionOutcome::ForNow && self.entry.is_full();
 
         // Hold the eviction events until the commit, attached to a reply that has no receiver.
         let events = mem::take(&mut self.entry.event_log().events);
@@ -336,7 +337,7 @@ impl Execution<'_> {
             return Ok(true);
         }
 
-        let rows = writes.iter().map(|write| self.entry.removed_rows(partition, write));
+        let rows = writes.iter().map(|write| self.entry.estimate_removed_rows(partition, write));
         let rows = rows.sum::<Result<u64, _>>()?;
         if let Err(error) =
             self.executor.check_limits(self.group, self.eviction.is_full, &writes, rows)
@@ -414,7 +415,7 @@ impl Execution<'_> {
         batch: &mut dyn RequestBatch,
         submitted: &SubmittedBatch,
     ) -> Result<Option<RanRequests>> {
-        if self.names_locked_key(batch) {
+        if self.uses_locked_key(batch) {
             return Ok(None);
         }
 
@@ -475,7 +476,7 @@ impl Execution<'_> {
         }
 
         let needed = others.needed.into_inner().map(Box::new);
-        let awaited = admission.into_awaited();
+        let awaited = admission.into_keys_with_waiters();
         let outcome =
             BatchOutcome { progress: BatchProgress { done, is_declined }, needed, awaited };
         Ok(Some(RanRequests { outcome, events, reply_bytes }))
@@ -484,7 +485,7 @@ impl Execution<'_> {
     /// Returns whether the first request of `batch` names a locked key and would have to be rolled
     /// back. A parked batch is retried after every step of any transaction, and this check is
     /// cheaper than a rollback.
-    fn names_locked_key(&self, batch: &dyn RequestBatch) -> bool {
+    fn uses_locked_key(&self, batch: &dyn RequestBatch) -> bool {
         let mut is_locked = false;
         batch.each_key(0, &mut |partition, key| {
             is_locked |= self.entry.has_locked_key(partition, slice::from_ref(key));
@@ -521,9 +522,9 @@ struct RanRequests {
 
 /// Fails the requests in an entry that is too large to propose. The last request exceeded the limit
 /// and is rejected, while the others can be retried.
-fn refuse_too_large(mut executed: Vec<ExecutedRequest>) {
+fn fail_oversized_entry(mut executed: Vec<ExecutedRequest>) {
     if let Some(last) = executed.pop() {
-        last.fail(&too_large());
+        last.fail(&too_large_error());
     }
     let error =
         RequestError::TryLater("another request in the same log entry was too large".into());

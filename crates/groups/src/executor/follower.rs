@@ -106,7 +106,9 @@ impl Follower<'_> {
         let (partition, writes) = match (partition, &content) {
             (Some(partition), Content::Command(command)) => (partition, &command.writes[..]),
             (Some(partition), _) => (partition, &[][..]),
-            (None, Content::Command(_)) => return Err(self.unreadable("it names no partition")),
+            (None, Content::Command(_)) => {
+                return Err(self.unreadable_entry_error("it names no partition"));
+            }
             (None, _) => return Ok(()),
         };
 
@@ -128,7 +130,8 @@ impl Follower<'_> {
             while !prefetch.is_large_enough()
                 && let Some(section) = sections.next()
             {
-                let writes = section.writes().map_err(|error| self.unreadable(error))?;
+                let writes =
+                    section.writes().map_err(|error| self.unreadable_entry_error(error))?;
                 prefetch.add_writes(section.partition, &writes);
                 decoded.push((section, writes));
             }
@@ -158,14 +161,14 @@ impl Follower<'_> {
         writes: &[Write],
     ) -> Result<Option<FeedRecord>> {
         let Some(state) = run.state(partition).or_else(|| self.partitions.get(&partition)) else {
-            return Err(self.unreadable(format!(
+            return Err(self.unreadable_entry_error(format!(
                 "it has a section of partition {partition}, which its group does not own"
             )));
         };
 
         let applied = state.applied;
         if applied.next() != index {
-            return Err(self.unreadable(format!(
+            return Err(self.unreadable_entry_error(format!(
                 "it has section {index} of partition {partition}, but that partition is at \
                  {applied}"
             )));
@@ -182,7 +185,7 @@ impl Follower<'_> {
     }
 
     /// Returns the fatal error for the entry that is being applied.
-    fn unreadable(&self, what: impl ToString) -> Fatal {
+    fn unreadable_entry_error(&self, what: impl ToString) -> Fatal {
         Fatal::Entry { group: self.group, index: self.state.applied, what: what.to_string() }
     }
 }

@@ -21,7 +21,7 @@ use crate::routing::requests::{ReplySender, RequestError};
 
 /// The maximum time that a request waits to be executed. A transaction whose coordinator has failed
 /// loses its locks before this time is up.
-const WAIT_MS: u64 = 7_000;
+const QUEUE_TIMEOUT_MS: u64 = 7_000;
 
 #[derive(Default)]
 pub(super) struct Leader {
@@ -33,7 +33,7 @@ pub(super) struct Leader {
     /// The requests that are blocked by a transaction's lock. None of their writes have been
     /// logged.
     pub(super) parked: Vec<WaitingRequest>,
-    pub(super) expiring: Expiring,
+    pub(super) expiring: ExpiryQueue,
     pub(super) eviction: Eviction,
     pub(super) uncommitted: Uncommitted,
     /// The requests that have run, keyed by the entry whose commit they are waiting for.
@@ -44,7 +44,7 @@ pub(super) struct Leader {
 /// millions expire together, and requests would wait for all of that if they shared a queue with
 /// the removals. Removals and requests take turns instead.
 #[derive(Default)]
-pub(super) struct Expiring {
+pub(super) struct ExpiryQueue {
     pub(super) partitions: VecDeque<PartitionId>,
     /// Whether expired or evicted keys filled the previous entry.
     pub(super) has_filled_entry: bool,
@@ -102,7 +102,7 @@ impl Leader {
 
     /// Rejects the requests that have waited too long as of `now_ms`.
     pub(super) fn expire(&mut self, now_ms: u64) {
-        let is_overdue = |waiting: &WaitingRequest| now_ms >= waiting.since_ms + WAIT_MS;
+        let is_overdue = |waiting: &WaitingRequest| now_ms >= waiting.since_ms + QUEUE_TIMEOUT_MS;
         for parked in self.parked.extract_if(.., |parked| is_overdue(parked)) {
             parked.request.fail(&RequestError::TryLater(Refusal::Locked.to_string()));
         }

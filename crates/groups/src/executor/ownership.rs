@@ -72,7 +72,7 @@ impl Executor {
         // Hold the ownership lock from this check until the engine write is done.
         let local = self.worker.ownership.clone();
         let mut table = local.lock();
-        let Some(mut gained) = self.gained(&table, group, &step, &ownership)? else {
+        let Some(mut gained) = self.gained_partitions(&table, group, &step, &ownership)? else {
             return Ok(None);
         };
         if is_active(Bug::AdoptIndexOfTarget) {
@@ -113,7 +113,7 @@ impl Executor {
 
     /// Returns the records of the partitions that `group` gains through `step`. Returns `None`
     /// unless all of them are frozen for this step and not in use by another replica.
-    fn gained(
+    fn gained_partitions(
         &self,
         table: &OwnershipTable,
         group: GroupId,

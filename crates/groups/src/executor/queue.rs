@@ -27,7 +27,7 @@ const TASKS_MAX: usize = 4 * BACKLOG_ENTRIES_MAX as usize;
 /// The maximum number of queued requests. Further requests are rejected.
 const REQUESTS_MAX: usize = 16_384;
 /// How long entries may accumulate before they are applied, if no request is waiting for them.
-const GATHER_MS: u64 = 20;
+const APPLY_DELAY_MS: u64 = 20;
 
 /// The queues of all executors. Clones share the same queues.
 #[derive(Clone)]
@@ -78,24 +78,24 @@ impl Executors {
         usize::from(group.0) % self.0.len()
     }
 
-    fn of(&self, group: GroupId) -> &ExecutorQueue {
+    fn queue_for(&self, group: GroupId) -> &ExecutorQueue {
         &self.0[self.index_of(group)]
     }
 
     /// Adds a task for `group`, blocking while the queue is full. An executor never waits for the
     /// worker, so the two cannot deadlock.
     pub(crate) fn push(&self, group: GroupId, task: Task) -> Result<()> {
-        self.of(group).push(task, 0)
+        self.queue_for(group).push(task, 0)
     }
 
     /// Adds a task like [`Executors::push`], but allows it to wait briefly after `now_ms`.
     pub(crate) fn push_lazily(&self, group: GroupId, task: Task, now_ms: u64) -> Result<()> {
-        self.of(group).push(task, now_ms + GATHER_MS)
+        self.queue_for(group).push(task, now_ms + APPLY_DELAY_MS)
     }
 
     /// Adds an optional task, which is dropped if the queue is full.
     pub(crate) fn try_push(&self, group: GroupId, task: Task) {
-        if self.of(group).content().tasks.len() < TASKS_MAX {
+        if self.queue_for(group).content().tasks.len() < TASKS_MAX {
             // Only the worker adds tasks, so the queue cannot have filled up since the check.
             let _ = self.push(group, task);
         }
@@ -114,8 +114,8 @@ impl Executors {
     /// Adds a request and wakes its executor. If the queue is full, the request fails with
     /// [`RequestError::TryLater`].
     pub(crate) fn submit(&self, group: GroupId, request: Request) {
-        self.of(group).submit(group, request);
-        self.of(group).wake();
+        self.queue_for(group).submit(group, request);
+        self.queue_for(group).wake();
     }
 
     /// Closes the queues after the worker has stopped. The executors run their remaining tasks and

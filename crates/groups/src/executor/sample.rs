@@ -23,7 +23,7 @@ pub(super) type LedPartition<'a> = (PartitionId, &'a PartitionState);
 
 /// Visits the client keys whose hashes are in `hashes`, along with their index entries. Because
 /// keys are selected by hash, the sample is not biased by their names or values.
-pub(super) fn by_hash(
+pub(super) fn visit_by_hash(
     engine: &dyn Engine,
     (partition, state): LedPartition<'_>,
     hashes: Range<u64>,
@@ -48,7 +48,7 @@ pub(super) fn by_hash(
 }
 
 /// Visits the keys that expire at `from` or later, in order of expiry.
-pub(super) fn by_expiry(
+pub(super) fn visit_by_expiry(
     engine: &dyn Engine,
     (partition, state): LedPartition<'_>,
     from: Timestamp,
@@ -65,7 +65,7 @@ pub(super) fn by_expiry(
 /// for keys written before feature level 3.
 pub(super) fn estimate_bytes(engine: &dyn Engine, led: LedPartition<'_>) -> Result<u64> {
     let mut rows = Vec::new();
-    by_hash(engine, led, 0..HASHES, |key, _| {
+    visit_by_hash(engine, led, 0..HASHES, |key, _| {
         rows.push((key.len() as u64, EngineKey::Data(key).to_bytes(led.0)));
         if rows.len() < ESTIMATE_RECORDS {
             ControlFlow::Continue(())

@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 
 use flin_data::operation::{DatabaseWrite, Write};
-use flin_data::read::has_due;
+use flin_data::read::has_due_work;
 use flin_storage::ids::{FeatureLevel, GroupId, PartitionId};
 
 use crate::error::Result;
@@ -32,7 +32,7 @@ impl Executor {
         let mut due = BTreeSet::new();
         for &(partition, state) in &led {
             let now = self.clock.now().max(state.last_time);
-            if state.is_writable() && has_due(&*self.engine, partition, state.due_from, now)? {
+            if state.is_writable() && has_due_work(&*self.engine, partition, state.due_from, now)? {
                 due.insert(partition);
             }
         }

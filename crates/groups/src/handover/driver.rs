@@ -17,10 +17,10 @@ use crate::raft::worker::Worker;
 
 /// How long partitions may stay frozen before the handover is called off. Clients notice this only
 /// as a pause.
-const FROZEN_MS_MAX: u64 = 1_000;
+const FREEZE_TIMEOUT_MS: u64 = 1_000;
 /// How long a handover may stay open before its partitions are frozen. After that, it is called
 /// off, because its groups cannot be repaired while it is open.
-const OPEN_MS_MAX: u64 = 10_000;
+const OPEN_TIMEOUT_MS: u64 = 10_000;
 
 impl Worker {
     /// Reports new confirmations to the peers, and proposes the steps that are due.
@@ -84,7 +84,7 @@ impl Worker {
         let deadline = |(id, handover): (&HandoverId, &flin_meta::Handover)| {
             let is_frozen = self.frozen(handover.source, *id).is_some()
                 || !self.deps.cluster_view.confirmed(*id).is_empty();
-            let latest_ms = now_ms + if is_frozen { FROZEN_MS_MAX } else { OPEN_MS_MAX };
+            let latest_ms = now_ms + if is_frozen { FREEZE_TIMEOUT_MS } else { OPEN_TIMEOUT_MS };
             (*id, self.handover_deadlines.get(id).map_or(latest_ms, |at_ms| latest_ms.min(*at_ms)))
         };
         self.handover_deadlines = cluster.handovers.iter().map(deadline).collect();
@@ -129,7 +129,7 @@ impl Worker {
         debug!(%group, ?step, "proposing a handover step");
         hosted.replica.set_eager_commit(true);
         // If Raft rejects the proposal, the next turn retries it.
-        if let Ok(index) = hosted.replica.propose(Envelope::of_step(step).encode()) {
+        if let Ok(index) = hosted.replica.propose(Envelope::from_step(step).encode()) {
             hosted.proposed_step = index;
             self.dirty.insert(group);
         }

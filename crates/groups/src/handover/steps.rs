@@ -53,7 +53,7 @@ fn lost_step(cluster: &ClusterState, group: GroupId, seen: &Observation) -> Opti
         return Some(HandoverStep::Resolve(Outcome { id: frozen.id, is_taken }));
     }
 
-    let id = cluster.last_taken(group);
+    let id = cluster.last_received_handover(group);
     (id > decided.id).then(|| HandoverStep::TakeOver {
         id,
         partitions: cluster.partitions_of(group) - partitions,

@@ -16,7 +16,7 @@ use crate::routing::cluster_view::ClusterView;
 
 /// A higher feature level that every member supports.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Raise {
+pub struct FeatureLevelRaise {
     /// The new feature level.
     pub level: FeatureLevel,
     /// The members, all of which must mark their data directories first.
@@ -49,7 +49,7 @@ pub fn next_raise(
     cluster_view: &ClusterView,
     state: &ClusterState,
     now_ms: u64,
-) -> Result<Option<Raise>, NotUpgraded> {
+) -> Result<Option<FeatureLevelRaise>, NotUpgraded> {
     let members = state.members.iter().filter(|(_, m)| m.state != MemberState::Replaced);
     let mut builds = Vec::new();
     for (node, member) in members.clone() {
@@ -68,7 +68,7 @@ pub fn next_raise(
     }
 
     let members = members.map(|(node, _)| *node).collect();
-    Ok((level > state.feature_level).then_some(Raise { level, members }))
+    Ok((level > state.feature_level).then_some(FeatureLevelRaise { level, members }))
 }
 
 /// The error for a member whose version is too old to run in the same cluster as this version.
@@ -148,7 +148,7 @@ mod tests {
 
     /// Returns node 1's view after the nodes have reported these levels. The first release reports
     /// level 0.
-    fn view_of(levels: &[u32]) -> Arc<ClusterView> {
+    fn view_with_levels(levels: &[u32]) -> Arc<ClusterView> {
         let cluster_view = ClusterView::new(NodeId(1));
         for (node_id, &feature_level) in (1..).zip(levels) {
             let version = FeatureLevel(feature_level).version().unwrap_or_default().to_owned();
@@ -158,15 +158,15 @@ mod tests {
         cluster_view
     }
 
-    fn decide(state: &ClusterState, levels: &[u32]) -> Result<Option<Raise>, String> {
-        next_raise(&view_of(levels), state, NOW_MS).map_err(|error| error.to_string())
+    fn decide(state: &ClusterState, levels: &[u32]) -> Result<Option<FeatureLevelRaise>, String> {
+        next_raise(&view_with_levels(levels), state, NOW_MS).map_err(|error| error.to_string())
     }
 
     /// Checks the versions of nodes that support `levels`, in a cluster at `level`.
     fn check(level: u32, levels: &[u32], now_ms: u64) -> Result<(), String> {
         let mut state = state();
         state.feature_level = FeatureLevel(level);
-        check_versions(&view_of(levels), &state, now_ms).map_err(|error| error.to_string())
+        check_versions(&view_with_levels(levels), &state, now_ms).map_err(|error| error.to_string())
     }
 
     #[test]
@@ -198,7 +198,7 @@ mod tests {
     fn level_rises_once_every_member_supports_it() {
         let mut state = state();
         let members = [1, 2, 3].map(NodeId).into();
-        let raise = Raise { level: FeatureLevel(2), members };
+        let raise = FeatureLevelRaise { level: FeatureLevel(2), members };
         assert_eq!(decide(&state, &[2, 2, 2]), Ok(Some(raise)));
         assert_eq!(decide(&state, &[0, 0, 0]), Ok(None));
         state.feature_level = FeatureLevel(2);

@@ -13,7 +13,7 @@ use crate::routing::cluster_view::ClusterView;
 use crate::routing::requests::RequestError;
 
 /// The interval at which this node proposes the initial state, until it receives a cluster state.
-const FORM_INTERVAL: Duration = Duration::from_millis(200);
+const BOOTSTRAP_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Proposes the cluster's initial state until the cluster has a state. Every node in the meta group
 /// does this, because any of them may become the leader. Applying the proposal a second time has no
@@ -31,7 +31,7 @@ pub async fn form(
             biased;
             () = stop.cancelled() => return,
             known = state.wait_for(Option::is_some) => known.is_ok(),
-            () = clock.sleep(FORM_INTERVAL) => false,
+            () = clock.sleep(BOOTSTRAP_INTERVAL) => false,
         };
         if known {
             return;

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use flin_data::keys::{GroupState, PartitionState, group_range, partition_range};
-use flin_meta::{Birth, ClusterState};
+use flin_meta::{ClusterState, InitialReplicaState};
 use flin_replica::{Options, Replica, repair_log};
 use flin_storage::engine::{Edit, Engine, WriteBatch};
 use flin_storage::ids::{GroupId, LogIndex, ReplicaId};
@@ -32,7 +32,7 @@ pub struct NewReplica {
     pub replica: ReplicaId,
     /// The initial configuration and partitions of a new group. `None` if the group already exists,
     /// in which case the replica has no configuration or state until its first snapshot.
-    pub birth: Option<Birth>,
+    pub birth: Option<InitialReplicaState>,
 }
 
 /// Writes the initial state of new replicas.
@@ -153,7 +153,11 @@ impl Worker {
         let records: BTreeMap<_, _> = self.deps.log.groups().into_iter().collect();
         let new_replica = |(group, replica)| match records.get(&group) {
             Some(GroupRecord::Removed(last)) if replica <= *last => None,
-            _ => Some(NewReplica { group, replica, birth: state.birth(group, replica) }),
+            _ => Some(NewReplica {
+                group,
+                replica,
+                birth: state.initial_replica_state(group, replica),
+            }),
         };
         placed.into_iter().filter_map(new_replica).collect()
     }
@@ -175,7 +179,7 @@ impl Worker {
         &self,
         table: &OwnershipTable,
         group: GroupId,
-        birth: &Birth,
+        birth: &InitialReplicaState,
     ) -> Result<bool> {
         let engine = &*self.deps.engine;
         for partition in &birth.partitions {
@@ -197,7 +201,7 @@ impl Worker {
         // another thread.
         if GroupState::load(engine, group)?.is_none() {
             let mut batch = WriteBatch::default();
-            let Birth { configuration, partitions } = birth.clone();
+            let InitialReplicaState { configuration, partitions } = birth.clone();
             GroupState::create(group, configuration, partitions, &mut batch);
             engine.write_at_once(batch)?;
         }
@@ -313,9 +317,9 @@ mod tests {
         Arc::new(SharedLog::open(MemoryDisk::new(), Path::new("/log"), options).unwrap())
     }
 
-    fn born(replica: u64) -> NewReplica {
-        let configuration = Configuration::of_voters([(ReplicaId(replica), NodeId(1))]);
-        let birth = Birth { configuration, partitions: [PARTITION].into() };
+    fn first_replica(replica: u64) -> NewReplica {
+        let configuration = Configuration::from_voters([(ReplicaId(replica), NodeId(1))]);
+        let birth = InitialReplicaState { configuration, partitions: [PARTITION].into() };
         NewReplica { group: GROUP, replica: ReplicaId(replica), birth: Some(birth) }
     }
 
@@ -327,7 +331,7 @@ mod tests {
     /// replica's state.
     fn interrupted_removal(engine: &MemoryEngine) -> Arc<dyn Log> {
         let log = log();
-        create_replicas(engine, &*log, &[born(1)]).unwrap();
+        create_replicas(engine, &*log, &[first_replica(1)]).unwrap();
         log.write(&[LogEdit::Remove { group: GROUP, replica: ReplicaId(1) }]).unwrap();
         log
     }
@@ -336,7 +340,7 @@ mod tests {
     fn initial_group_state_survives_an_immediate_crash() {
         let engine = Arc::new(MemoryEngine::new());
         let log = log();
-        let created = create_replicas(&*engine, &*log, &[born(1)]).unwrap().pop();
+        let created = create_replicas(&*engine, &*log, &[first_replica(1)]).unwrap().pop();
         engine.crash(0);
         assert_eq!(restored(&engine, &*log), created);
         assert_eq!(created.unwrap().ownership.partitions, [PARTITION].into());
@@ -347,7 +351,7 @@ mod tests {
         for group in [GROUP, GroupId(2_000)] {
             for kept_batches in 0..3 {
                 let engine = Arc::new(MemoryEngine::new());
-                let replica = [NewReplica { group, ..born(1) }];
+                let replica = [NewReplica { group, ..first_replica(1) }];
                 // This log is lost in the first crash.
                 create_replicas(&*engine, &*log(), &replica).unwrap();
                 let log = log();
@@ -364,7 +368,8 @@ mod tests {
     fn new_replica_without_a_snapshot_starts_empty_after_a_crash_despite_leftover_data() {
         let engine = Arc::new(MemoryEngine::new());
         let log = interrupted_removal(&engine);
-        create_replicas(&*engine, &*log, &[NewReplica { birth: None, ..born(9) }]).unwrap();
+        create_replicas(&*engine, &*log, &[NewReplica { birth: None, ..first_replica(9) }])
+            .unwrap();
         engine.crash(0);
         assert!(GroupState::load(&*engine, GROUP).unwrap().is_some());
         assert_eq!(restored(&engine, &*log), Some(GroupState::default()));
@@ -391,7 +396,7 @@ mod tests {
         let mut table = OwnershipTable::default();
         table.find_deleted(&*engine).unwrap();
         assert_eq!(table.begin_reclaim(&*engine).unwrap(), [PARTITION].into());
-        create_replicas(&*engine, &*log, &[born(9)]).unwrap();
+        create_replicas(&*engine, &*log, &[first_replica(9)]).unwrap();
         assert_eq!(engine.get(&key).unwrap(), None);
     }
 
@@ -399,10 +404,11 @@ mod tests {
     fn empty_replica_of_an_initial_group_leaves_its_former_partition_untouched() {
         let engine = Arc::new(MemoryEngine::new());
         let log = log();
-        let owner = NewReplica { group: GroupId(2_000), ..born(1) };
+        let owner = NewReplica { group: GroupId(2_000), ..first_replica(1) };
         create_replicas(&*engine, &*log, &[owner]).unwrap();
         let before = PartitionState::load(&*engine, PARTITION).unwrap();
-        create_replicas(&*engine, &*log, &[NewReplica { birth: None, ..born(9) }]).unwrap();
+        create_replicas(&*engine, &*log, &[NewReplica { birth: None, ..first_replica(9) }])
+            .unwrap();
         assert_eq!(restored(&engine, &*log), Some(GroupState::default()));
         assert!(before.is_some() && PartitionState::load(&*engine, PARTITION).unwrap() == before);
     }

@@ -21,7 +21,7 @@ use flin_storage::ids::GroupId;
 use tracing::{debug, info};
 
 use crate::raft::group::LeadershipCheck;
-use crate::raft::proposals::READ_INDEX_TICKS_MAX;
+use crate::raft::proposals::READ_INDEX_TIMEOUT_TICKS;
 use crate::raft::worker::Worker;
 
 impl Worker {
@@ -95,7 +95,7 @@ impl Worker {
         let Some(hosted) = self.groups.get_mut(&group) else { return };
 
         let is_running = |check: &LeadershipCheck| {
-            check.report == report && tick.saturating_sub(check.since) < READ_INDEX_TICKS_MAX
+            check.report == report && tick.saturating_sub(check.since) < READ_INDEX_TIMEOUT_TICKS
         };
         if hosted.job == Some(report) || hosted.leadership_check.as_ref().is_some_and(is_running) {
             return;

@@ -62,7 +62,7 @@ impl Worker {
         // ascending order, so comparing them detects this.
         let is_stale = |(group, hosted): &(&GroupId, &RaftGroup)| {
             hosted.id < state.next_replica_id
-                && !state.names_replica(**group, hosted.id)
+                && !state.contains_replica(**group, hosted.id)
                 && is_unneeded(**group, hosted)
         };
         for group in

@@ -17,7 +17,7 @@ use flin_data::keys::GroupState;
 use flin_replica::PeerProgress;
 use flin_storage::engine::{Engine, EngineError};
 use flin_storage::ids::{GroupId, LogIndex};
-use flin_storage::log::{GroupRecord, Log, LogEdit, compacted_bytes};
+use flin_storage::log::{GroupRecord, Log, LogEdit, bytes_to_compact};
 use flin_storage::mutant::{Bug, is_active};
 use tracing::info;
 
@@ -34,7 +34,7 @@ const ENTRY_INDEX_BYTES: u64 = 24;
 
 /// The state of a follower that needs the oldest entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Lagging {
+enum LaggingFollower {
     /// The follower is down but may come back, for example after a restart.
     Down,
     /// The follower is receiving entries or a snapshot for a group with `data_bytes` of live data.
@@ -114,7 +114,7 @@ impl Worker {
         let limit = limit_bytes(budget, lagging, before, disk).min(indexable);
 
         // Speed up snapshots before the entries that their followers will need are dropped.
-        if lagging > Some(Lagging::Down) && before > limit / 2 {
+        if lagging > Some(LaggingFollower::Down) && before > limit / 2 {
             self.snapshot_pace.lift_limit_temporarily();
         }
         if before <= limit {
@@ -136,7 +136,7 @@ impl Worker {
 
     /// Returns the state of the followers that lack the entry at `index`, if there are any and this
     /// node leads the group.
-    fn lagging(&self, group: GroupId, index: LogIndex) -> Option<Lagging> {
+    fn lagging(&self, group: GroupId, index: LogIndex) -> Option<LaggingFollower> {
         let now_ms = self.deps.clock.monotonic_ms();
         // A replica sends no responses while it installs a snapshot, but its node still sends
         // reports.
@@ -149,8 +149,8 @@ impl Worker {
         let partitions = hosted.ownership.partitions.iter();
         let data_bytes = partitions.map(|id| self.deps.cluster_view.estimated_bytes(*id)).sum();
         let lagging = |peer: &PeerProgress| match is_up(peer) {
-            true => Lagging::CatchingUp { data_bytes },
-            false => Lagging::Down,
+            true => LaggingFollower::CatchingUp { data_bytes },
+            false => LaggingFollower::Down,
         };
         let peers = hosted.replica.status().peers;
         peers.iter().filter(|peer| peer.matched < index).map(lagging).max()
@@ -159,13 +159,20 @@ impl Worker {
 
 /// Returns the maximum size of the log. When the log exceeds its budget, it may use at most 25% of
 /// the space that other files leave free.
-fn limit_bytes(budget: u64, lagging: Option<Lagging>, log_bytes: u64, disk: DiskSpace) -> u64 {
+fn limit_bytes(
+    budget: u64,
+    lagging: Option<LaggingFollower>,
+    log_bytes: u64,
+    disk: DiskSpace,
+) -> u64 {
     let wanted = match lagging {
         None => budget,
-        Some(Lagging::Down) => budget.saturating_mul(2),
+        Some(LaggingFollower::Down) => budget.saturating_mul(2),
         // A snapshot takes longer when there is more data, so more entries are written while it is
         // being sent.
-        Some(Lagging::CatchingUp { data_bytes }) => budget.saturating_mul(8).max(data_bytes),
+        Some(LaggingFollower::CatchingUp { data_bytes }) => {
+            budget.saturating_mul(8).max(data_bytes)
+        }
     };
     let room = match disk {
         DiskSpace { is_short: true, .. } => 0,
@@ -177,7 +184,7 @@ fn limit_bytes(budget: u64, lagging: Option<Lagging>, log_bytes: u64, disk: Disk
 
 /// Returns how many bytes a compaction keeps of a log that has exceeded `limit`.
 fn kept_bytes(limit: u64) -> u64 {
-    limit - compacted_bytes(limit)
+    limit - bytes_to_compact(limit)
 }
 
 #[cfg(test)]
@@ -186,10 +193,10 @@ mod tests {
 
     #[test]
     fn log_exceeds_its_budget_only_for_followers_and_while_the_disk_has_free_space() {
-        let catching_up = |data_bytes| Some(Lagging::CatchingUp { data_bytes });
+        let catching_up = |data_bytes| Some(LaggingFollower::CatchingUp { data_bytes });
         for (lagging, free, is_short, limit) in [
             (None, 9_000, false, 100),
-            (Some(Lagging::Down), 9_000, false, 200),
+            (Some(LaggingFollower::Down), 9_000, false, 200),
             (catching_up(500), 9_000, false, 800),
             (catching_up(2_000), 9_000, false, 2_000),
             (catching_up(5_000), 9_000, false, 2_275),

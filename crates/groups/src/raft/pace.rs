@@ -30,7 +30,7 @@ impl CommitTimes {
     }
 
     #[cfg(test)]
-    pub(crate) fn one(bytes: u64, took_us: u64) -> Self {
+    pub(crate) fn single(bytes: u64, took_us: u64) -> Self {
         CommitTimes { bytes, commits: 1, total_us: took_us }
     }
 }
@@ -72,7 +72,8 @@ impl CatchUpPace {
         groups: &mut BTreeMap<GroupId, RaftGroup>,
         now_us: u64,
     ) {
-        let sending = groups.values().filter(|hosted| hosted.replica.sends_old_entries()).count();
+        let sending =
+            groups.values().filter(|hosted| hosted.replica.is_catching_up_follower()).count();
         let share = self.next_limit(commits).map(|bytes| bytes / sending.max(1) as u64);
         for hosted in groups.values_mut() {
             let is_stalled = hosted.awaits_commit()
@@ -109,7 +110,7 @@ const BYTES_PER_SECOND_MIN: f64 = (32 << 20) as f64;
 const BYTES_PER_SECOND_MAX: f64 = (4_u64 << 30) as f64;
 /// The number of ticks for which the limit is lifted when the log is about to drop entries that a
 /// snapshot needs.
-const HURRY_TICKS: u32 = 30;
+const UNTHROTTLED_TICKS: u32 = 30;
 
 /// The rate limit for all snapshots that one node sends (docs/internals/replication.md).
 ///
@@ -119,7 +120,7 @@ const HURRY_TICKS: u32 = 30;
 /// As in TCP congestion control, the limit decreases multiplicatively while commits are slower than
 /// usual, and grows again while they are not.
 #[derive(Default)]
-pub(crate) struct SnapshotPace {
+pub(crate) struct SnapshotThrottle {
     bytes_per_second: Option<f64>,
     /// The mean commit latency while no snapshot is being sent.
     usual_commit_us: Option<f64>,
@@ -128,11 +129,11 @@ pub(crate) struct SnapshotPace {
     hurry_ticks: u32,
 }
 
-impl SnapshotPace {
+impl SnapshotThrottle {
     /// Lifts the limit for a few seconds, because a snapshot that finishes too late must be sent
     /// again.
     pub(crate) fn lift_limit_temporarily(&mut self) {
-        self.hurry_ticks = HURRY_TICKS;
+        self.hurry_ticks = UNTHROTTLED_TICKS;
     }
 
     /// Advances by one `tick`, and returns the limit in bytes per second, or 0 if there is no
@@ -177,7 +178,7 @@ mod tests {
     #[test]
     fn slow_commits_impose_a_limit_and_fast_commits_lift_it() {
         let mut pace = CatchUpPace::new();
-        let mut tick = |bytes, took_us| pace.next_limit(CommitTimes::one(bytes, took_us));
+        let mut tick = |bytes, took_us| pace.next_limit(CommitTimes::single(bytes, took_us));
         assert_eq!(tick(1 << 20, SLOW_COMMIT_US), None);
         assert_eq!(tick(1 << 20, SLOW_COMMIT_US + 1), Some(3 << 19));
         assert_eq!(tick(1, SLOW_COMMIT_US + 1), Some(WRITTEN_BYTES_MIN * 3 / 2));
@@ -189,17 +190,17 @@ mod tests {
     const UNLIMITED: u64 = 500 << 20;
 
     /// Returns the pace of a node whose commits have taken 2 ms so far.
-    fn pace() -> SnapshotPace {
-        let mut pace = SnapshotPace::default();
-        assert_eq!(pace.tick(TICK, CommitTimes::one(0, 2_000), false, 0), 0);
+    fn pace() -> SnapshotThrottle {
+        let mut pace = SnapshotThrottle::default();
+        assert_eq!(pace.tick(TICK, CommitTimes::single(0, 2_000), false, 0), 0);
         pace
     }
 
     /// Simulates sending for 10 seconds, with a commit latency that depends on the rate. Returns
     /// the final rate.
-    fn send(pace: &mut SnapshotPace, commit_us: impl Fn(u64) -> Option<u64>) -> u64 {
+    fn send(pace: &mut SnapshotThrottle, commit_us: impl Fn(u64) -> Option<u64>) -> u64 {
         (0..100).fold(UNLIMITED, |rate, _| {
-            let commits = commit_us(rate).map(|took_us| CommitTimes::one(0, took_us));
+            let commits = commit_us(rate).map(|took_us| CommitTimes::single(0, took_us));
             let limit =
                 pace.tick(TICK, commits.unwrap_or_default(), true, pace.sent_bytes + rate / 10);
             if limit == 0 { UNLIMITED } else { limit.min(UNLIMITED) }
@@ -223,6 +224,6 @@ mod tests {
         let mut pace = pace();
         assert_eq!(send(&mut pace, |_| Some(50_000)), 32 << 20);
         pace.lift_limit_temporarily();
-        assert_eq!(pace.tick(TICK, CommitTimes::one(0, 50_000), true, pace.sent_bytes), 0);
+        assert_eq!(pace.tick(TICK, CommitTimes::single(0, 50_000), true, pace.sent_bytes), 0);
     }
 }

@@ -16,7 +16,7 @@ use crate::routing::requests::RequestError;
 
 /// The number of ticks after which an unanswered read index request expires. Raft drops such
 /// requests silently, for example when the leader changes.
-pub(crate) const READ_INDEX_TICKS_MAX: u64 = 10;
+pub(crate) const READ_INDEX_TIMEOUT_TICKS: u64 = 10;
 
 /// The number of ticks within which a replica must apply a read index to count as caught up. A
 /// replica that takes longer has fallen behind again in the meantime, and requests a new read
@@ -30,7 +30,7 @@ pub(crate) const EAGER_COMMIT_MS: u64 = 1_000;
 impl RaftGroup {
     /// Returns whether an executor may create the next entries.
     pub(crate) fn allows_permit(&self) -> bool {
-        self.replica.takes_proposals() && self.replica.group() != GroupId::META
+        self.replica.accepts_proposals() && self.replica.group() != GroupId::META
     }
 
     /// Grants the executor a permit with the given `id`, unless it already has a permit or is not
@@ -156,7 +156,9 @@ impl RaftGroup {
     pub(crate) fn request_catch_up(&mut self, context: u64, tick: u64) {
         let is_due = match self.catch_up {
             CatchUp::NotRequested => true,
-            CatchUp::Requested { since, .. } => tick.saturating_sub(since) >= READ_INDEX_TICKS_MAX,
+            CatchUp::Requested { since, .. } => {
+                tick.saturating_sub(since) >= READ_INDEX_TIMEOUT_TICKS
+            }
             CatchUp::UpTo { since, .. } => tick.saturating_sub(since) >= CAUGHT_UP_TICKS_MAX,
             CatchUp::Done => false,
         };
@@ -168,7 +170,7 @@ impl RaftGroup {
     /// Fails the reads whose read index request was not answered in time, so that the router
     /// retries them.
     pub(crate) fn expire_reads(&mut self, tick: u64) {
-        let is_expired = |since: u64| tick.saturating_sub(since) >= READ_INDEX_TICKS_MAX;
+        let is_expired = |since: u64| tick.saturating_sub(since) >= READ_INDEX_TIMEOUT_TICKS;
         let mut expired: Vec<ReadBatch> =
             self.reads.extract_if(.., |batch| is_expired(batch.since)).collect();
         for request in

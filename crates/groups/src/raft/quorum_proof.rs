@@ -59,7 +59,7 @@ impl Worker {
                 let index =
                     proof.index.filter(|index| age > election_ticks && hosted.applied >= *index);
                 let is_proven = index.is_some_and(|index| {
-                    let mut holders = followers_with(&status, index);
+                    let mut holders = followers_with_index(&status, index);
                     holders.insert(hosted.id);
                     is_majority(&hosted.configuration, &holders, &proof.without)
                 });
@@ -75,7 +75,7 @@ impl Worker {
 }
 
 /// Returns the active followers that have acknowledged the entries up to `index`.
-fn followers_with(status: &Status, index: LogIndex) -> BTreeSet<ReplicaId> {
+fn followers_with_index(status: &Status, index: LogIndex) -> BTreeSet<ReplicaId> {
     let holders = status.peers.iter().filter(|peer| peer.active && peer.matched >= index);
     holders.map(|peer| peer.replica).collect()
 }

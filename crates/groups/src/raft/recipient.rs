@@ -181,12 +181,16 @@ impl Recipient {
             bytes_done: if has_state { group_bytes } else { sent_bytes },
             bytes_per_second: running.map_or(0, |running| running.bytes_per_second),
             stalled_seconds: u32::try_from(stalled.as_secs()).unwrap_or(u32::MAX),
-            problem: if stalled.as_secs() > 1 { self.problem(peer) } else { String::new() },
+            problem: if stalled.as_secs() > 1 {
+                self.describe_problem(peer)
+            } else {
+                String::new()
+            },
             is_slow: running.is_some_and(|running| running.is_slow),
         }
     }
 
-    fn problem(&self, peer: Option<&PeerProgress>) -> String {
+    fn describe_problem(&self, peer: Option<&PeerProgress>) -> String {
         let waits_for = match (&self.attempt, peer) {
             (Attempt::Running(running), _) if running.last.is_complete => {
                 return "it has received the snapshot but not installed it yet".to_owned();

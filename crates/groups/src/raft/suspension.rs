@@ -82,7 +82,8 @@ impl Worker {
         let group = message.group;
         let is_allowed = self.deps.cluster_view.topology().allows(FeatureLevel::FOURTH);
         let hosted = self.groups.get(&group).filter(|_| is_allowed);
-        let Some(needed) = hosted.and_then(|hosted| hosted.replica.lacked_snapshot(message)) else {
+        let Some(needed) = hosted.and_then(|hosted| hosted.replica.missing_snapshot(message))
+        else {
             return Ok(());
         };
 

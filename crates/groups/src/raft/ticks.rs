@@ -33,10 +33,10 @@ const UPKEEP_TICKS: u64 = 2 * SWEEP_TICKS;
 const RECLAIM_TICKS: u64 = 300;
 /// How long a replica may take to apply a committed entry before it counts as behind. This is
 /// longer than the time for which followers let entries accumulate.
-const BEHIND_TIME: Duration = Duration::from_millis(100);
+const APPLY_LAG_THRESHOLD: Duration = Duration::from_millis(100);
 /// How long a request may run before its executor counts as stuck. By then, the client has given
 /// up.
-const EXECUTION_TIME_MAX: Duration = Duration::from_secs(10);
+const EXECUTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Worker {
     /// Advances all groups by one Raft tick, and runs the periodic work that is due.
@@ -45,7 +45,7 @@ impl Worker {
 
         // All groups can share one context, because each replica tracks its own requests.
         let context = self.next_context();
-        let ticks = BEHIND_TIME.div_duration_f64(self.deps.timing.tick).ceil() as u64;
+        let ticks = APPLY_LAG_THRESHOLD.div_duration_f64(self.deps.timing.tick).ceil() as u64;
         let notes_commits = self.tick.is_multiple_of(ticks.max(1));
         for hosted in self.groups.values_mut() {
             hosted.replica.tick();
@@ -173,7 +173,7 @@ impl Worker {
             // Allow more time for a long-running request, which would be just as slow on the next
             // leader.
             let ticks_max = if queue.is_executing() {
-                EXECUTION_TIME_MAX.div_duration_f64(self.deps.timing.tick).ceil() as u32
+                EXECUTION_TIMEOUT.div_duration_f64(self.deps.timing.tick).ceil() as u32
             } else {
                 2 * self.deps.timing.election_ticks
             };

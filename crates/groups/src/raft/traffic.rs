@@ -12,7 +12,7 @@ use crate::batch::RequestBatch;
 
 /// How long reports keep stating that a script needs its partitions tied together. The statement is
 /// repeated so that a lost report does no harm.
-const REQUIRED_MS: u64 = 10_000;
+const TIE_REPORT_DURATION_MS: u64 = 10_000;
 
 /// One in this many requests is sampled to vote for the dominant name.
 const REQUESTS_PER_VOTE: u32 = 64;
@@ -74,7 +74,7 @@ impl Traffic {
     /// Records that a script cannot finish unless this partition is in the same Raft group as the
     /// script's other partitions.
     pub(crate) fn require_tie(&self, now_ms: u64) {
-        self.required_until_ms.store(now_ms + REQUIRED_MS, Relaxed);
+        self.required_until_ms.store(now_ms + TIE_REPORT_DURATION_MS, Relaxed);
     }
 
     pub(crate) fn requires_tie(&self, now_ms: u64) -> bool {
@@ -90,7 +90,7 @@ impl Traffic {
         let mut first = None;
         batch.each_key(position, &mut |_, key| _ = first.get_or_insert_with(|| key.clone()));
         if let Some(key) = first {
-            let shared = batch.partitioner().shared_part(&key);
+            let shared = batch.partitioner().colocation_key(&key);
             self.vote(shared.unwrap_or_else(|| Database::name_of(&key)));
         }
     }

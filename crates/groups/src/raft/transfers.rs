@@ -34,7 +34,8 @@ impl Worker {
         hosted.end_old_transfers();
 
         let status = hosted.replica.status();
-        let peer = peer_of(&status, message.to).filter(|_| message.term() == Some(status.term));
+        let peer =
+            peer_progress(&status, message.to).filter(|_| message.term() == Some(status.term));
         let Some(peer) = peer else { return };
 
         let new = || Recipient::new(node, status.term, now_ms);
@@ -130,7 +131,7 @@ impl RaftGroup {
     ) -> Vec<TransferReport> {
         let recipients = self.recipients.iter();
         recipients
-            .map(|(to, recipient)| recipient.report(peer_of(status, *to), bytes, now_ms))
+            .map(|(to, recipient)| recipient.report(peer_progress(status, *to), bytes, now_ms))
             .collect()
     }
 
@@ -150,7 +151,7 @@ impl RaftGroup {
         }
 
         self.recipients.retain(|to, recipient| {
-            let peer = peer_of(&status, *to);
+            let peer = peer_progress(&status, *to);
             recipient.observe(peer, now_ms);
             let is_behind = |peer: &PeerProgress| {
                 let is_up = peer.active || is_alive(recipient.node);
@@ -165,7 +166,8 @@ impl RaftGroup {
     fn cancel_unneeded_transfers(&mut self, first: LogIndex) {
         let status = self.replica.status();
         for (to, recipient) in &mut self.recipients {
-            if peer_of(&status, *to).is_some_and(|peer| recipient.is_unnecessary(peer, first)) {
+            if peer_progress(&status, *to).is_some_and(|peer| recipient.is_unnecessary(peer, first))
+            {
                 recipient.end(None);
                 self.replica.report_snapshot(*to, false);
             }
@@ -173,6 +175,6 @@ impl RaftGroup {
     }
 }
 
-fn peer_of(status: &Status, replica: ReplicaId) -> Option<&PeerProgress> {
+fn peer_progress(status: &Status, replica: ReplicaId) -> Option<&PeerProgress> {
     status.peers.iter().find(|peer| peer.replica == replica)
 }

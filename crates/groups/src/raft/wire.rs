@@ -15,7 +15,7 @@ pub fn wire(message: Message) -> RaftMessage {
 }
 
 /// Performs the inverse of [`wire`]. Returns `None` if the group id is out of range.
-pub fn unwire(wire: RaftMessage) -> Option<Message> {
+pub fn from_wire(wire: RaftMessage) -> Option<Message> {
     Some(Message {
         group: GroupId(u16::try_from(wire.group).ok()?),
         from: ReplicaId(wire.from),

@@ -36,7 +36,7 @@ use crate::executor::task::Reads;
 use crate::mailbox::{Groups, Input};
 use crate::raft::flow_control::{ApplyBacklog, DeferredAppends};
 use crate::raft::group::{RaftGroup, ReadBatch, Suspended};
-use crate::raft::pace::{CatchUpPace, CommitTimes, SnapshotPace};
+use crate::raft::pace::{CatchUpPace, CommitTimes, SnapshotThrottle};
 use crate::routing::requests::RequestError;
 use crate::snapshot::TransferId;
 
@@ -47,7 +47,7 @@ pub(crate) struct Worker {
     /// The state that the worker shares with other threads.
     pub(crate) shared: Groups,
     /// The stall detection state of each executor.
-    pub(crate) executor_watches: Vec<ExecutorWatch>,
+    pub(crate) executor_watches: Vec<ExecutorWatchdog>,
     pub(crate) groups: BTreeMap<GroupId, RaftGroup>,
     /// Groups that are waiting for the installer or the executor. They are removed from `groups` in
     /// the meantime.
@@ -66,7 +66,7 @@ pub(crate) struct Worker {
     deferred: DeferredAppends,
     pub(crate) commit_times: CommitTimes,
     pub(crate) catch_up_pace: CatchUpPace,
-    pub(crate) snapshot_pace: SnapshotPace,
+    pub(crate) snapshot_pace: SnapshotThrottle,
     pub(crate) next_transfer: TransferId,
     /// Groups that may have requests or a Raft `Ready` for the next round.
     pub(crate) dirty: BTreeSet<GroupId>,
@@ -98,7 +98,7 @@ pub(crate) struct Worker {
 
 /// Tracks whether an executor is making progress.
 #[derive(Clone, Default)]
-pub(crate) struct ExecutorWatch {
+pub(crate) struct ExecutorWatchdog {
     /// The number of turns that the executor had completed as of the last tick.
     pub(crate) turns: u64,
     /// The number of ticks for which the executor has had work but has not completed a turn.
@@ -119,7 +119,7 @@ impl Worker {
             next_transfer: TransferId(deps.seed),
             deps,
             progress,
-            executor_watches: vec![ExecutorWatch::default(); shared.executors.queues().len()],
+            executor_watches: vec![ExecutorWatchdog::default(); shared.executors.queues().len()],
             shared,
             retired: BTreeMap::new(),
             staged: BTreeMap::new(),
@@ -131,7 +131,7 @@ impl Worker {
             deferred: DeferredAppends::default(),
             commit_times: CommitTimes::default(),
             catch_up_pace: CatchUpPace::new(),
-            snapshot_pace: SnapshotPace::default(),
+            snapshot_pace: SnapshotThrottle::default(),
             dirty,
             throttled: BTreeSet::new(),
             cluster: None,
@@ -185,7 +185,8 @@ impl Worker {
     /// Returns the time on the monotonic clock at which the next turn is due unless an input
     /// arrives first. Returns 0 while there is work to do.
     pub(crate) fn due_ms(&self) -> u64 {
-        let takes_appends = self.deferred.has_any(appendable(&self.groups, &self.progress.backlog));
+        let takes_appends =
+            self.deferred.has_any(accepts_appends(&self.groups, &self.progress.backlog));
         if self.dirty.is_empty() && !takes_appends { self.next_tick_ms } else { 0 }
     }
 
@@ -273,7 +274,7 @@ impl Worker {
     /// capacity for them.
     fn step_appends(&mut self) -> Result<()> {
         while let Some(message) =
-            self.deferred.pop(appendable(&self.groups, &self.progress.backlog))
+            self.deferred.pop(accepts_appends(&self.groups, &self.progress.backlog))
         {
             self.step(message)?;
         }
@@ -443,7 +444,7 @@ fn tick_ms(timing: Timing) -> u64 {
 
 /// Returns a predicate that tells whether a group currently accepts append messages
 /// ([`flow_control`](super::flow_control)).
-fn appendable(
+fn accepts_appends(
     groups: &BTreeMap<GroupId, RaftGroup>,
     backlog: &ApplyBacklog,
 ) -> impl Fn(GroupId) -> bool {

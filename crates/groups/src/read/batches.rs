@@ -23,7 +23,9 @@ use flin_storage::mutant::{Bug, is_active};
 
 use crate::batch::{BatchProgress, RequestBatch, STEP_BYTES_MAX};
 use crate::prefetch::Prefetch;
-use crate::read::local::{KEYS_MAX, LocalReader, RecordReader, ShortReader, needs_other_view};
+use crate::read::local::{
+    KEYS_MAX, LocalReader, RecordReader, ShortReader, view_insufficient_error,
+};
 use crate::read::partitions::{OpenPartition, Partitions, Role, is_fresh, is_leased};
 use crate::read::position::Position;
 use crate::routing::in_flight::LARGE_BYTES;
@@ -57,7 +59,7 @@ pub(crate) enum Thread {
 
 /// The number of requests in a batch that a step answered, and the reason why it stopped.
 #[derive(Clone, Copy)]
-pub(crate) enum ReadsDone {
+pub(crate) enum ReadStepOutcome {
     /// No request was answered because the replica does not have the required access.
     NotAllowed,
     /// All requests were answered, or as many as fit into the step's limits on reply size and time.
@@ -71,16 +73,20 @@ pub(crate) enum ReadsDone {
 }
 
 /// The reason why a request was not answered.
-enum Miss {
+enum UnansweredReason {
     NotAllowed,
     Slow,
     NeedsExecutor,
     Declined,
 }
 
-impl From<Abort> for Miss {
+impl From<Abort> for UnansweredReason {
     fn from(abort: Abort) -> Self {
-        if abort == Abort::Declined { Miss::Declined } else { Miss::NeedsExecutor }
+        if abort == Abort::Declined {
+            UnansweredReason::Declined
+        } else {
+            UnansweredReason::NeedsExecutor
+        }
     }
 }
 
@@ -100,7 +106,7 @@ struct Step<'p> {
 }
 
 /// The state of a single request while it runs.
-struct Reading<'a, 'p> {
+struct RunningRead<'a, 'p> {
     batch: &'a mut dyn RequestBatch,
     position: usize,
     step: &'a mut Step<'p>,
@@ -108,14 +114,14 @@ struct Reading<'a, 'p> {
     open: &'a [OpenPartition<'a>],
 }
 
-impl ReadsDone {
+impl ReadStepOutcome {
     pub(crate) fn progress(self) -> BatchProgress {
         match self {
-            ReadsDone::NotAllowed | ReadsDone::Slow => BatchProgress::default(),
-            ReadsDone::Paused(done) | ReadsDone::Stopped(done) => {
+            ReadStepOutcome::NotAllowed | ReadStepOutcome::Slow => BatchProgress::default(),
+            ReadStepOutcome::Paused(done) | ReadStepOutcome::Stopped(done) => {
                 BatchProgress { done, is_declined: false }
             }
-            ReadsDone::Declined(done) => BatchProgress { done, is_declined: true },
+            ReadStepOutcome::Declined(done) => BatchProgress { done, is_declined: true },
         }
     }
 }
@@ -127,15 +133,17 @@ impl Partitions {
         batch: &mut dyn RequestBatch,
         count: usize,
         access: &ReadAccess,
-    ) -> ReadsDone {
-        let Some(LocalReader { disk, .. }) = self.reader() else { return ReadsDone::NotAllowed };
+    ) -> ReadStepOutcome {
+        let Some(LocalReader { disk, .. }) = self.reader() else {
+            return ReadStepOutcome::NotAllowed;
+        };
         if disk.needs_readers() {
             let keys = Prefetch::of(batch, count.min(KEYS_MAX));
             Box::pin(disk.preload_on_reader(keys)).await;
         }
 
         match self.read_on(Thread::EventLoop, batch, count, access) {
-            ReadsDone::Slow => {
+            ReadStepOutcome::Slow => {
                 Box::pin(disk.leave_loop(|| self.read_on(Thread::Own, batch, count, access))).await
             }
             done => done,
@@ -149,8 +157,8 @@ impl Partitions {
         batch: &mut dyn RequestBatch,
         count: usize,
         access: &ReadAccess,
-    ) -> ReadsDone {
-        let Some(reader) = self.reader() else { return ReadsDone::NotAllowed };
+    ) -> ReadStepOutcome {
+        let Some(reader) = self.reader() else { return ReadStepOutcome::NotAllowed };
 
         let mut keys = count;
         if count == 1 {
@@ -162,7 +170,7 @@ impl Partitions {
         if keys > 1 {
             let keys = Prefetch::of(batch, count.min(KEYS_MAX));
             let missing = keys.run(&*reader.engine);
-            if missing > 0 && reader.disk.is_quick() {
+            if missing > 0 && reader.disk.is_fast() {
                 reader.disk.preload(&keys, missing);
             }
         }
@@ -177,16 +185,18 @@ impl Partitions {
         let end = loop {
             let is_late = || done > 0 && reader.clock.boot_us() > boot_us + STEP_US;
             if done == count || reply_bytes >= STEP_BYTES_MAX || is_late() {
-                break ReadsDone::Paused(done);
+                break ReadStepOutcome::Paused(done);
             }
 
             match self.read_request(step, batch, done) {
                 Ok(bytes) => (done, reply_bytes) = (done + 1, reply_bytes + bytes),
-                Err(Miss::NotAllowed) if done == 0 => break ReadsDone::NotAllowed,
-                Err(Miss::Slow) if done == 0 => break ReadsDone::Slow,
-                Err(Miss::Slow) => break ReadsDone::Paused(done),
-                Err(Miss::Declined) => break ReadsDone::Declined(done),
-                Err(_) => break ReadsDone::Stopped(done),
+                Err(UnansweredReason::NotAllowed) if done == 0 => {
+                    break ReadStepOutcome::NotAllowed;
+                }
+                Err(UnansweredReason::Slow) if done == 0 => break ReadStepOutcome::Slow,
+                Err(UnansweredReason::Slow) => break ReadStepOutcome::Paused(done),
+                Err(UnansweredReason::Declined) => break ReadStepOutcome::Declined(done),
+                Err(_) => break ReadStepOutcome::Stopped(done),
             }
         };
 
@@ -203,7 +213,7 @@ impl Partitions {
         step: &mut Step<'_>,
         batch: &mut dyn RequestBatch,
         position: usize,
-    ) -> Result<usize, Miss> {
+    ) -> Result<usize, UnansweredReason> {
         // Open the partitions in ascending order, so that two readers cannot deadlock.
         let mut keys = 0;
         let first = batch.partition(position);
@@ -213,7 +223,7 @@ impl Partitions {
             keys += 1;
         });
 
-        let open = |partition| self.open_for(step, partition).ok_or(Miss::NotAllowed);
+        let open = |partition| self.open_for(step, partition).ok_or(UnansweredReason::NotAllowed);
         let (one, many);
         let open = if others.is_empty() {
             one = open(first)?;
@@ -227,14 +237,15 @@ impl Partitions {
         };
 
         let access = step.access;
-        let mut reading = Reading { batch, position, step, open };
+        let mut reading = RunningRead { batch, position, step, open };
         let bytes = reading.on_cheapest_view(keys)?;
 
         // Discard the result if the access was lost while the request was running.
-        let is_valid =
-            |opened: &OpenPartition<'_>| opened.is_valid() && self.is_at(opened.partition, access);
+        let is_valid = |opened: &OpenPartition<'_>| {
+            opened.is_valid() && self.is_at_required_position(opened.partition, access)
+        };
         if !open.iter().all(is_valid) || self.differs() {
-            return Err(Miss::NotAllowed);
+            return Err(UnansweredReason::NotAllowed);
         }
 
         // Do not count keyless polls, which would make an idle partition look busy.
@@ -249,14 +260,14 @@ impl Partitions {
         self.open(partition, |served_by, lease| match step.access {
             ReadAccess::Lease => is_leased(lease, step.boot_us),
             ReadAccess::Fresh => is_fresh(lease, step.boot_us),
-            ReadAccess::Positions(_) => self.is_at(partition, step.access),
+            ReadAccess::Positions(_) => self.is_at_required_position(partition, step.access),
             ReadAccess::Confirmed(role) => Role::of(served_by, lease) == *role,
         })
     }
 
     /// Returns whether `partition` is at the position that `access` requires. Returns true if
     /// `access` is not based on positions.
-    fn is_at(&self, partition: PartitionId, access: &ReadAccess) -> bool {
+    fn is_at_required_position(&self, partition: PartitionId, access: &ReadAccess) -> bool {
         let ReadAccess::Positions(positions) = access else { return true };
         positions.get(&partition).is_some_and(|position| {
             self.of(partition).current_position() == Some(*position)
@@ -265,15 +276,15 @@ impl Partitions {
     }
 }
 
-impl Reading<'_, '_> {
+impl RunningRead<'_, '_> {
     /// Runs the request on the cheapest view that can serve it. `keys` is the number of keys that
     /// it names.
-    fn on_cheapest_view(&mut self, keys: usize) -> Result<usize, Miss> {
+    fn on_cheapest_view(&mut self, keys: usize) -> Result<usize, UnansweredReason> {
         let Step { reader, thread, .. } = *self.step;
         if keys == 1
             && let Ok(result) = self.run(&RecordReader(reader), 1)
         {
-            return result.map_err(Miss::from);
+            return result.map_err(UnansweredReason::from);
         }
 
         let LocalReader { engine, disk, .. } = reader;
@@ -286,21 +297,21 @@ impl Reading<'_, '_> {
 
         let is_complete = match thread {
             Thread::EventLoop if keys > KEYS_MAX => false,
-            Thread::EventLoop if !disk.is_quick() => engine.with_memory(&mut run).unwrap_or(false),
+            Thread::EventLoop if !disk.is_fast() => engine.with_memory(&mut run).unwrap_or(false),
             _ => disk.timed(keys.max(1), || engine.with_snapshot(&mut run)).is_ok(),
         };
 
         match result.filter(|_| is_complete) {
-            Some(result) => result.map_err(Miss::from),
-            None if thread != Thread::Own => Err(Miss::Slow),
+            Some(result) => result.map_err(UnansweredReason::from),
+            None if thread != Thread::Own => Err(UnansweredReason::Slow),
             // Retry in the executor, which stops the node if the engine is failing.
-            None => Err(Miss::NeedsExecutor),
+            None => Err(UnansweredReason::NeedsExecutor),
         }
     }
 
     /// Runs the request on `view`, which is consistent for at most `reads_max` reads.
     fn run(&mut self, view: &dyn Reader, reads_max: usize) -> EngineResult<Result<usize, Abort>> {
-        let Reading { position, open, .. } = *self;
+        let RunningRead { position, open, .. } = *self;
         let Step { reader, now, ref mut unlocked, .. } = *self.step;
         let mut reads = 0;
         let mut refusal = None::<RequestError>;
@@ -317,7 +328,7 @@ impl Reading<'_, '_> {
             let last_time = open.time_if_unlocked().filter(|_| !needs_record(read));
             reads += if last_time.is_some() { 1 } else { 2 };
             if reads > reads_max {
-                return Err(needs_other_view());
+                return Err(view_insufficient_error());
             }
 
             let state = if let Some(last_time) = last_time {
@@ -363,7 +374,7 @@ impl Reading<'_, '_> {
 /// Returns whether `read` needs the partition's record.
 fn needs_record(read: &Read) -> bool {
     matches!(read, Read::Transaction(_))
-        || !(read.names_its_keys() || matches!(read, Read::Await { .. }))
+        || !(read.accesses_only_named_keys() || matches!(read, Read::Await { .. }))
 }
 
 /// Returns the reply to a read, or `None` if the read has to wait for a lock or a key has to be

@@ -23,7 +23,7 @@ use crate::prefetch::Prefetch;
 
 /// The time allowed per key for a read to count as quick. Any excess accumulates as a debt, which
 /// faster reads pay off.
-const QUICK_US: u64 = 100;
+const FAST_READ_US: u64 = 100;
 /// After this many consecutive requests that find all their records cached, further requests skip
 /// the cache check until the disk is read again.
 const HITS_MAX: u64 = 10_000;
@@ -71,14 +71,14 @@ impl Disk {
         Disk { engine, clock, blocking, debt_us: 0.into(), hits: 0.into(), readers, permits }
     }
 
-    pub(crate) fn is_quick(&self) -> bool {
+    pub(crate) fn is_fast(&self) -> bool {
         self.debt_us.load(Relaxed) <= DEBT_US_MAX / 2
     }
 
     /// Returns whether requests should have their records [loaded](Disk::preload_on_reader) before
     /// they run.
     pub(super) fn needs_readers(&self) -> bool {
-        !self.is_quick() && self.hits.load(Relaxed) < HITS_MAX
+        !self.is_fast() && self.hits.load(Relaxed) < HITS_MAX
     }
 
     /// Calls `read`, which looks up the given number of `keys`, and updates the debt based on how
@@ -92,10 +92,10 @@ impl Disk {
         let result = read();
 
         let debt_us = self.debt_us.load(Relaxed);
-        let allowed_us = keys as u64 * QUICK_US;
+        let allowed_us = keys as u64 * FAST_READ_US;
         // Readers also wait for the CPU. Cap the time that counts, so that a few delayed readers
         // cannot keep the event loops from using a fast disk.
-        let counted_us_max = if self.is_quick() { u64::MAX } else { 2 * allowed_us };
+        let counted_us_max = if self.is_fast() { u64::MAX } else { 2 * allowed_us };
         let took_us = (self.clock.monotonic_us() - began_us).min(counted_us_max);
 
         let new_us = (debt_us + took_us).saturating_sub(allowed_us).min(DEBT_US_MAX);
@@ -108,12 +108,12 @@ impl Disk {
     /// Loads the uncached records among `keys` into the cache on this thread. `missing` is the
     /// number of those records. Errors are ignored because the reads themselves will report them.
     pub(super) fn preload(&self, keys: &Prefetch, missing: usize) {
-        let _ = self.timed(missing, || self.engine.preload(&mut keys.preloaded()));
+        let _ = self.timed(missing, || self.engine.preload(&mut keys.keys_to_preload()));
     }
 
     /// Loads the uncached records among `keys`, if there are any, on a reader thread.
     pub(crate) async fn preload_on_reader(self: &Arc<Self>, keys: Prefetch) {
-        let missing = keys.preloaded().filter(|key| self.engine.peek(key).is_none()).count();
+        let missing = keys.keys_to_preload().filter(|key| self.engine.peek(key).is_none()).count();
         if missing == 0 {
             self.hits.fetch_add(1, Relaxed);
             return;

@@ -48,17 +48,17 @@ impl Reader for RecordReader<'_> {
         let LocalReader { engine, disk, .. } = self.0;
         match engine.peek(key) {
             Some(record) => Ok(record),
-            None if is_user_record(key) && disk.is_quick() => disk.timed(1, || engine.get(key)),
-            None => Err(needs_other_view()),
+            None if is_user_record(key) && disk.is_fast() => disk.timed(1, || engine.get(key)),
+            None => Err(view_insufficient_error()),
         }
     }
 
     fn scan(&self, _from: &[u8], _to: &[u8], _: Visit<'_>) -> Result<()> {
-        Err(needs_other_view())
+        Err(view_insufficient_error())
     }
 
     fn scan_back(&self, _from: &[u8], _to: &[u8], _: Visit<'_>) -> Result<()> {
-        Err(needs_other_view())
+        Err(view_insufficient_error())
     }
 }
 
@@ -82,7 +82,7 @@ impl<'a> ShortReader<'a> {
     }
 
     fn check(&self) -> Result<()> {
-        if self.is_exceeded() { Err(needs_other_view()) } else { Ok(()) }
+        if self.is_exceeded() { Err(view_insufficient_error()) } else { Ok(()) }
     }
 
     fn visit(&self, direction: Direction, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
@@ -109,6 +109,6 @@ impl Reader for ShortReader<'_> {
     }
 }
 
-pub(super) fn needs_other_view() -> EngineError {
+pub(super) fn view_insufficient_error() -> EngineError {
     EngineError::new("read on an event loop", "the request needs another view")
 }

@@ -26,7 +26,7 @@ impl<'a> ReadOperations<'a> {
     /// would.
     pub(crate) fn new(partition: PartitionId, reads: &'a [Read]) -> Option<Self> {
         let is_short = |read: &Read| {
-            read.names_its_keys()
+            read.accesses_only_named_keys()
                 || matches!(
                     read,
                     Read::Await { ms: 0, .. } | Read::Transaction(_) | Read::Changes(_)

@@ -424,12 +424,12 @@ impl ClusterView {
     }
 
     /// Returns whether any node last reported a nearly full disk. This call is cheap.
-    pub fn space_is_short(&self) -> bool {
+    pub fn is_any_disk_low(&self) -> bool {
         self.space_is_short.load(Relaxed)
     }
 
     /// Returns the first of `nodes` that is alive and has a nearly full disk.
-    pub fn short_of_space(
+    pub fn first_low_on_space(
         &self,
         mut nodes: impl Iterator<Item = NodeId>,
         now_ms: u64,

@@ -50,7 +50,7 @@ impl OwnDefects {
     /// Records that a replica on this node has computed a different result from its leader. The
     /// node then leaves all reads to other nodes, so this must be called before that result is
     /// written.
-    pub fn note_difference(&self) {
+    pub fn record_divergence(&self) {
         self.others.send_if_modified(|_| !self.differs.swap(true, Ordering::SeqCst));
     }
 

@@ -80,7 +80,7 @@ pub async fn serve<F: Future<Output = BatchResult>>(
 
 /// Encodes replies for the wire. Large replies are kept alive until they have been sent, so that
 /// they count as in flight until then.
-fn encoded(replies: Vec<Reply>) -> Bytes {
+fn encode_replies(replies: Vec<Reply>) -> Bytes {
     let bytes = Reply::encode_all(&replies);
     if bytes.len() < LARGE_BYTES { bytes } else { attach_guard(bytes, replies) }
 }
@@ -88,7 +88,7 @@ fn encoded(replies: Vec<Reply>) -> Bytes {
 /// Converts a result to its wire format.
 pub fn outcome(result: BatchResult) -> Outcome {
     match result {
-        Ok(replies) => Outcome::Reply(encoded(replies)),
+        Ok(replies) => Outcome::Reply(encode_replies(replies)),
         Err(RequestError::NotLeader { leader }) => Outcome::NotLeader(leader.unwrap_or_default().0),
         Err(RequestError::TryLater(message)) => Outcome::TryLater(message),
         Err(RequestError::NoSpace(message)) => Outcome::NoSpace(message),
@@ -101,7 +101,7 @@ pub fn outcome(result: BatchResult) -> Outcome {
 ///
 /// # Errors
 /// Fails if the replies cannot be decoded.
-pub fn result_of(outcome: Outcome) -> Result<BatchResult, Malformed> {
+pub fn decode_outcome(outcome: Outcome) -> Result<BatchResult, Malformed> {
     Ok(match outcome {
         Outcome::Reply(bytes) => Ok(Reply::decode_all(bytes)?),
         Outcome::NotLeader(0) => Err(RequestError::NotLeader { leader: None }),

@@ -82,8 +82,8 @@ impl Topology {
     }
 
     /// Returns the feature level of the log entries that this node writes.
-    pub fn level_of_entries(&self) -> FeatureLevel {
-        let newest = FeatureLevel::NEWEST_OF_DATA;
+    pub fn entry_feature_level(&self) -> FeatureLevel {
+        let newest = FeatureLevel::NEWEST_DATA_LEVEL;
         if self.allows(newest) { newest } else { FeatureLevel::OLDEST_SERVED }
     }
 }

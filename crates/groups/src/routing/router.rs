@@ -22,17 +22,17 @@ use tokio::sync::oneshot;
 
 use self::follower_reads::FollowerReads;
 pub use self::search::LeaderSearch;
-use crate::clock::{Clock, within};
+use crate::clock::{Clock, with_timeout};
 use crate::mailbox::Groups;
 use crate::routing::cluster_view::ClusterView;
 use crate::routing::forward::{self, Forward, Forwarded, Lost, Run};
 use crate::routing::requests::{BatchResult, Operations, RequestError, Requests, Route, Topology};
 
 /// The timeout for a request once a leader has accepted it.
-const OUTCOME_TIME: Duration = Duration::from_secs(10);
+const OUTCOME_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a read waits for a follower to learn the leader's position before the read is
 /// forwarded.
-const REPLICA_TIME: Duration = Duration::from_millis(500);
+const FOLLOWER_READ_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Routes requests from the protocol handlers to partition leaders. Cloning is cheap.
 #[derive(Clone)]
@@ -186,7 +186,7 @@ impl Router {
             let leader = self.leader_of(to);
             let attempt = match leader {
                 Some(leader) if leader == self.cluster_view.node() => {
-                    self.into_attempt(self.on_this_node(to, request.clone()).await)
+                    self.to_attempt(self.on_this_node(to, request.clone()).await)
                 }
                 leader @ Some(_) if !route.forward => {
                     return Err(RequestError::NotLeader { leader });
@@ -211,9 +211,9 @@ impl Router {
     async fn on_this_node(&self, to: Destination, request: impl Execute) -> BatchResult {
         let is_idempotent = request.is_idempotent();
         let work = request.execute(&self.groups, to);
-        within(&*self.clock, OUTCOME_TIME, work)
+        with_timeout(&*self.clock, OUTCOME_TIMEOUT, work)
             .await
-            .unwrap_or_else(|| Err(lost_outcome_error(is_idempotent, TOO_LATE)))
+            .unwrap_or_else(|| Err(lost_outcome_error(is_idempotent, OUTCOME_TIMEOUT_MESSAGE)))
     }
 
     /// Forwards a request to `leader`. A frozen leader never responds, so a read abandons it as
@@ -253,22 +253,22 @@ impl Router {
             return retry("takes no more requests");
         }
 
-        let outcome = match within(&*self.clock, OUTCOME_TIME, outcome).await {
+        let outcome = match with_timeout(&*self.clock, OUTCOME_TIMEOUT, outcome).await {
             Some(Ok(Ok(outcome))) => outcome,
             // If the reply channel was dropped, the request never left its queue.
             Some(Err(_) | Ok(Err(Lost::NotSent))) => return retry("cannot be reached"),
             Some(Ok(Err(Lost::Sent))) => {
                 return retry_or_fail(is_idempotent, "the connection to the leader broke");
             }
-            None => return retry_or_fail(is_idempotent, TOO_LATE),
+            None => return retry_or_fail(is_idempotent, OUTCOME_TIMEOUT_MESSAGE),
         };
 
-        self.into_attempt(forward::result_of(outcome).unwrap_or_else(|error| {
+        self.to_attempt(forward::decode_outcome(outcome).unwrap_or_else(|error| {
             Err(lost_outcome_error(is_idempotent, &format!("the reply is malformed: {error}")))
         }))
     }
 
-    fn into_attempt<T>(&self, result: Result<T, RequestError>) -> Attempt<T> {
+    fn to_attempt<T>(&self, result: Result<T, RequestError>) -> Attempt<T> {
         match result {
             Err(RequestError::NotLeader { leader }) => Attempt::Retry(match leader {
                 Some(node) => {
@@ -281,7 +281,7 @@ impl Router {
     }
 }
 
-const TOO_LATE: &str = "no majority confirmed it within 10 s";
+const OUTCOME_TIMEOUT_MESSAGE: &str = "no majority confirmed it within 10 s";
 
 /// Returns the outcome of an attempt that may have been executed: a retry if that is safe, and an
 /// error otherwise.

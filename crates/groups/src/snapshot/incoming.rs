@@ -12,7 +12,7 @@ use super::FORMAT;
 use super::content::{ContentReader, SnapshotContent};
 use super::read::Checksum;
 use super::transfer::TransferId;
-use crate::raft::wire::unwire;
+use crate::raft::wire::from_wire;
 
 /// The reason why a snapshot could not be staged.
 #[derive(Debug, thiserror::Error)]
@@ -87,7 +87,7 @@ pub fn read_handshake(
         return Err(StageError::Format(head.format));
     }
 
-    let message = head.message.and_then(unwire).filter(Message::is_snapshot);
+    let message = head.message.and_then(from_wire).filter(Message::is_snapshot);
     let message = message.ok_or(StageError::NoMessage)?;
     let identity = TransferIdentity { transfer: TransferId(head.transfer), sender, message };
     Ok(Handshake { identity, resumed: head.resumed, disk_bytes: head.disk_bytes })

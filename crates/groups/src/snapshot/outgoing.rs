@@ -128,12 +128,12 @@ impl Outgoing {
 
     /// Returns whether the sender is waiting for the receiver to respond, either with the number of
     /// frames that it has or, after the final frame, with whether the snapshot was installed.
-    pub fn awaits_answer(&self) -> bool {
-        self.at.is_none_or(|at| at > self.taken) || self.is_all_taken()
+    pub fn awaits_response(&self) -> bool {
+        self.at.is_none_or(|at| at > self.taken) || self.is_fully_acknowledged()
     }
 
     /// Returns whether all frames have been acknowledged.
-    pub fn is_all_taken(&self) -> bool {
+    pub fn is_fully_acknowledged(&self) -> bool {
         self.ended && self.kept.is_empty()
     }
 
@@ -184,18 +184,18 @@ mod tests {
         let (mut outgoing, frames) = outgoing(2);
         assert!(!resumed(&outgoing.open()));
         frames.into_iter().for_each(|frame| outgoing.push(frame));
-        assert!(outgoing.send().is_none() && outgoing.awaits_answer());
+        assert!(outgoing.send().is_none() && outgoing.awaits_response());
 
         outgoing.acknowledge(0).unwrap();
-        assert!(!outgoing.awaits_answer());
+        assert!(!outgoing.awaits_response());
         assert_eq!(send_all(&mut outgoing), [1, 2, 3, 4]);
-        assert!(outgoing.is_all_sent() && outgoing.awaits_answer());
+        assert!(outgoing.is_all_sent() && outgoing.awaits_response());
 
         outgoing.acknowledge(3).unwrap();
-        assert!(!outgoing.is_all_taken());
+        assert!(!outgoing.is_fully_acknowledged());
         // Only the decision about the snapshot is still outstanding.
         outgoing.acknowledge(4).unwrap();
-        assert!(outgoing.is_all_taken() && outgoing.awaits_answer());
+        assert!(outgoing.is_fully_acknowledged() && outgoing.awaits_response());
     }
 
     #[test]

@@ -69,7 +69,7 @@ mod tests {
 
     /// Returns the time until a receiver times out if it acknowledges 100 bytes every `every_ms`
     /// while 4,000 bytes are in flight. Returns `None` if it does not time out within an hour.
-    fn timeout_of(every_ms: u64) -> Option<Duration> {
+    fn time_until_timeout(every_ms: u64) -> Option<Duration> {
         let mut progress_timeout = ProgressTimeout::new(STALL, MIN_RATE);
         progress_timeout.sent(4_000);
         let mut waited = Duration::ZERO;
@@ -88,16 +88,16 @@ mod tests {
 
     #[test]
     fn receiver_that_reads_nothing_times_out() {
-        assert_eq!(timeout_of(u64::MAX / 2), Some(STALL + Duration::from_secs(4)));
+        assert_eq!(time_until_timeout(u64::MAX / 2), Some(STALL + Duration::from_secs(4)));
     }
 
     #[test]
     fn receiver_below_the_minimum_rate_times_out_and_one_at_that_rate_does_not() {
         // The first two receivers accept 50 and 1,000 bytes per second.
-        let slow = timeout_of(2_000).expect("it times out");
+        let slow = time_until_timeout(2_000).expect("it times out");
         assert!(slow < Duration::from_secs(40), "{slow:?}");
-        assert_eq!(timeout_of(100), None);
-        assert_eq!(timeout_of(10), None);
+        assert_eq!(time_until_timeout(100), None);
+        assert_eq!(time_until_timeout(10), None);
     }
 
     #[test]

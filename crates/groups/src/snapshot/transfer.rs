@@ -58,7 +58,7 @@ impl TransferMeter {
 
     /// Records that the receiver has acknowledged another `bytes` bytes, and whether it has
     /// everything.
-    pub fn add_taken(&self, bytes: u64, is_complete: bool) {
+    pub fn add_acknowledged(&self, bytes: u64, is_complete: bool) {
         let mut reading = lock(&self.0);
         reading.taken_bytes += bytes;
         reading.is_complete = is_complete;

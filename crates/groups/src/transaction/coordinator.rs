@@ -25,7 +25,7 @@ use crate::clock::Clock;
 use crate::routing::requests::{RequestError, Requests};
 
 /// How long a transaction is retried after conflicts.
-const CONFLICTS_TIME_MS: u64 = 10_000;
+const CONFLICT_RETRY_TIMEOUT_MS: u64 = 10_000;
 /// How long the coordinator expects further conflicts after it has seen one.
 const CONTENTION_MS: u64 = 10_000;
 /// The initial pause while other transactions hold locks. It doubles each time, up to the maximum.
@@ -126,7 +126,7 @@ impl<R: Requests> Coordinator<R> {
         let clock = &self.participants.clock;
         let partitioner = self.participants.partitioner()?;
         let started = clock.now();
-        let mut deadline_ms = clock.monotonic_ms() + CONFLICTS_TIME_MS;
+        let mut deadline_ms = clock.monotonic_ms() + CONFLICT_RETRY_TIMEOUT_MS;
         keys.retain(|key| key.len() <= KEY_BYTES_MAX);
 
         let mut conflicts = 0;
@@ -162,7 +162,7 @@ impl<R: Requests> Coordinator<R> {
             let has_staged =
                 attempt.has_paged_copy && !matches!(failure, Failure::Aborted(Abort::Restart));
             if has_staged && !mem::replace(&mut is_extended, true) {
-                deadline_ms = clock.monotonic_ms() + CONFLICTS_TIME_MS;
+                deadline_ms = clock.monotonic_ms() + CONFLICT_RETRY_TIMEOUT_MS;
             }
 
             match failure {
@@ -269,11 +269,11 @@ impl<R: Requests> Coordinator<R> {
         body: &mut impl FnMut(&mut Transaction<'_>) -> Result<T, Abort>,
     ) -> Result<(T, Commit)> {
         let replicas = self.replicas(attempt);
-        let failure = |abort| Failure::of_read(abort, &replicas);
+        let failure = |abort| Failure::from_read_abort(abort, &replicas);
         let mut txn =
             OptimisticTxn::new(attempt.partitioner.clone(), self.participants.clock.now())
                 .with_pages_of(self.page_elements)
-                .at_level(self.participants.requests.topology().level_of_entries());
+                .with_feature_level(self.participants.requests.topology().entry_feature_level());
 
         for keys in keys.iter().collect::<Vec<_>>().chunks(CONCURRENT_FETCHES) {
             let fetches: Vec<_> =
@@ -326,7 +326,7 @@ impl<R: Requests> Coordinator<R> {
             return Ok(Committed { id: attempt.id, partitions, has_locks });
         }
 
-        Err(match failure_of(statuses) {
+        Err(match prepare_failure(statuses) {
             Failure::Request(error) if is_read_only => definite_failure(error),
             failure => failure,
         })
@@ -346,7 +346,7 @@ impl<R: Requests> Coordinator<R> {
 impl Failure {
     /// Converts an `abort` that occurred while reading `replicas` to a failure. If the replicas
     /// were unavailable, the error that they recorded is used instead.
-    fn of_read<R>(abort: Abort, replicas: &Replicas<'_, R>) -> Failure {
+    fn from_read_abort<R>(abort: Abort, replicas: &Replicas<'_, R>) -> Failure {
         replicas.error.get().cloned().map_or(Failure::Aborted(abort), definite_failure)
     }
 }
@@ -367,7 +367,7 @@ impl Attempt {
 
 /// Returns the reason why a transaction with these replies to `Prepare` has not committed. A single
 /// participant that has definitely not prepared decides the outcome.
-fn failure_of(statuses: Statuses) -> Failure {
+fn prepare_failure(statuses: Statuses) -> Failure {
     let refusal = statuses.into_values().find_map(|status| match status {
         Ok(Status::Aborted | Status::Restoring) => Some(Failure::Aborted(Abort::Conflict)),
         Ok(_) | Err(RequestError::Unknown(_)) => None,

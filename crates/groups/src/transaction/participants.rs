@@ -17,7 +17,7 @@ use crate::raft::proposals::EAGER_COMMIT_MS;
 use crate::routing::requests::{Batch, Operations, RequestError, Requests, Route};
 
 /// How long an idempotent step is retried, and the pause between the retries.
-const RETRY_TIME_MS: u64 = 8_000;
+const RETRY_TIMEOUT_MS: u64 = 8_000;
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// The step to send to each partition.
@@ -104,7 +104,7 @@ impl<R: Requests> Participants<R> {
         mut steps: Steps,
         is_final: impl Fn(Status) -> bool,
     ) -> Statuses {
-        let mut deadline_ms = self.clock.monotonic_ms() + RETRY_TIME_MS;
+        let mut deadline_ms = self.clock.monotonic_ms() + RETRY_TIMEOUT_MS;
         let mut statuses = Statuses::new();
         loop {
             statuses.extend(self.send(id, steps.clone()).await);
@@ -117,7 +117,7 @@ impl<R: Requests> Participants<R> {
             if steps.keys().any(|partition| statuses[partition] == Ok(Status::Prepared)) {
                 // A database flush has removed another portion of its keys, which counts as
                 // progress.
-                deadline_ms = now_ms + RETRY_TIME_MS;
+                deadline_ms = now_ms + RETRY_TIMEOUT_MS;
             } else if steps.is_empty() || now_ms >= deadline_ms {
                 return statuses;
             } else {

@@ -8,9 +8,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use flin_storage::ids::PartitionId;
 
-use crate::clock::within;
+use crate::clock::with_timeout;
 use crate::mailbox::Groups;
-use crate::wait::queue::TURN_MS;
+use crate::wait::queue::TURN_TIMEOUT_MS;
 
 impl Groups {
     /// Waits for the waiters' turns that `pushes` triggered. Earlier turns are ignored, because the
@@ -23,16 +23,19 @@ impl Groups {
     ) {
         let (queues, Ok(clock)) = (&self.wait_queues, self.partitions.clock()) else { return };
         queues.sweep(clock.monotonic_ms());
-        let until_ms = clock.monotonic_ms() + TURN_MS;
+        let until_ms = clock.monotonic_ms() + TURN_TIMEOUT_MS;
         for key in keys {
             let left = Duration::from_millis(until_ms.saturating_sub(clock.monotonic_ms()));
-            if within(clock, left, self.turns_ended(partition, key, &pushes)).await.is_none() {
+            if with_timeout(clock, left, self.wait_for_turns(partition, key, &pushes))
+                .await
+                .is_none()
+            {
                 queues.with(partition, key, |queue| queue.evict(&pushes));
             }
         }
     }
 
-    async fn turns_ended(&self, partition: PartitionId, key: &Bytes, pushes: &Range<u64>) {
+    async fn wait_for_turns(&self, partition: PartitionId, key: &Bytes, pushes: &Range<u64>) {
         let queues = &self.wait_queues;
         let turn_ended = queues.with(partition, key, |queue| queue.turn_ended.clone());
         loop {

@@ -19,7 +19,7 @@ use flin_storage::mutex::lock;
 use tokio::sync::Notify;
 
 /// How long a waiter's node has to use a turn or to renew its request.
-pub(super) const TURN_MS: u64 = 500;
+pub(super) const TURN_TIMEOUT_MS: u64 = 500;
 /// The interval between sweeps for waiters whose nodes have failed.
 const SWEEP_INTERVAL_MS: u64 = 1_000;
 
@@ -204,7 +204,7 @@ impl WaitQueue {
         }
 
         for what in &awaited {
-            self.give(turn, what, if turn.is_for_one { count } else { 1 });
+            self.grant_turns(turn, what, if turn.is_for_one { count } else { 1 });
         }
     }
 
@@ -213,7 +213,7 @@ impl WaitQueue {
     /// A waiter that takes several items could take the items meant for the waiters ahead of it, so
     /// it always has its turn alone. Turns that cannot be granted yet are granted later, as the
     /// current ones are passed on.
-    fn give(&mut self, turn: Turn, what: &WaitFor, mut count: usize) {
+    fn grant_turns(&mut self, turn: Turn, what: &WaitFor, mut count: usize) {
         let mut before: Option<&mut Waiter> = None;
         for (id, waiter) in self.waiters.iter_mut().filter(|(_, waiter)| waiter.what == *what) {
             if count == 0 {
@@ -273,7 +273,7 @@ impl WaitQueue {
         waiter.wake.notify_one();
         if let Some(turn) = waiter.turn {
             if waiter.takes_items() && !(has_taken && turn.is_accepted && turn.is_for_one) {
-                self.give(turn, &waiter.what, 1);
+                self.grant_turns(turn, &waiter.what, 1);
             }
             self.turn_ended.notify_waiters();
         }

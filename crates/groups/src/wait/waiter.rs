@@ -7,10 +7,10 @@ use bytes::Bytes;
 use flin_data::operation::{Read, Refusal, Reply, WaitFor, WaiterId, WaiterRequest, WaiterStep};
 use flin_storage::ids::PartitionId;
 
-use crate::clock::within;
+use crate::clock::with_timeout;
 use crate::mailbox::Groups;
 use crate::routing::requests::{BatchResult, Operations, read_barrier};
-use crate::wait::queue::{TURN_MS, WaitQueue, WaitQueues};
+use crate::wait::queue::{TURN_TIMEOUT_MS, WaitQueue, WaitQueues};
 
 /// A client's place in the wait queue of a key.
 struct Place<'a> {
@@ -72,7 +72,8 @@ impl Groups {
         place.queues.sweep(clock.monotonic_ms());
         let mut id = place.id;
         let until_ms = clock.monotonic_ms() + u64::from(ms);
-        let wake = place.with(|queue| queue.join(id, what, place.is_watcher, until_ms + TURN_MS));
+        let wake =
+            place.with(|queue| queue.join(id, what, place.is_watcher, until_ms + TURN_TIMEOUT_MS));
 
         while let Some(last_push) =
             place.with(|queue| queue.contains(id).then_some(queue.last_push))
@@ -81,7 +82,9 @@ impl Groups {
             let found = self.read_as_leader(place.partition, vec![peek]).await?;
             let due_in_ms = match found[..] {
                 [Reply::Nil] => u64::MAX,
-                [Reply::Refused(Refusal::WrongType)] if what.outlasts_other_types() => u64::MAX,
+                [Reply::Refused(Refusal::WrongType)] if what.keeps_waiting_on_wrong_type() => {
+                    u64::MAX
+                }
                 [Reply::Int(ms @ 1..)] => ms.unsigned_abs(),
                 _ => {
                     place.with(|queue| queue.accept(id));
@@ -100,7 +103,9 @@ impl Groups {
 
             let left_ms = until_ms.saturating_sub(clock.monotonic_ms());
             let pause = Duration::from_millis(due_in_ms.min(left_ms));
-            if left_ms == 0 || (is_idle && within(clock, pause, wake.notified()).await.is_none()) {
+            if left_ms == 0
+                || (is_idle && with_timeout(clock, pause, wake.notified()).await.is_none())
+            {
                 // A message can become due without any write marking it as ready.
                 return Ok(vec![if due_in_ms <= left_ms { Reply::AVAILABLE } else { Reply::Nil }]);
             }

@@ -26,7 +26,7 @@ fn differing_cluster(intact: &[u64]) -> (TestCluster, usize) {
     let node = |node| {
         TestNode::configured(NodeId(node), 3, |deps| {
             if !intact.contains(&node) {
-                deps.cluster_view.defects.note_difference();
+                deps.cluster_view.defects.record_divergence();
             }
         })
     };

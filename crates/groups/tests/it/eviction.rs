@@ -18,7 +18,7 @@ use crate::test_cluster::node::{TestNode, poll};
 const HOUR: Expiry = Expiry::In(3_600_000);
 
 fn cache(policy: &str) -> TestNode {
-    started(TestNode::cache_of(policy, 200_000))
+    started(TestNode::new_cache(policy, 200_000))
 }
 
 fn started(mut node: TestNode) -> TestNode {
@@ -42,7 +42,7 @@ fn full() -> Result<Reply, RequestError> {
     Err(RequestError::NoSpace(CACHE_IS_FULL.into()))
 }
 
-fn left(node: &mut TestNode, numbers: Range<u32>) -> i64 {
+fn count_remaining_by_deleting(node: &mut TestNode, numbers: Range<u32>) -> i64 {
     let keys = numbers.map(|number| format!("{number:03}").into()).collect();
     query(node, Write::Delete { keys }).expect("it leads").to_integer().expect("a number")
 }
@@ -53,7 +53,7 @@ fn cache_at_its_limit_keeps_every_key_even_if_the_first_ones_are_large() {
     fill(&mut node, 0..4, 45_000, HOUR);
     fill(&mut node, 4..204, 100, HOUR);
     node.run_seconds(5);
-    assert_eq!(left(&mut node, 0..204), 204);
+    assert_eq!(count_remaining_by_deleting(&mut node, 0..204), 204);
 }
 
 #[test]
@@ -65,7 +65,10 @@ fn lru_evicts_the_oldest_unread_keys_regardless_of_size() {
         node.read_now("000");
     }
     node.run_seconds(1);
-    assert_eq!([0..1, 1..150, 150..300].map(|numbers| left(&mut node, numbers)), [1, 0, 150]);
+    assert_eq!(
+        [0..1, 1..150, 150..300].map(|numbers| count_remaining_by_deleting(&mut node, numbers)),
+        [1, 0, 150]
+    );
     assert_eq!(node.metrics.keys_evicted.get(), 149);
 }
 
@@ -77,14 +80,17 @@ fn evicted_keys_do_not_displace_the_last_use_of_the_newest_key() {
     fill(&mut node, 200..201, 100_000, Expiry::None);
     node.run_seconds(5);
     assert_ne!(node.engine.last_use(&EngineKey::Data(b"200").to_bytes(PARTITION)), 0);
-    assert_eq!([0..200, 200..201].map(|numbers| left(&mut node, numbers)), [100, 1]);
+    assert_eq!(
+        [0..200, 200..201].map(|numbers| count_remaining_by_deleting(&mut node, numbers)),
+        [100, 1]
+    );
 }
 
 #[test]
 fn limit_holds_between_two_sweeps() {
     let mut node = cache("allkeys-random");
     fill(&mut node, 0..900, 1_000, Expiry::None);
-    assert_eq!(left(&mut node, 0..900), 200);
+    assert_eq!(count_remaining_by_deleting(&mut node, 0..900), 200);
 }
 
 #[test]
@@ -94,7 +100,11 @@ fn volatile_policies_find_the_few_keys_with_a_ttl_and_no_others() {
         fill(&mut node, 0..4, 1_000, HOUR);
         fill(&mut node, 4..205, 1_000, Expiry::None);
         node.run_seconds(5);
-        assert_eq!([0..4, 4..205].map(|numbers| left(&mut node, numbers)), [0, 201], "{policy}");
+        assert_eq!(
+            [0..4, 4..205].map(|numbers| count_remaining_by_deleting(&mut node, numbers)),
+            [0, 201],
+            "{policy}"
+        );
     }
 }
 
@@ -107,7 +117,7 @@ fn cache_with_nothing_to_evict_rejects_growth_until_space_is_freed() {
         let script = Database::SYSTEM.key(&"script".into());
         assert_eq!(query(&mut node, Write::set(script, "1")), Ok(Reply::Ok));
 
-        assert_eq!(left(&mut node, 0..2), 2);
+        assert_eq!(count_remaining_by_deleting(&mut node, 0..2), 2);
         assert_eq!(query(&mut node, Write::set("more", "1")), Ok(Reply::Ok));
     }
 }
@@ -141,7 +151,7 @@ fn non_evictable_keys_stay_within_the_limit_when_mixed_with_evictable_keys() {
         node.turn();
     }
     node.run_seconds(1);
-    assert!((200..=202).contains(&left(&mut node, 0..800)));
+    assert!((200..=202).contains(&count_remaining_by_deleting(&mut node, 0..800)));
 }
 
 /// Returns a cache that is filled with `count` keys of ten bytes each. Their last-use entries
@@ -196,6 +206,6 @@ fn cache_that_had_nothing_to_evict_resumes_eviction_when_refilled() {
     let mut node = cache("volatile-lru");
     fill(&mut node, 0..201, 1_000, Expiry::None);
     assert_eq!(query(&mut node, Write::set("more", "1")), full());
-    assert_eq!(left(&mut node, 0..3), 3);
+    assert_eq!(count_remaining_by_deleting(&mut node, 0..3), 3);
     fill(&mut node, 300..310, 1_000, HOUR);
 }

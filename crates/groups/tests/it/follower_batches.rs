@@ -16,7 +16,7 @@ use flin_storage::engine::{Engine, Reader};
 use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Timestamp};
 use flin_storage::log::{Entry, EntryKind, Log, LogEdit};
 
-use crate::test_cluster::regrouping::{OTHER, Regrouping};
+use crate::test_cluster::regrouping::{HandoverTest, OTHER};
 use crate::test_cluster::{GROUP, PARTITION};
 
 /// A replica of two partitions with a backlog of unapplied entries. Each entry increments the key
@@ -30,7 +30,7 @@ struct Backlog {
 
 impl Backlog {
     fn new() -> Self {
-        let test = Regrouping::merged();
+        let test = HandoverTest::merged();
         let leader = test.leader(GROUP).expect("a leader");
         let engine = test.engines[leader].clone();
         let log = test.cluster.nodes[leader].log.clone();

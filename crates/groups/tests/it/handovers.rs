@@ -11,13 +11,13 @@ use flin_storage::ids::{FeatureLevel, GroupId};
 use tokio::sync::oneshot;
 
 use crate::test_cluster::node::{TestNode, poll};
-use crate::test_cluster::regrouping::{OTHER, OTHER_GROUP, RETIRED_TICKS, Regrouping};
+use crate::test_cluster::regrouping::{HandoverTest, OTHER, OTHER_GROUP, RETIRED_TICKS};
 use crate::test_cluster::transfers::{await_transfer, deliver};
 use crate::test_cluster::{GROUP, PARTITION};
 
 #[test]
 fn partition_keeps_its_rows_and_its_index_through_a_merge_and_a_split() {
-    let mut test = Regrouping::start();
+    let mut test = HandoverTest::start();
     let index = test.record(test.leader(OTHER_GROUP).unwrap()).unwrap().applied;
     let id = test.begin(Some(GROUP));
     assert!(test.finish(id));
@@ -43,7 +43,7 @@ fn partition_keeps_its_rows_and_its_index_through_a_merge_and_a_split() {
 
 #[test]
 fn write_that_is_not_forwarded_waits_for_a_slow_handover() {
-    let mut test = Regrouping::start();
+    let mut test = HandoverTest::start();
     let (id, _) = test.freeze_without_a_follower();
     let router = test.cluster.nodes[test.leader(OTHER_GROUP).unwrap()].router();
     let writes = Operations::Writes(vec![Write::set("a", "1")]);
@@ -58,7 +58,7 @@ fn write_that_is_not_forwarded_waits_for_a_slow_handover() {
 
 #[test]
 fn node_that_crashes_after_confirming_takes_over_even_if_the_source_is_gone() {
-    let mut test = Regrouping::start();
+    let mut test = HandoverTest::start();
     let node = test.merge_ahead_of_a_follower();
     test.crash(node);
     test.cluster.nodes[node].set_cluster(&test.state);
@@ -72,7 +72,7 @@ fn node_that_crashes_after_confirming_takes_over_even_if_the_source_is_gone() {
 
 #[test]
 fn node_that_stops_in_a_handover_catches_up_from_a_snapshot() {
-    let mut test = Regrouping::start();
+    let mut test = HandoverTest::start();
     let node = test.merge_ahead_of_a_follower();
     test.crash(node);
     test.cluster.starved = None;
@@ -82,8 +82,8 @@ fn node_that_stops_in_a_handover_catches_up_from_a_snapshot() {
 
 /// Sets up a merged group at `level` with a follower that is missing entries that the leader has
 /// compacted away. Returns the test, the leader and the follower.
-fn needing_a_snapshot(level: FeatureLevel) -> (Regrouping, usize, usize) {
-    let mut test = Regrouping::merged();
+fn cluster_needing_snapshot(level: FeatureLevel) -> (HandoverTest, usize, usize) {
+    let mut test = HandoverTest::merged();
     test.state.feature_level = level;
     test.state.revision += 1;
     test.cluster.nodes.iter().for_each(|node| node.set_cluster(&test.state));
@@ -100,14 +100,14 @@ fn needing_a_snapshot(level: FeatureLevel) -> (Regrouping, usize, usize) {
 
 /// Tells a node that it does not have enough free space for a transfer alongside its data. Returns
 /// whether the node discarded its data.
-fn make_room(test: &mut Regrouping, node: usize, message: Message) -> bool {
+fn request_discard(test: &mut HandoverTest, node: usize, message: Message) -> bool {
     let (done, mut discarded) = oneshot::channel();
     test.cluster.nodes[node].send(Input::MakeRoom { message, done });
     test.cluster.settle();
     discarded.try_recv().is_ok()
 }
 
-fn has_counter(test: &Regrouping, node: usize) -> bool {
+fn has_counter(test: &HandoverTest, node: usize) -> bool {
     test.engines[node]
         .get(&EngineKey::Data(b"n").to_bytes(OTHER))
         .expect("memory does not fail")
@@ -116,9 +116,9 @@ fn has_counter(test: &Regrouping, node: usize) -> bool {
 
 #[test]
 fn follower_without_space_discards_its_data_serves_no_reads_and_installs_snapshot() {
-    let (mut test, leader, follower) = needing_a_snapshot(FeatureLevel::FOURTH);
+    let (mut test, leader, follower) = cluster_needing_snapshot(FeatureLevel::FOURTH);
     let transfer = await_transfer(&mut test.cluster, leader);
-    assert!(make_room(&mut test, follower, transfer.message.clone()));
+    assert!(request_discard(&mut test, follower, transfer.message.clone()));
     assert!(!has_counter(&test, follower));
     test.learn_health();
     assert_eq!(test.cluster.read(follower, "n"), None);
@@ -131,28 +131,28 @@ fn follower_without_space_discards_its_data_serves_no_reads_and_installs_snapsho
 
 #[test]
 fn follower_keeps_its_data_below_level_4_or_if_it_already_has_the_snapshot() {
-    let (mut test, leader, follower) = needing_a_snapshot(FeatureLevel::THIRD);
+    let (mut test, leader, follower) = cluster_needing_snapshot(FeatureLevel::THIRD);
     let transfer = await_transfer(&mut test.cluster, leader);
-    assert!(!make_room(&mut test, follower, transfer.message));
+    assert!(!request_discard(&mut test, follower, transfer.message));
     assert!(has_counter(&test, follower));
 
-    let (mut test, leader, follower) = needing_a_snapshot(FeatureLevel::FOURTH);
+    let (mut test, leader, follower) = cluster_needing_snapshot(FeatureLevel::FOURTH);
     let transfer = await_transfer(&mut test.cluster, leader);
     deliver(&mut test.cluster, &transfer, leader, follower);
-    assert!(!make_room(&mut test, follower, transfer.message));
+    assert!(!request_discard(&mut test, follower, transfer.message));
     assert!(has_counter(&test, follower));
 }
 
 #[test]
 fn follower_that_has_discarded_its_data_elects_a_leader_and_gets_a_snapshot_from_it() {
-    let (mut test, leader, follower) = needing_a_snapshot(FeatureLevel::FOURTH);
+    let (mut test, leader, follower) = cluster_needing_snapshot(FeatureLevel::FOURTH);
     // The other follower has the last entry, but does not learn that it is committed.
     test.cluster.isolated = Some(follower);
     assert_eq!(test.increment(OTHER), 3);
     let other = (leader + 2) % 3;
     test.cluster.isolated = Some(other);
     let transfer = await_transfer(&mut test.cluster, leader);
-    assert!(make_room(&mut test, follower, transfer.message));
+    assert!(request_discard(&mut test, follower, transfer.message));
     test.crash(follower);
     test.cluster.nodes[follower].set_cluster(&test.state);
 
@@ -168,7 +168,7 @@ fn follower_that_has_discarded_its_data_elects_a_leader_and_gets_a_snapshot_from
 
 #[test]
 fn new_leader_reports_itself_before_the_next_tick_and_its_group_stays_healthy() {
-    let mut test = Regrouping::start();
+    let mut test = HandoverTest::start();
     test.learn_health();
     let old = test.leader(OTHER_GROUP).unwrap();
     test.cluster.step_down(old, false);
@@ -182,7 +182,7 @@ fn new_leader_reports_itself_before_the_next_tick_and_its_group_stays_healthy() 
 
 #[test]
 fn followers_of_the_meta_group_apply_a_change_before_the_next_heartbeat() {
-    let mut test = Regrouping::start();
+    let mut test = HandoverTest::start();
     test.run_until(|test| test.leader(GroupId::META).is_some());
     let leader = &test.cluster.nodes[test.leader(GroupId::META).unwrap()];
     let groups = leader.groups.clone();

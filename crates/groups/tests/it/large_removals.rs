@@ -16,7 +16,7 @@ use flin_storage::ids::NodeId;
 use crate::query;
 use crate::test_batch::{Request, SubmittedBatch, done, replied};
 use crate::test_cluster::node::{TestNode, poll};
-use crate::test_cluster::regrouping::{OTHER, Regrouping};
+use crate::test_cluster::regrouping::{HandoverTest, OTHER};
 use crate::test_cluster::{GROUP, PARTITION, TICK};
 
 fn names(numbers: Range<u32>) -> impl Iterator<Item = Bytes> {
@@ -25,7 +25,7 @@ fn names(numbers: Range<u32>) -> impl Iterator<Item = Bytes> {
 
 #[test]
 fn client_write_does_not_wait_for_key_expiry_in_all_partitions() {
-    let mut test = Regrouping::merged();
+    let mut test = HandoverTest::merged();
     let leader = test.leader(GROUP).unwrap();
     let cluster = &mut test.cluster;
     let groups = cluster.nodes[leader].groups.clone();

@@ -84,7 +84,7 @@ fn leader_continues_from_old_entries_once_the_level_is_raised() {
     node.set_feature_level(FeatureLevel::NEWEST);
     node.run_seconds(10);
     assert!(!has_row(&node, b"brief"), "it has expired");
-    assert_eq!(Envelope::level_of(&last_entry(&node).data), FeatureLevel::NEWEST_OF_DATA);
+    assert_eq!(Envelope::level_of(&last_entry(&node).data), FeatureLevel::NEWEST_DATA_LEVEL);
     assert_eq!(query(&mut node, increment()), Ok(Reply::Int(2)));
 }
 

@@ -173,7 +173,7 @@ fn large_writes_wait_until_earlier_ones_are_applied() {
 
 #[test]
 fn full_cache_evicts_keys_that_expire_soonest_and_none_without_a_ttl() {
-    let mut node = TestNode::cache_of("volatile-ttl", 200 << 10);
+    let mut node = TestNode::new_cache("volatile-ttl", 200 << 10);
     node.send(Input::Cluster(node.state().into()));
     node.run_seconds(3);
 

@@ -13,11 +13,11 @@ use flin_storage::ids::{HandoverId, NodeId, ReplicaId};
 use flin_storage::membership::Configuration;
 
 use crate::test_cluster::GROUP;
-use crate::test_cluster::regrouping::{OTHER, OTHER_GROUP, RETIRED_TICKS, Regrouping};
+use crate::test_cluster::regrouping::{HandoverTest, OTHER, OTHER_GROUP, RETIRED_TICKS};
 
 #[cfg_attr(not(feature = "mutants"), test)]
 pub fn handover_without_one_node_is_called_off_and_the_source_serves_again() {
-    let mut test = Regrouping::start();
+    let mut test = HandoverTest::start();
     let (id, _) = test.freeze_without_a_follower();
     let groups = test.cluster.nodes[test.leader(OTHER_GROUP).expect("a leader")].groups.clone();
     // Read twice, because the first read may give the group a lease.
@@ -32,7 +32,7 @@ pub fn handover_without_one_node_is_called_off_and_the_source_serves_again() {
 
 #[cfg_attr(not(feature = "mutants"), test)]
 pub fn groups_repeat_the_steps_that_a_recovery_has_taken_back() {
-    let mut test = Regrouping::start();
+    let mut test = HandoverTest::start();
     let (id, _) = test.freeze_without_a_follower();
     // Only the meta state has retained the outcome.
     test.change(Change::FinishHandover { id, taken: true });
@@ -45,7 +45,7 @@ pub fn groups_repeat_the_steps_that_a_recovery_has_taken_back() {
 
 #[cfg_attr(not(feature = "mutants"), test)]
 pub fn node_whose_engine_has_not_flushed_the_freeze_keeps_the_log_of_the_source() {
-    let mut test = Regrouping::start();
+    let mut test = HandoverTest::start();
     let node = test.merge_ahead_of_a_follower();
     (0..RETIRED_TICKS).for_each(|_| test.cluster.run_tick());
     test.crash(node);
@@ -54,7 +54,7 @@ pub fn node_whose_engine_has_not_flushed_the_freeze_keeps_the_log_of_the_source(
 
 #[cfg_attr(not(feature = "mutants"), test)]
 pub fn snapshot_waits_until_a_replica_that_has_missed_the_handover_is_removed() {
-    let mut test = Regrouping::start();
+    let mut test = HandoverTest::start();
     let (id, node) = test.freeze_without_a_follower();
 
     // The other nodes continue without this node, as they would once its replica of the source has
@@ -85,7 +85,8 @@ pub fn snapshot_waits_until_a_replica_that_has_missed_the_handover_is_removed() 
 
 #[cfg_attr(not(feature = "mutants"), test)]
 pub fn steps_that_come_late_or_twice_change_nothing() {
-    let members = Configuration::of_voters([(ReplicaId(1), NodeId(1)), (ReplicaId(2), NodeId(2))]);
+    let members =
+        Configuration::from_voters([(ReplicaId(1), NodeId(1)), (ReplicaId(2), NodeId(2))]);
     let id = HandoverId(5);
     let partitions = BTreeSet::from([OTHER]);
     let freeze = HandoverStep::Freeze { id, target: GROUP, partitions: partitions.clone() };

@@ -15,7 +15,7 @@ use flin_storage::ids::{NodeId, PartitionId, Timestamp};
 
 use crate::test_batch::{Request, SubmittedBatch, TestBatch, declined_after, done, replied};
 use crate::test_cluster::node::{TestNode, poll};
-use crate::test_cluster::regrouping::{OTHER, OTHER_GROUP, Regrouping};
+use crate::test_cluster::regrouping::{HandoverTest, OTHER, OTHER_GROUP};
 use crate::test_cluster::{GROUP, PARTITION, TestCluster};
 
 /// With two partitions, `KEY` is in [`PARTITION`] and `OTHER_KEY` is in [`OTHER`].
@@ -71,7 +71,7 @@ fn read(cluster: &mut TestCluster, partition: PartitionId, read: Read) -> Reply 
 
 #[test]
 fn requests_of_several_partitions_run_in_their_order_in_one_entry() {
-    let cluster = &mut Regrouping::merged().cluster;
+    let cluster = &mut HandoverTest::merged().cluster;
     let last = leader(cluster).log.last_index(GROUP);
     let mut requests = increments(&[KEY, OTHER_KEY, KEY]);
     requests.insert(2, Request::read(get(KEY)));
@@ -85,7 +85,7 @@ fn requests_of_several_partitions_run_in_their_order_in_one_entry() {
 /// partial transaction.
 #[test]
 fn only_a_request_that_writes_several_partitions_counts_as_their_transaction() {
-    let cluster = &mut Regrouping::merged().cluster;
+    let cluster = &mut HandoverTest::merged().cluster;
     let together = vec![Request::script(vec![increment(KEY), increment(OTHER_KEY)])];
     for (requests, count) in [(increments(&[KEY, OTHER_KEY]), 0), (together, 1)] {
         execute(cluster, requests);
@@ -96,7 +96,7 @@ fn only_a_request_that_writes_several_partitions_counts_as_their_transaction() {
 
 #[test]
 fn batch_ends_before_a_request_that_hits_a_lock() {
-    let cluster = &mut Regrouping::merged().cluster;
+    let cluster = &mut HandoverTest::merged().cluster;
     let id = TransactionId { started: Timestamp(1), nonce: 1 };
     let lock = TransactionWrite::Lock { keys: vec![OTHER_KEY.into()] };
     write(cluster, OTHER, Write::Transaction { id, write: lock });
@@ -114,7 +114,7 @@ fn batch_ends_before_a_request_that_hits_a_lock() {
 
 #[test]
 fn batch_ends_before_a_request_whose_partition_was_handed_over() {
-    let mut test = Regrouping::merged();
+    let mut test = HandoverTest::merged();
     test.run_until(|test| {
         test.cluster
             .nodes
@@ -138,7 +138,7 @@ fn batch_ends_before_a_request_whose_partition_was_handed_over() {
 
 #[test]
 fn request_that_needs_another_group_is_rolled_back_and_declined() {
-    let cluster = &mut Regrouping::start().cluster;
+    let cluster = &mut HandoverTest::start().cluster;
     let mut requests = increments(&[KEY, KEY]);
     requests.insert(1, Request::script(vec![increment(KEY), increment(OTHER_KEY)]));
 
@@ -194,7 +194,7 @@ fn request_without_a_time_slice_is_never_declined_for_its_step_count() {
 
 #[test]
 fn small_requests_that_rewrite_many_large_values_are_split_across_entries() {
-    let cluster = &mut Regrouping::merged().cluster;
+    let cluster = &mut HandoverTest::merged().cluster;
     let mut requests = Vec::new();
     for number in 0..6 {
         let (tag, partition) = [(KEY, PARTITION), (OTHER_KEY, OTHER)][number % 2];

@@ -91,13 +91,13 @@ fn full_disk_of_a_node_that_was_replaced_or_removed_does_not_count() {
     let mut state = ClusterState::clone(router.topology().cluster.as_ref().expect("it is known"));
     let full = LeaderReport { disk_total_bytes: 1, disk_is_short: true, ..Default::default() };
     node.apply_report(&LeaderReport { node_id: 3, ..full });
-    assert!(node.cluster_view.space_is_short());
+    assert!(node.cluster_view.is_any_disk_low());
 
     state.members.get_mut(&NodeId(3)).expect("a member").state = MemberState::Replaced;
     for _ in 0..2 {
         state.revision += 1;
         node.set_cluster(&state);
-        assert!(!node.cluster_view.space_is_short());
+        assert!(!node.cluster_view.is_any_disk_low());
         state.members.remove(&NodeId(3));
     }
 }

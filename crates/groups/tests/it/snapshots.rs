@@ -66,7 +66,7 @@ fn transfer_that_keeps_failing_at_the_same_point_is_stalled_with_its_last_error(
     for _ in 0..8 {
         let transfer = await_transfer(&mut cluster, leader);
         for _ in 0..3 {
-            transfer.meter.add_taken(1 << 20, false);
+            transfer.meter.add_acknowledged(1 << 20, false);
             run_seconds(&mut cluster, 1);
         }
         report(&mut cluster, leader, &transfer, Err("no room"));
@@ -82,7 +82,7 @@ fn receiver_at_one_megabyte_per_second_is_slow_but_not_stalled() {
         let (mut cluster, leader, _) = cluster_with_lag(3 * LOG_BUDGET_BYTES);
         let transfer = await_transfer(&mut cluster, leader);
         for _ in 0..400 {
-            transfer.meter.add_taken(100_000, false);
+            transfer.meter.add_acknowledged(100_000, false);
             transfer.meter.add_waited(waited / 10);
             cluster.run_tick();
         }

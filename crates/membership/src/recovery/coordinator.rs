@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use flin_groups::clock::{Clock, within};
+use flin_groups::clock::{Clock, with_timeout};
 use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::routing::router::Router;
 use flin_meta::{Change, ClusterState, Member, MemberState, Sighting, Verdict, judge};
@@ -20,12 +20,12 @@ use super::{ForcedReplica, Order, survey};
 use crate::answer::Refusal;
 
 /// How long to wait for a node's survey response.
-const SURVEY_TIME: Duration = Duration::from_secs(10);
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait for a response from a node that was declared lost. A response proves that the
 /// node is not lost.
 const LOST_NODE_PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long to wait for a node to write an order to disk.
-const ORDER_TIME: Duration = Duration::from_secs(10);
+const ORDER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The calls that a coordinator makes to the surviving nodes, including its own node.
 pub trait Survivors {
@@ -49,7 +49,7 @@ pub struct Coordinator<'a, S> {
 }
 
 /// The replicas of each Raft group that were found on the surviving nodes.
-type Seen = BTreeMap<GroupId, Vec<Sighting>>;
+type ReplicasByGroup = BTreeMap<GroupId, Vec<Sighting>>;
 
 impl<S: Survivors> Coordinator<'_, S> {
     /// Performs the next step of recovering from the loss of the nodes in `lost`. Unless `accept`
@@ -129,16 +129,16 @@ impl<S: Survivors> Coordinator<'_, S> {
         &self,
         state: &ClusterState,
         gone: &BTreeSet<NodeId>,
-    ) -> Result<(Seen, ClusterState), Refusal> {
+    ) -> Result<(ReplicasByGroup, ClusterState), Refusal> {
         let survivors: Vec<NodeId> =
             state.members.keys().copied().filter(|node| !gone.contains(node)).collect();
         let surveys = survivors.iter().map(|node| async move {
-            let answer = self.call(SURVEY_TIME, self.survivors.survey(*node)).await;
+            let answer = self.call(SURVEY_TIMEOUT, self.survivors.survey(*node)).await;
             let decode = |answer| survey::decode(*node, answer).map_err(|error| error.to_string());
             (*node, answer.and_then(decode))
         });
 
-        let mut seen = Seen::new();
+        let mut seen = ReplicasByGroup::new();
         let mut newest = state.clone();
         for (node, answer) in join_all(surveys).await {
             let (sightings, known) = answer.map_err(|reason| {
@@ -208,7 +208,7 @@ impl<S: Survivors> Coordinator<'_, S> {
     ) -> Result<(), Refusal> {
         let own = orders.remove(&self.cluster_view.node());
         let sends = orders.iter().map(|(node, order)| async move {
-            let result = self.call(ORDER_TIME, self.survivors.send_order(order)).await;
+            let result = self.call(ORDER_TIMEOUT, self.survivors.send_order(order)).await;
             result.map_err(|reason| format!("{}: {reason}", label(state, *node)))
         });
         let failed: Vec<String> =
@@ -247,7 +247,7 @@ impl<S: Survivors> Coordinator<'_, S> {
 
         let change = Change::AcceptLoss { gone, empty };
         let changed = self.router.change(change).await;
-        changed.map_err(|error| Refusal::of_change(error, newest))
+        changed.map_err(|error| Refusal::from_change_error(error, newest))
     }
 
     async fn call<T>(
@@ -255,7 +255,9 @@ impl<S: Survivors> Coordinator<'_, S> {
         timeout: Duration,
         call: impl Future<Output = Result<T, String>>,
     ) -> Result<T, String> {
-        within(self.clock, timeout, call).await.unwrap_or_else(|| Err("no answer in time".into()))
+        with_timeout(self.clock, timeout, call)
+            .await
+            .unwrap_or_else(|| Err("no answer in time".into()))
     }
 }
 
@@ -266,12 +268,15 @@ fn has_missed_handovers(state: &ClusterState, group: GroupId, sighting: &Sightin
         true => sighting.state.ownership.partitions.clone(),
         false => group.first_partition().into_iter().collect(),
     };
-    !state.names_replica(group, sighting.replica) && partitions != *state.partitions_of(group)
+    !state.contains_replica(group, sighting.replica) && partitions != *state.partitions_of(group)
 }
 
 /// Fails if a group that needs recovery still has a leader. A leader takes a moment to notice that
 /// its followers are gone, and may append entries until then.
-fn check_no_leader(verdicts: &BTreeMap<GroupId, Verdict>, seen: &Seen) -> Result<(), Refusal> {
+fn check_no_leader(
+    verdicts: &BTreeMap<GroupId, Verdict>,
+    seen: &ReplicasByGroup,
+) -> Result<(), Refusal> {
     let led = verdicts.iter().find(|(group, verdict)| {
         matches!(verdict, Verdict::Alone { .. })
             && seen.get(group).is_some_and(|seen| seen.iter().any(|sighting| sighting.leads))

@@ -100,7 +100,7 @@ fn force_recover_group(
     let state = GroupState {
         applied: index,
         applied_term: term,
-        configuration: Configuration::of_voters([(replica, node)]),
+        configuration: Configuration::from_voters([(replica, node)]),
         ..state
     };
 
@@ -166,7 +166,7 @@ fn rebuild_meta_group(
     }
 
     let placed = Placement { replica, node };
-    let configuration = Configuration::of_voters([(replica, node)]);
+    let configuration = Configuration::from_voters([(replica, node)]);
     let mut batch = WriteBatch { edits: vec![Edit::delete_range(group_range(group))] };
     GroupState::initial(configuration).save(group, &mut batch);
     save_cluster(&skip_ids(newest.clone(), placed), &mut batch);
@@ -289,7 +289,7 @@ mod tests {
             let new_replicas = [GroupId::META, GROUP].map(|group| NewReplica {
                 group,
                 replica: own_replica(group),
-                birth: cluster().birth(group, own_replica(group)),
+                birth: cluster().initial_replica_state(group, own_replica(group)),
             });
             create_replicas(&node.engine, &*node.log, &new_replicas).unwrap();
             node
@@ -333,7 +333,7 @@ mod tests {
 
         /// Returns whether the replica becomes its group's leader as soon as it is allowed to
         /// campaign.
-        fn leads_at_once(&self, group: GroupId) -> bool {
+        fn wins_first_election(&self, group: GroupId) -> bool {
             let hosted = self.log.groups().into_iter().find_map(|(id, record)| match record {
                 GroupRecord::Hosted(replica) if id == group => Some(replica),
                 GroupRecord::Hosted(_) | GroupRecord::Removed(_) => None,
@@ -369,7 +369,7 @@ mod tests {
     }
 
     fn only_voter(group: GroupId) -> Configuration {
-        Configuration::of_voters([(own_replica(group), OWN)])
+        Configuration::from_voters([(own_replica(group), OWN)])
     }
 
     #[test]
@@ -378,7 +378,7 @@ mod tests {
         let third = cluster().first_configuration(GROUP).replica_on(NodeId(3)).unwrap();
         node.append(GROUP, vec![set("a"), remove(third), set("b"), set("c")]);
         let last = node.log.last_index(GROUP);
-        assert!(!node.leads_at_once(GROUP));
+        assert!(!node.wins_first_election(GROUP));
 
         node.carry_out(&node.order(&[GROUP], None));
         let expected = GroupState {
@@ -393,7 +393,7 @@ mod tests {
 
         // No other log reaches the group's new first index, so all other replicas get a snapshot.
         assert_eq!(node.log.first_index(GROUP), last.next().next());
-        assert!(node.leads_at_once(GROUP));
+        assert!(node.wins_first_election(GROUP));
 
         node.engine.crash(0);
         assert_eq!(node.state(GROUP), expected);
@@ -423,7 +423,7 @@ mod tests {
         }
         late.carry_out(&order);
         assert_eq!((late.state(GROUP), late.cluster()), (state, meta));
-        assert!(late.leads_at_once(GROUP) && late.leads_at_once(GroupId::META));
+        assert!(late.wins_first_election(GROUP) && late.wins_first_election(GroupId::META));
     }
 
     #[test]
@@ -446,7 +446,7 @@ mod tests {
             recovered.next_replica_id > newest.next_replica_id
                 && recovered.next_job_id > newest.next_job_id
         );
-        assert!(node.leads_at_once(GroupId::META));
+        assert!(node.wins_first_election(GroupId::META));
     }
 
     #[test]
@@ -464,7 +464,7 @@ mod tests {
                 recovered.meta[0].replica >= newest.next_replica_id && recovered.meta.len() == 1
             );
             assert!(recovered.next_replica_id > recovered.meta[0].replica);
-            assert!(node.leads_at_once(GroupId::META));
+            assert!(node.wins_first_election(GroupId::META));
         }
     }
 

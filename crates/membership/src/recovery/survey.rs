@@ -11,7 +11,7 @@ use flin_storage::engine::{Engine, EngineError};
 use flin_storage::ids::{GroupId, LogIndex, NodeId, ReplicaId, Term};
 use flin_storage::log::{GroupRecord, Log, LogError};
 
-use crate::network::wire_state;
+use crate::network::encode_state;
 
 /// The reason why a disk could not be surveyed.
 #[derive(Debug, thiserror::Error)]
@@ -73,7 +73,7 @@ pub fn encode(seen: BTreeMap<GroupId, Sighting>, state: Option<&ClusterState>) -
         last_term: sighting.last_term.0,
         leads: sighting.leads,
     });
-    SurveyResponse { replicas: replicas.collect(), state: state.map(wire_state) }
+    SurveyResponse { replicas: replicas.collect(), state: state.map(encode_state) }
 }
 
 /// Decodes the survey response from `node`.
@@ -109,7 +109,7 @@ mod tests {
 
     #[test]
     fn survey_survives_encoding() {
-        let configuration = Configuration::of_voters([(ReplicaId(4), NodeId(2))]);
+        let configuration = Configuration::from_voters([(ReplicaId(4), NodeId(2))]);
         let sighting = Sighting {
             node: NodeId(2),
             replica: ReplicaId(4),

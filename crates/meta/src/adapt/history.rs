@@ -144,7 +144,7 @@ impl History {
         Usage {
             now_s: 0,
             observed_s: self.periods.len() as u64 * PERIOD_S,
-            steady: self.steady(&joint),
+            steady: self.steady_partitions(&joint),
             required: self.required.clone(),
             partitions: operations.into_iter().zip(joint).map(partition).collect(),
             nodes,
@@ -153,17 +153,17 @@ impl History {
 
     /// Returns the partitions that have steady joint work, given the `average` joint rate of each
     /// partition.
-    fn steady(&self, average: &[f64]) -> BTreeSet<PartitionId> {
+    fn steady_partitions(&self, average: &[f64]) -> BTreeSet<PartitionId> {
         let all = || (0..).map(PartitionId).take(average.len());
         let used = all().filter(|partition| average[usize::from(partition.0)] > 0.0);
         let (busy, scattered): (Vec<_>, Vec<_>) =
-            used.partition(|partition| self.reaches(&[*partition], STEADY_RATE).0);
+            used.partition(|partition| self.check_joint_rate(&[*partition], STEADY_RATE).0);
 
         let mut steady: BTreeSet<_> = busy
             .into_iter()
-            .filter(|partition| self.reaches(&[*partition], STEADY_RATE).1)
+            .filter(|partition| self.check_joint_rate(&[*partition], STEADY_RATE).1)
             .collect();
-        if self.reaches(&scattered, SCATTERED_STEADY_RATE) == (true, true) {
+        if self.check_joint_rate(&scattered, SCATTERED_STEADY_RATE) == (true, true) {
             steady.extend(scattered);
         }
 
@@ -173,7 +173,7 @@ impl History {
 
     /// Compares the combined joint work of `partitions` with `rate`. Returns whether it reached the
     /// rate often enough to be steady, and whether it reached the rate in the last period.
-    fn reaches(&self, partitions: &[PartitionId], rate: f64) -> (bool, bool) {
+    fn check_joint_rate(&self, partitions: &[PartitionId], rate: f64) -> (bool, bool) {
         let is_reached = |period: &Period| {
             let rates = partitions.iter().filter_map(|id| period.joint.get(usize::from(id.0)));
             rates.sum::<f64>() >= rate

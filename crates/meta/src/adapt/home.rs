@@ -8,15 +8,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use flin_storage::ids::{GroupId, NodeId, PartitionId};
 
 use super::usage::{PartitionUsage, Usage, has_spare_group_ids};
-use crate::balance::most_of;
+use crate::balance::group_owning_most;
 use crate::workload::DAY_S;
 use crate::{ClusterState, Separation, Workload};
 
 /// The disk usage at which partitions are released from the home group. This must happen early,
 /// because one full disk blocks the whole group.
-const FULL_SHARE: f64 = 0.7;
+const RELEASE_DISK_USAGE: f64 = 0.7;
 /// The maximum usage of the home group's disks after partitions are gathered or released.
-const TARGET_FULL_SHARE: f64 = 0.5;
+const TARGET_DISK_USAGE: f64 = 0.5;
 
 /// The share of joint work below which a split helps more clients than it hurts.
 const JOINT_SHARE_MIN: f64 = 0.1;
@@ -46,7 +46,7 @@ pub(super) fn update(workload: &mut Workload, state: &ClusterState, usage: &Usag
     }
 
     let mut home = &workload.home & &tied;
-    let Some(group) = most_of(state, if home.is_empty() { &tied } else { &home }) else {
+    let Some(group) = group_owning_most(state, if home.is_empty() { &tied } else { &home }) else {
         workload.home = home;
         workload.separation = None;
         workload.overloaded_s = None;
@@ -89,9 +89,9 @@ fn lacks_space(
     let would_be_full = |node: &NodeId| {
         let is_elsewhere = |id: &&PartitionId| !state.nodes_of(state.group_of(**id)).contains(node);
         let incoming_bytes = usage.sum(tied.iter().filter(is_elsewhere)).bytes;
-        is_fuller_than(TARGET_FULL_SHARE, incoming_bytes, state, usage, *node)
+        is_fuller_than(TARGET_DISK_USAGE, incoming_bytes, state, usage, *node)
     };
-    tied.len() > harmless_size(state) && state.nodes_of(group).iter().any(would_be_full)
+    tied.len() > max_balanced_home_size(state) && state.nodes_of(group).iter().any(would_be_full)
 }
 
 /// Returns whether a single leader for all `tied` partitions would hurt more clients than it helps.
@@ -119,17 +119,17 @@ fn is_too_busy(
 /// Releases the partitions with the smallest share of joint work from the home group if its disks
 /// or its leader are overloaded.
 pub(super) fn release(workload: &mut Workload, state: &ClusterState, usage: &Usage) {
-    let group = most_of(state, &workload.home).filter(|_| state.groups_follow_workload());
+    let group = group_owning_most(state, &workload.home).filter(|_| state.groups_follow_workload());
     let Some(group) = group else { return };
     let total = usage.sum(&workload.home);
 
     let nodes = state.nodes_of(group).into_iter();
-    let full = nodes.filter(|node| is_fuller_than(FULL_SHARE, 0, state, usage, *node));
+    let full = nodes.filter(|node| is_fuller_than(RELEASE_DISK_USAGE, 0, state, usage, *node));
     if let Some(capacity) = full.filter_map(|node| capacity_bytes(state, usage, node)).min() {
         // Other groups may be using much of the disk, so release at least 25% of the data.
-        let bytes_max = (capacity as f64 * TARGET_FULL_SHARE).min(total.bytes as f64 * 0.75);
+        let bytes_max = (capacity as f64 * TARGET_DISK_USAGE).min(total.bytes as f64 * 0.75);
         let size = |partition: &PartitionUsage| partition.bytes as f64;
-        if shrink(&mut workload.home, usage, size, bytes_max, harmless_size(state)) {
+        if shrink(&mut workload.home, usage, size, bytes_max, max_balanced_home_size(state)) {
             workload.separation = Some(Separation::Space);
             return;
         }
@@ -173,7 +173,7 @@ fn shrink(
 
 /// Returns the size of the largest home set that still lets every node get its share of the
 /// partitions.
-fn harmless_size(state: &ClusterState) -> usize {
+fn max_balanced_home_size(state: &ClusterState) -> usize {
     let partitions = usize::from(state.partitions);
     let share = partitions * usize::from(state.replication_factor) / state.serving().count();
     share.min(partitions - share).max(1)

@@ -9,7 +9,7 @@ use super::usage::Usage;
 use crate::{Tie, TiePeriod, Workload};
 
 /// The duration of joint work that is credited to a tie when a script requires it.
-const REQUIRED_S: u64 = 60;
+const REQUIRED_TIE_CREDIT_S: u64 = 60;
 
 /// The bounds on the renewal interval. Each renewal changes the cluster state, so a tie is only
 /// renewed after 10% of its age, clamped to these bounds.
@@ -55,7 +55,7 @@ pub(super) fn update(workload: &mut Workload, usage: &Usage) {
 }
 
 fn renewed(earlier: Option<TiePeriod>, is_required: bool, now_s: u64) -> TiePeriod {
-    let since_s = now_s.saturating_sub(if is_required { REQUIRED_S } else { STEADY_S });
+    let since_s = now_s.saturating_sub(if is_required { REQUIRED_TIE_CREDIT_S } else { STEADY_S });
     TiePeriod {
         since_s: earlier.map_or(since_s, |earlier| earlier.since_s.min(since_s)),
         until_s: now_s,

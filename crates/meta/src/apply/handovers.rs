@@ -111,7 +111,7 @@ mod tests {
         ids.iter().copied().map(PartitionId).collect()
     }
 
-    fn hand(source: u16, target: Option<u16>, ids: &[u16]) -> PlannedHandover {
+    fn planned_handover(source: u16, target: Option<u16>, ids: &[u16]) -> PlannedHandover {
         let source = GroupId(source);
         let target = target.map(GroupId);
         PlannedHandover { source, target, partitions: partitions(ids) }
@@ -135,7 +135,7 @@ mod tests {
     fn merged() -> ClusterState {
         let mut cluster = ClusterState { feature_level: FeatureLevel::THIRD, ..begun(4, 3, 3) };
         cluster.known.insert(GroupId(2), Position::default());
-        begin(&mut cluster, hand(2, Some(1), &[1]));
+        begin(&mut cluster, planned_handover(2, Some(1), &[1]));
         assert!(cluster.is_merge(&cluster.handovers[&HandoverId(1)]));
         assert_eq!(cluster.group_of(PartitionId(1)), GroupId(2));
         assert_eq!(run(&mut cluster, finish(1, true)), Ok(true));
@@ -148,7 +148,7 @@ mod tests {
         assert_eq!(cluster.groups().map(|group| group.0).collect::<Vec<_>>(), [0, 1, 3, 4]);
         assert_eq!(cluster.partitions_of(GroupId(1)), &partitions(&[0, 1]));
         assert_eq!(cluster.group_of(PartitionId(1)), GroupId(1));
-        assert_eq!(cluster.last_taken(GroupId(1)), HandoverId(1));
+        assert_eq!(cluster.last_received_handover(GroupId(1)), HandoverId(1));
         let dissolved = [0, 1, 2, 5, 1025].map(|group| cluster.is_dissolved(GroupId(group)));
         assert_eq!(dissolved, [false, false, true, false, false]);
         assert!(cluster.known.is_empty());
@@ -159,7 +159,8 @@ mod tests {
     #[test]
     fn a_group_of_the_genesis_has_no_birth_after_a_handover() {
         let cluster = merged();
-        let birth = |group| cluster.birth(group, cluster.replicas_of(group)[0].replica);
+        let birth =
+            |group| cluster.initial_replica_state(group, cluster.replicas_of(group)[0].replica);
         assert_eq!(birth(GroupId(1)), None);
         assert_eq!(birth(GroupId(3)).unwrap().partitions, partitions(&[2]));
     }
@@ -167,7 +168,7 @@ mod tests {
     #[test]
     fn split_creates_a_group_that_starts_without_partitions() {
         let mut cluster = merged();
-        begin(&mut cluster, hand(1, None, &[1]));
+        begin(&mut cluster, planned_handover(1, None, &[1]));
         let (id, handover) = cluster.handover_of(NEW).unwrap();
         assert_eq!((id, cluster.is_merge(handover)), (HandoverId(2), false));
         assert_eq!(cluster.nodes_of(NEW), cluster.nodes_of(GroupId(1)));
@@ -178,28 +179,28 @@ mod tests {
         assert_eq!(cluster.partitions_of(NEW), &partitions(&[1]));
         assert_eq!(cluster.regrouped, Regrouped { splits: 1, merges: 1, called_off: 0 });
         let replica = cluster.replicas_of(NEW)[0].replica;
-        let birth = cluster.birth(NEW, replica).unwrap();
+        let birth = cluster.initial_replica_state(NEW, replica).unwrap();
         assert_eq!(birth.configuration, cluster.first_configuration(NEW));
         assert!(birth.partitions.is_empty());
         cluster.replicas_mut(NEW).unwrap().pop();
-        assert_eq!(cluster.birth(NEW, replica), None);
+        assert_eq!(cluster.initial_replica_state(NEW, replica), None);
     }
 
     #[test]
     fn cancelled_split_dissolves_its_target_and_keeps_its_ids() {
         let mut cluster = merged();
-        begin(&mut cluster, hand(1, None, &[1]));
+        begin(&mut cluster, planned_handover(1, None, &[1]));
         assert_eq!(run(&mut cluster, finish(2, false)), Ok(true));
         assert!(cluster.is_dissolved(NEW));
         assert_eq!(cluster.placement, merged().placement);
-        begin(&mut cluster, hand(1, None, &[1]));
+        begin(&mut cluster, planned_handover(1, None, &[1]));
         assert_eq!(cluster.handovers[&HandoverId(3)].target, GroupId(1026));
     }
 
     #[test]
     fn a_bad_handover_is_rejected_with_the_reason() {
         let nothing = |_: &mut ClusterState| {};
-        let busy = |cluster: &mut ClusterState| begin(cluster, hand(3, Some(4), &[2]));
+        let busy = |cluster: &mut ClusterState| begin(cluster, planned_handover(3, Some(4), &[2]));
         let moved = |cluster: &mut ClusterState| {
             cluster.replication_factor = 1;
             let remove = Some(cluster.replicas_of(GroupId(3))[0].replica);
@@ -210,16 +211,20 @@ mod tests {
             cluster.replicas_mut(GroupId(3)).unwrap().pop();
         };
 
-        let split = hand(1, None, &[1]);
-        let merge = hand(1, Some(3), &[1]);
+        let split = planned_handover(1, None, &[1]);
+        let merge = planned_handover(1, Some(3), &[1]);
         type Prepare<'a> = &'a dyn Fn(&mut ClusterState);
         let cases: [(Prepare<'_>, Vec<PlannedHandover>, &str); 13] = [
-            (&nothing, vec![hand(2, None, &[1])], "there is no group 2"),
-            (&nothing, vec![hand(1, Some(0), &[1])], "there is no group 0"),
-            (&nothing, vec![hand(1, None, &[])], "names no partition"),
-            (&nothing, vec![hand(1, None, &[2])], "group 1 does not own partition 2"),
-            (&nothing, vec![hand(1, None, &[0, 1])], "must leave it a partition"),
-            (&nothing, vec![hand(1, Some(1), &[1])], "group 1 is being split or merged"),
+            (&nothing, vec![planned_handover(2, None, &[1])], "there is no group 2"),
+            (&nothing, vec![planned_handover(1, Some(0), &[1])], "there is no group 0"),
+            (&nothing, vec![planned_handover(1, None, &[])], "names no partition"),
+            (&nothing, vec![planned_handover(1, None, &[2])], "group 1 does not own partition 2"),
+            (&nothing, vec![planned_handover(1, None, &[0, 1])], "must leave it a partition"),
+            (
+                &nothing,
+                vec![planned_handover(1, Some(1), &[1])],
+                "group 1 is being split or merged",
+            ),
             (&nothing, vec![split.clone(), merge.clone()], "group 1 is being split or merged"),
             (&busy, vec![merge.clone()], "group 3 is being split or merged"),
             (&moved, vec![merge.clone()], "group 3 can only be moved once"),
@@ -242,7 +247,7 @@ mod tests {
     fn a_group_in_a_handover_is_not_moved() {
         let mut cluster = merged();
         cluster.replication_factor = 1;
-        begin(&mut cluster, hand(1, None, &[1]));
+        begin(&mut cluster, planned_handover(1, None, &[1]));
         for group in [GroupId(1), NEW] {
             let remove = Some(cluster.replicas_of(group)[0].replica);
             let moves = vec![Move { group, add: None, remove }];
@@ -254,7 +259,7 @@ mod tests {
     #[test]
     fn a_lost_group_begins_anew_under_a_new_id_without_its_handover() {
         let mut cluster = merged();
-        begin(&mut cluster, hand(1, None, &[1]));
+        begin(&mut cluster, planned_handover(1, None, &[1]));
         cluster.members.insert(NodeId(4), cluster.members[&NodeId(1)].clone());
         let loss = Change::AcceptLoss {
             gone: [1, 2, 3].map(NodeId).into(),
@@ -265,7 +270,10 @@ mod tests {
         assert_eq!(cluster.data_groups().map(|group| group.0).collect::<Vec<_>>(), [3, 4, 1026]);
         assert!(cluster.handovers.is_empty());
         let replica = cluster.replicas_of(GroupId(1026))[0].replica;
-        assert_eq!(cluster.birth(GroupId(1026), replica).unwrap().partitions, partitions(&[0, 1]));
+        assert_eq!(
+            cluster.initial_replica_state(GroupId(1026), replica).unwrap().partitions,
+            partitions(&[0, 1])
+        );
         assert_eq!(run(&mut cluster, loss), Ok(false));
     }
 }

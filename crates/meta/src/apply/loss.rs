@@ -14,7 +14,7 @@ pub(super) fn accept(
     gone: &BTreeSet<NodeId>,
     empty: &BTreeMap<GroupId, NodeId>,
 ) -> Result {
-    members::check_known(cluster, gone)?;
+    members::check_members_exist(cluster, gone)?;
 
     // A repeated change refers to groups that the first attempt has already dissolved.
     let mut empty = empty.clone();
@@ -42,9 +42,9 @@ pub(super) fn accept(
 
     for (group, node) in empty {
         if new_ids {
-            begin_under_new_id(cluster, group, node);
+            recreate_with_new_id(cluster, group, node);
         } else {
-            begin_under_same_id(cluster, group, node);
+            recreate_with_same_id(cluster, group, node);
         }
     }
     Ok(effect)
@@ -52,7 +52,7 @@ pub(super) fn accept(
 
 /// Recreates a lost group under a new id. The lost log may have contained handovers, and the new id
 /// ensures that no leftover records of them apply to the new log.
-fn begin_under_new_id(cluster: &mut ClusterState, group: GroupId, node: NodeId) {
+fn recreate_with_new_id(cluster: &mut ClusterState, group: GroupId, node: NodeId) {
     if let Some((id, _)) = cluster.handover_of(group) {
         handovers::finish(cluster, id, false);
     }
@@ -63,7 +63,7 @@ fn begin_under_new_id(cluster: &mut ClusterState, group: GroupId, node: NodeId) 
     groups::dissolve_if_empty(cluster, group);
 }
 
-fn begin_under_same_id(cluster: &mut ClusterState, group: GroupId, node: NodeId) {
+fn recreate_with_same_id(cluster: &mut ClusterState, group: GroupId, node: NodeId) {
     let placed = groups::place_replica(cluster, node);
     cluster.jobs.remove(&group);
     cluster.begun_anew.insert(group, placed.replica);
@@ -128,8 +128,11 @@ mod tests {
         assert_eq!(run(&mut cluster, accept(&[1, 2, 3], &[(1, 4)])), Ok(true));
         assert_eq!(cluster.replicas_of(GroupId(1)), [Placement { replica, node: NodeId(4) }]);
         assert!(cluster.next_replica_id > replica);
-        let alone = Configuration::of_voters([(replica, NodeId(4))]);
-        assert_eq!(cluster.birth(group, replica).map(|birth| birth.configuration), Some(alone));
+        let alone = Configuration::from_voters([(replica, NodeId(4))]);
+        assert_eq!(
+            cluster.initial_replica_state(group, replica).map(|birth| birth.configuration),
+            Some(alone)
+        );
 
         // Once other replicas have joined, a replica with this id that has no data must wait for a
         // snapshot.
@@ -137,8 +140,8 @@ mod tests {
             .replicas_mut(group)
             .unwrap()
             .push(Placement { replica: ReplicaId(replica.0 + 1), node: NodeId(5) });
-        assert_eq!(cluster.birth(group, replica), None);
-        assert_eq!(cluster.birth(group, ReplicaId(replica.0 + 1)), None);
+        assert_eq!(cluster.initial_replica_state(group, replica), None);
+        assert_eq!(cluster.initial_replica_state(group, ReplicaId(replica.0 + 1)), None);
     }
 
     #[test]

@@ -72,7 +72,7 @@ pub(super) fn join(
     if !is_uuid(nonce) {
         return Err(Rejected::BadNonce(nonce.to_owned()));
     }
-    if cluster.member_of_nonce(nonce).is_some() {
+    if cluster.member_by_nonce(nonce).is_some() {
         return Ok(Effect::Nothing);
     }
 
@@ -135,7 +135,7 @@ fn check_addresses_free(cluster: &ClusterState, name: &str, described: &Descript
 /// replicas are moved anyway. A drain can always be cancelled, but an additional member can only be
 /// drained if enough serving members remain.
 pub(super) fn set_draining(cluster: &mut ClusterState, nodes: &BTreeSet<NodeId>) -> Result {
-    check_known(cluster, nodes)?;
+    check_members_exist(cluster, nodes)?;
 
     let present = |state| matches!(state, MemberState::Serving | MemberState::Draining);
     let serving =
@@ -165,7 +165,7 @@ pub(super) fn update_draining(
     drain: &BTreeSet<NodeId>,
     undo: &BTreeSet<NodeId>,
 ) -> Result {
-    check_known(cluster, undo)?;
+    check_members_exist(cluster, undo)?;
     let draining = cluster.members.iter().filter(|(_, m)| m.state == MemberState::Draining);
     let kept = draining.map(|(node, _)| node).filter(|node| !undo.contains(node));
     let nodes = kept.chain(drain).copied().collect();
@@ -201,7 +201,7 @@ pub(super) fn remove(cluster: &mut ClusterState, node: NodeId) -> Result {
 }
 
 /// Checks that all `nodes` are members.
-pub(super) fn check_known(cluster: &ClusterState, nodes: &BTreeSet<NodeId>) -> Result<()> {
+pub(super) fn check_members_exist(cluster: &ClusterState, nodes: &BTreeSet<NodeId>) -> Result<()> {
     let unknown = nodes.iter().find(|node| !cluster.members.contains_key(node));
     unknown.map_or(Ok(()), |node| Err(Rejected::UnknownMember(*node)))
 }
@@ -295,7 +295,7 @@ mod tests {
         let mut cluster = begun(8, 3, 3);
         assert_eq!(run(&mut cluster, join(NONCE, "n4", "n4:1", "n4:2", "west")), Ok(true));
         assert_eq!(run(&mut cluster, join(NONCE, "n4", "elsewhere:1", "n4:2", "")), Ok(false));
-        assert_eq!(cluster.member_of_nonce(NONCE), Some(NodeId(4)));
+        assert_eq!(cluster.member_by_nonce(NONCE), Some(NodeId(4)));
         let member = &cluster.members[&NodeId(4)];
         assert_eq!((member.peer_address.as_str(), member.zone.as_str()), ("n4:1", "west"));
         assert_eq!((cluster.next_node_id, cluster.holds(NodeId(4))), (NodeId(5), 0));

@@ -217,7 +217,7 @@ pub(super) mod tests {
         run(cluster, change).expect_err("refused").to_string()
     }
 
-    fn enter(cluster: &mut Option<ClusterState>, change: Change) -> Result<()> {
+    fn apply_as_entry(cluster: &mut Option<ClusterState>, change: Change) -> Result<()> {
         let mut state = GroupState::initial(Configuration::default());
         let entry =
             Committed { index: LogIndex(6), term: Term(6), content: Content::Command(change) };
@@ -233,16 +233,16 @@ pub(super) mod tests {
     #[test]
     fn repeated_identical_form_is_a_no_op_and_a_different_one_is_rejected() {
         let mut cluster = None;
-        assert_eq!(enter(&mut cluster, form()), Ok(()));
+        assert_eq!(apply_as_entry(&mut cluster, form()), Ok(()));
         let first = cluster.clone();
-        assert_eq!(enter(&mut cluster, form()), Ok(()));
+        assert_eq!(apply_as_entry(&mut cluster, form()), Ok(()));
         assert_eq!(cluster, first);
 
         let mut other = genesis(8, 3, &[""; 3]);
         other.cluster_id = ClusterId(7);
         let existing = ClusterId(0xC0FFEE);
         let rejected = Err(Rejected::BegunOtherwise(existing));
-        assert_eq!(enter(&mut cluster, Change::Form { genesis: other }), rejected);
+        assert_eq!(apply_as_entry(&mut cluster, Change::Form { genesis: other }), rejected);
         assert_eq!(cluster, first);
     }
 
@@ -250,11 +250,14 @@ pub(super) mod tests {
     fn confirmation_needs_the_right_cluster_id_and_is_idempotent() {
         let mut cluster = None;
         let confirm = |id| Change::ConfirmFormed { cluster_id: ClusterId(id) };
-        assert_eq!(enter(&mut cluster, confirm(0xC0FFEE)), Err(Rejected::NotBegun));
-        enter(&mut cluster, form()).expect("forms");
-        assert!(matches!(enter(&mut cluster, confirm(7)), Err(Rejected::OtherCluster { .. })));
-        enter(&mut cluster, confirm(0xC0FFEE)).expect("confirms");
-        enter(&mut cluster, confirm(0xC0FFEE)).expect("confirms again");
+        assert_eq!(apply_as_entry(&mut cluster, confirm(0xC0FFEE)), Err(Rejected::NotBegun));
+        apply_as_entry(&mut cluster, form()).expect("forms");
+        assert!(matches!(
+            apply_as_entry(&mut cluster, confirm(7)),
+            Err(Rejected::OtherCluster { .. })
+        ));
+        apply_as_entry(&mut cluster, confirm(0xC0FFEE)).expect("confirms");
+        apply_as_entry(&mut cluster, confirm(0xC0FFEE)).expect("confirms again");
         let cluster = cluster.expect("begun");
         assert!(cluster.formed);
         assert_eq!(cluster.revision, 2);
@@ -284,7 +287,7 @@ pub(super) mod tests {
     #[test]
     fn nothing_changes_before_the_cluster_exists() {
         let drain = Change::SetDraining { nodes: [].into() };
-        assert_eq!(enter(&mut None, drain), Err(Rejected::NotBegun));
+        assert_eq!(apply_as_entry(&mut None, drain), Err(Rejected::NotBegun));
     }
 
     #[test]

@@ -104,7 +104,7 @@ pub(super) fn finish(
     };
 
     cluster.jobs.remove(&group);
-    set_known(cluster, group, as_of);
+    set_reported_position(cluster, group, as_of);
     if undone {
         return Effect::Changed;
     }
@@ -156,13 +156,13 @@ pub(super) fn adopt_voters(
     let adopted = stays.chain(new).copied().collect();
     let effect = set(replicas, adopted);
     if effect == Effect::Changed {
-        set_known(cluster, group, as_of);
+        set_reported_position(cluster, group, as_of);
     }
     Ok(effect)
 }
 
 /// Records the log position at which the group's placement was reported.
-fn set_known(cluster: &mut ClusterState, group: GroupId, as_of: Position) {
+fn set_reported_position(cluster: &mut ClusterState, group: GroupId, as_of: Position) {
     let known = cluster.known.entry(group).or_default();
     *known = as_of.max(*known);
 }
@@ -226,7 +226,7 @@ fn check_replica(cluster: &ClusterState, group: GroupId, replica: ReplicaId) -> 
 mod tests {
     use super::*;
     use crate::apply::tests::{begun, refused, run};
-    use crate::{Change, Moved};
+    use crate::{Change, MoveTotals};
     use flin_storage::ids::{LogIndex, Term};
 
     const GROUP: GroupId = GroupId(1);
@@ -241,7 +241,7 @@ mod tests {
         cluster
     }
 
-    fn to(add: Option<u64>, remove: Option<u64>) -> Move {
+    fn planned_move(add: Option<u64>, remove: Option<u64>) -> Move {
         Move { group: GROUP, add: add.map(NodeId), remove: remove.map(ReplicaId) }
     }
 
@@ -265,12 +265,12 @@ mod tests {
     fn finished_move_replaces_the_old_replica_with_the_new_one() {
         let mut cluster = cluster();
         let new = cluster.next_replica_id.0;
-        let begin = start(&cluster, &[to(Some(4), Some(4))]);
+        let begin = start(&cluster, &[planned_move(Some(4), Some(4))]);
         assert_eq!(run(&mut cluster, begin), Ok(true));
         assert_eq!(placed(&cluster), [(4, 1), (5, 2), (6, 3)]);
         assert_eq!(run(&mut cluster, finish(1, false)), Ok(true));
         assert_eq!(placed(&cluster), [(new, 4), (5, 2), (6, 3)]);
-        assert_eq!(cluster.moved, Moved { replicas: 1, bytes: 7 });
+        assert_eq!(cluster.moved, MoveTotals { replicas: 1, bytes: 7 });
         assert_eq!(run(&mut cluster, finish(1, false)), Ok(false));
         assert_eq!((cluster.next_replica_id.0, cluster.next_job_id), (new + 1, 2));
     }
@@ -285,7 +285,7 @@ mod tests {
             as_of,
         };
 
-        let begin = start(&cluster, &[to(Some(4), Some(4))]);
+        let begin = start(&cluster, &[planned_move(Some(4), Some(4))]);
         run(&mut cluster, begin).expect("a good move");
         run(&mut cluster, finish(1, false)).expect("no error");
         let after = cluster.replicas_of(GROUP).to_vec();
@@ -305,7 +305,7 @@ mod tests {
     fn rolled_back_move_leaves_no_trace_except_its_ids() {
         let mut cluster = cluster();
         let new = cluster.next_replica_id.0;
-        let begin = start(&cluster, &[to(Some(4), Some(4))]);
+        let begin = start(&cluster, &[planned_move(Some(4), Some(4))]);
         run(&mut cluster, begin).expect("a good move");
         let undo = |job| Change::UndoMove { group: GROUP, job };
         assert_eq!(run(&mut cluster, undo(9)), Ok(false));
@@ -313,7 +313,7 @@ mod tests {
         assert_eq!(run(&mut cluster, undo(1)), Ok(false));
         assert_eq!(run(&mut cluster, finish(1, true)), Ok(true));
         assert_eq!(placed(&cluster), [(4, 1), (5, 2), (6, 3)]);
-        assert_eq!(cluster.moved, Moved::default());
+        assert_eq!(cluster.moved, MoveTotals::default());
         assert_eq!(run(&mut cluster, undo(1)), Ok(false));
         assert_eq!((cluster.next_replica_id.0, cluster.next_job_id), (new + 1, 2));
     }
@@ -323,12 +323,12 @@ mod tests {
         let mut cluster = cluster();
         let new = cluster.next_replica_id.0;
         cluster.replication_factor = 5;
-        let begin = start(&cluster, &[to(Some(5), None)]);
+        let begin = start(&cluster, &[planned_move(Some(5), None)]);
         run(&mut cluster, begin).expect("two are missing");
         run(&mut cluster, finish(1, false)).expect("no error");
         assert_eq!(placed(&cluster), [(4, 1), (5, 2), (6, 3), (new, 5)]);
         cluster.replication_factor = 3;
-        let begin = start(&cluster, &[to(None, Some(4))]);
+        let begin = start(&cluster, &[planned_move(None, Some(4))]);
         run(&mut cluster, begin).expect("one is too many");
         run(&mut cluster, finish(2, false)).expect("no error");
         assert_eq!(placed(&cluster), [(5, 2), (6, 3), (new, 5)]);
@@ -343,28 +343,48 @@ mod tests {
             run(cluster, Change::SetDraining { nodes }).expect("four remain");
         };
         let busy = |cluster: &mut ClusterState| {
-            let begin = start(cluster, &[to(Some(4), Some(4))]);
+            let begin = start(cluster, &[planned_move(Some(4), Some(4))]);
             run(cluster, begin).expect("a good move");
         };
         let nothing = |_: &mut ClusterState| {};
-        let of = |group| Move { group: GroupId(group), ..to(Some(4), Some(4)) };
+        let of = |group| Move { group: GroupId(group), ..planned_move(Some(4), Some(4)) };
         type Prepare<'a> = &'a dyn Fn(&mut ClusterState);
 
         let cases: [(Prepare<'_>, Vec<Move>, &str); 14] = [
             (&nothing, vec![of(9)], "there is no group 9"),
-            (&nothing, vec![to(None, None)], "neither adds nor removes"),
-            (&nothing, vec![to(Some(9), Some(4))], "node 9 is no member"),
-            (&nothing, vec![to(Some(2), Some(4))], "node 2 holds a replica of group 1 already"),
-            (&nothing, vec![to(Some(4), Some(1))], "group 1 has no replica 1"),
-            (&nothing, vec![to(Some(4), None)], "group 1 would have 4 replicas"),
-            (&nothing, vec![to(None, Some(4))], "group 1 would have 2 replicas"),
-            (&nothing, vec![to(Some(4), Some(4)); 2], "group 1 can only be moved once"),
-            (&busy, vec![to(Some(5), Some(5))], "group 1 can only be moved once"),
-            (&drained, vec![to(Some(4), Some(4))], "node 4 does not serve"),
-            (&|c| c.rebalance.paused = true, vec![to(Some(4), Some(4))], "moves are paused"),
-            (&|c| c.rebalance.max_moves = 0, vec![to(Some(4), Some(4))], "1 moves at a time"),
-            (&|c| c.replication_factor = 5, vec![to(None, Some(4))], "replicationFactor is 5"),
-            (&|c| c.replication_factor = 1, vec![to(Some(4), None)], "replicationFactor is 1"),
+            (&nothing, vec![planned_move(None, None)], "neither adds nor removes"),
+            (&nothing, vec![planned_move(Some(9), Some(4))], "node 9 is no member"),
+            (
+                &nothing,
+                vec![planned_move(Some(2), Some(4))],
+                "node 2 holds a replica of group 1 already",
+            ),
+            (&nothing, vec![planned_move(Some(4), Some(1))], "group 1 has no replica 1"),
+            (&nothing, vec![planned_move(Some(4), None)], "group 1 would have 4 replicas"),
+            (&nothing, vec![planned_move(None, Some(4))], "group 1 would have 2 replicas"),
+            (&nothing, vec![planned_move(Some(4), Some(4)); 2], "group 1 can only be moved once"),
+            (&busy, vec![planned_move(Some(5), Some(5))], "group 1 can only be moved once"),
+            (&drained, vec![planned_move(Some(4), Some(4))], "node 4 does not serve"),
+            (
+                &|c| c.rebalance.paused = true,
+                vec![planned_move(Some(4), Some(4))],
+                "moves are paused",
+            ),
+            (
+                &|c| c.rebalance.max_moves = 0,
+                vec![planned_move(Some(4), Some(4))],
+                "1 moves at a time",
+            ),
+            (
+                &|c| c.replication_factor = 5,
+                vec![planned_move(None, Some(4))],
+                "replicationFactor is 5",
+            ),
+            (
+                &|c| c.replication_factor = 1,
+                vec![planned_move(Some(4), None)],
+                "replicationFactor is 1",
+            ),
         ];
 
         for (prepare, moves, reason) in cases {
@@ -379,7 +399,7 @@ mod tests {
     #[test]
     fn plan_for_a_different_state_is_rejected_entirely() {
         let mut cluster = cluster();
-        let begin = start(&cluster, &[to(Some(4), Some(4))]);
+        let begin = start(&cluster, &[planned_move(Some(4), Some(4))]);
         let lead = prefer(&cluster, 1, 5);
         run(&mut cluster, begin.clone()).expect("a good move");
         let reason = format!("planned for revision 1, the cluster is at {}", cluster.revision);
@@ -418,7 +438,7 @@ mod tests {
     fn moves_of_groups_without_a_quorum_do_not_count_toward_the_move_limit() {
         let mut cluster = cluster();
         cluster.rebalance.max_moves = 1;
-        let begin = start(&cluster, &[to(Some(4), Some(4))]);
+        let begin = start(&cluster, &[planned_move(Some(4), Some(4))]);
         run(&mut cluster, begin).expect("a good move");
         let meta = Move { group: GroupId::META, add: Some(NodeId(4)), remove: Some(ReplicaId(1)) };
         let begin = start(&cluster, &[meta]);

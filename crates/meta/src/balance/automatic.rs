@@ -53,13 +53,13 @@ fn spread_groups(
         .map(|expected| (candidates.replicas_of(state, expected.group), expected.size()))
         .collect();
     match spread(&candidates.zones, &sized, candidates.replicas, shares) {
-        Some(pieces) => splitting(groups, &pieces, candidates),
-        None => regrouping(state, groups, candidates),
+        Some(pieces) => outline_splits(groups, &pieces, candidates),
+        None => outline_regrouping(state, groups, candidates),
     }
 }
 
 /// Outlines the splits and moves that give each of the `pieces` its own nodes.
-fn splitting(groups: &[Expected], pieces: &[Vec<Piece>], candidates: &Candidates) -> Outline {
+fn outline_splits(groups: &[Expected], pieces: &[Vec<Piece>], candidates: &Candidates) -> Outline {
     let divide =
         |(group, pieces): (&Expected, &Vec<_>)| (group.group, parts(group, pieces, candidates));
     let parts: BTreeMap<_, _> = groups.iter().zip(pieces).map(divide).collect();
@@ -91,7 +91,11 @@ fn split(group: &Expected, parts: &[GroupPart]) -> Option<PlannedHandover> {
 }
 
 /// Outlines the splits and merges that give each set of nodes the right number of groups.
-fn regrouping(state: &ClusterState, groups: &[Expected], candidates: &Candidates) -> Outline {
+fn outline_regrouping(
+    state: &ClusterState,
+    groups: &[Expected],
+    candidates: &Candidates,
+) -> Outline {
     // Replicas only remain on non-serving nodes if there are too few serving nodes. They are
     // removed as soon as there is somewhere to put them.
     let serving = |expected: &Expected| {

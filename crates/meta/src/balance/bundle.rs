@@ -12,7 +12,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::layout::{CROWDED, Exchange, Layout};
+use super::layout::{Exchange, Layout, SAME_ZONE_COST};
 use flin_shares::Shares;
 
 /// To keep a bundle whole, the search accepts one extra partition move per this many partitions in
@@ -181,7 +181,7 @@ impl Bundler<'_, '_> {
         let size = self.bundles[bundle].partitions.len();
         let fits = size <= needed + usize::from(size >= PARTITIONS_PER_NEEDLESS_MOVE);
         let step = Step { bundle, count: if fits { size } else { needed }, from, to };
-        let crowds = self.cost(step) > CROWDED / 2;
+        let crowds = self.cost(step) > SAME_ZONE_COST / 2;
         ((fits || pass.cuts) && (!crowds || pass.crowds_zones)).then_some(step)
     }
 

@@ -86,7 +86,7 @@ impl Exchanges {
             if !cheaper {
                 return None;
             }
-            if let Some(cycle) = cycle_among(&reached_by) {
+            if let Some(cycle) = find_cycle(&reached_by) {
                 return Some(cycle);
             }
         }
@@ -95,7 +95,7 @@ impl Exchanges {
 
 /// Looks for a cycle in the edges through which the nodes were reached, and returns its exchanges.
 /// Any such cycle is negative.
-fn cycle_among(reached_by: &[Option<Edge>]) -> Option<Vec<Exchange>> {
+fn find_cycle(reached_by: &[Option<Edge>]) -> Option<Vec<Exchange>> {
     const UNSEEN: usize = usize::MAX;
     let mut seen_from = vec![UNSEEN; reached_by.len()];
     for start in 0..reached_by.len() {
@@ -107,14 +107,14 @@ fn cycle_among(reached_by: &[Option<Edge>]) -> Option<Vec<Exchange>> {
         }
 
         if seen_from[node] == start && reached_by[node].is_some() {
-            return Some(walk(reached_by, node));
+            return Some(exchanges_in_cycle(reached_by, node));
         }
     }
     None
 }
 
 /// Returns the exchanges in the cycle that contains `end`.
-fn walk(reached_by: &[Option<Edge>], end: usize) -> Vec<Exchange> {
+fn exchanges_in_cycle(reached_by: &[Option<Edge>], end: usize) -> Vec<Exchange> {
     let mut cycle = Vec::new();
     let mut node = end;
     while let Some(Edge { from, partition }) = reached_by[node] {
@@ -164,11 +164,11 @@ fn exchange(layout: &mut Layout<'_>, cycle: &[Exchange]) -> bool {
     for Exchange { partition, from, to } in cycle.iter().rev().copied() {
         layout.apply(Exchange { partition, from: to, to: from });
     }
-    parts(cycle).iter().any(|part| exchange(layout, part))
+    split_cycle(cycle).iter().any(|part| exchange(layout, part))
 }
 
 /// Splits a cycle in two at a pair of exchanges of the same partition.
-fn parts(cycle: &[Exchange]) -> Vec<Vec<Exchange>> {
+fn split_cycle(cycle: &[Exchange]) -> Vec<Vec<Exchange>> {
     let mut pairs = (0..cycle.len()).flat_map(|a| (a + 1..cycle.len()).map(move |b| (a, b)));
     let twice = |(a, b): &(usize, usize)| cycle[*a].partition == cycle[*b].partition;
     let Some((a, b)) = pairs.find(twice) else { return Vec::new() };

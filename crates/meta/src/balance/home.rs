@@ -31,7 +31,10 @@ pub(super) struct Home<'a> {
 }
 
 /// Returns the group that will own most of `partitions` once the running handovers have finished.
-pub(crate) fn most_of(state: &ClusterState, partitions: &BTreeSet<PartitionId>) -> Option<GroupId> {
+pub(crate) fn group_owning_most(
+    state: &ClusterState,
+    partitions: &BTreeSet<PartitionId>,
+) -> Option<GroupId> {
     // Use the partition id as the tiebreaker, because a split changes the group id.
     let rank = |expected: &Expected| {
         let owned = &expected.partitions & partitions;
@@ -48,7 +51,7 @@ impl<'a> Home<'a> {
             return None;
         }
 
-        let group = most_of(state, partitions)?;
+        let group = group_owning_most(state, partitions)?;
         let nodes = candidates.choose(state, &[group]).remove(&group)?;
         Some(Home { partitions, group, nodes })
     }

@@ -22,7 +22,7 @@ use flin_shares::Shares;
 
 /// The cost of having two replicas of a partition in the same zone. It exceeds the cost of all
 /// moves combined.
-pub(super) const CROWDED: i64 = 1 << 20;
+pub(super) const SAME_ZONE_COST: i64 = 1 << 20;
 
 /// The state of a partition's replica on a node, which determines the cost of placing a replica
 /// there.
@@ -112,7 +112,7 @@ impl<'a> Layout<'a> {
 
     /// Returns how many of the partition's replicas are in the zone of `node`, ignoring any replica
     /// on `except`.
-    fn crowd(&self, partition: usize, node: usize, except: usize) -> i64 {
+    fn replicas_in_zone(&self, partition: usize, node: usize, except: usize) -> i64 {
         let alike = |other: &&usize| **other != except && self.zones[**other] == self.zones[node];
         self.sets[partition].iter().filter(alike).count() as i64
     }
@@ -120,24 +120,30 @@ impl<'a> Layout<'a> {
     /// Returns how much an exchange increases the total cost.
     pub(super) fn cost_of(&self, Exchange { partition, from, to }: Exchange) -> i64 {
         let partition_replicas = &self.partitions[partition];
-        let crowd = self.crowd(partition, to, from) - self.crowd(partition, from, from);
-        crowd * CROWDED + partition_replicas.cost(to) - partition_replicas.cost(from)
+        let crowd = self.replicas_in_zone(partition, to, from)
+            - self.replicas_in_zone(partition, from, from);
+        crowd * SAME_ZONE_COST + partition_replicas.cost(to) - partition_replicas.cost(from)
     }
 
     /// Returns how much the total cost increases if the partition gets an additional replica on
     /// `to`.
     pub(super) fn cost_of_adding(&self, partition: usize, to: usize) -> i64 {
-        self.crowd(partition, to, to) * CROWDED + self.partitions[partition].cost(to)
+        self.replicas_in_zone(partition, to, to) * SAME_ZONE_COST
+            + self.partitions[partition].cost(to)
     }
 
     /// Returns how many pairs of a partition's replicas share a zone.
-    pub(super) fn crowded_in(&self, partition: usize) -> i64 {
-        self.sets[partition].iter().map(|node| self.crowd(partition, *node, *node)).sum::<i64>() / 2
+    pub(super) fn same_zone_pairs_in(&self, partition: usize) -> i64 {
+        self.sets[partition]
+            .iter()
+            .map(|node| self.replicas_in_zone(partition, *node, *node))
+            .sum::<i64>()
+            / 2
     }
 
-    /// Returns the sum of [`Layout::crowded_in`] over all partitions.
+    /// Returns the sum of [`Layout::same_zone_pairs_in`] over all partitions.
     pub(super) fn crowded(&self) -> i64 {
-        (0..self.sets.len()).map(|partition| self.crowded_in(partition)).sum()
+        (0..self.sets.len()).map(|partition| self.same_zone_pairs_in(partition)).sum()
     }
 
     /// Returns the number of partitions on each node.
@@ -149,7 +155,7 @@ impl<'a> Layout<'a> {
     pub(super) fn cost(&self, partition: usize) -> i64 {
         let set = &self.sets[partition];
         let moved: i64 = set.iter().map(|node| self.partitions[partition].cost(*node)).sum();
-        self.crowded_in(partition) * CROWDED + moved
+        self.same_zone_pairs_in(partition) * SAME_ZONE_COST + moved
     }
 
     /// Returns how many replicas a node holds beyond its share.
@@ -197,7 +203,7 @@ impl<'a> Layout<'a> {
         while self.sets[partition].len() > replicas {
             let cost = |node: usize| {
                 let excess = self.excess(node, shares);
-                let crowd = self.crowd(partition, node, node);
+                let crowd = self.replicas_in_zone(partition, node, node);
                 (excess.clamp(0, 2), crowd, self.partitions[partition].cost(node), excess)
             };
             let worst =
@@ -213,7 +219,7 @@ impl<'a> Layout<'a> {
             let cost = |node: usize| {
                 let excess = self.excess(node, shares);
                 let full = (excess + 1).clamp(0, 2);
-                let crowd = self.crowd(partition, node, node);
+                let crowd = self.replicas_in_zone(partition, node, node);
                 let cost = self.partitions[partition].cost(node);
                 (full, crowd, cost, excess, self.shared_partitions(partition, node))
             };
@@ -254,7 +260,7 @@ impl<'a> Layout<'a> {
             }
             // Settle for this target node. Another one may be slightly better, but searching is
             // expensive.
-            if cheapest.is_some_and(|(cost, _)| cost < CROWDED) {
+            if cheapest.is_some_and(|(cost, _)| cost < SAME_ZONE_COST) {
                 break;
             }
         }
@@ -340,7 +346,7 @@ mod tests {
         (0..sets.len()).map(|partition| layout.cost(partition)).sum()
     }
 
-    fn any_holding(nodes: usize) -> impl Strategy<Value = PartitionReplicas> {
+    fn any_partition_replicas(nodes: usize) -> impl Strategy<Value = PartitionReplicas> {
         let phase = prop_oneof![
             4 => Just(ReplicaPhase::Settled),
             1 => Just(ReplicaPhase::Arriving),
@@ -356,7 +362,7 @@ mod tests {
                 Just((0..nodes).collect::<Vec<_>>()),
                 prop::collection::vec(0_usize..3, nodes)
             ];
-            let holdings = prop::collection::vec(any_holding(nodes), 1..5);
+            let holdings = prop::collection::vec(any_partition_replicas(nodes), 1..5);
             (zones, holdings, 1..nodes.min(4))
         })
     }

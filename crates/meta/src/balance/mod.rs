@@ -39,7 +39,7 @@ mod zones;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) use self::first::first_layout;
-pub(crate) use self::home::most_of;
+pub(crate) use self::home::group_owning_most;
 pub use self::outline::HANDOVERS_MAX;
 use self::outline::{GroupPart, Outline};
 pub use self::uneven::{Uneven, UnevenReason};
@@ -157,7 +157,7 @@ fn all_work(state: &ClusterState, input: &BalancerInput, outline: &Outline) -> V
     let meta_goal = goals::meta_goal(state, &outline.loads(state));
     let mut work = vec![GroupWork::of(state, GroupId::META, &meta_goal, bytes_of(GroupId::META))];
     for (group, parts) in &outline.parts {
-        work.extend(GroupWork::of_parts(state, &input.down, *group, parts, bytes));
+        work.extend(GroupWork::for_parts(state, &input.down, *group, parts, bytes));
     }
     work
 }

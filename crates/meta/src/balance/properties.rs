@@ -78,7 +78,7 @@ impl Simulation {
                 self.change(Change::SetReplicationFactor { replication_factor })
             }
             Event::Pause(paused) => self.pause(paused),
-            Event::FixGroups(count) => self.fix_groups(count),
+            Event::FixGroups(count) => self.set_group_count(count),
             Event::Down(nodes) => {
                 self.down = nodes.into_iter().map(NodeId).collect();
                 Ok(())
@@ -197,7 +197,7 @@ proptest! {
         let events = events.into_iter().filter(|event| !matches!(event, Event::Upgrade));
         events.for_each(|event| simulation.happen(event));
         simulation.recover();
-        simulation.assert_at_rest();
+        simulation.assert_no_work_left();
     }
 
     #[test]
@@ -251,7 +251,7 @@ proptest! {
         let mut simulation = Simulation::fresh(partitions, 3, &vec![""; nodes], seed);
         simulation.called_off_percent = 25;
         for count in counts {
-            simulation.fix_groups(Some(1 + count % partitions)).expect("at most the partitions");
+            simulation.set_group_count(Some(1 + count % partitions)).expect("at most the partitions");
             let moved = simulation.settle();
             prop_assert!(nodes > 3 || moved == 0);
             simulation.assert_regrouped();

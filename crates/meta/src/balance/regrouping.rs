@@ -56,7 +56,7 @@ fn new_five_node_cluster_starts_with_a_ring_of_groups_that_own_their_partitions(
     let state = fresh(5, 0).state;
     let describe = |group: GroupId| {
         let replicas = state.replicas_of(group);
-        let birth = state.birth(group, replicas[0].replica).unwrap();
+        let birth = state.initial_replica_state(group, replicas[0].replica).unwrap();
         assert_eq!(&birth.partitions, state.partitions_of(group));
         let nodes: Vec<_> = replicas.iter().map(|placed| placed.node.0).collect();
         format!("{group} {nodes:?} from {}", birth.partitions.first().unwrap())
@@ -167,7 +167,7 @@ fn started_move_is_not_rolled_back_while_nothing_else_changes() {
         let mut simulation = fresh(5, lost.0);
         simulation.scale(6);
         simulation.change(Change::SetLost { node: lost, lost: true }).unwrap();
-        simulation.fix_groups(count).unwrap();
+        simulation.set_group_count(count).unwrap();
         simulation.follow();
         assert_eq!(simulation.follow().undo, [], "node {lost} lost, {count:?} groups");
         simulation.settle();
@@ -210,7 +210,7 @@ fn plan_reports_when_group_ids_run_out() {
 fn fixed_group_count_can_be_changed_and_data_stays_balanced_where_possible() {
     let mut simulation = fresh(5, 7);
     for (count, even) in [(2, false), (10, true), (5, true), (64, true), (48, true), (1, false)] {
-        simulation.fix_groups(Some(count)).unwrap();
+        simulation.set_group_count(Some(count)).unwrap();
         assert_eq!(simulation.plan().groups_wanted, u32::from(count));
         simulation.settle();
         simulation.assert_regrouped();
@@ -219,7 +219,7 @@ fn fixed_group_count_can_be_changed_and_data_stays_balanced_where_possible() {
     let reason = "with raftGroups 1, the 5 nodes hold from 0 to 64 partitions: set it to 5, or \
         unset it so that it follows the number of nodes";
     assert_eq!(simulation.plan().uneven.unwrap().message, reason);
-    simulation.fix_groups(None).unwrap();
+    simulation.set_group_count(None).unwrap();
     simulation.settle();
     assert_eq!(simulation.sizes().len(), 5);
 }

@@ -85,7 +85,7 @@ impl Simulation {
         self.drain(surplus).expect("enough remain");
     }
 
-    pub(super) fn fix_groups(&mut self, count: Option<u16>) -> Result<(), Rejected> {
+    pub(super) fn set_group_count(&mut self, count: Option<u16>) -> Result<(), Rejected> {
         self.change(Change::SetRaftGroups { count })
     }
 
@@ -333,12 +333,12 @@ impl Simulation {
         };
         within_one(self.held(), "replicas");
         within_one(self.count(|placed, node| placed[0].node == node), "leaders");
-        self.assert_at_rest();
+        self.assert_no_work_left();
     }
 
     /// Checks the groups of a cluster at feature level 3 that has nothing left to do.
     pub(super) fn assert_regrouped(&self) {
-        self.assert_at_rest();
+        self.assert_no_work_left();
         let sizes = self.sizes();
         let held = self.held();
 
@@ -365,7 +365,7 @@ impl Simulation {
     }
 
     /// Checks that all replicas are on serving nodes, and that the plan has no work left.
-    pub(super) fn assert_at_rest(&self) {
+    pub(super) fn assert_no_work_left(&self) {
         for group in self.state.groups() {
             let nodes = self.state.nodes_of(group);
             assert_eq!(nodes.len(), usize::from(self.state.replication_factor), "group {group}");

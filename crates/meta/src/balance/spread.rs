@@ -50,11 +50,11 @@ pub(super) fn spread(
     }
     let mut layout = Layout::new(zones, &partitions);
 
-    let is_tolerated = |node| shares.tolerated(node).contains(&layout.held(node).len());
+    let is_tolerated = |node| shares.tolerated_loads(node).contains(&layout.held(node).len());
     let tolerable =
         layout.sets.iter().all(|set| set.len() == replicas) && (0..zones.len()).all(is_tolerated);
     let crowded = layout.crowded();
-    if tolerable && crowded <= shares.least_crowded(zones) as i64 {
+    if tolerable && crowded <= shares.min_same_zone_pairs(zones) as i64 {
         return None;
     }
 
@@ -68,19 +68,19 @@ pub(super) fn spread(
         return None;
     }
 
-    let mut rounding = Rounding { loads: layout.loads(), layout: &layout, shares };
+    let mut rounding = PieceMerger { loads: layout.loads(), layout: &layout, shares };
     Some(ranges.into_iter().map(|group| rounding.pieces(group)).collect())
 }
 
 /// Folds small pieces into larger pieces of the same group.
-struct Rounding<'a> {
+struct PieceMerger<'a> {
     layout: &'a Layout<'a>,
     shares: &'a Shares,
     /// The load of each node, including the pieces that have been folded so far.
     loads: Vec<usize>,
 }
 
-impl Rounding<'_> {
+impl PieceMerger<'_> {
     fn pieces(&mut self, group: Range<usize>) -> Vec<Piece> {
         let mut by_set = BTreeMap::new();
         for sample in group {
@@ -92,7 +92,8 @@ impl Rounding<'_> {
         pieces.sort_by_key(|piece| Reverse(piece.size));
 
         for small in (1..pieces.len()).rev() {
-            let large = (0..small).find(|large| self.may_follow(&pieces[small], &pieces[*large]));
+            let large =
+                (0..small).find(|large| self.may_fold_into(&pieces[small], &pieces[*large]));
             let Some(large) = large else { continue };
             let small = pieces.remove(small);
             let large = &mut pieces[large];
@@ -105,7 +106,7 @@ impl Rounding<'_> {
         pieces
     }
 
-    fn may_follow(&self, small: &Piece, large: &Piece) -> bool {
+    fn may_fold_into(&self, small: &Piece, large: &Piece) -> bool {
         let size = large.size + small.size;
         let followers = large.followers + small.size;
         let costs_more = self.layout.cost(large.sample) > self.layout.cost(small.sample);
@@ -114,10 +115,10 @@ impl Rounding<'_> {
         } else {
             followers * 2 < size
         };
-        let separated =
-            self.layout.crowded_in(large.sample) <= self.layout.crowded_in(small.sample);
+        let separated = self.layout.same_zone_pairs_in(large.sample)
+            <= self.layout.same_zone_pairs_in(small.sample);
 
-        let is_tolerated = |node: &usize, load| self.shares.tolerated(*node).contains(&load);
+        let is_tolerated = |node: &usize, load| self.shares.tolerated_loads(*node).contains(&load);
         let mut losing = small.set.iter().filter(|node| !large.set.contains(node));
         let mut gaining = large.set.iter().filter(|node| !small.set.contains(node));
         few && separated

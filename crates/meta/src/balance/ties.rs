@@ -258,7 +258,7 @@ fn eight_busy_queues_get_leaders_on_all_nodes_that_hold_them() {
 #[test]
 fn fixed_number_of_groups_takes_priority_and_ties_are_reported() {
     let mut cluster = Loaded::new(64, 6, 1);
-    cluster.simulation.fix_groups(Some(6)).unwrap();
+    cluster.simulation.set_group_count(Some(6)).unwrap();
     cluster.change(0..64, joint);
 
     cluster.run(HOUR_S, 10);
@@ -308,7 +308,7 @@ impl Loaded {
     fn happen(&mut self, event: Event) {
         match event {
             Event::Scale(nodes) => {
-                self.find_all();
+                self.clear_lost_members();
                 self.scale(nodes);
             }
             Event::Lose(node) => {
@@ -325,7 +325,7 @@ impl Loaded {
         }
     }
 
-    fn find_all(&mut self) {
+    fn clear_lost_members(&mut self) {
         for node in self.simulation.state.members.clone().into_keys() {
             self.simulation.change(Change::SetLost { node, lost: false }).unwrap();
         }
@@ -368,9 +368,9 @@ proptest! {
         cluster.simulation.called_off_percent = 20;
         events.into_iter().for_each(|event| cluster.happen(event));
 
-        cluster.find_all();
+        cluster.clear_lost_members();
         cluster.run(96 * HOUR_S, 24);
-        cluster.simulation.assert_at_rest();
+        cluster.simulation.assert_no_work_left();
         prop_assert_eq!(cluster.run(60 * HOUR_S, 10), 0);
 
         let state = &cluster.simulation.state;

@@ -41,7 +41,7 @@ impl UnevenReason {
 pub(super) fn explain(state: &ClusterState, outline: &Outline) -> Option<Uneven> {
     let (reason, message) = match state.raft_groups {
         Some(count) => (UnevenReason::TooFewRaftGroups, too_few_groups(state, outline, count)?),
-        None if state.groups_follow_workload() => because_of_ties(state, outline)?,
+        None if state.groups_follow_workload() => explain_ties(state, outline)?,
         None => return None,
     };
     Some(Uneven { reason, message })
@@ -58,7 +58,7 @@ fn too_few_groups(state: &ClusterState, outline: &Outline, count: u16) -> Option
     ))
 }
 
-fn because_of_ties(state: &ClusterState, outline: &Outline) -> Option<(UnevenReason, String)> {
+fn explain_ties(state: &ClusterState, outline: &Outline) -> Option<(UnevenReason, String)> {
     let tied = state.workload.tied().len();
     let home = state.workload.home.len();
     let split = |limit: &str, remedy: &str| {

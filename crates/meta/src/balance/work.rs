@@ -50,7 +50,7 @@ enum Urgency {
 
 impl GroupWork {
     /// Returns the work for each part of a group. `bytes` returns the size of a part's live data.
-    pub(super) fn of_parts(
+    pub(super) fn for_parts(
         state: &ClusterState,
         down: &BTreeSet<NodeId>,
         group: GroupId,
@@ -83,7 +83,8 @@ impl GroupWork {
     ) -> GroupWork {
         let job = state.jobs.get(&group).copied();
         let unwanted = job.is_some_and(|job| !job.undo && conflicts_with_goal(&job, goal));
-        let replicas = after(state.replicas_of(group), job.filter(|job| !job.undo && !unwanted));
+        let replicas =
+            replicas_after(state.replicas_of(group), job.filter(|job| !job.undo && !unwanted));
 
         let held: BTreeSet<_> = replicas.iter().map(|placement| placement.node).collect();
         let add: Vec<_> = goal.difference(&held).copied().collect();
@@ -225,7 +226,7 @@ fn conflicts_with_goal(job: &MoveJob, goal: &BTreeSet<NodeId>) -> bool {
 }
 
 /// Returns the replicas that the group will have once `job` is done.
-fn after(placed: &[Placement], job: Option<MoveJob>) -> Vec<Placement> {
+fn replicas_after(placed: &[Placement], job: Option<MoveJob>) -> Vec<Placement> {
     let removed = job.and_then(|job| job.remove);
     let stay = placed.iter().copied().filter(|placement| Some(*placement) != removed);
     stay.chain(job.and_then(|job| job.add)).collect()

@@ -92,7 +92,7 @@ mod tests {
             assert_eq!(exposed_to_zone(&simulation.state), None);
         }
 
-        simulation.assert_at_rest();
+        simulation.assert_no_work_left();
         assert_eq!(simulation.crowded(), 0);
         simulation.remove_empty();
         (simulation.added.saturating_sub(before), needed)
@@ -151,7 +151,7 @@ mod tests {
     #[test]
     fn fixed_number_of_groups_is_not_blamed_for_the_zones() {
         let mut simulation = three_zones(64, 7);
-        simulation.fix_groups(Some(8)).expect("at most the partitions");
+        simulation.set_group_count(Some(8)).expect("at most the partitions");
         scale(&mut simulation, 5);
         assert_eq!(simulation.plan().uneven, None);
     }
@@ -183,9 +183,9 @@ mod tests {
             let zones = [&["a", "b", "c", "a", "b"][..], &more].concat();
             let mut simulation = Simulation::fresh(partitions, factor, &zones, seed);
             simulation.finalize();
-            simulation.fix_groups(count.map(|count| 1 + count % partitions)).expect("at most the partitions");
+            simulation.set_group_count(count.map(|count| 1 + count % partitions)).expect("at most the partitions");
             simulation.settle();
-            simulation.assert_at_rest();
+            simulation.assert_no_work_left();
             prop_assert_eq!(exposed_to_zone(&simulation.state), None);
         }
     }

@@ -13,9 +13,9 @@ use crate::request;
 
 /// The number of elements in the first page. It is small enough that the page fits in a reply even
 /// if every element has the maximum size.
-const PAGE_ELEMENTS_FIRST: usize = 3;
+const FIRST_PAGE_ELEMENTS: usize = 3;
 const PAGE_ELEMENTS_MAX: usize = 1_000;
-const PAGE_BYTES_GOAL: usize = 1 << 20;
+const PAGE_BYTES_TARGET: usize = 1 << 20;
 /// The error with which Flin rejects a page that does not fit in a reply.
 const REPLY_TOO_LARGE: &str = "ERR reply exceeds maximum allowed size";
 
@@ -57,7 +57,7 @@ impl<'a, S: ValueSource> ValueReader<'a, S> {
     /// # Errors
     /// Returns any error from `source`.
     pub fn read(source: &'a mut S, key: Bytes, kind: &str) -> Result<(), S::Error> {
-        let mut reader = Self { source, key, page_elements: PAGE_ELEMENTS_FIRST };
+        let mut reader = Self { source, key, page_elements: FIRST_PAGE_ELEMENTS };
         match kind {
             "string" => {
                 let value = reader.query(request!["GET", reader.key], string)?;
@@ -102,7 +102,7 @@ impl<'a, S: ValueSource> ValueReader<'a, S> {
 
     fn scored_members(&mut self, page: Vec<Bytes>) -> Result<(), S::Error> {
         page.as_chunks().0.iter().try_for_each(|[member, score]| {
-            let score = parse_number(score).ok_or_else(Self::unexpected)?;
+            let score = parse_number(score).ok_or_else(Self::unexpected_reply_error)?;
             self.source.emit(Element::Scored(member.clone(), score))
         })
     }
@@ -247,9 +247,9 @@ impl<'a, S: ValueSource> ValueReader<'a, S> {
             }
         };
 
-        let fitting = self.page_elements * PAGE_BYTES_GOAL / reply.approximate_bytes();
+        let fitting = self.page_elements * PAGE_BYTES_TARGET / reply.approximate_bytes();
         self.page_elements = fitting.clamp(1, PAGE_ELEMENTS_MAX);
-        Self::parsed(reply, parse)
+        Self::parse_reply(reply, parse)
     }
 
     fn query<T>(
@@ -257,17 +257,17 @@ impl<'a, S: ValueSource> ValueReader<'a, S> {
         request: Request,
         parse: impl FnOnce(Value) -> Option<T>,
     ) -> Result<T, S::Error> {
-        Self::parsed(self.source.call(request)?, parse)
+        Self::parse_reply(self.source.call(request)?, parse)
     }
 
-    fn parsed<T>(reply: Value, parse: impl FnOnce(Value) -> Option<T>) -> Result<T, S::Error> {
+    fn parse_reply<T>(reply: Value, parse: impl FnOnce(Value) -> Option<T>) -> Result<T, S::Error> {
         match reply {
             Value::Error(reason) => Err(S::unreadable(reason.into_owned())),
-            reply => parse(reply).ok_or_else(Self::unexpected),
+            reply => parse(reply).ok_or_else(Self::unexpected_reply_error),
         }
     }
 
-    fn unexpected() -> S::Error {
+    fn unexpected_reply_error() -> S::Error {
         S::unreadable("ERR a reply about the value has an unexpected form".to_owned())
     }
 }

@@ -50,14 +50,14 @@ impl<'a> Input<'a> {
 
     pub(super) fn length(&mut self) -> Result<u64, Error> {
         let first = self.byte()?;
-        self.length_after(first)
+        self.length_with_first_byte(first)
     }
 
     pub(super) fn skip_lengths(&mut self, count: usize) -> Result<(), Error> {
         (0..count).try_for_each(|_| self.length().map(drop))
     }
 
-    fn length_after(&mut self, first: u8) -> Result<u64, Error> {
+    fn length_with_first_byte(&mut self, first: u8) -> Result<u64, Error> {
         Ok(match first {
             0..0x40 => first.into(),
             0x40..0x80 => u16::from_be_bytes([first & 0x3F, self.byte()?]).into(),
@@ -82,7 +82,7 @@ impl<'a> Input<'a> {
                 })?;
                 Ok(whole.into())
             }
-            first => self.length_after(first).and_then(|length| self.bytes(length)),
+            first => self.length_with_first_byte(first).and_then(|length| self.bytes(length)),
         }
     }
 

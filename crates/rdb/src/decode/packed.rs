@@ -31,16 +31,16 @@ enum Encoding {
 
 impl Packed {
     pub(super) fn listpack(bytes: Bytes) -> Result<Self, Error> {
-        Self::framed(bytes, LISTPACK_HEADER_BYTES, Encoding::Listpack)
+        Self::parse_header(bytes, LISTPACK_HEADER_BYTES, Encoding::Listpack)
     }
 
     pub(super) fn ziplist(bytes: Bytes) -> Result<Self, Error> {
-        Self::framed(bytes, ZIPLIST_HEADER_BYTES, Encoding::Ziplist { previous_bytes: 0 })
+        Self::parse_header(bytes, ZIPLIST_HEADER_BYTES, Encoding::Ziplist { previous_bytes: 0 })
     }
 
     /// Parses a listpack or ziplist header. Both begin with the total size and end with the entry
     /// count.
-    fn framed(bytes: Bytes, header_bytes: usize, encoding: Encoding) -> Result<Self, Error> {
+    fn parse_header(bytes: Bytes, header_bytes: usize, encoding: Encoding) -> Result<Self, Error> {
         let Some((&[a, b, c, d, .., low, high], [entries @ .., PACK_END])) =
             bytes.split_at_checked(header_bytes)
         else {

@@ -55,8 +55,8 @@ fn plain_element(tag: u8, input: &mut Input<'_>) -> Result<Element, Error> {
     match tag {
         SET => Ok(Element::Member(name)),
         HASH => Ok(Element::Field { name, value: input.string()?, expiry_ms: None }),
-        SORTED_SET => scored(name, f64::from_le_bytes(input.array()?)),
-        SORTED_SET_TEXT => scored(name, text_score(input)?),
+        SORTED_SET => scored_element(name, f64::from_le_bytes(input.array()?)),
+        SORTED_SET_TEXT => scored_element(name, text_score(input)?),
         _ => Ok(Element::Item(name)),
     }
 }
@@ -81,7 +81,7 @@ fn unpack<E: From<Error>>(tag: u8, mut packed: Packed, emit: Emit<E>) -> Result<
         let name = packed.string()?;
         emit(match tag {
             SET_INTSET | SET_LISTPACK => Element::Member(name),
-            SORTED_SET_ZIPLIST | SORTED_SET_LISTPACK => scored(name, packed.number()?)?,
+            SORTED_SET_ZIPLIST | SORTED_SET_LISTPACK => scored_element(name, packed.number()?)?,
             HASH_ZIPLIST | HASH_LISTPACK => {
                 Element::Field { name, value: packed.string()?, expiry_ms: None }
             }
@@ -105,7 +105,7 @@ fn text_score(input: &mut Input<'_>) -> Result<f64, Error> {
     })
 }
 
-fn scored(member: Bytes, score: f64) -> Result<Element, Error> {
+fn scored_element(member: Bytes, score: f64) -> Result<Element, Error> {
     if score.is_nan() {
         Err(Error::Malformed("a score"))
     } else {

@@ -107,7 +107,7 @@ impl<F: Write + Seek> FileWriter<F> {
         };
 
         match loss {
-            Some(loss) if loss.is_total() => self.discard_key()?,
+            Some(loss) if loss.omits_key() => self.discard_key()?,
             _ => self.value.push(element),
         }
 

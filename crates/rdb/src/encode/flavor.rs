@@ -38,7 +38,7 @@ pub enum Loss {
 
 impl Loss {
     /// Returns whether the entire key is omitted.
-    pub fn is_total(self) -> bool {
+    pub fn omits_key(self) -> bool {
         self != Self::FieldExpiry
     }
 }

@@ -28,7 +28,7 @@ pub(super) struct LeaderStickiness {
 impl LeaderStickiness {
     /// Returns the state after a restart, assuming that the replica may have responded to a leader
     /// of `term` just before it stopped.
-    pub fn after_start(term: Term, election_ticks: u32) -> Self {
+    pub fn after_restart(term: Term, election_ticks: u32) -> Self {
         let until = if term > INITIAL_TERM { u64::from(election_ticks) } else { 0 };
         LeaderStickiness { until, transferred_in: Term(0) }
     }

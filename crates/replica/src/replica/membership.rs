@@ -163,7 +163,10 @@ impl Replica {
                 .raft
                 .apply_conf_change(&conf_change::to_raft(&change))
                 .expect("raft accepts every change that `Configuration::after` accepts");
-            assert!(convert::is_state_of(state, next), "raft and state agree on the voters");
+            assert!(
+                convert::matches_configuration(state, next),
+                "raft and state agree on the voters"
+            );
             self.update_newest_replica();
             self.last_contact.retain(|replica, _| next.nodes.contains_key(replica));
             self.step_down_if_removed();

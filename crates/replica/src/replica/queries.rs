@@ -30,7 +30,7 @@ impl Replica {
     }
 
     /// Returns whether this replica is the leader and is not transferring its leadership.
-    pub fn takes_proposals(&self) -> bool {
+    pub fn accepts_proposals(&self) -> bool {
         self.leading() && self.raft.raft.lead_transferee.is_none()
     }
 

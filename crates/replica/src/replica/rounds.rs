@@ -169,7 +169,7 @@ impl Replica {
         if snapshot.is_empty() {
             return None;
         }
-        let head = message::read_head(Some(snapshot), self.raft.raft.term);
+        let head = message::decode_head(Some(snapshot), self.raft.raft.term);
         Some(head.expect("it was read when the message was validated"))
     }
 

@@ -22,7 +22,7 @@ use crate::validation;
 impl Replica {
     /// Returns the index and term of the last entry in the snapshot that `message` announces, if
     /// this replica would install that snapshot now.
-    pub fn lacked_snapshot(&self, message: &Message) -> Option<(LogIndex, Term)> {
+    pub fn missing_snapshot(&self, message: &Message) -> Option<(LogIndex, Term)> {
         let inner = validation::validate(message, &self.raft.raft, self.newest_replica).ok()?;
         let head = message.snapshot_head().ok()?;
         let raft = &self.raft.raft;

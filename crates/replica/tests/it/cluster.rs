@@ -77,7 +77,7 @@ pub struct Cluster {
 impl Cluster {
     pub fn new(replicas: u64, seed: u64) -> Self {
         let ids = (1..=replicas).map(|id| (ReplicaId(id), NodeId(id)));
-        let configuration = Configuration::of_voters(ids);
+        let configuration = Configuration::from_voters(ids);
         let mut cluster = Cluster { members: BTreeMap::new(), network: Vec::new(), seed };
         for id in configuration.voters.clone() {
             cluster.add(id, INITIAL_INDEX, INITIAL_TERM, configuration.clone());

@@ -12,7 +12,7 @@ use crate::cluster::{Cluster, Event, GROUP, InFlight, State};
 
 /// Returns a cluster of three replicas in which replica 1 leads term 6 and all replicas have
 /// entries 6 and 7.
-fn led() -> Cluster {
+fn cluster_with_leader() -> Cluster {
     let mut cluster = Cluster::new(3, 0);
     cluster.replica(ReplicaId(1)).campaign();
     settle(&mut cluster);
@@ -57,13 +57,13 @@ fn step(cluster: &mut Cluster, inner: &eraftpb::Message) -> Result<(), StepError
     cluster.replica(ReplicaId(inner.to)).step(encoded(inner))
 }
 
-fn impossible(result: Result<(), StepError>) -> bool {
+fn is_impossible(result: Result<(), StepError>) -> bool {
     matches!(result, Err(StepError::Malformed(Malformed::Impossible(_))))
 }
 
 #[test]
 fn late_rejection_does_not_send_a_snapshot_to_a_follower_that_has_everything() {
-    let mut cluster = led();
+    let mut cluster = cluster_with_leader();
     let leader = ReplicaId(1);
     cluster.compact(leader, 0);
     cluster.replica(leader).report_unreachable(ReplicaId(2));
@@ -76,7 +76,7 @@ fn late_rejection_does_not_send_a_snapshot_to_a_follower_that_has_everything() {
 
 #[test]
 fn message_for_another_group_or_replica_is_dropped() {
-    let mut cluster = led();
+    let mut cluster = cluster_with_leader();
     let mut other = encoded(&message(MessageType::MsgHeartbeat, 1, 2));
     other.group = GroupId(2);
     let error = cluster.replica(ReplicaId(2)).step(other).unwrap_err();
@@ -89,7 +89,7 @@ fn message_for_another_group_or_replica_is_dropped() {
 #[test]
 fn message_of_a_removed_replica_is_dropped_and_a_newer_one_may_lead() {
     let mut cluster = Cluster::new(0, 0);
-    let configuration = Configuration::of_voters(
+    let configuration = Configuration::from_voters(
         [4, 6, 8].map(|id| (ReplicaId(id), flin_storage::ids::NodeId(id))),
     );
     cluster.add(ReplicaId(6), LogIndex(5), Term(5), configuration);
@@ -103,7 +103,7 @@ fn message_of_a_removed_replica_is_dropped_and_a_newer_one_may_lead() {
 
 #[test]
 fn proposals_transfers_and_local_messages_are_not_accepted_from_peers() {
-    let mut cluster = led();
+    let mut cluster = cluster_with_leader();
     for kind in [
         MessageType::MsgHup,
         MessageType::MsgBeat,
@@ -122,7 +122,7 @@ fn proposals_transfers_and_local_messages_are_not_accepted_from_peers() {
 
 #[test]
 fn error_names_the_unknown_message_version() {
-    let mut cluster = led();
+    let mut cluster = cluster_with_leader();
     let mut other = encoded(&message(MessageType::MsgHeartbeat, 1, 2));
     let mut bytes = other.bytes.to_vec();
     bytes[0] = 2;
@@ -134,16 +134,16 @@ fn error_names_the_unknown_message_version() {
 
 #[test]
 fn message_with_term_zero_or_an_impossibly_high_one_is_dropped() {
-    let mut cluster = led();
+    let mut cluster = cluster_with_leader();
     let vote = message(MessageType::MsgRequestVote, 3, 2);
-    assert!(impossible(step(&mut cluster, &eraftpb::Message { term: 0, ..vote.clone() })));
+    assert!(is_impossible(step(&mut cluster, &eraftpb::Message { term: 0, ..vote.clone() })));
     let beyond = TERM_MAX.0 + 1;
-    assert!(impossible(step(&mut cluster, &eraftpb::Message { term: beyond, ..vote })));
+    assert!(is_impossible(step(&mut cluster, &eraftpb::Message { term: beyond, ..vote })));
 }
 
 #[test]
 fn heartbeat_that_commits_beyond_the_log_reveals_lost_entries() {
-    let mut cluster = led();
+    let mut cluster = cluster_with_leader();
     let heartbeat = message(MessageType::MsgHeartbeat, 1, 2);
     let error = step(&mut cluster, &eraftpb::Message { commit: 9, ..heartbeat }).unwrap_err();
     assert_eq!(error, StepError::LostLog { commit: LogIndex(9), last: LogIndex(7) });
@@ -154,7 +154,7 @@ fn heartbeat_that_commits_beyond_the_log_reveals_lost_entries() {
 
 #[test]
 fn appends_with_gaps_or_descending_terms_are_dropped() {
-    let mut cluster = led();
+    let mut cluster = cluster_with_leader();
     let entry = |index, term| eraftpb::Entry { index, term, ..eraftpb::Entry::default() };
     let append = |index, log_term, entries: Vec<eraftpb::Entry>| eraftpb::Message {
         index,
@@ -175,7 +175,7 @@ fn appends_with_gaps_or_descending_terms_are_dropped() {
         append(u64::MAX, 6, vec![entry(0, 6)]),
         append(7, 6, vec![unknown]),
     ] {
-        assert!(impossible(step(&mut cluster, &bad)), "{bad:?}");
+        assert!(is_impossible(step(&mut cluster, &bad)), "{bad:?}");
     }
 
     let result = step(&mut cluster, &append(7, 6, vec![unreadable]));
@@ -211,26 +211,29 @@ pub fn change(kind: u8, promote: &[u64], remove: &[u64]) -> Vec<u8> {
 
 #[test]
 fn acknowledgement_beyond_the_leaders_log_is_dropped() {
-    let mut cluster = led();
+    let mut cluster = cluster_with_leader();
     let answer = message(MessageType::MsgAppendResponse, 2, 1);
-    assert!(impossible(step(&mut cluster, &eraftpb::Message { index: 8, ..answer.clone() })));
+    assert!(is_impossible(step(&mut cluster, &eraftpb::Message { index: 8, ..answer.clone() })));
     let reject = eraftpb::Message { index: 7, reject: true, reject_hint: u64::MAX, ..answer };
-    assert!(impossible(step(&mut cluster, &reject)));
+    assert!(is_impossible(step(&mut cluster, &reject)));
 }
 
 #[test]
 fn response_with_a_commit_index_beyond_the_leaders_log_is_dropped() {
-    let mut cluster = led();
+    let mut cluster = cluster_with_leader();
     for kind in [MessageType::MsgAppendResponse, MessageType::MsgHeartbeatResponse] {
         let answer = message(kind, 2, 1);
-        assert!(impossible(step(&mut cluster, &eraftpb::Message { commit: 8, ..answer.clone() })));
+        assert!(is_impossible(step(
+            &mut cluster,
+            &eraftpb::Message { commit: 8, ..answer.clone() }
+        )));
         step(&mut cluster, &eraftpb::Message { commit: 7, ..answer }).unwrap();
     }
 }
 
 #[test]
 fn read_index_of_an_earlier_incarnation_is_ignored() {
-    let mut cluster = led();
+    let mut cluster = cluster_with_leader();
     cluster.replica(ReplicaId(2)).read_index(1).unwrap();
     cluster.run_ready_loop(ReplicaId(2), None);
     let asked: Vec<InFlight> = std::mem::take(&mut cluster.network);
@@ -253,7 +256,7 @@ fn read_index_of_an_earlier_incarnation_is_ignored() {
 
 #[test]
 fn snapshot_head_can_be_replaced_by_a_newer_one_only() {
-    let mut cluster = led();
+    let mut cluster = cluster_with_leader();
     let member = cluster.member(ReplicaId(1));
     let configuration = member.state.configuration.clone();
     let term = member.state.term;
@@ -282,7 +285,7 @@ fn snapshot_head_can_be_replaced_by_a_newer_one_only() {
 
 #[test]
 fn snapshot_with_an_invalid_configuration_is_dropped() {
-    let mut cluster = led();
+    let mut cluster = cluster_with_leader();
     for data in [
         "{}",
         "{\"voters\":[],\"learners\":[],\"voters_outgoing\":[],\"learners_next\":[],\
@@ -308,7 +311,7 @@ fn snapshot_with_an_invalid_configuration_is_dropped() {
 
 #[test]
 fn replica_whose_log_cannot_be_read_stops_and_sends_nothing() {
-    let mut cluster = led();
+    let mut cluster = cluster_with_leader();
     // A follower's rejection of an append makes the leader read its log.
     let answer = message(MessageType::MsgAppendResponse, 2, 1);
     cluster.replica(ReplicaId(1)).report_unreachable(ReplicaId(2));
@@ -328,7 +331,8 @@ fn replica_whose_log_cannot_be_read_stops_and_sends_nothing() {
     assert!(matches!(leader.ready(), Err(Error::Log { .. })));
 }
 
-/// Generates numbers close to the ones that the replicas in [`led`] use, as well as random numbers.
+/// Generates numbers close to the ones that the replicas in [`cluster_with_leader`] use, as well as
+/// random numbers.
 fn number() -> impl Strategy<Value = u64> {
     prop_oneof![6 => 0..12_u64, 1 => Just(u64::MAX), 1 => Just(u64::MAX - 1), 1 => any::<u64>()]
 }
@@ -418,7 +422,7 @@ proptest! {
     fn no_message_makes_a_replica_panic(
         messages in prop::collection::vec((any_message(), any::<bool>()), 1..20),
     ) {
-        let mut cluster = led();
+        let mut cluster = cluster_with_leader();
         for (inner, tick) in messages {
             // Run the ready loop as a node would, with a made-up state for a made-up snapshot.
             let message = encoded(&inner);
@@ -440,7 +444,7 @@ proptest! {
 
     #[test]
     fn no_bytes_make_a_replica_panic(kind in 0..20_u8, tail in prop::collection::vec(any::<u8>(), 0..64)) {
-        let mut cluster = led();
+        let mut cluster = cluster_with_leader();
         let bytes = [&[1, kind][..], &tail].concat();
         let from = ReplicaId(1);
         let to = ReplicaId(2);

@@ -18,7 +18,7 @@ use crate::memory_log::MemoryLog;
 const SELF: ReplicaId = ReplicaId(1);
 
 fn voters(ids: &[u64]) -> Configuration {
-    Configuration::of_voters(ids.iter().map(|id| (ReplicaId(*id), NodeId(*id))))
+    Configuration::from_voters(ids.iter().map(|id| (ReplicaId(*id), NodeId(*id))))
 }
 
 fn add(id: u64) -> ConfigurationChange {

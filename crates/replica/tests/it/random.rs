@@ -229,7 +229,7 @@ impl Simulation {
             let replica = self.cluster.replica(id);
             if let Ok(index) = replica.propose(data.clone()) {
                 let term = replica.status().term;
-                self.safety.proposed(id, index, term, data);
+                self.safety.record_proposal(id, index, term, data);
             }
         }
         self.maybe_run(id);
@@ -252,11 +252,11 @@ impl Simulation {
             self.run_ready_loop(id);
         } else if self.rng.percent(40) {
             self.cluster.crash(id, 0);
-            self.crashed(id);
+            self.on_crash(id);
         }
     }
 
-    fn crashed(&mut self, id: ReplicaId) {
+    fn on_crash(&mut self, id: ReplicaId) {
         self.totals.crashes += 1;
         self.reads.retain(|(reader, _), _| *reader != id);
         self.contexts.remove(&id);
@@ -312,7 +312,7 @@ impl Simulation {
         }
 
         if crashed {
-            self.crashed(id);
+            self.on_crash(id);
         }
         self.answer_reads(id);
     }

@@ -41,7 +41,7 @@ fn log(terms: &[u64]) -> Arc<MemoryLog> {
 }
 
 fn three() -> Configuration {
-    Configuration::of_voters([1, 2, 3].map(|id| (ReplicaId(id), NodeId(id))))
+    Configuration::from_voters([1, 2, 3].map(|id| (ReplicaId(id), NodeId(id))))
 }
 
 fn restore(log: &Arc<MemoryLog>, applied: u64) -> Result<Replica, Error> {

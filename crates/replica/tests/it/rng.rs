@@ -48,7 +48,7 @@ impl Seeds {
     /// Calls `run` with each seed, and prints the seed if a run fails.
     pub fn run(&self, story: &str, mut run: impl FnMut(u64)) {
         for seed in self.range.clone() {
-            let _named = NamedSeed { story, seed };
+            let _named = PrintSeedOnPanic { story, seed };
             run(seed);
         }
     }
@@ -59,12 +59,12 @@ impl Seeds {
 }
 
 /// A guard that prints the seed if the test panics while the guard is in scope.
-struct NamedSeed<'a> {
+struct PrintSeedOnPanic<'a> {
     story: &'a str,
     seed: u64,
 }
 
-impl Drop for NamedSeed<'_> {
+impl Drop for PrintSeedOnPanic<'_> {
     fn drop(&mut self) {
         if std::thread::panicking() {
             eprintln!("failed: {}, FLIN_REPLICA_SEED={}", self.story, self.seed);

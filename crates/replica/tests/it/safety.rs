@@ -56,7 +56,7 @@ impl SafetyChecker {
         assert_eq!(leader, id, "two leaders in term {}", change.term);
     }
 
-    pub fn proposed(&mut self, by: ReplicaId, index: LogIndex, term: Term, data: Bytes) {
+    pub fn record_proposal(&mut self, by: ReplicaId, index: LogIndex, term: Term, data: Bytes) {
         let write = Write { by, data, floor: self.floor };
         let known = self.writes.insert((index, term), write);
         assert!(known.is_none(), "{index} of term {term} is proposed twice");

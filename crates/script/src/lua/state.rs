@@ -18,7 +18,7 @@ const COLLECTOR_STEP_BYTES: usize = 1_024;
 /// Strings that are interned in advance. Otherwise Lua would create them outside of any protected
 /// call, either after such a call has ended or in a coroutine that has not started. A failed
 /// allocation at that point would jump over Rust frames or abort the process.
-const UNPROTECTED_TEXTS: [&str; 2] = ["error in error handling", "C stack overflow"];
+const PREINTERNED_STRINGS: [&str; 2] = ["error in error handling", "C stack overflow"];
 
 /// A Lua state with only those standard libraries that cannot access the outside world.
 pub(crate) struct State {
@@ -49,7 +49,7 @@ impl State {
             lua.call(0, 0)?;
         }
 
-        for text in UNPROTECTED_TEXTS {
+        for text in PREINTERNED_STRINGS {
             lua.push(text)?;
             // SAFETY: The value was just pushed, and the registry may allocate (rule 1).
             unsafe { ffi::luaL_ref(main, ffi::LUA_REGISTRYINDEX) };

@@ -20,7 +20,7 @@ impl Value<'_> {
         matches!(self, Value::Nil)
     }
 
-    pub(crate) fn is_true(self) -> bool {
+    pub(crate) fn is_truthy(self) -> bool {
         !matches!(self, Value::Nil | Value::Boolean(false))
     }
 

@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 
-use crate::errors::{Error, Result, message};
+use crate::errors::{Error, Result, message_error};
 use crate::lua::{Lua, Value, truncate};
 
 /// The maximum number of values that a function can return. Lua's stack has 8,000 slots.
@@ -16,12 +16,12 @@ impl Lua {
 
     pub(super) fn check_string(&self, position: usize) -> Result<Cow<'_, [u8]>> {
         let text = self.coerce_string(self.argument(position))?;
-        text.ok_or_else(|| self.expected(position, "string"))
+        text.ok_or_else(|| self.type_error(position, "string"))
     }
 
     pub(super) fn check_number(&self, position: usize) -> Result<f64> {
         let number = self.coerce_number(self.argument(position))?;
-        number.ok_or_else(|| self.expected(position, "number"))
+        number.ok_or_else(|| self.type_error(position, "number"))
     }
 
     pub(super) fn check_integer(&self, position: usize) -> Result<i64> {
@@ -33,19 +33,19 @@ impl Lua {
     }
 
     pub(super) fn bad_argument(&self, position: usize, reason: &str) -> Error {
-        message(format!("bad argument #{position} to '{}' ({reason})", self.function_name()))
+        message_error(format!("bad argument #{position} to '{}' ({reason})", self.function_name()))
     }
 
     /// Fails if too many results have been pushed. A function whose result count depends on its
     /// input calls this after each result.
     pub(super) fn check_result_count(&self) -> Result<()> {
         if self.pushed_count() > RESULTS_MAX {
-            return Err(message("stack overflow (too many results)"));
+            return Err(message_error("stack overflow (too many results)"));
         }
         Ok(())
     }
 
-    fn expected(&self, position: usize, kind: &str) -> Error {
+    fn type_error(&self, position: usize, kind: &str) -> Error {
         let is_missing = position > self.argument_count();
         let found = if is_missing { "no value" } else { self.argument(position).type_name() };
         self.bad_argument(position, &format!("{kind} expected, got {found}"))

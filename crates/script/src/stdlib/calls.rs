@@ -47,7 +47,7 @@ pub(crate) fn with_host<T>(
 
 /// Returns the protocol that the running script has selected.
 pub(crate) fn protocol() -> Result<Protocol> {
-    connected(|connection| *connection.protocol)
+    with_connection(|connection| *connection.protocol)
 }
 
 pub(super) fn setresp(lua: &Lua) -> Result<()> {
@@ -57,7 +57,7 @@ pub(super) fn setresp(lua: &Lua) -> Result<()> {
         (1, _) => return Err(errors::reply("ERR RESP version must be 2 or 3.")),
         _ => return Err(errors::reply("ERR redis.setresp() requires one argument.")),
     };
-    connected(|connection| *connection.protocol = protocol)
+    with_connection(|connection| *connection.protocol = protocol)
 }
 
 pub(super) fn call(lua: &Lua) -> Result<()> {
@@ -74,7 +74,7 @@ pub(super) fn pcall(lua: &Lua) -> Result<()> {
 
 pub(super) fn acl_check_cmd(lua: &Lua) -> Result<()> {
     let name = lua.check_string(1)?;
-    if !connected(|connection| connection.host.has_command(&name))? {
+    if !with_connection(|connection| connection.host.has_command(&name))? {
         return Err(errors::reply("ERR Invalid command passed to redis.acl_check_cmd()"));
     }
     let (reply, _) = send(lua, |host, request| Ok(Reply::Boolean(host.allows(request))))?;
@@ -88,7 +88,7 @@ fn send(
     ask: impl FnOnce(&mut dyn Host, &[Bytes]) -> Result<Reply, Aborted>,
 ) -> Result<(Reply, Protocol)> {
     lua.limits().check()?;
-    connected(|Connection { host, protocol, request }| {
+    with_connection(|Connection { host, protocol, request }| {
         let reply = match request.fill(lua) {
             Ok(()) => {
                 ask(host, &request.arguments).map_err(|Aborted| lua.limits().stop(Stopped::ByHost))
@@ -101,7 +101,7 @@ fn send(
     })?
 }
 
-fn connected<T>(work: impl FnOnce(Connection<'_>) -> T) -> Result<T> {
+fn with_connection<T>(work: impl FnOnce(Connection<'_>) -> T) -> Result<T> {
     let result = CONNECTION.is_set().then(|| CONNECTION.with(work));
     result.ok_or_else(|| errors::reply("ERR no script is running"))
 }

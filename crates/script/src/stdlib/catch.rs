@@ -11,7 +11,7 @@ const LEVELS_MAX: u8 = 16;
 
 /// Returns the value that a script sees for an error that it has caught. Fails if the script has to
 /// stop or its stack has overflowed.
-pub(super) fn caught(lua: &Lua) -> Result<()> {
+pub(super) fn push_caught_error(lua: &Lua) -> Result<()> {
     lua.limits().check()?;
     let Value::String(text) = lua.argument(1) else { return lua.push(lua.argument(1)) };
 
@@ -32,7 +32,7 @@ pub(super) fn position(lua: &Lua) -> Result<()> {
 }
 
 /// Returns the text of the error reply for an uncaught `error`.
-pub(crate) fn uncaught(lua: &Lua, error: Value) -> Result<String> {
+pub(crate) fn uncaught_error_text(lua: &Lua, error: Value) -> Result<String> {
     lua.limits().check()?;
     Ok(match error {
         Value::Table(table) => match table.get("err")?.value() {

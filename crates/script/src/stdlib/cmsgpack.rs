@@ -1,7 +1,7 @@
 //! The `cmsgpack` library. As in Redis, it implements MessagePack without the binary and extension
 //! types.
 
-use crate::errors::{Result, message};
+use crate::errors::{Result, message_error};
 use crate::limits::{Buffer, Meter};
 use crate::lua::{self, Lua, Native, Table, Value};
 
@@ -36,12 +36,12 @@ fn pack(lua: &Lua) -> Result<()> {
 fn unpack(lua: &Lua, limit: i64, offset: i64) -> Result<()> {
     let input = lua.check_string(1)?;
     let (Ok(max_values), Ok(start)) = (usize::try_from(limit), usize::try_from(offset)) else {
-        return Err(message(format!(
+        return Err(message_error(format!(
             "Invalid request to unpack with offset of {offset} and limit of {limit}."
         )));
     };
     let rest = input.get(start..).ok_or_else(|| {
-        message(format!("Start offset {start} greater than input length {}.", input.len()))
+        message_error(format!("Start offset {start} greater than input length {}.", input.len()))
     })?;
 
     let mut decoder = Decoder { lua, rest, meter: Meter::new(lua.limits()) };
@@ -162,7 +162,7 @@ struct Decoder<'a> {
 impl<'a> Decoder<'a> {
     fn push_value(&mut self, depth: usize) -> Result<()> {
         if depth > UNPACK_DEPTH_MAX {
-            return Err(message("stack overflow (too many nested data structures)"));
+            return Err(message_error("stack overflow (too many nested data structures)"));
         }
         self.meter.work(1)?;
         let marker = self.take(1)?[0];
@@ -181,7 +181,7 @@ impl<'a> Decoder<'a> {
             0xd1 => (bits as i16).into(),
             0xd2 => (bits as i32).into(),
             0xd3 => bits.cast_signed() as f64,
-            _ => return Err(message("Bad data format in input.")),
+            _ => return Err(message_error("Bad data format in input.")),
         };
         self.lua.push(Value::Number(number))
     }
@@ -222,6 +222,6 @@ impl<'a> Decoder<'a> {
     }
 
     fn take(&mut self, len: usize) -> Result<&'a [u8]> {
-        self.rest.split_off(..len).ok_or_else(|| message("Missing bytes in input."))
+        self.rest.split_off(..len).ok_or_else(|| message_error("Missing bytes in input."))
     }
 }

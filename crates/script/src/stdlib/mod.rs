@@ -28,7 +28,7 @@ static STARTED: LazyLock<Instant> = LazyLock::new(Instant::now);
 const FUNCTIONS: &[Native] = &[
     Native("clock", |lua| lua.push(STARTED.elapsed().as_secs_f64())),
     Native("check", |lua| lua.limits().check()),
-    Native("caught", catch::caught),
+    Native("caught", catch::push_caught_error),
     Native("position", catch::position),
     Native("loadstring", loadstring),
 ];

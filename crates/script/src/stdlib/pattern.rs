@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use crate::errors::{Result, message};
+use crate::errors::{Result, message_error};
 use crate::limits::{Limits, Meter};
 
 const CAPTURES_MAX: usize = 32;
@@ -53,7 +53,7 @@ impl<'a> Matcher<'a> {
     /// captures are left unchanged.
     fn matches(&mut self, pattern: &[u8], at: usize) -> Result<Option<usize>> {
         if self.depth > DEPTH_MAX {
-            return Err(message("pattern too complex"));
+            return Err(message_error("pattern too complex"));
         }
         self.depth += 1;
         let end = self.match_items(pattern, at);
@@ -67,26 +67,30 @@ impl<'a> Matcher<'a> {
             let (end, rest) = match pattern {
                 [] => return Ok(Some(at)),
                 [b'$'] => return Ok((at == self.subject.len()).then_some(at)),
-                [b'(', b')', rest @ ..] => return self.open(Capture::Position(at), rest, at),
-                [b'(', rest @ ..] => return self.open(Capture::Open(at), rest, at),
-                [b')', rest @ ..] => return self.close(rest, at),
-                [b'%', b'b', open, close, rest @ ..] => (self.balanced(*open, *close, at)?, rest),
-                [b'%', b'b', ..] => return Err(message("unbalanced pattern")),
+                [b'(', b')', rest @ ..] => {
+                    return self.open_capture(Capture::Position(at), rest, at);
+                }
+                [b'(', rest @ ..] => return self.open_capture(Capture::Open(at), rest, at),
+                [b')', rest @ ..] => return self.close_capture(rest, at),
+                [b'%', b'b', open, close, rest @ ..] => {
+                    (self.match_balanced(*open, *close, at)?, rest)
+                }
+                [b'%', b'b', ..] => return Err(message_error("unbalanced pattern")),
                 [b'%', b'f', b'[', ..] => {
                     let (set, rest) = split_class(&pattern[2..])?;
                     (self.is_frontier(set, at)?.then_some(at), rest)
                 }
-                [b'%', b'f', ..] => return Err(message("missing '[' after '%f' in pattern")),
+                [b'%', b'f', ..] => return Err(message_error("missing '[' after '%f' in pattern")),
                 [b'%', digit @ b'0'..=b'9', rest @ ..] => (self.back_reference(*digit, at)?, rest),
                 _ => match split_class(pattern)? {
-                    (class, [b'?', rest @ ..]) => return self.greedy(class, 0..2, rest, at),
+                    (class, [b'?', rest @ ..]) => return self.match_greedy(class, 0..2, rest, at),
                     (class, [b'*', rest @ ..]) => {
-                        return self.greedy(class, 0..usize::MAX, rest, at);
+                        return self.match_greedy(class, 0..usize::MAX, rest, at);
                     }
                     (class, [b'+', rest @ ..]) => {
-                        return self.greedy(class, 1..usize::MAX, rest, at);
+                        return self.match_greedy(class, 1..usize::MAX, rest, at);
                     }
-                    (class, [b'-', rest @ ..]) => return self.lazy(class, rest, at),
+                    (class, [b'-', rest @ ..]) => return self.match_lazy(class, rest, at),
                     (class, rest) => (self.accepts(class, at)?.then_some(at + 1), rest),
                 },
             };
@@ -100,7 +104,7 @@ impl<'a> Matcher<'a> {
         Ok(self.subject.get(at).is_some_and(|byte| in_class(class, *byte)))
     }
 
-    fn greedy(
+    fn match_greedy(
         &mut self,
         class: &[u8],
         counts: Range<usize>,
@@ -120,7 +124,7 @@ impl<'a> Matcher<'a> {
         Ok(None)
     }
 
-    fn lazy(&mut self, class: &[u8], rest: &[u8], mut at: usize) -> Result<Option<usize>> {
+    fn match_lazy(&mut self, class: &[u8], rest: &[u8], mut at: usize) -> Result<Option<usize>> {
         loop {
             let more = self.accepts(class, at)?;
             let end = self.matches(rest, at)?;
@@ -131,9 +135,9 @@ impl<'a> Matcher<'a> {
         }
     }
 
-    fn open(&mut self, capture: Capture, rest: &[u8], at: usize) -> Result<Option<usize>> {
+    fn open_capture(&mut self, capture: Capture, rest: &[u8], at: usize) -> Result<Option<usize>> {
         if self.captures.len() == CAPTURES_MAX {
-            return Err(message("too many captures"));
+            return Err(message_error("too many captures"));
         }
         self.captures.push(capture);
         let end = self.matches(rest, at)?;
@@ -143,13 +147,13 @@ impl<'a> Matcher<'a> {
         Ok(end)
     }
 
-    fn close(&mut self, rest: &[u8], at: usize) -> Result<Option<usize>> {
+    fn close_capture(&mut self, rest: &[u8], at: usize) -> Result<Option<usize>> {
         let innermost =
             self.captures.iter().enumerate().rev().find_map(|(index, capture)| match capture {
                 Capture::Open(start) => Some((index, *start)),
                 _ => None,
             });
-        let (index, start) = innermost.ok_or_else(|| message("invalid pattern capture"))?;
+        let (index, start) = innermost.ok_or_else(|| message_error("invalid pattern capture"))?;
         self.captures[index] = Capture::Text(start..at);
         let end = self.matches(rest, at)?;
         if end.is_none() {
@@ -158,7 +162,7 @@ impl<'a> Matcher<'a> {
         Ok(end)
     }
 
-    fn balanced(&mut self, open: u8, close: u8, at: usize) -> Result<Option<usize>> {
+    fn match_balanced(&mut self, open: u8, close: u8, at: usize) -> Result<Option<usize>> {
         if self.subject.get(at) != Some(&open) {
             return Ok(None);
         }
@@ -189,7 +193,7 @@ impl<'a> Matcher<'a> {
                     .then_some(at + range.len()))
             }
             Some(Capture::Position(_)) => Ok(None),
-            Some(Capture::Open(_)) | None => Err(message("invalid capture index")),
+            Some(Capture::Open(_)) | None => Err(message_error("invalid capture index")),
         }
     }
 }
@@ -197,7 +201,7 @@ impl<'a> Matcher<'a> {
 /// Splits a pattern after its first character class, which is `x`, `%x` or `[set]`.
 fn split_class(pattern: &[u8]) -> Result<(&[u8], &[u8])> {
     let mut end = match pattern {
-        [b'%'] => return Err(message("malformed pattern (ends with '%')")),
+        [b'%'] => return Err(message_error("malformed pattern (ends with '%')")),
         [b'%', ..] => return Ok(pattern.split_at(2)),
         [b'[', b'^', ..] => 2,
         [b'[', ..] => 1,
@@ -211,7 +215,7 @@ fn split_class(pattern: &[u8]) -> Result<(&[u8], &[u8])> {
             return Ok(pattern.split_at(end + 1));
         }
     }
-    Err(message("malformed pattern (missing ']')"))
+    Err(message_error("malformed pattern (missing ']')"))
 }
 
 fn in_class(class: &[u8], byte: u8) -> bool {

@@ -21,19 +21,19 @@ pub(super) const FUNCTIONS: &[Native] = &[
 
 fn random(lua: &Lua) -> Result<()> {
     let (low, high) = match lua.argument_count() {
-        0 => return lua.push(fraction(lua)?),
+        0 => return lua.push(next_fraction(lua)?),
         1 => (1.0, lua.check_number(1)?.trunc()),
         2 => (lua.check_number(1)?.trunc(), lua.check_number(2)?.trunc()),
-        _ => return Err(errors::message("wrong number of arguments")),
+        _ => return Err(errors::message_error("wrong number of arguments")),
     };
     if low > high {
         return Err(lua.bad_argument(lua.argument_count(), "interval is empty"));
     }
-    lua.push((fraction(lua)? * (high - low + 1.0)).floor() + low)
+    lua.push((next_fraction(lua)? * (high - low + 1.0)).floor() + low)
 }
 
 /// Returns the next random number, which is at least 0 and less than 1.
-fn fraction(lua: &Lua) -> Result<f64> {
+fn next_fraction(lua: &Lua) -> Result<f64> {
     const RANGE: u64 = (1 << 31) - 1;
     let bits = match lua.upvalue().get(STATE)?.value() {
         Value::Number(bits) => bits as u64,

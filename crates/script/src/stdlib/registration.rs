@@ -51,11 +51,13 @@ pub(crate) fn collect(
 
 fn register_function(lua: &Lua) -> Result<()> {
     if !REGISTERED.is_set() {
-        return Err(refused("redis.register_function can only be called on FUNCTION LOAD command"));
+        return Err(registration_error(
+            "redis.register_function can only be called on FUNCTION LOAD command",
+        ));
     }
     match (lua.argument_count(), lua.argument(1)) {
         (1, Value::Table(fields)) => register_named(lua, fields),
-        (1, _) => Err(refused(
+        (1, _) => Err(registration_error(
             "calling redis.register_function with a single argument is only applicable to Lua \
              table (representing named arguments).",
         )),
@@ -65,7 +67,7 @@ fn register_function(lua: &Lua) -> Result<()> {
             let function = Function { name, description: None, flags: Flags::default() };
             register(lua, function, lua.argument(2))
         }
-        _ => Err(refused("wrong number of arguments to redis.register_function")),
+        _ => Err(registration_error("wrong number of arguments to redis.register_function")),
     }
 }
 
@@ -92,12 +94,17 @@ fn register_named(lua: &Lua, fields: Table) -> Result<()> {
                 callback_key = Some(key.into_owned());
             }
             b"flags" => declared = flags(value)?,
-            _ => return Err(refused("unknown argument given to redis.register_function")),
+            _ => {
+                return Err(registration_error(
+                    "unknown argument given to redis.register_function",
+                ));
+            }
         }
     }
     drop(pairs);
 
-    let missing = |what| refused(&format!("redis.register_function must get a {what} argument"));
+    let missing =
+        |what| registration_error(&format!("redis.register_function must get a {what} argument"));
     let name = name.ok_or_else(|| missing("function name"))?;
     let callback = fields.get(callback_key.ok_or_else(|| missing("callback"))?.as_slice())?;
     register(lua, Function { name, description, flags: declared }, callback.value())
@@ -109,7 +116,7 @@ fn register(lua: &Lua, function: Function, callback: Value) -> Result<()> {
     let loading = lua.upvalue().get(LOADING)?;
     let Value::Table(callbacks) = loading.value() else { unreachable!("`collect` has set it") };
     if !callbacks.get(key.as_str())?.value().is_nil() {
-        return Err(refused("Function already exists in the library"));
+        return Err(registration_error("Function already exists in the library"));
     }
 
     REGISTERED.with(|registered| {
@@ -125,7 +132,7 @@ fn register(lua: &Lua, function: Function, callback: Value) -> Result<()> {
 
 fn flags(value: Value) -> Result<Flags> {
     let Value::Table(names) = value else {
-        return Err(must_be("flags argument", "table representing function flags"));
+        return Err(argument_type_error("flags argument", "table representing function flags"));
     };
     let mut flags = Flags::default();
     for index in 1_usize.. {
@@ -134,23 +141,27 @@ fn flags(value: Value) -> Result<Flags> {
             Value::String(name) => flags.with(&String::from_utf8_lossy(name).to_ascii_lowercase()),
             _ => None,
         };
-        flags = known.ok_or_else(|| refused("unknown flag given"))?;
+        flags = known.ok_or_else(|| registration_error("unknown flag given"))?;
     }
     Ok(flags)
 }
 
 fn string<'a>(lua: &Lua, value: Value<'a>, argument: &str) -> Result<Cow<'a, [u8]>> {
-    lua.coerce_string(value)?.ok_or_else(|| must_be(argument, "string"))
+    lua.coerce_string(value)?.ok_or_else(|| argument_type_error(argument, "string"))
 }
 
 fn expect_function(value: Value, argument: &str) -> Result<()> {
-    if let Value::Function(_) = value { Ok(()) } else { Err(must_be(argument, "function")) }
+    if let Value::Function(_) = value {
+        Ok(())
+    } else {
+        Err(argument_type_error(argument, "function"))
+    }
 }
 
-fn must_be(argument: &str, kind: &str) -> Error {
-    refused(&format!("{argument} to redis.register_function must be a {kind}"))
+fn argument_type_error(argument: &str, kind: &str) -> Error {
+    registration_error(&format!("{argument} to redis.register_function must be a {kind}"))
 }
 
-fn refused(sentence: &str) -> Error {
+fn registration_error(sentence: &str) -> Error {
     errors::reply(format!("ERR {sentence}"))
 }

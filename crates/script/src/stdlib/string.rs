@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 use super::pattern::{Capture, Matcher};
-use crate::errors::{Error, Result, message};
+use crate::errors::{Error, Result, message_error};
 use crate::limits::{Buffer, Meter};
 use crate::lua::{Lua, Native, Value};
 
@@ -36,9 +36,9 @@ fn rep(lua: &Lua) -> Result<()> {
 fn find(lua: &Lua) -> Result<()> {
     let subject = lua.check_string(1)?;
     let pattern = lua.check_string(2)?;
-    let from = start(lua, subject.len())?;
+    let from = start_offset(lua, subject.len())?;
     let is_plain =
-        lua.argument(4).is_true() || !pattern.iter().any(|byte| b"^$*+?.([%-".contains(byte));
+        lua.argument(4).is_truthy() || !pattern.iter().any(|byte| b"^$*+?.([%-".contains(byte));
 
     let mut matcher = Matcher::new(lua.limits(), &subject);
     let found = if is_plain {
@@ -60,7 +60,7 @@ fn first_match(lua: &Lua) -> Result<()> {
     let pattern = lua.check_string(2)?;
     let (pattern, anchored) = without_anchor(&pattern);
     let mut matcher = Matcher::new(lua.limits(), &subject);
-    let is_found = matcher.find(pattern, start(lua, subject.len())?, anchored)?;
+    let is_found = matcher.find(pattern, start_offset(lua, subject.len())?, anchored)?;
     if is_found { push_captures(lua, &matcher) } else { lua.push(Value::Nil) }
 }
 
@@ -87,14 +87,14 @@ fn next_match(lua: &Lua) -> Result<()> {
     if !matcher.find(pattern, from as usize, false)? {
         return Ok(());
     }
-    search.set("from", after(&matcher.found))?;
+    search.set("from", next_search_offset(&matcher.found))?;
     push_captures(lua, &matcher)
 }
 
 fn gsub(lua: &Lua) -> Result<()> {
     let depth = &lua.limits().gsub_depth;
     if depth.get() == GSUB_DEPTH_MAX {
-        return Err(message("C stack overflow"));
+        return Err(message_error("C stack overflow"));
     }
     depth.set(depth.get() + 1);
     let result = substitute(lua);
@@ -124,7 +124,7 @@ fn substitute(lua: &Lua) -> Result<()> {
     while count < max_count && matcher.find(pattern, from, anchored)? {
         out.put(&subject[copied..matcher.found.start])?;
         replacement.write(lua, &matcher, &mut out)?;
-        (count, copied, from) = (count + 1, matcher.found.end, after(&matcher.found));
+        (count, copied, from) = (count + 1, matcher.found.end, next_search_offset(&matcher.found));
     }
     out.put(&subject[copied..])?;
 
@@ -181,7 +181,7 @@ fn expand(lua: &Lua, template: &[u8], matcher: &Matcher<'_>, out: &mut Buffer<'_
 fn put_value(lua: &Lua, value: Value, out: &mut Buffer<'_>) -> Result<()> {
     match lua.coerce_string(value)? {
         Some(text) => out.put(&text),
-        None => Err(message(format!("invalid replacement value (a {})", value.type_name()))),
+        None => Err(message_error(format!("invalid replacement value (a {})", value.type_name()))),
     }
 }
 
@@ -197,23 +197,23 @@ fn capture<'a>(matcher: &Matcher<'a>, index: usize) -> Result<Value<'a>> {
     let range = match matcher.captures.get(index) {
         Some(Capture::Text(range)) => range,
         Some(Capture::Position(offset)) => return Ok((offset + 1).into()),
-        Some(Capture::Open(_)) => return Err(message("unfinished capture")),
+        Some(Capture::Open(_)) => return Err(message_error("unfinished capture")),
         None if index == 0 => &matcher.found,
-        None => return Err(message("invalid capture index")),
+        None => return Err(message_error("invalid capture index")),
     };
     Ok(Value::String(&matcher.subject[range.clone()]))
 }
 
 /// Converts the third argument to an offset. The argument is a 1-based position, which counts from
 /// the end if it is negative.
-fn start(lua: &Lua, len: usize) -> Result<usize> {
+fn start_offset(lua: &Lua, len: usize) -> Result<usize> {
     let position = lua.integer_or(3, 1)?;
     let len = len as i64;
     Ok((if position < 0 { len + position } else { position - 1 }).clamp(0, len) as usize)
 }
 
 /// Returns the offset at which to search for the next match.
-fn after(found: &Range<usize>) -> usize {
+fn next_search_offset(found: &Range<usize>) -> usize {
     found.end + usize::from(found.is_empty())
 }
 

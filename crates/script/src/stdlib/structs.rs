@@ -1,7 +1,7 @@
 //! The `struct` library, which converts values to and from C binary layouts, assuming a 64-bit
 //! little-endian platform.
 
-use crate::errors::{Result, message};
+use crate::errors::{Result, message_error};
 use crate::limits::Buffer;
 use crate::lua::{self, Lua, Native};
 
@@ -58,12 +58,12 @@ fn unpack(lua: &Lua) -> Result<()> {
                     0 => None,
                     _ => lua.coerce_number(lua.hold().value())?,
                 };
-                let len = len.ok_or_else(|| message("format 'c0' needs a previous size"))?;
+                let len = len.ok_or_else(|| message_error("format 'c0' needs a previous size"))?;
                 usize::try_from(lua::truncate(len)).map_err(|_| too_short())?
             }
             Field::Number(_, len) | Field::Chars(len) => len,
             Field::Terminated => {
-                memchr::memchr(0, rest).ok_or_else(|| message("unfinished string in data"))?
+                memchr::memchr(0, rest).ok_or_else(|| message_error("unfinished string in data"))?
             }
         };
 
@@ -160,7 +160,11 @@ impl<'a> Format<'a> {
                 b'<' | b'>' => self.big_endian = option == b'>',
                 b'!' => match self.count(8)? {
                     alignment if alignment.is_power_of_two() => self.alignment = alignment,
-                    other => return Err(message(format!("alignment {other} is not a power of 2"))),
+                    other => {
+                        return Err(message_error(format!(
+                            "alignment {other} is not a power of 2"
+                        )));
+                    }
                 },
                 _ => return self.field(option).map(Some),
             }
@@ -178,7 +182,7 @@ impl<'a> Format<'a> {
             b'i' | b'I' => match self.count(4)? {
                 len @ ..=INTEGER_BYTES_MAX => Field::Number(integer, len),
                 len => {
-                    return Err(message(format!(
+                    return Err(message_error(format!(
                         "integral size {len} is larger than limit of {INTEGER_BYTES_MAX}"
                     )));
                 }
@@ -200,7 +204,7 @@ impl<'a> Format<'a> {
         let len = self.rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
         let Some(digits @ [_, ..]) = self.rest.split_off(..len) else { return Ok(default) };
         let count = String::from_utf8_lossy(digits).parse::<i32>();
-        Ok(count.map_err(|_| message("integral size overflow"))? as usize)
+        Ok(count.map_err(|_| message_error("integral size overflow"))? as usize)
     }
 
     /// Returns the number of padding bytes needed to align `field` at `offset`.

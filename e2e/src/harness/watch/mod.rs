@@ -36,7 +36,7 @@ use crate::traffic::{Note, OutputLine};
 /// How often the status is compared with the measurements.
 const COMPARE_EVERY: Duration = Duration::from_secs(1);
 /// The time limit of the probe Job, which is longer than any scenario.
-const JOB_MAX: Duration = Duration::from_secs(3_600);
+const PROBE_JOB_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// The watcher's options.
 #[derive(Debug, Clone)]
@@ -89,7 +89,11 @@ impl StatusWatcher {
 
         let mut job = cluster.job("watch", args.map(str::to_owned).into());
         job.machine.clone_from(&options.machine);
-        let job = cluster.namespace.start_job(job, JOB_MAX).await.context("watch the cluster")?;
+        let job = cluster
+            .namespace
+            .start_job(job, PROBE_JOB_TIMEOUT)
+            .await
+            .context("watch the cluster")?;
         Ok(Self { cluster: cluster.clone(), job })
     }
 
@@ -162,10 +166,10 @@ impl Observer {
         self.pods.borrow().clone()
     }
 
-    fn saw(&self, object: Value) {
+    fn record_object(&self, object: Value) {
         let phases = PhaseChange::of(unix_us(), &object);
         let mut all = self.phases.borrow_mut();
-        if all.last().is_none_or(|last| !last.is_like(&phases)) {
+        if all.last().is_none_or(|last| !last.has_same_phases(&phases)) {
             all.push(phases);
         }
         drop(all);
@@ -193,7 +197,7 @@ async fn follow_object(cluster: &FlinCluster, observer: &Observer) -> Result<Inf
         let (Event::Apply(object) | Event::InitApply(object)) = event else { return };
         let mut data = object.data;
         data["metadata"] = json!({"generation": object.metadata.generation});
-        observer.saw(data);
+        observer.record_object(data);
     })
     .await
 }

@@ -9,7 +9,7 @@ use crate::traffic::results::{ClusterInfo, MemberInfo, ProbeResult};
 
 /// The maximum difference between two nodes' replica counts. A node may hold one replica more or
 /// fewer than its share, and the share need not be a whole number.
-const REPLICAS_APART_MAX: u32 = 3;
+const REPLICA_SKEW_MAX: u32 = 3;
 
 /// The state of the cluster at one point in time.
 #[derive(Debug, Clone, Default)]
@@ -130,7 +130,7 @@ impl Observation {
     }
 
     /// Returns whether any replicas are being moved or still have to be moved.
-    pub(super) fn has_yet_to_move(&self) -> bool {
+    pub(super) fn has_pending_moves(&self) -> bool {
         self.cluster().is_some_and(|cluster| cluster.moving > 0 || cluster.replicas_left > 0)
     }
 
@@ -171,7 +171,7 @@ fn is_evenly_balanced(members: &[MemberInfo]) -> bool {
     let zone_size =
         |one: &MemberInfo| members.iter().filter(|member| member.zone == one.zone).count();
     let is_fair = |one: &MemberInfo, other: &MemberInfo| {
-        one.replicas <= other.replicas + REPLICAS_APART_MAX || zone_size(one) < zone_size(other)
+        one.replicas <= other.replicas + REPLICA_SKEW_MAX || zone_size(one) < zone_size(other)
     };
     members.iter().all(|one| members.iter().all(|other| is_fair(one, other)))
 }
@@ -191,7 +191,7 @@ impl PhaseChange {
     }
 
     /// Returns whether both values have the same phases.
-    pub(super) fn is_like(&self, other: &Self) -> bool {
+    pub(super) fn has_same_phases(&self, other: &Self) -> bool {
         (&self.phase, &self.scale, &self.rollout) == (&other.phase, &other.scale, &other.rollout)
     }
 

@@ -97,13 +97,13 @@ fn differences(observation: &Observation, ready: &BTreeSet<&str>) -> Vec<(&'stat
         wrong.push(("missing", message));
     }
 
-    wrong.extend(moves(observation, short));
+    wrong.extend(move_differences(observation, short));
     wrong
 }
 
 /// Returns the differences that concern replica moves. `short` is the number of under-replicated
 /// partitions.
-fn moves(observation: &Observation, short: u32) -> Vec<(&'static str, String)> {
+fn move_differences(observation: &Observation, short: u32) -> Vec<(&'static str, String)> {
     let Some(cluster) = observation.cluster() else { return Vec::new() };
     let mut wrong = Vec::new();
     let moving = cluster.moving;
@@ -111,7 +111,7 @@ fn moves(observation: &Observation, short: u32) -> Vec<(&'static str, String)> {
     let message =
         |what: &str| format!("{what} while {moving} replicas are moving and {left} remain");
 
-    if observation.has_yet_to_move() {
+    if observation.has_pending_moves() {
         if observation.is("Progressing", "False") {
             wrong.push(("progressing", message("Progressing is False")));
         }
@@ -165,7 +165,7 @@ mod tests {
     }
 
     /// Returns an observation of an idle cluster, with the measurements modified by `change`.
-    fn at_rest(change: impl FnOnce(&mut Observation, &mut ClusterInfo)) -> Observation {
+    fn idle_observation(change: impl FnOnce(&mut Observation, &mut ClusterInfo)) -> Observation {
         let mut observation = observation(["True", "False", "False"], "Idle", 0);
         let mut cluster = ClusterInfo { balanced: true, ..ClusterInfo::default() };
         change(&mut observation, &mut cluster);
@@ -231,10 +231,16 @@ mod tests {
     #[test]
     fn moving_replicas_must_be_in_the_status() {
         let late = Some(STATUS_LAG_MAX.as_secs() + 1);
-        assert_eq!(seconds_until_wrong(&at_rest(|_, cluster| cluster.moving = 1), 3), late);
-        assert_eq!(seconds_until_wrong(&at_rest(|_, cluster| cluster.replicas_left = 1), 3), late);
+        assert_eq!(
+            seconds_until_wrong(&idle_observation(|_, cluster| cluster.moving = 1), 3),
+            late
+        );
+        assert_eq!(
+            seconds_until_wrong(&idle_observation(|_, cluster| cluster.replicas_left = 1), 3),
+            late
+        );
         let reported = |status: &'static str, moving| {
-            let mut observation = at_rest(|observation, cluster| {
+            let mut observation = idle_observation(|observation, cluster| {
                 set_rebalancing(observation, status);
                 cluster.moving = moving;
             });
@@ -248,7 +254,7 @@ mod tests {
     #[test]
     fn no_node_may_be_disrupted_while_something_is_missing_or_moves() {
         let with = |disruptions, short| {
-            let mut observation = at_rest(|observation, cluster| {
+            let mut observation = idle_observation(|observation, cluster| {
                 observation.disruptions = disruptions;
                 cluster.under_replicated = short;
             });

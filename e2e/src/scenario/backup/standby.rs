@@ -56,7 +56,7 @@ pub(in crate::scenario) async fn run(kubernetes: &Kubernetes) -> Result<String> 
 
         let mut bank = Bank::default();
         let pause = switch(&mut bank, &east, &west).await?;
-        let (lost, loss) = lose(&mut bank, &west, &east, &store).await?;
+        let (lost, loss) = destroy_source_and_promote(&mut bank, &west, &east, &store).await?;
         Ok(format!(
             "{} transfers; the planned switchover lost none and paused them for {pause:.1?}; \
              losing the source lost the last {lost}, spanning {loss:.1?}",
@@ -102,7 +102,7 @@ async fn switch(bank: &mut Bank, source: &FlinCluster, standby: &FlinCluster) ->
 
 /// Destroys the source and forces a promotion. Returns the number of lost transfers and the time
 /// span over which they were acknowledged.
-async fn lose(
+async fn destroy_source_and_promote(
     bank: &mut Bank,
     source: &FlinCluster,
     standby: &FlinCluster,

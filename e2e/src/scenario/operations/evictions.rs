@@ -22,10 +22,10 @@ const KEYS: u32 = 1_000;
 const PARTITIONS: u32 = 8;
 /// The time after which an eviction counts as rejected. A timeout is needed because the Kubernetes
 /// client retries rejected evictions.
-const REFUSED: Duration = Duration::from_secs(3);
+const EVICTION_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) async fn run_drain(kubernetes: &Kubernetes) -> Result<String> {
-    without_errors(kubernetes, "e2e-worker-drained", 3, async |loaded| {
+    change_without_client_errors(kubernetes, "e2e-worker-drained", 3, async |loaded| {
         for machine in Machine::workers(kubernetes).await? {
             let drained = drain(loaded, &machine).await;
             // The volumes are local to the Kubernetes node, so its pods cannot start until it is
@@ -40,7 +40,7 @@ pub(crate) async fn run_drain(kubernetes: &Kubernetes) -> Result<String> {
 }
 
 pub(crate) async fn run_maintenance(kubernetes: &Kubernetes) -> Result<String> {
-    without_errors(kubernetes, "e2e-maintenance", 4, async |loaded| {
+    change_without_client_errors(kubernetes, "e2e-maintenance", 4, async |loaded| {
         let cluster = &loaded.cluster;
         loaded.observer.forget_pods();
         apply(cluster, json!({"restartedAt": "now"})).await?;
@@ -76,7 +76,7 @@ pub(crate) async fn run_unhealthy(kubernetes: &Kubernetes) -> Result<String> {
     .await
 }
 
-async fn without_errors(
+async fn change_without_client_errors(
     kubernetes: &Kubernetes,
     namespace: &str,
     nodes: u32,
@@ -140,7 +140,7 @@ async fn await_eviction(cluster: &FlinCluster, pod: &str) -> Result<()> {
 /// Attempts to evict a pod and returns whether the eviction was allowed.
 async fn evict(cluster: &FlinCluster, pod: &str) -> Result<bool> {
     let pods = cluster.namespace.api::<Pod>();
-    match timeout(REFUSED, pods.evict(pod, &EvictParams::default())).await {
+    match timeout(EVICTION_TIMEOUT, pods.evict(pod, &EvictParams::default())).await {
         Ok(Ok(_)) => Ok(true),
         Ok(Err(kube::Error::Api(status))) if status.code == 429 => Ok(false),
         Ok(Err(error)) => bail!("evict {pod}: {error}"),

@@ -8,7 +8,7 @@ use kube::Api;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use serde_json::json;
 
-use super::{TIMEOUT, apply, await_ready, ensure_refused, pod_uids, single_node};
+use super::{TIMEOUT, apply, await_ready, ensure_rejected, pod_uids, single_node};
 use crate::harness::{
     FlinCluster, Kubernetes, Poll, await_condition, condition, flinclusters, with_namespace,
 };
@@ -25,7 +25,7 @@ pub(crate) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         hibernate(&cluster).await.context("hibernate")?;
         delete_statefulset(&cluster).await.context("delete the StatefulSet")?;
         lose_status(&cluster).await.context("delete the status")?;
-        protect(&cluster).await.context("enable deletion protection")?;
+        check_deletion_protection(&cluster).await.context("enable deletion protection")?;
         let value = cluster.flin(&["kv", "get", "greeting"]).await?;
         ensure!(value.contains("hello"), "the key has the value {value:?}");
 
@@ -84,7 +84,7 @@ async fn lose_status(cluster: &FlinCluster) -> Result<()> {
     Ok(())
 }
 
-async fn protect(cluster: &FlinCluster) -> Result<()> {
+async fn check_deletion_protection(cluster: &FlinCluster) -> Result<()> {
     let namespace = &cluster.namespace;
     let dry_run = DeleteParams::default().dry_run();
     let namespaces = Api::<Namespace>::all(namespace.kubernetes.client.clone());
@@ -96,6 +96,6 @@ async fn protect(cluster: &FlinCluster) -> Result<()> {
     let object = protected?;
     let reported = condition(&object, "DeletionProtected");
     ensure!(reported["status"] == "True", "the DeletionProtected condition is {reported}");
-    ensure_refused(of_cluster, "the FlinCluster has spec.deletionProtection")?;
-    ensure_refused(of_namespace, "in the namespace has spec.deletionProtection")
+    ensure_rejected(of_cluster, "the FlinCluster has spec.deletionProtection")?;
+    ensure_rejected(of_namespace, "in the namespace has spec.deletionProtection")
 }

@@ -55,7 +55,7 @@ async fn await_members(
 }
 
 /// Checks that a request was rejected with an error that contains `words`.
-fn ensure_refused<T>(result: Result<T, impl Into<anyhow::Error>>, words: &str) -> Result<()> {
+fn ensure_rejected<T>(result: Result<T, impl Into<anyhow::Error>>, words: &str) -> Result<()> {
     let error = result.err().map(|error| format!("{:#}", error.into()));
     ensure!(
         error.as_ref().is_some_and(|error| error.contains(words)),

@@ -29,12 +29,26 @@ pub(crate) async fn run(kubernetes: &Kubernetes) -> Result<String> {
 
         let before = pod_uids(&cluster).await?;
         apply(&cluster, json!({"resources": {"limits": {"memory": "1024Mi"}}})).await?;
-        mistake(&cluster, "volumes", json!([{"name": "data"}]), "InvalidSpec", "volumes[data]")
-            .await?;
-        mistake(&cluster, "dnsPolicy", json!("Maybe"), "RefusedByKubernetes", "dnsPolicy").await?;
+        check_invalid_field(
+            &cluster,
+            "volumes",
+            json!([{"name": "data"}]),
+            "InvalidSpec",
+            "volumes[data]",
+        )
+        .await?;
+        check_invalid_field(
+            &cluster,
+            "dnsPolicy",
+            json!("Maybe"),
+            "RefusedByKubernetes",
+            "dnsPolicy",
+        )
+        .await?;
         ensure!(pod_uids(&cluster).await? == before, "pods were restarted unnecessarily");
         let sidecar = json!([{"name": "agent", "image": "missing", "imagePullPolicy": "Never"}]);
-        mistake(&cluster, "containers", sidecar, "RolloutBlocked", "container agent").await?;
+        check_invalid_field(&cluster, "containers", sidecar, "RolloutBlocked", "container agent")
+            .await?;
         ensure!(pod_uids(&cluster).await?[..2] == before[..2], "the sidecar reached other pods");
         Ok("5 -> 3 nodes while forming; three mistakes were reported and reverted".to_owned())
     })
@@ -54,7 +68,7 @@ fn spec() -> Value {
 }
 
 /// Sets an invalid pod field, expects the status to describe the mistake, and reverts the field.
-async fn mistake(
+async fn check_invalid_field(
     cluster: &FlinCluster,
     field: &str,
     value: Value,

@@ -8,7 +8,7 @@ use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
 use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
-use super::{TIMEOUT, apply, await_members, await_ready, ensure_refused, pod_uids};
+use super::{TIMEOUT, apply, await_members, await_ready, ensure_rejected, pod_uids};
 use crate::harness::{
     FlinCluster, Kubernetes, Poll, SmallDisks, await_condition, small_spec_with, with_namespace,
 };
@@ -26,7 +26,7 @@ pub(crate) async fn run(kubernetes: &Kubernetes) -> Result<String> {
             let spec =
                 small_spec_with(json!({"storage": {"size": "1Gi", "storageClassName": CLASS}}));
             let cluster = FlinCluster::create_available(namespace, "growing", spec).await?;
-            refuse(&cluster).await.context("without allowVolumeExpansion")?;
+            check_expansion_rejected(&cluster).await.context("without allowVolumeExpansion")?;
             apply_class(&classes, CLASS, true).await?;
             grow(&cluster, &disks).await.context("with allowVolumeExpansion")
         };
@@ -57,7 +57,7 @@ fn size(size: &str) -> Value {
     json!({"storage": {"size": size}})
 }
 
-async fn refuse(cluster: &FlinCluster) -> Result<()> {
+async fn check_expansion_rejected(cluster: &FlinCluster) -> Result<()> {
     cluster.change(size("2Gi")).await?;
     let message = cluster.await_reason("Ready", "False", "StorageResizeNotSupported").await?;
     ensure!(message.contains(CLASS), "the message does not name the class: {message}");
@@ -73,7 +73,7 @@ async fn grow(cluster: &FlinCluster, disks: &SmallDisks) -> Result<()> {
     let has_grown = |member: &Value| member["diskTotalBytes"] == u64::from(GROWN_MIB) << 20;
     await_members(cluster, "the nodes see the space", has_grown).await?;
     ensure!(pod_uids(cluster).await? == before, "pods were restarted");
-    ensure_refused(cluster.change(size("1Gi")).await, "never shrinks")
+    ensure_rejected(cluster.change(size("1Gi")).await, "never shrinks")
 }
 
 /// Grows the volumes to 2Gi once their claims request it. The kind cluster has no storage driver

@@ -27,9 +27,9 @@ const DELIVERIES_MAX: u32 = 5;
 /// How often the queue lengths are read while the queues drain.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long draining may take. Any message may have to wait for several leases to expire.
-const DRAIN_MAX: Duration = Duration::from_secs(60);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum number of dead letters that one request can list.
-const LETTERS_MAX: &[u8] = b"1000";
+const DEAD_LETTERS_MAX: &[u8] = b"1000";
 
 /// The options of `traffic work`.
 #[derive(Debug, Clone, Args)]
@@ -112,7 +112,7 @@ pub(super) async fn run(options: &Options) -> Result<()> {
 /// Waits until all queues are empty, apart from dead letters.
 async fn drain(admin: &mut RecordingClient<'_>) -> Result<()> {
     let state = admin.state;
-    let deadline = tokio::time::Instant::now() + DRAIN_MAX;
+    let deadline = tokio::time::Instant::now() + DRAIN_TIMEOUT;
     for queue in &state.queues {
         loop {
             let lengths = admin.call_until_answered(queue, &[b"Q.LEN"]).await?;
@@ -121,7 +121,7 @@ async fn drain(admin: &mut RecordingClient<'_>) -> Result<()> {
                 break;
             }
             if tokio::time::Instant::now() > deadline {
-                bail!("{queue} was not drained within {} s: {lengths:?}", DRAIN_MAX.as_secs());
+                bail!("{queue} was not drained within {} s: {lengths:?}", DRAIN_TIMEOUT.as_secs());
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -137,7 +137,8 @@ async fn dead(admin: &mut RecordingClient<'_>) -> Result<Vec<DeadLetter>> {
     for queue in &state.queues {
         let lengths = admin.call_until_answered(queue, &[b"Q.LEN"]).await?;
         let lengths = Lengths::parse(&lengths).map_err(anyhow::Error::msg)?;
-        let dead = admin.call_until_answered(queue, &[b"Q.DEAD", b"COUNT", LETTERS_MAX]).await?;
+        let dead =
+            admin.call_until_answered(queue, &[b"Q.DEAD", b"COUNT", DEAD_LETTERS_MAX]).await?;
         let dead = Message::all(&dead).map_err(anyhow::Error::msg)?;
 
         let shown = dead.len();

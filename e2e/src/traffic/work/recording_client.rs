@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use flin_bench::client::{
-    Answer, Client, Message, Mode, Target, Topology, Value, keys_of_partitions,
+    Answer, Client, Message, Mode, Target, Topology, Value, one_key_per_partition,
 };
 use flin_check::queue::{Action, Record};
 use tokio::time::{Instant, sleep};
@@ -19,7 +19,7 @@ use crate::traffic::recorder::Clock;
 /// How long to wait after a failed request.
 pub(super) const PAUSE: Duration = Duration::from_millis(50);
 /// How long to keep retrying a request. Queues recognize retries for five minutes.
-const RETRY_MAX: Duration = Duration::from_secs(60);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The stages of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,7 +64,7 @@ pub(super) struct RecordingClient<'a> {
 impl WorkState {
     pub(super) fn new(options: &Options) -> Self {
         Self {
-            queues: keys_of_partitions("jobs:", options.queues),
+            queues: one_key_per_partition("jobs:", options.queues),
             stage: Cell::new(Stage::Pushing),
             done: AtomicU64::new(0),
             think: Duration::from_millis(options.think_ms),
@@ -153,7 +153,7 @@ impl<'a> RecordingClient<'a> {
         parts: &[&[u8]],
         mut attempted: impl FnMut(u64, u64, Option<&Value>),
     ) -> Result<Value> {
-        let deadline = Instant::now() + RETRY_MAX;
+        let deadline = Instant::now() + RETRY_TIMEOUT;
         loop {
             let (from, answer) = self.call(queue, parts).await;
             let to = self.state.clock.now_us();
@@ -171,7 +171,7 @@ impl<'a> RecordingClient<'a> {
             };
 
             if Instant::now() > deadline {
-                bail!("{queue}: no reply within {} s: {why}", RETRY_MAX.as_secs());
+                bail!("{queue}: no reply within {} s: {why}", RETRY_TIMEOUT.as_secs());
             }
             sleep(PAUSE).await;
         }

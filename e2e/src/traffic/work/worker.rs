@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use super::recording_client::{PAUSE, RecordingClient, RequestLog, Stage};
 
 /// The number of messages that a worker takes at a time.
-const COUNT: u64 = 3;
+const TAKE_COUNT: u64 = 3;
 /// The lease duration of each message.
 const LEASE_MS: u64 = 5_000;
 /// The amount by which a measured lease may be shorter than requested, because queues count in
@@ -33,7 +33,7 @@ enum Disposition {
 impl Disposition {
     /// Decides what to do with a delivery. Out of every 50 messages, one always fails and three
     /// fail once.
-    fn of(name: &str, delivery: u32) -> Self {
+    fn for_delivery(name: &str, delivery: u32) -> Self {
         let number: u32 = name.split('.').next_back().and_then(|n| n.parse().ok()).unwrap_or(0);
         match (number % 50, delivery) {
             (7, _) | (11 | 31, 1) => Self::Returned,
@@ -48,7 +48,7 @@ impl Disposition {
 /// # Errors
 /// Fails if a request is rejected or never answered, or if a reply does not contain valid messages.
 pub(super) async fn work(mut client: RecordingClient<'_>, queue: &str) -> Result<RequestLog> {
-    let [count, lease, wait] = [COUNT, LEASE_MS, WAIT_MS].map(|number| number.to_string());
+    let [count, lease, wait] = [TAKE_COUNT, LEASE_MS, WAIT_MS].map(|number| number.to_string());
     let take: [&[u8]; 7] = [
         b"Q.TAKE",
         b"COUNT",
@@ -66,7 +66,7 @@ pub(super) async fn work(mut client: RecordingClient<'_>, queue: &str) -> Result
                 Message::all(&answer).map_err(|why| anyhow!("{queue}: {why}"))?
             }
             Answer::Unknown(_) => {
-                client.log.unanswered_takes.push((queue.to_owned(), COUNT));
+                client.log.unanswered_takes.push((queue.to_owned(), TAKE_COUNT));
                 sleep(PAUSE).await;
                 continue;
             }
@@ -107,7 +107,7 @@ async fn finish(
 ) -> Result<Disposition> {
     let name = client.state.name_of(message);
     let delivery = delivery(message);
-    let disposition = Disposition::of(&name, delivery.number);
+    let disposition = Disposition::for_delivery(&name, delivery.number);
     let is_good = |answer: Option<u64>| answer.map(|accepted| accepted > 0);
 
     match disposition {
@@ -151,7 +151,11 @@ mod tests {
             ("0.23", [Disposition::Abandoned, Disposition::Done]),
             ("0.24", [Disposition::Done, Disposition::Done]),
         ] {
-            assert_eq!([1, 2].map(|delivery| Disposition::of(name, delivery)), ends, "{name}");
+            assert_eq!(
+                [1, 2].map(|delivery| Disposition::for_delivery(name, delivery)),
+                ends,
+                "{name}"
+            );
         }
     }
 }

@@ -103,7 +103,7 @@ impl Auth {
     }
 
     /// Waits until the node's users are up to date, for at most [`Auth::CATCH_UP_TIMEOUT`].
-    pub(super) async fn caught_up(&self) {
+    pub(super) async fn wait_until_caught_up(&self) {
         let mut accounts = self.accounts.subscribe();
         let _ =
             timeout(Self::CATCH_UP_TIMEOUT, accounts.wait_for(|current| !current.is_stale)).await;
@@ -128,7 +128,7 @@ impl Auth {
         self.accounts.borrow().by_name.values().filter(is_listed).cloned().collect()
     }
 
-    pub(super) fn record_refused_login(&self, name: &[u8], client: Client, why: &str) {
+    pub(super) fn record_rejected_login(&self, name: &[u8], client: Client, why: &str) {
         // Do not log an unknown name, because it may be a password entered in the wrong field.
         let user = self
             .account(name)
@@ -137,10 +137,10 @@ impl Auth {
         let reason = "auth";
         let context = RequestContext::TopLevel;
         let object = "AUTH".to_owned();
-        self.count_refusal(Refusal { reason, context, object, user }, client);
+        self.count_denial(Refusal { reason, context, object, user }, client);
     }
 
-    pub(super) fn count_refusal(&self, refusal: Refusal, client: Client) {
+    pub(super) fn count_denial(&self, refusal: Refusal, client: Client) {
         self.metrics.refusals(refusal.reason).inc();
         self.refusals.record(refusal, client);
     }

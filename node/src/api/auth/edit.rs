@@ -17,7 +17,7 @@ use super::login::Login;
 use super::store::UserStore;
 
 /// The rules that require feature level 4. An older node would drop a user that has any of them.
-const COMMANDS_OF_LEVEL_4: [&str; 6] =
+const LEVEL_4_COMMANDS: [&str; 6] =
     ["+q.list", "-q.list", "+q.remove", "-q.remove", "+t.list", "-t.list"];
 
 const NAME_BYTES_MAX: usize = 256;
@@ -73,7 +73,7 @@ impl Login {
             if let Some(edited) = self.try_edit(name, manager, edit).await? {
                 // Wait until the users are current, because a newly started node would otherwise
                 // reject the client's next login.
-                self.auth.caught_up().await;
+                self.auth.wait_until_caught_up().await;
                 return Ok(edited);
             }
         }
@@ -94,7 +94,7 @@ impl Login {
 
         let mut rules = user.iter().flat_map(|user| &user.rules);
         if !state.allows(FeatureLevel::FOURTH)
-            && rules.any(|rule| COMMANDS_OF_LEVEL_4.iter().any(|name| rule.contains(name)))
+            && rules.any(|rule| LEVEL_4_COMMANDS.iter().any(|name| rule.contains(name)))
         {
             return Err(RequestError::Refused(Refusal::NeedsUpgrade.to_string()).into());
         }

@@ -24,7 +24,7 @@ pub(crate) fn follow(auth: Arc<Auth>, store: UserStore) -> impl Future<Output = 
     async move {
         tokio::join!(
             follow_states(&auth, &store),
-            follow_contact(&auth, &store),
+            monitor_connectivity(&auth, &store),
             follow_secrets(&auth),
             admit_clients(&auth, &store)
         );
@@ -53,7 +53,7 @@ async fn follow_secrets(auth: &Auth) {
     }
 }
 
-async fn follow_contact(auth: &Auth, store: &UserStore) {
+async fn monitor_connectivity(auth: &Auth, store: &UserStore) {
     loop {
         while !(store.is_connected() && store.catch_up().await) {
             sleep(RETRY_INTERVAL).await;
@@ -73,7 +73,7 @@ async fn follow_contact(auth: &Auth, store: &UserStore) {
 
 async fn admit_clients(auth: &Auth, store: &UserStore) {
     if store.state().is_some_and(|state| !state.users.is_empty()) {
-        auth.caught_up().await;
+        auth.wait_until_caught_up().await;
     }
     auth.started.cancel();
 }

@@ -11,15 +11,15 @@ use super::audit::Client;
 use super::authenticator::Auth;
 use super::login::{Login, LoginError};
 
-const HOW: &str = "send the metadata `authorization: Bearer <client password>`, or `Basic` and \
+const AUTH_HINT: &str = "send the metadata `authorization: Bearer <client password>`, or `Basic` and \
     user:password in base64";
 
 /// The reason that a request could not be authenticated.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum HeaderError {
-    #[error("no password: {HOW}")]
+    #[error("no password: {AUTH_HINT}")]
     Missing,
-    #[error("not a bearer token: {HOW}")]
+    #[error("not a bearer token: {AUTH_HINT}")]
     Malformed,
     #[error("wrong password")]
     WrongToken,
@@ -35,20 +35,20 @@ impl Login {
         client: Client,
     ) -> Result<Self, HeaderError> {
         let header = headers.get(AUTHORIZATION).map_or(&[][..], |header| header.as_bytes());
-        if let Some(token) = after_scheme(header, "bearer ") {
+        if let Some(token) = strip_scheme(header, "bearer ") {
             let login = Login::new(auth, DEFAULT_USER.as_bytes(), token, client);
             return login.map_err(|_| HeaderError::WrongToken);
         }
 
         if let Some(Ok(pair)) =
-            after_scheme(header, "basic ").map(|encoded| BASE64_STANDARD.decode(encoded))
+            strip_scheme(header, "basic ").map(|encoded| BASE64_STANDARD.decode(encoded))
             && let Some(colon) = pair.iter().position(|byte| *byte == b':')
         {
             return Ok(Login::new(auth, &pair[..colon], &pair[colon + 1..], client)?);
         }
 
         Login::anonymous(auth, client).ok_or_else(|| {
-            auth.record_refused_login(b"", client, "no credentials");
+            auth.record_rejected_login(b"", client, "no credentials");
             if header.is_empty() { HeaderError::Missing } else { HeaderError::Malformed }
         })
     }
@@ -56,7 +56,7 @@ impl Login {
 
 /// Returns the part of `header` that follows `scheme`. The scheme name is case-insensitive (RFC
 /// 9110, section 11.1).
-fn after_scheme<'a>(header: &'a [u8], scheme: &str) -> Option<&'a [u8]> {
+fn strip_scheme<'a>(header: &'a [u8], scheme: &str) -> Option<&'a [u8]> {
     let (given, rest) = header.split_at_checked(scheme.len())?;
     given.eq_ignore_ascii_case(scheme.as_bytes()).then(|| rest.trim_ascii())
 }

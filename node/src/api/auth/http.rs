@@ -36,7 +36,7 @@ async fn authorize(
     let client = Client { protocol: "http", address: origin.address };
     let login = match Login::from_headers(&auth, request.headers(), client) {
         Ok(login) => login,
-        Err(error) => return refusal(&error),
+        Err(error) => return error_response(&error),
     };
     login.record_login();
 
@@ -46,7 +46,7 @@ async fn authorize(
     }
 }
 
-fn refusal(error: &HeaderError) -> Response {
+fn error_response(error: &HeaderError) -> Response {
     let status = match error {
         HeaderError::Login(LoginError::Stale) => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::UNAUTHORIZED,

@@ -56,7 +56,7 @@ impl Login {
         // users exist.
         let password = PasswordHash::of(password);
         Login::resume(auth, str::from_utf8(name).unwrap_or_default(), password, client)
-            .inspect_err(|error| auth.record_refused_login(name, client, &error.to_string()))
+            .inspect_err(|error| auth.record_rejected_login(name, client, &error.to_string()))
     }
 
     /// Logs in as the default user, if that user needs no password.
@@ -112,7 +112,7 @@ impl Login {
     }
 
     /// Waits until the login has ended or `request` is no longer allowed.
-    pub(crate) async fn revoked(&self, request: &[Bytes]) {
+    pub(crate) async fn wait_until_revoked(&self, request: &[Bytes]) {
         let mut login = self.clone();
         while login.renew().is_ok() && login.allows(request) {
             login.outdated().await;
@@ -158,17 +158,17 @@ impl Login {
         request: &[Bytes],
         context: RequestContext,
     ) -> Result<(), Denied> {
-        self.account.user.check(request).map_err(|denial| self.refuse(action, denial, context))
+        self.account.user.check(request).map_err(|denial| self.deny(action, denial, context))
     }
 
     #[cold]
-    fn refuse(&self, action: &str, denial: Denial, context: RequestContext) -> Denied {
+    fn deny(&self, action: &str, denial: Denial, context: RequestContext) -> Denied {
         self.record(Kind::RequestRefused, action, &denial.to_string());
         let user = self.name().to_owned();
         let reason = denial.reason();
         let object = denial.object();
         self.auth
-            .count_refusal(Refusal { reason, context, object, user: user.clone() }, self.client);
+            .count_denial(Refusal { reason, context, object, user: user.clone() }, self.client);
         Denied { user, denial }
     }
 

@@ -10,7 +10,7 @@ use super::audit::Client;
 
 const ENTRIES_MAX: usize = 128;
 /// The time window within which identical denials are merged into one entry, as in Redis.
-const GROUPING_MS: i64 = 60_000;
+const MERGE_WINDOW_MS: i64 = 60_000;
 
 /// The context in which a client sent a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,7 +58,7 @@ impl RefusalLog {
         let Entries { latest_first, next_id } = &mut *lock(&self.0);
 
         let is_same = |entry: &LoggedRefusal| {
-            entry.refusal == refusal && now_ms - entry.last_ms < GROUPING_MS
+            entry.refusal == refusal && now_ms - entry.last_ms < MERGE_WINDOW_MS
         };
         let earlier = latest_first.iter().position(is_same).and_then(|at| latest_first.remove(at));
         let (id, count, first_ms) = earlier

@@ -19,14 +19,14 @@ use crate::api::listener::Origin;
 /// Returns the HTTP port's routes under `/backlog`.
 pub(crate) fn routes(slot: ConsoleSlot) -> Router {
     Router::new()
-        .route("/backlog/queues/{queue}", get(of_queue))
-        .route("/backlog/topics/{topic}/{group}", get(of_group))
+        .route("/backlog/queues/{queue}", get(queue_backlog))
+        .route("/backlog/topics/{topic}/{group}", get(consumer_group_backlog))
         .with_state(slot)
 }
 
 /// Returns a queue's backlog. It includes leased messages, so that the autoscaler does not stop the
 /// last worker in the middle of a job.
-async fn of_queue(
+async fn queue_backlog(
     State(slot): State<ConsoleSlot>,
     ConnectInfo(origin): ConnectInfo<Origin>,
     Path(queue): Path<String>,
@@ -44,7 +44,7 @@ async fn of_queue(
 
 /// Returns a consumer group's backlog. If the group does not exist yet, all entries count as
 /// backlog, so that the autoscaler starts its first member.
-async fn of_group(
+async fn consumer_group_backlog(
     State(slot): State<ConsoleSlot>,
     ConnectInfo(origin): ConnectInfo<Origin>,
     Path((topic, group)): Path<(String, String)>,

@@ -13,7 +13,7 @@ use crate::api::grpc::admin::Administration as _;
 
 /// The command that a user must be allowed to run for these calls. `flin cluster status` requires
 /// the same permission.
-const OBSERVE: &[&[u8]] = &[b"cluster", b"nodes"];
+const OBSERVER_COMMAND: &[&[u8]] = &[b"cluster", b"nodes"];
 /// The number of rows in each list on the overview page.
 const BACKLOG_ROWS: usize = 5;
 
@@ -36,7 +36,7 @@ pub(super) fn session(call: &Call) -> Value {
 }
 
 pub(super) async fn overview(call: &Call) -> ApiResult {
-    call.check(OBSERVE)?;
+    call.check(OBSERVER_COMMAND)?;
     let cluster = call.console.node.admin.get_cluster().await.map_err(ApiError::unavailable)?;
     Ok(json!({ "problems": problems(&cluster), "hints": cluster.hints(), "cluster": cluster }))
 }
@@ -50,18 +50,18 @@ fn problems(cluster: &Cluster) -> Vec<Problem> {
 }
 
 pub(super) async fn partitions(call: &Call) -> ApiResult {
-    call.check(OBSERVE)?;
+    call.check(OBSERVER_COMMAND)?;
     let list = call.console.node.admin.list_partitions().await.map_err(ApiError::unavailable)?;
     Ok(json!(list.partitions))
 }
 
 pub(super) async fn backlog(call: &Call) -> ApiResult {
-    call.check(OBSERVE)?;
+    call.check(OBSERVER_COMMAND)?;
     Ok(json!(call.console.catalog.snapshot().await.backlog(&call.login, BACKLOG_ROWS)))
 }
 
 pub(super) fn history(call: &Call, request: HistoryRequest) -> ApiResult {
-    call.check(OBSERVE)?;
+    call.check(OBSERVER_COMMAND)?;
     let topology = call.console.node.admin.cluster_view.topology();
     let partitions = topology.cluster.as_ref().map_or(0, |cluster| cluster.partitions);
     Ok(call.console.history.to_json(request.window, partitions, request.rows))

@@ -21,7 +21,7 @@ use super::text::text;
 use crate::api::resp;
 
 /// How long another node may take to respond.
-const PEER_TIME: Duration = Duration::from_secs(2);
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum number of rows in each list.
 const SLOW_REQUESTS_MAX: usize = 200;
 const HOT_KEYS_MAX: usize = 20;
@@ -47,7 +47,7 @@ pub(super) async fn slow_log(call: &Call) -> ApiResult {
         for key in diagnostics
             .hot_keys
             .iter()
-            .filter(|hot_key| resp::sees_recorded_key(user, &hot_key.key))
+            .filter(|hot_key| resp::may_see_recorded_key(user, &hot_key.key))
         {
             *hot.entry((key.database, &key.key)).or_default() += key.requests;
         }
@@ -168,5 +168,5 @@ async fn ask(own: &Dependencies, node: NodeId, request: &DiagnoseRequest) -> Opt
         let request = own.peers.credentials.request(node, request.clone());
         Ok::<_, Status>(own.peers.client(node).await?.diagnose(request).await?.into_inner())
     };
-    timeout(PEER_TIME, call).await.ok()?.ok()
+    timeout(PEER_TIMEOUT, call).await.ok()?.ok()
 }

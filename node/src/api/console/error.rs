@@ -38,7 +38,7 @@ impl ApiError {
     }
 
     /// Converts a command's error reply into an API error.
-    pub(super) fn of_reply(reply: &str) -> Self {
+    pub(super) fn from_error_reply(reply: &str) -> Self {
         match reply.split_once(' ') {
             Some(("TRYAGAIN" | "CLUSTERDOWN" | "OOM", message)) => ApiError::unavailable(message),
             Some(("UNKNOWNOUTCOME", message)) => {

@@ -37,7 +37,7 @@ impl ConsumerGroup {
 
 /// Returns the request that a user must be allowed to send in order to see the consumer groups of
 /// `name`.
-pub(super) fn needed_request(name: &Bytes, is_topic: bool) -> Vec<Bytes> {
+pub(super) fn required_permission(name: &Bytes, is_topic: bool) -> Vec<Bytes> {
     match is_topic {
         true => vec!["t.groups".into(), name.clone()],
         false => vec!["xinfo".into(), "groups".into(), name.clone()],
@@ -52,8 +52,11 @@ pub(super) async fn read(
     is_topic: bool,
     gaps: &mut Gaps,
 ) -> ReadResult<Vec<ConsumerGroup>> {
-    let mut groups =
-        if is_topic { of_topic(reader, key).await? } else { of_stream(reader, key).await? };
+    let mut groups = if is_topic {
+        read_topic_groups(reader, key).await?
+    } else {
+        read_stream_groups(reader, key).await?
+    };
 
     let shards = groups.first().map_or(0, |group| group.shards.len());
     let lags = (0..shards).map(|shard| {
@@ -69,7 +72,7 @@ pub(super) async fn read(
     Ok(groups)
 }
 
-async fn of_topic(reader: &Reader, key: &Bytes) -> ReadResult<Vec<ConsumerGroup>> {
+async fn read_topic_groups(reader: &Reader, key: &Bytes) -> ReadResult<Vec<ConsumerGroup>> {
     let topics = reader.keyspace()?.topics();
     let mut groups = Vec::new();
     for group in reader.limited(key, topics.positions(key, None)).await? {
@@ -87,7 +90,7 @@ async fn of_topic(reader: &Reader, key: &Bytes) -> ReadResult<Vec<ConsumerGroup>
 }
 
 /// Reads a stream's consumer groups, up to the maximum number that a topic can have.
-async fn of_stream(reader: &Reader, key: &Bytes) -> ReadResult<Vec<ConsumerGroup>> {
+async fn read_stream_groups(reader: &Reader, key: &Bytes) -> ReadResult<Vec<ConsumerGroup>> {
     let groups = reader.read(Read::Stream { key: key.clone(), read: StreamRead::Groups }).await?;
     let group = |StreamGroup { name, consumers, pending, last_id, .. }| {
         let shards = vec![ShardDescription { shard: 0, owner: None, position: last_id }];

@@ -24,7 +24,7 @@ use crate::api::auth::RequestContext;
 /// The maximum number of keys and folders on a page.
 const PAGE_ROWS: usize = 200;
 /// The approximate number of keys and folders that are examined for a page, across all partitions.
-const EXAMINED: u32 = 1_024;
+const EXAMINED_PER_PAGE: u32 = 1_024;
 /// The maximum number of pages without visible rows that a single call skips.
 const SKIPPED_PAGES_MAX: usize = 100;
 /// The maximum number of strings in a reply.
@@ -53,12 +53,12 @@ pub(super) struct CommandRequest {
     #[serde(default)]
     path: Vec<usize>,
     /// For an edit, a precondition that the user's view of the key is still current.
-    expected: Option<Expected>,
+    expected: Option<Precondition>,
 }
 
 /// A command that reads the key, and the string that it must return.
 #[derive(Deserialize)]
-struct Expected {
+struct Precondition {
     words: Vec<Text>,
     value: Text,
 }
@@ -78,7 +78,7 @@ pub(super) async fn browse(call: &Call, request: BrowseRequest) -> ApiResult {
         prefix: request.prefix.0,
         delimiter,
         from: request.from.unwrap_or_default().0,
-        count: (EXAMINED / u32::from(partitions)).clamp(8, PAGE_ROWS as u32),
+        count: (EXAMINED_PER_PAGE / u32::from(partitions)).clamp(8, PAGE_ROWS as u32),
         with_values: false,
     };
     let (page, gaps) = visible_page(call, partitions, browse).await;
@@ -169,7 +169,7 @@ pub(super) async fn download(call: &Call, request: CommandRequest) -> ApiResult<
 }
 
 async fn run(call: &Call, request: &CommandRequest) -> ApiResult<Resp> {
-    let (command, key) = authorized(call, request.database, &request.words)?;
+    let (command, key) = authorize_command(call, request.database, &request.words)?;
     let reader = &call.console.reader;
     let keyspace = reader.keyspace()?;
     let read =
@@ -178,8 +178,8 @@ async fn run(call: &Call, request: &CommandRequest) -> ApiResult<Resp> {
     let changed = || ApiError::new(StatusCode::CONFLICT, conflict);
 
     let mut watched = Vec::new();
-    if let Some(Expected { words, value }) = &request.expected {
-        let (check, checked_key) = authorized(call, request.database, words)?;
+    if let Some(Precondition { words, value }) = &request.expected {
+        let (check, checked_key) = authorize_command(call, request.database, words)?;
         if checked_key != key || check.command.has(Flag::Write) {
             return Err(ApiError::invalid(
                 "the expected value must come from a read of the same \
@@ -201,14 +201,18 @@ async fn run(call: &Call, request: &CommandRequest) -> ApiResult<Resp> {
         read(command).await?
     };
     match reply.ok_or_else(changed)? {
-        Resp::Error(message) => Err(ApiError::of_reply(&message)),
+        Resp::Error(message) => Err(ApiError::from_error_reply(&message)),
         reply => Ok(reply),
     }
 }
 
 /// Returns the command that `words` represent and its key in stored form, if the user may send that
 /// command.
-fn authorized(call: &Call, database: i64, words: &[Text]) -> ApiResult<(CommandCall, Bytes)> {
+fn authorize_command(
+    call: &Call,
+    database: i64,
+    words: &[Text],
+) -> ApiResult<(CommandCall, Bytes)> {
     let database = call.select(database)?;
     let arguments = words.iter().map(|word| word.0.clone());
     let (command, key) = simple_command(database, arguments.collect()).ok_or_else(|| {

@@ -58,16 +58,16 @@ use history::History;
 use reader::Reader;
 use session::Sessions;
 
-/// The maximum number of concurrent calls. Further calls wait for up to [`ADMISSION_TIME`].
+/// The maximum number of concurrent calls. Further calls wait for up to [`ADMISSION_TIMEOUT`].
 const CALLS_MAX: usize = 16;
-const ADMISSION_TIME: Duration = Duration::from_secs(5);
+const ADMISSION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum request size for an authenticated user.
 const REQUEST_BYTES_MAX: usize = 1 << 20;
 
 /// The maximum request size for a client that has not logged in.
 const LOGIN_BYTES_MAX: usize = 16 << 10;
 /// How long a client may take to send a request.
-const RECEIVE_TIME: Duration = Duration::from_secs(10);
+const RECEIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The slot through which the HTTP port accesses the console. It is empty until the node has opened
 /// its data.
@@ -168,7 +168,7 @@ async fn serve(
     }
 
     let call = console.authenticate(&origin, &headers)?;
-    let admitted = timeout(ADMISSION_TIME, call.console.calls.acquire()).await;
+    let admitted = timeout(ADMISSION_TIMEOUT, call.console.calls.acquire()).await;
     let _permit = admitted.map_err(|_| ApiError::unavailable("the console is busy"))?;
     dispatch(&call, &name, &receive(body, REQUEST_BYTES_MAX).await?).await
 }
@@ -213,9 +213,10 @@ async fn dispatch(call: &Call, name: &str, body: &[u8]) -> ApiResult<Response> {
 }
 
 async fn receive(body: Body, bytes_max: usize) -> ApiResult<Bytes> {
-    let received = timeout(RECEIVE_TIME, to_bytes(body, bytes_max)).await.ok().and_then(Result::ok);
+    let received =
+        timeout(RECEIVE_TIMEOUT, to_bytes(body, bytes_max)).await.ok().and_then(Result::ok);
     received.ok_or_else(|| {
-        let seconds = RECEIVE_TIME.as_secs();
+        let seconds = RECEIVE_TIMEOUT.as_secs();
         ApiError::invalid(format!("send at most {bytes_max} bytes, within {seconds} seconds"))
     })
 }

@@ -105,7 +105,7 @@ pub(super) async fn messages(call: &Call, request: MessagesRequest) -> ApiResult
     let state = state
         .ok_or_else(|| ApiError::invalid("the state must be ready, leased, delayed or dead"))?;
     let reader = &call.console.reader;
-    let key = call.key_for(command_to_see(state), &request.queue)?;
+    let key = call.key_for(required_read_command(state), &request.queue)?;
 
     let invalid = || ApiError::invalid("`from` is not the `next` of a page");
     let cursor = request.from.as_deref().map(|text| parse_cursor(text).ok_or_else(invalid));
@@ -175,11 +175,13 @@ pub(super) async fn download(call: &Call, request: MessageRequest) -> ApiResult<
 }
 
 pub(super) async fn redrive_one(call: &Call, request: MessageRequest) -> ApiResult {
-    request.change_dead(call, "q.redrive", QueueWrite::RedriveOne { id: request.id()? }).await
+    request
+        .modify_dead_letter(call, "q.redrive", QueueWrite::RedriveOne { id: request.id()? })
+        .await
 }
 
 pub(super) async fn remove_one(call: &Call, request: MessageRequest) -> ApiResult {
-    request.change_dead(call, "q.purge", QueueWrite::RemoveDead { id: request.id()? }).await
+    request.modify_dead_letter(call, "q.purge", QueueWrite::RemoveDead { id: request.id()? }).await
 }
 
 pub(super) async fn purge(call: &Call, request: PurgeRequest) -> ApiResult {
@@ -194,7 +196,7 @@ pub(super) async fn purge(call: &Call, request: PurgeRequest) -> ApiResult {
 }
 
 impl MessageRequest {
-    async fn change_dead(&self, call: &Call, command: &str, write: QueueWrite) -> ApiResult {
+    async fn modify_dead_letter(&self, call: &Call, command: &str, write: QueueWrite) -> ApiResult {
         let key = queue_shard_key(&self.queue_key(call, command).await?, self.shard);
         call.audit(command, &self.queue.name.0);
         let keyspace = call.console.reader.keyspace()?;
@@ -213,7 +215,7 @@ impl MessageRequest {
         let reply = inspect(&call.console.reader, &key, self.shard, Inspection::Message { id });
         let gone = || ApiError::not_found("the message is no longer in the queue");
         let message = parse::<Option<MessageDescription>>(reply.await?)?.ok_or_else(gone)?;
-        call.key_for(command_to_see(message.state), &self.queue)?;
+        call.key_for(required_read_command(message.state), &self.queue)?;
         Ok(message)
     }
 
@@ -251,7 +253,7 @@ fn to_json(message: &MessageDescription, shard: u32, now_ms: u64) -> Value {
     })
 }
 
-fn command_to_see(state: MessageState) -> &'static str {
+fn required_read_command(state: MessageState) -> &'static str {
     if state == MessageState::Dead { "q.dead" } else { "q.peek" }
 }
 

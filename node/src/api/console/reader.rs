@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use crate::peer::cluster::has_leader;
 
 /// The timeout for reading a partition that has a leader. An election takes less time than this.
-const READ_TIME: Duration = Duration::from_secs(3);
+const READ_TIMEOUT: Duration = Duration::from_secs(3);
 /// The number of partitions that a single call queries concurrently.
 const CONCURRENCY: usize = 4;
 
@@ -53,7 +53,8 @@ impl Reader {
 
     /// Reads a whole partition.
     pub(super) async fn scan(&self, partition: PartitionId, read: Read) -> ReadResult {
-        self.limited_to(partition, self.keyspace()?.read_partition(partition, read)).await
+        self.with_partition_timeout(partition, self.keyspace()?.read_partition(partition, read))
+            .await
     }
 
     /// Runs `reads` on `key`. Fails if the key's partition has no leader or does not respond in
@@ -63,10 +64,10 @@ impl Reader {
         key: &[u8],
         reads: impl Future<Output = ReadResult<T>>,
     ) -> ReadResult<T> {
-        self.limited_to(self.keyspace()?.partition_of(key), reads).await
+        self.with_partition_timeout(self.keyspace()?.partition_of(key), reads).await
     }
 
-    async fn limited_to<T>(
+    async fn with_partition_timeout<T>(
         &self,
         partition: PartitionId,
         reads: impl Future<Output = ReadResult<T>>,
@@ -76,7 +77,7 @@ impl Reader {
             return Err(try_later(format!("partition {partition} has no leader")));
         }
         let late = |_| Err(try_later(format!("partition {partition} does not respond")));
-        timeout(READ_TIME, reads).await.unwrap_or_else(late)
+        timeout(READ_TIMEOUT, reads).await.unwrap_or_else(late)
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use bytes::Bytes;
-use flin_commands::shards::queues::DeadMessageCursor;
+use flin_commands::shards::queues::DeadLetterCursor;
 use flin_data::database::Database;
 use flin_data::operation::{
     ExpireCondition, ExpireTime, MESSAGES_MAX, NAME_BYTES_MAX, Read, Reply, Write,
@@ -29,7 +29,7 @@ pub(super) const JOBS_MAX: usize = 16;
 const RATE_MAX: u64 = 10_000;
 const STEPS_PER_SECOND: u64 = 10;
 /// How long a job can go without updating its record before its node is presumed to have stopped.
-const SILENCE_MS: u64 = 15_000;
+const STALE_AFTER_MS: u64 = 15_000;
 /// How long the record is kept after its last update.
 const RECORD_TTL_MS: i64 = 600_000;
 /// The pause after a failed step.
@@ -175,7 +175,7 @@ impl Runner {
     /// counts as running. Retrying is safe because a step changes only dead letters.
     async fn redrive(&mut self) -> ApiResult<()> {
         let mut last_success = Instant::now();
-        let mut cursor = Some(DeadMessageCursor::default());
+        let mut cursor = Some(DeadLetterCursor::default());
         while let Some(from) = cursor.filter(|_| self.job.done < self.job.limit) {
             self.call.login.renew()?;
             let key = self.call.key_for("q.redrive", &self.queue)?;
@@ -184,7 +184,7 @@ impl Runner {
             let done_before = self.job.done;
             match self.step(&key, from).await {
                 Ok(next) => (cursor, last_success) = (next, Instant::now()),
-                Err(error) if last_success.elapsed() >= Duration::from_millis(SILENCE_MS) => {
+                Err(error) if last_success.elapsed() >= Duration::from_millis(STALE_AFTER_MS) => {
                     return Err(error.into());
                 }
                 Err(_) => sleep(RETRY_PAUSE).await,
@@ -202,8 +202,8 @@ impl Runner {
     async fn step(
         &mut self,
         key: &Bytes,
-        from: DeadMessageCursor,
-    ) -> ReadResult<Option<DeadMessageCursor>> {
+        from: DeadLetterCursor,
+    ) -> ReadResult<Option<DeadLetterCursor>> {
         let RedriveJob { id, done, rate, limit, .. } = self.job;
         let progress = |job: Option<RedriveJob>| {
             let job = job.filter(|job| job.id == id && job.state != State::Cancelled)?;
@@ -234,7 +234,7 @@ impl Record {
         let Reply::Bytes(stored) = reply else { return Ok((None, None)) };
         let mut job = serde_json::from_slice::<RedriveJob>(&stored).ok();
         if let Some(job) = job.as_mut().filter(|job| job.state == State::Running)
-            && job.updated_ms + SILENCE_MS < self.reader.now_ms()
+            && job.updated_ms + STALE_AFTER_MS < self.reader.now_ms()
         {
             (job.state, job.error) = (State::Failed, Some("its node has stopped".to_owned()));
         }

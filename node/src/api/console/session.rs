@@ -62,7 +62,7 @@ impl Console {
         let expires_ms = self.reader.now_ms() + LIFETIME_SECONDS * 1_000;
         let login =
             Login::new(&self.node.auth, user.as_bytes(), password.as_bytes(), client(origin))?;
-        self.check_unprotected(&login, headers)?;
+        self.check_host_if_passwordless(&login, headers)?;
         login.record_login();
 
         let password = PasswordHash::of(password.as_bytes());
@@ -96,13 +96,13 @@ impl Console {
             }
         };
 
-        self.check_unprotected(&login, headers)?;
+        self.check_host_if_passwordless(&login, headers)?;
         Ok(Call { console: self, login, is_anonymous })
     }
 
     /// Checks the request's host name if the user has no password, because the host check is then
     /// the only protection.
-    fn check_unprotected(&self, login: &Login, headers: &HeaderMap) -> ApiResult<()> {
+    fn check_host_if_passwordless(&self, login: &Login, headers: &HeaderMap) -> ApiResult<()> {
         match self.node.auth.account(login.name().as_bytes()) {
             Some(account) if account.user.needs_password() => Ok(()),
             _ => check_host(headers),

@@ -77,7 +77,7 @@ pub(super) async fn describe(call: &Call, topic: Target) -> ApiResult {
         .into_iter()
         .map(|result| gaps.note(result).map(Option::unwrap_or_default))
         .collect();
-    let groups = match call.login.allows(&groups::needed_request(&topic.name.0, is_topic)) {
+    let groups = match call.login.allows(&groups::required_permission(&topic.name.0, is_topic)) {
         // Discard these gaps, because reading the summaries has already reported the unreadable
         // shards.
         true => Some(groups::read(reader, &key, is_topic, &mut Gaps::default()).await?),

@@ -17,8 +17,9 @@ use crate::api::auth::{Auth, Client, Login, RequestContext};
 
 /// The command that defines an administrator. A user who may change users can obtain any other
 /// permission.
-static ADMINISTER: [Bytes; 2] = [Bytes::from_static(b"acl"), Bytes::from_static(b"setuser")];
-static OBSERVE: [Bytes; 2] = [Bytes::from_static(b"cluster"), Bytes::from_static(b"nodes")];
+static ADMIN_COMMAND: [Bytes; 2] = [Bytes::from_static(b"acl"), Bytes::from_static(b"setuser")];
+static OBSERVER_COMMAND: [Bytes; 2] =
+    [Bytes::from_static(b"cluster"), Bytes::from_static(b"nodes")];
 
 /// The maximum length of a method name in the audit log.
 const PATH_BYTES_MAX: usize = 128;
@@ -50,12 +51,12 @@ impl Policy {
 
 /// Middleware that guards all of a server's services and attaches the [`Login`] to each request.
 #[derive(Clone)]
-pub(super) struct Guarded<S> {
+pub(super) struct AuthMiddleware<S> {
     pub(super) inner: S,
     pub(super) auth: Arc<Auth>,
 }
 
-impl<S> Service<http::Request<Body>> for Guarded<S>
+impl<S> Service<http::Request<Body>> for AuthMiddleware<S>
 where
     S: Service<http::Request<Body>, Response = http::Response<Body>>,
     S::Future: Send + 'static,
@@ -105,8 +106,8 @@ fn admit(auth: &Arc<Auth>, request: &http::Request<Body>, policy: Policy) -> Res
 
     let needed = match policy {
         Policy::Anybody | Policy::User => return Ok(login),
-        Policy::Observer => &OBSERVE,
-        Policy::Administrator => &ADMINISTER,
+        Policy::Observer => &OBSERVER_COMMAND,
+        Policy::Administrator => &ADMIN_COMMAND,
     };
     let method = method_of(request);
     match login.authorize_action(method, needed, RequestContext::TopLevel) {
@@ -146,7 +147,7 @@ struct Revocable {
 
 impl Revocable {
     fn wrap(body: Body, login: Login) -> Body {
-        let revoked = Some(async move { login.revoked(&ADMINISTER).await }.boxed());
+        let revoked = Some(async move { login.wait_until_revoked(&ADMIN_COMMAND).await }.boxed());
         Body::new(Revocable { body, revoked })
     }
 }

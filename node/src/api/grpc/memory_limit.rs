@@ -39,7 +39,9 @@ pub(super) type NextFrame = Option<Result<Frame<Bytes>, Status>>;
 /// Returns `UNAVAILABLE` if there is not enough memory. The reply must then be dropped, and the
 /// client has to retry later.
 pub(super) fn reserve(reservation: Option<&MemoryReservation>, bytes: usize) -> Result<(), Status> {
-    reservation.map_or(Ok(()), |reservation| reservation.try_resize(bytes as u64)).map_err(refusal)
+    reservation
+        .map_or(Ok(()), |reservation| reservation.try_resize(bytes as u64))
+        .map_err(out_of_memory_status)
 }
 
 /// Responds with `message` if there is enough memory for it. See [`reserve`].
@@ -55,7 +57,7 @@ pub(super) fn reservation_of<T>(request: &Request<T>) -> Option<Arc<MemoryReserv
     request.extensions().get::<Arc<MemoryReservation>>().cloned()
 }
 
-fn refusal(exhausted: Exhausted) -> Status {
+fn out_of_memory_status(exhausted: Exhausted) -> Status {
     Status::unavailable(exhausted.to_string())
 }
 
@@ -140,7 +142,7 @@ impl http_body::Body for Incoming {
             && let Some(data) = frame.data_ref()
         {
             *bytes += data.len() as u64;
-            reservation.try_resize(*bytes).map_err(refusal)?;
+            reservation.try_resize(*bytes).map_err(out_of_memory_status)?;
             progress_timeout.sent(data.len() as u64);
             progress_timeout.acknowledged(data.len() as u64);
         }

@@ -37,7 +37,7 @@ use crate::api::auth::Auth;
 use crate::api::http::Health;
 use crate::api::listener::Listener;
 use admin::{AdminService, Administration};
-use auth::Guarded;
+use auth::AuthMiddleware;
 use health::StandardHealth;
 use keys::KeysService;
 use memory_limit::MemoryLimit;
@@ -56,7 +56,7 @@ const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(30);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long in-flight calls may take to finish once the node is told to stop.
-const DRAIN_TIME: Duration = Duration::from_secs(2);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The configuration of the gRPC port.
 #[derive(Clone)]
@@ -117,7 +117,7 @@ pub async fn serve(
         .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
         .layer(InterceptorLayer::new(connections::reject_plaintext))
-        .layer(layer_fn(|inner| Guarded { inner, auth: auth.clone() }))
+        .layer(layer_fn(|inner| AuthMiddleware { inner, auth: auth.clone() }))
         .layer(layer_fn(|inner| MemoryLimit { inner, memory: memory.clone(), stall }))
         .add_routes(routes)
         .add_service(keys)
@@ -135,7 +135,7 @@ pub async fn serve(
 
     let deadline = async {
         stop.cancelled().await;
-        tokio::time::sleep(DRAIN_TIME).await;
+        tokio::time::sleep(DRAIN_TIMEOUT).await;
     };
     tokio::select! {
         result = server => Ok(result?),

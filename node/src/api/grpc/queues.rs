@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use flin_commands::errors::out_of_range;
 use flin_commands::redis::queues::receipts_by_shard;
-use flin_commands::shards::queues::{self, DeadMessageCursor};
+use flin_commands::shards::queues::{self, DeadLetterCursor};
 use flin_data::operation::{
     self, Kind, Message, QueueLengths, QueueMessage, QueueRead, QueueSetting, QueueWrite, Receipt,
     Reply,
@@ -144,7 +144,9 @@ impl Queues for QueuesService {
 
         let lease = QueueWrite::Lease { count: count.max(1), visible_ms };
         let wait = Duration::from_millis(wait_ms);
-        let taken = keyspace(&self.0)?.take(&queue, lease, wait, caller.0.revoked(&needed)).await;
+        let taken = keyspace(&self.0)?
+            .take(&queue, lease, wait, caller.0.wait_until_revoked(&needed))
+            .await;
         let taken = messages(taken?, false)?;
 
         if taken.messages.is_empty() {
@@ -191,9 +193,9 @@ impl Queues for QueuesService {
         let RedriveRequest { queue, count, reason, after, shard } =
             authorized(request, "q.redrive", |body| &body.queue)?;
         let count = if count == 0 { u32::MAX } else { count };
-        let from = DeadMessageCursor { shard, after };
+        let from = DeadLetterCursor { shard, after };
         let (count, next) = self.queues()?.redrive(&queue, count, reason.into(), from).await?;
-        let DeadMessageCursor { shard, after: next } = next.unwrap_or_default();
+        let DeadLetterCursor { shard, after: next } = next.unwrap_or_default();
         Ok(Response::new(RedriveResponse { count, next, shard }))
     }
 

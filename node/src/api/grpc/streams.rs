@@ -200,7 +200,7 @@ impl Streams for StreamsService {
             authorized(request, "t.create", |body| &body.name)?;
         let topics = self.topics()?;
         topics.create(&name, shards, limits(settings)).await?;
-        let described = topics.describe(&name).await.map_err(OperationError::after_a_change);
+        let described = topics.describe(&name).await.map_err(OperationError::into_unknown_outcome);
         topic(name, described?)
     }
 
@@ -209,7 +209,7 @@ impl Streams for StreamsService {
             authorized(request, "t.config", |body| &body.name)?;
         let topics = self.topics()?;
         topics.limit(&name, limits(settings)).await?;
-        let described = topics.describe(&name).await.map_err(OperationError::after_a_change);
+        let described = topics.describe(&name).await.map_err(OperationError::into_unknown_outcome);
         topic(name, described?)
     }
 
@@ -289,7 +289,7 @@ impl Streams for StreamsService {
         let group = group.into();
         topics.seek(&topic, &group, self::start(&start)?).await?;
         let groups = topics.groups(&topic, Some(group)).await;
-        let updated = groups.map_err(OperationError::after_a_change)?.pop().map(self::group);
+        let updated = groups.map_err(OperationError::into_unknown_outcome)?.pop().map(self::group);
         updated.map(Response::new).ok_or_else(|| Status::not_found("the group is gone again"))
     }
 

@@ -31,7 +31,7 @@ impl Users for UsersService {
     async fn put_user(&self, request: Request<PutUserRequest>) -> GrpcResult<User> {
         let Caller(login) = Caller::of(&request)?;
         let request = request.into_inner();
-        let edit = edit_of(&request)?;
+        let edit = parse_edit(&request)?;
         let edited = login.edit_user(request.name.as_bytes(), &request.managed_by, &edit).await?;
         Ok(Response::new(edited.account.as_ref().map(describe).unwrap_or_default()))
     }
@@ -47,7 +47,7 @@ impl Users for UsersService {
     }
 }
 
-fn edit_of(request: &PutUserRequest) -> Result<Edit, Status> {
+fn parse_edit(request: &PutUserRequest) -> Result<Edit, Status> {
     if request.managed_by.len() > MANAGER_BYTES_MAX || request.managed_by.contains(char::is_control)
     {
         let message = format!("managed_by is one line of at most {MANAGER_BYTES_MAX} bytes");

@@ -178,7 +178,7 @@ type Accept = dyn Fn(Incoming) + Send + Sync;
 
 impl Sockets {
     /// Diverts connections that start with `byte` to `accept`, after consuming that byte.
-    pub(crate) fn diverting(
+    pub(crate) fn with_diversion(
         self,
         byte: u8,
         accept: impl Fn(Incoming) + Send + Sync + 'static,
@@ -209,7 +209,7 @@ impl Sockets {
                             accept(incoming);
                             return None;
                         }
-                        Some(incoming.establish().await?.holding(permit))
+                        Some(incoming.establish().await?.with_permit(permit))
                     });
                 }
             }

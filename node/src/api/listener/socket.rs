@@ -16,7 +16,7 @@ use tonic::transport::server::Connected;
 use super::port::{Origin, PortKind, resp_error};
 
 /// How long in-flight calls on a plaintext gRPC connection may continue once TLS becomes required.
-const PLAIN_DRAIN_TIME: Duration = Duration::from_secs(10);
+const PLAINTEXT_DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An established connection, which is counted in the metrics for as long as it is open.
 #[derive(Deref, DerefMut)]
@@ -53,7 +53,7 @@ impl Socket {
     }
 
     /// Holds `permit` until the connection is closed.
-    pub(super) fn holding(mut self, permit: OwnedSemaphorePermit) -> Socket {
+    pub(super) fn with_permit(mut self, permit: OwnedSemaphorePermit) -> Socket {
         self._permit = Some(permit);
         self
     }
@@ -62,15 +62,15 @@ impl Socket {
         &self.origin
     }
 
-    /// Fails once TLS has been required for `PLAIN_DRAIN_TIME`. Keep-alive pings ensure that idle
-    /// connections reach this check too.
+    /// Fails once TLS has been required for `PLAINTEXT_DRAIN_TIMEOUT`. Keep-alive pings ensure that
+    /// idle connections reach this check too.
     fn check_mode(&mut self) -> io::Result<()> {
         if !self.origin.lacks_tls() {
             self.cut_at = None;
             return Ok(());
         }
         let now = Instant::now();
-        if now >= *self.cut_at.get_or_insert(now + PLAIN_DRAIN_TIME) {
+        if now >= *self.cut_at.get_or_insert(now + PLAINTEXT_DRAIN_TIMEOUT) {
             return Err(io::Error::new(ErrorKind::PermissionDenied, Refusal::Plain));
         }
         Ok(())
@@ -79,7 +79,7 @@ impl Socket {
     /// Fails if a connection's first bytes are a TLS handshake. If they were treated as an
     /// incomplete request, the client would wait forever.
     #[cold]
-    fn check_first(&mut self, bytes: &[u8]) -> io::Result<()> {
+    fn reject_tls_handshake(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.is_unread = false;
         if is_handshake(bytes) {
             self.origin.record(Refusal::Off);
@@ -115,7 +115,11 @@ impl AsyncRead for Socket {
             self.check_mode()?;
         }
         ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
-        Poll::Ready(if self.is_unread { self.check_first(buffer.filled()) } else { Ok(()) })
+        Poll::Ready(if self.is_unread {
+            self.reject_tls_handshake(buffer.filled())
+        } else {
+            Ok(())
+        })
     }
 }
 

@@ -26,7 +26,7 @@ use super::subscriptions::Subscriptions;
 const PORT_REQUESTS_MAX: usize = 4;
 /// How long a request for client lists waits for a permit before it reports the other nodes as
 /// missing.
-const PERMIT_TIME: Duration = Duration::from_secs(1);
+const PERMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A handler that executes requests from other nodes on behalf of port 6380.
 type PortHandler = Box<dyn Fn(&PortRequest) -> Option<PortReply> + Send + Sync>;
@@ -114,7 +114,7 @@ impl Broker {
     /// Unresponsive nodes are skipped because they would execute the request much too late.
     pub(crate) async fn ask_ports(&self, request: PortRequest) -> Vec<(NodeId, Option<PortReply>)> {
         let permit = match request.subcommand.as_str() {
-            "list" => timeout(PERMIT_TIME, self.port_permits.0.acquire()).await.map(Some),
+            "list" => timeout(PERMIT_TIMEOUT, self.port_permits.0.acquire()).await.map(Some),
             _ => Ok(None),
         };
 

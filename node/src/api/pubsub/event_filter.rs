@@ -25,7 +25,7 @@ const ALL_CLASSES: &str = "g$lshzxetd";
 const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The retry delay after a rejected read. A standby rejects the read until it is promoted.
-const REFUSED_DELAY: Duration = Duration::from_secs(1);
+const REJECTED_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// A bit set that selects the keyspace events to publish.
 #[derive(Clone, Copy)]
@@ -87,7 +87,7 @@ impl EventSetting {
 
             let pause = match (stored, reply) {
                 (Some(_), _) => RELOAD_INTERVAL,
-                (None, Ok(_)) => REFUSED_DELAY,
+                (None, Ok(_)) => REJECTED_RETRY_DELAY,
                 (None, Err(_)) => RETRY_DELAY,
             };
             tokio::time::sleep(pause).await;

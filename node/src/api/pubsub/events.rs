@@ -61,7 +61,7 @@ fn class(name: &str) -> char {
 }
 
 /// Replaces the events of a command's individual writes with the events for the command as a whole.
-pub(crate) fn of_command(command: &'static str, mut steps: Vec<KeyEvent>) -> Vec<KeyEvent> {
+pub(crate) fn command_events(command: &'static str, mut steps: Vec<KeyEvent>) -> Vec<KeyEvent> {
     let name = match command {
         // Redis publishes the `expire` events first for MSETEX, unlike for SET.
         "msetex" => {

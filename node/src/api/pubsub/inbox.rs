@@ -18,10 +18,10 @@ const STEP_BYTES: u64 = 16 << 10;
 /// A socket write costs as much as hundreds of messages, so a busy channel could spend all CPU time
 /// on small writes to its subscribers. To avoid that, if a write contained at least `BUSY_MESSAGES`
 /// messages that each went to at least `BUSY_SUBSCRIBERS` subscribers, the following messages are
-/// buffered for `GATHER_TIME`.
+/// buffered for `BUFFERING_DELAY`.
 const BUSY_MESSAGES: usize = 4;
 const BUSY_SUBSCRIBERS: usize = 10;
-const GATHER_TIME: Duration = Duration::from_millis(2);
+const BUFFERING_DELAY: Duration = Duration::from_millis(2);
 
 /// The information in a message that needs its own permission check, because permission to
 /// subscribe or monitor does not cover it.
@@ -125,7 +125,7 @@ impl Inbox {
     pub(crate) fn take(&self) -> Option<BytesMut> {
         let mut state = self.state();
         let is_busy = std::mem::take(&mut state.shared_messages) >= BUSY_MESSAGES;
-        state.gathers_until = is_busy.then(|| Instant::now() + GATHER_TIME);
+        state.gathers_until = is_busy.then(|| Instant::now() + BUFFERING_DELAY);
         self.reservation.resize(0);
         state.buffer.as_mut().map(std::mem::take)
     }
@@ -145,7 +145,7 @@ mod tests {
         for (messages, subscribers, delay) in [
             (1, 100, Duration::ZERO),
             (100, 1, Duration::ZERO),
-            (100, 100, GATHER_TIME),
+            (100, 100, BUFFERING_DELAY),
             (1, 100, Duration::ZERO),
         ] {
             (0..messages).for_each(|_| inbox.push(b"old", subscribers));

@@ -15,7 +15,7 @@ const QUEUE_BYTES_MAX: usize = 32 << 20;
 const QUEUE_REQUESTS_MAX: usize = 1 << 16;
 /// The response timeout. Once a node has exceeded it, clients stop waiting for that node until it
 /// has caught up.
-pub(super) const RESPONSE_TIME: Duration = Duration::from_millis(500);
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The sending end of the queue.
 pub(super) struct Link {
@@ -74,7 +74,7 @@ impl Link {
     /// Queues a request, and returns the response unless the node is down or slow.
     pub(super) async fn call(&self, request: &BrokerRequest) -> Option<BrokerResponse> {
         let response = self.send(request).filter(|_| self.is_responsive())?;
-        let in_time = timeout(RESPONSE_TIME, response).await;
+        let in_time = timeout(RESPONSE_TIMEOUT, response).await;
         in_time.inspect_err(|_| self.set_responsive(false)).ok()?.ok()
     }
 }

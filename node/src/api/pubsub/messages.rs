@@ -30,7 +30,7 @@ impl Messages for Broker {
     }
 
     fn publish_events(&self, command: &'static str, events: Vec<KeyEvent>) {
-        self.notify(events::of_command(command, events));
+        self.notify(events::command_events(command, events));
     }
 
     fn monitor_line(

@@ -18,7 +18,7 @@ use super::inbox::{Inbox, Subject};
 /// How often a monitor renews its lease on all nodes.
 pub(crate) const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a node keeps reporting its requests after a renewal.
-const LEASE_TIME: Duration = Duration::from_secs(5);
+const LEASE_DURATION: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(crate) struct Monitors {
@@ -44,10 +44,10 @@ impl Monitors {
     }
 
     /// Returns whether any node has a monitor.
-    pub(crate) fn are_listening(&self) -> bool {
+    pub(crate) fn is_active(&self) -> bool {
         self.has_lease.load(Relaxed) && {
             let state = lock(&self.state);
-            let has_lease = state.renewed.is_some_and(|at| at.elapsed() < LEASE_TIME);
+            let has_lease = state.renewed.is_some_and(|at| at.elapsed() < LEASE_DURATION);
             self.has_lease.store(has_lease, Relaxed);
             has_lease
         }
@@ -85,11 +85,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn requests_are_not_reported_once_no_monitor_renews_the_lease() {
         let monitors = Monitors::default();
-        assert!(!monitors.are_listening());
+        assert!(!monitors.is_active());
         monitors.renew();
-        tokio::time::advance(LEASE_TIME - RENEWAL_INTERVAL).await;
-        assert!(monitors.are_listening());
+        tokio::time::advance(LEASE_DURATION - RENEWAL_INTERVAL).await;
+        assert!(monitors.is_active());
         tokio::time::advance(RENEWAL_INTERVAL).await;
-        assert!(!monitors.are_listening());
+        assert!(!monitors.is_active());
     }
 }

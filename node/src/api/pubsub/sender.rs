@@ -16,7 +16,7 @@ use super::link::{Link, QueuedRequest};
 const BATCH_BYTES: usize = 1 << 20;
 /// A node that responds within this time counts as responsive even if its queue never becomes
 /// empty.
-const QUICK_CALL: Duration = Duration::from_millis(100);
+const RESPONSIVE_LATENCY_MAX: Duration = Duration::from_millis(100);
 
 /// The receiving end of a link's queue. It outlives individual connections, and its batch sequence
 /// numbers continue across them.
@@ -66,7 +66,7 @@ impl Sender {
             for (waiter, response) in waiters.into_iter().zip(responses) {
                 let _ = waiter.send(response);
             }
-            if self.queue.is_empty() || began.elapsed() < QUICK_CALL {
+            if self.queue.is_empty() || began.elapsed() < RESPONSIVE_LATENCY_MAX {
                 self.link.set_responsive(true);
             }
 

@@ -18,7 +18,7 @@ use tonic::Status;
 
 use super::Broker;
 use super::inbox::Inbox;
-use super::link::RESPONSE_TIME;
+use super::link::RESPONSE_TIMEOUT;
 use super::sender::Sender;
 use crate::peer::transport::{KEEP_ALIVE_INTERVAL, RECONNECT_DELAY};
 
@@ -27,9 +27,10 @@ const NODES: usize = 3;
 const PUBLISHERS: usize = 2 * NODES;
 const CHANNEL: &str = "news";
 
-/// The phases of a run, measured from its start. By `CALM`, no delayed batches are in flight.
+/// The phases of a run, measured from its start. By `NETWORK_SETTLED`, no delayed batches are in
+/// flight.
 const FAULTS_END: Duration = Duration::from_secs(10);
-const CALM: Duration = Duration::from_secs(14);
+const NETWORK_SETTLED: Duration = Duration::from_secs(14);
 const END: Duration = Duration::from_secs(15);
 const DELAY_MS_MAX: u64 = 3_000;
 
@@ -150,10 +151,10 @@ fn check(published: &[Published], delivered: &[&Vec<usize>]) -> Result<(), &'sta
         if message.receivers > nodes.count() as u64 {
             return Err("a subscriber was counted that did not get the message");
         }
-        if message.sent >= CALM && message.receivers != NODES as u64 {
+        if message.sent >= NETWORK_SETTLED && message.receivers != NODES as u64 {
             return Err("a subscriber was missed without a fault");
         }
-        if message.waited > RESPONSE_TIME {
+        if message.waited > RESPONSE_TIMEOUT {
             return Err("a publisher waited too long");
         }
     }

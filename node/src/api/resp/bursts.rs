@@ -23,7 +23,7 @@ pub(crate) fn note_idle() {
 }
 
 /// Yields to the other connections if the loop is busy. Call this before sending a reply.
-pub(super) async fn join() {
+pub(super) async fn yield_if_busy() {
     if REPLIES.replace(REPLIES.get().saturating_add(1)) >= DIRECT_REPLIES {
         yield_now().await;
     }
@@ -37,7 +37,7 @@ mod tests {
 
     #[test]
     fn only_a_busy_event_loop_delays_replies() {
-        let are_direct = || [(); 4].map(|()| join().now_or_never().is_some());
+        let are_direct = || [(); 4].map(|()| yield_if_busy().now_or_never().is_some());
         assert_eq!(are_direct(), [true, true, false, false]);
         note_idle();
         assert_eq!(are_direct(), [true, true, false, false]);

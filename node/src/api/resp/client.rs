@@ -41,7 +41,7 @@ impl Client for ConnectedClient<'_> {
         let Session { info, login, blocking_request, .. } = self.session;
         Box::pin(async {
             let mut blocking = info.blocking.subscribe();
-            let revoked = login.as_ref().map(|login| login.revoked(blocking_request));
+            let revoked = login.as_ref().map(|login| login.wait_until_revoked(blocking_request));
             tokio::select! {
                 _ = OptionFuture::from(revoked) => {}
                 _ = info.close.run_until_cancelled(closed(self.stream)) => {}

@@ -57,14 +57,14 @@ const PIPELINE_BYTES_MAX: usize = 4 << 20;
 /// grows while replies are small and shrinks when they are large.
 const READS_MIN: usize = 8;
 /// If a pipeline's replies exceed this size, the number of reads per pipeline is halved.
-const REPLIES_BYTES_GOAL: usize = 1 << 20;
+const REPLIES_BYTES_TARGET: usize = 1 << 20;
 /// Encoded replies are flushed when they reach this size, and at the end of the pipeline.
-const OUTPUT_BYTES: usize = 256 << 10;
+const FLUSH_THRESHOLD_BYTES: usize = 256 << 10;
 /// How long a client that is being disconnected may keep sending.
 const LINGER_TIME: Duration = Duration::from_secs(1);
 /// How long a stopping node waits for a client's next request. A busy client has already sent that
 /// request, so the node replies to it and then closes the connection.
-const LAST_REQUEST_TIME: Duration = Duration::from_millis(200);
+const LAST_REQUEST_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Serves one client until it disconnects or violates the protocol, or until `close` is cancelled.
 pub(super) async fn run(port: Arc<Port>, stream: Socket, close: CancellationToken) {
@@ -160,7 +160,7 @@ impl Connection<'_> {
         let mut closed = pin!(async {
             close.cancelled().await;
             if shutdown.is_cancelled() {
-                sleep(LAST_REQUEST_TIME).await;
+                sleep(LAST_REQUEST_TIMEOUT).await;
             }
         });
 
@@ -211,7 +211,7 @@ impl Connection<'_> {
                     self.answer(&mut pipeline, began).await?;
                 }
                 if has_reads {
-                    bursts::join().await;
+                    bursts::yield_if_busy().await;
                 }
 
                 let is_last = flow == Flow::Close || self.is_closing();
@@ -352,14 +352,14 @@ impl Connection<'_> {
                     self.session.finish_blocking(&blocking_request, value);
                 }
                 if is_unblocked && index == 0 && matches!(value, Value::Null | Value::NullArray) {
-                    *value = errors::constant("UNBLOCKED client unblocked via CLIENT UNBLOCK");
+                    *value = errors::static_error("UNBLOCKED client unblocked via CLIENT UNBLOCK");
                 }
                 if !after_exec.is_empty() {
                     Box::pin(dispatch::finish_exec(after_exec, value, &reservation)).await;
                 }
             }
 
-            let is_error = reply.error().inspect(|text| stats.replied_error(text)).is_some();
+            let is_error = reply.error().inspect(|text| stats.record_error_reply(text)).is_some();
             has_failed |= is_error;
             if let Some(position) = reply.command {
                 stats.called(position, is_error, latency);
@@ -369,14 +369,14 @@ impl Connection<'_> {
                 reply.encode(&mut self.output);
             }
             self.session.transaction.watch(reply.watched);
-            if self.output.len() >= OUTPUT_BYTES {
+            if self.output.len() >= FLUSH_THRESHOLD_BYTES {
                 sent += self.send().await?;
             }
         }
         self.end_pipeline(has_failed).await;
 
         // Adapt the next pipeline's read limit to the size of these replies.
-        if sent + self.output.len() > REPLIES_BYTES_GOAL {
+        if sent + self.output.len() > REPLIES_BYTES_TARGET {
             self.reads_max = (reads / 2).max(1);
         } else if reads >= self.reads_max {
             self.reads_max = (self.reads_max * 2).min(PIPELINE_REQUESTS_MAX);

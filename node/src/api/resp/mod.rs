@@ -43,7 +43,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::debug;
 
-pub(crate) use diagnostics::redaction::{redacted_words, sees_recorded_key};
+pub(crate) use diagnostics::redaction::{may_see_recorded_key, redacted_words};
 pub(crate) use diagnostics::report::diagnose;
 pub(crate) use stats::percentile_us;
 pub use stats::{CommandCounts, LATENCY_BOUNDS_US, LatencyCounts, Stats};
@@ -121,7 +121,7 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
 const KEEPALIVE_PROBES: u32 = 4;
 
 /// How long a rejected client has to read the error message.
-const REFUSAL_TIME: Duration = Duration::from_secs(1);
+const REJECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The maximum number of connections being rejected concurrently. Further connections are dropped
 /// without an error message.
@@ -202,7 +202,7 @@ async fn accept(listener: Listener, port: Arc<Port>) {
         } else {
             port.options.stats.connections_refused.inc();
             if refusals.len() < REFUSALS_MAX {
-                let refusal = tokio::time::timeout(REFUSAL_TIME, reject_connection(incoming));
+                let refusal = tokio::time::timeout(REJECTION_TIMEOUT, reject_connection(incoming));
                 refusals.spawn_on(refusal, &port.options.handshakes);
             }
         }

@@ -31,7 +31,8 @@ pub(super) struct Monitor {
 }
 
 impl Monitor {
-    /// Registers a monitor. It starts receiving requests once the nodes have executed [`renewal`].
+    /// Registers a monitor. It starts receiving requests once the nodes have executed
+    /// [`lease_renewal_request`].
     pub(super) fn new(id: u64, options: &RespOptions) -> Self {
         let broker = options.broker.clone();
         let inbox = Arc::new(Inbox::new(&options.memory));
@@ -40,7 +41,7 @@ impl Monitor {
         let task = tokio::spawn(async move {
             loop {
                 tokio::time::sleep(RENEWAL_INTERVAL).await;
-                renewing.send(&renewal());
+                renewing.send(&lease_renewal_request());
             }
         });
         Monitor { id, broker, inbox, _renewal: AbortOnDropHandle::new(task) }
@@ -60,7 +61,7 @@ impl Drop for Monitor {
 }
 
 /// Returns the request that asks a node to report its requests for one lease period.
-pub(super) fn renewal() -> BrokerRequest {
+pub(super) fn lease_renewal_request() -> BrokerRequest {
     BrokerRequest { renews_monitor: true, ..BrokerRequest::default() }
 }
 
@@ -72,7 +73,7 @@ pub(crate) fn report(
     command: &Command,
     arguments: &[Bytes],
 ) -> Option<Bytes> {
-    if !broker.monitors.are_listening() {
+    if !broker.monitors.is_active() {
         return None;
     }
     if command.innermost(arguments)?.has(Flag::Admin) {
@@ -136,7 +137,7 @@ mod tests {
 
     use super::*;
 
-    fn shown(words: &[&str]) -> String {
+    fn format_line(words: &[&str]) -> String {
         let request: Vec<Bytes> = words.iter().map(|word| word.to_string().into()).collect();
         let command = Command::find(&request[0]).unwrap();
         let line =
@@ -146,9 +147,13 @@ mod tests {
 
     #[test]
     fn credentials_are_redacted() {
-        assert_eq!(shown(&["AUTH", "hunter2"]), "1.000042 [0 lua] \"AUTH\" \"(redacted)\"\r\n");
+        assert_eq!(
+            format_line(&["AUTH", "hunter2"]),
+            "1.000042 [0 lua] \"AUTH\" \"(redacted)\"\r\n"
+        );
         assert!(
-            !shown(&["hello", "3", "SETNAME", "a", "AUTH", "me", "hunter2"]).contains("hunter2")
+            !format_line(&["hello", "3", "SETNAME", "a", "AUTH", "me", "hunter2"])
+                .contains("hunter2")
         );
     }
 
@@ -156,7 +161,7 @@ mod tests {
     fn large_values_and_long_argument_lists_are_truncated() {
         let value = "x".repeat(1 << 20);
         for request in [vec!["SET", "k", &value], [vec!["DEL"], vec![""; 1 << 20]].concat()] {
-            let line = shown(&request);
+            let line = format_line(&request);
             assert!(line.len() < 4 * REQUEST_BYTES_MAX && line.ends_with("(truncated)\"\r\n"));
         }
     }

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
 /// The maximum length of a pause, one year.
-const TIME_MAX: Duration = Duration::from_secs(365 * 86_400);
+const PAUSE_DURATION_MAX: Duration = Duration::from_secs(365 * 86_400);
 
 /// The deadlines until which requests are paused.
 #[derive(Debug, Default)]
@@ -33,7 +33,7 @@ impl Pause {
 
     /// Begins a pause. An existing pause is never shortened.
     pub(super) fn begin(&self, time: Duration, only_writes: bool) {
-        let end = Some(Instant::now() + time.min(TIME_MAX));
+        let end = Some(Instant::now() + time.min(PAUSE_DURATION_MAX));
         self.deadlines.send_modify(|deadlines| {
             deadlines.writes = deadlines.writes.max(end);
             deadlines.others = deadlines.others.max(end.filter(|_| !only_writes));

@@ -124,7 +124,7 @@ impl Session {
     pub(super) fn auth(&mut self, arguments: &[Bytes], options: &RespOptions) -> Value {
         let (user, password) = match arguments {
             [_] if self.anonymous(options).is_some() => {
-                return errors::constant(
+                return errors::static_error(
                     "ERR AUTH <password> called without any password configured for the default \
                      user. Are you sure your configuration is correct?",
                 );
@@ -165,7 +165,7 @@ impl Session {
         }
         self.info.labels().login.clone_from(&login);
         self.login = login;
-        self.guard_inboxes();
+        self.install_inbox_filters();
     }
 
     /// Returns whether `login` permits the connection's tracked prefixes and subscriptions.
@@ -177,7 +177,7 @@ impl Session {
 
     /// Makes the inboxes filter out messages that the user may not see. Each message is checked
     /// against the user's permissions at that time.
-    pub(super) fn guard_inboxes(&self) {
+    pub(super) fn install_inbox_filters(&self) {
         let check = |mut login: Login| -> PermissionCheck {
             Box::new(move |subject| {
                 login.renew().is_ok()
@@ -199,10 +199,12 @@ impl Session {
             Some(b"2") => Protocol::Resp2,
             Some(b"3") => Protocol::Resp3,
             Some(other) if other.iter().all(u8::is_ascii_digit) => {
-                return errors::constant("NOPROTO unsupported protocol version");
+                return errors::static_error("NOPROTO unsupported protocol version");
             }
             Some(_) => {
-                return errors::constant("ERR Protocol version is not an integer or out of range");
+                return errors::static_error(
+                    "ERR Protocol version is not an integer or out of range",
+                );
             }
         };
 
@@ -226,7 +228,7 @@ impl Session {
                 }
             };
         }
-        let name = match name.map(label).transpose() {
+        let name = match name.map(validate_label).transpose() {
             Ok(name) => name,
             Err(error) => return error,
         };
@@ -238,7 +240,7 @@ impl Session {
             return reply;
         }
         if self.login.is_none() {
-            return errors::constant(
+            return errors::static_error(
                 "NOAUTH HELLO must be called with the client already authenticated, otherwise the \
                  HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client \
                  and select the RESP protocol version at the same time",
@@ -249,7 +251,7 @@ impl Session {
             self.info.labels().name = name;
         }
         self.set_protocol(protocol);
-        greeting(self.info.id, protocol, options)
+        hello_reply(self.info.id, protocol, options)
     }
 
     /// Executes `RESET`.
@@ -276,7 +278,7 @@ impl Session {
     }
 }
 
-fn greeting(id: u64, protocol: Protocol, options: &RespOptions) -> Value {
+fn hello_reply(id: u64, protocol: Protocol, options: &RespOptions) -> Value {
     let version = if protocol == Protocol::Resp3 { 3 } else { 2 };
     Value::map([
         ("server", Value::text(options.server_name)),
@@ -293,11 +295,11 @@ fn greeting(id: u64, protocol: Protocol, options: &RespOptions) -> Value {
 ///
 /// # Errors
 /// Returns the error reply for an invalid name.
-pub(super) fn label(name: &Bytes) -> Result<String, Value> {
+pub(super) fn validate_label(name: &Bytes) -> Result<String, Value> {
     let printable = name.iter().all(u8::is_ascii_graphic);
     match std::str::from_utf8(name) {
         Ok(name) if printable && name.len() <= LABEL_BYTES_MAX => Ok(name.to_owned()),
-        _ => Err(errors::constant(
+        _ => Err(errors::static_error(
             "ERR Client names cannot contain spaces, newlines or special characters.",
         )),
     }

@@ -202,7 +202,7 @@ impl Stats {
     }
 
     /// Counts an error reply with the given `text`.
-    pub(super) fn replied_error(&self, text: &[u8]) {
+    pub(super) fn record_error_reply(&self, text: &[u8]) {
         let mut codes = lock(&self.error_codes);
         let word = text.split(u8::is_ascii_whitespace).next().unwrap_or_default();
         let code = str::from_utf8(word).ok().filter(|code| {

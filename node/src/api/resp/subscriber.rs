@@ -125,7 +125,7 @@ impl Drop for Subscriber {
 }
 
 /// Returns the reply for a RESP2 subscriber if it differs from the reply for other clients.
-pub(super) fn restricted_reply(command: &Command, rest: &[Bytes]) -> Option<Value> {
+pub(super) fn resp2_subscriber_reply(command: &Command, rest: &[Bytes]) -> Option<Value> {
     match command.name {
         "ping" if rest.len() < 2 => {
             let message = rest.first().cloned().unwrap_or_default();

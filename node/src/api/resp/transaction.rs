@@ -55,7 +55,7 @@ impl Transaction {
     /// Executes `MULTI`.
     pub(super) fn begin(&mut self) -> Value {
         if self.is_open() {
-            return errors::constant("ERR MULTI calls can not be nested");
+            return errors::static_error("ERR MULTI calls can not be nested");
         }
         self.requests = Some(Vec::new());
         Value::OK
@@ -64,7 +64,7 @@ impl Transaction {
     /// Executes `DISCARD`.
     pub(super) fn discard(&mut self) -> Value {
         if !self.is_open() {
-            return errors::constant("ERR DISCARD without MULTI");
+            return errors::static_error("ERR DISCARD without MULTI");
         }
         self.end();
         Value::OK
@@ -117,7 +117,7 @@ impl Transaction {
             return exhausted(error);
         }
 
-        self.requests.get_or_insert_default().push(copy_of(arguments));
+        self.requests.get_or_insert_default().push(copy_arguments(arguments));
         QUEUED
     }
 
@@ -137,12 +137,12 @@ impl Transaction {
     /// Returns the error reply if no transaction is open or the transaction was aborted.
     pub(super) fn take(&mut self) -> Result<QueuedRequests, Value> {
         if !self.is_open() {
-            return Err(errors::constant("ERR EXEC without MULTI"));
+            return Err(errors::static_error("ERR EXEC without MULTI"));
         }
         let is_aborted = self.is_aborted;
         let queued = self.end();
         if is_aborted {
-            return Err(errors::constant(
+            return Err(errors::static_error(
                 "EXECABORT Transaction discarded because of previous errors.",
             ));
         }
@@ -152,7 +152,7 @@ impl Transaction {
 
 /// Copies the arguments into a single allocation of exactly their size. Slices would keep the input
 /// buffers alive, and those can be twice as large as the reservation accounts for.
-fn copy_of(arguments: &[Bytes]) -> Vec<Bytes> {
+fn copy_arguments(arguments: &[Bytes]) -> Vec<Bytes> {
     let mut buffer = BytesMut::with_capacity(arguments.iter().map(Bytes::len).sum());
     let copy = |argument: &Bytes| {
         buffer.extend_from_slice(argument);

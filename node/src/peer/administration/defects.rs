@@ -24,13 +24,13 @@ pub(super) fn describe(name: &str, defects: &Defects) -> Vec<Defect> {
         add("DataDamaged", format!("{name} cannot read a file ({damage})"), remedy);
     }
     if *time_ahead_ms > 0 {
-        let ahead = roughly(*time_ahead_ms);
+        let ahead = format_rough_duration(*time_ahead_ms);
         let problem =
             format!("partitions that {name} leads are {ahead} ahead, and nothing expires in them");
         add("TimeAhead", problem, "correct the clocks, then run `flin cluster reset-time`");
     }
     if *clock_skew_ms != 0 {
-        let skew = roughly(clock_skew_ms.unsigned_abs());
+        let skew = format_rough_duration(clock_skew_ms.unsigned_abs());
         let side = if *clock_skew_ms > 0 { "ahead of" } else { "behind" };
         let problem = format!("the clock of {name} is {skew} {side} the other nodes' clocks");
         add("ClockSkew", problem, "correct it");
@@ -40,7 +40,7 @@ pub(super) fn describe(name: &str, defects: &Defects) -> Vec<Defect> {
 
 /// Formats a duration coarsely. The operator rewrites the status whenever a message changes, so the
 /// text should change rarely.
-fn roughly(ms: u64) -> String {
+fn format_rough_duration(ms: u64) -> String {
     let units = [(86_400_000, "days"), (3_600_000, "hours"), (60_000, "minutes")];
     let (unit_ms, unit) =
         units.into_iter().find(|(unit_ms, _)| ms >= 2 * unit_ms).unwrap_or((1_000, "seconds"));

@@ -93,21 +93,22 @@ impl Administration for AdminHandler {
         }
 
         let deadline = Instant::now() + FORMING_TIMEOUT;
-        self.check_led(&state)?;
+        self.check_all_have_leaders(&state)?;
         self.upgrade.finalize_new_cluster(&state).await?;
 
         // Raising the feature level replaces the genesis groups, so wait until the new groups also
         // have leaders and replicas.
         self.wait_until(deadline, is_ready_to_serve).await;
-        self.check_led(&*self.state()?)?;
-        if lacks_replicas_of_live_nodes(&self.get_cluster().await?) {
+        self.check_all_have_leaders(&*self.state()?)?;
+        if should_wait_for_replicas(&self.get_cluster().await?) {
             return Err(AdminError::TryLater("the replicas are still starting".into()));
         }
 
         // Nodes running 0.4.0 may have raised the forming cluster's feature level. Such a cluster
         // has no key families.
         if self.state()?.allows(FeatureLevel::FIFTH) {
-            let families = self.key_families.clone().unwrap_or_else(KeyFamilies::of_new_cluster);
+            let families =
+                self.key_families.clone().unwrap_or_else(KeyFamilies::default_for_new_cluster);
             self.change(Change::SetKeyFamilies { families, is_standby: false }).await?;
         }
 
@@ -119,7 +120,7 @@ impl Administration for AdminHandler {
     async fn apply(&self, cluster_id: ClusterId, changes: Vec<Change>) -> AdminResult<()> {
         let state = self.state_of(cluster_id)?;
         for change in changes {
-            check_allows(&state, &change)?;
+            check_feature_level(&state, &change)?;
             self.change(change).await?;
         }
         Ok(())
@@ -215,7 +216,7 @@ impl AdminHandler {
         Overview { cluster_view: &self.cluster_view, state, now_ms: self.clock.monotonic_ms() }
     }
 
-    fn check_led(&self, state: &ClusterState) -> AdminResult<()> {
+    fn check_all_have_leaders(&self, state: &ClusterState) -> AdminResult<()> {
         match self.overview(state).leaderless() {
             0 => Ok(()),
             leaderless => Err(AdminError::TryLater(format!(
@@ -255,13 +256,13 @@ fn is_ready_to_serve(cluster: &Cluster) -> bool {
 /// Returns whether some replicas are missing but will appear on their own. They only appear if all
 /// nodes are alive, which has to be checked because a node may have left since the feature level
 /// was raised.
-fn lacks_replicas_of_live_nodes(cluster: &Cluster) -> bool {
+fn should_wait_for_replicas(cluster: &Cluster) -> bool {
     cluster.under_replicated > 0 && cluster.members.iter().all(|member| member.alive)
 }
 
 /// Rejects updates to individual settings as long as older nodes would be unable to decode them.
 /// The error names the method to call instead.
-fn check_allows(state: &ClusterState, change: &Change) -> AdminResult<()> {
+fn check_feature_level(state: &ClusterState, change: &Change) -> AdminResult<()> {
     let instead = match change {
         _ if state.allows(FeatureLevel::FOURTH) => return Ok(()),
         Change::UpdateDraining { .. } => "SetDraining",
@@ -319,11 +320,7 @@ mod tests {
     fn forming_waits_for_replicas_only_while_all_nodes_are_alive() {
         let waits = |under_replicated, alive| {
             let members = vec![flin_proto::admin::Member { alive, ..Default::default() }];
-            lacks_replicas_of_live_nodes(&Cluster {
-                under_replicated,
-                members,
-                ..Cluster::default()
-            })
+            should_wait_for_replicas(&Cluster { under_replicated, members, ..Cluster::default() })
         };
         assert_eq!([waits(64, true), waits(64, false), waits(0, true)], [true, false, false]);
     }

@@ -286,7 +286,7 @@ mod tests {
         Overview { cluster_view, state, now_ms }.cluster(&Metrics::new(0).rebalance, "")
     }
 
-    fn of_group(group: GroupId, change: impl Fn(&mut LedGroup)) -> impl Fn(&mut LedGroup) {
+    fn only_for_group(group: GroupId, change: impl Fn(&mut LedGroup)) -> impl Fn(&mut LedGroup) {
         move |led| {
             if led.group == u32::from(group.0) {
                 change(led);
@@ -298,7 +298,7 @@ mod tests {
     fn partition_is_under_replicated_when_too_few_replicas_vote_or_are_healthy() {
         let state = state();
         let short = |change: fn(&mut LedGroup)| {
-            let cluster_view = cluster_view(&state, of_group(GroupId(3), change));
+            let cluster_view = cluster_view(&state, only_for_group(GroupId(3), change));
             let cluster = cluster(&cluster_view, &state, NOW_MS);
             (cluster.under_replicated, cluster.leaderless, cluster.meta_led)
         };

@@ -20,7 +20,7 @@ use tracing::warn;
 
 /// How long a snapshot can go unread before it is closed. An open view keeps the engine's old files
 /// on disk.
-const IDLE_TIME: Duration = Duration::from_secs(120);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 /// The maximum number of open snapshots. Beyond this limit, the least recently read snapshot is
 /// closed.
 const CURSORS_MAX: usize = 18;
@@ -46,7 +46,7 @@ impl Cursors {
         let stop = self.stop.clone();
         self.tasks.spawn_blocking(move || {
             let send = |page| {
-                let sending = stop.run_until_cancelled(sender.send_timeout(page, IDLE_TIME));
+                let sending = stop.run_until_cancelled(sender.send_timeout(page, IDLE_TIMEOUT));
                 Handle::current().block_on(sending).is_some_and(|sent| sent.is_ok())
             };
             if let Err(error) =
@@ -73,11 +73,11 @@ impl Cursors {
     pub fn take(&self, id: u64) -> Result<Pages, Status> {
         let mut open = lock(&self.open);
         let found = open.iter().position(|(other, _)| *other == id).and_then(|at| open.remove(at));
-        found.map(|(_, pages)| pages).ok_or_else(closed)
+        found.map(|(_, pages)| pages).ok_or_else(snapshot_closed_error)
     }
 }
 
-pub(super) fn closed() -> Status {
+pub(super) fn snapshot_closed_error() -> Status {
     Status::unavailable(
         "a snapshot was closed: its node stopped or failed, or it was read too slowly",
     )

@@ -53,7 +53,7 @@ impl Layout {
                 None => "this node".to_owned(),
                 Some(state) if !state.has_unconfirmed_families => return Ok(()),
                 Some(state) => {
-                    match self.member_behind(&state, *revision.get_or_insert(state.revision)) {
+                    match self.lagging_member(&state, *revision.get_or_insert(state.revision)) {
                         Some(name) => name,
                         None => {
                             let change = Change::ConfirmKeyFamilies { families: families.clone() };
@@ -75,7 +75,7 @@ impl Layout {
     }
 
     /// Returns the name of a member that may not have stored `revision` of the cluster state.
-    fn member_behind(&self, state: &ClusterState, revision: u64) -> Option<String> {
+    fn lagging_member(&self, state: &ClusterState, revision: u64) -> Option<String> {
         let mut members = state.members.iter();
         let behind = members.find(|(node, member)| {
             member.state != MemberState::Replaced

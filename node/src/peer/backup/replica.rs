@@ -28,7 +28,7 @@ use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status};
 
-use super::cursors::{Cursors, closed};
+use super::cursors::{Cursors, snapshot_closed_error};
 use super::sections::SectionIndex;
 use crate::answer::GrpcResult;
 use crate::peer::transport::handshake::Credentials;
@@ -71,7 +71,7 @@ impl LocalReplicas {
     }
 
     /// Returns the service that the cluster's other nodes call.
-    pub(crate) fn for_peers(
+    pub(crate) fn peer_service(
         self: Arc<Self>,
         credentials: Arc<Credentials>,
     ) -> InterceptedService<
@@ -222,7 +222,7 @@ impl BackupReplica for LocalReplicas {
             }
         };
 
-        let page = pages.recv().await.ok_or_else(closed)?;
+        let page = pages.recv().await.ok_or_else(snapshot_closed_error)?;
         let node_id = self.router.topology().node.0;
         let cursor =
             page.is_some().then(|| SnapshotCursor { node_id, id: self.cursors.keep(pages) });

@@ -60,7 +60,7 @@ impl AdvertisedMember {
 
     /// Adapts the member for a copy of a cluster. Addresses that are missing from the settings are
     /// taken from the bootstrap file.
-    pub(crate) fn of_copy(self, listed: &GenesisMember, genesis: &Genesis) -> Self {
+    pub(crate) fn for_copy(self, listed: &GenesisMember, genesis: &Genesis) -> Self {
         AdvertisedMember {
             peer_address: self.peer_address.or_else(|| Some(listed.peer_address.clone())),
             client_address: self.client_address.or_else(|| Some(listed.client_address.clone())),

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flin_groups::routing::cluster_view::ClusterView;
-use flin_membership::network::state_at;
+use flin_membership::network::fetch_state;
 use flin_meta::{ClusterState, Genesis, MemberState};
 use flin_proto::peer::WatchClusterRequest;
 use flin_storage::ids::{GroupId, NodeId};
@@ -50,7 +50,7 @@ async fn watch_meta_nodes(genesis: &Genesis, peers: &Peers) {
                 watched = watch(node, peers) => if let Err(status) = watched {
                     debug!(%node, reason = %status.message(), "cannot follow the meta state here");
                 },
-                () = has_left_meta(node, genesis, cluster_view) => {}
+                () = wait_until_left_meta(node, genesis, cluster_view) => {}
             }
         }
         tokio::time::sleep(RECONNECT_DELAY).await;
@@ -58,7 +58,7 @@ async fn watch_meta_nodes(genesis: &Genesis, peers: &Peers) {
 }
 
 /// Waits until this node learns that `node` no longer replicates the meta group.
-async fn has_left_meta(node: NodeId, genesis: &Genesis, cluster_view: &ClusterView) {
+async fn wait_until_left_meta(node: NodeId, genesis: &Genesis, cluster_view: &ClusterView) {
     let mut states = cluster_view.cluster();
     let gone = states.wait_for(|state| !meta_nodes(genesis, state.as_deref()).contains(&node));
     if gone.await.is_err() {
@@ -94,7 +94,7 @@ async fn poll(genesis: &Genesis, network: &PeerNetwork, view: &ClusterView) {
         };
         if !addresses.is_empty() {
             let address = &addresses[turn / lists % addresses.len()];
-            match state_at(network, address).await {
+            match fetch_state(network, address).await {
                 Ok(state) => drop(view.set_cluster(Arc::new(state))),
                 Err(reason) => debug!(%address, reason, "cannot request the meta state here"),
             }

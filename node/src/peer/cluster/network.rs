@@ -146,11 +146,11 @@ impl Network for PeerNetwork {
 /// # Errors
 /// See [`resolve`].
 pub(super) async fn resolve_all(name: &str) -> io::Result<Vec<String>> {
-    Ok(in_order(resolve(name).await?))
+    Ok(sorted_unique(resolve(name).await?))
 }
 
 /// Sorts addresses and removes duplicates, because DNS shuffles its answers.
-fn in_order(addresses: impl IntoIterator<Item = SocketAddr>) -> Vec<String> {
+fn sorted_unique(addresses: impl IntoIterator<Item = SocketAddr>) -> Vec<String> {
     let addresses: BTreeSet<SocketAddr> = addresses.into_iter().collect();
     addresses.iter().map(SocketAddr::to_string).collect()
 }
@@ -196,7 +196,7 @@ mod tests {
     #[test]
     fn addresses_of_a_name_are_sorted_and_unique() {
         let shuffled = ["10.0.0.9:6383", "[fd00::7]:6383", "10.0.0.7:6383", "10.0.0.9:6383"];
-        let addresses = in_order(shuffled.iter().map(|address| address.parse().unwrap()));
+        let addresses = sorted_unique(shuffled.iter().map(|address| address.parse().unwrap()));
         assert_eq!(addresses, ["10.0.0.7:6383", "10.0.0.9:6383", "[fd00::7]:6383"]);
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use flin_engine::data_dir::DataDir;
 use flin_groups::clock::Clock;
 use flin_groups::membership::feature_level::{
-    NotUpgraded, Raise, UnsupportedUpgrade, check_versions, next_raise,
+    FeatureLevelRaise, NotUpgraded, UnsupportedUpgrade, check_versions, next_raise,
 };
 use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::routing::router::Router;
@@ -26,11 +26,11 @@ use crate::peer::transport::peers::Peers;
 const PREPARE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long a new cluster waits for its nodes' reports, which arrive every second.
-const FIRST_REPORTS_TIME: Duration = Duration::from_secs(2);
+const FIRST_REPORTS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The length of the period, starting when a node first learns of a meta group leader, during which
 /// the node exits if it finds a member that is too old. Every live member reports well within this
 /// time.
-const VERSION_CHECK_TIME: Duration = Duration::from_secs(10);
+const VERSION_CHECK_PERIOD: Duration = Duration::from_secs(10);
 /// The interval between checks of a feature level that still needs to be raised.
 const INTERVAL: Duration = Duration::from_millis(250);
 
@@ -55,7 +55,9 @@ impl UpgradeCoordinator {
     pub(crate) async fn finalize(&self, state: &ClusterState) -> AdminResult<FeatureLevel> {
         let raise = next_raise(&self.cluster_view, state, self.clock.monotonic_ms());
         let raise = raise.map_err(|error| AdminError::Refused(error.to_string()))?;
-        let Some(Raise { level, members }) = raise else { return Ok(state.feature_level) };
+        let Some(FeatureLevelRaise { level, members }) = raise else {
+            return Ok(state.feature_level);
+        };
 
         try_join_all(members.iter().map(|node| async move {
             self.prepare_member(*node, level).await.map_err(|status| {
@@ -84,7 +86,7 @@ impl UpgradeCoordinator {
         }
 
         let obstacle = || next_raise(&self.cluster_view, state, self.clock.monotonic_ms()).err();
-        let deadline = Instant::now() + FIRST_REPORTS_TIME;
+        let deadline = Instant::now() + FIRST_REPORTS_TIMEOUT;
         while let Some(NotUpgraded::NoResponse(name)) = obstacle() {
             if Instant::now() >= deadline {
                 let message =
@@ -121,8 +123,8 @@ impl UpgradeCoordinator {
                 // An old node that starts late must not take down nodes that are already serving
                 // clients.
                 let is_served = state.allows(FeatureLevel::OLDEST_SERVED);
-                let is_established =
-                    is_served && connected_at.is_some_and(|at| at.elapsed() >= VERSION_CHECK_TIME);
+                let is_established = is_served
+                    && connected_at.is_some_and(|at| at.elapsed() >= VERSION_CHECK_PERIOD);
 
                 let obstacle = match check_versions(view, &state, self.clock.monotonic_ms()) {
                     Err(unsupported) if !is_prepared && !is_established => return unsupported,

@@ -16,7 +16,7 @@ use super::dialer::{Dialer, PeerConnection};
 /// The DNS timeout. The resolver tries up to three name servers, and waits five seconds for each.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(15);
 /// How often the remembered address is tried while a DNS lookup is pending.
-const REMEMBERED_INTERVAL: Duration = Duration::from_secs(1);
+const REMEMBERED_ADDRESS_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The connect timeout for a remembered address, which may be out of date.
 const CONNECT_TIMEOUT_REMEMBERED: Duration = Duration::from_millis(500);
@@ -71,7 +71,7 @@ impl PeerAddress {
     /// to reach each other even while DNS is down. Another process may have taken over that
     /// address, but this is harmless because every call names its destination node.
     pub(crate) async fn connect(&self) -> Result<PeerConnection, ConnectError> {
-        self.connect_in(self.dialer.tls.mode()).await
+        self.connect_with_mode(self.dialer.tls.mode()).await
     }
 
     /// Returns a TLS connection to replace a plaintext connection, as soon as both nodes support
@@ -80,7 +80,7 @@ impl PeerAddress {
         let mut modes = self.dialer.tls.modes();
         let mut is_logged = false;
         while is_plain && modes.wait_for(|mode| *mode != Mode::Off).await.is_ok() {
-            match self.connect_in(Mode::Required).await {
+            match self.connect_with_mode(Mode::Required).await {
                 Ok(connection) => return connection,
                 Err(_) if is_logged => {}
                 Err(error) => info!(address = self.host_port(), %error, "no TLS to this peer yet"),
@@ -91,7 +91,7 @@ impl PeerAddress {
         std::future::pending().await
     }
 
-    async fn connect_in(&self, mode: Mode) -> Result<PeerConnection, ConnectError> {
+    async fn connect_with_mode(&self, mode: Mode) -> Result<PeerConnection, ConnectError> {
         let address = self.host_port();
         self.connect_with_lookup(mode, &address, resolve(&address)).await
     }
@@ -106,7 +106,8 @@ impl PeerAddress {
     ) -> Result<PeerConnection, ConnectError> {
         let mut lookup = pin!(lookup);
         let mut found = loop {
-            let lookup_result = tokio::time::timeout(REMEMBERED_INTERVAL, &mut lookup).await.ok();
+            let lookup_result =
+                tokio::time::timeout(REMEMBERED_ADDRESS_RETRY_INTERVAL, &mut lookup).await.ok();
             match (lookup_result, self.remembered()) {
                 (Some(Ok(found)), _) => break found,
                 (Some(Err(error)), None) => return Err(ConnectError::Lookup(error)),
@@ -227,7 +228,7 @@ mod tests {
 
     /// Simulates a name server that responds only after the remembered address has been tried.
     async fn slow_lookup(found: Vec<SocketAddr>) -> io::Result<Vec<SocketAddr>> {
-        tokio::time::sleep(REMEMBERED_INTERVAL * 3 / 2).await;
+        tokio::time::sleep(REMEMBERED_ADDRESS_RETRY_INTERVAL * 3 / 2).await;
         Ok(found)
     }
 

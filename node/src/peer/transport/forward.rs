@@ -35,7 +35,7 @@ const IN_FLIGHT_MAX: usize = 16_384;
 const BATCHES_MAX: usize = 8;
 /// How long to wait for results on a connection that has been replaced. The router has given up by
 /// then.
-const DRAIN_TIME: Duration = Duration::from_secs(10);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Sends requests to the peer of `context` until told to stop, and reconnects whenever necessary.
 pub(crate) async fn send_loop(context: PeerContext, mut requests: mpsc::Receiver<Forwarded>) {
@@ -45,7 +45,7 @@ pub(crate) async fn send_loop(context: PeerContext, mut requests: mpsc::Receiver
         match reject_during(peer.address.connect(), stop, &mut requests).await {
             Some(Ok(connection)) => {
                 if let Some((secure, plain)) = exchange(&context, connection, &mut requests).await {
-                    let plain = stop.run_until_cancelled(timeout(DRAIN_TIME, plain.drain()));
+                    let plain = stop.run_until_cancelled(timeout(DRAIN_TIMEOUT, plain.drain()));
                     tokio::join!(plain, exchange(&context, secure, &mut requests));
                 }
             }
@@ -105,7 +105,7 @@ async fn exchange(
                 if waiting.is_empty() && call.sent.answers.len() < IN_FLIGHT_MAX =>
             {
                 if n == 0 { break None }
-                gather(requests, &mut waiting).await;
+                fill_batch(requests, &mut waiting).await;
             }
         }
     };
@@ -120,7 +120,7 @@ async fn exchange(
 /// Adds the requests of other ready client connections to `batch`. Tokio runs a woken task next, so
 /// without yielding here most batches would contain a single request, yet cost as much as a full
 /// batch.
-async fn gather(requests: &mut mpsc::Receiver<Forwarded>, batch: &mut Vec<Forwarded>) {
+async fn fill_batch(requests: &mut mpsc::Receiver<Forwarded>, batch: &mut Vec<Forwarded>) {
     tokio::task::yield_now().await;
 
     let room = BATCH_REQUESTS_MAX.saturating_sub(batch.len());

@@ -88,14 +88,14 @@ impl Credentials {
     /// the calling node.
     pub(crate) fn check(&self, metadata: &MetadataMap) -> Result<NodeId, Status> {
         self.check_cluster(metadata)?;
-        if number(metadata, TO) != Some(self.node) {
+        if parse_node_id(metadata, TO) != Some(self.node) {
             return Err(Status::failed_precondition(format!(
                 "this is node {}, the call is for node {}",
                 self.node,
                 text(metadata, TO).unwrap_or("none")
             )));
         }
-        number(metadata, FROM)
+        parse_node_id(metadata, FROM)
             .filter(|from| *from != NO_NODE)
             .ok_or_else(|| Status::failed_precondition("the call names no sending node"))
     }
@@ -104,7 +104,7 @@ impl Credentials {
     /// this cluster.
     pub(crate) fn check_unjoined(&self, metadata: &MetadataMap) -> Result<(), Status> {
         self.check_cluster(metadata)?;
-        let nobody = |name| number(metadata, name) == Some(NO_NODE);
+        let nobody = |name| parse_node_id(metadata, name) == Some(NO_NODE);
         if nobody(FROM) && nobody(TO) {
             Ok(())
         } else {
@@ -114,7 +114,7 @@ impl Credentials {
 
     fn check_cluster(&self, metadata: &MetadataMap) -> Result<(), Status> {
         if let Some(secret) = &self.secret
-            && !proves(metadata, secret)
+            && !has_valid_secret(metadata, secret)
         {
             return Err(Status::unauthenticated(
                 "wrong peer secret: nodes of one cluster share the file given by \
@@ -139,7 +139,7 @@ impl Credentials {
     }
 }
 
-fn proves(metadata: &MetadataMap, secret: &Secret) -> bool {
+fn has_valid_secret(metadata: &MetadataMap, secret: &Secret) -> bool {
     let mut previous = metadata.get_all(PREVIOUS_SECRET).iter().flat_map(hex::decode);
     secret.matches(text(metadata, SECRET).unwrap_or_default().as_bytes())
         || previous.any(|digest| secret.matches_digest(&digest))
@@ -149,7 +149,7 @@ fn text<'a>(metadata: &'a MetadataMap, name: &'static str) -> Option<&'a str> {
     metadata.get(name).and_then(|value| value.to_str().ok())
 }
 
-fn number(metadata: &MetadataMap, name: &'static str) -> Option<NodeId> {
+fn parse_node_id(metadata: &MetadataMap, name: &'static str) -> Option<NodeId> {
     text(metadata, name).and_then(|value| value.parse().ok()).map(NodeId)
 }
 

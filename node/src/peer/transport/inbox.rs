@@ -1,7 +1,7 @@
 //! Groups Raft messages into the batches that gRPC calls and links carry, and delivers received
 //! messages to the worker's mailbox.
 
-use flin_groups::raft::wire::{unwire, wire};
+use flin_groups::raft::wire::{from_wire, wire};
 use flin_groups::routing::in_flight::InFlightBytes;
 use flin_groups::{Groups, Input};
 use flin_proto::peer::{RaftBatch, RaftMessage};
@@ -22,7 +22,7 @@ impl Inbox {
     /// Passes messages to the worker. Messages that exceed the limits are dropped, which makes Raft
     /// slow down and resend them.
     pub(super) fn take(&self, messages: Vec<RaftMessage>) {
-        let messages = messages.into_iter().filter_map(unwire);
+        let messages = messages.into_iter().filter_map(from_wire);
         let messages = messages.filter(|message| self.unread.has_room(message.bytes.len()));
         let messages: Vec<Message> = messages
             .map(|message| Message { bytes: self.unread.count(message.bytes), ..message })

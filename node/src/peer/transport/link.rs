@@ -47,14 +47,14 @@ pub(crate) const LINK_BYTE: u8 = b'L';
 /// The gRPC metadata key that holds the token for the call's link.
 pub(super) const TOKEN: &str = "flin-link-token";
 
-const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of concurrent handshakes. They happen before the peer is authenticated, and
 /// they use time on the Raft thread.
 const HANDSHAKES_MAX: usize = 32;
 /// The minimum size of a receiver's buffer.
 const BUFFER_BYTES: usize = 64 << 10;
 /// A buffer that has grown beyond this size for a batch is freed afterwards.
-const KEPT_BYTES_MAX: usize = 1 << 20;
+const RETAINED_BUFFER_BYTES_MAX: usize = 1 << 20;
 
 /// The links of a node.
 pub(crate) struct Links {
@@ -124,7 +124,7 @@ impl Links {
             greet(&mut socket).await.ok()?;
             Some((socket, call))
         };
-        let (mut socket, call) = timeout(HANDSHAKE_TIME, handshake).await.ok()??;
+        let (mut socket, call) = timeout(HANDSHAKE_TIMEOUT, handshake).await.ok()??;
 
         let mut input = BytesMut::new();
         let messages = async {
@@ -191,7 +191,7 @@ impl LinkSender {
             stream.flush().await?;
             expect_greeting(&mut stream).await.map(|()| stream)
         };
-        timeout(HANDSHAKE_TIME, handshake).await?
+        timeout(HANDSHAKE_TIMEOUT, handshake).await?
     }
 
     /// Accepts messages for `stream` until the stream breaks or the future is dropped.
@@ -238,7 +238,7 @@ impl Connection {
             }
             self.unsent.advance(written);
         }
-        if self.unsent.try_reclaim(KEPT_BYTES_MAX) {
+        if self.unsent.try_reclaim(RETAINED_BUFFER_BYTES_MAX) {
             self.unsent = BytesMut::new();
         }
         Pin::new(&mut self.stream).poll_flush(context)
@@ -268,7 +268,7 @@ async fn read_batch(
 
     fill(socket, input, length).await?;
     let frame = input.split_to(length).freeze();
-    if length > KEPT_BYTES_MAX {
+    if length > RETAINED_BUFFER_BYTES_MAX {
         *input = BytesMut::from(&input[..]);
     }
     Ok(RaftBatch::decode(frame)?)
@@ -311,7 +311,8 @@ mod tests {
 
     #[tokio::test]
     async fn fragmented_batches_of_any_size_arrive_intact_and_leave_no_large_buffer() {
-        let sizes = [0, 1, BUFFER_BYTES - 20, 5, BUFFER_BYTES, 3 * KEPT_BYTES_MAX, 7, 300];
+        let sizes =
+            [0, 1, BUFFER_BYTES - 20, 5, BUFFER_BYTES, 3 * RETAINED_BUFFER_BYTES_MAX, 7, 300];
         let stream = sizes.map(|bytes| framed(&batch(bytes))).concat();
 
         for piece_bytes in [61, 4_096, stream.len()] {
@@ -327,7 +328,7 @@ mod tests {
 
             assert!(received == sizes.map(batch), "pieces of {piece_bytes} bytes");
             drop(received);
-            assert!(!input.try_reclaim(KEPT_BYTES_MAX), "pieces of {piece_bytes} bytes");
+            assert!(!input.try_reclaim(RETAINED_BUFFER_BYTES_MAX), "pieces of {piece_bytes} bytes");
         }
     }
 

@@ -26,8 +26,8 @@ const ROUNDS_PER_BATCH: usize = 64;
 /// The maximum number of batches queued for the connection.
 const BATCHES_MAX: usize = 8;
 /// The bounds of the delay before opening a link. The delay doubles after each failure.
-const LINK_PAUSE_MIN: Duration = Duration::from_millis(20);
-const LINK_PAUSE_MAX: Duration = Duration::from_secs(30);
+const LINK_BACKOFF_MIN: Duration = Duration::from_millis(20);
+const LINK_BACKOFF_MAX: Duration = Duration::from_secs(30);
 
 /// Sends Raft messages to the peer of `context` until told to stop, and reconnects whenever
 /// necessary. If messages cannot be sent, they are dropped and the peer is reported as unreachable,
@@ -83,7 +83,7 @@ async fn stream(
 ) -> Option<Status> {
     let (batches, stream) = mpsc::channel(BATCHES_MAX);
     let token = rand::random::<u128>();
-    let link = keep_link(context.clone(), connection.destination.clone(), token);
+    let link = maintain_link(context.clone(), connection.destination.clone(), token);
     let raft_runtime = context.links.runtime.get();
     let _link = raft_runtime.map(|runtime| AbortOnDropHandle::new(runtime.spawn(link)));
 
@@ -109,7 +109,7 @@ async fn stream(
         tokio::select! {
             biased;
             () = context.peer.stop.cancelled() => return None,
-            end = &mut call => return Some(ended(end.err())),
+            end = &mut call => return Some(stream_end_status(end.err())),
             Ok(()) = reports.changed() => report = Some(reports.borrow_and_update().clone()),
             _ = outbox.recv_many(&mut rounds, ROUNDS_PER_BATCH) => {}
         }
@@ -120,18 +120,18 @@ async fn stream(
         for batch in report.into_iter().chain(inbox::batches(messages)) {
             tokio::select! {
                 sent = batches.send(batch) => if sent.is_err() {
-                    return Some(ended(open(call).await.err()));
+                    return Some(stream_end_status(open(call).await.err()));
                 },
-                end = &mut call => return Some(ended(end.err())),
+                end = &mut call => return Some(stream_end_status(end.err())),
             }
         }
     }
 }
 
 /// Maintains a link alongside the call identified by `token`, if the peer supports links.
-async fn keep_link(context: PeerContext, destination: Destination, token: u128) {
+async fn maintain_link(context: PeerContext, destination: Destination, token: u128) {
     let peer = &context.peer;
-    let mut pause = LINK_PAUSE_MIN;
+    let mut pause = LINK_BACKOFF_MIN;
     loop {
         tokio::time::sleep(pause).await;
         let build = context.cluster_view.build(peer.node);
@@ -145,16 +145,16 @@ async fn keep_link(context: PeerContext, destination: Destination, token: u128) 
                 debug!(peer = %peer.node, "opened a link to peer");
                 let error = peer.link.run(stream).await;
                 context.groups.send(Input::Unreachable(peer.node));
-                pause = LINK_PAUSE_MIN;
+                pause = LINK_BACKOFF_MIN;
                 error
             }
             Err(error) => error,
         };
         debug!(peer = %peer.node, %error, "no link to peer: raft messages go through gRPC");
-        pause = (pause * 2).min(LINK_PAUSE_MAX);
+        pause = (pause * 2).min(LINK_BACKOFF_MAX);
     }
 }
 
-fn ended(error: Option<Status>) -> Status {
+fn stream_end_status(error: Option<Status>) -> Status {
     error.unwrap_or_else(|| Status::unavailable("the peer ended the stream"))
 }

@@ -8,7 +8,7 @@ use flin_groups::agreed_clock::AgreedClock;
 use flin_groups::clock::Clock as _;
 use flin_groups::{Groups, Input, routing::forward};
 use flin_membership::answer::{Refusal, Responder};
-use flin_membership::network::wire_state;
+use flin_membership::network::encode_state;
 use flin_proto::peer::peer_server::Peer;
 use flin_proto::peer::{
     BrokerBatch, BrokerResponses, ClusterState as WireState, DiagnoseRequest, Diagnostics,
@@ -43,7 +43,7 @@ const RESULTS_MAX: usize = 256;
 /// The size at which a response is full.
 const RESULTS_BYTES: usize = 1 << 20;
 /// The maximum number of responses queued for the connection.
-const ANSWERS_MAX: usize = 8;
+const QUEUED_RESPONSES_MAX: usize = 8;
 
 /// The service on the peer port. It ends its streams when the node stops, because a graceful
 /// shutdown would otherwise wait for them.
@@ -94,7 +94,7 @@ impl Peer for PeerService {
         request: Request<Streaming<ForwardBatch>>,
     ) -> GrpcResult<Self::ForwardStream> {
         self.peers.credentials.check(request.metadata())?;
-        let (answers, stream) = mpsc::channel(ANSWERS_MAX);
+        let (answers, stream) = mpsc::channel(QUEUED_RESPONSES_MAX);
         let groups = self.peers.groups.clone();
         let services = self.services.clone();
         // The task ends when either stream does. The peer ends one of them, and stopping this node
@@ -128,7 +128,7 @@ impl Peer for PeerService {
     ) -> GrpcResult<Self::WatchClusterStream> {
         self.peers.credentials.check(request.metadata())?;
         let states = WatchStream::new(self.peers.cluster_view.cluster())
-            .filter_map(async |state| state.map(|state| Ok(wire_state(&state))));
+            .filter_map(async |state| state.map(|state| Ok(encode_state(&state))));
         let stopped = self.peers.stop.clone().cancelled_owned();
         Ok(Response::new(Box::pin(states.take_until(stopped))))
     }
@@ -152,7 +152,7 @@ impl Peer for PeerService {
         request: Request<ForceRecoverRequest>,
     ) -> GrpcResult<ForceRecoverResponse> {
         self.peers.credentials.check(request.metadata())?;
-        self.recovery.take_order(&request.get_ref().order).await?;
+        self.recovery.store_order(&request.get_ref().order).await?;
         Ok(Response::new(ForceRecoverResponse {}))
     }
 

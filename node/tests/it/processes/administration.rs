@@ -75,7 +75,7 @@ impl Cluster {
     pub async fn leader(&self, at: usize) -> usize {
         let answer = self.poll_status(at, |answer| answer.leaderless == 0).await;
         let leads = |node: &usize| {
-            named(&answer, *node)
+            find_member(&answer, *node)
                 .is_some_and(|member| member.node_id == answer.raft_groups[0].leader)
         };
         (0..answer.members.len()).find(leads).expect("a member leads")
@@ -91,8 +91,8 @@ impl Cluster {
     /// Returns the member that currently has the name of `node`, according to node `at`. Members
     /// that have been replaced are ignored.
     pub async fn member(&self, at: usize, node: usize) -> Member {
-        let answer = self.poll_status(at, |answer| named(answer, node).is_some()).await;
-        named(&answer, node).cloned().expect("it was there")
+        let answer = self.poll_status(at, |answer| find_member(answer, node).is_some()).await;
+        find_member(&answer, node).cloned().expect("it was there")
     }
 
     /// Finalizes an upgrade through node `at` and returns the new feature level.
@@ -105,7 +105,7 @@ impl Cluster {
 }
 
 /// Returns the member that has the name of `node` and has not been replaced.
-fn named(answer: &ClusterStatus, node: usize) -> Option<&Member> {
+fn find_member(answer: &ClusterStatus, node: usize) -> Option<&Member> {
     let name = format!("n{node}");
     answer.members.iter().find(|m| m.name == name && m.state() != State::Replaced)
 }

@@ -67,7 +67,7 @@ pub fn restore(repository: &Repository, until: Until, target: &Remote) {
 }
 
 /// Returns a timestamp in milliseconds, after waiting until that millisecond has passed.
-fn past_moment_ms() -> u64 {
+fn elapsed_timestamp_ms() -> u64 {
     let now_ms = || SystemTime::UNIX_EPOCH.elapsed().expect("after 1970").as_millis() as u64;
     let moment = now_ms();
     while now_ms() <= moment {
@@ -182,7 +182,7 @@ async fn restore_between_two_writes_has_only_the_first_after_an_accidental_flush
     send_all(&redis, &[&WRITES[..], &format_4::WRITES].concat()).await;
     let expected = send_all(&redis, &[&READS[..], &format_4::READS].concat()).await;
     send::<()>(&redis, &format!("{TRANSFER} first")).await;
-    let moment = past_moment_ms();
+    let moment = elapsed_timestamp_ms();
     send_all(&redis, &["SET b second", "FLUSHALL", "FUNCTION FLUSH"]).await;
     block_in_place(|| Archiver::new(&repository, &remote).round(|gap| panic!("{gap}"))).unwrap();
 
@@ -201,7 +201,7 @@ async fn archive_follows_partitions_through_splits_and_merges() {
     block_in_place(|| repository.create(&remote, None)).unwrap();
     for (number, groups) in [4, 1, 2].into_iter().enumerate() {
         send::<()>(&redis, &format!("{TRANSFER} {number}")).await;
-        moments.push(past_moment_ms());
+        moments.push(elapsed_timestamp_ms());
         cluster.regroup(groups).await;
     }
     send::<()>(&redis, "FLUSHALL").await;

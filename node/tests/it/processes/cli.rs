@@ -10,7 +10,7 @@ use super::place::Place;
 use super::version::Version;
 
 /// The exit code of a command that the cluster rejects.
-const REFUSED: i32 = 11;
+const EXIT_REJECTED: i32 = 11;
 
 /// Runs `flin` against node 0 with the arguments in `line`.
 async fn run(cluster: &Cluster, line: &str) -> Output {
@@ -57,7 +57,7 @@ async fn cli_forms_a_cluster_and_removes_a_node_once_it_is_drained() {
     answer(&cluster, "kv set greeting hello").await;
 
     let refused = run(&cluster, "cluster remove n3").await;
-    assert_eq!(refused.status.code(), Some(REFUSED), "{refused:?}");
+    assert_eq!(refused.status.code(), Some(EXIT_REJECTED), "{refused:?}");
     assert_eq!(member_names(&cluster).await, ["n0", "n1", "n2", "n3"]);
 
     answer(&cluster, "cluster drain n3").await;

@@ -91,7 +91,7 @@ async fn assert_lock_expires(cluster: &Cluster, key: &str) {
     }
 }
 
-fn reasons(answer: &ClusterStatus) -> Vec<&str> {
+fn defect_reasons(answer: &ClusterStatus) -> Vec<&str> {
     answer
         .members
         .iter()
@@ -110,12 +110,14 @@ async fn leader_with_a_clock_jump_expires_no_keys_and_leads_again_once_corrected
 
     clocks.set(leader, DAY_S);
     assert!(!lock(&cluster, leader, "{app}session", 1).await);
-    cluster.poll_status(0, |answer| reasons(answer) == ["ClockSkew"] && !leads(answer)).await;
+    cluster
+        .poll_status(0, |answer| defect_reasons(answer) == ["ClockSkew"] && !leads(answer))
+        .await;
     let offset = cluster.metric(leader, "flin_clock_offset_seconds").await;
     assert_eq!((offset / 60.0).round(), 24.0 * 60.0);
 
     clocks.set(leader, 0);
-    cluster.poll_status(0, |answer| reasons(answer).is_empty() && leads(answer)).await;
+    cluster.poll_status(0, |answer| defect_reasons(answer).is_empty() && leads(answer)).await;
     assert_lock_expires(&cluster, "{app}lock").await;
     assert!(!lock(&cluster, leader, "{app}session", 1).await);
 }
@@ -129,12 +131,12 @@ async fn forward_jump_of_all_clocks_is_reported_and_the_time_can_be_reset() {
     assert_lock_expires(&cluster, "{app}session").await;
 
     (0..3).for_each(|node| clocks.set(node, 0));
-    let mut admin = cluster.wait_for(0, |answer| reasons(answer) == ["TimeAhead"]).await;
+    let mut admin = cluster.wait_for(0, |answer| defect_reasons(answer) == ["TimeAhead"]).await;
     let request = || ResetTimeRequest { cluster_id: CLUSTER_ID.into() };
     let reset = admin.reset_time(request()).await.expect("it is reset").into_inner();
     assert_eq!((reset.partitions, reset.ahead_ms.div_ceil(3_600_000)), (1, 24));
 
-    cluster.poll_status(0, |answer| reasons(answer).is_empty()).await;
+    cluster.poll_status(0, |answer| defect_reasons(answer).is_empty()).await;
     assert_lock_expires(&cluster, "{app}lock").await;
     assert_eq!(admin.reset_time(request()).await.expect("no error").into_inner().partitions, 0);
 }

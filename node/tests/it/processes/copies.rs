@@ -15,7 +15,7 @@ use super::version::Version;
 use super::{assert_keys, settled, write_keys};
 
 const PARTITIONS: u16 = 4;
-const IS_A_COPY: &str = "this node is a copy";
+const COPY_MESSAGE: &str = "this node is a copy";
 
 fn bootstrap_file(cluster: &Cluster) -> PathBuf {
     cluster.data(0).with_file_name("cluster.json")
@@ -69,15 +69,15 @@ async fn empty_copy_replaces_no_member_even_while_that_member_is_down() {
     copy.set(1, "advertised-peer-address", copy.peer_address(1));
     copy.set(1, "advertised-client-address", copy.cluster_resp_address(1));
     copy.launch(1);
-    copy.wait_for_log(1, IS_A_COPY).await;
-    assert!(copy.http(1, "/readyz").await.contains(IS_A_COPY));
+    copy.wait_for_log(1, COPY_MESSAGE).await;
+    assert!(copy.http(1, "/readyz").await.contains(COPY_MESSAGE));
 
     original.kill(1);
     original.poll_status(0, |answer| answer.members.iter().any(|member| !member.alive)).await;
     copy.kill(1);
     fs::remove_file(copy.data(1).with_file_name("n1.log")).expect("the log of the first start");
     copy.launch(1);
-    copy.wait_for_log(1, IS_A_COPY).await;
+    copy.wait_for_log(1, COPY_MESSAGE).await;
 
     original.launch(1);
     assert_is_unchanged(&original).await;
@@ -105,7 +105,7 @@ async fn cloned_nodes_are_fenced_and_become_independent_with_their_newest_data()
 
     for node in 0..3 {
         copy.launch(node);
-        copy.wait_for_log(node, IS_A_COPY).await;
+        copy.wait_for_log(node, COPY_MESSAGE).await;
     }
     assert_is_unchanged(&original).await;
 

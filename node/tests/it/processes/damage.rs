@@ -13,13 +13,13 @@ use redis::AsyncCommands as _;
 use tokio::time::sleep;
 
 use super::cluster::{Cluster, TIMEOUT};
-use super::{UNUSABLE_DATA, settled};
+use super::{EXIT_UNUSABLE_DATA, settled};
 
 /// The message that a node logs when it discards its data.
-pub(super) const REPAIRS: &str = "emptying the data directory";
+pub(super) const REPAIR_MESSAGE: &str = "emptying the data directory";
 
 /// The timeout for a repair. The first scrub starts after 30 seconds, and the repair follows it.
-const HEALING_TIME: Duration = Duration::from_secs(180);
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(180);
 /// Enough time for two nodes to elect a leader, if they are able to.
 const ELECTION_TIME: Duration = Duration::from_millis(2_500);
 const SETTINGS: [(&str, &str); 2] = [("log-segment-bytes", "1MiB"), ("memory-bytes", "256MiB")];
@@ -33,16 +33,16 @@ const ORDERS: [[usize; 3]; 6] = [[0, 1, 2], [1, 0, 2], [0, 2, 1], [1, 2, 0], [2,
 
 /// A kind of file, identified by its directory and a part of its name. The tests corrupt the
 /// matching file whose name sorts last.
-type Kind = (&'static str, &'static str);
-const IDENTITY: Kind = ("", "identity");
-const SEGMENT: Kind = ("log", ".log");
-const END_MARKER: Kind = ("log", "synced-");
-const CURRENT: Kind = ("state/db", "CURRENT");
-const MANIFEST: Kind = ("state/db", "MANIFEST-");
-const TABLE: Kind = ("state/db", ".sst");
-const BLOBS: Kind = ("state/db", ".blob");
-const WITH_DATA: [Kind; 3] = [SEGMENT, TABLE, BLOBS];
-const KINDS: [Kind; 10] = [
+type FileKind = (&'static str, &'static str);
+const IDENTITY: FileKind = ("", "identity");
+const SEGMENT: FileKind = ("log", ".log");
+const END_MARKER: FileKind = ("log", "synced-");
+const CURRENT: FileKind = ("state/db", "CURRENT");
+const MANIFEST: FileKind = ("state/db", "MANIFEST-");
+const TABLE: FileKind = ("state/db", ".sst");
+const BLOBS: FileKind = ("state/db", ".blob");
+const WITH_DATA: [FileKind; 3] = [SEGMENT, TABLE, BLOBS];
+const KINDS: [FileKind; 10] = [
     IDENTITY,
     ("", "cluster.json"),
     SEGMENT,
@@ -63,7 +63,7 @@ enum Damage {
     Flipped,
 }
 
-fn last_file(data: &Path, (dir, part): Kind) -> PathBuf {
+fn last_file(data: &Path, (dir, part): FileKind) -> PathBuf {
     let entries = fs::read_dir(data.join(dir)).expect("a folder");
     let names = entries.map(|entry| entry.expect("an entry").file_name());
     let last = names.filter(|name| name.to_string_lossy().contains(part)).max();
@@ -71,7 +71,7 @@ fn last_file(data: &Path, (dir, part): Kind) -> PathBuf {
 }
 
 /// Corrupts a file in the directory `data`. `older` is an earlier copy of that directory.
-fn damage(data: &Path, older: &Path, kind: Kind, how: Damage) {
+fn damage(data: &Path, older: &Path, kind: FileKind, how: Damage) {
     let file = last_file(data, kind);
     let mut bytes = fs::read(&file).expect("a file");
     // A log segment is padded with zeros, so find the middle of the bytes that are in use.
@@ -153,8 +153,8 @@ pub(super) fn is_whole(answer: &ClusterStatus) -> bool {
 /// Waits until a node has either discarded its data or scrubbed all of it without finding
 /// corruption. Returns whether the node discarded its data.
 async fn until_repaired_or_scrubbed(cluster: &Cluster, node: usize) -> bool {
-    let deadline = Instant::now() + HEALING_TIME;
-    while !cluster.log(node).contains(REPAIRS) {
+    let deadline = Instant::now() + REPAIR_TIMEOUT;
+    while !cluster.log(node).contains(REPAIR_MESSAGE) {
         if cluster.http(node, "/metrics").await.contains("flin_scrubs_total 1") {
             return false;
         }
@@ -166,7 +166,7 @@ async fn until_repaired_or_scrubbed(cluster: &Cluster, node: usize) -> bool {
 
 /// Corrupts a file on one of the two nodes that have the latest writes, then starts all nodes in
 /// the given `order`. Returns whether the corrupted node repaired itself.
-async fn survives(kind: Kind, how: Damage, order: [usize; 3]) -> bool {
+async fn survives(kind: FileKind, how: Damage, order: [usize; 3]) -> bool {
     let mut cluster = Cluster::start(3, 1, &SETTINGS).await;
     let data = cluster.data(DAMAGED);
     let older = cluster.data(DAMAGED).with_extension("older");
@@ -191,7 +191,7 @@ async fn survives(kind: Kind, how: Damage, order: [usize; 3]) -> bool {
     let is_repaired = until_repaired_or_scrubbed(&cluster, DAMAGED).await;
     let is_new = |answer: &ClusterStatus| answer.members.iter().any(|member| member.node_id > 3);
     cluster
-        .poll_status_within(HEALING_TIME, INTACT, |answer| {
+        .poll_status_within(REPAIR_TIMEOUT, INTACT, |answer| {
             is_whole(answer) && is_new(answer) == is_repaired
         })
         .await;
@@ -205,20 +205,21 @@ async fn survives(kind: Kind, how: Damage, order: [usize; 3]) -> bool {
 }
 
 /// The number of trials that run concurrently.
-const WIDTH: usize = 6;
+const TRIAL_CONCURRENCY: usize = 6;
 
 /// Runs trials concurrently, since they spend most of their time waiting. Returns the trials in
 /// which the node did not repair itself.
-async fn run_trials(trials: Vec<(Kind, Damage, [usize; 3])>) -> Vec<(Kind, Damage)> {
+async fn run_trials(trials: Vec<(FileKind, Damage, [usize; 3])>) -> Vec<(FileKind, Damage)> {
     let run = |(number, (kind, how, order))| async move {
         // Stagger the starts, because clusters that form at the same time would starve each other.
-        sleep(Duration::from_secs(if number < WIDTH as u64 { 2 * number } else { 0 })).await;
+        sleep(Duration::from_secs(if number < TRIAL_CONCURRENCY as u64 { 2 * number } else { 0 }))
+            .await;
         let outcome = tokio::spawn(survives(kind, how, order)).await;
         let is_repaired = outcome.unwrap_or_else(|_| panic!("{kind:?} {how:?} {order:?} failed"));
         println!("{kind:?} {how:?} {order:?}: repaired: {is_repaired}");
         (!is_repaired).then_some((kind, how))
     };
-    let outcomes = stream::iter((0_u64..).zip(trials)).map(run).buffer_unordered(WIDTH);
+    let outcomes = stream::iter((0_u64..).zip(trials)).map(run).buffer_unordered(TRIAL_CONCURRENCY);
     outcomes.collect::<Vec<_>>().await.into_iter().flatten().collect()
 }
 
@@ -243,14 +244,14 @@ async fn corruption_of_any_one_file_loses_no_write_in_any_start_order() {
     let mut trials = Vec::new();
     for order in ORDERS {
         for how in [Damage::Cut, Damage::Deleted, Damage::Older, Damage::Flipped] {
-            let has_bytes = |kind: &Kind| *kind != END_MARKER;
+            let has_bytes = |kind: &FileKind| *kind != END_MARKER;
             let is_possible =
-                |kind: &Kind| has_bytes(kind) || matches!(how, Damage::Deleted | Damage::Older);
+                |kind: &FileKind| has_bytes(kind) || matches!(how, Damage::Deleted | Damage::Older);
             trials.extend(KINDS.into_iter().filter(is_possible).map(|kind| (kind, how, order)));
         }
     }
     let unrepaired = run_trials(trials).await;
-    let has_data = |(kind, _): &&(Kind, Damage)| WITH_DATA.contains(kind);
+    let has_data = |(kind, _): &&(FileKind, Damage)| WITH_DATA.contains(kind);
     assert_eq!(unrepaired.iter().find(has_data), None);
 }
 
@@ -289,7 +290,7 @@ async fn leader_with_an_unreadable_snapshot_lets_another_node_send_it_and_is_rep
         answer.members.iter().filter(|member| member.node_id > 3).count() == 2
     };
     cluster
-        .poll_status_within(HEALING_TIME, intact, |answer| is_whole(answer) && are_new(answer))
+        .poll_status_within(REPAIR_TIMEOUT, intact, |answer| is_whole(answer) && are_new(answer))
         .await;
     cluster.kill(intact);
     assert_all(&cluster, leader, "old").await;
@@ -309,12 +310,12 @@ async fn node_whose_log_is_marked_as_lost_does_not_vote_and_joins_as_a_new_node(
     cluster.wait_for_log(DAMAGED, "a test says so").await;
     let written = cluster.redis(INTACT).await.set::<_, _, ()>("alone", 1).await;
     assert!(written.is_err(), "one intact node of three has committed a write");
-    assert!(!cluster.log(DAMAGED).contains(REPAIRS), "{}", cluster.log(DAMAGED));
+    assert!(!cluster.log(DAMAGED).contains(REPAIR_MESSAGE), "{}", cluster.log(DAMAGED));
 
     cluster.launch(BEHIND);
     let is_new = |answer: &ClusterStatus| answer.members.iter().any(|member| member.node_id > 3);
     cluster
-        .poll_status_within(HEALING_TIME, INTACT, |answer| is_whole(answer) && is_new(answer))
+        .poll_status_within(REPAIR_TIMEOUT, INTACT, |answer| is_whole(answer) && is_new(answer))
         .await;
     assert_eq!(cluster.member(INTACT, DAMAGED).await.node_id, 4);
 
@@ -343,7 +344,7 @@ async fn paused_node_cannot_approve_a_repair_and_old_data_is_kept_until_replaced
     // The dead leader's reports are still waiting in the paused node's sockets.
     cluster.resume(paused);
     cluster.wait_for_log(damaged, "has no intact leader").await;
-    assert!(!cluster.log(damaged).contains(REPAIRS), "{}", cluster.log(damaged));
+    assert!(!cluster.log(damaged).contains(REPAIR_MESSAGE), "{}", cluster.log(damaged));
 
     cluster.launch(leader);
     cluster.wait_for_log(damaged, "all its replicas have been replaced").await;
@@ -386,7 +387,7 @@ async fn only_copy_of_the_data_is_kept_and_serves_what_it_can() {
 
     damage(&data, none, CURRENT, Damage::Deleted);
     cluster.launch(0);
-    assert_eq!(cluster.ended(0).await.code(), Some(UNUSABLE_DATA));
+    assert_eq!(cluster.ended(0).await.code(), Some(EXIT_UNUSABLE_DATA));
     assert!(cluster.log(0).contains("CURRENT is missing") && blobs.exists(), "{}", cluster.log(0));
 
     fs::write(current, name).expect("it is written");

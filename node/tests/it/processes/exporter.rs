@@ -19,7 +19,7 @@ const PANEL_METRICS: &str = "blocked_clients commands_duration_seconds_total com
     connected_clients db_keys db_keys_expiring evicted_keys_total expired_keys_total \
     keyspace_hits_total keyspace_misses_total memory_max_bytes memory_used_bytes \
     net_input_bytes_total net_output_bytes_total uptime_in_seconds";
-const OTHERS: &str = "cpu_sys_seconds_total cpu_user_seconds_total latency_percentiles_usec \
+const OTHER_METRICS: &str = "cpu_sys_seconds_total cpu_user_seconds_total latency_percentiles_usec \
     latency_spike_last master_repl_offset rdb_last_bgsave_status slowlog_length";
 
 async fn scrape(address: &str) -> io::Result<String> {
@@ -57,7 +57,7 @@ async fn redis_exporter_has_data_for_every_panel_of_its_dashboard() {
 
     let samples: BTreeSet<_> =
         text.lines().filter_map(|line| line.strip_prefix("redis_")).collect();
-    for name in PANEL_METRICS.split(' ').chain(OTHERS.split(' ')) {
+    for name in PANEL_METRICS.split(' ').chain(OTHER_METRICS.split(' ')) {
         assert!(
             samples.iter().any(|sample| sample.split([' ', '{']).next() == Some(name)),
             "no {name} in {text}"

@@ -125,7 +125,7 @@ async fn script_that_publishes_or_has_a_large_reply_runs_on_the_leader() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
 async fn messages_from_scripts_on_two_nodes_arrive_in_counter_order() {
-    const EACH: usize = 50;
+    const TRANSACTIONS_PER_CLIENT: usize = 50;
     let nodes = Nodes::start().await;
     let mut subscriber = nodes.subscribe(nodes.third()).await;
     let script = "redis.call('PUBLISH', 'news', redis.call('INCR', KEYS[1]))";
@@ -133,13 +133,13 @@ async fn messages_from_scripts_on_two_nodes_arrive_in_counter_order() {
     let request = &format!(r#"EVAL "{script}" 1 k"#);
     let publish = |node: usize| async move {
         let mut wire = connect(cluster, node).await;
-        for _ in 0..EACH {
+        for _ in 0..TRANSACTIONS_PER_CLIENT {
             assert_eq!(wire.query(request).await, "nil");
         }
     };
     join_all([nodes.leader, nodes.follower, nodes.leader, nodes.follower].map(publish)).await;
 
-    for count in 1..=4 * EACH {
+    for count in 1..=4 * TRANSACTIONS_PER_CLIENT {
         let message = shown(&subscriber.reply().await.expect("a message"));
         assert_eq!(message, format!(r#"["message" "news" "{count}"]"#));
     }

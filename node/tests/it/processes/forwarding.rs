@@ -158,7 +158,7 @@ async fn assert_replies_are_the_same_through_every_node(cluster: &Cluster, new_r
 }
 
 /// Returns a hash tag that maps to `partition`, for the keys that are accessed through `node`.
-fn tag_of(partition: u16, node: usize) -> String {
+fn hash_tag_for(partition: u16, node: usize) -> String {
     let mut tags = (0..).map(|number| format!("{{{node}{number:03}}}"));
     tags.find(|tag| {
         Partitioner::new(PARTITIONS).partition_of(tag.as_bytes()) == PartitionId(partition)
@@ -173,7 +173,7 @@ async fn replies(
     partition: u16,
     node: usize,
 ) -> Vec<(String, String)> {
-    let tag = tag_of(partition, node);
+    let tag = hash_tag_for(partition, node);
     let words = |request: &str| -> Vec<Bytes> {
         let request = request.replace("K:", &format!("{tag}:"));
         request.split(' ').map(|word| word.to_owned().into()).collect()
@@ -245,7 +245,7 @@ async fn nodes_of_two_versions_run_each_others_pipelines_with_the_same_results()
     let cluster = cluster_of_two_versions().await;
     for partition in 0..PARTITIONS {
         for node in 0..NODES {
-            let tag = tag_of(partition, node);
+            let tag = hash_tag_for(partition, node);
             let mut blocked = connect(&cluster, (node + 1) % NODES).await;
             assert_eq!(blocked.query(&format!("PING\r\nBLPOP {tag}:jobs 0")).await, "PONG");
             let mut wire = connect(&cluster, node).await;
@@ -264,7 +264,7 @@ async fn nodes_of_two_versions_run_each_others_pipelines_with_the_same_results()
 
 /// Waits until every replica of `partition` has applied all the writes so far.
 async fn wait_until_all_have_applied(cluster: &Cluster, partition: u16) {
-    let key = format!("{}:last", tag_of(partition, 0));
+    let key = format!("{}:last", hash_tag_for(partition, 0));
     assert_eq!(connect(cluster, 0).await.query(&format!("SET {key} 1")).await, "OK");
     for node in 0..NODES {
         // The cluster port never forwards requests, so the value comes from the node's own replica.

@@ -17,9 +17,9 @@ const CUSTOMERS: u64 = 40;
 
 /// The numbers of the entries, in the order in which the members processed them.
 #[derive(Clone, Default)]
-struct Done(Arc<Mutex<Vec<u64>>>);
+struct ProcessedEntries(Arc<Mutex<Vec<u64>>>);
 
-impl Done {
+impl ProcessedEntries {
     fn push(&self, number: u64) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).push(number);
     }
@@ -36,7 +36,7 @@ struct Worker {
 }
 
 impl Worker {
-    async fn join(topic: &Topic, done: &Done) -> Worker {
+    async fn join(topic: &Topic, done: &ProcessedEntries) -> Worker {
         // Use a session that never expires during the test, so that a shard only changes owner
         // after its owner has released it.
         let membership = Membership { session: TIMEOUT * 10, ..Membership::default() };
@@ -98,7 +98,7 @@ async fn consumer_group_processes_every_entry_once_despite_crashes_and_member_ch
     let topic = client.topic("orders");
     topic.create(SHARDS, Retention::default()).await.expect("it is made");
 
-    let done = Done::default();
+    let done = ProcessedEntries::default();
     let mut workers = Vec::new();
     for _ in 0..3 {
         workers.push(Worker::join(&topic, &done).await);

@@ -10,7 +10,7 @@ use flin_proto::admin::Cluster as ClusterStatus;
 use redis::AsyncCommands as _;
 
 use super::cluster::{Cluster, TIMEOUT};
-use super::damage::{REPAIRS, is_whole};
+use super::damage::{REPAIR_MESSAGE, is_whole};
 use super::{assert_keys, write_keys};
 
 const KEYS: usize = 20_000;
@@ -46,15 +46,15 @@ fn set_fault(cluster: &Cluster, node: usize, fault: &str) {
     fs::write(fault_file(cluster, node), fault).expect("the fault is written");
 }
 
-fn has_first_members(answer: &ClusterStatus) -> bool {
+fn has_original_members(answer: &ClusterStatus) -> bool {
     answer.members.iter().all(|member| member.node_id <= 3)
 }
 
 async fn assert_all_have_kept_their_data(cluster: &Cluster) {
-    assert!(has_first_members(&cluster.poll_status(0, is_whole).await));
+    assert!(has_original_members(&cluster.poll_status(0, is_whole).await));
     assert_keys(&mut cluster.redis(0).await, "k", KEYS).await;
     for node in 0..3 {
-        assert!(!cluster.log(node).contains(REPAIRS), "{}", cluster.log(node));
+        assert!(!cluster.log(node).contains(REPAIR_MESSAGE), "{}", cluster.log(node));
     }
 }
 
@@ -125,7 +125,7 @@ async fn node_with_a_bad_block_is_repaired_after_minutes() {
 
     let started = Instant::now();
     set_fault(&cluster, 1, largest.to_str().expect("a plain path"));
-    let is_repaired = |answer: &ClusterStatus| is_whole(answer) && !has_first_members(answer);
+    let is_repaired = |answer: &ClusterStatus| is_whole(answer) && !has_original_members(answer);
     cluster.poll_status_within(5 * TIMEOUT, 0, is_repaired).await;
 
     assert!(started.elapsed() > Duration::from_secs(120), "the node discarded its data too soon");

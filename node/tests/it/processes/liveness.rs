@@ -93,7 +93,7 @@ async fn latest_term(cluster: &Cluster) -> u64 {
 }
 
 /// Runs `work` while probing all nodes, and probes them once more a full period after it finishes.
-async fn probed<T>(cluster: &Cluster, work: impl Future<Output = T>) -> T {
+async fn with_probes<T>(cluster: &Cluster, work: impl Future<Output = T>) -> T {
     let done = CancellationToken::new();
     let work = async {
         let output = work.await;
@@ -177,13 +177,13 @@ async fn write_until_stalled(writer: &mut Wire) -> usize {
 /// answer.
 async fn get_under_lease(cluster: &Cluster, leader: usize, key: &str) -> String {
     // This timeout is shorter than a lease.
-    const PATIENCE: Duration = Duration::from_millis(250);
+    const READ_TIMEOUT: Duration = Duration::from_millis(250);
 
     let request = format!("GET {key}");
     let deadline = Instant::now() + TIMEOUT;
     loop {
         let get = async { connect(cluster, leader).await.query(&request).await };
-        if let Ok(reply) = timeout(PATIENCE, get).await {
+        if let Ok(reply) = timeout(READ_TIMEOUT, get).await {
             return reply;
         }
         assert!(Instant::now() < deadline, "no read is answered");
@@ -218,7 +218,7 @@ async fn stalled_flush_causes_no_election_and_fails_no_probe() {
         assert!(reply == "OK" || is_unknown(&reply), "{reply}");
         acknowledged + usize::from(reply == "OK")
     };
-    let acknowledged = probed(&cluster, stall).await;
+    let acknowledged = with_probes(&cluster, stall).await;
     assert_eq!(latest_term(&cluster).await, term);
 
     let mut redis = cluster.redis(leader).await;
@@ -244,7 +244,7 @@ async fn write_behind_a_stalled_flush_moves_the_leadership_and_fails_no_probe() 
         write_until_stalled(&mut writer).await;
         retry_until_ok(|| async { redis.clone().set::<_, _, ()>("behind", 1).await }).await;
     };
-    probed(&cluster, stall).await;
+    with_probes(&cluster, stall).await;
 
     cluster.wait_for_log(leader, "the engine is not accepting writes").await;
     assert!(latest_term(&cluster).await > term);
@@ -257,8 +257,8 @@ async fn write_behind_a_stalled_flush_moves_the_leadership_and_fails_no_probe() 
 async fn multi_second_command_causes_no_election_and_fails_no_probe() {
     const LIST_LENGTH: usize = 200_000;
     // This exceeds both the longest election timeout and the readiness probe's timeout.
-    const LONG_ENOUGH: Duration = Duration::from_millis(2_500);
-    const AIMED_AT: Duration = Duration::from_secs(3);
+    const DURATION_MIN: Duration = Duration::from_millis(2_500);
+    const TARGET_DURATION: Duration = Duration::from_secs(3);
 
     let mut cluster = new_cluster();
     let leader = form(&mut cluster).await;
@@ -284,12 +284,12 @@ async fn multi_second_command_causes_no_election_and_fails_no_probe() {
             assert!(reply.starts_with("[:0 :0 ") || is_unknown(&reply), "{reply}");
             started.elapsed()
         };
-        let took = probed(&cluster, exec).await;
+        let took = with_probes(&cluster, exec).await;
         eprintln!("{searches} searches took {took:?}");
-        if took >= LONG_ENOUGH {
+        if took >= DURATION_MIN {
             break;
         }
-        searches = (searches as f64 * AIMED_AT.div_duration_f64(took).min(8.0)) as usize;
+        searches = (searches as f64 * TARGET_DURATION.div_duration_f64(took).min(8.0)) as usize;
     }
 
     assert_eq!(latest_term(&cluster).await, term);
@@ -338,7 +338,7 @@ async fn wave_of_tls_connections_causes_no_election_and_fails_no_probe() {
         }
         timeout(TIMEOUT, clients.join_all()).await.expect("each client is served or rejected")
     };
-    let clients = probed(&cluster, wave).await;
+    let clients = with_probes(&cluster, wave).await;
     assert_eq!(latest_term(&cluster).await, term);
 
     // A client may only be rejected because its handshake took ten seconds, which can happen on a

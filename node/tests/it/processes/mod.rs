@@ -60,10 +60,10 @@ use redis::AsyncCommands;
 use redis::aio::MultiplexedConnection;
 
 use cluster::{Cluster, TIMEOUT, wait_for_exit};
-pub(crate) use scale::{RETIRED, settled};
+pub(crate) use scale::{EXIT_RETIRED, settled};
 
 /// The exit code of a node that cannot use its data directory.
-pub(crate) const UNUSABLE_DATA: i32 = 78;
+pub(crate) const EXIT_UNUSABLE_DATA: i32 = 78;
 
 async fn write_keys(redis: &mut MultiplexedConnection, prefix: &str, count: usize) {
     for batch in (0..count).collect::<Vec<_>>().chunks(100) {
@@ -111,8 +111,8 @@ const KEYS_WRITTEN_MIN: usize = 100;
 /// A failed write may still take effect at any later time, even after the next write to the same
 /// key. The writer therefore switches to a new key after a failure, so that the check knows exactly
 /// which values each key may hold.
-async fn write_until(mut redis: MultiplexedConnection, stop: Arc<AtomicBool>) -> Recorded {
-    let mut recorded = Recorded::default();
+async fn write_until(mut redis: MultiplexedConnection, stop: Arc<AtomicBool>) -> WriteHistory {
+    let mut recorded = WriteHistory::default();
     let mut keys: Vec<String> = (0..200).map(|slot| format!("live-{slot}")).collect();
     let mut number = 0_usize;
     let started = std::time::Instant::now();
@@ -140,14 +140,14 @@ async fn write_until(mut redis: MultiplexedConnection, stop: Arc<AtomicBool>) ->
 }
 
 #[derive(Default)]
-struct Recorded {
+struct WriteHistory {
     /// The last acknowledged value of each key.
     acknowledged: BTreeMap<String, usize>,
     /// The writes whose outcome is unknown. Each one is the last write to its key.
     maybe: BTreeMap<String, usize>,
 }
 
-impl Recorded {
+impl WriteHistory {
     async fn check(&self, redis: &MultiplexedConnection) {
         assert!(self.acknowledged.len() >= KEYS_WRITTEN_MIN, "the writer wrote");
         for (key, acknowledged) in &self.acknowledged {
@@ -295,7 +295,7 @@ async fn a_log_that_was_removed_is_noticed() {
     cluster.kill(0);
     fs::remove_dir_all(cluster.data(0).join("log")).expect("the log's directory");
     let mut process = cluster.command(0).spawn().expect("flin-node starts");
-    assert_eq!(wait_for_exit(&mut process).await.code(), Some(UNUSABLE_DATA));
+    assert_eq!(wait_for_exit(&mut process).await.code(), Some(EXIT_UNUSABLE_DATA));
     assert!(cluster.log(0).contains("the log was removed"), "{}", cluster.log(0));
 }
 
@@ -304,7 +304,7 @@ async fn a_log_that_was_removed_is_noticed() {
 async fn a_second_process_on_one_data_directory_is_rejected() {
     let cluster = Cluster::start(1, 2, &[]).await;
     let mut process = cluster.command(0).spawn().expect("flin-node starts");
-    assert_eq!(wait_for_exit(&mut process).await.code(), Some(UNUSABLE_DATA));
+    assert_eq!(wait_for_exit(&mut process).await.code(), Some(EXIT_UNUSABLE_DATA));
     assert!(cluster.log(0).contains("in use"), "{}", cluster.log(0));
     write_keys(&mut cluster.redis(0).await, "k", 10).await;
 }

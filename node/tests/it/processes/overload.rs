@@ -99,7 +99,7 @@ impl Bystander {
     }
 
     /// Waits until the client has completed one more full round of writing and reading.
-    async fn served_again(&self) {
+    async fn wait_for_next_round(&self) {
         let before = self.served.load(Ordering::Relaxed);
         let deadline = Instant::now() + TIMEOUT;
         while self.served.load(Ordering::Relaxed) < before + 2 {
@@ -169,7 +169,7 @@ async fn clients_that_read_nothing_use_bounded_memory() {
 
     // Wait until the node is sending the value to some client, which only accepts the start of it.
     cluster.wait_for_metric(0, "flin_client_memory_bytes", LARGE as f64).await;
-    bystander.served_again().await;
+    bystander.wait_for_next_round().await;
     drop(slow);
 
     let (found, _) = retry_request(&mut reader, &request(&[b"GET", b"large"])).await;
@@ -201,7 +201,7 @@ async fn endless_pipelines_are_throttled_without_blocking_other_clients() {
     // The node has reached its limit once it accepts almost no more input.
     let mut before = f64::MIN;
     loop {
-        bystander.served_again().await;
+        bystander.wait_for_next_round().await;
         let received = cluster.metric(0, "flin_front_input_bytes_total").await;
         if received - before < MIB as f64 / 10.0 {
             break;
@@ -231,7 +231,7 @@ async fn large_transaction_rejection(memory: &'static str) -> String {
         wire.send(request(&[b"SET", key.as_bytes(), &large])).await;
         replies.push(shown(&wire.reply().await.expect("the connection stays")));
         if number % 60 == 0 {
-            bystander.served_again().await;
+            bystander.wait_for_next_round().await;
         }
     }
 

@@ -36,7 +36,7 @@ impl Proxy {
         let jammed = watch::Sender::new(false);
         let link = Arc::new(Link { target, cut_after, cuts_left: AtomicUsize::new(cuts), jammed });
         let mut passing = JoinSet::new();
-        passing.spawn(pass_all(listener, link.clone()));
+        passing.spawn(accept_loop(listener, link.clone()));
         Proxy { address, link, _passing: passing }
     }
 
@@ -56,12 +56,12 @@ impl Proxy {
     }
 
     /// Pauses or resumes forwarding.
-    pub fn jam(&self, jammed: bool) {
+    pub fn set_paused(&self, jammed: bool) {
         self.link.jammed.send_replace(jammed);
     }
 }
 
-async fn pass_all(listener: TcpListener, link: Arc<Link>) {
+async fn accept_loop(listener: TcpListener, link: Arc<Link>) {
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
@@ -69,14 +69,14 @@ async fn pass_all(listener: TcpListener, link: Arc<Link>) {
                 let (from, _) = accepted.expect("a connection");
                 let link = link.clone();
                 // Ignore errors, because both sides notice when the connection closes.
-                connections.spawn(async move { drop(pass(from, &link).await) });
+                connections.spawn(async move { drop(forward_connection(from, &link).await) });
             }
             Some(_) = connections.join_next() => {}
         }
     }
 }
 
-async fn pass(mut from: TcpStream, link: &Link) -> io::Result<()> {
+async fn forward_connection(mut from: TcpStream, link: &Link) -> io::Result<()> {
     let mut to = TcpStream::connect(&link.target).await?;
     from.set_nodelay(true)?;
     to.set_nodelay(true)?;

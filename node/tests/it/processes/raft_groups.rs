@@ -40,7 +40,7 @@ async fn transfer_until(
     (count, longest)
 }
 
-async fn spanning(cluster: &Cluster) -> f64 {
+async fn spanning_transaction_count(cluster: &Cluster) -> f64 {
     let mut sum = 0.0;
     for node in 0..3 {
         sum += cluster.metric(node, "flin_spanning_transactions_total").await;
@@ -60,7 +60,7 @@ async fn three_nodes_begin_with_one_group_and_split_and_merge_it_without_copying
     write_keys(&mut cluster.redis(0).await, "k", 1_000).await;
     let mut mset = redis::cmd("MSET");
     mset.arg(&["a", "0", "b", "0"]).exec_async(&mut cluster.redis(1).await).await.expect("written");
-    assert_eq!(spanning(&cluster).await, 0.0);
+    assert_eq!(spanning_transaction_count(&cluster).await, 0.0);
 
     let stop = Arc::new(AtomicBool::new(false));
     let client = tokio::spawn(transfer_until(cluster.redis(1).await, stop.clone()));
@@ -72,7 +72,7 @@ async fn three_nodes_begin_with_one_group_and_split_and_merge_it_without_copying
     println!("{count} transactions, the longest took {longest:.1?}");
 
     assert_eq!((merged.splits, merged.merges), (15, 15));
-    assert!(count > 0 && spanning(&cluster).await > 0.0);
+    assert!(count > 0 && spanning_transaction_count(&cluster).await > 0.0);
     for node in 0..3 {
         assert_eq!(cluster.metric(node, "flin_snapshots_installed_total").await, 0.0);
     }

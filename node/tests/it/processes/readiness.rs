@@ -44,12 +44,12 @@ async fn node_that_hears_the_leader_but_cannot_connect_to_it_is_not_ready_until_
     cluster.ready().await;
     assert_keys(&mut cluster.redis(node).await, "k", 10).await;
 
-    proxy.jam(true);
+    proxy.set_paused(true);
     wait_until_not_ready(&cluster, node, "cannot connect to any leader").await;
     let leader_readiness = cluster.http(0, "/readyz").await;
     assert!(leader_readiness.starts_with("HTTP/1.1 200"), "{leader_readiness}");
 
-    proxy.jam(false);
+    proxy.set_paused(false);
     cluster.ready().await;
     assert_keys(&mut cluster.redis(node).await, "k", 10).await;
 }

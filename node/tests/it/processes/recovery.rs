@@ -41,13 +41,13 @@ async fn recover_to_completion(cluster: &Cluster, at: usize, lost: &[u64]) {
     }
 }
 
-async fn refusal(cluster: &Cluster, at: usize, lost: &[u64]) -> String {
+async fn expect_rejection(cluster: &Cluster, at: usize, lost: &[u64]) -> String {
     let status = recover(cluster, at, lost, true).await.expect_err("refused");
     assert_eq!(status.code(), Code::FailedPrecondition, "{status}");
     status.message().to_owned()
 }
 
-fn lose(cluster: &mut Cluster, node: usize) {
+fn destroy_node(cluster: &mut Cluster, node: usize) {
     cluster.kill(node);
     fs::remove_dir_all(cluster.data(node)).expect("the data directory");
 }
@@ -58,17 +58,17 @@ async fn last_of_three_nodes_continues_alone_and_others_join_it() {
     let mut cluster = Cluster::start(3, 8, &[]).await;
     write_keys(&mut cluster.redis(0).await, "k", 1_000).await;
     cluster.poll_status(0, |answer| answer.under_replicated == 0).await;
-    let rejection = refusal(&cluster, 0, &[2]).await;
+    let rejection = expect_rejection(&cluster, 0, &[2]).await;
     assert!(rejection.contains("node 2 (n1) answers"), "{rejection}");
-    lose(&mut cluster, 1);
-    lose(&mut cluster, 2);
+    destroy_node(&mut cluster, 1);
+    destroy_node(&mut cluster, 2);
 
-    let rejection = refusal(&cluster, 0, &[2]).await;
+    let rejection = expect_rejection(&cluster, 0, &[2]).await;
     assert!(rejection.contains("node 3 (n2) is not named as lost"), "{rejection}");
-    let rejection = refusal(&cluster, 0, &[1, 2, 3]).await;
+    let rejection = expect_rejection(&cluster, 0, &[1, 2, 3]).await;
     assert!(rejection.contains("node 1 (n0) answers"), "{rejection}");
-    assert!(refusal(&cluster, 0, &[9]).await.contains("node 9 is no member"));
-    assert!(refusal(&cluster, 0, &[]).await.contains("name the nodes"));
+    assert!(expect_rejection(&cluster, 0, &[9]).await.contains("node 9 is no member"));
+    assert!(expect_rejection(&cluster, 0, &[]).await.contains("name the nodes"));
     let preview = recover(&cluster, 0, &[2, 3], false).await.expect("told");
     assert_eq!(
         (preview.kept, preview.alone.len(), preview.empty.len(), preview.done),
@@ -107,8 +107,8 @@ async fn handovers_that_lose_their_quorum_are_settled() {
     write_keys(&mut cluster.redis(0).await, "k", 1_000).await;
     cluster.set_raft_groups(0, 8).await.expect("the cluster agrees");
     cluster.poll_status(0, |answer| answer.splits > 0 && !answer.handovers.is_empty()).await;
-    lose(&mut cluster, 1);
-    lose(&mut cluster, 2);
+    destroy_node(&mut cluster, 1);
+    destroy_node(&mut cluster, 2);
 
     recover_to_completion(&cluster, 0, &[2, 3]).await;
     cluster.launch(1);
@@ -131,7 +131,7 @@ async fn partitions_without_any_replica_begin_empty_and_the_others_keep_their_ke
     let lost: BTreeSet<u64> = partitions[0].nodes.iter().copied().collect();
     assert_eq!(lost.len(), 3);
     for node in &lost {
-        lose(&mut cluster, usize::try_from(*node - 1).expect("a small id"));
+        destroy_node(&mut cluster, usize::try_from(*node - 1).expect("a small id"));
     }
     let at = (0..5).find(|node| !lost.contains(&(node + 1))).expect("two are left");
     let at = usize::try_from(at).expect("a small number");

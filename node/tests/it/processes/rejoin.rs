@@ -14,7 +14,7 @@ const PARTITIONS: u16 = 4;
 
 /// Returns whether the cluster has settled with `members` members, each of which holds a replica of
 /// every partition and of the meta group.
-fn replicated(answer: &ClusterStatus, members: usize) -> bool {
+fn is_fully_replicated(answer: &ClusterStatus, members: usize) -> bool {
     let whole = u32::from(PARTITIONS) + 1;
     settled(answer, members) && answer.members.iter().all(|member| member.holds == whole)
 }
@@ -28,7 +28,7 @@ async fn founder_that_lost_its_disk() -> Cluster {
     assert_eq!((cluster.add(), cluster.add()), (1, 2));
     cluster.poll_status(0, |answer| answer.members.len() == 3).await;
     cluster.replicate(0, 3).await;
-    cluster.poll_status(0, |answer| replicated(answer, 3)).await;
+    cluster.poll_status(0, |answer| is_fully_replicated(answer, 3)).await;
     cluster.ready().await;
 
     cluster.kill(0);
@@ -44,7 +44,9 @@ async fn assert_node_0_came_back(cluster: &mut Cluster) {
         answer.members.iter().map(|member| member.node_id).collect()
     };
     // The node's previous identity is replaced, drained and removed.
-    cluster.poll_status(1, |answer| ids(answer) == [2, 3, 4].into() && replicated(answer, 3)).await;
+    cluster
+        .poll_status(1, |answer| ids(answer) == [2, 3, 4].into() && is_fully_replicated(answer, 3))
+        .await;
     assert_eq!(cluster.member(1, 0).await.node_id, 4);
     cluster.ready().await;
     cluster.kill(1);

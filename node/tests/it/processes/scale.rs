@@ -8,10 +8,10 @@ use flin_proto::admin::Cluster as ClusterStatus;
 use redis::AsyncCommands;
 
 use super::cluster::{Cluster, wait_for_exit};
-use super::{UNUSABLE_DATA, assert_keys, count_keys, retry_until_ok, write_keys, write_until};
+use super::{EXIT_UNUSABLE_DATA, assert_keys, count_keys, retry_until_ok, write_keys, write_until};
 
 /// The exit code of a node that was removed from the cluster.
-pub(crate) const RETIRED: i32 = 79;
+pub(crate) const EXIT_RETIRED: i32 = 79;
 /// The exit code of a node that was started with invalid settings.
 pub(crate) const USAGE: i32 = 64;
 
@@ -113,7 +113,7 @@ async fn drained_node_is_emptied_retires_and_rejoins_with_the_same_directory() {
     cluster.poll_status(0, empty).await;
     cluster.remove(1, first.node_id).await;
     let status = cluster.ended(node).await;
-    assert_eq!(status.code(), Some(RETIRED), "{}", cluster.log(node));
+    assert_eq!(status.code(), Some(EXIT_RETIRED), "{}", cluster.log(node));
     assert!(cluster.log(node).contains("removed from the cluster; restarting as a new node"));
     assert!(cluster.data(node).join("retired").exists());
     cluster.poll_status(0, |answer| settled(answer, 3)).await;
@@ -147,7 +147,7 @@ async fn node_removed_while_down_learns_of_its_removal_and_retires() {
     cluster.poll_status(0, |answer| settled(answer, 3)).await;
     cluster.launch(node);
     let status = cluster.ended(node).await;
-    assert_eq!(status.code(), Some(RETIRED), "{}", cluster.log(node));
+    assert_eq!(status.code(), Some(EXIT_RETIRED), "{}", cluster.log(node));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -226,6 +226,6 @@ async fn swapped_volumes_are_rejected_with_an_explicit_error() {
     fs::rename(cluster.data(1), &aside).expect("the data directory");
     fs::rename(cluster.data(2), cluster.data(1)).expect("the data directory");
     let mut process = cluster.command(1).spawn().expect("flin-node starts");
-    assert_eq!(wait_for_exit(&mut process).await.code(), Some(UNUSABLE_DATA));
+    assert_eq!(wait_for_exit(&mut process).await.code(), Some(EXIT_UNUSABLE_DATA));
     assert!(cluster.log(1).contains("volumes were swapped"), "{}", cluster.log(1));
 }

@@ -32,12 +32,12 @@ async fn three_slow_nodes() -> Cluster {
     write_keys(&mut redis, "k", 100).await;
     cluster.slow(0, BYTES_PER_SECOND).await;
     for node in 0..3 {
-        cluster.wait_for(node, |answer| limit(answer) == BYTES_PER_SECOND).await;
+        cluster.wait_for(node, |answer| rate_limit(answer) == BYTES_PER_SECOND).await;
     }
     cluster
 }
 
-fn limit(answer: &flin_proto::admin::Cluster) -> u64 {
+fn rate_limit(answer: &flin_proto::admin::Cluster) -> u64 {
     let settings = answer.rebalance.as_ref().and_then(|rebalance| rebalance.settings);
     settings.map_or(0, |settings| settings.bytes_per_second)
 }
@@ -182,12 +182,12 @@ async fn new_node_completes_while_another_is_stalled() {
     };
     cluster.poll_status(0, is_moving).await;
 
-    proxy.jam(true);
+    proxy.set_paused(true);
     let node = cluster.add();
     cluster.wait_for_metric(node, "flin_snapshots_installed_total", 1.0).await;
     assert!(!settled(&cluster.poll_status(0, |_| true).await, 5), "the first one still waits");
 
-    proxy.jam(false);
+    proxy.set_paused(false);
     cluster.poll_status(0, |answer| settled(answer, 5)).await;
     assert_keys(&mut cluster.redis(node).await, "k", 100).await;
     assert_keys(&mut cluster.redis(stalled).await, "k", 100).await;

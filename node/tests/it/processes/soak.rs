@@ -11,13 +11,13 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::cluster::Cluster;
 
-const AWAY: Duration = Duration::from_secs(30);
+const DOWNTIME: Duration = Duration::from_secs(30);
 /// The minimum time for measuring the maximum rate. It is long enough for the log to reach its
 /// budget and for several compactions to run.
 const RATE_MEASUREMENT_TIME_MIN: Duration = Duration::from_secs(60);
 /// How long a node may take to catch up. Catching up yields to client requests, so it takes longer
 /// when the host is slow.
-const CATCH_UP_TIME: Duration = Duration::from_secs(300);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(300);
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 const PROBE_PAUSE: Duration = Duration::from_millis(20);
 const PROBE_KEYS: u32 = 8;
@@ -152,10 +152,10 @@ async fn node_that_was_down_catches_up_from_the_log_under_steady_load() {
         assert_steady(&cluster).await;
         println!("node {node} stops, and node {} leads", cluster.leader(entry).await);
         cluster.terminate(node).await;
-        sleep(AWAY).await;
+        sleep(DOWNTIME).await;
         let back = Instant::now();
         cluster.launch(node);
-        cluster.ready_within(CATCH_UP_TIME).await;
+        cluster.ready_within(CATCH_UP_TIMEOUT).await;
         println!("node {node} was ready after {:.1?}", back.elapsed());
     }
 

@@ -53,7 +53,7 @@ pub async fn demote(cluster: &Cluster) {
     answer(cluster, "cluster demote").await;
 }
 
-async fn assert_refuses(redis: &MultiplexedConnection, reason: &str) {
+async fn assert_rejects(redis: &MultiplexedConnection, reason: &str) {
     for request in REQUESTS {
         let reply = command(request).query_async::<Value>(&mut redis.clone()).await;
         assert!(
@@ -97,7 +97,7 @@ async fn planned_switch_under_load_loses_nothing_and_the_old_source_takes_over_a
     follow_until(archive, &mut follower, |_| true);
     send_all(&old_redis, &format_4::WRITES).await;
     let expected = send_all(&old_redis, &reads).await;
-    assert_refuses(&new_redis, "is a standby").await;
+    assert_rejects(&new_redis, "is a standby").await;
 
     let acknowledged = Arc::new(AtomicUsize::new(0));
     let count = acknowledged.clone();
@@ -122,7 +122,7 @@ async fn planned_switch_under_load_loses_nothing_and_the_old_source_takes_over_a
     new.kill(2);
     demote(&old).await;
     load.await.unwrap();
-    assert_refuses(&old_redis, "is demoted").await;
+    assert_rejects(&old_redis, "is demoted").await;
     follow_until(archive, &mut follower, |progress| progress.has_demotion(0).unwrap());
     block_in_place(|| follower.promote()).unwrap();
     new.launch(2);

@@ -65,7 +65,7 @@ async fn scale_up_keeps_undeclared_keys_together_and_spreads_the_others() {
     cluster.poll_status(0, |answer| !answer.tied_partitions.is_empty()).await;
 
     // A new cluster starts with one group for each partition, so the first scripts may span groups.
-    cluster.ask(1, |answer| answer.raft_groups.len() == 1).await;
+    cluster.poll_status(1, |answer| answer.raft_groups.len() == 1).await;
     let spanning = cluster.metric(1, "flin_spanning_transactions_total").await;
     (0..3).for_each(|_| _ = cluster.add());
 

@@ -16,7 +16,7 @@ async fn next(wire: &mut Wire) -> String {
 
 /// Runs a scenario in which `K` stands for `key`, and returns the first mismatch as an error. A
 /// leader change can also cause a mismatch.
-async fn play(cluster: &Cluster, scenario: &str, key: &str) -> Result<(), String> {
+async fn run_scenario(cluster: &Cluster, scenario: &str, key: &str) -> Result<(), String> {
     let mut cache = connect(cluster, 1).await;
     let mut writer = connect(cluster, 0).await;
     cache.query("HELLO 3").await;
@@ -61,7 +61,8 @@ async fn clients_are_notified_of_the_keys_that_their_mode_selects() {
     for (number, scenario) in SCENARIOS.lines().enumerate() {
         let mut failures = Vec::new();
         while let Err(failure) =
-            play(&cluster, scenario.trim(), &format!("{{{number}.{}}}", failures.len())).await
+            run_scenario(&cluster, scenario.trim(), &format!("{{{number}.{}}}", failures.len()))
+                .await
         {
             failures.push(failure);
             assert!(failures.len() < 10, "{scenario}: {failures:?}");

@@ -49,7 +49,7 @@ async fn topic_docs_match_actual_behaviour() {
 const ID_DIGITS_MIN: usize = 7;
 
 /// Splits a text into alternating runs of digits and non-digits.
-fn parts(text: &str) -> impl Iterator<Item = &str> {
+fn split_digit_runs(text: &str) -> impl Iterator<Item = &str> {
     let is_digit = |byte: &u8| byte.is_ascii_digit();
     let runs = text.as_bytes().chunk_by(move |previous, next| is_digit(previous) == is_digit(next));
     runs.map(|run| std::str::from_utf8(run).expect("characters stay whole"))
@@ -63,7 +63,7 @@ async fn check_page_examples(page: &str) {
     let mut examples = 0;
     let mut ids = BTreeMap::<String, String>::new();
     let here = |text: &str, ids: &BTreeMap<String, String>| -> String {
-        parts(text).map(|part| ids.get(part).map_or(part, String::as_str)).collect()
+        split_digit_runs(text).map(|part| ids.get(part).map_or(part, String::as_str)).collect()
     };
 
     // Skip code blocks that specify a language, because they are tested elsewhere.
@@ -77,7 +77,9 @@ async fn check_page_examples(page: &str) {
             let is_id = |part: &str| {
                 part.len() >= ID_DIGITS_MIN && part.bytes().all(|byte| byte.is_ascii_digit())
             };
-            let id_pairs = parts(expected).zip(parts(&answer)).filter(|(page, _)| is_id(page));
+            let id_pairs = split_digit_runs(expected)
+                .zip(split_digit_runs(&answer))
+                .filter(|(page, _)| is_id(page));
             for (page, answer) in id_pairs {
                 ids.entry(page.to_owned()).or_insert_with(|| answer.to_owned());
             }

@@ -164,7 +164,7 @@ async fn the_node_describes_itself() {
 
     let count = format!(":{}", flin_commands::Command::all().len());
     assert_eq!(wire.query("COMMAND COUNT").await, count);
-    assert!(wire.query("COMMAND DOCS get").await.contains("Returns a value."));
+    assert!(wire.query("COMMAND DOCS get").await.contains("Returns the value of a key."));
     assert!(wire.query("COMMAND").await.len() > 1000);
 }
 

@@ -87,7 +87,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
 
     /// Sends `bytes`, closes the write side of the connection, and returns everything that the
     /// server sends back.
-    pub async fn answer_to(mut self, bytes: &[u8]) -> Vec<u8> {
+    pub async fn send_and_read_to_end(mut self, bytes: &[u8]) -> Vec<u8> {
         self.send(bytes).await;
         // A server that found the request malformed may already have closed the connection.
         let _ = self.stream.shutdown().await;

@@ -47,7 +47,7 @@ impl Layout {
     /// individually. Node 1 leads all of them.
     pub const MANY_GROUPS: Layout = Layout { has_group_per_partition: true, ..Layout::ONE_GROUP };
 
-    pub(super) fn first_state(self) -> ClusterState {
+    pub(super) fn initial_state(self) -> ClusterState {
         let member = |id: u64| GenesisMember {
             name: format!("node-{id}"),
             node_id: NodeId(id),

@@ -55,7 +55,7 @@ impl TestCluster {
     /// Starts a cluster and waits until every partition has the leader that `layout` specifies and
     /// all nodes know about it.
     pub async fn start(layout: Layout) -> Arc<TestCluster> {
-        let state = Arc::new(layout.first_state());
+        let state = Arc::new(layout.initial_state());
         let mailboxes: Vec<_> = state.members.keys().map(|id| (*id, Mailbox::new(1))).collect();
         // Have every node create its replicas before it receives any message for them, so that no
         // campaign has to wait for the next tick.

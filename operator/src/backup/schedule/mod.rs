@@ -27,7 +27,7 @@ use kube::{Client, ResourceExt};
 use super::context::Context;
 use super::deployment::deployment;
 use super::fingerprint::{ANNOTATION_FINGERPRINT, fingerprint};
-use super::pod::{PodBuilder, Task, owned_by};
+use super::pod::{PodBuilder, Task, owned_metadata};
 use super::{guards, history};
 use crate::apply::{self, Applier};
 use crate::not_ready::NotReady;
@@ -35,7 +35,7 @@ use crate::object_parts::string_map;
 use crate::observe;
 use crate::pod_template::PodPatch;
 use crate::reconcile::{Result, guarded_client};
-use crate::requests::{api_of, is_owned_by, namespace_of};
+use crate::requests::{is_owned_by, namespace_of, namespaced_api};
 use crate::status::ConditionState;
 use crate::status::ConditionStatus::{False, True};
 use archive::{ArchiveGoal, ArchiveHealth};
@@ -152,7 +152,7 @@ async fn backups(
     client: &Client,
     schedule: &FlinBackupSchedule,
 ) -> Result<(Vec<FlinBackup>, Vec<FlinBackup>)> {
-    let api = api_of::<FlinBackup>(client, &schedule.metadata);
+    let api = namespaced_api::<FlinBackup>(client, &schedule.metadata);
     let selector = format!("{}={}", names::LABEL_BACKUP_SCHEDULE, schedule.name_any());
     let listed = api.list(&ListParams::default().labels(&selector)).await;
     let mut backups = listed
@@ -213,7 +213,7 @@ fn new_backup(
         pod_template: schedule_spec.pod_template,
     };
 
-    let mut backup = FlinBackup { metadata: owned_by(schedule, name), spec, status: None };
+    let mut backup = FlinBackup { metadata: owned_metadata(schedule, name), spec, status: None };
     backup.labels_mut().insert(names::LABEL_BACKUP_SCHEDULE.to_owned(), schedule.name_any());
     if let Some(class) = schedule.labels().get(names::LABEL_OPERATOR_CLASS) {
         backup.labels_mut().insert(names::LABEL_OPERATOR_CLASS.to_owned(), class.clone());

@@ -74,7 +74,7 @@ pub(super) fn plan<'a>(input: &PlanInput<'a>) -> Plan<'a> {
     };
 
     let is_idle = backups.iter().all(|backup| backup.is_finished() || input.is_outdated(backup));
-    let start = input.occasion(&status, is_due).filter(|_| obstacle.is_none() && is_idle);
+    let start = input.trigger(&status, is_due).filter(|_| obstacle.is_none() && is_idle);
     let not_ready =
         obstacle.or_else(|| backup_problem(backups, status.fingerprint.is_some(), is_due));
     let not_ready = not_ready.map(|(reason, message)| NotReady { reason, message });
@@ -114,7 +114,7 @@ impl<'a> PlanInput<'a> {
         status
     }
 
-    fn occasion(&self, status: &FlinBackupScheduleStatus, is_due: bool) -> Option<Trigger> {
+    fn trigger(&self, status: &FlinBackupScheduleStatus, is_due: bool) -> Option<Trigger> {
         if is_due {
             let is_first = status.last_schedule_time.is_none();
             return Some(if is_first { Trigger::First } else { Trigger::Due });

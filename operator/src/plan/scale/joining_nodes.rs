@@ -41,7 +41,7 @@ impl JoiningNodes {
     }
 
     /// Returns whether any of the nodes are not members yet.
-    pub(super) fn are_joining(&self) -> bool {
+    pub(super) fn has_non_members(&self) -> bool {
         !self.joining.is_empty()
     }
 
@@ -59,7 +59,7 @@ impl JoiningNodes {
 
     /// Describes what the scale-up is waiting for.
     pub(super) fn waiting(&self, pods: &[Pod]) -> String {
-        let (names, state) = match (self.are_joining(), self.is_empty()) {
+        let (names, state) = match (self.has_non_members(), self.is_empty()) {
             (true, _) => (&self.joining, "join"),
             (false, false) => (&self.all, "be ready"),
             (false, true) => return "waiting for every member to be alive".to_owned(),

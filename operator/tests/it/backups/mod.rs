@@ -81,7 +81,7 @@ impl TestCluster {
         self.api.put(&format!("{POD}/log"), line);
     }
 
-    fn end_job(&self, code: i32, message: &Value) {
+    fn finish_job(&self, code: i32, message: &Value) {
         let job = self.only(JOBS);
         self.put_task_pod(
             &job,

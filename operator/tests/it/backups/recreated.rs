@@ -15,7 +15,7 @@ async fn finished() -> TestCluster {
     let test = TestCluster::new().with_backups().await;
     create(&test, store());
     pass(&test).await;
-    test.end_job(0, &result("2026-03-01T03:00:00.250Z"));
+    test.finish_job(0, &result("2026-03-01T03:00:00.250Z"));
     pass(&test).await;
     test.remove_job();
     test.api.events();
@@ -60,7 +60,7 @@ async fn reapplied_manifest_makes_a_backup_and_reports_that_retention_was_skippe
 
     let mut made = result("2026-03-02T03:00:00Z");
     made["name"] = json!(format!("gap-{}", name(&test.only(JOBS))));
-    test.end_job(0, &made);
+    test.finish_job(0, &made);
     assert!(pass(&test).await.message.contains("spec.retention was not applied"));
     assert_eq!(test.api.events(), ["BackupRecreated"]);
 }

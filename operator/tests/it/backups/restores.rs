@@ -33,7 +33,7 @@ async fn clients_are_served_only_after_the_success_is_recorded() {
     assert_eq!(test.status().phase, Some(Phase::Restoring));
     test.assert_idle().await;
 
-    test.end_job(0, &result("2026-03-01T03:00:00.250Z"));
+    test.finish_job(0, &result("2026-03-01T03:00:00.250Z"));
     test.api.fail(Some(Fault { after_writes: 0, takes_effect: false }));
     test.pass().await.unwrap_err();
     test.passes(1).await;
@@ -48,7 +48,7 @@ async fn clients_are_served_only_after_the_success_is_recorded() {
 #[tokio::test]
 async fn restore_is_not_repeated_when_job_spec_and_status_change() {
     let test = new_cluster().with_backups().await;
-    test.end_job(0, &result("2026-03-01T03:00:00.250Z"));
+    test.finish_job(0, &result("2026-03-01T03:00:00.250Z"));
     test.passes(2).await;
     test.remove_job();
     test.change_spec(|spec| spec["bootstrap"]["restoreFrom"]["backupName"] = json!("other"));
@@ -81,7 +81,7 @@ async fn half_restored_cluster_stays_closed_even_without_status_and_spec() {
 #[tokio::test]
 async fn failed_restore_starts_again_after_a_correction_once_its_pod_is_gone() {
     let test = new_cluster().with_backups().await;
-    test.end_job(65, &json!({"error": "no such backup"}));
+    test.finish_job(65, &json!({"error": "no such backup"}));
     test.passes(1).await;
     assert!(test.condition("Ready").message.contains("no such backup"));
     test.change_spec(|spec| spec["bootstrap"]["restoreFrom"]["backupName"] = json!("other"));

@@ -45,7 +45,7 @@ async fn ready(store: Value) -> TestCluster {
     let test = schedule_in(test, json!({"store": store, "logArchive": {}})).await;
     report_archived(&test, "01T12:02");
     assert_eq!(pass(&test, "01T12:02").await, "Settled");
-    test.api.notes();
+    test.api.event_lines();
     test
 }
 
@@ -80,7 +80,7 @@ async fn change_needs_a_new_backup_and_then_a_new_archive() {
         assert_eq!(test.field(SCHEDULE, "/status/archivedUntil"), Value::Null, "{what}");
         report_archived(&test, "01T12:05");
         assert_eq!(pass(&test, "01T12:05").await, "Settled", "{what}");
-        assert_eq!(test.api.notes(), [""; 0], "{what}");
+        assert_eq!(test.api.event_lines(), [""; 0], "{what}");
     }
 }
 
@@ -128,7 +128,7 @@ async fn missing_backup_is_retried_with_backoff() {
         finish(&test, json!({"phase": "Failed", "message": "refused"}));
     }
     assert_eq!(started, [10, 11, 12, 14, 18, 26]);
-    assert!(test.api.notes()[0].starts_with("Warning BackupFailed"));
+    assert!(test.api.event_lines()[0].starts_with("Warning BackupFailed"));
 }
 
 #[tokio::test]
@@ -172,5 +172,5 @@ async fn archive_without_a_pod_names_the_quota_in_one_warning() {
     for time in ["01T12:03", "01T12:04"] {
         assert_eq!(pass(&test, time).await, "ArchiveBehind");
     }
-    assert_eq!(test.api.notes(), ["Warning ArchiveBehind: exceeded quota"]);
+    assert_eq!(test.api.event_lines(), ["Warning ArchiveBehind: exceeded quota"]);
 }

@@ -32,7 +32,7 @@ async fn backup_waits_for_its_cluster_shows_progress_and_runs_once() {
     assert_eq!(pass(&test).await.message, "3 of 64 partitions");
     test.assert_idle().await;
 
-    test.end_job(0, &result("2026-03-01T03:00:00.250Z"));
+    test.finish_job(0, &result("2026-03-01T03:00:00.250Z"));
     assert_eq!(pass(&test).await.backup.unwrap().stored_bytes, Some(99));
 
     test.remove_job();
@@ -48,7 +48,7 @@ async fn status_says_why_old_backups_were_not_deleted() {
     pass(&test).await;
     let mut result = result("2026-03-01T03:00:00.250Z");
     result["prune_error"] = json!("AccessDenied");
-    test.end_job(0, &result);
+    test.finish_job(0, &result);
     let status = pass(&test).await;
     assert_eq!(status.phase, Succeeded);
     assert!(status.message.ends_with("old backups were not deleted: AccessDenied"), "{status:?}");
@@ -61,7 +61,7 @@ async fn status_says_why_a_backup_does_not_start_or_has_failed() {
     pass(&test).await;
     test.put_task_pod(&test.only(JOBS), json!({"waiting": {"message": "secret not found"}}));
     assert!(pass(&test).await.message.ends_with("keeps retrying: secret not found"));
-    test.end_job(1, &json!({"error": "the store is full"}));
+    test.finish_job(1, &json!({"error": "the store is full"}));
     let status = pass(&test).await;
     assert!(status.phase == Failed && status.message.ends_with("failed: the store is full"));
 }

@@ -9,7 +9,7 @@ async fn started() -> TestCluster {
     let test = TestCluster::new().with_backups().await;
     create(&test, store());
     pass(&test).await;
-    test.api.notes();
+    test.api.event_lines();
     test
 }
 
@@ -18,7 +18,7 @@ fn backdate(test: &TestCluster) {
     test.api.change(BACKUP, |backup| backup["metadata"]["creationTimestamp"] = long_ago);
 }
 
-fn end_beside_sidecar(test: &TestCluster, code: i32, message: &Value) {
+fn exit_with_sidecar_running(test: &TestCluster, code: i32, message: &Value) {
     let ended = json!({"terminated": {"exitCode": code, "message": message.to_string()}});
     test.put_task_pod(&test.only(JOBS), ended);
     test.api.change(POD, |pod| {
@@ -35,13 +35,13 @@ async fn quota_is_reported_in_one_warning_and_again_at_the_deadline() {
     for _ in 0..2 {
         assert!(pass(&test).await.message.ends_with("keeps retrying: exceeded quota: team"));
     }
-    let [note] = test.api.notes().try_into().unwrap();
+    let [note] = test.api.event_lines().try_into().unwrap();
     assert!(note.starts_with("Warning BackupStalled") && note.contains("quota"), "{note}");
 
     test.exceed_deadline();
     assert_eq!(pass(&test).await.phase, Failed);
     assert_eq!(
-        test.api.notes(),
+        test.api.event_lines(),
         ["Warning BackupFailed: not complete after 86400 s (deadlineSeconds): exceeded quota: \
              team"]
     );
@@ -68,7 +68,7 @@ async fn status_repeats_what_kubernetes_says_about_the_pod() {
 #[tokio::test]
 async fn sidecar_that_never_exits_does_not_delay_success() {
     let test = started().await;
-    end_beside_sidecar(&test, 0, &result("2026-03-01T03:00:00.250Z"));
+    exit_with_sidecar_running(&test, 0, &result("2026-03-01T03:00:00.250Z"));
     let status = pass(&test).await;
     assert!(status.phase == Succeeded && status.message.contains("istio-proxy"), "{status:?}");
     assert!(status.backup.is_some() && test.api.all(JOBS).is_empty());
@@ -77,7 +77,7 @@ async fn sidecar_that_never_exits_does_not_delay_success() {
 #[tokio::test]
 async fn sidecar_that_never_exits_does_not_delay_a_retry() {
     let test = started().await;
-    end_beside_sidecar(&test, 1, &json!({"error": "connection refused"}));
+    exit_with_sidecar_running(&test, 1, &json!({"error": "connection refused"}));
     for _ in 0..2 {
         let status = pass(&test).await;
         assert!(status.phase == Running && status.message.ends_with("connection refused"));

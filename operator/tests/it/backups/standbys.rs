@@ -26,7 +26,7 @@ impl TestCluster {
         self.passes(2).await;
     }
 
-    async fn follows(&self) {
+    async fn report_following(&self) {
         self.follower_prints(json!({"promoted": false, "source": "c", "data_time": TIME})).await;
     }
 
@@ -35,7 +35,7 @@ impl TestCluster {
         self.passes(2).await;
     }
 
-    async fn promotion_ends(&self) {
+    async fn complete_promotion(&self) {
         let result = json!({"promoted": true, "source": "c", "data_time": TIME}).to_string();
         let ended = json!({"terminated": {"exitCode": 0, "message": result}});
         self.put_task_pod(&self.only(DEPLOYMENTS), ended);
@@ -63,7 +63,7 @@ async fn standby_is_ready_exactly_while_a_promotion_would_work() {
     assert_eq!(test.condition_summary("Ready"), "False StandbyLoading");
     assert!(!serves_clients(&test));
 
-    test.follows().await;
+    test.report_following().await;
     assert_eq!((test.status().phase, serves_clients(&test)), (Some(Phase::Standby), true));
     test.assert_idle().await;
     test.api.events();
@@ -85,11 +85,11 @@ async fn promotion_begins_after_the_load_and_is_not_repeated() {
         let test = loading().await;
         test.promote(how).await;
         assert_eq!(test.follower_arguments()[0], "restore");
-        test.follows().await;
+        test.report_following().await;
         assert_eq!(test.follower_arguments(), arguments);
         assert_eq!(test.condition_summary("Ready"), "False Promoting");
 
-        test.promotion_ends().await;
+        test.complete_promotion().await;
         let standby = test.status().standby.unwrap();
         assert_eq!(json!(standby.promoted_as_of), "2026-03-01T03:00:00Z");
         assert_eq!(
@@ -126,18 +126,18 @@ async fn old_source_serves_no_client_between_its_demotion_and_its_own_promotion(
         (spec["demoted"], spec["standby"]) = (json!(false), json!({"store": store()}))
     });
     test.passes(2).await;
-    test.follows().await;
+    test.report_following().await;
     test.promote("Planned").await;
-    test.promotion_ends().await;
+    test.complete_promotion().await;
     assert_eq!((test.demotions(), test.status().phase), (vec![true], Some(Phase::Running)));
 }
 
 #[tokio::test]
 async fn promoted_cluster_stays_demoted_when_configured_to_follow_again() {
     let test = loading().await;
-    test.follows().await;
+    test.report_following().await;
     test.promote("Planned").await;
-    test.promotion_ends().await;
+    test.complete_promotion().await;
     test.change_spec(|spec| spec["demoted"] = json!(true));
     test.passes(2).await;
     test.change_spec(|spec| {
@@ -153,13 +153,13 @@ async fn promoted_cluster_stays_demoted_when_configured_to_follow_again() {
 #[tokio::test]
 async fn promotion_is_cancelled_only_once_its_pod_is_replaced() {
     let test = loading().await;
-    test.follows().await;
+    test.report_following().await;
     test.promote("Planned").await;
-    test.follows().await;
+    test.report_following().await;
     test.change_spec(|spec| spec["standby"]["promote"] = Value::Null);
     test.passes(2).await;
     assert_eq!(test.status().standby.unwrap().phase, StandbyPhase::Promoting);
-    test.follows().await;
+    test.report_following().await;
     assert_eq!(test.status().standby.unwrap().phase, StandbyPhase::Following);
 }
 
@@ -177,10 +177,10 @@ async fn cluster_in_use_stays_available_with_a_standby_in_its_spec() {
 #[tokio::test]
 async fn rejected_deletion_of_the_follower_is_in_the_status() {
     let test = loading().await;
-    test.follows().await;
+    test.report_following().await;
     test.promote("Forced").await;
     let follower = test.only(DEPLOYMENTS);
-    test.promotion_ends().await;
+    test.complete_promotion().await;
     let path = format!("{DEPLOYMENTS}/{}", follower["metadata"]["name"].as_str().expect("a name"));
     test.api.put(&path, follower);
 

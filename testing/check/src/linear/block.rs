@@ -84,12 +84,12 @@ pub(super) struct Blocks<'s> {
 
 impl Blocks<'_> {
     /// Returns the empty blocks that longer blocks are built from.
-    pub fn begin_all(&self) -> PartialBlocks {
+    pub fn empty_blocks(&self) -> PartialBlocks {
         if self.view.available.is_empty() {
             return PartialBlocks::default();
         }
         PartialBlocks(
-            self.view.candidates.iter().filter_map(|target| self.begin(*target)).collect(),
+            self.view.candidates.iter().filter_map(|target| self.empty_block(*target)).collect(),
         )
     }
 
@@ -119,7 +119,7 @@ impl Blocks<'_> {
 
     /// Returns the empty block before the completed operation `target`, if a block can be useful
     /// there.
-    fn begin(&self, target: usize) -> Option<PartialBlock> {
+    fn empty_block(&self, target: usize) -> Option<PartialBlock> {
         let op = &self.object.completed[target];
         let requirements = Requirement::of(op, self.object.keys.len());
         let partial =

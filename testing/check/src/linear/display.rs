@@ -27,7 +27,7 @@ impl fmt::Display for Failure {
 
         write!(f, "\nstate after them:")?;
         for (key, value) in state {
-            write!(f, " k{key}={}", Shown(value))?;
+            write!(f, " k{key}={}", DisplayValue(value))?;
         }
 
         write!(f, "\nnext has to come one of")?;
@@ -69,13 +69,13 @@ impl fmt::Display for Action {
             }
             Self::Add { key, by } => write!(f, "add {by} to k{key}"),
             Self::CompareAndSet { key, expected, value } => {
-                write!(f, "set k{key} from {} to {}", Shown(expected), Shown(value))
+                write!(f, "set k{key} from {} to {}", DisplayValue(expected), DisplayValue(value))
             }
             Self::Delete { keys } => {
                 f.write_str("delete")?;
                 keys.iter().try_for_each(|key| write!(f, " k{key}"))
             }
-            Self::Swap { key, value } => write!(f, "swap k{key} for {}", Shown(value)),
+            Self::Swap { key, value } => write!(f, "swap k{key} for {}", DisplayValue(value)),
         }
     }
 }
@@ -86,9 +86,10 @@ impl fmt::Display for Response {
             Self::Done => f.write_str("done"),
             Self::Sum(sum) => write!(f, "sum {sum}"),
             Self::Count(count) => write!(f, "{count} of them"),
-            Self::Found(value) => write!(f, "found {}", Shown(value)),
+            Self::Found(value) => write!(f, "found {}", DisplayValue(value)),
             Self::Values(values) => {
-                let values: Vec<_> = values.iter().map(|value| Shown(value).to_string()).collect();
+                let values: Vec<_> =
+                    values.iter().map(|value| DisplayValue(value).to_string()).collect();
                 f.write_str(&values.join(" "))
             }
         }
@@ -96,9 +97,9 @@ impl fmt::Display for Response {
 }
 
 /// Displays a value, or `absent` if there is none.
-struct Shown<'a>(&'a Option<Value>);
+struct DisplayValue<'a>(&'a Option<Value>);
 
-impl fmt::Display for Shown<'_> {
+impl fmt::Display for DisplayValue<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             Some(value) => write!(f, "{value}"),

@@ -67,15 +67,15 @@ impl Effect {
         numbers: &BTreeMap<Key, usize>,
     ) -> Option<Self> {
         let number = |key: &Key| numbers[key];
-        let absent = |keys: &[Key]| distinct(keys.iter().map(|key| (number(key), None)));
+        let absent = |keys: &[Key]| last_value_per_key(keys.iter().map(|key| (number(key), None)));
         Some(match (action, response) {
             (Action::Get(_), None) => return None,
             (Action::Get(keys), Some(Response::Values(values))) => {
                 Self::Reads(keys.iter().map(number).zip(values.iter().copied()).collect())
             }
-            (Action::Put { pairs }, _) => {
-                Self::Writes(distinct(pairs.iter().map(|(key, value)| (number(key), Some(*value)))))
-            }
+            (Action::Put { pairs }, _) => Self::Writes(last_value_per_key(
+                pairs.iter().map(|(key, value)| (number(key), Some(*value))),
+            )),
             (Action::PutWithTtl { key, value, ttl_us }, _) => {
                 Self::WritesWithTtl { key: number(key), value: *value, ttl_us: *ttl_us }
             }
@@ -133,6 +133,8 @@ impl Effect {
 }
 
 /// Deduplicates the pairs by key, keeping the last value for each key.
-fn distinct(pairs: impl Iterator<Item = (usize, Option<Value>)>) -> Vec<(usize, Option<Value>)> {
+fn last_value_per_key(
+    pairs: impl Iterator<Item = (usize, Option<Value>)>,
+) -> Vec<(usize, Option<Value>)> {
     pairs.collect::<BTreeMap<_, _>>().into_iter().collect()
 }

@@ -138,7 +138,7 @@ impl Operation {
             (Some(to_us), Some(_)) if to_us < self.from_us => {
                 Err(InvalidOperation::Backwards { at, from_us: self.from_us, to_us })
             }
-            (Some(_), Some(response)) if self.action.can_have(response) => Ok(()),
+            (Some(_), Some(response)) if self.action.accepts_response(response) => Ok(()),
             (Some(_), Some(response)) => {
                 Err(InvalidOperation::Mismatched { at, response: response.clone() })
             }
@@ -148,7 +148,7 @@ impl Operation {
 }
 
 impl Action {
-    fn can_have(&self, response: &Response) -> bool {
+    fn accepts_response(&self, response: &Response) -> bool {
         match (self, response) {
             (Self::Get(keys), Response::Values(values)) => keys.len() == values.len(),
             (Self::Swap { .. }, Response::Values(values)) => values.len() == 1,

@@ -20,7 +20,7 @@ pub(super) enum Requirement {
 }
 
 impl Requirement {
-    fn seen(value: Option<Value>) -> Self {
+    fn from_read_value(value: Option<Value>) -> Self {
         Self::Holds { value, absent: value.is_none() }
     }
 
@@ -29,13 +29,15 @@ impl Requirement {
         let mut requirements = vec![Self::Untouched; keys];
         match &op.effect {
             Effect::Reads(reads) => {
-                reads.iter().for_each(|(key, value)| requirements[*key] = Self::seen(*value));
+                reads
+                    .iter()
+                    .for_each(|(key, value)| requirements[*key] = Self::from_read_value(*value));
             }
             Effect::Writes(pairs) => {
                 pairs.iter().for_each(|(key, _)| requirements[*key] = Self::Overwritten)
             }
             Effect::WritesWithTtl { key, .. } => requirements[*key] = Self::Overwritten,
-            Effect::Replaces { key, old, .. } => requirements[*key] = Self::seen(*old),
+            Effect::Replaces { key, old, .. } => requirements[*key] = Self::from_read_value(*old),
             Effect::Adds { key, sum: None, .. } => requirements[*key] = Self::UnknownRead,
             Effect::Adds { key, by, sum: Some(sum) } => {
                 requirements[*key] = Self::Holds { value: sum.checked_sub(*by), absent: sum == by };
@@ -69,7 +71,8 @@ impl Requirement {
                     && (requirement.admits(Some(*value)) || requirement.admits(None))
             }
             Effect::Replaces { key, old, new } => {
-                let requirement = std::mem::replace(&mut requirements[*key], Self::seen(*old));
+                let requirement =
+                    std::mem::replace(&mut requirements[*key], Self::from_read_value(*old));
                 requirement.is_read() && requirement.admits(*new)
             }
             Effect::Adds { key, by, .. } => match requirements[*key] {

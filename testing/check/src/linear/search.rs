@@ -135,7 +135,8 @@ impl Search<'_> {
                 let object = self.object;
                 let model = self.model;
                 let blocks = Blocks { object, model, state: &frame.state, view: &frame.view };
-                let partial_blocks = frame.partial_blocks.get_or_insert_with(|| blocks.begin_all());
+                let partial_blocks =
+                    frame.partial_blocks.get_or_insert_with(|| blocks.empty_blocks());
                 let mut transitions = blocks.find(partial_blocks, &mut self.budget)?;
                 frame.is_closed = transitions.is_empty();
                 transitions.reverse();

@@ -61,7 +61,7 @@ impl Anomaly {
         Anomaly { kind, transactions }
     }
 
-    pub(super) fn of_cycle(history: &[Transaction], cycle: Vec<(usize, Dependency)>) -> Self {
+    pub(super) fn from_cycle(history: &[Transaction], cycle: Vec<(usize, Dependency)>) -> Self {
         use Dependency::{ReadWrite, WriteRead};
         let (positions, dependencies): (Vec<_>, Vec<_>) = cycle.into_iter().unzip();
         let kind = match dependencies[..] {

@@ -20,7 +20,7 @@ enum Visit {
 
 impl Graph {
     /// Builds the graph of the real-time order, omitting edges that are implied by transitivity.
-    pub fn of_real_time(history: &[Transaction]) -> Self {
+    pub fn from_real_time_order(history: &[Transaction]) -> Self {
         let mut graph = Graph { successors: vec![BTreeMap::new(); history.len()] };
         let mut ended: Vec<_> = history.iter().enumerate().collect();
         ended.retain(|(_, transaction)| transaction.outcome == Outcome::Acknowledged);

@@ -41,9 +41,9 @@ pub fn check(history: &[Transaction]) -> Result<(), Anomaly> {
     let orders: Vec<_> = keys.values().map(Versions::order).collect::<Result<_, _>>()?;
     committed.extend(orders.iter().flatten());
 
-    let mut graph = Graph::of_real_time(history);
+    let mut graph = Graph::from_real_time_order(history);
     for (versions, order) in keys.values().zip(&orders) {
         versions.add_dependencies(order, &committed, &mut graph)?;
     }
-    graph.cycle().map_or(Ok(()), |cycle| Err(Anomaly::of_cycle(history, cycle)))
+    graph.cycle().map_or(Ok(()), |cycle| Err(Anomaly::from_cycle(history, cycle)))
 }

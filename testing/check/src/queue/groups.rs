@@ -40,7 +40,7 @@ pub(super) fn anomalies(history: &History) -> Vec<Anomaly> {
             last = records
                 .iter()
                 .copied()
-                .filter(|record| is_alive(record))
+                .filter(|record| proves_message_in_queue(record))
                 .chain(last)
                 .max_by_key(|record| record.from);
         }
@@ -50,7 +50,7 @@ pub(super) fn anomalies(history: &History) -> Vec<Anomaly> {
 
 /// Returns whether the record proves that the message was ready or leased when the queue executed
 /// the operation.
-fn is_alive(record: &Record) -> bool {
+fn proves_message_in_queue(record: &Record) -> bool {
     match record.action {
         Action::Push { .. } => false,
         Action::Take { .. } => true,

@@ -8,12 +8,12 @@ use proptest::prelude::*;
 /// so it takes exponential time but is easy to trust.
 fn has_linearization(writes: &[Write], read: &Read) -> bool {
     let possible: Vec<&Write> = writes.iter().filter(|w| w.outcome != Outcome::Failed).collect();
-    extends(&possible, &mut Vec::new(), read)
+    has_valid_extension(&possible, &mut Vec::new(), read)
 }
 
 /// Tries every valid way to extend `done`, the sequence of writes that took effect before the read.
 /// Returns whether any of them explains the read.
-fn extends<'a>(all: &[&'a Write], done: &mut Vec<&'a Write>, read: &Read) -> bool {
+fn has_valid_extension<'a>(all: &[&'a Write], done: &mut Vec<&'a Write>, read: &Read) -> bool {
     let seen = done.last().and_then(|w| w.value.as_ref());
     let missing = all.iter().filter(|w| !done.iter().any(|d| std::ptr::eq(*d, **w)));
     let missing: Vec<_> = missing.copied().collect();
@@ -33,7 +33,7 @@ fn extends<'a>(all: &[&'a Write], done: &mut Vec<&'a Write>, read: &Read) -> boo
             return false;
         }
         done.push(next);
-        let found = extends(all, done, read);
+        let found = has_valid_extension(all, done, read);
         done.pop();
         found
     })

@@ -14,10 +14,10 @@ const Y: u32 = 1;
 type Lists = [Vec<u64>; 2];
 
 fn ok(operations: &[Operation]) -> Transaction {
-    with(Acknowledged, operations)
+    with_outcome(Acknowledged, operations)
 }
 
-fn with(outcome: Outcome, operations: &[Operation]) -> Transaction {
+fn with_outcome(outcome: Outcome, operations: &[Operation]) -> Transaction {
     Transaction { from_us: 0, to_us: 10, outcome, operations: operations.to_vec() }
 }
 
@@ -37,7 +37,7 @@ fn reads_of_versions_that_never_committed_are_rejected() {
     let two = ok(&[Append(X, 2)]);
     let both = ok(&[Append(X, 1), Append(X, 2)]);
     assert_finds(AnomalyKind::GarbageRead, &[read(&[1])]);
-    assert_finds(AnomalyKind::AbortedRead, &[with(Failed, &[Append(X, 1)]), read(&[1])]);
+    assert_finds(AnomalyKind::AbortedRead, &[with_outcome(Failed, &[Append(X, 1)]), read(&[1])]);
     assert_finds(AnomalyKind::IntermediateRead, &[both.clone(), read(&[1]), read(&[1, 2])]);
     assert_finds(AnomalyKind::IntermediateRead, &[both, read(&[2, 1])]);
     assert_finds(AnomalyKind::DuplicatedAppend, &[one.clone(), read(&[1, 1])]);
@@ -63,7 +63,7 @@ fn lost_append_is_rejected() {
 #[test]
 fn half_a_transaction_is_rejected_even_if_its_outcome_is_unknown() {
     for outcome in [Acknowledged, Unknown] {
-        let writer = with(outcome, &[Append(X, 1), Append(Y, 1)]);
+        let writer = with_outcome(outcome, &[Append(X, 1), Append(Y, 1)]);
         assert_finds(
             AnomalyKind::FracturedRead,
             &[writer, ok(&[Read(X, vec![1]), Read(Y, vec![])])],

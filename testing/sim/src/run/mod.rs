@@ -34,17 +34,17 @@ use crate::workload::topic::TopicHistory;
 use crate::workload::transactions::TransactionHistory;
 
 /// How long a new cluster may take to form.
-const FORM_US: u64 = 30_000_000;
+const FORM_TIMEOUT_US: u64 = 30_000_000;
 /// How long a new cluster is given to balance its leaders before the workloads start.
 const BALANCE_US: u64 = 3_000_000;
 /// How long the workloads may continue after the last fault, and how long they may take to stop.
-const WORKLOAD_US: u64 = 120_000_000;
+const WORKLOAD_TIMEOUT_US: u64 = 120_000_000;
 /// How long the cluster may take to converge after all faults have ended.
-const CONVERGE_US: u64 = 180_000_000;
+const CONVERGE_TIMEOUT_US: u64 = 180_000_000;
 /// The interval between convergence checks, which are expensive.
-const CONVERGENCE_CHECK_US: u64 = 200_000;
+const CONVERGENCE_CHECK_INTERVAL_US: u64 = 200_000;
 /// How long one step of the final checks may take.
-const FINAL_CHECK_US: u64 = 30_000_000;
+const FINAL_CHECK_TIMEOUT_US: u64 = 30_000_000;
 /// A client's maximum pause between replica reads. The more these reads overlap, the longer the
 /// checker takes.
 const REPLICA_PAUSE_US: u64 = 1_000_000;
@@ -211,8 +211,8 @@ impl<'a> Run<'a> {
             let machine = u8::try_from(member.node_id.0 - 1).unwrap_or(0);
             self.simulator.start(MachineId(machine), member.node_id);
         }
-        if !self.simulator.run_until(FORM_US, |simulator| simulator.is_serving()) {
-            self.report_violation(format!("no cluster after {} s", FORM_US / 1_000_000));
+        if !self.simulator.run_until(FORM_TIMEOUT_US, |simulator| simulator.is_serving()) {
+            self.report_violation(format!("no cluster after {} s", FORM_TIMEOUT_US / 1_000_000));
             return false;
         }
 
@@ -230,7 +230,7 @@ impl<'a> Run<'a> {
     }
 
     /// Returns whether the run has a sorted set, expiring fields and blocking pops.
-    fn has_new_types(&self) -> bool {
+    fn has_collection_workloads(&self) -> bool {
         self.has_queues() && !self.plan.mixes_versions
     }
 
@@ -265,7 +265,7 @@ impl<'a> Run<'a> {
             spawner.spawn(Owner::External, worker.run());
             spawner.spawn(Owner::External, reader.run());
             spawner.spawn(Owner::External, member.run());
-            if self.has_new_types() {
+            if self.has_collection_workloads() {
                 spawner.spawn(Owner::External, self.sorted_set_client().run());
                 spawner.spawn(Owner::External, self.field_client().run());
                 spawner.spawn(Owner::External, self.pop_client().produce());
@@ -289,7 +289,7 @@ impl<'a> Run<'a> {
         let history = self.key_history.clone();
         let operations = self.plan.operations;
         let faults_end_us = self.simulator.time.now_us() + self.plan.last_fault_us();
-        let end_us = faults_end_us + WORKLOAD_US;
+        let end_us = faults_end_us + WORKLOAD_TIMEOUT_US;
         self.simulator.run_until(end_us, |simulator| {
             history.ended() >= operations && simulator.time.now_us() > faults_end_us
         });
@@ -298,7 +298,7 @@ impl<'a> Run<'a> {
         // Let clients finish their last operation, because it may take effect and must be recorded.
         let activity = self.activity.clone();
         activity.stop();
-        self.simulator.run_until(end_us + WORKLOAD_US, |_| activity.is_idle());
+        self.simulator.run_until(end_us + WORKLOAD_TIMEOUT_US, |_| activity.is_idle());
     }
 
     /// Waits until the cluster has converged and all transactions have finished, and then compares
@@ -315,17 +315,17 @@ impl<'a> Run<'a> {
         };
 
         let mut next_check_us = start_us;
-        let has_converged = self.simulator.run_until(start_us + CONVERGE_US, |simulator| {
+        let has_converged = self.simulator.run_until(start_us + CONVERGE_TIMEOUT_US, |simulator| {
             let now_us = simulator.time.now_us();
             if now_us < next_check_us {
                 return false;
             }
-            next_check_us = now_us + CONVERGENCE_CHECK_US;
+            next_check_us = now_us + CONVERGENCE_CHECK_INTERVAL_US;
             error(simulator).is_none()
         });
         if !has_converged && !self.simulator.invariants.is_violated() {
             let error = error(&self.simulator).unwrap_or_default();
-            let seconds = CONVERGE_US / 1_000_000;
+            let seconds = CONVERGE_TIMEOUT_US / 1_000_000;
             return self.report_violation(format!("not converged after {seconds} s: {error}"));
         }
 
@@ -351,7 +351,7 @@ impl<'a> Run<'a> {
             self.run_to_end("drain the queues", |run| run.worker().drain());
             self.run_to_end("drain the topic", |run| run.member(0).drain());
         }
-        if self.has_new_types() {
+        if self.has_collection_workloads() {
             self.run_to_end("read the sorted set", |run| run.sorted_set_client().drain());
             self.run_to_end("read the hashes", |run| run.field_client().drain());
             self.run_to_end("read what was not popped", |run| run.pop_client().drain());
@@ -373,7 +373,7 @@ impl<'a> Run<'a> {
             task.await;
             token.cancel();
         });
-        let end_us = self.simulator.time.now_us() + FINAL_CHECK_US;
+        let end_us = self.simulator.time.now_us() + FINAL_CHECK_TIMEOUT_US;
         if !self.simulator.run_until(end_us, |_| done.is_cancelled()) {
             self.report_violation(format!("a healthy cluster does not let a client {what}"));
         }

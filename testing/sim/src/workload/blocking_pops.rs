@@ -29,7 +29,7 @@ const TIMEOUTS: [&str; 4] = ["0.05", "0.3", "0.8", "2.5"];
 const BLOCKED_US: u64 = 100_000;
 /// How soon after a push a blocked pop must return. A pop that is not woken only checks again after
 /// two seconds.
-const WAKEUP_US: u64 = 1_000_000;
+const WAKEUP_TIMEOUT_US: u64 = 1_000_000;
 /// How many times the wakeup check is tried. A wakeup can be late if leadership moves at that
 /// moment.
 const WAKEUP_ATTEMPTS: u32 = 3;
@@ -87,7 +87,7 @@ impl PopHistory {
 impl State {
     /// Records a value from a reply, and returns the time at which its push was sent.
     fn observe(&mut self, value: &Value) -> Option<u64> {
-        let Some(push) = number_of(value).and_then(|number| self.pushes.get_mut(number)) else {
+        let Some(push) = parse_index(value).and_then(|number| self.pushes.get_mut(number)) else {
             self.anomalies.push(format!("{value:?} was never pushed"));
             return None;
         };
@@ -197,7 +197,7 @@ impl PopClient {
         let _ = self.send(&["rpush", key, "0"]).await;
         let pushed_us = self.client.time.now_us();
         let has_value = matches!(pop.await, Ok(Value::Array(_)));
-        has_value && self.client.time.now_us() <= pushed_us + WAKEUP_US
+        has_value && self.client.time.now_us() <= pushed_us + WAKEUP_TIMEOUT_US
     }
 
     async fn push(&mut self) {
@@ -261,7 +261,7 @@ impl PopClient {
     }
 }
 
-fn number_of(value: &Value) -> Option<usize> {
+fn parse_index(value: &Value) -> Option<usize> {
     let Value::Bulk(text) = value else { return None };
     std::str::from_utf8(text).ok()?.parse().ok()
 }

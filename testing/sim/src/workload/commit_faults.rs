@@ -162,7 +162,7 @@ impl FaultInjector {
     }
 
     fn choose_fault(&mut self, operations: &Operations) -> Option<CommitFault> {
-        let (step, percent) = step_of(operations);
+        let (step, percent) = step_and_fault_percent(operations);
         let fault = self.prng.percent(percent).then(|| CommitFault::random(&mut self.prng))?;
         *self.coverage.borrow_mut().entry((step, fault)).or_default() += 1;
         Some(fault)
@@ -186,7 +186,7 @@ impl FaultInjector {
 
 /// Returns a message's protocol step, and the percentage of that step's messages that get a fault.
 /// `Forget` has no step of its own, because it is sent along with other writes.
-fn step_of(operations: &Operations) -> (&'static str, u64) {
+fn step_and_fault_percent(operations: &Operations) -> (&'static str, u64) {
     match operations {
         Operations::Reads(reads) if matches!(reads[..], [Read::Version { .. }, ..]) => {
             ("validate", 50)

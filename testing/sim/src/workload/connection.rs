@@ -54,12 +54,12 @@ impl Request {
         {
             return Ok(vec![reply]);
         }
-        self.send_by(endpoint, partition, way.route, way.in_part).await
+        self.send_via(endpoint, partition, way.route, way.in_part).await
     }
 
     /// Sends the request via `route`. It goes in a request batch if `in_part` is set and the
     /// request names keys.
-    pub async fn send_by(
+    pub async fn send_via(
         self,
         endpoint: &Endpoint,
         partition: PartitionId,
@@ -68,7 +68,7 @@ impl Request {
     ) -> BatchResult {
         let (has_keys, operations) = match self {
             Request::Write(write) => (!write.keys().is_empty(), Operations::Writes(vec![write])),
-            Request::Read(read) => (read.names_its_keys(), Operations::Reads(vec![read])),
+            Request::Read(read) => (read.accesses_only_named_keys(), Operations::Reads(vec![read])),
         };
         if !(in_part && has_keys) {
             return endpoint.router.run(partition, operations, route).await;

@@ -168,7 +168,7 @@ impl KeyClient {
         let in_part = self.prng.percent(50);
         self.spawner.spawn(Owner::Process(machine_id), async move {
             let route = Route { forward: false, stale_reads: true };
-            let result = Request::Read(read).send_by(&endpoint, partition, route, in_part).await;
+            let result = Request::Read(read).send_via(&endpoint, partition, route, in_part).await;
             let _ = reply.send(result.ok().map(Ok));
         });
         let result = tokio::select! {

@@ -160,7 +160,7 @@ impl OrderClient {
         let topology = endpoint.cluster_view.topology();
         let has_script = self.history.is_script_loaded.get() && self.client.prng.percent(50);
         let partitions = self.choose_partitions(&topology, has_script);
-        if !promises_order(&topology, partitions, has_script) {
+        if !guarantees_order(&topology, partitions, has_script) {
             return;
         }
         self.load_script(machine_id, endpoint);
@@ -230,7 +230,7 @@ impl OrderClient {
             // No other task runs between this check and the splitting of the pipeline, so both use
             // exactly the same topology.
             let is_promised =
-                || promises_order(&endpoint.cluster_view.topology(), partitions, has_script);
+                || guarantees_order(&endpoint.cluster_view.topology(), partitions, has_script);
             let was_promised = is_promised();
             let replies = redis::run(&endpoint, requests).await;
 
@@ -243,7 +243,7 @@ impl OrderClient {
 
 /// Returns whether a node that sees `topology` guarantees the order of requests to these
 /// partitions.
-fn promises_order(topology: &Topology, [one, other]: [PartitionId; 2], has_script: bool) -> bool {
+fn guarantees_order(topology: &Topology, [one, other]: [PartitionId; 2], has_script: bool) -> bool {
     let is_one_group =
         topology.group_of(one).is_some_and(|group| topology.group_of(other) == Some(group));
     topology.allows(FeatureLevel::FOURTH) && (has_script || is_one_group)

@@ -29,7 +29,7 @@ pub(super) async fn read_in_executor(
     read: &Read,
 ) -> Option<Reply> {
     let topology = router.topology();
-    if topology.serving.is_err() || !topology.leads(partition) || !read.names_its_keys() {
+    if topology.serving.is_err() || !topology.leads(partition) || !read.accesses_only_named_keys() {
         return None;
     }
 

@@ -51,13 +51,13 @@ impl RenameHistory {
     /// Describes a race whose keys are in an invalid final state, if there is one.
     pub fn anomaly(&self) -> Option<String> {
         let history = self.0.borrow();
-        let race = history.iter().find(|race| !race.is_right())?;
+        let race = history.iter().find(|race| !race.has_valid_final_state())?;
         Some(format!("a rename has left wrong entries: {race:?}"))
     }
 }
 
 impl Race {
-    fn is_right(&self) -> bool {
+    fn has_valid_final_state(&self) -> bool {
         let Some([source, target]) = &self.found else { return true };
         let is_renamed = !target.iter().any(|value| value == REPLACED);
         let fits_outcome = match is_renamed {

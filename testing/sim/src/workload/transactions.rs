@@ -131,14 +131,14 @@ impl TransactionClient {
                     .collect();
                 let is_mset = self.client.prng.percent(50);
                 self.send_alone(
-                    if is_mset { mset_of(&appends) } else { multi_of(&appends) },
+                    if is_mset { to_mset_request(&appends) } else { to_multi_request(&appends) },
                     appends,
                 );
             }
 
             let read_keys = keys.clone().chain(far_key);
             let reads: Vec<_> = read_keys.map(|key| Operation::Read(key, Vec::new())).collect();
-            let words = [Bytes::from("mget")].into_iter().chain(reads.iter().map(key_of));
+            let words = [Bytes::from("mget")].into_iter().chain(reads.iter().map(operation_key));
             self.send_alone(RedisRequest::Command(words.collect()), reads);
             self.client.pause(RACING_PAUSE_US).await;
         }
@@ -149,7 +149,7 @@ impl TransactionClient {
     fn key_of_another_group(&mut self, key: u32) -> Option<u32> {
         let topology = self.client.random_node()?.1.cluster_view.topology();
         let group_of = |key| {
-            let name = key_of(&Operation::Read(key, Vec::new()));
+            let name = operation_key(&Operation::Read(key, Vec::new()));
             topology.group_of(topology.partitioner.partition_of(&name))
         };
         let mut unwritten = UNWRITTEN_KEYS;
@@ -161,7 +161,7 @@ impl TransactionClient {
         let Some((machine_id, endpoint)) = self.client.random_node() else { return };
         let complete = self.invoke(operations);
         self.client.spawner.spawn(Owner::Process(machine_id), async move {
-            complete(redis::run(&endpoint, vec![request]).await.remove(0).map(replies_of));
+            complete(redis::run(&endpoint, vec![request]).await.remove(0).map(to_replies));
         });
     }
 
@@ -192,8 +192,8 @@ impl TransactionClient {
 
     fn send_plain(&mut self, operation: Operation) {
         let Some((machine_id, endpoint)) = self.client.random_node() else { return };
-        let partition = self.client.partitioner.partition_of(&key_of(&operation));
-        let operations = match write_of(&operation) {
+        let partition = self.client.partitioner.partition_of(&operation_key(&operation));
+        let operations = match to_write(&operation) {
             Write::Ask(read) => Operations::Reads(vec![read]),
             write => Operations::Writes(vec![write]),
         };
@@ -208,12 +208,12 @@ impl TransactionClient {
     fn send_plain_pipeline(&mut self, first_key: u32) {
         let Some((machine_id, endpoint)) = self.client.random_node() else { return };
         let operations = [(); 3].map(|()| self.random_operation(first_key, 70));
-        let requests = operations.iter().map(command_of).map(RedisRequest::Command).collect();
+        let requests = operations.iter().map(to_command).map(RedisRequest::Command).collect();
         let completions = operations.map(|operation| self.invoke(vec![operation]));
         self.client.spawner.spawn(Owner::Process(machine_id), async move {
             let results = redis::run(&endpoint, requests).await;
             for (complete, result) in completions.into_iter().zip(results) {
-                complete(result.map(|value| vec![reply_of(value)]));
+                complete(result.map(|value| vec![to_reply(value)]));
             }
         });
     }
@@ -238,7 +238,8 @@ impl TransactionClient {
     /// or not.
     fn send_pipeline(&mut self, first_key: u32) {
         let partitioner = self.client.partitioner.clone();
-        let partition_of = |operation: &Operation| partitioner.partition_of(&key_of(operation));
+        let partition_of =
+            |operation: &Operation| partitioner.partition_of(&operation_key(operation));
         let partition = partition_of(&self.random_operation(first_key, 0));
         let mut nodes = self.client.endpoints.all();
         if self.client.prng.percent(50) {
@@ -271,7 +272,7 @@ impl TransactionClient {
                 if let Some(message) = message {
                     check_message(endpoint.published.count(&message), outcome_of(&result));
                 }
-                complete(result.map(replies_of));
+                complete(result.map(to_replies));
             }
         });
     }
@@ -281,7 +282,7 @@ impl TransactionClient {
     fn random_request(&mut self, operations: &[Operation]) -> (RedisRequest, Option<Bytes>) {
         let prng = &mut self.client.prng;
         if prng.percent(25) {
-            return (multi_of(operations), None);
+            return (to_multi_request(operations), None);
         }
 
         let message = prng.percent(40).then(|| Bytes::from(self.last_value.to_string()));
@@ -290,12 +291,11 @@ impl TransactionClient {
         let named = &operations[..if prng.percent(50) { 1 } else { operations.len() }];
         let digest = Digest::of(SCRIPT.as_bytes()).to_string();
         let mut arguments = vec!["evalsha".into(), digest.into(), named.len().to_string().into()];
-        arguments.extend(named.iter().map(key_of).chain([message.clone().unwrap_or_default()]));
-        arguments.extend(
-            operations
-                .iter()
-                .flat_map(|operation| [key_of(operation), value_of(operation).unwrap_or_default()]),
-        );
+        arguments
+            .extend(named.iter().map(operation_key).chain([message.clone().unwrap_or_default()]));
+        arguments.extend(operations.iter().flat_map(|operation| {
+            [operation_key(operation), appended_value(operation).unwrap_or_default()]
+        }));
         (RedisRequest::Command(arguments), message)
     }
 
@@ -303,7 +303,7 @@ impl TransactionClient {
         let Some(node) = self.client.random_node() else { return };
         let complete = self.invoke(operations.clone());
         self.coordinators.spawn(&mut self.client, node, async move |coordinator| {
-            coordinate(coordinator, operations.iter().map(write_of).collect(), complete).await;
+            coordinate(coordinator, operations.iter().map(to_write).collect(), complete).await;
         });
     }
 
@@ -327,54 +327,54 @@ impl TransactionClient {
     }
 }
 
-fn key_of(operation: &Operation) -> Bytes {
+fn operation_key(operation: &Operation) -> Bytes {
     // Hashing spreads each burst's keys differently across the partitions.
     format!("list{:x}", crc32fast::hash(&operation.key().to_be_bytes())).into()
 }
 
-fn value_of(operation: &Operation) -> Option<Bytes> {
+fn appended_value(operation: &Operation) -> Option<Bytes> {
     match operation {
         Operation::Append(_, value) => Some(value.to_be_bytes().to_vec().into()),
         Operation::Read(..) => None,
     }
 }
 
-fn command_of(operation: &Operation) -> Vec<Bytes> {
-    match value_of(operation) {
-        Some(value) => vec!["append".into(), key_of(operation), value],
-        None => vec!["get".into(), key_of(operation)],
+fn to_command(operation: &Operation) -> Vec<Bytes> {
+    match appended_value(operation) {
+        Some(value) => vec!["append".into(), operation_key(operation), value],
+        None => vec!["get".into(), operation_key(operation)],
     }
 }
 
-fn multi_of(operations: &[Operation]) -> RedisRequest {
-    RedisRequest::Multi(operations.iter().map(command_of).collect())
+fn to_multi_request(operations: &[Operation]) -> RedisRequest {
+    RedisRequest::Multi(operations.iter().map(to_command).collect())
 }
 
 /// Builds an `MSET` for `appends`. Setting a key that does not exist is equivalent to appending to
 /// it.
-fn mset_of(appends: &[Operation]) -> RedisRequest {
-    let pairs = appends.iter().flat_map(|append| command_of(append).into_iter().skip(1));
+fn to_mset_request(appends: &[Operation]) -> RedisRequest {
+    let pairs = appends.iter().flat_map(|append| to_command(append).into_iter().skip(1));
     RedisRequest::Command([Bytes::from("mset")].into_iter().chain(pairs).collect())
 }
 
-fn write_of(operation: &Operation) -> Write {
-    let key = key_of(operation);
-    match value_of(operation) {
+fn to_write(operation: &Operation) -> Write {
+    let key = operation_key(operation);
+    match appended_value(operation) {
         Some(value) => Write::Append { key, value },
         None => Write::Ask(Read::Get { key }),
     }
 }
 
 /// Returns the replies to a transaction's operations. `MSET` has none.
-fn replies_of(reply: Value) -> Vec<Reply> {
+fn to_replies(reply: Value) -> Vec<Reply> {
     match reply {
-        Value::Array(values) => values.into_iter().map(reply_of).collect(),
+        Value::Array(values) => values.into_iter().map(to_reply).collect(),
         reply if reply == Value::OK => Vec::new(),
         other => panic!("unexpected reply to a transaction: {other:?}"),
     }
 }
 
-fn reply_of(value: Value) -> Reply {
+fn to_reply(value: Value) -> Reply {
     match value {
         Value::Bulk(bytes) => Reply::Bytes(bytes),
         Value::Integer(length) => Reply::Int(length),

@@ -23,7 +23,7 @@ use report::Report;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a command has to clean up its partial work after a signal.
-const CLEANUP_TIME: Duration = Duration::from_secs(5);
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs a command and prints its result.
 ///
@@ -67,7 +67,7 @@ async fn supervise(job: BackupJob) -> Result<Report> {
             () = show(&progress, output) => {}
         }
         progress.cancel();
-        tokio::time::sleep(CLEANUP_TIME).await;
+        tokio::time::sleep(CLEANUP_TIMEOUT).await;
     };
 
     tokio::select! {

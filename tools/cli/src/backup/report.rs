@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use crate::output::{Printable, columns, or_none};
-use crate::units::{bytes, counted};
+use crate::units::{bytes, pluralize};
 
 /// A command's result, or its progress so far.
 #[derive(Debug, Serialize)]
@@ -117,7 +117,7 @@ impl Backup {
     fn summary(&self) -> String {
         format!(
             "{} as of {}, {} in the store",
-            counted(self.keys, "key"),
+            pluralize(self.keys, "key"),
             self.time,
             bytes(self.stored_bytes)
         )
@@ -180,7 +180,7 @@ impl Printable for Report {
             }
             Report::Restored { data, .. } => format!(
                 "restored {} as of {} from backup {}\n",
-                counted(data.keys, "key"),
+                pluralize(data.keys, "key"),
                 data.time,
                 data.name
             ),

@@ -17,10 +17,10 @@ use crate::output::print_item;
 /// The pause after a poll that found nothing new. Each poll lists three directories in the store.
 const IDLE_PAUSE: Duration = Duration::from_secs(2);
 /// The shorter idle pause used during a planned switchover, while clients are waiting.
-const SWITCH_PAUSE: Duration = Duration::from_millis(250);
+const SWITCHOVER_PAUSE: Duration = Duration::from_millis(250);
 /// The pause after an error. It is long because detecting a gap requires reading the log up to the
 /// gap.
-const PROBLEM_PAUSE: Duration = Duration::from_secs(10);
+const ERROR_PAUSE: Duration = Duration::from_secs(10);
 /// How long a forced promotion waits for the store's first response.
 const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -62,7 +62,7 @@ impl BackupJob {
         } else {
             eprintln!("waiting for the source's demotion to appear in the archive");
             let has_demotion = |follower: &Follower<'_>| follower.has_demotion(started_ms);
-            self.follow_until(&mut follower, &cluster, SWITCH_PAUSE, has_demotion)?;
+            self.follow_until(&mut follower, &cluster, SWITCHOVER_PAUSE, has_demotion)?;
         }
         promoted(&mut follower)
     }
@@ -107,7 +107,7 @@ impl BackupJob {
                     self.reconnect(cluster)?;
                     (idle_pause, Some(error))
                 }
-                Err(error) => (PROBLEM_PAUSE, Some(error)),
+                Err(error) => (ERROR_PAUSE, Some(error)),
             };
             show(state(follower, problem.as_ref()))?;
             self.repository.progress.pause(pause)?;

@@ -99,13 +99,13 @@ pub(crate) fn run(target: &Target, format: Format, options: &Options) -> Result<
     let plan = options.plan(target.clone())?;
     let mut line = ProgressLine::new();
 
-    if options.ceiling && line.is_live() {
+    if options.ceiling && line.is_terminal() {
         line.show("measuring the generator itself");
     }
     let ceiling = options.ceiling.then(|| ceiling(&plan)).transpose()?;
 
     let outcome = flin_load::run(&plan, |progress| {
-        if line.is_live() {
+        if line.is_terminal() {
             line.show(&describe(progress, &plan));
         }
     })?;
@@ -118,12 +118,16 @@ pub(crate) fn run(target: &Target, format: Format, options: &Options) -> Result<
 
 impl Options {
     /// Returns whether the command line specifies the servers to benchmark.
-    pub(crate) fn names_servers(&self) -> bool {
+    pub(crate) fn has_explicit_servers(&self) -> bool {
         !self.servers.is_empty()
     }
 
     fn servers(&self, target: &Target) -> Result<Vec<String>> {
-        Ok(if self.names_servers() { self.servers.clone() } else { vec![target.resp_address()?] })
+        Ok(if self.has_explicit_servers() {
+            self.servers.clone()
+        } else {
+            vec![target.resp_address()?]
+        })
     }
 
     fn plan(&self, mut target: Target) -> Result<Plan> {

@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use crate::failure::{Failure, Result};
 use crate::output::{Printable, columns, key_value_table};
-use crate::units::{bytes, counted};
+use crate::units::{bytes, pluralize};
 
 /// The benchmark results, and the options that they were measured with.
 #[derive(Debug, Serialize)]
@@ -32,9 +32,9 @@ pub(super) struct Report {
     /// The number of replies received before the measurement, during the initial fill and the
     /// warm-up.
     answered_before: u64,
-    errors: Vec<Kind>,
+    errors: Vec<ErrorSummary>,
     verified: bool,
-    wrong: Vec<Kind>,
+    wrong: Vec<ErrorSummary>,
     /// The number of CPUs that the generator used.
     generator_processors: f64,
     /// The generator's own maximum throughput, in requests per second.
@@ -58,7 +58,7 @@ struct OperationSummary {
 /// A summary of the errors of one kind.
 #[derive(Debug, Serialize, derive_more::Display)]
 #[display("{count} {kind}, the first: {first}")]
-struct Kind {
+struct ErrorSummary {
     kind: String,
     count: u64,
     first: String,
@@ -85,9 +85,9 @@ impl Report {
             misses: measurements.misses,
             late: measurements.late,
             answered_before: outcome.answered_before,
-            errors: kinds(&measurements.errors),
+            errors: summarize_errors(&measurements.errors),
             verified: plan.verify,
-            wrong: kinds(&measurements.wrong),
+            wrong: summarize_errors(&measurements.wrong),
             generator_processors: outcome.cpu_seconds / outcome.seconds.max(f64::EPSILON),
             ceiling_per_second: ceiling_per_second.map(f64::round),
         }
@@ -102,7 +102,7 @@ impl Report {
         match self.wrong.iter().map(|kind| kind.count).sum() {
             0 if self.all.answered == 0 => Err(Failure::Unanswered),
             0 => Ok(()),
-            wrong => Err(Failure::Wrong(counted(wrong, "read"))),
+            wrong => Err(Failure::Wrong(pluralize(wrong, "read"))),
         }
     }
 }
@@ -137,9 +137,9 @@ impl OperationSummary {
 impl Printable for Report {
     fn table(&self) -> String {
         let each = if self.pipeline == 1 { "" } else { " each" };
-        let in_flight = counted(self.pipeline as u64, "request");
-        let connections = counted(self.connections as u64, "connection");
-        let data = format!("{} of {}", counted(self.keys, "key"), bytes(self.value_bytes as u64));
+        let in_flight = pluralize(self.pipeline as u64, "request");
+        let connections = pluralize(self.connections as u64, "connection");
+        let data = format!("{} of {}", pluralize(self.keys, "key"), bytes(self.value_bytes as u64));
         let reads = self.reads_percent;
         let used = format!("{:.0}% of a CPU", self.generator_processors * 100.0);
         let ceiling = self.ceiling_per_second.map_or(String::new(), |per_second| {
@@ -176,9 +176,9 @@ impl Printable for Report {
     }
 }
 
-fn kinds(errors: &Errors) -> Vec<Kind> {
+fn summarize_errors(errors: &Errors) -> Vec<ErrorSummary> {
     let errors = errors.clone().into_iter();
-    errors.map(|(kind, ErrorCount { count, first })| Kind { kind, count, first }).collect()
+    errors.map(|(kind, ErrorCount { count, first })| ErrorSummary { kind, count, first }).collect()
 }
 
 /// Formats a latency with three or four digits.

@@ -14,7 +14,7 @@ use crate::connection::Connection;
 use crate::failure::{Failure, Result};
 use crate::output::{Format, Printable, print};
 use crate::progress::ProgressLine;
-use crate::units::{bytes, counted};
+use crate::units::{bytes, pluralize};
 
 /// How often to check the progress.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -168,7 +168,7 @@ fn stage(cluster: &Cluster, node_id: u64) -> Stage {
                 .filter(|transfer| transfer.replaces == node_id)
                 .map(|transfer| transfer.bytes_done);
             let data = bytes(member.data_bytes.saturating_sub(copied.sum()));
-            let left = counted(holds.into(), "replica");
+            let left = pluralize(holds.into(), "replica");
             let summary = RebalanceStatus::of(cluster).summary();
             Stage::Going(format!("{left} ({data}) left; in the cluster: {summary}"))
         }
@@ -209,7 +209,7 @@ impl Printable for Drained {
             ("serving", _) => format!("node {node_id} ({name}) is being refilled\n"),
             (_, 0) => format!("node {node_id} ({name}) is empty\n"),
             (_, holds) => {
-                let replicas = counted(holds.into(), "replica");
+                let replicas = pluralize(holds.into(), "replica");
                 let data = bytes(self.data_bytes);
                 format!("node {node_id} ({name}) is being emptied, {replicas} ({data}) left\n")
             }

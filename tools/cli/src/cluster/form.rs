@@ -58,7 +58,7 @@ async fn form(connection: &Connection, timeout: Duration) -> Result<Formed> {
     loop {
         let reason = match confirm_if_ready(connection).await {
             Ok(cluster) => match next_step(&cluster) {
-                Step::Done => return Ok(Formed::of(&cluster)),
+                Step::Done => return Ok(Formed::from_cluster(&cluster)),
                 Step::Confirm => "the node has not seen the confirmation yet".to_owned(),
                 Step::Wait(missing) => missing,
             },
@@ -103,7 +103,7 @@ fn next_step(cluster: &Cluster) -> Step {
 }
 
 impl Formed {
-    fn of(cluster: &Cluster) -> Formed {
+    fn from_cluster(cluster: &Cluster) -> Formed {
         Formed { cluster_id: cluster.cluster_id.clone(), problems: super::problems(cluster) }
     }
 }
@@ -141,7 +141,7 @@ mod tests {
     #[test]
     fn forming_reports_a_defect_and_does_not_wait_for_it() {
         assert_eq!(next_step(&damaged()), Step::Done);
-        let text = Formed::of(&damaged()).table();
+        let text = Formed::from_cluster(&damaged()).table();
         assert!(text.ends_with(&format!("is formed, but not healthy: {DAMAGE}\n")), "{text}");
     }
 }

@@ -43,11 +43,11 @@ pub(crate) async fn run(connection: &Connection, format: Format) -> Result<()> {
 
 /// Returns all nodes, ordered by id.
 fn nodes(cluster: &Cluster) -> Vec<Node> {
-    cluster.members.iter().map(Node::of).collect()
+    cluster.members.iter().map(Node::from_member).collect()
 }
 
 impl Node {
-    fn of(member: &Member) -> Node {
+    fn from_member(member: &Member) -> Node {
         Node {
             node_id: member.node_id,
             name: member.name.clone(),

@@ -185,7 +185,7 @@ fn find_member<'a>(cluster: &'a Cluster, given: &str) -> Result<&'a Member> {
 }
 
 /// Converts a node id for machine-readable output, where 0 becomes `None`.
-fn known_node(node_id: u64) -> Option<u64> {
+fn nonzero_node_id(node_id: u64) -> Option<u64> {
     (node_id != 0).then_some(node_id)
 }
 

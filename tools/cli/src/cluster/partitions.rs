@@ -4,7 +4,7 @@
 use flin_proto::admin::{Cluster, Partition};
 use serde::Serialize;
 
-use super::known_node;
+use super::nonzero_node_id;
 use crate::connection::Connection;
 use crate::failure::Result;
 use crate::output::{Format, NONE, Printable, columns, print};
@@ -83,13 +83,13 @@ impl Row {
             partition: partition.partition,
             first_slot: partition.first_slot,
             last_slot: partition.last_slot,
-            leader: known_node(partition.leader),
+            leader: nonzero_node_id(partition.leader),
             term: partition.term,
             nodes: partition.nodes.clone(),
             healthy: partition.healthy,
             bytes: partition.bytes,
-            adding: known_node(partition.adding),
-            removing: known_node(partition.removing),
+            adding: nonzero_node_id(partition.adding),
+            removing: nonzero_node_id(partition.removing),
             raft_group: (!cluster.raft_groups.is_empty()).then_some(partition.raft_group),
         }
     }

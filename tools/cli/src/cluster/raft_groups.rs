@@ -5,11 +5,11 @@ use flin_proto::admin::{Cluster, Handover, RaftGroup, SetRaftGroupsRequest};
 use flin_proto::raft_groups::FEATURE_LEVEL;
 use serde::Serialize;
 
-use super::{known_node, wait_for_change};
+use super::{nonzero_node_id, wait_for_change};
 use crate::connection::Connection;
 use crate::failure::{Failure, Result};
 use crate::output::{Format, NONE, Printable, columns, key_value_table, print};
-use crate::units::{bytes, counted};
+use crate::units::{bytes, pluralize};
 
 /// The options for `flin cluster raft-groups`. Without an option, the number of groups is not
 /// changed.
@@ -141,7 +141,7 @@ fn describe(handover: &Handover) -> String {
     if handover.is_merge {
         return format!("merging group {source} into {target}");
     }
-    let partitions = counted(handover.partitions.len() as u64, "partition");
+    let partitions = pluralize(handover.partitions.len() as u64, "partition");
     format!("splitting {partitions} from group {source} to {target}")
 }
 
@@ -150,7 +150,7 @@ impl Listing {
         let row = |group: &RaftGroup| Row {
             id: group.id,
             partitions: group.partitions.clone(),
-            leader: known_node(group.leader),
+            leader: nonzero_node_id(group.leader),
             nodes: group.nodes.clone(),
             healthy: group.healthy,
             bytes: group.bytes,
@@ -188,8 +188,8 @@ fn ranges(numbers: &[u32]) -> String {
 impl Printable for Listing {
     fn table(&self) -> String {
         let status = &self.status;
-        let splits = counted(status.splits, "split");
-        let merges = counted(status.merges, "merge");
+        let splits = pluralize(status.splits, "split");
+        let merges = pluralize(status.merges, "merge");
         let spanning = status.spanning_per_second;
         let all = status.transactions_per_second;
 

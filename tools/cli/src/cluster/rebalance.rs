@@ -12,7 +12,7 @@ use super::{update, wait_for_change};
 use crate::connection::Connection;
 use crate::failure::Result;
 use crate::output::{Format, Printable, key_value_table, print};
-use crate::units::{bytes, counted, parse_bytes, parse_ms, seconds};
+use crate::units::{bytes, parse_bytes, parse_ms, pluralize, seconds};
 
 /// The settings to change. Settings that are not specified keep their values.
 #[derive(Clone, Debug, Default, Args)]
@@ -150,10 +150,10 @@ impl RebalanceStatus {
     pub(super) fn summary(&self) -> String {
         let mut parts = Vec::new();
         if self.moving > 0 {
-            parts.push(format!("{} under way", counted(self.moving.into(), "move")));
+            parts.push(format!("{} under way", pluralize(self.moving.into(), "move")));
         }
         if self.replicas_left > 0 {
-            let replicas = counted(self.replicas_left.into(), "replica");
+            let replicas = pluralize(self.replicas_left.into(), "replica");
             parts.push(format!("{replicas} ({}) left", bytes(self.bytes_left)));
         }
         match self.handovers_left {
@@ -186,7 +186,7 @@ impl Printable for RebalanceStatus {
     fn table(&self) -> String {
         let RebalanceSettings { paused, max_moves, bytes_per_second, replace_after_seconds } =
             self.settings;
-        let moved = counted(self.replicas_moved, "replica");
+        let moved = pluralize(self.replicas_moved, "replica");
         let bandwidth = match bytes_per_second {
             0 => "whatever clients leave unused".to_owned(),
             limit => format!("{} per second per node", bytes(limit)),

@@ -13,7 +13,7 @@ use crate::connection::Connection;
 use crate::failure::{Failure, Result};
 use crate::output::{Format, Printable, print};
 use crate::progress::ProgressLine;
-use crate::units::counted;
+use crate::units::pluralize;
 
 /// The pause between steps, during which nodes restart.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -125,7 +125,7 @@ impl Printable for RecoveryReport {
     fn table(&self) -> String {
         let verb = if self.recovered { "continued" } else { "would continue" };
         let mut text = format!("lost for good: {}\n", self.lost.join(", "));
-        let partitions = counted(self.partitions.into(), "partition");
+        let partitions = pluralize(self.partitions.into(), "partition");
         text += &format!("{} of {partitions} keep their quorum\n", self.kept);
 
         if !self.alone.is_empty() {
@@ -156,7 +156,7 @@ impl Printable for RecoveryReport {
 /// Formats a list of partitions, such as `3 partitions (4, 17, 63)`.
 fn partition_list(numbers: &[u32]) -> String {
     let list: Vec<_> = numbers.iter().map(u32::to_string).collect();
-    format!("{} ({})", counted(numbers.len() as u64, "partition"), list.join(", "))
+    format!("{} ({})", pluralize(numbers.len() as u64, "partition"), list.join(", "))
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use tonic::Code;
 use crate::connection::Connection;
 use crate::failure::{Failure, Result};
 use crate::output::{Format, Printable, print};
-use crate::units::{counted, seconds};
+use crate::units::{pluralize, seconds};
 
 /// Resets the time of every partition that is ahead to its leader's clock.
 ///
@@ -34,7 +34,7 @@ impl Printable for ResetTimeResponse {
         format!(
             "the time of {} was set back; it was up to {} ahead\ntimes to live and leases that \
              were set in the meantime still expire late\n",
-            counted(u64::from(self.partitions), "partition"),
+            pluralize(u64::from(self.partitions), "partition"),
             seconds(self.ahead_ms / 1_000)
         )
     }

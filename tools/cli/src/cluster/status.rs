@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::raft_groups::RaftGroupsStatus;
 use super::rebalance::RebalanceStatus;
-use super::{known_node, node_label, problems};
+use super::{node_label, nonzero_node_id, problems};
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::{Format, NONE, Printable, key_value_table, non_empty, print};
@@ -83,7 +83,7 @@ impl Status {
             replication_factor: cluster.replication_factor,
             leaderless: cluster.leaderless,
             under_replicated: cluster.under_replicated,
-            meta_leader: known_node(cluster.meta_leader),
+            meta_leader: nonzero_node_id(cluster.meta_leader),
             meta_led: cluster.meta_led,
             rebalance: RebalanceStatus::of(cluster),
             raft_groups: RaftGroupsStatus::of(cluster),

@@ -18,7 +18,7 @@ use crate::failure::{Failure, Result};
 const FEATURE_LEVEL: u32 = 4;
 /// The maximum time that is expected to pass between another command's read and the arrival of that
 /// command's write at the connected node.
-const OVERLAP_MAX: Duration = Duration::from_secs(2);
+const RACE_WINDOW: Duration = Duration::from_secs(2);
 /// The maximum number of attempts. When commands collide, at least one of them succeeds in each
 /// attempt.
 const ATTEMPTS_MAX: u32 = 8;
@@ -44,7 +44,7 @@ pub(super) async fn replace<R, T>(
     for _ in 0..ATTEMPTS_MAX {
         let Some(request) = needed else { return Ok(()) };
         connection.answer(send(request).await)?;
-        sleep(OVERLAP_MAX).await;
+        sleep(RACE_WINDOW).await;
         needed = replacement(&connection.cluster().await?);
     }
     needed.map_or(Ok(()), |_| Err(Failure::Overwritten { attempts: ATTEMPTS_MAX }))

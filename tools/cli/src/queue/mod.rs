@@ -19,7 +19,7 @@ use crate::connection::Connection;
 use crate::data::Data;
 use crate::failure::{Failure, Result};
 use crate::output::{Count, Format, print};
-use crate::units::{counted, parse_ms};
+use crate::units::{parse_ms, pluralize};
 
 /// The maximum number of dead letters that a queue redrives in one batch.
 const BATCH_MAX: u32 = 1_000;
@@ -329,14 +329,14 @@ impl Push {
 
         let configure = ConfigureQueueRequest { queue: self.queue.0.clone(), settings: None };
         let settings = connection.answer(queues.configure(configure).await)?;
-        let reason = describe_refused(&self.queue, &refused, ids.len(), settings.max_length());
+        let reason = describe_rejected(&self.queue, &refused, ids.len(), settings.max_length());
         Err(Failure::Refused(reason))
     }
 }
 
 /// Describes which pushed messages were rejected because the queue was full, and what to do about
 /// it.
-fn describe_refused(queue: &Data, refused: &[&Data], pushed: usize, max_length: u64) -> String {
+fn describe_rejected(queue: &Data, refused: &[&Data], pushed: usize, max_length: u64) -> String {
     const SHOWN_MAX: usize = 10;
     let mut payloads: Vec<_> =
         refused.iter().take(SHOWN_MAX).map(|payload| format!("`{payload}`")).collect();
@@ -347,7 +347,7 @@ fn describe_refused(queue: &Data, refused: &[&Data], pushed: usize, max_length: 
         "queue `{queue}` is full (max-length {max_length}): {} of {pushed} not added: {}\nadd them \
          again once messages have been processed, or raise the limit: flin queue config {queue} \
          --max-length NUMBER",
-        counted(refused.len() as u64, "message"),
+        pluralize(refused.len() as u64, "message"),
         payloads.join(", ")
     )
 }
@@ -395,11 +395,11 @@ mod tests {
         let queue = data("jobs");
         let three = data("three");
         let four = data("four");
-        let message = describe_refused(&queue, &[&three, &four], 3, 2);
+        let message = describe_rejected(&queue, &[&three, &four], 3, 2);
         let expected =
             "queue `jobs` is full (max-length 2): 2 messages of 3 not added: `three`, `four`\n";
         assert!(message.starts_with(expected), "{message}");
         let many = vec![&three; 12];
-        assert!(describe_refused(&queue, &many, 12, 2).contains("`three`, and 2 more\n"));
+        assert!(describe_rejected(&queue, &many, 12, 2).contains("`three`, and 2 more\n"));
     }
 }

@@ -81,7 +81,8 @@ impl Redis {
             Some(connection) => connection,
             None => self.connect().await?,
         };
-        let reply = connection.call(&words).await.map_err(|error| self.broken(&error))?;
+        let reply =
+            connection.call(&words).await.map_err(|error| self.broken_connection_error(&error))?;
         self.connection = Some(connection);
 
         match reply {
@@ -111,11 +112,11 @@ impl Redis {
         match connection.log_in(self.user.clone(), password).await {
             Ok(Value::Error(words)) => Err(Failure::Password { address, words: words.into() }),
             Ok(_) => Ok(connection),
-            Err(error) => Err(self.broken(&error)),
+            Err(error) => Err(self.broken_connection_error(&error)),
         }
     }
 
-    fn broken(&self, error: &client::Error) -> Failure {
+    fn broken_connection_error(&self, error: &client::Error) -> Failure {
         Failure::Unclear { address: self.address.clone(), words: error.to_string() }
     }
 }
@@ -223,23 +224,23 @@ fn raw(value: &Value) -> Vec<u8> {
 mod tests {
     use super::*;
 
-    fn shown(value: Value) -> String {
+    fn formatted(value: Value) -> String {
         Reply(value).table()
     }
 
     #[test]
     fn replies_are_formatted_as_in_redis_cli() {
-        assert_eq!(shown(Value::OK), "OK\n");
-        assert_eq!(shown(Value::Integer(3)), "(integer) 3\n");
-        assert_eq!(shown(Value::Null), "(nil)\n");
-        assert_eq!(shown(Value::Array(Vec::new())), "(empty array)\n");
-        assert_eq!(shown(Value::text("a \"b\"\n\u{e9}")), "\"a \\\"b\\\"\\n\\xc3\\xa9\"\n");
+        assert_eq!(formatted(Value::OK), "OK\n");
+        assert_eq!(formatted(Value::Integer(3)), "(integer) 3\n");
+        assert_eq!(formatted(Value::Null), "(nil)\n");
+        assert_eq!(formatted(Value::Array(Vec::new())), "(empty array)\n");
+        assert_eq!(formatted(Value::text("a \"b\"\n\u{e9}")), "\"a \\\"b\\\"\\n\\xc3\\xa9\"\n");
         let pair = |id| Value::Array(vec![Value::text(id), Value::Array(vec![Value::text("f")])]);
         let nested = Value::Array(vec![pair("1-0"), pair("2-0")]);
         let expected = "1) 1) \"1-0\"\n   2) 1) \"f\"\n2) 1) \"2-0\"\n   2) 1) \"f\"\n";
-        assert_eq!(shown(nested), expected);
+        assert_eq!(formatted(nested), expected);
         let ten = Value::Array((1..=10).map(Value::Integer).collect());
-        assert!(shown(ten).starts_with(" 1) (integer) 1\n 2) (integer) 2\n"));
+        assert!(formatted(ten).starts_with(" 1) (integer) 1\n 2) (integer) 2\n"));
     }
 
     #[test]

@@ -17,7 +17,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use crate::connection::{Connection, Target};
 use crate::failure::Result;
 use crate::output::{Format, print_item};
-use crate::watch::parse_every;
+use crate::watch::parse_interval;
 use sample::Sample;
 use screen::Screen;
 
@@ -28,7 +28,7 @@ const KEY_POLL_TIMEOUT: Duration = Duration::from_millis(100);
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     /// The refresh interval, such as 2s
-    #[arg(long = "every", value_name = "TIME", default_value = "1s", value_parser = parse_every)]
+    #[arg(long = "every", value_name = "TIME", default_value = "1s", value_parser = parse_interval)]
     every_ms: u64,
     /// Print this many summaries and exit, even on a terminal
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]

@@ -116,7 +116,7 @@ pub(crate) async fn run(connection: &Connection, format: Format, task: Task) -> 
             return Ok(());
         }
     };
-    print(&TopicOverview::of(topic), format)
+    print(&TopicOverview::from_topic(topic), format)
 }
 
 async fn find(connection: &Connection, topic: &Data) -> Result<Topic> {
@@ -143,7 +143,7 @@ struct Shard {
 }
 
 impl TopicOverview {
-    fn of(topic: Topic) -> TopicOverview {
+    fn from_topic(topic: Topic) -> TopicOverview {
         let settings = topic.settings.unwrap_or_default();
         let shards = topic.shards.into_iter().map(|shard| Shard {
             stream: Data(shard.stream),

@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use crate::{command, failure};
+use crate::{command, run_err};
 
 /// Runs a command, and returns its exit code and the last line of its output as JSON.
 fn run(line: &str, key: &str) -> (i32, Value) {
@@ -47,7 +47,7 @@ fn wrong_arguments_say_what_is_expected() {
         ("backup create --name ../up", "lower-case"),
         ("backup restore --time 2026-03-01T12:00", "its zone"),
     ] {
-        let (code, message) = failure(line);
+        let (code, message) = run_err(line);
         assert!(code == 2 && message.contains(expected), "{line}: {code} {message}");
     }
 }
@@ -55,7 +55,7 @@ fn wrong_arguments_say_what_is_expected() {
 #[test]
 fn directory_that_does_not_exist_is_named() {
     for task in ["list", "verify", "restore", "prune --keep 1", "delete daily"] {
-        let (code, message) = failure(&format!("backup {task} --store no/such/folder"));
+        let (code, message) = run_err(&format!("backup {task} --store no/such/folder"));
         assert!(
             code == 65 && message.contains("no/such/folder does not exist"),
             "{task}: {message}"

@@ -1,4 +1,4 @@
-use crate::{answer, command, failure, run_with_input};
+use crate::{answer, command, run_err, run_with_input};
 
 #[test]
 fn binary_value_round_trips_exactly() {
@@ -21,13 +21,13 @@ fn value_is_not_mistaken_for_an_option() {
 
 #[test]
 fn exit_code_shows_whether_a_condition_held() {
-    assert_eq!(failure("kv set lock a --if-present").0, 11);
+    assert_eq!(run_err("kv set lock a --if-present").0, 11);
     assert_eq!(answer("kv set lock a --if-absent --ttl 30s"), "");
-    let (code, message) = failure("kv set lock b --if-absent");
+    let (code, message) = run_err("kv set lock b --if-absent");
     assert_eq!((code, &*message), (11, "flin: refused: key `lock` already exists\n"));
     assert_eq!(answer("kv get lock -o yaml"), "value: a\nttlMs: 30000\n");
     assert_eq!(answer("kv delete lock nobody"), "1 key deleted\n");
-    assert_eq!(failure("kv get lock"), (2, "flin: there is no key `lock`\n".into()));
+    assert_eq!(run_err("kv get lock"), (2, "flin: there is no key `lock`\n".into()));
 }
 
 #[test]

@@ -61,17 +61,17 @@ fn run_with_input(line: &str, input: &[u8]) -> Output {
 
 /// Runs a command that is expected to succeed, and returns its standard output.
 fn answer(line: &str) -> String {
-    output_of(line, command(line).output().unwrap())
+    expect_success(line, command(line).output().unwrap())
 }
 
-fn output_of(line: &str, output: Output) -> String {
+fn expect_success(line: &str, output: Output) -> String {
     let errors = String::from_utf8(output.stderr).unwrap();
     assert_eq!((output.status.code(), &*errors), (Some(0), ""), "{line}");
     String::from_utf8(output.stdout).unwrap()
 }
 
 /// Runs a command that is expected to fail, and returns its exit code and error message.
-fn failure(line: &str) -> (i32, String) {
+fn run_err(line: &str) -> (i32, String) {
     let output = command(line).output().unwrap();
     assert!(output.stdout.is_empty(), "{line}: {output:?}");
     (output.status.code().unwrap(), String::from_utf8(output.stderr).unwrap())

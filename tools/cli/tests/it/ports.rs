@@ -1,8 +1,8 @@
-use crate::{RESP, failure};
+use crate::{RESP, run_err};
 
 #[test]
 fn resp_port_address_is_identified_in_the_error() {
-    let (code, message) = failure(&format!("--address {} cluster status", *RESP));
+    let (code, message) = run_err(&format!("--address {} cluster status", *RESP));
     assert_eq!(code, 2, "{message}");
     assert!(message.contains(&format!("{} is the RESP port", *RESP)), "{message}");
     let port: u16 = RESP.rsplit_once(':').unwrap().1.parse().unwrap();

@@ -1,4 +1,4 @@
-use crate::{answer, command, failure};
+use crate::{answer, command, run_err};
 
 #[test]
 fn partly_rejected_push_fails_and_names_what_was_not_added() {
@@ -24,7 +24,7 @@ fn queue_is_configured_and_inspected_without_consuming_messages() {
         assert_eq!((&messages[0]["payload"], &messages[1]["payload"]), (&"a".into(), &"b".into()));
     }
     assert_eq!(answer("queue nack seen 1-1 --reason busy --delay 5s"), "1 message given back\n");
-    assert_eq!(failure("queue nack seen").0, 2);
+    assert_eq!(run_err("queue nack seen").0, 2);
 }
 
 #[test]
@@ -40,7 +40,7 @@ fn queues_are_listed_and_single_messages_removed() {
     answer("queue push listed a b --group ada");
     assert!(answer("queue list").lines().any(|name| name == "listed"));
     assert_eq!(answer("queue remove listed 1 2"), "2 messages removed\n");
-    assert_eq!(failure("queue remove listed first").0, 2);
+    assert_eq!(run_err("queue remove listed first").0, 2);
 
     answer("topic create listed-topic --shards 1");
     assert!(answer("topic list -o json").contains("\"listed-topic\""));

@@ -2,7 +2,7 @@ use std::io::{BufRead as _, BufReader};
 
 use serde_json::{Value, json};
 
-use crate::{answer, command, failure, output_of, run_with_input};
+use crate::{answer, command, expect_success, run_err, run_with_input};
 
 fn read(json: &str) -> Value {
     serde_json::from_str(json).unwrap()
@@ -43,7 +43,7 @@ fn entries_of_all_shards_are_read_in_arrival_order() {
     answer("topic create orders --shards 4 --retention 7d");
     let lines: String =
         (0..50).map(|n| format!("{{\"n\": {n}, \"by\": \"{}\"}}\n", n % 7)).collect();
-    let places = output_of(
+    let places = expect_success(
         "publish",
         run_with_input("topic publish orders --file - --key-field by", lines.as_bytes()),
     );
@@ -85,7 +85,7 @@ fn publish_file(topic: &str, content: &[u8], is_standard: bool) -> std::process:
 fn file_from_a_windows_shell_with_blank_lines_is_published_completely() {
     let text = "\u{feff}{\"a\": \"ä\"}\r\n \r\n{\"a\": 2}\r\n\r\n";
     let content: Vec<_> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    output_of("publish", publish_file("windows", &content, false));
+    expect_success("publish", publish_file("windows", &content, false));
     let entries = answer("topic read windows -o json");
     let values: Vec<_> = entries.lines().map(|line| fields(line)[0]["value"].clone()).collect();
     assert_eq!(values, ["ä", "2"]);
@@ -131,12 +131,12 @@ fn publishing_to_a_mistyped_topic_says_that_it_created_a_stream() {
 fn topic_is_deleted_only_with_confirmation() {
     answer("topic create old --shards 1");
     answer("topic publish old a=1");
-    let (code, message) = failure("topic delete old");
+    let (code, message) = run_err("topic delete old");
     assert_eq!(code, 11);
     assert!(message.contains("its entries (1)") && message.contains("--yes"), "{message}");
     assert!(answer("topic show old").contains("old[0]"));
     answer("topic delete old --yes");
-    assert_eq!(failure("topic show old").0, 2);
+    assert_eq!(run_err("topic show old").0, 2);
 }
 
 #[test]
@@ -146,8 +146,8 @@ fn consumer_group_can_be_listed_repositioned_and_deleted() {
     assert_eq!(table, "GROUP    MEMBERS  LAG\nbilling        1    7\n");
     let group = read(&answer("group seek shared billing now -o json"));
     assert_eq!(group["shards"][0]["position"], "$");
-    assert_eq!(failure("group show shared nobody").0, 2);
-    assert_eq!(failure("group delete shared billing").0, 11);
+    assert_eq!(run_err("group show shared nobody").0, 2);
+    assert_eq!(run_err("group delete shared billing").0, 11);
     answer("group delete shared billing --yes");
     assert_eq!(answer("group list shared -o json"), "[]\n");
 }

@@ -12,7 +12,7 @@ use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Status};
 
-use crate::{answer, failure};
+use crate::{answer, run_err};
 
 type RpcResult<T> = Result<Response<T>, Status>;
 
@@ -38,7 +38,7 @@ impl FakeAdmin {
 
 /// Starts a node in a cluster at feature level 1 whose members run these versions, and returns its
 /// address.
-fn node_of(versions: &[&str]) -> String {
+fn start_node_with_versions(versions: &[&str]) -> String {
     let member = |(node_id, version): (u64, &&str)| Member {
         node_id,
         name: format!("demo-{}", node_id - 1),
@@ -214,7 +214,7 @@ impl Admin for FakeAdmin {
 
 #[test]
 fn finalizing_an_upgrade_is_idempotent() {
-    let node = node_of(&["0.2.0", "0.2.0", "0.2.0"]);
+    let node = start_node_with_versions(&["0.2.0", "0.2.0", "0.2.0"]);
     let done = answer(&format!("--address {node} cluster finalize"));
     assert!(
         done.contains("feature level 2, and versions before 0.2.0 can no longer start"),
@@ -227,8 +227,8 @@ fn finalizing_an_upgrade_is_idempotent() {
 
 #[test]
 fn rejection_names_the_older_node_and_says_what_is_missing() {
-    let node = node_of(&["0.2.0", "0.1.0", "0.2.0"]);
-    let (code, message) = failure(&format!("--address {node} cluster finalize"));
+    let node = start_node_with_versions(&["0.2.0", "0.1.0", "0.2.0"]);
+    let (code, message) = run_err(&format!("--address {node} cluster finalize"));
     assert_eq!(code, 11, "{message}");
     assert!(message.contains("refused: demo-1 runs Flin 0.1.0"), "{message}");
     assert!(message.contains("when every node runs the new version"), "{message}");
@@ -237,14 +237,14 @@ fn rejection_names_the_older_node_and_says_what_is_missing() {
 #[test]
 fn node_of_the_first_release_cannot_finalize() {
     let node = serve(Cluster { formed: true, ..Cluster::default() });
-    let (code, message) = failure(&format!("--address {node} cluster finalize"));
+    let (code, message) = run_err(&format!("--address {node} cluster finalize"));
     assert_eq!(code, 11, "{message}");
     assert!(message.contains("runs the first release of Flin"), "{message}");
 }
 
 #[test]
 fn status_names_the_nodes_of_each_version() {
-    let node = node_of(&["0.1.0", "0.1.0", "0.2.0"]);
+    let node = start_node_with_versions(&["0.1.0", "0.1.0", "0.2.0"]);
     let status = answer(&format!("--address {node} cluster status"));
     assert!(status.contains("0.1.0 on demo-0, demo-1; 0.2.0 on demo-2\n"), "{status}");
     assert!(status.contains("level 1, for nodes of version 0.1.0 or later\n"), "{status}");
@@ -252,8 +252,8 @@ fn status_names_the_nodes_of_each_version() {
 
 #[test]
 fn number_of_raft_groups_can_be_set_only_after_the_upgrade() {
-    let older = node_of(&["0.2.0", "0.2.0", "0.2.0"]);
-    let (code, message) = failure(&format!("--address {older} cluster raft-groups --set 2"));
+    let older = start_node_with_versions(&["0.2.0", "0.2.0", "0.2.0"]);
+    let (code, message) = run_err(&format!("--address {older} cluster raft-groups --set 2"));
     assert_eq!(code, 11, "{message}");
     assert!(message.contains("flin cluster finalize"), "{message}");
 
@@ -266,31 +266,31 @@ fn number_of_raft_groups_can_be_set_only_after_the_upgrade() {
     assert_eq!(fixed("--auto"), Value::Null);
 }
 
-fn five_nodes_at(feature_level: u32) -> String {
+fn five_nodes_at_level(feature_level: u32) -> String {
     let member = |node_id| Member { node_id, name: format!("n{node_id}"), ..Member::default() };
     serve(Cluster { feature_level, members: (1..=5).map(member).collect(), ..Cluster::default() })
 }
 
-fn json_answer(node: &str, command: &str) -> Value {
+fn run_json(node: &str, command: &str) -> Value {
     serde_json::from_str(&answer(&format!("--address {node} cluster {command} -o json"))).unwrap()
 }
 
 #[test]
 fn two_concurrent_drains_both_take_effect_before_and_after_the_upgrade() {
-    for node in [3, 4].map(five_nodes_at) {
-        assert_eq!(json_answer(&node, "drain n4 --no-wait")["state"], "draining");
-        let members = json_answer(&node, "members");
+    for node in [3, 4].map(five_nodes_at_level) {
+        assert_eq!(run_json(&node, "drain n4 --no-wait")["state"], "draining");
+        let members = run_json(&node, "members");
         assert_eq!([&members[3]["state"], &members[4]["state"]], ["draining", "draining"]);
 
-        assert_eq!(json_answer(&node, "drain n4 --undo")["state"], "serving");
-        assert_eq!(json_answer(&node, "members")[4]["state"], "draining");
+        assert_eq!(run_json(&node, "drain n4 --undo")["state"], "serving");
+        assert_eq!(run_json(&node, "members")[4]["state"], "draining");
     }
 }
 
 #[test]
 fn two_concurrent_rebalance_settings_both_take_effect_before_and_after_the_upgrade() {
-    for node in [3, 4].map(five_nodes_at) {
-        let settings = &json_answer(&node, "rebalance --pause")["settings"];
+    for node in [3, 4].map(five_nodes_at_level) {
+        let settings = &run_json(&node, "rebalance --pause")["settings"];
         assert_eq!(settings["paused"], true);
         assert_eq!(settings["maxMoves"], OTHER_MAX_MOVES);
     }

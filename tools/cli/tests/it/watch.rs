@@ -1,6 +1,6 @@
 use std::io::{BufRead as _, BufReader};
 
-use crate::{answer, command, failure};
+use crate::{answer, command, run_err};
 
 #[test]
 fn watch_reruns_the_command_and_shows_new_results() {
@@ -16,8 +16,8 @@ fn watch_reruns_the_command_and_shows_new_results() {
 
 #[test]
 fn watch_rejects_commands_that_change_data() {
-    let (code, message) = failure("watch kv increment visits");
+    let (code, message) = run_err("watch kv increment visits");
     assert_eq!(code, 2);
     assert!(message.contains("only read-only commands"), "{message}");
-    assert_eq!(failure("watch kv gte visits").0, 2);
+    assert_eq!(run_err("watch kv gte visits").0, 2);
 }

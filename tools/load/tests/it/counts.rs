@@ -11,7 +11,7 @@ use super::{plan, run_plan};
 
 #[test]
 fn every_request_is_counted_once() {
-    let server = Server::correct();
+    let server = Server::well_behaved();
     let outcome = run_plan(&plan(&server.address, 10_001));
     let reads = &outcome.measurements.reads;
     let writes = &outcome.measurements.writes;
@@ -28,7 +28,7 @@ fn every_request_is_counted_once() {
 
 #[test]
 fn every_thread_sends_its_requests_with_fewer_keys_than_threads() {
-    let server = Server::correct();
+    let server = Server::well_behaved();
     let distribution = KeyDistribution::Sequential;
     let plan = Plan { keys: 1, threads: 2, distribution, ..plan(&server.address, 100) };
     assert_eq!(run_plan(&plan).measurements.all().answered, 100);
@@ -36,7 +36,7 @@ fn every_thread_sends_its_requests_with_fewer_keys_than_threads() {
 
 #[test]
 fn every_request_of_a_fixed_rate_is_sent() {
-    let server = Server::correct();
+    let server = Server::well_behaved();
     let plan = Plan { rate: Some(20_000), fill: false, ..plan(&server.address, 1_000) };
     let outcome = run_plan(&plan);
     assert_eq!(outcome.measurements.all().answered, 1_000);
@@ -72,7 +72,7 @@ fn requests_go_to_the_leaders_of_their_keys() {
         Server::with(move |_, request| match &request[0][..] {
             b"CLUSTER" => Behavior::Reply(Value::clone(slots.get().unwrap())),
             b"PING" => Behavior::Normal,
-            _ if half_of(&request[1]) == half => Behavior::Normal,
+            _ if slot_half(&request[1]) == half => Behavior::Normal,
             _ => Behavior::Reply(Value::error("MOVED 1 127.0.0.1:1")),
         })
     });
@@ -99,7 +99,7 @@ fn requests_go_to_the_leaders_of_their_keys() {
     assert!(keys[0] > 0 && keys[1] > 0);
 }
 
-fn half_of(key: &[u8]) -> u16 {
+fn slot_half(key: &[u8]) -> u16 {
     crc16::State::<crc16::XMODEM>::calculate(key) % 16_384 / 8_192
 }
 

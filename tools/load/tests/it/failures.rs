@@ -67,7 +67,7 @@ fn wrong_address_and_password_are_reported_before_the_run() {
     other.join().unwrap();
     assert!(matches!(failure(plan(&address, 10)), LoadError::Connect { .. }));
 
-    let alone = Plan { cluster: true, ..plan(&Server::correct().address, 10) };
+    let alone = Plan { cluster: true, ..plan(&Server::well_behaved().address, 10) };
     assert!(matches!(failure(alone), LoadError::NoCluster { .. }));
 }
 

@@ -36,7 +36,7 @@ type Rule = dyn Fn(&Store, &[Bytes]) -> Behavior + Send + Sync;
 
 impl Server {
     /// Starts a server that executes every request.
-    pub fn correct() -> Server {
+    pub fn well_behaved() -> Server {
         Server::with(|_, _| Behavior::Normal)
     }
 
@@ -46,7 +46,7 @@ impl Server {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let store = Arc::new(Mutex::new(Store::default()));
-        let shared: _ = store.clone();
+        let shared = store.clone();
         let rule: Arc<Rule> = Arc::new(rule);
 
         thread::spawn(move || {

@@ -6,7 +6,7 @@ use flin_resp::Value;
 use super::server::{Behavior, Server, Store};
 use super::{plan, run_plan};
 
-fn verified(server: Server) -> Outcome {
+fn run_verified(server: Server) -> Outcome {
     let plan = Plan { verify: true, ..plan(&server.address, 5_000) };
     let outcome = run_plan(&plan);
     assert_eq!(outcome.measurements.all().answered, 5_000);
@@ -27,13 +27,13 @@ fn faulty_server(fault: fn(&[bytes::Bytes]) -> Value) -> Server {
 
 #[test]
 fn correct_server_has_no_anomalies() {
-    let outcome = verified(Server::correct());
+    let outcome = run_verified(Server::well_behaved());
     assert!(outcome.measurements.wrong.is_empty(), "{:?}", outcome.measurements.wrong);
 }
 
 #[test]
 fn stale_read_is_detected() {
-    let outcome = verified(faulty_server(|values| Value::Bulk(values[0].clone())));
+    let outcome = run_verified(faulty_server(|values| Value::Bulk(values[0].clone())));
     let wrong = &outcome.measurements.wrong["older"];
     assert!(wrong.first.starts_with("k:0000000000"), "{}", wrong.first);
     assert!(wrong.first.contains("version 1, after version "), "{}", wrong.first);
@@ -42,7 +42,7 @@ fn stale_read_is_detected() {
 
 #[test]
 fn corrupted_value_is_detected() {
-    let outcome = verified(faulty_server(|values| {
+    let outcome = run_verified(faulty_server(|values| {
         let mut value = values.last().unwrap().to_vec();
         value[40] ^= 1;
         Value::bulk(value)
@@ -52,6 +52,6 @@ fn corrupted_value_is_detected() {
 
 #[test]
 fn lost_key_is_detected() {
-    let outcome = verified(faulty_server(|_| Value::Null));
+    let outcome = run_verified(faulty_server(|_| Value::Null));
     assert!(outcome.measurements.wrong.keys().eq(["lost"]), "{:?}", outcome.measurements.wrong);
 }

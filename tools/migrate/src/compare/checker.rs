@@ -12,18 +12,18 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::findings::Findings;
 use super::fingerprint::{Clock, Difference, Fingerprint, Fingerprinter, KINDS};
-use crate::client::{Client, SCAN_KEYS, for_each_key, is_forbidden};
+use crate::client::{Client, SCAN_COUNT, is_forbidden, request_per_key};
 use crate::endpoint::Endpoint;
 use crate::error::{Error, Result};
 use crate::load::load;
 use crate::monitor::Monitor;
 use crate::source::read_all_keys;
-use crate::source::scan::{self, Description, Form, now_ms};
+use crate::source::scan::{self, Description, ReadMode, now_ms};
 use crate::threads::{join, root_cause};
 
 const CONNECTIONS: usize = 4;
 /// The target size of the values in one batch, which also bounds the size of its fingerprints.
-const BATCH_BYTES_GOAL: u64 = 4 << 20;
+const BATCH_BYTES_TARGET: u64 = 4 << 20;
 /// The maximum assumed clock skew between the nodes of one cluster.
 const CLOCK_SKEW_MS: u64 = 1_000;
 
@@ -67,7 +67,7 @@ impl<'a> Checker<'a> {
     pub(super) fn check_server(&self, source: &Endpoint, mends: bool) -> Result<Findings> {
         Checker { mend_from: mends.then_some(source), ..*self }.check(|expect| {
             let mut printer = Fingerprinter::default();
-            read_all_keys(&mut Client::lazy(source), Form::Plain, &mut |event| {
+            read_all_keys(&mut Client::lazy(source), ReadMode::Plain, &mut |event| {
                 let Some(print) = printer.push(&event) else { return Ok(()) };
                 require_permissions(source, &print)?;
                 expect(print)
@@ -80,7 +80,7 @@ impl<'a> Checker<'a> {
     pub(super) fn check(&self, source: impl FnOnce(Expect<'_>) -> Result) -> Result<Findings> {
         thread::scope(|scope| {
             let start_worker = |_| {
-                let (sender, prints) = sync_channel(SCAN_KEYS);
+                let (sender, prints) = sync_channel(SCAN_COUNT);
                 (sender, scope.spawn(move || self.work(prints)))
             };
             let (senders, workers): (Vec<_>, Vec<_>) = (0..CONNECTIONS).map(start_worker).unzip();
@@ -113,7 +113,7 @@ impl<'a> Checker<'a> {
             bytes += print.bytes + print.key.name.len() as u64;
             batch.push(print);
 
-            if ends_database || batch.len() >= SCAN_KEYS || bytes >= BATCH_BYTES_GOAL {
+            if ends_database || batch.len() >= SCAN_COUNT || bytes >= BATCH_BYTES_TARGET {
                 let differences = self.check_batch(&mut client, &batch)?;
                 self.monitor.update(|progress| progress.compared += batch.len() as u64);
                 for (Fingerprint { key, .. }, difference) in batch.drain(..).zip(differences) {
@@ -143,7 +143,7 @@ impl<'a> Checker<'a> {
         let database = batch[0].key.database;
         let keys = scan::describe(source, database, &inexact)?;
         load(self.target, self.monitor, &|_| {}, |emit| {
-            scan::read_described(source, database, keys, Form::Dump, emit)
+            scan::read_described(source, database, keys, ReadMode::Dump, emit)
         })?;
         self.differences(client, batch)
     }
@@ -160,7 +160,7 @@ impl<'a> Checker<'a> {
 
         let mut printer = Fingerprinter::default();
         let mut actual = HashMap::new();
-        scan::read_described(client, batch[0].key.database, keys, Form::Plain, &mut |event| {
+        scan::read_described(client, batch[0].key.database, keys, ReadMode::Plain, &mut |event| {
             if let Some(print) = printer.push(&event) {
                 require_permissions(self.target, &print)?;
                 actual.insert(print.key.name.clone(), print);
@@ -180,7 +180,7 @@ impl<'a> Checker<'a> {
                 names = absent(source, database, names)?;
             }
 
-            let expiries = target.execute(database, &for_each_key("PEXPIRETIME", &names))?;
+            let expiries = target.execute(database, &request_per_key("PEXPIRETIME", &names))?;
             let horizon_ms = self.clock().horizon_ms.cast_signed();
             for (name, expiry) in names.into_iter().zip(expiries) {
                 if matches!(expiry, Value::Integer(ms) if ms == -1 || ms > horizon_ms) {
@@ -200,7 +200,7 @@ impl<'a> Checker<'a> {
 /// Returns the keys in `names` that the server does not have. A shard redirects keys that belong to
 /// other shards, which counts as not having them.
 fn absent(server: &mut Client, database: u64, names: Vec<Bytes>) -> Result<Vec<Bytes>> {
-    let replies = server.pipeline(database, &for_each_key("EXISTS", &names))?;
+    let replies = server.pipeline(database, &request_per_key("EXISTS", &names))?;
     let mut absent = Vec::new();
     for (name, reply) in names.into_iter().zip(replies) {
         match reply {

@@ -10,7 +10,7 @@ use crate::error::{Error, Result};
 use crate::monitor::{Monitor, Notice, key_name};
 
 /// The maximum number of keys that are reported by name. Any further keys are only counted.
-const NAMED_MAX: usize = 1_000;
+const REPORTED_KEYS_MAX: usize = 1_000;
 
 #[derive(Default)]
 pub(super) struct Findings {
@@ -39,7 +39,7 @@ impl Findings {
     }
 
     fn add(&mut self, key: (u64, Bytes), difference: Difference) {
-        if self.named.len() < NAMED_MAX {
+        if self.named.len() < REPORTED_KEYS_MAX {
             self.named.insert(key, difference);
         } else {
             self.unnamed += 1;

@@ -37,8 +37,12 @@ use findings::Findings;
 use fingerprint::{Clock, Difference, Fingerprint, Fingerprinter};
 
 /// Compares the source and target after the cut-over, when the source no longer receives writes.
-pub(crate) fn followed_server(sources: &[Endpoint], target: &Target, monitor: &Monitor) -> Result {
-    conclude(monitor, || {
+pub(crate) fn compare_after_follow(
+    sources: &[Endpoint],
+    target: &Target,
+    monitor: &Monitor,
+) -> Result {
+    run_and_report(monitor, || {
         let checker = Checker::new(sources, &target.endpoint, monitor)?;
         let mut parts = in_parallel(sources, |source| checker.check_server(source, true))?;
         if !target.replace {
@@ -50,14 +54,14 @@ pub(crate) fn followed_server(sources: &[Endpoint], target: &Target, monitor: &M
 
 /// Compares the source and target after a copy. `is_unwritten` returns whether the source is known
 /// to have received no writes since the copy started.
-pub(crate) fn copied_server(
+pub(crate) fn compare_after_copy(
     sources: &[Endpoint],
     ledgers: Vec<Ledger>,
     is_unwritten: impl FnOnce() -> Result<bool>,
     target: &Target,
     monitor: &Monitor,
 ) -> Result {
-    conclude(monitor, || {
+    run_and_report(monitor, || {
         let checker = Checker::new(sources, &target.endpoint, monitor)?;
         let compare_with_now = || {
             let mut parts = in_parallel(sources, |source| checker.check_server(source, false))?;
@@ -96,19 +100,27 @@ pub(crate) fn copied_server(
     })
 }
 
-pub(crate) fn imported_file(file: &mut dyn Read, target: &Endpoint, monitor: &Monitor) -> Result {
-    conclude(monitor, || {
+pub(crate) fn compare_imported_file(
+    file: &mut dyn Read,
+    target: &Endpoint,
+    monitor: &Monitor,
+) -> Result {
+    run_and_report(monitor, || {
         Checker::new(&[], target, monitor)?.check(|expect| read_fingerprints(file, expect))
     })
 }
 
 /// Compares an exported file with its ledger, which lists the keys in the same order.
-pub(crate) fn exported_file(file: &mut dyn Read, ledger: Ledger, monitor: &Monitor) -> Result {
+pub(crate) fn compare_exported_file(
+    file: &mut dyn Read,
+    ledger: Ledger,
+    monitor: &Monitor,
+) -> Result {
     // Nothing expires in a file.
     const CLOCK: Clock = Clock { horizon_ms: 0, is_exact: true };
     let is_kept = |print: &Fingerprint| !monitor.is_omitted(print.key.database, &print.key.name);
 
-    conclude(monitor, || {
+    run_and_report(monitor, || {
         let prints = ledger.into_fingerprints().map_err(Error::Ledger)?;
         let mut expected =
             prints.filter(|print: &io::Result<_>| print.as_ref().map_or(true, is_kept));
@@ -143,7 +155,7 @@ fn read_fingerprints(file: &mut dyn Read, visit: Expect<'_>) -> Result {
 }
 
 /// Runs a comparison, and reports its findings or the reason that it is not possible.
-fn conclude(monitor: &Monitor, compare: impl FnOnce() -> Result<Findings>) -> Result {
+fn run_and_report(monitor: &Monitor, compare: impl FnOnce() -> Result<Findings>) -> Result {
     monitor.update(|progress| progress.stage = Stage::Comparing);
     let error = match compare() {
         Ok(findings) => return findings.report(monitor),
@@ -192,11 +204,11 @@ mod tests {
         let (sender, notices) = channel();
         let monitor = Monitor::new(move |notice| sender.send(notice.to_string()).unwrap());
         assert!(matches!(
-            exported_file(&mut &file[..], ledger, &monitor),
+            compare_exported_file(&mut &file[..], ledger, &monitor),
             Err(Error::Different(3))
         ));
         assert_eq!(
-            notices.try_iter().into_iter().collect::<Vec<_>>(),
+            notices.try_iter().collect::<Vec<_>>(),
             [
                 "differs: key \"a\" of database 0: it is missing from the target",
                 "differs: key \"c\" of database 0: it has a different value in the target",

@@ -11,9 +11,9 @@ use bytes::Bytes;
 use flin_rdb::{Element, Event, parse_number, request};
 use flin_resp::Value;
 
-use crate::client::{Client, SCAN_KEYS, for_each_key};
+use crate::client::{Client, SCAN_COUNT, request_per_key};
 use crate::error::Result;
-use crate::source::scan::{self, Form};
+use crate::source::scan::{self, ReadMode};
 
 /// The delay added to key expiries. It is about 220,000 years, so that no real expiry is mistaken
 /// for a postponed one.
@@ -102,7 +102,7 @@ impl PostponedExpiries {
 }
 
 fn restore_keys(target: &mut Client, database: u64, names: &[Bytes]) -> Result {
-    let expiries = target.execute(database, &for_each_key("PEXPIRETIME", names))?;
+    let expiries = target.execute(database, &request_per_key("PEXPIRETIME", names))?;
     let write = |(name, expiry): (&Bytes, Value)| match expiry {
         Value::Integer(ms) if (DELAY_MS..DELAY_MS + 2 * POSTPONED_MS_MAX).contains(&ms) => {
             Some(request!["PEXPIREAT", name, ms - DELAY_MS])
@@ -125,7 +125,7 @@ fn restore_fields(
     let postponed = FIELD_DELAY_MS..FIELD_DELAY_MS + POSTPONED_FIELD_MS_MAX;
     let mut key = Bytes::new();
     let mut writes = Vec::new();
-    scan::read_described(reader, database, hashes, Form::Plain, &mut |event| {
+    scan::read_described(reader, database, hashes, ReadMode::Plain, &mut |event| {
         match event {
             Event::Key(next) => key = next.name,
             Event::Element(Element::Field { name, expiry_ms: Some(ms), .. })
@@ -137,7 +137,7 @@ fn restore_fields(
             _ => {}
         }
 
-        if writes.len() >= SCAN_KEYS {
+        if writes.len() >= SCAN_COUNT {
             target.execute(database, &std::mem::take(&mut writes))?;
         }
         Ok(())

@@ -25,9 +25,9 @@ use replay::{Replayer, database_number};
 use stale::StaleKeys;
 
 /// How long a source must receive no writes before it is assumed to have no more writers.
-const QUIET_TIME: Duration = Duration::from_secs(1);
+const QUIET_PERIOD: Duration = Duration::from_secs(1);
 /// How often to query the source's replication offset.
-const LAG_INTERVAL: Duration = Duration::from_millis(250);
+const LAG_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The state shared by the followers of all of a source's shards.
 pub(crate) struct Followers<'a> {
@@ -56,7 +56,7 @@ impl<'a> Followers<'a> {
         while !is_complete || self.complete.load(SeqCst) < self.shards {
             let may_complete = !is_complete
                 && self.monitor.is_cutting_over()
-                && written_at.elapsed() >= QUIET_TIME;
+                && written_at.elapsed() >= QUIET_PERIOD;
             if may_complete {
                 recopy::copy_all(&mut replayer, self.monitor)?;
             } else if !is_complete {
@@ -140,7 +140,7 @@ impl<'a> Followers<'a> {
 
         let start = Instant::now();
         let mut has_changed = false;
-        while replica.offset < goal || start.elapsed() < LAG_INTERVAL {
+        while replica.offset < goal || start.elapsed() < LAG_POLL_INTERVAL {
             self.monitor.check_aborted()?;
             let replayed = replayer.replay(replica.next_writes()?)?;
             has_changed |= replayed.writes > replayed.deletions || replayed.has_failures;

@@ -7,15 +7,15 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 
 use super::replay::Replayer;
-use crate::client::{SCAN_KEYS, for_each_key};
+use crate::client::{SCAN_COUNT, request_per_key};
 use crate::error::Result;
 use crate::load::load;
 use crate::monitor::Monitor;
-use crate::source::scan::{self, Description, Form, PIPELINE_BYTES};
+use crate::source::scan::{self, Description, PIPELINE_BYTES, ReadMode};
 
 /// The time limit for a round, after which it starts no new batches. The replay is paused during a
 /// round.
-const ROUND_TIME: Duration = Duration::from_millis(250);
+const ROUND_TIME_LIMIT: Duration = Duration::from_millis(250);
 /// The maximum total size of the values in one batch.
 const BATCH_BYTES_MAX: u64 = 32 << 20;
 
@@ -24,8 +24,8 @@ const BATCH_BYTES_MAX: u64 = 32 << 20;
 pub(super) fn copy_due(replayer: &mut Replayer<'_>) -> Result {
     let start = Instant::now();
     let silent = Monitor::default();
-    while start.elapsed() < ROUND_TIME {
-        let due = replayer.stale.take_due(SCAN_KEYS);
+    while start.elapsed() < ROUND_TIME_LIMIT {
+        let due = replayer.stale.take_due(SCAN_COUNT);
         if due.is_empty() {
             break;
         }
@@ -52,7 +52,7 @@ pub(super) fn copy_due(replayer: &mut Replayer<'_>) -> Result {
 /// Recopies all stale keys and the function libraries.
 pub(super) fn copy_all(replayer: &mut Replayer<'_>, monitor: &Monitor) -> Result {
     for (database, names) in replayer.stale.take_all() {
-        for names in names.chunks(SCAN_KEYS) {
+        for names in names.chunks(SCAN_COUNT) {
             let keys = scan::describe(&mut replayer.source, database, names)?;
             copy(replayer, database, names, keys, monitor)?;
         }
@@ -73,10 +73,10 @@ fn copy(
 ) -> Result {
     // Ignore error replies, because if the target rejects the deletion of a key, it cannot have
     // that key.
-    replayer.target.pipeline(database, &for_each_key("DEL", names))?;
+    replayer.target.pipeline(database, &request_per_key("DEL", names))?;
     load(&replayer.target.endpoint, monitor, &|_| {}, |write| {
         let emit = &mut |event| write(replayer.expiries.postponed(event));
-        scan::read_described(&mut replayer.source, database, keys, Form::Dump, emit)
+        scan::read_described(&mut replayer.source, database, keys, ReadMode::Dump, emit)
     })?;
 
     for name in names.iter().filter(|name| monitor.is_omitted(database, name)) {

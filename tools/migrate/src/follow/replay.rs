@@ -14,7 +14,7 @@ use flin_resp::Value;
 use super::expiry::PostponedExpiries;
 use super::stale::StaleKeys;
 use super::translate::{Step, translate};
-use crate::client::{Client, PAUSE_MAX, is_key_error, transient_error};
+use crate::client::{BACKOFF_MAX, Client, is_key_error, transient_error};
 use crate::error::{Error, Result};
 use crate::load::exceeds_limits;
 
@@ -57,7 +57,7 @@ struct Write {
 
 impl Write {
     /// Creates a write that cannot be replayed.
-    fn of_keys(written: Vec<Bytes>) -> Self {
+    fn unreplayable(written: Vec<Bytes>) -> Self {
         Self { written, read: Vec::new(), step: None }
     }
 
@@ -109,7 +109,7 @@ impl Replayer<'_> {
                     steps.into_iter().try_for_each(|step| self.add_step(step, pipelines))?
                 }
                 None => {
-                    let write = Write::of_keys(vec![request[1].clone()]);
+                    let write = Write::unreplayable(vec![request[1].clone()]);
                     pipelines.entry(self.database).or_default().push(write);
                 }
             },
@@ -142,7 +142,10 @@ impl Replayer<'_> {
 
                 let other_db = other_database(&command, request)?;
                 if let Some(other_db) = other_db {
-                    pipelines.entry(other_db).or_default().push(Write::of_keys(written.clone()));
+                    pipelines
+                        .entry(other_db)
+                        .or_default()
+                        .push(Write::unreplayable(written.clone()));
                     if command == b"copy" {
                         return Ok(());
                     }
@@ -155,7 +158,7 @@ impl Replayer<'_> {
                     other_db.is_none() && command != b"sort" && !exceeds_limits(request);
                 Write { written, read, step: is_replayable.then_some(step) }
             }
-            _ => Write::of_keys(self.ask_for_keys(request)?),
+            _ => Write::unreplayable(self.ask_for_keys(request)?),
         };
 
         pipelines.entry(self.database).or_default().push(write);
@@ -184,7 +187,7 @@ impl Replayer<'_> {
             if replies.iter().any(|reply| transient_error(reply).is_some()) {
                 has_failures = true;
                 // Back off, because every write sent during an election makes more keys stale.
-                thread::sleep(PAUSE_MAX);
+                thread::sleep(BACKOFF_MAX);
             }
 
             let mut replies = replies.iter();

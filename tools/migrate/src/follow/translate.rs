@@ -11,7 +11,7 @@ use flin_resp::Value;
 
 /// The number of entries that a trim removes when it reaches its limit, in which case the trim is
 /// incomplete.
-const TRIMMED_MAX: i64 = 100_000;
+const TRIM_LIMIT: i64 = 100_000;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Step {
@@ -34,7 +34,7 @@ impl Expected {
         match (self, reply) {
             (Self::Success, reply) => !reply.is_error(),
             (Self::Count(expected), Value::Integer(count)) => *count == expected,
-            (Self::CompleteTrim, Value::Integer(count)) => *count != TRIMMED_MAX,
+            (Self::CompleteTrim, Value::Integer(count)) => *count != TRIM_LIMIT,
             (Self::NoExpiringField, Value::Array(times)) => {
                 times.iter().all(|time| matches!(time, Value::Integer(..0)))
             }
@@ -81,7 +81,7 @@ fn set(key: &Bytes, arguments: &[Bytes]) -> Option<Vec<Step>> {
 
 /// Translates `MSETEX`, whose arguments are `count key value [key value ...] [options]`.
 fn set_many(arguments: &[Bytes]) -> Option<Vec<Step>> {
-    let (pairs, options) = counted(arguments, 2)?;
+    let (pairs, options) = split_counted(arguments, 2)?;
     let options = expiry_options(options)?;
     let set = |pair: &[Bytes]| [&request!["SET"][..], pair, &options].concat().into();
     Some(pairs.chunks(2).map(set).collect())
@@ -114,7 +114,7 @@ fn set_fields(key: &Bytes, mut arguments: &[Bytes]) -> Option<Vec<Step>> {
             b"keepttl" => keeps_expiry = true,
             b"pxat" => expiry_ms = Some(arguments.split_off_first()?),
             b"fields" => {
-                let (fields, rest) = counted(arguments, 2)?;
+                let (fields, rest) = split_counted(arguments, 2)?;
                 (pairs, arguments) = (Some(fields), rest);
             }
             _ => return None,
@@ -196,13 +196,13 @@ fn acknowledge_and_delete(key: &Bytes, arguments: &[Bytes]) -> Option<Vec<Step>>
 fn ids(arguments: &[Bytes]) -> Option<&[Bytes]> {
     let options = usize::from(arguments.first()?.eq_ignore_ascii_case(b"keepref"));
     let (name, rest) = arguments[options..].split_first()?;
-    let (ids, rest) = counted(rest, 1)?;
+    let (ids, rest) = split_counted(rest, 1)?;
     (name.eq_ignore_ascii_case(b"ids") && rest.is_empty()).then_some(ids)
 }
 
 /// Parses a count followed by that many items of `width` arguments each. Returns the items and the
 /// remaining arguments.
-fn counted(arguments: &[Bytes], width: usize) -> Option<(&[Bytes], &[Bytes])> {
+fn split_counted(arguments: &[Bytes], width: usize) -> Option<(&[Bytes], &[Bytes])> {
     let (count, rest) = arguments.split_first()?;
     rest.split_at_checked(parse_number::<usize>(count)?.checked_mul(width)?)
 }

@@ -23,7 +23,7 @@ use crate::error::{Error, Result};
 use crate::monitor::Monitor;
 use crate::source::scan::{Emit, read_libraries};
 use crate::threads::{join, root_cause};
-use piece::{BYTES_GOAL, Piece, REQUESTS_GOAL, Splitter};
+use piece::{Piece, Splitter, TARGET_BYTES, TARGET_REQUESTS};
 use worker::Worker;
 
 const CONNECTIONS: usize = 8;
@@ -44,7 +44,7 @@ pub struct Target {
 impl Target {
     /// Checks that the target can be written to.
     pub(crate) fn check(&self) -> Result {
-        let mut client = Client::connect(&self.endpoint)?.require_single()?;
+        let mut client = Client::connect(&self.endpoint)?.require_standalone()?;
         if !self.replace && !client.databases()?.is_empty() {
             return Err(Error::NotEmpty(self.endpoint.address.clone()));
         }
@@ -123,7 +123,7 @@ struct Loader<'a> {
 impl Loader<'_> {
     fn write(&mut self, event: Event) -> Result {
         self.monitor.check_aborted()?;
-        let mut send = |piece: Piece| self.batchers[connection_of(&piece.key)].push(piece);
+        let mut send = |piece: Piece| self.batchers[connection_for_key(&piece.key)].push(piece);
         match (event, &mut self.current) {
             (Event::Key(key), current) => *current = Some(Splitter::new(key)),
             (Event::Element(element), Some(key)) => key.push(element, &mut send)?,
@@ -151,7 +151,7 @@ impl Loader<'_> {
 
 /// Returns the connection for a key. Each connection gets a contiguous range of slots, so that its
 /// pipelines turn into a few large log entries.
-fn connection_of(key: &Key) -> usize {
+fn connection_for_key(key: &Key) -> usize {
     usize::from(crc16::State::<crc16::XMODEM>::calculate(&key.name)) % SLOTS * CONNECTIONS / SLOTS
 }
 
@@ -173,7 +173,7 @@ impl Batcher {
         self.requests += piece.requests.len().max(1);
         self.bytes += piece.bytes;
         self.pieces.push(piece);
-        if !is_whole_key || self.requests >= REQUESTS_GOAL || self.bytes >= BYTES_GOAL {
+        if !is_whole_key || self.requests >= TARGET_REQUESTS || self.bytes >= TARGET_BYTES {
             self.flush()?;
         }
         Ok(())

@@ -15,8 +15,8 @@ use flin_resp::Limits;
 use crate::error::Result;
 
 // The target size of a piece, which is also the target size of a pipeline.
-pub(super) const BYTES_GOAL: usize = 1 << 20;
-pub(super) const REQUESTS_GOAL: usize = 1_000;
+pub(super) const TARGET_BYTES: usize = 1 << 20;
+pub(super) const TARGET_REQUESTS: usize = 1_000;
 
 pub(super) struct Piece {
     pub(super) key: Key,
@@ -51,7 +51,7 @@ impl Splitter {
     }
 
     pub(super) fn push(&mut self, element: Element, send: Output<'_>) -> Result {
-        if self.bytes >= BYTES_GOAL {
+        if self.bytes >= TARGET_BYTES {
             let requests = self.writer.take();
             self.send(requests, false, send)?;
         }
@@ -85,14 +85,14 @@ impl Splitter {
 
         let mut requests = requests.into_iter();
         while self.rejection.is_none() && requests.len() > 0 {
-            let part = self.repeatable(requests.by_ref().take(REQUESTS_GOAL).collect());
+            let part = self.make_idempotent(requests.by_ref().take(TARGET_REQUESTS).collect());
             send(self.piece(part, ends && requests.len() == 0))?;
             self.pieces += 1;
         }
         Ok(())
     }
 
-    fn repeatable(&mut self, mut requests: Vec<Request>) -> Vec<Request> {
+    fn make_idempotent(&mut self, mut requests: Vec<Request>) -> Vec<Request> {
         let name = &self.key.name;
         let command = requests[0][0].clone();
         let entries = requests.iter().take_while(|request| request[0] == "XADD").count();

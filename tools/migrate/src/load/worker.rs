@@ -53,7 +53,7 @@ impl<'a> Worker<'a> {
             needs_retry.push(transient.is_some());
             match (transient, self.rejection(piece, piece_replies)) {
                 (Some(reason), _) => result = Err(self.client.endpoint.unavailable(reason)),
-                (None, refusal) => self.settle(piece, piece_replies, refusal?)?,
+                (None, refusal) => self.finish_piece(piece, piece_replies, refusal?)?,
             }
         }
 
@@ -85,7 +85,12 @@ impl<'a> Worker<'a> {
         Ok(piece.rejection.clone())
     }
 
-    fn settle(&mut self, piece: &Piece, replies: &[Value], refusal: Option<String>) -> Result {
+    fn finish_piece(
+        &mut self,
+        piece: &Piece,
+        replies: &[Value],
+        refusal: Option<String>,
+    ) -> Result {
         let key = &piece.key;
         let Some(reason) = refusal else {
             self.report_lost_details(piece, replies);

@@ -9,7 +9,7 @@ use flin_rdb::commands::reply;
 use flin_rdb::{Element, Event, Key, request};
 use flin_resp::Value;
 
-use super::scan::{Description, Emit, Form, read_described};
+use super::scan::{Description, Emit, ReadMode, read_described};
 use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::threads::{join, root_cause};
@@ -28,7 +28,7 @@ pub(super) fn is_available(client: &mut Client) -> Result<bool> {
 }
 
 /// Emits all keys, while a background thread prefetches the next page.
-pub(super) fn read_all(client: &mut Client, form: Form, emit: Emit<'_>) -> Result {
+pub(super) fn read_all(client: &mut Client, form: ReadMode, emit: Emit<'_>) -> Result {
     let (sender, pages) = sync_channel(1);
     let mut fetching = Client::lazy(&client.endpoint);
     let request = |cursor: Bytes| request!["EXPORT", cursor];

@@ -10,7 +10,7 @@ pub(crate) mod shards;
 
 use crate::client::Client;
 use crate::error::Result;
-use scan::{Emit, Form};
+use scan::{Emit, ReadMode};
 
 /// The method used to read a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,10 +28,10 @@ pub enum Method {
 /// Emits all of a server's libraries and keys, one key at a time.
 pub(crate) fn read_all(client: &mut Client, emit: Emit<'_>) -> Result {
     scan::read_libraries(client, emit)?;
-    read_all_keys(client, Form::Dump, emit)
+    read_all_keys(client, ReadMode::Dump, emit)
 }
 
-pub(crate) fn read_all_keys(client: &mut Client, form: Form, emit: Emit<'_>) -> Result {
+pub(crate) fn read_all_keys(client: &mut Client, form: ReadMode, emit: Emit<'_>) -> Result {
     if export::is_available(client)? {
         export::read_all(client, form, emit)
     } else {

@@ -30,7 +30,7 @@ pub(crate) fn require(source: &Endpoint, method: Method) -> Result {
         return Ok(());
     }
 
-    let commands = needed(&info("INFO")?, method);
+    let commands = required_commands(&info("INFO")?, method);
     describe_denied(&mut client, &commands).map_or(Ok(()), |reason| Err(source.refused(reason)))
 }
 
@@ -44,7 +44,7 @@ pub(crate) fn warn_follower(client: &mut Client, monitor: &Monitor) {
 
 /// Returns the commands that are definitely needed to copy a server with this `INFO`. The
 /// comparison's commands are not included, because a copy is complete without the comparison.
-fn needed(info: &str, method: Method) -> Vec<&'static str> {
+fn required_commands(info: &str, method: Method) -> Vec<&'static str> {
     let is_cluster = info_field(info, "cluster_enabled") == Some("1");
     let has_libraries = info_field(info, "number_of_libraries").is_some_and(|count| count != "0");
     let last_database = info_databases(info).max();
@@ -121,7 +121,7 @@ mod tests {
             (small, Method::Scan, "PING, INFO, SCAN, TYPE"),
             (large, Method::Scan, "PING, INFO, FUNCTION LIST, SCAN, TYPE, SELECT"),
         ] {
-            assert_eq!(needed(info, method).join(", "), expected);
+            assert_eq!(required_commands(info, method).join(", "), expected);
         }
     }
 

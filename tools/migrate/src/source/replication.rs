@@ -13,7 +13,7 @@ use crate::endpoint::Endpoint;
 use crate::error::{Error, Result};
 
 /// How long [`Replica::next_writes`] waits for the first write.
-const POLL_TIME: Duration = Duration::from_millis(100);
+const POLL_TIMEOUT: Duration = Duration::from_millis(100);
 /// The maximum number of requests between two acknowledgements. The source drops a replica that
 /// stops acknowledging.
 const REQUESTS_MAX: usize = 1_000;
@@ -93,7 +93,7 @@ impl Replica {
             return Ok(buffered);
         }
 
-        match acknowledged.and_then(|()| self.connection.receive(POLL_TIME)) {
+        match acknowledged.and_then(|()| self.connection.receive(POLL_TIMEOUT)) {
             Ok(()) => self.heard_at = Instant::now(),
             Err(error)
                 if error.kind() == ErrorKind::TimedOut && self.heard_at.elapsed() < TIMEOUT => {}

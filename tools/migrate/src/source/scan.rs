@@ -10,20 +10,20 @@ use flin_rdb::{Element, Event, Key, read_payload, request};
 use flin_resp::Value;
 
 use super::plain;
-use crate::client::{Client, for_each_key};
+use crate::client::{Client, request_per_key};
 use crate::error::{Error, Result};
 
 /// The target size of the replies to one pipeline. Larger collections are read in pages.
 pub(crate) const PIPELINE_BYTES: u64 = 4 << 20;
 /// The size assumed for a key if the server does not report it.
-const UNKNOWN_BYTES: u64 = 256 << 10;
+const ASSUMED_KEY_BYTES: u64 = 256 << 10;
 const DECODED_BYTES_MAX: usize = 64 << 20;
 
 pub(crate) type Emit<'a> = &'a mut dyn FnMut(Event) -> Result;
 
 /// The method used to read small collections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Form {
+pub(crate) enum ReadMode {
     /// Read atomically with `DUMP`.
     Dump,
     /// Read with the same commands as applications, which are not affected by bugs in the RDB
@@ -32,7 +32,7 @@ pub(crate) enum Form {
 }
 
 /// Emits all keys, followed by the number of keys that the server hides from the user.
-pub(super) fn read_all(client: &mut Client, form: Form, emit: Emit<'_>) -> Result {
+pub(super) fn read_all(client: &mut Client, form: ReadMode, emit: Emit<'_>) -> Result {
     let mut listed = BTreeMap::<u64, u64>::new();
     client.scan(|client, database, names| {
         *listed.entry(database).or_default() += names.len() as u64;
@@ -79,7 +79,7 @@ pub(crate) fn read_described(
     client: &mut Client,
     database: u64,
     mut keys: Vec<Description>,
-    form: Form,
+    form: ReadMode,
     emit: Emit<'_>,
 ) -> Result {
     let Some(first) = keys.first() else { return Ok(()) };
@@ -112,7 +112,7 @@ pub(crate) fn describe(
     database: u64,
     names: &[Bytes],
 ) -> Result<Vec<Description>> {
-    let kinds = client.execute(database, &for_each_key("TYPE", names))?;
+    let kinds = client.execute(database, &request_per_key("TYPE", names))?;
     let describe = |(name, kind): (&Bytes, _)| {
         let kind = reply::string(kind).unwrap_or_default().escape_ascii().to_string();
         Description { name: name.clone(), kind, bytes: 0 }
@@ -127,7 +127,7 @@ pub(crate) fn describe(
     };
     let sizes = client.pipeline(database, &keys.iter().map(measure).collect::<Vec<_>>())?;
     for (key, size) in keys.iter_mut().zip(sizes) {
-        key.bytes = reply::unsigned(size).unwrap_or(UNKNOWN_BYTES);
+        key.bytes = reply::unsigned(size).unwrap_or(ASSUMED_KEY_BYTES);
     }
     Ok(keys)
 }
@@ -140,12 +140,12 @@ fn strings_first(keys: &mut [Description]) {
 
 /// A key's elements, or `None` if the key cannot be read whole. The list is empty if the key does
 /// not exist.
-type Whole = Option<Vec<Element>>;
+type WholeValue = Option<Vec<Element>>;
 
 struct KeyReader<'a> {
     client: &'a mut Client,
     database: u64,
-    form: Form,
+    form: ReadMode,
     /// Whether the server supports `PEXPIRETIME`. Redis 6 only reports the remaining TTL.
     has_expire_time: bool,
     emit: Emit<'a>,
@@ -183,13 +183,15 @@ impl KeyReader<'_> {
         Ok(())
     }
 
-    fn fetch(&mut self, keys: &[Description]) -> Result<Vec<Whole>> {
+    fn fetch(&mut self, keys: &[Description]) -> Result<Vec<WholeValue>> {
         let form = self.form;
         let request = |key: &Description| {
             let whole = match form {
                 _ if key.kind == "string" => Some(request!["GET", key.name]),
-                Form::Dump if key.bytes <= PIPELINE_BYTES => Some(request!["DUMP", key.name]),
-                Form::Plain if key.bytes < UNKNOWN_BYTES => plain::request(&key.kind, &key.name),
+                ReadMode::Dump if key.bytes <= PIPELINE_BYTES => Some(request!["DUMP", key.name]),
+                ReadMode::Plain if key.bytes < ASSUMED_KEY_BYTES => {
+                    plain::request(&key.kind, &key.name)
+                }
                 _ => None,
             };
             whole.unwrap_or_else(|| request!["EXISTS", key.name])
@@ -205,13 +207,13 @@ impl KeyReader<'_> {
         let replies =
             self.client.pipeline(self.database, &keys.iter().map(request).collect::<Vec<_>>())?;
         let mut values: Vec<_> = keys.iter().zip(replies).map(decode).collect();
-        if form == Form::Plain {
+        if form == ReadMode::Plain {
             self.add_field_expiries(keys, &mut values)?;
         }
         Ok(values)
     }
 
-    fn add_field_expiries(&mut self, keys: &[Description], values: &mut [Whole]) -> Result {
+    fn add_field_expiries(&mut self, keys: &[Description], values: &mut [WholeValue]) -> Result {
         let hashes = keys.iter().zip(values).filter_map(|(key, value)| {
             Some((plain::expiry_request(&key.name, value.as_ref()?)?, value))
         });
@@ -225,7 +227,7 @@ impl KeyReader<'_> {
 
     /// Emits a key's elements, reading them in pages if the key was not read whole. Paging is also
     /// the fallback if `DUMP` is rejected or returns a newer format.
-    fn read_value(&mut self, key: &Description, whole: Whole) -> Result<(), IncompleteRead> {
+    fn read_value(&mut self, key: &Description, whole: WholeValue) -> Result<(), IncompleteRead> {
         match whole {
             Some(elements) => elements.into_iter().try_for_each(|element| self.emit(element)),
             None => ValueReader::read(self, key.name.clone(), &key.kind),

@@ -30,7 +30,7 @@ const FIXED_PORTS: [&str; 2] = ["processes::stored_data::", "processes::upgrade:
 
 /// Runs the tests that start no server, and the doc tests.
 pub(super) fn unit(workspace: &Workspace, step: &Step) -> Result<Tests> {
-    libtest::run(of_workspace(workspace)?, &["--skip", PROCESSES], step)
+    libtest::run(workspace_test_command(workspace)?, &["--skip", PROCESSES], step)
 }
 
 /// Runs the tests that [`unit`] skips, except for the long tests.
@@ -38,7 +38,7 @@ pub(super) fn unit(workspace: &Workspace, step: &Step) -> Result<Tests> {
 /// The tests in [`FIXED_PORTS`] run in a separate process. Otherwise, they would occupy all test
 /// threads while waiting for each other.
 pub(super) fn processes(workspace: &Workspace, step: &Step) -> Result<Tests> {
-    let tests = of_workspace(workspace)?.arg("--tests");
+    let tests = workspace_test_command(workspace)?.arg("--tests");
     let run = |filters: &[&str], threads: usize, step: &Step| {
         let threads = format!("--test-threads={threads}");
         let mut harness = [filters, &[threads.as_str()]].concat();
@@ -62,7 +62,7 @@ pub(super) fn processes(workspace: &Workspace, step: &Step) -> Result<Tests> {
 /// Runs the tests marked `#[ignore = "long: ..."]`, each as a unit. Their output is not captured
 /// but goes straight to the log, so that they are not mistaken for hung tests.
 pub(super) fn long(workspace: &Workspace, step: &Step, units: Units) -> Result<Tests> {
-    let tests = of_workspace(workspace)?.arg("--tests");
+    let tests = workspace_test_command(workspace)?.arg("--tests");
     let list = tests.clone().args(["--", "--ignored", "--list"]).output()?;
     let paths: Vec<_> = list.lines().filter_map(|line| line.strip_suffix(": test")).collect();
 
@@ -83,7 +83,7 @@ pub(super) fn xtask(workspace: &Workspace, step: &Step) -> Result<Tests> {
 }
 
 /// Prepares a `cargo test` command for one package in the dev profile, with the user's `arguments`.
-pub(super) fn of_package(
+pub(super) fn package_test_command(
     workspace: &Workspace,
     package: &str,
     arguments: &[String],
@@ -118,7 +118,7 @@ fn with_programs(workspace: &Workspace, tests: Run) -> Run {
     conda::with_servers(workspace, tests.env(released::VARIABLE, released::dir(workspace)))
 }
 
-fn of_workspace(workspace: &Workspace) -> Result<Run> {
+fn workspace_test_command(workspace: &Workspace) -> Result<Run> {
     Ok(with_programs(workspace, cargo(workspace, "test")?).args(PACKAGES))
 }
 
@@ -126,15 +126,18 @@ fn of_workspace(workspace: &Workspace) -> Result<Run> {
 mod tests {
     use super::*;
 
-    fn completed(line: &str) -> String {
+    fn expanded_arguments(line: &str) -> String {
         let arguments: Vec<_> = line.split(' ').map(str::to_owned).collect();
         with_ignored_tests(&arguments).join(" ")
     }
 
     #[test]
     fn package_runs_its_ignored_tests_unless_the_user_chooses() {
-        assert!(completed("lease").starts_with("lease -- --include-ignored --skip "));
-        assert!(completed("lease -- --exact").starts_with("lease -- --exact --include-ignored "));
-        assert_eq!(completed("chaos -- --ignored"), "chaos -- --ignored");
+        assert!(expanded_arguments("lease").starts_with("lease -- --include-ignored --skip "));
+        assert!(
+            expanded_arguments("lease -- --exact")
+                .starts_with("lease -- --exact --include-ignored ")
+        );
+        assert_eq!(expanded_arguments("chaos -- --ignored"), "chaos -- --ignored");
     }
 }

@@ -95,7 +95,7 @@ impl Stage {
         ["unit-tests", "process-tests", "long-tests"].contains(&self.name)
     }
 
-    const fn growing(self) -> Self {
+    const fn extended_in_long_tier(self) -> Self {
         Self { grows: true, ..self }
     }
 }
@@ -135,7 +135,7 @@ pub(super) const STAGES: &[Stage] = {
         tests("simulation", Fast, Background, |workspace, step, scope| {
             sim::stage(workspace, step, scope.tier.seeds(), scope.units)
         })
-        .growing(),
+        .extended_in_long_tier(),
         // This stage has its own target directory, so it doesn't block other stages on cargo's
         // lock.
         check("fuzz-sources", Default, Background, fuzz::lint),
@@ -170,7 +170,7 @@ pub(super) const STAGES: &[Stage] = {
             Long => scenarios::long(workspace, step, scope.scenarios, scope.units),
             _ => scenarios::run(workspace, step, scope.scenarios),
         })
-        .growing(),
+        .extended_in_long_tier(),
         tests("long-tests", Long, Exclusive, |workspace, step, scope| {
             cargo_tests::long(workspace, step, scope.units)
         }),

@@ -25,7 +25,7 @@ use crate::{cargo, cluster, conda, gotools, parallel, released, rocksdb};
 
 /// The options that turn off resuming. A run with any of these options never skips tests that
 /// passed earlier.
-const NOT_RESUMED: [&str; 3] = ["fast", "scenario", "package"];
+const NON_RESUMING_OPTIONS: [&str; 3] = ["fast", "scenario", "package"];
 
 /// Options of `test`.
 #[derive(Debug, Args)]
@@ -45,10 +45,10 @@ pub(crate) struct Options {
     #[arg(conflicts_with_all = ["only", "scenario", "package"])]
     part: Vec<String>,
     /// With --long or --part: run the selected tests again, even if they have already passed
-    #[arg(long, requires = "long_tier", conflicts_with_all = NOT_RESUMED)]
+    #[arg(long, requires = "long_tier", conflicts_with_all = NON_RESUMING_OPTIONS)]
     restart: bool,
     /// With --long or --part: start no more tests after this many minutes, and fail if any remain
-    #[arg(long, value_name = "MINUTES", requires = "long_tier", conflicts_with_all = NOT_RESUMED)]
+    #[arg(long, value_name = "MINUTES", requires = "long_tier", conflicts_with_all = NON_RESUMING_OPTIONS)]
     stop_after: Option<u32>,
     /// Test a release build: fully optimized, and without conda-forge's RocksDB and Kubernetes
     #[arg(long, conflicts_with = "package")]
@@ -126,7 +126,7 @@ pub(crate) fn test(workspace: &Workspace, options: Options) -> Result<ExitCode> 
         left.retain(|part| !part.units.iter().all(|unit| record.has_passed(unit)));
 
         let left: Vec<_> = left.iter().map(|part| part.name).collect();
-        println!("{}", record.conclusion(&left));
+        println!("{}", record.closing_message(&left));
     }
     Ok(code)
 }
@@ -143,7 +143,7 @@ fn test_package(
 
     // Don't build the releases here, because that would make testing a single package too slow. A
     // test that needs a release reports that it is missing.
-    let tests = cargo_tests::of_package(workspace, package, arguments)?;
+    let tests = cargo_tests::package_test_command(workspace, package, arguments)?;
     // Cargo and the tests have already printed any errors.
     Ok(if tests.shown().is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
@@ -301,7 +301,7 @@ impl TestRun<'_> {
 
         // Ignore a Kubernetes failure here. It will recur and be reported when the cluster starts.
         let kubernetes = || self.will_run(Phase::Cluster).then(kubernetes);
-        self.results.group("compile", || up::both(kubernetes, flin)?.1)
+        self.results.group("compile", || up::join_if_memory_allows(kubernetes, flin)?.1)
     }
 }
 

@@ -17,7 +17,7 @@ fn following() -> Regions {
     regions
 }
 
-fn assert_keeps_its_moment(regions: &Regions, error: &Error, cause: &str) {
+fn assert_standby_time_unchanged(regions: &Regions, error: &Error, cause: &str) {
     assert!(error.to_string().contains(cause), "{error}");
     assert_eq!((regions.promote(), regions.standby.existing("abc")), (10, "a".into()));
 }
@@ -56,7 +56,7 @@ fn gap_leaves_the_standby_unchanged() {
     let mut follower = regions.follower();
     let error = follower.round().unwrap_err();
     assert_eq!(follower.moment().unwrap().time_ms, 10);
-    assert_keeps_its_moment(&regions, &error, "a chunk is missing");
+    assert_standby_time_unchanged(&regions, &error, "a chunk is missing");
 }
 
 #[test]
@@ -100,7 +100,7 @@ fn standby_does_not_reload_from_a_corrupted_backup_or_for_a_forced_promotion() {
         } else {
             regions.follower().catch_up(u64::MAX).unwrap_err()
         };
-        assert_keeps_its_moment(&regions, &error, "is missing");
+        assert_standby_time_unchanged(&regions, &error, "is missing");
     }
 }
 
@@ -213,7 +213,7 @@ fn wrong_passphrase_wrong_cluster_and_newer_version_are_reported_and_change_noth
         };
 
         let error = follower(&repository, &regions.standby).round().unwrap_err();
-        assert_keeps_its_moment(&regions, &error, cause);
+        assert_standby_time_unchanged(&regions, &error, cause);
     }
 }
 

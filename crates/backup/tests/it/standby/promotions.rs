@@ -9,7 +9,9 @@ use flin_storage::ids::PartitionId;
 
 use super::{Regions, follow, follower};
 use crate::cluster::{Cluster, put_field, user};
-use crate::transactions::{cluster_to_flush, flush_steps, in_turn, rename_steps, steps, take};
+use crate::transactions::{
+    alternating_steps, cluster_to_flush, flush_steps, rename_steps, steps, take,
+};
 
 fn apply(cluster: &Cluster, partitions: &[u16], step: &StandbyWrite) {
     for partition in partitions {
@@ -55,7 +57,7 @@ fn paged_rename_leaves_no_staged_elements() {
     for (in_snapshots, cut) in [(0, 3), (3, 5), (5, 8), (5, 12)] {
         let source = Cluster::new(2);
         ["1", "2"].into_iter().for_each(|field| drop(source.write(put_field("a", field))));
-        in_turn(0, Vec::new()).iter().for_each(|step| take(&source, step));
+        alternating_steps(0, Vec::new()).iter().for_each(|step| take(&source, step));
         let (steps, committed) = rename_steps(&source);
         steps[..in_snapshots].iter().for_each(|step| take(&source, step));
         let regions = Regions::of(source);

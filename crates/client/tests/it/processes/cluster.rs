@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use tokio::sync::Mutex;
 
 /// How long the nodes may take to form a cluster.
-const START_TIME: Duration = Duration::from_secs(60);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A running cluster. It is killed when the last test that uses it finishes.
 pub struct Cluster {
@@ -40,7 +40,7 @@ impl Cluster {
     async fn start() -> Cluster {
         let data = tempfile::tempdir().unwrap();
         let port = free_ports(3 * PORTS_PER_NODE).unwrap();
-        let mut command = Command::new(program());
+        let mut command = Command::new(node_binary());
         command.args(dev_args(port, &data.path().join("nodes"))).args(["--nodes", "3"]);
         let process = Process::start(&mut command, &data.path().join("log"))
             .expect("flin-node starts: build it with `cargo build`, or set FLIN_NODE");
@@ -56,7 +56,7 @@ impl Cluster {
             };
             match ready {
                 Ok(()) => return cluster,
-                Err(error) => assert!(began.elapsed() < START_TIME, "{error}"),
+                Err(error) => assert!(began.elapsed() < STARTUP_TIMEOUT, "{error}"),
             }
         }
     }
@@ -64,7 +64,7 @@ impl Cluster {
 
 /// Returns the path of the `flin-node` binary. `cargo test --workspace` builds it before running
 /// any tests, in the directory above the test binary's.
-fn program() -> PathBuf {
+fn node_binary() -> PathBuf {
     let beside = || env::current_exe().unwrap().parent().unwrap().with_file_name("flin-node");
     env::var_os("FLIN_NODE").map_or_else(beside, PathBuf::from)
 }

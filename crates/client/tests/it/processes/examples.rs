@@ -30,7 +30,7 @@ async fn consumer_group_example_processes_all_orders() {
 }
 
 /// Strips indentation and doc comment markers from `text`, and drops the lines that rustdoc hides.
-fn flush_left(text: &str) -> String {
+fn strip_indentation(text: &str) -> String {
     let lines = text.lines().map(|line| line.trim_start_matches("//!").trim());
     lines.filter(|line| !line.starts_with("# ")).map(|line| line.to_owned() + "\n").collect()
 }
@@ -46,8 +46,8 @@ fn docs_show_only_code_that_is_tested_here() {
     ];
 
     for (page, run) in pages {
-        let page = flush_left(page);
-        let run = flush_left(run);
+        let page = strip_indentation(page);
+        let run = strip_indentation(run);
         let blocks: Vec<_> = page.split("```rust\n").skip(1).collect();
         assert!(!blocks.is_empty());
         for block in blocks {

@@ -27,7 +27,7 @@ const DROPPED_BITS: u32 = HASH_BITS - POSITION_BITS;
 
 /// The maximum number of partitions that are read concurrently. The number starts at 1 and doubles
 /// as long as too few keys are found.
-const WIDTH_MAX: usize = 8;
+const CONCURRENCY_MAX: usize = 8;
 /// The maximum number of partitions that one `SCAN` call visits, even if it finds no keys.
 const VISITS_MAX: usize = 64;
 /// The number of adjacent keys from which a random key is chosen.
@@ -95,7 +95,7 @@ impl<P: Partitions> Listing<'_, P> {
         let mut visited = 0;
         while visited < ahead.len().min(VISITS_MAX) && keys.len() < count as usize {
             let missing = count - keys.len() as u32;
-            let width = (visited + 1).min(WIDTH_MAX);
+            let width = (visited + 1).min(CONCURRENCY_MAX);
             let batch = ahead[visited..].iter().take(width);
             let pages: Vec<_> =
                 batch.map(|partition| self.advance(*partition, position, missing)).collect();

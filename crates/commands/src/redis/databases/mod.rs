@@ -15,7 +15,7 @@ use self::partitions::InTransaction;
 pub use self::partitions::Partitions;
 use super::scan::{SCAN_COUNT, ScanOptions, parse_cursor};
 use crate::arguments::integer;
-use crate::errors::constant;
+use crate::errors::static_error;
 use crate::procedure::{DatabaseAction, Filter};
 use crate::reply::bulks;
 use crate::{Args, Command, Mode, Procedure, Result, Tx};
@@ -129,7 +129,7 @@ fn scan(tx: &mut Tx, args: &mut Args) -> Result {
 /// inside a transaction, on a dedicated thread where it blocks no other requests.
 fn visit(tx: &mut Tx, args: &Args, action: DatabaseAction) -> Result {
     if tx.is_dry() {
-        return tx.on_clients_node(args.name, Procedure::Database(action));
+        return tx.delegate_to_client_node(args.name, Procedure::Database(action));
     }
 
     tx.begin()?;
@@ -149,7 +149,7 @@ impl DatabaseAction {
                 Ok(Value::Integer(counts.into_iter().sum()))
             }
             Self::Export { .. } => {
-                Ok(constant("ERR EXPORT is not allowed in transactions and scripts"))
+                Ok(static_error("ERR EXPORT is not allowed in transactions and scripts"))
             }
             Self::Flush(database) => remove_keys(partitions, *database).await.map(|()| Value::OK),
             Self::Keys(filter) => listing(filter).keys().await.map(bulks),
@@ -184,16 +184,16 @@ async fn remove_keys<P: Partitions>(
 }
 
 /// Parses a database index.
-pub(super) fn numbered(argument: &Bytes) -> Result<Database, Value> {
-    Database::new(integer(argument)?).ok_or(constant("ERR DB index is out of range"))
+pub(super) fn parse_database(argument: &Bytes) -> Result<Database, Value> {
+    Database::new(integer(argument)?).ok_or(static_error("ERR DB index is out of range"))
 }
 
 /// Implements `SELECT index`.
 pub fn select(selected: &mut Database, index: &Bytes, mode: Mode) -> Value {
-    *selected = match numbered(index) {
+    *selected = match parse_database(index) {
         Ok(Database::DEFAULT) => Database::DEFAULT,
         Ok(_) if mode == Mode::Redirect => {
-            return constant("ERR SELECT is not allowed in cluster mode");
+            return static_error("ERR SELECT is not allowed in cluster mode");
         }
         Ok(database) => database,
         Err(error) => return error,

@@ -82,7 +82,7 @@ impl<'r, 'a, 't> InTransaction<'r, 'a, 't> {
         Ok(InTransaction { environment: tx.environment()?, tx: tx.into() })
     }
 
-    fn used(&self, partition: PartitionId, database: Database) -> Result<Vec<Bytes>> {
+    fn used_keys(&self, partition: PartitionId, database: Database) -> Result<Vec<Bytes>> {
         let mut keys = self.tx.borrow_mut().transaction()?.used_keys(partition);
         keys.retain(|key| Database::of(key) == database);
         Ok(keys)
@@ -93,8 +93,8 @@ impl<'r, 'a, 't> InTransaction<'r, 'a, 't> {
     }
 }
 
-fn unexpected_form() -> HandlerStop {
-    errors::constant("ERR a partition sent a reply of an unexpected form").into()
+fn unexpected_reply_error() -> HandlerStop {
+    errors::static_error("ERR a partition sent a reply of an unexpected form").into()
 }
 
 impl Partitions for InTransaction<'_, '_, '_> {
@@ -113,12 +113,12 @@ impl Partitions for InTransaction<'_, '_, '_> {
     }
 
     async fn count(&self, partition: PartitionId, database: Database) -> Result<i64, HandlerStop> {
-        let number = |reply: Reply| reply.to_integer().map_err(|_| unexpected_form());
+        let number = |reply: Reply| reply.to_integer().map_err(|_| unexpected_reply_error());
         let mut count = number(self.committed(partition, Filter::count(database))?)?;
 
         // For the keys that the transaction has used, count its own view instead of the committed
         // state.
-        let keys = self.used(partition, database)?;
+        let keys = self.used_keys(partition, database)?;
         if !keys.is_empty() {
             count -= number(self.committed(partition, Read::Exists { keys: keys.clone() })?)?;
             count += number(self.tx.borrow_mut().read(Read::Exists { keys })?)?;
@@ -134,11 +134,11 @@ impl Partitions for InTransaction<'_, '_, '_> {
         count: u32,
     ) -> Result<KeyPage, HandlerStop> {
         let Reply::Keys(mut page) = self.committed(partition, filter.read(position, count))? else {
-            return Err(unexpected_form());
+            return Err(unexpected_reply_error());
         };
 
         // Drop the keys that the transaction has used from the committed page.
-        let used = self.used(partition, filter.database)?;
+        let used = self.used_keys(partition, filter.database)?;
         let mut tx = self.tx.borrow_mut();
         let transaction = tx.transaction()?;
         page.keys.retain(|name| !transaction.has_used(&filter.database.key(name)));

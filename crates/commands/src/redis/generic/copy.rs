@@ -6,12 +6,12 @@ use flin_data::database::Database;
 use flin_data::operation::{Kind, Refusal};
 use flin_resp::Value;
 
-use crate::errors::{SYNTAX, constant};
-use crate::redis::databases::numbered;
+use crate::errors::{SYNTAX, static_error};
+use crate::redis::databases::parse_database;
 use crate::redis::steps::{kind_of, rename_events};
 use crate::{Args, Mode, Result, Tx};
 
-const SAME_KEY: Value = constant("ERR source and destination objects are the same");
+const SAME_KEY: Value = static_error("ERR source and destination objects are the same");
 
 pub(super) fn rename(tx: &mut Tx, args: &mut Args, replaces: bool) -> Result {
     let from = args.value()?;
@@ -25,13 +25,13 @@ pub(super) fn rename(tx: &mut Tx, args: &mut Args, replaces: bool) -> Result {
 
 pub(super) fn move_to_database(tx: &mut Tx, args: &mut Args) -> Result {
     let from = args.value()?;
-    let database = numbered(args.value()?)?;
+    let database = parse_database(args.value()?)?;
 
     tx.begin()?;
     if tx.environment()?.mode() == Mode::Redirect {
-        return Ok(constant("ERR MOVE is not allowed in cluster mode"));
+        return Ok(static_error("ERR MOVE is not allowed in cluster mode"));
     }
-    Ok(Value::Integer(move_value(tx, from, &same_name(from, database)?, false)?.into()))
+    Ok(Value::Integer(move_value(tx, from, &key_in_database(from, database)?, false)?.into()))
 }
 
 pub(super) fn copy(tx: &mut Tx, args: &mut Args) -> Result {
@@ -41,7 +41,7 @@ pub(super) fn copy(tx: &mut Tx, args: &mut Args) -> Result {
     let mut replaces = false;
     while let Some(name) = args.option() {
         match name.as_str() {
-            "DB" => database = numbered(args.value()?)?,
+            "DB" => database = parse_database(args.value()?)?,
             "REPLACE" => replaces = true,
             _ => return Ok(SYNTAX),
         }
@@ -49,16 +49,16 @@ pub(super) fn copy(tx: &mut Tx, args: &mut Args) -> Result {
 
     tx.begin()?;
     if tx.environment()?.mode() == Mode::Redirect && database != Database::DEFAULT {
-        return Ok(constant("ERR Copying to another database is not allowed in cluster mode"));
+        return Ok(static_error("ERR Copying to another database is not allowed in cluster mode"));
     }
 
-    let to = same_name(to, database)?;
-    let is_copied = is_possible(tx, from, &to, replaces)? && tx.transaction()?.copy(from, &to)?;
+    let to = key_in_database(to, database)?;
+    let is_copied = can_copy(tx, from, &to, replaces)? && tx.transaction()?.copy(from, &to)?;
     Ok(Value::Integer(is_copied.into()))
 }
 
 /// Returns the stored key that has the same name as `key`, but in `database`.
-fn same_name(key: &Bytes, database: Database) -> Result<Bytes, Refusal> {
+fn key_in_database(key: &Bytes, database: Database) -> Result<Bytes, Refusal> {
     let key = database.key(&Database::split(key).1);
     database.check(&key).map(|()| key)
 }
@@ -69,13 +69,13 @@ fn move_value(tx: &mut Tx, from: &Bytes, to: &Bytes, replaces: bool) -> Result<b
         false => [(from, "move_from"), (to, "move_to")],
     };
     rename_events(tx, &events, |tx| {
-        Ok(is_possible(tx, from, to, replaces)? && tx.transaction()?.rename(from, to)?)
+        Ok(can_copy(tx, from, to, replaces)? && tx.transaction()?.rename(from, to)?)
     })
 }
 
 /// Returns whether `from` can be copied or moved to `to`. The source must exist, and the
 /// destination may only exist if `replaces` is true.
-fn is_possible(tx: &mut Tx, from: &Bytes, to: &Bytes, replaces: bool) -> Result<bool> {
+fn can_copy(tx: &mut Tx, from: &Bytes, to: &Bytes, replaces: bool) -> Result<bool> {
     if from == to {
         return Err(SAME_KEY.into());
     }
@@ -85,7 +85,7 @@ fn is_possible(tx: &mut Tx, from: &Bytes, to: &Bytes, replaces: bool) -> Result<
         // Queues and topics find their shards by name, and message ids are tied to one partition's
         // log.
         (Some(Kind::Queue | Kind::Topic), _) | (_, Some(Kind::Queue | Kind::Topic)) => {
-            Err(constant("ERR queues and topics cannot be renamed, copied or replaced").into())
+            Err(static_error("ERR queues and topics cannot be renamed, copied or replaced").into())
         }
         _ => Ok(true),
     }

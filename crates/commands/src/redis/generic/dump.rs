@@ -8,7 +8,7 @@ use flin_rdb::{Element, Error, ValueEncoder, read_payload, read_string_payload};
 use flin_resp::{PAYLOAD_BYTES_MAX, Value};
 
 use crate::arguments::integer;
-use crate::errors::{SYNTAX, constant};
+use crate::errors::{SYNTAX, static_error};
 use crate::redis::steps::{call, kind_of, rename_events};
 use crate::reply::check_size;
 use crate::{Args, HandlerStop, Result, Tx};
@@ -22,7 +22,7 @@ pub(super) fn dump(tx: &mut Tx, args: &mut Args) -> Result {
     tx.begin()?;
     let Some(kind) = kind_of(tx, key)? else { return Ok(Value::Null) };
     if matches!(kind, Kind::Queue | Kind::Topic) {
-        return Ok(constant("ERR queues and topics cannot be dumped"));
+        return Ok(static_error("ERR queues and topics cannot be dumped"));
     }
 
     if kind == Kind::String
@@ -114,12 +114,12 @@ pub(super) fn restore(tx: &mut Tx, args: &mut Args) -> Result {
 
     let ms = integer(ttl)?;
     if ms < 0 {
-        return Ok(constant("ERR Invalid TTL value, must be >= 0"));
+        return Ok(static_error("ERR Invalid TTL value, must be >= 0"));
     }
 
     tx.begin()?;
     if kind_of(tx, key)?.is_some() && !replaces {
-        return Ok(constant("BUSYKEY Target key name already exists."));
+        return Ok(static_error("BUSYKEY Target key name already exists."));
     }
 
     tx.expect_elements(payload.len() / PAYLOAD_ELEMENT_BYTES)?;
@@ -151,9 +151,9 @@ pub(super) fn restore(tx: &mut Tx, args: &mut Args) -> Result {
 fn unreadable(error: Error) -> Value {
     match error {
         Error::Checksum | Error::Version(_) => {
-            constant("ERR DUMP payload version or checksum are wrong")
+            static_error("ERR DUMP payload version or checksum are wrong")
         }
-        _ => constant("ERR Bad data format"),
+        _ => static_error("ERR Bad data format"),
     }
 }
 

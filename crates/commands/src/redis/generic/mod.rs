@@ -11,32 +11,32 @@ use flin_resp::Value;
 
 use super::steps::kind_of;
 use crate::arguments::{integer, milliseconds};
-use crate::errors::{SYNTAX, constant};
-use crate::reply::plain;
+use crate::errors::{SYNTAX, static_error};
+use crate::reply::to_resp;
 use crate::{Args, Command, Operation, Result, Tx};
 
 pub(super) const COMMANDS: &[Command] = {
     use crate::command::row::*;
     const MEMORY: &[Command] = &[
         command("help", 2, &[Loading], Server).docs("", "Lists the subcommands."),
-        command("usage", -3, &[ReadOnly], Server).key_spec(KEY_OF_SUBCOMMAND, Scope::Key).docs(
+        command("usage", -3, &[ReadOnly], Server).key_spec(SUBCOMMAND_KEY, Scope::Key).docs(
             "key [SAMPLES count]",
             "Returns the uncompressed size of a key and its value in bytes.",
         ),
     ];
     const OBJECT: &[Command] = &[
         command("encoding", 3, &[ReadOnly], Generic)
-            .key_spec(KEY_OF_SUBCOMMAND, Scope::Key)
+            .key_spec(SUBCOMMAND_KEY, Scope::Key)
             .docs("key", "Returns the encoding that Redis uses for large values of this type."),
         command("help", 2, &[Loading], Generic).docs("", "Lists the subcommands."),
-        command("idletime", 3, &[ReadOnly], Generic).key_spec(KEY_OF_SUBCOMMAND, Scope::Key).docs(
+        command("idletime", 3, &[ReadOnly], Generic).key_spec(SUBCOMMAND_KEY, Scope::Key).docs(
             "key",
             "Returns a lower bound on the seconds since a Redis command last named the key on any \
                  node. Keys share 262,144 timestamps, which are reset when a node restarts, so the \
                  result can be much too low. gRPC requests are not tracked.",
         ),
         command("refcount", 3, &[ReadOnly], Generic)
-            .key_spec(KEY_OF_SUBCOMMAND, Scope::Key)
+            .key_spec(SUBCOMMAND_KEY, Scope::Key)
             .docs("key", "Returns 1, because values are never shared."),
     ];
     &[
@@ -85,7 +85,7 @@ pub(super) const COMMANDS: &[Command] = {
             ),
         command("memory", -2, &[ReadOnly], Server)
             .handler(memory)
-            .key_spec(KEY_OF_SUBCOMMAND, Scope::Key)
+            .key_spec(SUBCOMMAND_KEY, Scope::Key)
             .docs("subcommand", "Reports the size of keys.")
             .subcommands(MEMORY),
         command("move", 3, &[Write], Generic)
@@ -97,7 +97,7 @@ pub(super) const COMMANDS: &[Command] = {
             ),
         command("object", -2, &[ReadOnly], Generic)
             .handler(object)
-            .key_spec(KEY_OF_SUBCOMMAND, Scope::Key)
+            .key_spec(SUBCOMMAND_KEY, Scope::Key)
             .docs("subcommand", "Inspects the internals of keys.")
             .subcommands(OBJECT),
         command("persist", 2, &[Write, Fast], Generic)
@@ -209,7 +209,7 @@ fn expire(tx: &mut Tx, args: &mut Args, unit: TtlUnit, at: fn(i64) -> ExpireTime
     let time = args.value()?;
     let condition = expire_condition(args)?;
     let at = at(milliseconds(time, unit, args.name)?);
-    tx.write(Write::Expire { key, at, condition }).map(plain)
+    tx.write(Write::Expire { key, at, condition }).map(to_resp)
 }
 
 /// Parses `[NX|XX|GT|LT ...]`.
@@ -235,10 +235,10 @@ fn expire_condition(args: &mut Args) -> Result<ExpireCondition, Value> {
         (false, false, false, false) => Ok(ExpireCondition::Always),
         (true, false, false, false) => Ok(ExpireCondition::Nx),
         (true, ..) => {
-            Err(constant("ERR NX and XX, GT or LT options at the same time are not compatible"))
+            Err(static_error("ERR NX and XX, GT or LT options at the same time are not compatible"))
         }
         (_, _, true, true) => {
-            Err(constant("ERR GT and LT options at the same time are not compatible"))
+            Err(static_error("ERR GT and LT options at the same time are not compatible"))
         }
         (_, _, true, false) => Ok(ExpireCondition::Gt),
         (_, true, _, true) => Ok(ExpireCondition::XxLt),
@@ -248,15 +248,15 @@ fn expire_condition(args: &mut Args) -> Result<ExpireCondition, Value> {
 }
 
 fn persist(tx: &mut Tx, args: &mut Args) -> Result {
-    tx.write(Write::Persist { key: args.parse()? }).map(plain)
+    tx.write(Write::Persist { key: args.parse()? }).map(to_resp)
 }
 
 fn ttl(tx: &mut Tx, args: &mut Args, unit: TtlUnit, absolute: bool) -> Result {
-    tx.read(Read::Ttl { key: args.parse()?, unit, absolute }).map(plain)
+    tx.read(Read::Ttl { key: args.parse()?, unit, absolute }).map(to_resp)
 }
 
 fn type_of(tx: &mut Tx, args: &mut Args) -> Result {
-    tx.read(Read::Type { key: args.parse()? }).map(plain)
+    tx.read(Read::Type { key: args.parse()? }).map(to_resp)
 }
 
 /// Implements `MEMORY USAGE key [SAMPLES count]`.
@@ -270,7 +270,7 @@ fn memory(tx: &mut Tx, args: &mut Args) -> Result {
         }
         _ => return Ok(SYNTAX),
     };
-    tx.read(Read::Database(DatabaseRead::Size(key.clone()))).map(plain)
+    tx.read(Read::Database(DatabaseRead::Size(key.clone()))).map(to_resp)
 }
 
 /// Implements `OBJECT ENCODING key`, `OBJECT IDLETIME key` and `OBJECT REFCOUNT key`.

@@ -8,7 +8,7 @@ use flin_data::operation::{Kind, Refusal, VALUE_BYTES_MAX};
 use flin_resp::Value;
 
 use crate::arguments::{from_text, integer};
-use crate::errors::{SYNTAX, constant};
+use crate::errors::{SYNTAX, static_error};
 use crate::redis::steps::{call, kind_of, rename_events, strings};
 use crate::reply::check_size;
 use crate::{Args, HandlerStop, Result, Tx};
@@ -139,7 +139,7 @@ fn number(text: &[u8]) -> Result<f64, Value> {
     let number = if text.is_empty() { Some(0_f64) } else { from_text(text.trim_ascii_start()) };
     number
         .filter(|number| !number.is_nan())
-        .ok_or(constant("ERR One or more scores can't be converted into double"))
+        .ok_or(static_error("ERR One or more scores can't be converted into double"))
 }
 
 /// Looks up a value with [`value_of`] and adds its size to `bytes`. Fails if the total exceeds the

@@ -13,7 +13,7 @@ use flin_resp::Value;
 
 use self::point::Point;
 use self::search::{coordinates, georadius, geosearch, member};
-use super::sorted_sets::scores::changed;
+use super::sorted_sets::scores::changed_count;
 use crate::errors::SYNTAX;
 use crate::reply::first;
 use crate::{Args, Command, Result, Tx};
@@ -115,7 +115,7 @@ fn geoadd(tx: &mut Tx, args: &mut Args) -> Result {
         Ok((member.clone(), values::point(longitude, latitude)?.score()))
     });
     let members = members.collect::<Result<_, Value>>()?;
-    let format = if counts_updates { changed } else { first };
+    let format = if counts_updates { changed_count } else { first };
     tx.write_sorted_set(key, SortedSetWrite::Add { members, condition }).map(format)
 }
 
@@ -128,19 +128,19 @@ fn geodist(tx: &mut Tx, args: &mut Args) -> Result {
         _ => return Ok(SYNTAX),
     };
 
-    let mut points = tx.scores(key, members)?.flatten().map(Point::of_score);
+    let mut points = tx.scores(key, members)?.flatten().map(Point::from_score);
     let (Some(from), Some(to)) = (points.next(), points.next()) else { return Ok(Value::Null) };
-    Ok(values::distance_reply(from.meters_to(to) / unit_meters))
+    Ok(values::distance_reply(from.distance_meters(to) / unit_meters))
 }
 
 fn geohash(tx: &mut Tx, args: &mut Args) -> Result {
     let scores = tx.scores(args.value()?, args.rest().to_vec())?;
-    let text = |score| Value::bulk(Point::of_score(score).geohash_text());
+    let text = |score| Value::bulk(Point::from_score(score).geohash_text());
     Ok(Value::Array(scores.map(|score| score.map_or(Value::Null, text)).collect()))
 }
 
 fn geopos(tx: &mut Tx, args: &mut Args) -> Result {
     let scores = tx.scores(args.value()?, args.rest().to_vec())?;
-    let position = |score| values::point_reply(Point::of_score(score));
+    let position = |score| values::point_reply(Point::from_score(score));
     Ok(Value::Array(scores.map(|score| score.map_or(Value::NullArray, position)).collect()))
 }

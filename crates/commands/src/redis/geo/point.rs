@@ -21,7 +21,7 @@ pub(super) struct Point {
 
 impl Point {
     /// Returns the center of the cell whose geohash is `score`.
-    pub(super) fn of_score(score: Score) -> Point {
+    pub(super) fn from_score(score: Score) -> Point {
         let center = |hash: i64, max: f64| {
             let cell: i64 = (0..BITS).map(|bit| ((hash >> (2 * bit)) & 1) << bit).sum();
             let edge = |cell: i64| cell as f64 / CELLS as f64 * (2.0 * max) - max;
@@ -32,7 +32,7 @@ impl Point {
     }
 
     pub(super) fn score(self) -> Score {
-        score_of(self.geohash(LATITUDE_MAX))
+        geohash_to_score(self.geohash(LATITUDE_MAX))
     }
 
     /// Returns the standard geohash string, whose latitude range extends to the poles. As in Redis,
@@ -47,7 +47,7 @@ impl Point {
     }
 
     /// Returns the great-circle distance to `other`, using the haversine formula.
-    pub(super) fn meters_to(self, other: Point) -> f64 {
+    pub(super) fn distance_meters(self, other: Point) -> f64 {
         let haversine =
             |from: f64, to: f64| ((to.to_radians() - from.to_radians()) / 2.0).sin().powi(2);
         let cosines = self.latitude.to_radians().cos() * other.latitude.to_radians().cos();
@@ -74,6 +74,6 @@ pub(super) fn interleave(column: i64, row: i64) -> i64 {
     (spread(column) << 1) | spread(row)
 }
 
-pub(super) fn score_of(geohash: i64) -> Score {
+pub(super) fn geohash_to_score(geohash: i64) -> Score {
     Score::new(geohash as f64).expect("an integer is a number")
 }

@@ -131,10 +131,10 @@ impl Search {
         for range in self.shape.cover(center) {
             let candidates = tx.read_sorted_set(&self.key, SortedSetRead::ascending(range))?;
             for (member, score) in scored_members(candidates) {
-                let point = Point::of_score(score);
+                let point = Point::from_score(score);
                 if self.shape.contains(center, point) {
-                    let distance =
-                        Score::new(center.meters_to(point) / self.unit_meters).unwrap_or_default();
+                    let distance = Score::new(center.distance_meters(point) / self.unit_meters)
+                        .unwrap_or_default();
                     bytes += member.len() + size_of::<Score>();
                     matches.push(Match { member, score, distance });
                 }
@@ -153,8 +153,8 @@ impl Search {
             Center::Member(member) => vec![member.clone()],
         };
         match tx.scores(&self.key, members)?.next().flatten() {
-            Some(score) => Ok(Point::of_score(score)),
-            None => Err(errors::constant("ERR could not decode requested zset member").into()),
+            Some(score) => Ok(Point::from_score(score)),
+            None => Err(errors::static_error("ERR could not decode requested zset member").into()),
         }
     }
 }
@@ -170,7 +170,7 @@ impl Output {
             "WITHCOORD" => self.with_coordinates = true,
             "COUNT" => match usize::try_from(args.parse::<i64>()?) {
                 Ok(count @ 1..) => self.count = Some(count),
-                _ => return Err(errors::constant("ERR COUNT must be > 0")),
+                _ => return Err(errors::static_error("ERR COUNT must be > 0")),
             },
             _ => return Err(SYNTAX),
         }
@@ -186,7 +186,7 @@ impl Output {
             )));
         }
         if self.any && self.count.is_none() {
-            return Err(errors::constant("ERR the ANY argument requires COUNT argument"));
+            return Err(errors::static_error("ERR the ANY argument requires COUNT argument"));
         }
         Ok(())
     }
@@ -202,7 +202,7 @@ impl Output {
         let mut parts = vec![Value::Bulk(member)];
         parts.extend(self.with_distance.then(|| distance_reply(distance.get())));
         parts.extend(self.with_hash.then(|| Value::Integer(score.get() as i64)));
-        parts.extend(self.with_coordinates.then(|| point_reply(Point::of_score(score))));
+        parts.extend(self.with_coordinates.then(|| point_reply(Point::from_score(score))));
         Value::Array(parts)
     }
 }
@@ -219,7 +219,7 @@ pub(super) fn coordinates(args: &mut Args) -> Result<Center, Value> {
 fn circle(args: &mut Args) -> Result<(Shape, f64), Value> {
     let radius = length("radius", args.value()?)?;
     if radius < 0.0 {
-        return Err(errors::constant("ERR radius cannot be negative"));
+        return Err(errors::static_error("ERR radius cannot be negative"));
     }
     let unit = unit_meters(args.value()?)?;
     Ok((Shape::Circle { radius: radius * unit }, unit))
@@ -230,7 +230,7 @@ fn rectangle(args: &mut Args) -> Result<(Shape, f64), Value> {
     let width = length("width", args.value()?)?;
     let height = length("height", args.value()?)?;
     if width < 0.0 || height < 0.0 {
-        return Err(errors::constant("ERR height or width cannot be negative"));
+        return Err(errors::static_error("ERR height or width cannot be negative"));
     }
     let unit = unit_meters(args.value()?)?;
     Ok((Shape::Box { width: width * unit, height: height * unit }, unit))

@@ -6,7 +6,8 @@ use std::f64::consts::PI;
 use flin_data::operation::{Boundary, SortedRange};
 
 use super::point::{
-    CELLS, EARTH_RADIUS_METERS, LATITUDE_MAX, LONGITUDE_MAX, Point, cell, interleave, score_of,
+    CELLS, EARTH_RADIUS_METERS, LATITUDE_MAX, LONGITUDE_MAX, Point, cell, geohash_to_score,
+    interleave,
 };
 
 /// An area around a center point, with dimensions in meters.
@@ -19,10 +20,11 @@ pub(super) enum Shape {
 impl Shape {
     pub(super) fn contains(self, center: Point, point: Point) -> bool {
         match self {
-            Shape::Circle { radius } => center.meters_to(point) <= radius,
+            Shape::Circle { radius } => center.distance_meters(point) <= radius,
             Shape::Box { width, height } => {
                 let corner = Point { latitude: point.latitude, ..center };
-                center.meters_to(corner) <= height / 2.0 && corner.meters_to(point) <= width / 2.0
+                center.distance_meters(corner) <= height / 2.0
+                    && corner.distance_meters(point) <= width / 2.0
             }
         }
     }
@@ -30,7 +32,7 @@ impl Shape {
     /// Returns at most nine disjoint geohash ranges, in ascending order, that contain every point
     /// of the shape.
     pub(super) fn cover(self, center: Point) -> impl Iterator<Item = SortedRange> {
-        let (across, up) = self.reach_degrees(center);
+        let (across, up) = self.extent_degrees(center);
         let [west, east] = [-across, across].map(|by| cell(center.longitude + by, LONGITUDE_MAX));
         let [south, north] =
             [-up, up].map(|by| cell(center.latitude + by, LATITUDE_MAX).clamp(0, CELLS - 1));
@@ -45,14 +47,14 @@ impl Shape {
             .flat_map(|column| squares(south, north).map(move |row| interleave(column, row)))
             .collect();
 
-        let before = |geohash| Boundary::Before(score_of(geohash));
+        let before = |geohash| Boundary::Before(geohash_to_score(geohash));
         starts
             .into_iter()
             .map(move |start| SortedRange::Score(before(start), before(start + (1 << (2 * shift)))))
     }
 
     /// Returns how far the shape extends from `center`, in degrees of longitude and of latitude.
-    fn reach_degrees(self, center: Point) -> (f64, f64) {
+    fn extent_degrees(self, center: Point) -> (f64, f64) {
         let meters = match self {
             Shape::Circle { radius } => [radius, radius],
             Shape::Box { width, height } => [width / 2.0, height / 2.0],

@@ -28,7 +28,7 @@ pub(super) fn unit_meters(unit: &Bytes) -> Result<f64, Value> {
         b"KM" => Ok(1000.0),
         b"FT" => Ok(0.3048),
         b"MI" => Ok(1609.34),
-        _ => Err(errors::constant("ERR unsupported unit provided. please use M, KM, FT, MI")),
+        _ => Err(errors::static_error("ERR unsupported unit provided. please use M, KM, FT, MI")),
     }
 }
 

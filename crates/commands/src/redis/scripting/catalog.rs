@@ -82,7 +82,7 @@ impl Catalog {
         true
     }
 
-    fn with_source(&self, name: &str, source: &Bytes) -> Option<Arc<Library>> {
+    fn find_unchanged_library(&self, name: &str, source: &Bytes) -> Option<Arc<Library>> {
         self.libraries.get(name).filter(|library| library.source == source).cloned()
     }
 }
@@ -123,7 +123,7 @@ fn fetch(tx: &mut Tx, known: &Catalog) -> Result<Catalog> {
     let Value::Map(fields) = reply::map(all) else { return Ok(catalog) };
     for field in fields {
         let (Value::Bulk(name), Value::Bulk(value)) = field else { continue };
-        match known.with_source(&String::from_utf8_lossy(&name), &value) {
+        match known.find_unchanged_library(&String::from_utf8_lossy(&name), &value) {
             Some(library) => catalog.insert(library)?,
             None if name == VERSION => catalog.version = Bytes::copy_from_slice(&value),
             None => catalog.insert(Arc::new(flin_script::compile_library(&value)?))?,
@@ -148,8 +148,9 @@ pub(super) fn update(
     for name in old.libraries.keys().filter(|name| !new.libraries.contains_key(*name)) {
         LIBRARIES.call(tx, "hdel", &[name.as_bytes()])?;
     }
-    for library in
-        new.libraries().filter(|entry| old.with_source(&entry.name, &entry.source).is_none())
+    for library in new
+        .libraries()
+        .filter(|entry| old.find_unchanged_library(&entry.name, &entry.source).is_none())
     {
         LIBRARIES.call(tx, "hset", &[library.name.as_bytes(), &library.source])?;
     }

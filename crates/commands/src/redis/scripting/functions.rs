@@ -12,7 +12,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::catalog::{self, Catalog};
 use super::host::{self, Access};
 use super::is_flush_mode;
-use crate::errors::{constant, subcommand_syntax};
+use crate::errors::{static_error, subcommand_syntax};
 use crate::{Args, Result, Tx};
 
 /// The header of a dump. It is followed by each library's length-prefixed source, and then by a
@@ -24,8 +24,9 @@ pub(super) fn fcall(tx: &mut Tx, args: &mut Args, access: Access) -> Result {
     let request = *args;
     let catalog = catalog::read(tx)?;
     let (library, function) =
-        catalog.function(args.value()?).ok_or(constant("ERR Function not found"))?;
-    let key_count = args.parse::<i64>().map_err(|_| constant("ERR Bad number of keys provided"))?;
+        catalog.function(args.value()?).ok_or(static_error("ERR Function not found"))?;
+    let key_count =
+        args.parse::<i64>().map_err(|_| static_error("ERR Bad number of keys provided"))?;
     let (keys, arguments) = host::split_keys(key_count, args.rest())?;
 
     host::run(tx, request, access, Some(function.flags), |host| {
@@ -45,7 +46,7 @@ pub(super) fn function(tx: &mut Tx, args: &mut Args) -> Result {
         ("LOAD", [options @ .., source]) => load(tx, options, source),
         ("DELETE", [library]) => delete(tx, &String::from_utf8_lossy(library)),
         ("FLUSH", options) if is_flush_mode(options) => catalog::flush(tx).map(|()| Value::OK),
-        ("FLUSH", [_]) => Ok(constant("ERR FUNCTION FLUSH only supports SYNC|ASYNC option")),
+        ("FLUSH", [_]) => Ok(static_error("ERR FUNCTION FLUSH only supports SYNC|ASYNC option")),
         ("LIST", options) => Ok(list(&*catalog::read(tx)?, options)?),
         ("STATS", []) => {
             // A slow function runs on the leader of its keys, which could be any node.
@@ -78,7 +79,7 @@ fn load(tx: &mut Tx, options: &[Bytes], source: &Bytes) -> Result {
 
 fn delete(tx: &mut Tx, name: &str) -> Result {
     catalog::update(tx, |catalog| {
-        catalog.remove(name).then_some(()).ok_or(constant("ERR Library not found"))
+        catalog.remove(name).then_some(()).ok_or(static_error("ERR Library not found"))
     })?;
     Ok(Value::OK)
 }
@@ -91,7 +92,7 @@ fn list(catalog: &Catalog, options: &[Bytes]) -> Result<Value, Value> {
         match option.to_ascii_lowercase().as_slice() {
             b"withcode" if !with_code => with_code = true,
             b"libraryname" if pattern.is_none() => {
-                let missing = constant("ERR library name argument was not given");
+                let missing = static_error("ERR library name argument was not given");
                 pattern = Some(options.next().ok_or(missing)?);
             }
             _ => {
@@ -185,13 +186,13 @@ fn parse_dump(payload: &[u8]) -> Option<Vec<&[u8]>> {
 
 fn restore(tx: &mut Tx, payload: &[u8], policy: &[u8]) -> Result {
     if !matches!(policy, b"append" | b"replace" | b"flush") {
-        return Ok(constant(
+        return Ok(static_error(
             "ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.",
         ));
     }
 
-    let sources =
-        parse_dump(payload).ok_or(constant("ERR DUMP payload version or checksum are wrong"))?;
+    let sources = parse_dump(payload)
+        .ok_or(static_error("ERR DUMP payload version or checksum are wrong"))?;
     let libraries =
         sources.into_iter().map(flin_script::compile_library).collect::<Result<Vec<_>, _>>()?;
 

@@ -11,8 +11,8 @@ use flin_resp::Value;
 use flin_script::{Aborted, Flags, Host, MEMORY_BYTES_MAX, StopCheck, Stopped};
 use rustix::time::{ClockId, clock_gettime};
 
-use super::running::{Run, SLOW_TIME};
-use crate::errors::{self, constant};
+use super::running::{Run, SLOW_THRESHOLD};
+use crate::errors::{self, static_error};
 use crate::redis::databases;
 use crate::{
     Args, Command, CommandCategory, Environment, Flag, HandlerStop, Messages, Result, Scheduling,
@@ -20,16 +20,16 @@ use crate::{
 };
 
 /// The time limit for a script.
-const TIME_MAX: Duration = Duration::from_secs(5);
+const TIME_LIMIT: Duration = Duration::from_secs(5);
 /// The time limit for a bulk script. The writes that are queued behind it wait for up to 10
 /// seconds.
-const BULK_TIME_MAX: Duration = Duration::from_secs(8);
+const BULK_TIME_LIMIT: Duration = Duration::from_secs(8);
 /// The time slice for Lua code in an executor, measured in the interpreter's periodic checks of
 /// whether to stop. It corresponds to 500,000 instructions, or a few milliseconds.
 const EXECUTOR_CHECKS_MAX: usize = 2_500;
 
 /// The same slice as a duration, which bounds scripts whose instructions copy a lot of data.
-const EXECUTOR_TIME_MAX: Duration = Duration::from_millis(10);
+const EXECUTOR_TIME_SLICE: Duration = Duration::from_millis(10);
 /// The cost, in steps, of the instructions between two stop checks. These steps are charged to the
 /// whole transaction's time slice, and thus to its log entry.
 const STEPS_PER_CHECK: usize = 2;
@@ -43,11 +43,12 @@ const MESSAGE_OVERHEAD_BYTES: usize = 128;
 /// The maximum total size of the `MONITOR` lines that can wait for one request's commit.
 const MONITORED_BYTES_MAX: usize = 256 << 10;
 
-const UNKNOWN: Value = constant("ERR Unknown Redis command called from script");
-const WRONG_ARITY: Value = constant("ERR Wrong number of args calling Redis command from script");
-const NOT_ALLOWED: Value = constant("ERR This Redis command is not allowed from script");
-const READ_ONLY: Value = constant("ERR Write commands are not allowed from read-only scripts.");
-const KILLED: Value = constant("ERR Script killed by user with SCRIPT KILL...");
+const UNKNOWN: Value = static_error("ERR Unknown Redis command called from script");
+const WRONG_ARITY: Value =
+    static_error("ERR Wrong number of args calling Redis command from script");
+const NOT_ALLOWED: Value = static_error("ERR This Redis command is not allowed from script");
+const READ_ONLY: Value = static_error("ERR Write commands are not allowed from read-only scripts.");
+const KILLED: Value = static_error("ERR Script killed by user with SCRIPT KILL...");
 
 /// The access that the calling command grants to a script.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -59,9 +60,9 @@ pub(super) enum Access {
 /// Splits `rest` into a script's `count` keys and its remaining arguments.
 pub(super) fn split_keys(count: i64, rest: &[Bytes]) -> Result<(&[Bytes], &[Bytes]), Value> {
     let count =
-        usize::try_from(count).map_err(|_| constant("ERR Number of keys can't be negative"))?;
+        usize::try_from(count).map_err(|_| static_error("ERR Number of keys can't be negative"))?;
     rest.split_at_checked(count)
-        .ok_or(constant("ERR Number of keys can't be greater than number of args"))
+        .ok_or(static_error("ERR Number of keys can't be greater than number of args"))
 }
 
 /// Runs `script` with a host through which it can call commands. If the script is stopped, none of
@@ -76,7 +77,9 @@ pub(super) fn run(
 ) -> Result {
     let is_read_only = flags.map_or(access == Access::ReadOnly, Flags::no_writes);
     if access == Access::ReadOnly && !is_read_only {
-        return Ok(constant("ERR Can not execute a script with write flag using *_ro command."));
+        return Ok(static_error(
+            "ERR Can not execute a script with write flag using *_ro command.",
+        ));
     }
 
     let environment = tx.environment()?;
@@ -109,25 +112,28 @@ pub(super) fn run(
         (None, Stopped::ByHost, Some(run)) if run.is_killed() => HandlerStop::Rollback(KILLED),
         (None, Stopped::ByHost, Some(_)) => {
             host.tx.report.has_timed_out = true;
-            exceeded(&format!("time limit of {} seconds", time_max(environment).as_secs()))
+            limit_exceeded_error(&format!(
+                "time limit of {} seconds",
+                time_max(environment).as_secs()
+            ))
         }
     })
 }
 
 fn time_max(environment: &dyn Environment) -> Duration {
-    if environment.scheduling() == Scheduling::Bulk { BULK_TIME_MAX } else { TIME_MAX }
+    if environment.scheduling() == Scheduling::Bulk { BULK_TIME_LIMIT } else { TIME_LIMIT }
 }
 
 /// Returns the CPU time that this thread has used.
-fn thread_time() -> Duration {
+fn thread_cpu_time() -> Duration {
     clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
 }
 
 fn out_of_memory() -> HandlerStop {
-    exceeded(&format!("memory limit of {} MiB", MEMORY_BYTES_MAX >> 20))
+    limit_exceeded_error(&format!("memory limit of {} MiB", MEMORY_BYTES_MAX >> 20))
 }
 
-fn exceeded(limit: &str) -> HandlerStop {
+fn limit_exceeded_error(limit: &str) -> HandlerStop {
     HandlerStop::Rollback(Value::error(format!(
         "ERR Script exceeded the {limit}; nothing was written"
     )))
@@ -177,21 +183,21 @@ impl Host for TransactionHost<'_, '_, '_> {
         }
 
         let (checks_max, slice) = match self.environment.scheduling() {
-            Scheduling::Executor => (EXECUTOR_CHECKS_MAX, EXECUTOR_TIME_MAX),
-            _ => (usize::MAX, SLOW_TIME),
+            Scheduling::Executor => (EXECUTOR_CHECKS_MAX, EXECUTOR_TIME_SLICE),
+            _ => (usize::MAX, SLOW_THRESHOLD),
         };
 
         // Measure CPU time, so that waiting for rows or for a CPU does not count against the slice.
-        // Otherwise the script would be moved out of its shared commit and then conflict with that commit,
-        // which would make a busy node even
-        // busier. Reading the CPU time takes a system call, so
-        // only start measuring halfway through the slice.
+        // Otherwise the script would be moved out of its shared commit and then conflict with that
+        // commit, which would make a busy node even busier. Reading the CPU time takes a system
+        // call, so only start measuring halfway through the slice.
         let checks = self.checks.clone();
         let used = OnceCell::new();
         Box::new(move || {
             checks.replace(checks.get() + 1) >= checks_max
                 || (began.elapsed() > slice / 2
-                    && thread_time().saturating_sub(*used.get_or_init(thread_time)) > slice / 2)
+                    && thread_cpu_time().saturating_sub(*used.get_or_init(thread_cpu_time))
+                        > slice / 2)
         })
     }
 }
@@ -208,7 +214,7 @@ impl TransactionHost<'_, '_, '_> {
             ("ping", _) => Ok(errors::wrong_arity(command, None)),
             ("time", _) => Ok(reply::time(self.environment.now())),
             ("select", [number]) => {
-                self.tx.database = databases::numbered(number)?;
+                self.tx.database = databases::parse_database(number)?;
                 Ok(Value::OK)
             }
             ("publish" | "spublish", _) => self.publish(command, request),

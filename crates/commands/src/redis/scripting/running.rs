@@ -12,7 +12,7 @@ use crate::Args;
 
 /// The running time after which a script counts as slow. A slow script leaves its shared commit and
 /// can be killed.
-pub(super) const SLOW_TIME: Duration = Duration::from_millis(100);
+pub(super) const SLOW_THRESHOLD: Duration = Duration::from_millis(100);
 
 #[derive(Default)]
 pub(super) struct Running(Mutex<Vec<Weak<Run>>>);
@@ -38,8 +38,9 @@ impl Running {
     /// Returns the slow functions if `functions` is set, and the slow scripts otherwise. The oldest
     /// run comes first.
     pub(super) fn slow(&self, functions: bool) -> Vec<Arc<Run>> {
-        let wanted =
-            |run: &Arc<Run>| run.is_function() == functions && run.began.elapsed() >= SLOW_TIME;
+        let wanted = |run: &Arc<Run>| {
+            run.is_function() == functions && run.began.elapsed() >= SLOW_THRESHOLD
+        };
         lock(&self.0).iter().filter_map(Weak::upgrade).filter(wanted).collect()
     }
 

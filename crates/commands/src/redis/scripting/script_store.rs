@@ -26,7 +26,7 @@ const EVICTABLE_BYTES: SystemKey = SystemKey("{scripts}evictable-bytes");
 const EVICTABLE_MAX: i64 = 500;
 const EVICTABLE_BYTES_MAX: i64 = 32 << 20;
 
-const CACHE_MS: u64 = 1_000;
+const CACHE_TTL_MS: u64 = 1_000;
 const CACHE_BYTES_MAX: usize = 16 << 20;
 
 /// The policy for how long a script is stored.
@@ -117,7 +117,7 @@ fn integer(reply: &Value) -> i64 {
     if let Value::Integer(number) = reply { *number } else { 0 }
 }
 
-/// A cache of the scripts that were known to be stored at most [`CACHE_MS`] ago.
+/// A cache of the scripts that were known to be stored at most [`CACHE_TTL_MS`] ago.
 #[derive(Default)]
 pub(super) struct Cache(Mutex<Entries>);
 
@@ -132,13 +132,13 @@ struct Entries {
 
 impl Cache {
     pub(super) fn was_just_flushed(&self, now_ms: impl Fn() -> u64) -> bool {
-        lock(&self.0).flushed_ms.is_some_and(|at_ms| now_ms() <= at_ms + CACHE_MS)
+        lock(&self.0).flushed_ms.is_some_and(|at_ms| now_ms() <= at_ms + CACHE_TTL_MS)
     }
 
     fn get(&self, digest: Digest, now_ms: u64) -> Option<Script> {
         let entries = lock(&self.0);
         let (script, read_ms) = entries.scripts.get(&digest)?;
-        (now_ms < read_ms + CACHE_MS).then(|| script.clone())
+        (now_ms < read_ms + CACHE_TTL_MS).then(|| script.clone())
     }
 
     fn insert(&self, script: Script, read_ms: u64) {

@@ -10,7 +10,7 @@ use super::script_store::{self, Retention};
 use crate::errors::{self, SYNTAX};
 use crate::{Args, Result, Tx};
 
-const NOSCRIPT: Value = errors::constant("NOSCRIPT No matching script. Please use EVAL.");
+const NOSCRIPT: Value = errors::static_error("NOSCRIPT No matching script. Please use EVAL.");
 
 pub(super) fn eval(tx: &mut Tx, args: &mut Args, access: Access) -> Result {
     tx.begin()?;
@@ -49,7 +49,7 @@ pub(super) fn script(tx: &mut Tx, args: &mut Args) -> Result {
             digests.iter().map(|digest| exists(tx, digest)).collect::<Result<_>>().map(Value::Array)
         }
         ("FLUSH", options) if is_flush_mode(options) => script_store::flush(tx).map(|()| Value::OK),
-        ("FLUSH", _) => Ok(errors::constant("ERR SCRIPT FLUSH only support SYNC|ASYNC option")),
+        ("FLUSH", _) => Ok(errors::static_error("ERR SCRIPT FLUSH only support SYNC|ASYNC option")),
         _ => Ok(SYNTAX),
     }
 }

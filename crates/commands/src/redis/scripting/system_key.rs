@@ -16,7 +16,7 @@ impl SystemKey {
     /// Returns whether the transaction may have changed the key, in which case cached copies cannot
     /// be trusted.
     pub(super) fn is_used(self, tx: &mut Tx) -> Result<bool> {
-        Ok(tx.transaction()?.has_used(&self.stored()))
+        Ok(tx.transaction()?.has_used(&self.stored_key()))
     }
 
     /// Executes the command `name` on the key inside the transaction. An error rolls back the whole
@@ -36,13 +36,13 @@ impl SystemKey {
     /// Reads the hash stored at the key, without making its partition a participant in the
     /// transaction.
     pub(super) fn read(self, tx: &mut Tx, read: MembersRead) -> Result<Reply> {
-        let key = self.stored();
+        let key = self.stored_key();
         let is_used = tx.transaction()?.has_used(&key);
         let reply = tx.read_committed(Read::Members { key, kind: Kind::Hash, read });
-        reply.map_err(|stop| stop.after_steps(is_used))
+        reply.map_err(|stop| stop.rollback_if_changed(is_used))
     }
 
-    fn stored(self) -> Bytes {
+    fn stored_key(self) -> Bytes {
         Database::SYSTEM.key(&self.0.into())
     }
 }

@@ -91,13 +91,13 @@ impl<'a> Combination<'a> {
     /// Parses the value of the option `name`, which must be `WEIGHTS weight [weight ...]` or
     /// `AGGREGATE SUM|MIN|MAX|COUNT`.
     fn option(&mut self, name: &str, args: &mut Args) -> Result<(), Value> {
-        const NO_WEIGHT: Value = errors::constant("ERR weight value is not a float");
+        const INVALID_WEIGHT: Value = errors::static_error("ERR weight value is not a float");
         match name {
             _ if self.operator == Operator::Difference => return Err(SYNTAX),
             "WEIGHTS" => {
                 let texts = args.values(self.keys.len()).ok_or(SYNTAX)?;
                 for (weight, text) in self.weights.iter_mut().zip(texts) {
-                    *weight = parse_score(text).map_err(|_| NO_WEIGHT)?.get();
+                    *weight = parse_score(text).map_err(|_| INVALID_WEIGHT)?.get();
                 }
             }
             "AGGREGATE" => {

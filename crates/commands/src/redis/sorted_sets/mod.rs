@@ -14,13 +14,13 @@ use flin_storage::merge::Direction::{self, Ascending, Descending};
 
 use self::combine::Operator::{Difference, Intersection, Union};
 use self::combine::{combine, store, zintercard};
-use self::ranges::{By, zcard, zcount, zrange, zrangestore, zremrange};
-use self::scores::{changed, list, one_with_score, pair, parse_score, parts, score};
+use self::ranges::{RangeKind, zcard, zcount, zrange, zrangestore, zremrange};
+use self::scores::{changed_count, list, one_with_score, pair, parse_score, parts, score};
 use super::pops::{self, PopEnd};
 use super::scan::{SCAN_COUNT, ScanOptions, parse_cursor};
-use crate::arguments::natural;
-use crate::errors::{SYNTAX, constant};
-use crate::reply::{first, plain, scan_page};
+use crate::arguments::parse_count;
+use crate::errors::{SYNTAX, static_error};
+use crate::reply::{first, scan_page, to_resp};
 use crate::{Args, Command, Result, Tx};
 
 pub(super) const COMMANDS: &[Command] = {
@@ -63,7 +63,7 @@ pub(super) const COMMANDS: &[Command] = {
             .key_spec(ONE_KEY, Scope::Key)
             .docs("key", "Returns the number of members."),
         command("zcount", 4, &[ReadOnly, Fast], SortedSet)
-            .handler(|tx, args| zcount(tx, args, By::Score))
+            .handler(|tx, args| zcount(tx, args, RangeKind::Score))
             .key_spec(ONE_KEY, Scope::Key)
             .docs("key min max", "Counts the members whose scores are within a range."),
         command("zdiff", -3, &[ReadOnly, MovableKeys], SortedSet)
@@ -102,7 +102,7 @@ pub(super) const COMMANDS: &[Command] = {
                 "Stores the result of `ZINTER`.",
             ),
         command("zlexcount", 4, &[ReadOnly, Fast], SortedSet)
-            .handler(|tx, args| zcount(tx, args, By::Lex))
+            .handler(|tx, args| zcount(tx, args, RangeKind::Lex))
             .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key min max",
@@ -145,11 +145,11 @@ pub(super) const COMMANDS: &[Command] = {
                 "Returns a range of members by rank, by score or in lexicographic order.",
             ),
         command("zrangebylex", -4, &[ReadOnly], SortedSet)
-            .handler(|tx, args| zrange(tx, args, Some((By::Lex, Ascending))))
+            .handler(|tx, args| zrange(tx, args, Some((RangeKind::Lex, Ascending))))
             .key_spec(ONE_KEY, Scope::Key)
             .docs("key min max [LIMIT offset count]", "Equivalent to `ZRANGE` with `BYLEX`."),
         command("zrangebyscore", -4, &[ReadOnly], SortedSet)
-            .handler(|tx, args| zrange(tx, args, Some((By::Score, Ascending))))
+            .handler(|tx, args| zrange(tx, args, Some((RangeKind::Score, Ascending))))
             .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key min max [WITHSCORES] [LIMIT offset count]",
@@ -174,30 +174,30 @@ pub(super) const COMMANDS: &[Command] = {
             .key_spec(ONE_KEY, Scope::Key)
             .docs("key member [member ...]", "Removes members and returns how many existed."),
         command("zremrangebylex", 4, &[Write], SortedSet)
-            .handler(|tx, args| zremrange(tx, args, By::Lex))
+            .handler(|tx, args| zremrange(tx, args, RangeKind::Lex))
             .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key min max",
                 "Removes the members in a lexicographic range. All scores must be equal.",
             ),
         command("zremrangebyrank", 4, &[Write], SortedSet)
-            .handler(|tx, args| zremrange(tx, args, By::Rank))
+            .handler(|tx, args| zremrange(tx, args, RangeKind::Rank))
             .key_spec(ONE_KEY, Scope::Key)
             .docs("key start stop", "Removes the members in a range of ranks."),
         command("zremrangebyscore", 4, &[Write], SortedSet)
-            .handler(|tx, args| zremrange(tx, args, By::Score))
+            .handler(|tx, args| zremrange(tx, args, RangeKind::Score))
             .key_spec(ONE_KEY, Scope::Key)
             .docs("key min max", "Removes the members in a range of scores."),
         command("zrevrange", -4, &[ReadOnly], SortedSet)
-            .handler(|tx, args| zrange(tx, args, Some((By::Rank, Descending))))
+            .handler(|tx, args| zrange(tx, args, Some((RangeKind::Rank, Descending))))
             .key_spec(ONE_KEY, Scope::Key)
             .docs("key start stop [WITHSCORES]", "Equivalent to `ZRANGE` with `REV`."),
         command("zrevrangebylex", -4, &[ReadOnly], SortedSet)
-            .handler(|tx, args| zrange(tx, args, Some((By::Lex, Descending))))
+            .handler(|tx, args| zrange(tx, args, Some((RangeKind::Lex, Descending))))
             .key_spec(ONE_KEY, Scope::Key)
             .docs("key max min [LIMIT offset count]", "Equivalent to `ZRANGE` with `BYLEX REV`."),
         command("zrevrangebyscore", -4, &[ReadOnly], SortedSet)
-            .handler(|tx, args| zrange(tx, args, Some((By::Score, Descending))))
+            .handler(|tx, args| zrange(tx, args, Some((RangeKind::Score, Descending))))
             .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key max min [WITHSCORES] [LIMIT offset count]",
@@ -261,7 +261,7 @@ fn zadd(tx: &mut Tx, args: &mut Args, mut increments: bool) -> Result {
 
     if increments {
         let [[by, member]] = pairs else {
-            return Ok(constant("ERR INCR option supports a single increment-element pair"));
+            return Ok(static_error("ERR INCR option supports a single increment-element pair"));
         };
         let member = member.clone();
         let by = parse_score(by)?;
@@ -271,14 +271,14 @@ fn zadd(tx: &mut Tx, args: &mut Args, mut increments: bool) -> Result {
 
     let members = pairs.iter().map(|[text, member]| Ok((member.clone(), parse_score(text)?)));
     let members = members.collect::<Result<_, Value>>()?;
-    let format = if counts_updates { changed } else { first };
+    let format = if counts_updates { changed_count } else { first };
     tx.write_sorted_set(key, SortedSetWrite::Add { members, condition }).map(format)
 }
 
 fn zrem(tx: &mut Tx, args: &mut Args) -> Result {
     let key = args.value()?;
     let members = args.rest().to_vec();
-    tx.write_sorted_set(key, SortedSetWrite::Remove { members }).map(plain)
+    tx.write_sorted_set(key, SortedSetWrite::Remove { members }).map(to_resp)
 }
 
 fn zscore(tx: &mut Tx, args: &mut Args) -> Result {
@@ -349,7 +349,7 @@ fn pop(tx: &mut Tx, args: &mut Args, direction: Direction) -> Result {
     let pop = |count| tx.write(direction.pop(key, count));
     match args.rest() {
         [] => pop(1).map(one_with_score),
-        [count] => Ok(list(scored_members(pop(natural(count)?)?), true)),
+        [count] => Ok(list(scored_members(pop(parse_count(count)?)?), true)),
         _ => Ok(SYNTAX),
     }
 }

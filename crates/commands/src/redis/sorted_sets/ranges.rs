@@ -9,43 +9,43 @@ use flin_storage::merge::Direction;
 use super::scores::{lenient_score, list};
 use crate::arguments::integer;
 use crate::errors::{self, SYNTAX};
-use crate::reply::plain;
+use crate::reply::to_resp;
 use crate::{Args, Result, Tx};
 
-const LIMIT_BY_RANK: Value = errors::constant(
+const LIMIT_BY_RANK: Value = errors::static_error(
     "ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX",
 );
 const SCORES_BY_LEX: Value =
-    errors::constant("ERR syntax error, WITHSCORES not supported in combination with BYLEX");
+    errors::static_error("ERR syntax error, WITHSCORES not supported in combination with BYLEX");
 
 /// The kind of bounds that define a range.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum By {
+pub(super) enum RangeKind {
     Rank,
     Score,
     Lex,
 }
 
 /// The options implied by the name of a legacy command such as `ZRANGEBYSCORE`.
-type Implied = Option<(By, Direction)>;
+type Implied = Option<(RangeKind, Direction)>;
 
 /// A boundary constructor, either [`Before`] or [`After`].
 type Side<T> = fn(T) -> Boundary<T>;
 
 pub(super) fn zcard(tx: &mut Tx, args: &mut Args) -> Result {
-    tx.read_sorted_set(args.value()?, SortedSetRead::Count { range: SortedRange::ALL }).map(plain)
+    tx.read_sorted_set(args.value()?, SortedSetRead::Count { range: SortedRange::ALL }).map(to_resp)
 }
 
-pub(super) fn zcount(tx: &mut Tx, args: &mut Args, by: By) -> Result {
+pub(super) fn zcount(tx: &mut Tx, args: &mut Args, by: RangeKind) -> Result {
     let key = args.value()?;
     let range = by.range(args.value()?, args.value()?)?;
-    tx.read_sorted_set(key, SortedSetRead::Count { range }).map(plain)
+    tx.read_sorted_set(key, SortedSetRead::Count { range }).map(to_resp)
 }
 
-pub(super) fn zremrange(tx: &mut Tx, args: &mut Args, by: By) -> Result {
+pub(super) fn zremrange(tx: &mut Tx, args: &mut Args, by: RangeKind) -> Result {
     let key = args.value()?;
     let range = by.range(args.value()?, args.value()?)?;
-    tx.write_sorted_set(key, SortedSetWrite::RemoveRange { range }).map(plain)
+    tx.write_sorted_set(key, SortedSetWrite::RemoveRange { range }).map(to_resp)
 }
 
 pub(super) fn zrange(tx: &mut Tx, args: &mut Args, implied: Implied) -> Result {
@@ -83,8 +83,8 @@ fn parse(
     let mut with_scores = false;
     while let Some(name) = args.option() {
         match name.as_str() {
-            "BYSCORE" if by.is_none() => by = Some(By::Score),
-            "BYLEX" if by.is_none() => by = Some(By::Lex),
+            "BYSCORE" if by.is_none() => by = Some(RangeKind::Score),
+            "BYLEX" if by.is_none() => by = Some(RangeKind::Lex),
             "REV" if direction.is_none() => direction = Some(Direction::Descending),
             "WITHSCORES" if allows_scores => with_scores = true,
             "LIMIT" => {
@@ -95,13 +95,13 @@ fn parse(
         }
     }
 
-    let by = by.unwrap_or(By::Rank);
+    let by = by.unwrap_or(RangeKind::Rank);
     let direction = direction.unwrap_or(Direction::Ascending);
     match by {
-        By::Rank if limit != -1 => return Err(LIMIT_BY_RANK),
-        By::Rank => offset = 0,
-        By::Lex if with_scores => return Err(SCORES_BY_LEX),
-        By::Lex | By::Score => {}
+        RangeKind::Rank if limit != -1 => return Err(LIMIT_BY_RANK),
+        RangeKind::Rank => offset = 0,
+        RangeKind::Lex if with_scores => return Err(SCORES_BY_LEX),
+        RangeKind::Lex | RangeKind::Score => {}
     }
 
     let range = match direction {
@@ -115,15 +115,15 @@ fn parse(
     Ok((SortedSetRead::Range { range, direction, offset, limit }, with_scores))
 }
 
-impl By {
+impl RangeKind {
     fn range(self, min: &Bytes, max: &Bytes) -> Result<SortedRange, Value> {
         Ok(match self {
-            By::Rank => SortedRange::Rank(integer(min)?, integer(max)?),
-            By::Score => SortedRange::Score(
+            RangeKind::Rank => SortedRange::Rank(integer(min)?, integer(max)?),
+            RangeKind::Score => SortedRange::Score(
                 score_boundary(min, Before, After)?,
                 score_boundary(max, After, Before)?,
             ),
-            By::Lex => SortedRange::Lex(
+            RangeKind::Lex => SortedRange::Lex(
                 lex_boundary(min, Before, After)?,
                 lex_boundary(max, After, Before)?,
             ),
@@ -137,7 +137,7 @@ fn score_boundary(
     excluded: Side<Score>,
 ) -> Result<Boundary<Score>, Value> {
     let (side, number) = text.strip_prefix(b"(").map_or((included, text), |rest| (excluded, rest));
-    lenient_score(number).map(side).ok_or(errors::constant("ERR min or max is not a float"))
+    lenient_score(number).map(side).ok_or(errors::static_error("ERR min or max is not a float"))
 }
 
 fn lex_boundary(
@@ -150,6 +150,6 @@ fn lex_boundary(
         [b'+'] => Ok(Boundary::End),
         [b'[', ..] => Ok(included(text.slice(1..))),
         [b'(', ..] => Ok(excluded(text.slice(1..))),
-        _ => Err(errors::constant("ERR min or max not valid string range item")),
+        _ => Err(errors::static_error("ERR min or max not valid string range item")),
     }
 }

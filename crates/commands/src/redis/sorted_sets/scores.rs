@@ -6,7 +6,7 @@ use flin_resp::Value;
 
 use crate::arguments::from_text;
 use crate::errors;
-use crate::reply::plain;
+use crate::reply::to_resp;
 
 /// Parses a decimal number or an infinity. Rejects numbers that would underflow to zero or overflow
 /// to infinity.
@@ -16,7 +16,9 @@ pub(crate) fn parse_score(argument: &[u8]) -> Result<Score, Value> {
         let is_extreme = score.get() == 0.0 || score.get().is_infinite();
         !(is_extreme && mantissa.any(|byte| matches!(byte, b'1'..=b'9')))
     };
-    parse(argument).filter(is_in_range).ok_or(errors::constant("ERR value is not a valid float"))
+    parse(argument)
+        .filter(is_in_range)
+        .ok_or(errors::static_error("ERR value is not a valid float"))
 }
 
 /// Parses a score that is a range bound. For range bounds, Redis also accepts leading whitespace,
@@ -30,7 +32,7 @@ fn parse(text: &[u8]) -> Option<Score> {
 }
 
 /// Returns the number of members that were added or updated.
-pub(crate) fn changed(reply: Reply) -> Value {
+pub(crate) fn changed_count(reply: Reply) -> Value {
     let counts = reply.into_array().unwrap_or_default();
     Value::Integer(counts.iter().filter_map(|count| count.to_integer().ok()).sum())
 }
@@ -49,7 +51,7 @@ pub(super) fn one_with_score(reply: Reply) -> Value {
 /// found.
 pub(super) fn parts(reply: Reply) -> Vec<Value> {
     match reply.into_parts() {
-        Ok([found, its_score]) => vec![plain(found), score(Score::from_reply(&its_score))],
+        Ok([found, its_score]) => vec![to_resp(found), score(Score::from_reply(&its_score))],
         Err(_) => Vec::new(),
     }
 }

@@ -7,7 +7,7 @@ use flin_data::operation::{
 use flin_resp::Value;
 
 use crate::arguments::integer;
-use crate::errors::{constant, refused};
+use crate::errors::{refused, static_error};
 use crate::{Result, Tx};
 
 impl Tx<'_, '_> {
@@ -31,7 +31,7 @@ impl Tx<'_, '_> {
 
 /// Parses an entry id. If the id is only a timestamp, its sequence number is 0.
 pub(crate) fn id(argument: &[u8]) -> Result<EntryId, Value> {
-    completed_id(argument, 0)
+    parse_id_with_default_sequence(argument, 0)
 }
 
 pub(super) fn ids(arguments: &[Bytes]) -> Result<Vec<EntryId>, Value> {
@@ -46,7 +46,7 @@ pub(crate) fn position(argument: &[u8]) -> Result<StartPosition, Value> {
 /// Parses the start of a range, which is `-`, an id, or `(` followed by an exclusive id.
 pub(super) fn start(argument: &[u8]) -> Result<EntryId, Value> {
     match bound(argument, 0)? {
-        (id, true) => id.next().ok_or(constant("ERR invalid start ID for the interval")),
+        (id, true) => id.next().ok_or(static_error("ERR invalid start ID for the interval")),
         (id, false) => Ok(id),
     }
 }
@@ -54,7 +54,7 @@ pub(super) fn start(argument: &[u8]) -> Result<EntryId, Value> {
 /// Parses the end of a range, which is `+`, an id, or `(` followed by an exclusive id.
 pub(super) fn end(argument: &[u8]) -> Result<EntryId, Value> {
     match bound(argument, u64::MAX)? {
-        (id, true) => id.previous().ok_or(constant("ERR invalid end ID for the interval")),
+        (id, true) => id.previous().ok_or(static_error("ERR invalid end ID for the interval")),
         (id, false) => Ok(id),
     }
 }
@@ -64,13 +64,13 @@ fn bound(argument: &[u8], sequence: u64) -> Result<(EntryId, bool), Value> {
     Ok(match argument {
         b"-" => (EntryId::default(), false),
         b"+" => (EntryId::MAX, false),
-        [b'(', excluded @ ..] => (completed_id(excluded, sequence)?, true),
-        _ => (completed_id(argument, sequence)?, false),
+        [b'(', excluded @ ..] => (parse_id_with_default_sequence(excluded, sequence)?, true),
+        _ => (parse_id_with_default_sequence(argument, sequence)?, false),
     })
 }
 
 /// Parses an entry id, using `sequence` as the sequence number if the id is only a timestamp.
-fn completed_id(argument: &[u8], sequence: u64) -> Result<EntryId, Value> {
+fn parse_id_with_default_sequence(argument: &[u8], sequence: u64) -> Result<EntryId, Value> {
     EntryId::parse(argument, sequence).map_err(refused)
 }
 

@@ -2,14 +2,14 @@
 
 use bytes::Bytes;
 use flin_data::operation::{
-    Claim, ConsumerGroupWrite, Delivered, EntryId, StartPosition, StreamRead,
+    Claim, ConsumerGroupWrite, DeliveryTime, EntryId, StartPosition, StreamRead,
 };
 use flin_resp::Value;
 
 use super::arguments::{count, end, id, ids, position, start};
 use crate::arguments::integer;
-use crate::errors::{SYNTAX, constant, subcommand_syntax};
-use crate::reply::{entries, plain};
+use crate::errors::{SYNTAX, static_error, subcommand_syntax};
+use crate::reply::{entries, to_resp};
 use crate::{Args, Result, Tx};
 
 /// The default value of `COUNT` for `XAUTOCLAIM`, as in Redis.
@@ -29,7 +29,7 @@ pub(super) fn xgroup(tx: &mut Tx, args: &mut Args) -> Result {
             ("CREATE" | "SETID", "ENTRIESREAD") if !args.rest().is_empty() => {
                 let count: i64 = args.parse()?;
                 if count < -1 {
-                    return Ok(constant("ERR value for ENTRIESREAD must be positive or -1"));
+                    return Ok(static_error("ERR value for ENTRIESREAD must be positive or -1"));
                 }
                 entries_read = u64::try_from(count).ok();
             }
@@ -48,7 +48,7 @@ pub(super) fn xgroup(tx: &mut Tx, args: &mut Args) -> Result {
         ("DELCONSUMER", Some(consumer)) => ConsumerGroupWrite::DeleteConsumer { consumer },
         _ => return Ok(subcommand_syntax(args.name, name)),
     };
-    let Some(count) = entries_read else { return tx.write_group(key, group, write).map(plain) };
+    let Some(count) = entries_read else { return tx.write_group(key, group, write).map(to_resp) };
 
     tx.begin()?;
     tx.write_group(key, group, write)?;
@@ -60,7 +60,7 @@ pub(super) fn xack(tx: &mut Tx, args: &mut Args) -> Result {
     let key = args.value()?;
     let group = args.value()?;
     let ids = ids(args.rest())?;
-    tx.write_group(key, group, ConsumerGroupWrite::Acknowledge { ids }).map(plain)
+    tx.write_group(key, group, ConsumerGroupWrite::Acknowledge { ids }).map(to_resp)
 }
 
 pub(super) fn xpending(tx: &mut Tx, args: &mut Args) -> Result {
@@ -81,7 +81,7 @@ pub(super) fn xpending(tx: &mut Tx, args: &mut Args) -> Result {
     let idle_ms = u64::try_from(idle_ms).unwrap_or(0);
 
     let read = StreamRead::PendingRange { group, consumer, from, to, count, idle_ms };
-    tx.read_stream(key, read).map(plain)
+    tx.read_stream(key, read).map(to_resp)
 }
 
 pub(super) fn xclaim(tx: &mut Tx, args: &mut Args) -> Result {
@@ -100,9 +100,9 @@ pub(super) fn xclaim(tx: &mut Tx, args: &mut Args) -> Result {
         } else if args.flag("justid") {
             claim.names_only = true;
         } else if has_value && args.flag("idle") {
-            claim.delivered = Some(Delivered::Ago(claim_option("IDLE", args)?.unwrap_or(0)));
+            claim.delivered = Some(DeliveryTime::Ago(claim_option("IDLE", args)?.unwrap_or(0)));
         } else if has_value && args.flag("time") {
-            claim.delivered = claim_option("TIME", args)?.map(Delivered::At);
+            claim.delivered = claim_option("TIME", args)?.map(DeliveryTime::At);
         } else if has_value && args.flag("retrycount") {
             claim.deliveries = claim_option("RETRYCOUNT", args)?;
         } else if has_value && args.flag("lastid") {
@@ -113,7 +113,8 @@ pub(super) fn xclaim(tx: &mut Tx, args: &mut Args) -> Result {
         }
     }
 
-    tx.write_group(key, group, ConsumerGroupWrite::Claim { consumer, ids, claim, last }).map(plain)
+    tx.write_group(key, group, ConsumerGroupWrite::Claim { consumer, ids, claim, last })
+        .map(to_resp)
 }
 
 pub(super) fn xautoclaim(tx: &mut Tx, args: &mut Args) -> Result {
@@ -126,7 +127,7 @@ pub(super) fn xautoclaim(tx: &mut Tx, args: &mut Args) -> Result {
     while !args.rest().is_empty() {
         if args.flag("count") {
             let Ok(limit @ 1..) = integer(args.value()?) else {
-                return Ok(constant("ERR COUNT must be > 0"));
+                return Ok(static_error("ERR COUNT must be > 0"));
             };
             count = u32::try_from(limit).unwrap_or(u32::MAX);
         } else if args.flag("justid") {
@@ -137,7 +138,7 @@ pub(super) fn xautoclaim(tx: &mut Tx, args: &mut Args) -> Result {
     }
 
     let write = ConsumerGroupWrite::ClaimAll { consumer, from, count, claim };
-    tx.write_group(key, group, write).map(plain)
+    tx.write_group(key, group, write).map(to_resp)
 }
 
 /// Builds a claim for the entries that have been idle for at least `idle_ms`.

@@ -6,7 +6,7 @@ use flin_resp::Value;
 use flin_storage::ids::Timestamp;
 
 use crate::errors::subcommand_syntax;
-use crate::reply::{fields, plain, table};
+use crate::reply::{fields, table, to_resp};
 use crate::{Args, Result, Tx};
 
 /// The default value of `COUNT`, as in Redis.
@@ -100,8 +100,8 @@ impl Description<'_, '_, '_> {
             let [Value::Bulk(name), pending, idle] = row else { continue };
             consumers.push(Value::map([
                 ("name", Value::Bulk(name.clone())),
-                ("seen-time", self.time_before(idle.clone())),
-                ("active-time", self.time_before(idle)),
+                ("seen-time", self.idle_to_timestamp(idle.clone())),
+                ("active-time", self.idle_to_timestamp(idle)),
                 ("pel-count", pending),
                 ("pending", self.pending(group, Some(name))?),
             ]));
@@ -119,14 +119,14 @@ impl Description<'_, '_, '_> {
 
         let entries = self.rows(read)?.into_iter().map(|[id, consumer, idle, deliveries]| {
             let names = [id].into_iter().chain(is_of_group.then_some(consumer));
-            Value::Array(names.chain([self.time_before(idle), deliveries]).collect())
+            Value::Array(names.chain([self.idle_to_timestamp(idle), deliveries]).collect())
         });
         Ok(Value::Array(entries.collect()))
     }
 
-    fn time_before(&self, idle_ms: Value) -> Value {
+    fn idle_to_timestamp(&self, idle_ms: Value) -> Value {
         let Value::Integer(ms) = idle_ms else { return idle_ms };
-        plain(Reply::of_count(self.now.0.saturating_add_signed(-ms)))
+        to_resp(Reply::from_count(self.now.0.saturating_add_signed(-ms)))
     }
 
     fn rows<const N: usize>(&mut self, read: StreamRead) -> Result<Vec<[Value; N]>> {
@@ -136,6 +136,6 @@ impl Description<'_, '_, '_> {
 
     fn read(&mut self, read: StreamRead) -> Result<Vec<Value>> {
         let items = self.tx.read_stream(self.key, read)?.into_array().unwrap_or_default();
-        Ok(items.into_iter().map(plain).collect())
+        Ok(items.into_iter().map(to_resp).collect())
     }
 }

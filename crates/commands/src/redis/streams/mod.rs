@@ -13,48 +13,46 @@ use flin_resp::Value;
 use self::arguments::{count, end, id, ids, start};
 use self::removal::{Policy, needs_transaction};
 use crate::arguments::integer;
-use crate::errors::{SYNTAX, constant};
-use crate::reply::plain;
+use crate::errors::{SYNTAX, static_error};
+use crate::reply::to_resp;
 use crate::{Args, Command, Result, Tx};
 
 pub(super) const COMMANDS: &[Command] = {
     use crate::command::row::*;
     const XGROUP: &[Command] = &[
-        command("create", -5, &[Write, DenyOom], Stream)
-            .key_spec(KEY_OF_SUBCOMMAND, Scope::Key)
-            .docs(
-                "key group id|$ [MKSTREAM] [ENTRIESREAD count]",
-                "Creates a consumer group that reads the entries after the given id.",
-            ),
+        command("create", -5, &[Write, DenyOom], Stream).key_spec(SUBCOMMAND_KEY, Scope::Key).docs(
+            "key group id|$ [MKSTREAM] [ENTRIESREAD count]",
+            "Creates a consumer group that reads the entries after the given id.",
+        ),
         command("createconsumer", 5, &[Write, DenyOom], Stream)
-            .key_spec(KEY_OF_SUBCOMMAND, Scope::Key)
+            .key_spec(SUBCOMMAND_KEY, Scope::Key)
             .docs(
                 "key group consumer",
                 "Creates a consumer. Returns 1, or 0 if the consumer already exists.",
             ),
-        command("delconsumer", 5, &[Write], Stream).key_spec(KEY_OF_SUBCOMMAND, Scope::Key).docs(
+        command("delconsumer", 5, &[Write], Stream).key_spec(SUBCOMMAND_KEY, Scope::Key).docs(
             "key group consumer",
             "Deletes a consumer and returns the number of entries that it had pending.",
         ),
-        command("destroy", 4, &[Write], Stream).key_spec(KEY_OF_SUBCOMMAND, Scope::Key).docs(
+        command("destroy", 4, &[Write], Stream).key_spec(SUBCOMMAND_KEY, Scope::Key).docs(
             "key group",
             "Deletes a consumer group. Returns 1 if it existed, and 0 otherwise.",
         ),
         command("help", 2, &[Loading], Stream).docs("", "Lists the subcommands."),
-        command("setid", -5, &[Write], Stream).key_spec(KEY_OF_SUBCOMMAND, Scope::Key).docs(
+        command("setid", -5, &[Write], Stream).key_spec(SUBCOMMAND_KEY, Scope::Key).docs(
             "key group id|$ [ENTRIESREAD count]",
             "Moves a consumer group's position to the given id. `-` means the beginning.",
         ),
     ];
     const XINFO: &[Command] = &[
         command("consumers", 4, &[ReadOnly], Stream)
-            .key_spec(KEY_OF_SUBCOMMAND, Scope::Key)
+            .key_spec(SUBCOMMAND_KEY, Scope::Key)
             .docs("key group", "Describes the consumers in a consumer group."),
         command("groups", 3, &[ReadOnly], Stream)
-            .key_spec(KEY_OF_SUBCOMMAND, Scope::Key)
+            .key_spec(SUBCOMMAND_KEY, Scope::Key)
             .docs("key", "Describes a stream's consumer groups."),
         command("help", 2, &[Loading], Stream).docs("", "Lists the subcommands."),
-        command("stream", -3, &[ReadOnly], Stream).key_spec(KEY_OF_SUBCOMMAND, Scope::Key).docs(
+        command("stream", -3, &[ReadOnly], Stream).key_spec(SUBCOMMAND_KEY, Scope::Key).docs(
             "key [FULL [COUNT count]]",
             "Describes a stream. `FULL` includes its entries, groups and consumers.",
         ),
@@ -117,12 +115,12 @@ pub(super) const COMMANDS: &[Command] = {
             ),
         command("xgroup", -2, &[Write], Stream)
             .handler(consumer_groups::xgroup)
-            .key_spec(KEY_OF_SUBCOMMAND, Scope::Key)
+            .key_spec(SUBCOMMAND_KEY, Scope::Key)
             .docs("subcommand", "Manages consumer groups.")
             .subcommands(XGROUP),
         command("xinfo", -2, &[ReadOnly], Stream)
             .handler(info::xinfo)
-            .key_spec(KEY_OF_SUBCOMMAND, Scope::Key)
+            .key_spec(SUBCOMMAND_KEY, Scope::Key)
             .docs("subcommand", "Describes a stream, its groups and their consumers.")
             .subcommands(XINFO),
         command("xlen", 2, &[ReadOnly, Fast], Stream)
@@ -181,7 +179,7 @@ pub(super) const COMMANDS: &[Command] = {
 };
 
 const LIMIT_NEEDS_TILDE: Value =
-    constant("ERR syntax error, LIMIT cannot be used without the special ~ option");
+    static_error("ERR syntax error, LIMIT cannot be used without the special ~ option");
 
 /// The default value of `LIMIT` for approximate trimming, as in Redis.
 const APPROXIMATE_TRIM_LIMIT: u64 = 10_000;
@@ -208,19 +206,21 @@ fn xadd(tx: &mut Tx, args: &mut Args) -> Result {
         return Ok(args.wrong_arity());
     }
     if id == NewEntryId::Exactly(EntryId::default()) {
-        return Ok(constant("ERR The ID specified in XADD must be greater than 0-0"));
+        return Ok(static_error("ERR The ID specified in XADD must be greater than 0-0"));
     }
 
     let fields = fields.to_vec();
     let policy = options.policy.unwrap_or_default();
     let Some(trim) = trim.filter(|trim| needs_transaction(trim, policy)) else {
-        return tx.write_stream(key, StreamWrite::Add { id, fields, trim, if_present }).map(plain);
+        return tx
+            .write_stream(key, StreamWrite::Add { id, fields, trim, if_present })
+            .map(to_resp);
     };
 
     tx.begin()?;
     let id = tx.write_stream(key, StreamWrite::Add { id, fields, trim: None, if_present })?;
     removal::trim(tx, key, trim, policy)?;
-    Ok(plain(id))
+    Ok(to_resp(id))
 }
 
 fn xtrim(tx: &mut Tx, args: &mut Args) -> Result {
@@ -229,23 +229,23 @@ fn xtrim(tx: &mut Tx, args: &mut Args) -> Result {
     while options.take_next(args)? {}
     args.end()?;
     let Some(trim) = options.trim()? else {
-        return Ok(constant("ERR syntax error, XTRIM must be called with a trimming strategy"));
+        return Ok(static_error("ERR syntax error, XTRIM must be called with a trimming strategy"));
     };
 
     let policy = options.policy.unwrap_or_default();
     if !needs_transaction(&trim, policy) {
-        return tx.write_stream(key, StreamWrite::Trim(trim)).map(plain);
+        return tx.write_stream(key, StreamWrite::Trim(trim)).map(to_resp);
     }
     tx.begin()?;
     removal::trim(tx, key, trim, policy)
 }
 
 fn xdel(tx: &mut Tx, args: &mut Args) -> Result {
-    tx.write_stream(args.value()?, StreamWrite::Delete { ids: ids(args.rest())? }).map(plain)
+    tx.write_stream(args.value()?, StreamWrite::Delete { ids: ids(args.rest())? }).map(to_resp)
 }
 
 fn xlen(tx: &mut Tx, args: &mut Args) -> Result {
-    tx.read_stream(args.value()?, StreamRead::Length).map(plain)
+    tx.read_stream(args.value()?, StreamRead::Length).map(to_resp)
 }
 
 fn range(tx: &mut Tx, args: &mut Args, reversed: bool) -> Result {
@@ -262,7 +262,7 @@ fn range(tx: &mut Tx, args: &mut Args, reversed: bool) -> Result {
     }
     args.end()?;
 
-    tx.read_stream(key, StreamRead::Range { from, to, count: limit, reversed }).map(plain)
+    tx.read_stream(key, StreamRead::Range { from, to, count: limit, reversed }).map(to_resp)
 }
 
 fn xsetid(tx: &mut Tx, args: &mut Args) -> Result {
@@ -273,7 +273,7 @@ fn xsetid(tx: &mut Tx, args: &mut Args) -> Result {
     while let Some(name) = args.option() {
         match name.as_str() {
             "ENTRIESADDED" => {
-                let negative = |_| constant("ERR entries_added must be positive");
+                let negative = |_| static_error("ERR entries_added must be positive");
                 added = Some(u64::try_from(args.parse::<i64>()?).map_err(negative)?);
             }
             "MAXDELETEDID" => deleted = id(args.value()?)?,
@@ -281,12 +281,12 @@ fn xsetid(tx: &mut Tx, args: &mut Args) -> Result {
         }
     }
     if last < deleted {
-        return Ok(constant(
+        return Ok(static_error(
             "ERR The ID specified in XSETID is smaller than the provided max_deleted_entry_id",
         ));
     }
 
-    tx.write_stream(key, StreamWrite::SetLastId { id: last, added, deleted }).map(plain)
+    tx.write_stream(key, StreamWrite::SetLastId { id: last, added, deleted }).map(to_resp)
 }
 
 /// Parses the id for a new entry, which is `*`, `ms-*` or an explicit id.
@@ -312,12 +312,12 @@ impl TrimOptions {
     fn take_next(&mut self, args: &mut Args) -> Result<bool, Value> {
         let has_value = args.rest().len() > 1;
         if has_value && args.flag("maxlen") {
-            let length = not_negative("MAXLEN", self.threshold(args)?)?;
+            let length = parse_non_negative("MAXLEN", self.threshold(args)?)?;
             self.keep = Some(TrimStrategy::Length(length));
         } else if has_value && args.flag("minid") {
             self.keep = Some(TrimStrategy::From(id(self.threshold(args)?)?));
         } else if has_value && args.flag("limit") {
-            self.limit = Some(not_negative("LIMIT", args.value()?)?);
+            self.limit = Some(parse_non_negative("LIMIT", args.value()?)?);
         } else if self.policy.is_none()
             && let Some(policy) = Policy::take(args)
         {
@@ -331,7 +331,7 @@ impl TrimOptions {
     /// Parses `[=|~] threshold` and returns the threshold.
     fn threshold<'a>(&mut self, args: &mut Args<'a>) -> Result<&'a Bytes, Value> {
         if self.keep.is_some() {
-            return Err(constant(
+            return Err(static_error(
                 "ERR syntax error, MAXLEN and MINID options at the same time are not compatible",
             ));
         }
@@ -342,7 +342,7 @@ impl TrimOptions {
     fn trim(self) -> Result<Option<Trim>, Value> {
         let TrimOptions { keep, roughly, limit, .. } = self;
         match keep {
-            None if limit.is_some_and(|limit| limit > 0) => Err(constant(
+            None if limit.is_some_and(|limit| limit > 0) => Err(static_error(
                 "ERR syntax error, LIMIT cannot be used without specifying a trimming strategy",
             )),
             Some(_) if limit.is_some() && !roughly => Err(LIMIT_NEEDS_TILDE),
@@ -358,7 +358,7 @@ impl TrimOptions {
 }
 
 /// Parses the value of the option `name` as a non-negative integer.
-fn not_negative(name: &str, argument: &Bytes) -> Result<u64, Value> {
+fn parse_non_negative(name: &str, argument: &Bytes) -> Result<u64, Value> {
     let negative = |_| Value::error(format!("ERR The {name} argument must be >= 0."));
     u64::try_from(integer(argument)?).map_err(negative)
 }

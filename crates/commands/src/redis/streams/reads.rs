@@ -10,7 +10,7 @@ use flin_resp::Value;
 
 use super::arguments::{count, id};
 use crate::arguments::integer;
-use crate::errors::{SYNTAX, constant};
+use crate::errors::{SYNTAX, static_error};
 use crate::procedure::{LAST_ENTRY, Source, Wait};
 use crate::reply::entries;
 use crate::{Args, Operation, Result, Tx};
@@ -22,10 +22,10 @@ pub(super) fn xread(tx: &mut Tx, args: &mut Args) -> Result {
             let from = EntryId::default();
             let to = EntryId::MAX;
             let last = StreamRead::Range { from, to, count: Some(1), reversed: true };
-            return Ok(reading(key, from, last));
+            return Ok(stream_source(key, from, last));
         }
         let id = last_seen(id)?;
-        Ok(reading(key, id, StreamRead::After { id, count: options.count }))
+        Ok(stream_source(key, id, StreamRead::After { id, count: options.count }))
     })
 }
 
@@ -33,14 +33,14 @@ pub(crate) fn t_read(tx: &mut Tx, args: &mut Args) -> Result {
     let options = ReadOptions::parse(args, false)?;
     read_streams(tx, args, options.timeout, |key, id| {
         let id = last_seen(id)?;
-        Ok(reading(key, id, StreamRead::Batches { id, count: options.count }))
+        Ok(stream_source(key, id, StreamRead::Batches { id, count: options.count }))
     })
 }
 
 pub(super) fn xreadgroup(tx: &mut Tx, args: &mut Args) -> Result {
     let ReadOptions { timeout, count, group, acknowledged, claim_idle_ms } =
         ReadOptions::parse(args, true)?;
-    let (group, consumer) = group.ok_or(constant("ERR Missing GROUP option for XREADGROUP"))?;
+    let (group, consumer) = group.ok_or(static_error("ERR Missing GROUP option for XREADGROUP"))?;
 
     read_streams(tx, args, timeout, |key, after| {
         let consumer = consumer.clone();
@@ -50,7 +50,7 @@ pub(super) fn xreadgroup(tx: &mut Tx, args: &mut Args) -> Result {
                 ConsumerGroupWrite::ClaimAndDeliver { consumer, count, acknowledged, idle_ms }
             }
             (b"$", _) => {
-                return Err(constant(
+                return Err(static_error(
                     "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read \
                      the history of this consumer by specifying a proper ID, or use the > ID to \
                      get new messages. The $ ID would just return an empty result set.",
@@ -90,7 +90,7 @@ fn read_streams(
 
 /// Returns a source that runs `read`, and that has data once the stream contains an entry with an
 /// id greater than `after`.
-fn reading(key: &Bytes, after: EntryId, read: StreamRead) -> Source {
+fn stream_source(key: &Bytes, after: EntryId, read: StreamRead) -> Source {
     Source {
         key: key.clone(),
         awaited: WaitFor::Entry { after },
@@ -103,7 +103,7 @@ fn reading(key: &Bytes, after: EntryId, read: StreamRead) -> Source {
 fn last_seen(argument: &[u8]) -> Result<EntryId, Value> {
     match argument {
         b"$" => Ok(LAST_ENTRY),
-        b">" => Err(constant(
+        b">" => Err(static_error(
             "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> \
              <consumer> option.",
         )),
@@ -157,7 +157,7 @@ impl<'a> ReadOptions<'a> {
         }
 
         if !args.rest().len().is_multiple_of(2) {
-            return Err(constant(
+            return Err(static_error(
                 "ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be \
                  specified.",
             ));
@@ -167,17 +167,17 @@ impl<'a> ReadOptions<'a> {
 }
 
 fn min_idle_ms(ms: &Bytes) -> Result<u64, Value> {
-    let no_number = |_| constant("ERR min-idle-time is not an integer or out of range");
-    let negative = |_| constant("ERR min-idle-time must be a positive integer");
+    let no_number = |_| static_error("ERR min-idle-time is not an integer or out of range");
+    let negative = |_| static_error("ERR min-idle-time must be a positive integer");
     u64::try_from(integer(ms).map_err(no_number)?).map_err(negative)
 }
 
 /// Parses a timeout in milliseconds. Returns `None` for 0, which means no timeout.
 fn timeout(ms: &Bytes) -> Result<Option<Duration>, Value> {
-    let no_number = |_| constant("ERR timeout is not an integer or out of range");
+    let no_number = |_| static_error("ERR timeout is not an integer or out of range");
     match u64::try_from(integer(ms).map_err(no_number)?) {
         Ok(0) => Ok(None),
         Ok(ms) => Ok(Some(Duration::from_millis(ms))),
-        Err(_negative) => Err(constant("ERR timeout is negative")),
+        Err(_negative) => Err(static_error("ERR timeout is negative")),
     }
 }

@@ -12,7 +12,7 @@ use flin_resp::Value;
 
 use super::arguments::ids;
 use crate::arguments::item_count;
-use crate::errors::{SYNTAX, constant};
+use crate::errors::{SYNTAX, static_error};
 use crate::redis::steps::rename_events;
 use crate::{Args, HandlerStop, Result, Tx};
 
@@ -25,7 +25,7 @@ const KEPT: i64 = 2;
 const PAGE: u64 = 100;
 /// The number of non-removable entries after which an approximate trim gives up. Without this
 /// limit, every `XADD` would have to scan all of them.
-const SKIPPED_ROUGHLY_MAX: usize = 100;
+const APPROXIMATE_TRIM_SKIP_LIMIT: usize = 100;
 /// The cost of examining one entry, in steps of an executor's time slice.
 const STEPS_PER_ENTRY: usize = 4;
 
@@ -87,15 +87,15 @@ fn delete(tx: &mut Tx, key: &Bytes, group: Option<&Bytes>, args: &mut Args) -> R
 
 /// Parses `[KEEPREF|DELREF|ACKED] IDS count id [id ...]`.
 fn policy_and_ids(args: &mut Args) -> Result<(Policy, Vec<EntryId>), Value> {
-    const NO_COUNT: Value = constant("ERR Number of IDs must be a positive integer");
+    const INVALID_ID_COUNT: Value = static_error("ERR Number of IDs must be a positive integer");
     const TOO_FEW: Value =
-        constant("ERR The `numids` parameter must match the number of arguments");
+        static_error("ERR The `numids` parameter must match the number of arguments");
 
     let mut policy = None;
     let mut listed = None;
     while !args.rest().is_empty() {
         if args.flag("ids") {
-            let count = item_count(args.value()?).ok_or(NO_COUNT)?;
+            let count = item_count(args.value()?).ok_or(INVALID_ID_COUNT)?;
             listed = Some(args.values(count).ok_or(TOO_FEW)?);
         } else if policy.replace(Policy::take(args).ok_or(SYNTAX)?).is_some() {
             return Err(SYNTAX);
@@ -108,7 +108,8 @@ fn policy_and_ids(args: &mut Args) -> Result<(Policy, Vec<EntryId>), Value> {
 /// ignores consumer groups, and rounds a small limit down to zero.
 pub(super) fn needs_transaction(trim: &Trim, policy: Policy) -> bool {
     let is_rounded = trim.roughly && matches!(trim.keep, TrimStrategy::Length(_));
-    policy != Policy::KeepPending || (is_rounded && (1..Trim::ROUGH_STEP).contains(&trim.most))
+    policy != Policy::KeepPending
+        || (is_rounded && (1..Trim::APPROXIMATE_STEP).contains(&trim.most))
 }
 
 /// Trims the stream at `key` and returns the number of entries that were removed.
@@ -117,7 +118,7 @@ pub(super) fn trim(tx: &mut Tx, key: &Bytes, trim: Trim, policy: Policy) -> Resu
     let length = length.to_integer().unwrap_or(0).cast_unsigned();
     let (excess, end) = match trim.keep {
         TrimStrategy::Length(kept) => {
-            let step = if trim.roughly { Trim::ROUGH_STEP } else { 1 };
+            let step = if trim.roughly { Trim::APPROXIMATE_STEP } else { 1 };
             (length.saturating_sub(kept) / step * step, EntryId::MAX)
         }
         TrimStrategy::From(id) => (length, id.previous().unwrap_or_default()),
@@ -197,7 +198,7 @@ impl<'s, 'a, 't> Stream<'s, 'a, 't> {
                 examined += 1;
             }
 
-            if roughly && examined - ids.len() >= SKIPPED_ROUGHLY_MAX {
+            if roughly && examined - ids.len() >= APPROXIMATE_TRIM_SKIP_LIMIT {
                 break;
             }
             after = last;

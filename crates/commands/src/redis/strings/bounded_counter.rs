@@ -5,11 +5,11 @@ use flin_data::operation::{Expiry, LongDouble, Read, Refusal, Reply, TtlUnit};
 use flin_resp::Value;
 
 use crate::arguments::{Choice, from_text, integer};
-use crate::errors::{SYNTAX, constant};
+use crate::errors::{SYNTAX, static_error};
 use crate::redis::steps::{get_string, rename_events, set_string};
 use crate::{Args, Result, Tx};
 
-const CROSSED_BOUNDS: Value = constant("ERR LBOUND can't be greater than UBOUND");
+const CROSSED_BOUNDS: Value = static_error("ERR LBOUND can't be greater than UBOUND");
 
 /// The amount to add, with the lower and upper bound for the result.
 enum Increment {
@@ -50,7 +50,7 @@ pub(super) fn increx(tx: &mut Tx, args: &mut Args) -> Result {
         step => parse_integers(step, [lower, upper])?,
     };
     if keeps_expiry && expiry.value.is_none() {
-        return Ok(constant("ERR ENX flag requires an expiration"));
+        return Ok(static_error("ERR ENX flag requires an expiration"));
     }
     let expiry =
         if expiry.name.is_empty() { Expiry::Keep } else { expiry.into_expiry(args.name)? };
@@ -94,7 +94,7 @@ fn parse_floats(by: &Bytes, [lower, upper]: Bounds) -> Result<Increment, Value> 
     let invalid = |name| Value::error(format!("ERR {name} is not a valid float"));
     let by = LongDouble::parse(by).ok_or_else(|| invalid("Increment"))?;
     if !by.is_finite() {
-        return Err(constant("ERR BYFLOAT increment cannot be Infinity"));
+        return Err(static_error("ERR BYFLOAT increment cannot be Infinity"));
     }
     let lower = lower.map_or(Ok(f64::NEG_INFINITY), double).map_err(|_| invalid("LBOUND"))?;
     let upper = upper.map_or(Ok(f64::INFINITY), double).map_err(|_| invalid("UBOUND"))?;
@@ -108,7 +108,7 @@ fn add_integer(old: &Bytes, by: i64, [lower, upper]: [i64; 2], saturates: bool) 
         return Ok((None, [old, 0].map(Value::Integer)));
     }
 
-    let added = new.checked_sub(old).ok_or(constant("ERR applied increment would overflow"))?;
+    let added = new.checked_sub(old).ok_or(static_error("ERR applied increment would overflow"))?;
     Ok((Some(new.to_string().into()), [new, added].map(Value::Integer)))
 }
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use flin_data::operation::Refusal;
 use flin_resp::Value;
 
-use crate::errors::{SYNTAX, constant};
+use crate::errors::{SYNTAX, static_error};
 use crate::redis::steps::get_string;
 use crate::{Args, HandlerStop, Result, Tx};
 
@@ -33,7 +33,9 @@ pub(super) fn lcs(tx: &mut Tx, args: &mut Args) -> Result {
         }
     }
     if only_length && indexes {
-        return Ok(constant("ERR If you want both the length and indexes, please just use IDX."));
+        return Ok(static_error(
+            "ERR If you want both the length and indexes, please just use IDX.",
+        ));
     }
 
     tx.begin()?;
@@ -56,7 +58,7 @@ pub(super) fn lcs(tx: &mut Tx, args: &mut Args) -> Result {
 fn string(tx: &mut Tx, key: &Bytes) -> Result<Bytes> {
     match get_string(tx, key) {
         Err(HandlerStop::Refused(Refusal::WrongType)) => {
-            Err(constant("ERR The specified keys must contain string values").into())
+            Err(static_error("ERR The specified keys must contain string values").into())
         }
         other => other.map(Option::unwrap_or_default),
     }
@@ -65,7 +67,7 @@ fn string(tx: &mut Tx, key: &Bytes) -> Result<Bytes> {
 /// Returns a longest common subsequence, in reverse order.
 fn subsequence(a: &[u8], b: &[u8]) -> Result<Vec<Match>, Value> {
     if a.len().saturating_mul(b.len()) > CELLS_MAX {
-        return Err(constant("ERR String too long for LCS"));
+        return Err(static_error("ERR String too long for LCS"));
     }
 
     let cell = |i: usize, j: usize| i * (b.len() + 1) + j;

@@ -10,8 +10,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::steps::{get_string, set_string};
 use crate::arguments::{Choice, item_count, positive_ms};
-use crate::errors::{SYNTAX, constant};
-use crate::reply::{check_size, first, ok_or_null, one_or_zero, plain};
+use crate::errors::{SYNTAX, static_error};
+use crate::reply::{check_size, first, ok_or_null, one_or_zero, to_resp};
 use crate::{Args, Command, HandlerStop, Operation, Result, Tx};
 
 pub(super) const COMMANDS: &[Command] = {
@@ -168,11 +168,11 @@ pub(super) const COMMANDS: &[Command] = {
 const DIGEST_DIGITS: usize = 16;
 
 fn get(tx: &mut Tx, args: &mut Args) -> Result {
-    tx.read(Read::Get { key: args.parse()? }).map(plain)
+    tx.read(Read::Get { key: args.parse()? }).map(to_resp)
 }
 
 fn getdel(tx: &mut Tx, args: &mut Args) -> Result {
-    tx.write(Write::GetDel { key: args.parse()? }).map(plain)
+    tx.write(Write::GetDel { key: args.parse()? }).map(to_resp)
 }
 
 fn getex(tx: &mut Tx, args: &mut Args) -> Result {
@@ -190,20 +190,20 @@ fn getex(tx: &mut Tx, args: &mut Args) -> Result {
         }
     }
 
-    tx.write(Write::GetEx { key, expiry: expiry.into_expiry(args.name)? }).map(plain)
+    tx.write(Write::GetEx { key, expiry: expiry.into_expiry(args.name)? }).map(to_resp)
 }
 
 fn getset(tx: &mut Tx, args: &mut Args) -> Result {
     let (key, value) = args.parse()?;
     let expiry = Expiry::None;
     let condition = Condition::Always;
-    tx.write(Write::Set { key, value, expiry, condition, return_old: true }).map(plain)
+    tx.write(Write::Set { key, value, expiry, condition, return_old: true }).map(to_resp)
 }
 
 fn setex(tx: &mut Tx, args: &mut Args, unit: TtlUnit) -> Result {
     let key = args.parse()?;
     let ms = positive_ms(args.value()?, unit, args.name)?;
-    tx.write(set_string(key, args.parse()?, Expiry::In(ms))).map(plain)
+    tx.write(set_string(key, args.parse()?, Expiry::In(ms))).map(to_resp)
 }
 
 fn setnx(tx: &mut Tx, args: &mut Args) -> Result {
@@ -241,7 +241,7 @@ fn set(tx: &mut Tx, args: &mut Args) -> Result {
         ("XX", _) => Condition::IfPresent,
         _ => Condition::Always,
     };
-    tx.write(Write::Set { key, value, expiry, condition, return_old }).map(plain)
+    tx.write(Write::Set { key, value, expiry, condition, return_old }).map(to_resp)
 }
 
 /// Implements `SET` with `IFEQ`, which takes a single operation.
@@ -262,7 +262,7 @@ fn set_if_equal(
     if !return_old {
         return Ok(first(reply));
     }
-    Ok(reply.into_parts().map_or(Value::Null, |[_, old]| plain(old)))
+    Ok(reply.into_parts().map_or(Value::Null, |[_, old]| to_resp(old)))
 }
 
 /// Implements `SET` with any other comparison, which needs a transaction.
@@ -293,7 +293,7 @@ fn delifeq(tx: &mut Tx, args: &mut Args) -> Result {
 fn delex(tx: &mut Tx, args: &mut Args) -> Result {
     let key = args.value()?;
     let delete = Write::Delete { keys: vec![key.clone()] };
-    let Some(name) = args.option() else { return tx.write(delete).map(plain) };
+    let Some(name) = args.option() else { return tx.write(delete).map(to_resp) };
     let [operand] = args.rest() else { return Ok(args.wrong_arity()) };
     let comparison = Comparison::new(&name, operand)?;
 
@@ -301,7 +301,7 @@ fn delex(tx: &mut Tx, args: &mut Args) -> Result {
     match get_string(tx, key) {
         Ok(Some(old)) if comparison.holds(&old)? => tx.write(delete).map(|_| Value::Integer(1)),
         Err(HandlerStop::Refused(Refusal::WrongType)) => {
-            Ok(constant("ERR Key should be of string type if conditions are specified"))
+            Ok(static_error("ERR Key should be of string type if conditions are specified"))
         }
         other => other.map(|_| Value::Integer(0)),
     }
@@ -326,7 +326,7 @@ fn mget(tx: &mut Tx, args: &mut Args) -> Result {
     for (part, reply) in parts.into_iter().zip(replies) {
         let Reply::Array(found) = reply else { continue };
         for ((position, _), reply) in part.into_iter().zip(found) {
-            values[position] = plain(reply);
+            values[position] = to_resp(reply);
             bytes += values[position].approximate_bytes();
         }
         check_size(bytes)?;
@@ -353,8 +353,9 @@ fn msetnx(tx: &mut Tx, args: &mut Args) -> Result {
 }
 
 fn msetex(tx: &mut Tx, args: &mut Args) -> Result {
-    let count = item_count(args.value()?).ok_or(constant("ERR invalid numkeys value"))?;
-    let pairs = args.values(2 * count).ok_or(constant("ERR wrong number of key-value pairs"))?;
+    let count = item_count(args.value()?).ok_or(static_error("ERR invalid numkeys value"))?;
+    let pairs =
+        args.values(2 * count).ok_or(static_error("ERR wrong number of key-value pairs"))?;
     let mut expiry = Choice::default();
     let mut condition = Choice::default();
     while let Some(name) = args.option() {
@@ -392,33 +393,33 @@ fn set_all(tx: &mut Tx, pairs: &[[Bytes; 2]], must_exist: Option<bool>, expiry: 
 }
 
 fn increment(tx: &mut Tx, args: &mut Args, by: i64) -> Result {
-    tx.write(Write::Increment { key: args.parse()?, by }).map(plain)
+    tx.write(Write::Increment { key: args.parse()?, by }).map(to_resp)
 }
 
 fn incrby(tx: &mut Tx, args: &mut Args) -> Result {
     let (key, by) = args.parse()?;
-    tx.write(Write::Increment { key, by }).map(plain)
+    tx.write(Write::Increment { key, by }).map(to_resp)
 }
 
 fn decrby(tx: &mut Tx, args: &mut Args) -> Result {
     let (key, by): (Bytes, i64) = args.parse()?;
-    let by = by.checked_neg().ok_or(constant("ERR decrement would overflow"))?;
-    tx.write(Write::Increment { key, by }).map(plain)
+    let by = by.checked_neg().ok_or(static_error("ERR decrement would overflow"))?;
+    tx.write(Write::Increment { key, by }).map(to_resp)
 }
 
 fn incrbyfloat(tx: &mut Tx, args: &mut Args) -> Result {
     let (key, by) = args.parse()?;
-    tx.write_string(key, StringWrite::IncrementFloat { by }).map(plain)
+    tx.write_string(key, StringWrite::IncrementFloat { by }).map(to_resp)
 }
 
 fn append(tx: &mut Tx, args: &mut Args) -> Result {
     let (key, value) = args.parse()?;
-    tx.write(Write::Append { key, value }).map(plain)
+    tx.write(Write::Append { key, value }).map(to_resp)
 }
 
 fn getrange(tx: &mut Tx, args: &mut Args) -> Result {
     let (key, start, end) = args.parse()?;
-    tx.read(Read::GetRange { key, start, end }).map(plain)
+    tx.read(Read::GetRange { key, start, end }).map(to_resp)
 }
 
 fn setrange(tx: &mut Tx, args: &mut Args) -> Result {
@@ -426,11 +427,11 @@ fn setrange(tx: &mut Tx, args: &mut Args) -> Result {
     if offset < 0 {
         return Err(Refusal::OffsetOutOfRange.into());
     }
-    tx.write(Write::SetRange { key, offset, value }).map(plain)
+    tx.write(Write::SetRange { key, offset, value }).map(to_resp)
 }
 
 fn strlen(tx: &mut Tx, args: &mut Args) -> Result {
-    tx.read(Read::Length { key: args.parse()? }).map(plain)
+    tx.read(Read::Length { key: args.parse()? }).map(to_resp)
 }
 
 impl Tx<'_, '_> {
@@ -449,7 +450,7 @@ struct Comparison {
 impl Comparison {
     fn new(name: &str, operand: &Bytes) -> Result<Self, Value> {
         if !matches!(name, "IFEQ" | "IFNE" | "IFDEQ" | "IFDNE") {
-            return Err(constant("ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE"));
+            return Err(static_error("ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE"));
         }
         let is_digest = name.starts_with("IFD");
         let wants_equal = name.ends_with("EQ");
@@ -460,7 +461,7 @@ impl Comparison {
         let is_equal = match (self.is_digest, self.operand.len()) {
             (false, _) => self.operand == value,
             (true, DIGEST_DIGITS) => self.operand.eq_ignore_ascii_case(digest_of(value).as_bytes()),
-            (true, _) => return Err(constant("ERR must be exactly 16 hexadecimal characters")),
+            (true, _) => return Err(static_error("ERR must be exactly 16 hexadecimal characters")),
         };
         Ok(is_equal == self.wants_equal)
     }

@@ -12,7 +12,7 @@ use flin_storage::ids::Term;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::apply::context::ApplyContext;
-use crate::apply::standby::staged::{cursor_key, removal_of_log};
+use crate::apply::standby::staged::{cursor_key, delete_log_edit};
 use crate::keys::{EngineKey, PartitionState, Space, space_range};
 use crate::refusal::Refusal;
 use crate::reply::Reply;
@@ -49,7 +49,7 @@ pub(super) fn apply(context: &mut ApplyContext<'_>, id: u64, write: StandbyWrite
             open(context, standby, index_offset)?
         }
         (Role::Standby(mut standby), write) if standby.id == id => {
-            follow(context, &mut standby, write, &mut cursor)?;
+            apply_standby_step(context, &mut standby, write, &mut cursor)?;
             Role::Standby(standby)
         }
         (role, _) => role,
@@ -92,7 +92,7 @@ fn begin(context: &mut ApplyContext<'_>, id: u64) -> Role {
     Role::Standby(Box::new(Standby { id, phase: Loading, round: 0, log, source }))
 }
 
-fn follow(
+fn apply_standby_step(
     context: &mut ApplyContext<'_>,
     standby: &mut Standby,
     write: StandbyWrite,
@@ -146,13 +146,13 @@ fn start(context: &mut ApplyContext<'_>, standby: &mut Standby, record: Bytes) {
 }
 
 fn open(context: &mut ApplyContext<'_>, standby: Box<Standby>, index_offset: u64) -> Result<Role> {
-    let source = replay::source_of(context, &standby)?;
+    let source = replay::source_state(context, &standby)?;
     let mut phases = source.transactions.entries.values().map(|entry| entry.phase);
     if standby.phase != Promoting || phases.any(|phase| phase != Phase::Committed) {
         return Ok(Role::Standby(standby));
     }
 
-    context.buffer.add_edit(removal_of_log(context.partition));
+    context.buffer.add_edit(delete_log_edit(context.partition));
     let state = &mut *context.state;
     state.last_time = state.last_time.max(source.last_time);
     (state.due_from, state.timers_indexed_until) = (source.due_from, source.timers_indexed_until);

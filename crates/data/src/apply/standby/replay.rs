@@ -39,7 +39,7 @@ pub(super) fn apply(
     until: u64,
 ) -> Result<()> {
     let mut window = standby.log.window(context)?;
-    as_source(context, standby, |replay| {
+    with_source_state(context, standby, |replay| {
         while replay.context.state.applied.0 < until
             && !replay.is_over()
             && let Some(encoded) = window.peek()
@@ -52,7 +52,7 @@ pub(super) fn apply(
         }
         Ok(())
     })?;
-    standby.log.remove_taken(context, &window);
+    standby.log.remove_consumed(context, &window);
     Ok(())
 }
 
@@ -63,7 +63,7 @@ pub(super) fn resolve(
     standby: &mut Standby,
     committed: &[TransactionId],
 ) -> Result<()> {
-    as_source(context, standby, |replay| {
+    with_source_state(context, standby, |replay| {
         let finish =
             |phase| finishing_writes(replay.context.state, phase, |id| committed.contains(id));
         let writes = [finish(Phase::Prepared), finish(Phase::Running)].concat();
@@ -87,18 +87,21 @@ pub fn finishing_writes(
 }
 
 /// Decodes the source's partition record. See [`Standby::source`].
-pub(super) fn source_of(context: &ApplyContext<'_>, standby: &Standby) -> Result<PartitionState> {
+pub(super) fn source_state(
+    context: &ApplyContext<'_>,
+    standby: &Standby,
+) -> Result<PartitionState> {
     PartitionState::decode(standby.source.clone()).map_err(|_| unreadable_record(context.partition))
 }
 
 /// Runs `work` with the source's record in place of the partition's own record. The standby's
 /// clients are not notified of any changes that it makes.
-fn as_source(
+fn with_source_state(
     context: &mut ApplyContext<'_>,
     standby: &mut Standby,
     work: impl FnOnce(&mut Replay<'_, '_>) -> Result<()>,
 ) -> Result<()> {
-    let source = source_of(context, standby)?;
+    let source = source_state(context, standby)?;
     let state = mem::replace(context.state, source);
     let command = mem::take(context.command);
     let event_log = mem::take(context.buffer.event_log);
@@ -133,7 +136,7 @@ impl Replay<'_, '_> {
 
         if let Some(Command { stamp, writes }) = command {
             context.begin_command(level, index, stamp);
-            writes.into_iter().try_for_each(|write| context.next_write(write).map(drop))?;
+            writes.into_iter().try_for_each(|write| context.apply_next_write(write).map(drop))?;
 
             let found = context.digest();
             self.digest = self.digest.with_reply(&Reply::Int(found.0.cast_signed()));

@@ -57,7 +57,7 @@ impl StagedLog {
     }
 
     /// Removes the entries that have been consumed from `window`.
-    pub(super) fn remove_taken(&mut self, context: &mut ApplyContext<'_>, window: &Window) {
+    pub(super) fn remove_consumed(&mut self, context: &mut ApplyContext<'_>, window: &Window) {
         self.applied =
             window.ends.last().map_or(self.applied, |end| end - window.rest.len() as u64);
         for end in window.ends.iter().take_while(|end| **end <= self.applied) {
@@ -94,7 +94,7 @@ pub(super) fn cursor_key(partition: PartitionId) -> Bytes {
 }
 
 /// Returns the edit that removes all of the log's rows.
-pub(super) fn removal_of_log(partition: PartitionId) -> Edit {
+pub(super) fn delete_log_edit(partition: PartitionId) -> Edit {
     let (_, to) = space_range(partition, Space::Standby);
     Edit::DeleteRange { from: row_key(partition, 0), to: to.into() }
 }

@@ -30,7 +30,7 @@ impl PartitionBuffer<'_> {
 
     /// Flushes the whole partition if all its records are in the `selected` databases. Otherwise,
     /// returns the `selected` databases that have records, in ascending order.
-    pub fn flush_unless_shared(&mut self, selected: &[Database]) -> Vec<Database> {
+    pub fn flush_if_all_selected(&mut self, selected: &[Database]) -> Vec<Database> {
         let databases = self.key_counts().map(|(database, _)| database);
         let (mut remaining, others): (Vec<_>, Vec<_>) =
             databases.partition(|database| selected.contains(database));
@@ -137,7 +137,7 @@ impl PartitionBuffer<'_> {
             due.extend(expires.map(|expires| (expires, key.clone(), record.without_value())));
         }
         if !self.own.flushed {
-            self.due_in_engine(from, now, limit, &mut due)?;
+            self.collect_expired_from_engine(from, now, limit, &mut due)?;
         }
         due.sort_unstable_by(|a, b| (a.0, &a.1).cmp(&(b.0, &b.1)));
         due.truncate(limit);
@@ -155,7 +155,7 @@ impl PartitionBuffer<'_> {
             // The expiry index saves a read, but it has no information about a key's size or its
             // elements.
             if !self.ledger.is_enabled() && !header.header().has_elements() {
-                self.position(key, |_| Ok(BufferedKey::of_index(header)))?;
+                self.position(key, |_| Ok(BufferedKey::from_index_entry(header)))?;
             }
             // Looking up an expired key removes it.
             self.entry_without_value(key, now)?;
@@ -165,7 +165,7 @@ impl PartitionBuffer<'_> {
 
     /// Scans the expiry index starting at `from`, and adds the first `limit` keys that have expired
     /// at `now` and are not in the buffer.
-    fn due_in_engine(
+    fn collect_expired_from_engine(
         &self,
         from: Timestamp,
         now: Timestamp,

@@ -4,7 +4,9 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-use super::layout::{RESERVED, by_field, expiring, expiry_of, expiry_time_key, split_by_time};
+use super::layout::{
+    RESERVED, expiring_fields, expiry_of, expiry_time_key, field_expiry_key, parse_expiry_time_key,
+};
 use crate::apply::collection::Collection;
 use crate::apply::context::{ApplyContext, WriteResult};
 use crate::apply::expiry::holds;
@@ -54,7 +56,7 @@ impl<'o> ExpiringHash<'o> {
     /// Removes at most `limit` expired fields, earliest first.
     pub fn remove_due(&mut self, limit: usize) -> Result<()> {
         let Some(expiries) = self.collection.field_expiries else { return Ok(()) };
-        let due = expiring(&self.collection, expiries.earliest..=self.now, limit)?;
+        let due = expiring_fields(&self.collection, expiries.earliest..=self.now, limit)?;
         due.into_iter().try_for_each(|(expires, field)| self.remove_expired(field, expires))
     }
 
@@ -138,7 +140,7 @@ impl<'o> ExpiringHash<'o> {
 
     fn insert_expiry(&mut self, field: &[u8], expires: Timestamp) {
         let hash = &mut self.collection;
-        hash.insert_new(by_field(field), Bytes::copy_from_slice(&expires.0.to_be_bytes()));
+        hash.insert_new(field_expiry_key(field), Bytes::copy_from_slice(&expires.0.to_be_bytes()));
         hash.insert_new(expiry_time_key(expires, field), Bytes::new());
         let none =
             FieldExpiries { count: 0, earliest: expires, latest: expires, of_key: hash.key_expiry };
@@ -149,7 +151,7 @@ impl<'o> ExpiringHash<'o> {
 
     fn remove_expiry(&mut self, field: &[u8], expires: Timestamp) {
         let hash = &mut self.collection;
-        hash.remove_existing(by_field(field), size_of::<u64>());
+        hash.remove_existing(field_expiry_key(field), size_of::<u64>());
         hash.remove_existing(expiry_time_key(expires, field), 0);
         if let Some(all) = hash.field_expiries.take().filter(|all| all.count > 1) {
             hash.field_expiries = Some(FieldExpiries { count: all.count - 1, ..all });
@@ -167,13 +169,13 @@ impl<'o> ExpiringHash<'o> {
     /// the tombstones of earlier expiries are outside them.
     fn tighten_bounds(&mut self) -> Result<()> {
         let Some(mut all) = self.collection.field_expiries else { return Ok(()) };
-        let first = expiring(&self.collection, all.earliest..=all.latest, 1)?.pop();
+        let first = expiring_fields(&self.collection, all.earliest..=all.latest, 1)?.pop();
         all.earliest = first.map_or(all.earliest, |(expires, _)| expires);
 
         let from = expiry_time_key(all.earliest, &[]);
         let to = expiry_time_key(all.latest, RESERVED);
         self.collection.visit_back(&from, &to, &mut |element, _| {
-            all.latest = split_by_time(element).map_or(all.latest, |(expires, _)| expires);
+            all.latest = parse_expiry_time_key(element).map_or(all.latest, |(expires, _)| expires);
             ControlFlow::Break(())
         })?;
         self.collection.field_expiries = Some(all);

@@ -23,7 +23,7 @@ pub(crate) const EXPIRY_MAX: Timestamp = Timestamp((1 << 48) - 1);
 /// A field's expiry time and its element.
 pub(super) type ExpiringField = (Timestamp, Bytes);
 
-pub(super) fn by_field(field: &[u8]) -> Bytes {
+pub(super) fn field_expiry_key(field: &[u8]) -> Bytes {
     [RESERVED, b"F", field].concat().into()
 }
 
@@ -32,19 +32,19 @@ pub(super) fn expiry_time_key(expires: Timestamp, field: &[u8]) -> Bytes {
 }
 
 /// Parses an element that was created by [`expiry_time_key`].
-pub(super) fn split_by_time(element: &[u8]) -> Option<ExpiringField> {
+pub(super) fn parse_expiry_time_key(element: &[u8]) -> Option<ExpiringField> {
     let (expires, field) = element.get(RESERVED.len() + 1..)?.split_first_chunk()?;
     Some((Timestamp(u64::from_be_bytes(*expires)), Bytes::copy_from_slice(field)))
 }
 
 /// Returns the expiry time of the field with this element.
 pub(super) fn expiry_of(hash: &dyn Elements, field: &[u8]) -> Result<Option<Timestamp>> {
-    let stored = hash.get(&by_field(field))?;
+    let stored = hash.get(&field_expiry_key(field))?;
     Ok(stored.and_then(|stored| Some(Timestamp(u64::from_be_bytes(*stored.first_chunk()?)))))
 }
 
 /// Returns the first `limit` fields whose expiry time is within `times`.
-pub(super) fn expiring(
+pub(super) fn expiring_fields(
     hash: &dyn Elements,
     times: RangeInclusive<Timestamp>,
     limit: usize,
@@ -54,7 +54,7 @@ pub(super) fn expiring(
         let from = expiry_time_key(*times.start(), &[]);
         let to = expiry_time_key(*times.end(), RESERVED);
         hash.visit_range(&from, Some(&to), &mut |element, _| {
-            found.extend(split_by_time(element));
+            found.extend(parse_expiry_time_key(element));
             continue_if(found.len() < limit)
         })?;
     }

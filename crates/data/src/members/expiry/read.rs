@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use flin_storage::mutant::{Bug, is_active};
 
-use super::layout::{RESERVED, expiry_of, expiry_time_key, split_by_time};
+use super::layout::{RESERVED, expiry_of, expiry_time_key, parse_expiry_time_key};
 use crate::collection::{Elements, continue_if};
 use crate::keys::{Extent, FieldExpiries, successor};
 use crate::limits::PAGE_BYTES_MAX;
@@ -56,7 +56,7 @@ impl<'a> LiveMembers<'a> {
                 let from = expiry_time_key(earliest, &[]);
                 let to = expiry_time_key(now, RESERVED);
                 stored.visit_range(&from, Some(&to), &mut |element, _| {
-                    count(split_by_time(element).map(|(expires, _)| expires));
+                    count(parse_expiry_time_key(element).map(|(expires, _)| expires));
                     ControlFlow::Continue(())
                 })?;
             }
@@ -93,7 +93,7 @@ impl<'a> LiveMembers<'a> {
         }
         let since = if absolute { 0 } else { self.now.0 };
         let expires = expiry_of(&self.stored, &field)?;
-        Ok(expires.map_or(NO_EXPIRY, |expires| Reply::of_count(expires.0.saturating_sub(since))))
+        Ok(expires.map_or(NO_EXPIRY, |expires| Reply::from_count(expires.0.saturating_sub(since))))
     }
 }
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::Queue;
 use crate::collection::Elements;
 use crate::queue::layout::{
-    DEAD_EXAMINED_MAX, Status, Timer, dead, id_of, load_status, reason_contains, timer,
+    DEAD_LETTER_SCAN_LIMIT, Status, Timer, dead, id_of, load_status, reason_contains, timer,
 };
 use crate::queue::operation::MESSAGES_MAX;
 use crate::queue::results::Redriven;
@@ -25,7 +25,7 @@ impl Queue<'_> {
         let from = dead(after.saturating_add(1));
 
         self.elements.visit_prefix(b"D", &from, &mut |element, reason| {
-            has_more = found.len() >= count as usize || examined >= DEAD_EXAMINED_MAX;
+            has_more = found.len() >= count as usize || examined >= DEAD_LETTER_SCAN_LIMIT;
             if has_more {
                 return ControlFlow::Break(());
             }
@@ -38,7 +38,7 @@ impl Queue<'_> {
 
         let redriven = found.len() as u64;
         for (id, reason_bytes) in found {
-            self.revive(id, reason_bytes)?;
+            self.redrive_message(id, reason_bytes)?;
         }
         Ok(Reply::of(Redriven { count: redriven, last: if has_more { last } else { 0 } }))
     }
@@ -50,12 +50,12 @@ impl Queue<'_> {
         {
             return Ok(Reply::Int(-1));
         }
-        self.revive(id, reason.len()).map(|()| Reply::Int(1))
+        self.redrive_message(id, reason.len()).map(|()| Reply::Int(1))
     }
 
     /// Returns the number of messages that can be redriven without being dropped immediately.
     pub(super) fn room(&self) -> u64 {
-        let limit = self.state.settings.dropping_limit().filter(|_| self.state.is_format_4);
+        let limit = self.state.settings.drop_threshold().filter(|_| self.state.is_format_4);
         limit.map_or(u64::MAX, |limit| limit.saturating_sub(self.state.live_count()))
     }
 
@@ -69,7 +69,7 @@ impl Queue<'_> {
     }
 
     /// Makes a dead letter ready again, as if it had never been delivered.
-    fn revive(&mut self, id: u64, reason_bytes: usize) -> Result<()> {
+    fn redrive_message(&mut self, id: u64, reason_bytes: usize) -> Result<()> {
         let Some(old) = self.take_dead(id, reason_bytes)? else { return Ok(()) };
         let new = Status { forgiven: old.deliveries, ..old };
         if !self.state.is_format_4 {

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 
 use super::Queue;
-use crate::queue::layout::{first_behind_head, load_status, ready};
+use crate::queue::layout::{first_ids_after_head, load_status, ready};
 use crate::queue::settings::QueueSetting;
 use crate::queue::state::HEAD_MAX;
 use crate::timers::record::at_once;
@@ -31,7 +31,7 @@ impl Queue<'_> {
 
     pub(super) fn add_ready(&mut self, rank: usize, id: u64) {
         let messages = &mut self.state.ready[rank];
-        let behind_head = messages.behind_head();
+        let behind_head = messages.count_after_head();
         messages.count += 1;
 
         // The id that does not fit in the head and must be stored as an element.
@@ -67,7 +67,7 @@ impl Queue<'_> {
         }
 
         let count = messages.count.min(HEAD_MAX as u64) as usize;
-        let head = first_behind_head(&self.elements, &self.state, rank, count)?;
+        let head = first_ids_after_head(&self.elements, &self.state, rank, count)?;
         for id in &head {
             self.elements.remove_existing(ready(rank, *id), 0);
         }
@@ -90,7 +90,7 @@ impl Queue<'_> {
         };
         let id = match self.state.ready[rank].head.first() {
             Some(id) => Some(*id),
-            None => first_behind_head(&self.elements, &self.state, rank, 1)?.pop(),
+            None => first_ids_after_head(&self.elements, &self.state, rank, 1)?.pop(),
         };
         let Some(id) = id else { return Ok(false) };
         let Some(status) = load_status(&self.elements, id)? else { return Ok(false) };
@@ -103,7 +103,7 @@ impl Queue<'_> {
     /// Drops messages until the queue is within its length limit, which may have been lowered. If
     /// the budget runs out, the remaining work is scheduled to be due immediately.
     pub(super) fn shrink(&mut self) -> Result<()> {
-        let limit = self.state.settings.dropping_limit().unwrap_or(u64::MAX);
+        let limit = self.state.settings.drop_threshold().unwrap_or(u64::MAX);
         while self.state.live_count() > limit && self.state.ready_count() > 0 {
             if self.budget == 0 {
                 self.state.next_timer = self.state.next_timer.min(at_once(self.now));

@@ -80,7 +80,7 @@ impl Queue<'_> {
 
     /// Forgets a deduplication id, unless it has since been reused.
     fn forget_deduplication(&mut self, id: &Bytes) -> Result<()> {
-        if self.message_pushed_with(id)?.is_none() {
+        if self.find_duplicate(id)?.is_none() {
             self.elements.remove(deduplication(id))?;
         }
         Ok(())

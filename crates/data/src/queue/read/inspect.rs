@@ -9,8 +9,8 @@ use crate::collection::Elements;
 use crate::limits::PAGE_BYTES_MAX;
 use crate::queue::inspection::{Inspection, MessagePosition, MessageState};
 use crate::queue::layout::{
-    DEAD_EXAMINED_MAX, Status, Timer, blocked, dead, id_of, load_body, load_status, parse_timer,
-    ready, reason_contains, timer,
+    DEAD_LETTER_SCAN_LIMIT, Status, Timer, blocked, dead, id_of, load_body, load_status,
+    parse_timer, ready, reason_contains, timer,
 };
 use crate::queue::results::{MessageDescription, MessagePage};
 use crate::queue::state::{QueueState, RANKS};
@@ -71,7 +71,7 @@ struct Budget {
 impl Budget {
     /// Counts an element. Returns `false` if the budget was already exhausted.
     fn admits(&mut self, bytes: usize) -> bool {
-        let has_room = self.elements < DEAD_EXAMINED_MAX && self.bytes < PAGE_BYTES_MAX;
+        let has_room = self.elements < DEAD_LETTER_SCAN_LIMIT && self.bytes < PAGE_BYTES_MAX;
         (self.elements, self.bytes) = (self.elements + 1, self.bytes + bytes);
         has_room
     }
@@ -118,7 +118,7 @@ impl<'a> Page<'a> {
                 break;
             }
 
-            if messages.behind_head() > 0 && at(u64::MAX) >= from {
+            if messages.count_after_head() > 0 && at(u64::MAX) >= from {
                 let first = ready(rank, at(messages.first).max(from).id);
                 queue.visit_prefix(&first[..2], &first, &mut |element, _| add(id_of(element)))?;
             }
@@ -213,7 +213,7 @@ fn reasons(queue: &dyn Elements, part: &[u8]) -> Result<Reply> {
         ControlFlow::Continue(())
     })?;
 
-    let row = |(reason, count)| Reply::Array(vec![Reply::Bytes(reason), Reply::of_count(count)]);
+    let row = |(reason, count)| Reply::Array(vec![Reply::Bytes(reason), Reply::from_count(count)]);
     let counts = Reply::Array(counts.into_iter().map(row).collect());
     Ok(Reply::Array(vec![Reply::Int(is_complete.into()), Reply::Int(matching), counts]))
 }

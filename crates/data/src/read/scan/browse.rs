@@ -9,7 +9,7 @@ use crate::database::Database;
 use crate::database::operation::Browse;
 use crate::database::results::BrowseRow;
 use crate::keys::{
-    EngineKey, Kind, Record, prefix_end, successor, unreadable_record, user_key_of_data,
+    EngineKey, Kind, Record, prefix_end, successor, unreadable_record, user_key_from_data_key,
 };
 use crate::limits::PAGE_BYTES_MAX;
 use crate::read::view::{PartitionView, ReadResult};
@@ -66,7 +66,7 @@ pub(super) fn page(view: &PartitionView<'_>, request: &Browse) -> ReadResult {
         return Err(unreadable_record(view.partition).into());
     }
     let rows = found.into_iter().map(|(name, record)| row(view, request, name, record));
-    Ok(Reply::Array(vec![Reply::of_value(next), Reply::Array(rows.collect::<ReadResult<_>>()?)]))
+    Ok(Reply::Array(vec![Reply::from_value(next), Reply::Array(rows.collect::<ReadResult<_>>()?)]))
 }
 
 /// Visits the names that match the request's prefix, along with their records, starting at `from`.
@@ -80,7 +80,8 @@ fn scan(view: &PartitionView<'_>, request: &Browse, from: &Bytes, visit: Visit<'
     }
 
     let skipped = database.key(&Bytes::new()).len();
-    let visit = &mut |key: &[u8], record: &[u8]| visit(&user_key_of_data(key)[skipped..], record);
+    let visit =
+        &mut |key: &[u8], record: &[u8]| visit(&user_key_from_data_key(key)[skipped..], record);
     match to {
         Some(to) if database != Database::DEFAULT => {
             let [from, to] =

@@ -56,5 +56,5 @@ pub(super) fn page(view: &PartitionView<'_>, from: &[u8]) -> ReadResult {
         Ok(Reply::Array(vec![Reply::Bytes(key), Reply::Type(Some(kind)), counts]))
     });
     let rows = Reply::Array(rows.collect::<ReadResult<_>>()?);
-    Ok(Reply::Array(vec![Reply::of_value(next), Reply::of_count(examined), rows]))
+    Ok(Reply::Array(vec![Reply::from_value(next), Reply::from_count(examined), rows]))
 }

@@ -7,9 +7,10 @@ use bytes::Bytes;
 
 use super::Stream;
 use crate::collection::{Elements, Stored, load};
-use crate::stream::entries::entries_around;
+use crate::stream::entries::entries_in_same_element;
 use crate::stream::layout::{
-    Consumer, ConsumerGroupState, Entry, Pending, consumer, group, pending, pending_of_consumer,
+    Consumer, ConsumerGroupState, Entry, Pending, consumer, consumer_pending_element, group,
+    pending,
 };
 use crate::stream::operation::EntryId;
 use flin_storage::engine::Result;
@@ -61,7 +62,7 @@ impl<'s, 'o> ConsumerGroup<'s, 'o> {
             return Ok(None);
         };
         if !self.entry_cache.0.contains(&id) {
-            let entries = entries_around(&self.stream.elements, &state, id)?;
+            let entries = entries_in_same_element(&self.stream.elements, &state, id)?;
             let last = entries.last().map_or(id, |(last, _)| *last);
             self.entry_cache = (id..=last, entries);
         }
@@ -106,7 +107,7 @@ impl<'s, 'o> ConsumerGroup<'s, 'o> {
                 self.unassign(owner, id)?;
             }
             self.consumer(&new.consumer)?.pending += 1;
-            let element = pending_of_consumer(&self.name, &new.consumer, id);
+            let element = consumer_pending_element(&self.name, &new.consumer, id);
             self.stream.elements.insert_new(element, Bytes::new());
         }
         Ok(())
@@ -124,7 +125,7 @@ impl<'s, 'o> ConsumerGroup<'s, 'o> {
     fn unassign(&mut self, owner: &Bytes, id: EntryId) -> Result<()> {
         let consumer = self.consumer(owner)?;
         consumer.pending = consumer.pending.saturating_sub(1);
-        self.stream.elements.remove_existing(pending_of_consumer(&self.name, owner, id), 0);
+        self.stream.elements.remove_existing(consumer_pending_element(&self.name, owner, id), 0);
         Ok(())
     }
 

@@ -12,7 +12,7 @@ use crate::reply::Reply;
 use crate::stream::claimable::longest_idle;
 use crate::stream::entries::{ReadLimit, added_until, entries, entries_reply};
 use crate::stream::layout::{
-    ConsumerGroupState, Pending, consumers, group, pending, pending_of_consumer,
+    ConsumerGroupState, Pending, consumer_pending_element, consumers, group, pending,
 };
 use crate::stream::operation::{Claim, ConsumerGroupWrite, ENTRIES_MAX, EntryId, StartPosition};
 use crate::stream::results::entry_reply;
@@ -23,7 +23,7 @@ use flin_storage::engine::Result;
 const EXAMINED_PER_CLAIM: usize = 10;
 
 /// The result of claiming one entry.
-enum Claimed {
+enum ClaimResult {
     /// The entry was assigned to the consumer. The value is the entry's reply.
     Yes(Reply),
     /// The entry is not pending, or was delivered too recently.
@@ -72,14 +72,14 @@ impl Stream<'_> {
             return Err(Refusal::GroupExists.into());
         }
         let new =
-            ConsumerGroupState { last: self.last_before(since), ..ConsumerGroupState::default() };
+            ConsumerGroupState { last: self.resolve_start(since), ..ConsumerGroupState::default() };
         self.elements.insert_new(group(name), new.encode());
         self.state.get_or_insert_default().groups += 1;
         Ok(Reply::Ok)
     }
 
     /// Returns the id after which a consumer group starts reading.
-    fn last_before(&self, since: StartPosition) -> EntryId {
+    fn resolve_start(&self, since: StartPosition) -> EntryId {
         match since {
             StartPosition::Now => self.state.map_or(EntryId::default(), |state| state.last),
             StartPosition::After(id) => id,
@@ -95,7 +95,8 @@ impl ConsumerGroup<'_, '_> {
         for id in ids {
             if let Some(old) = load::<Pending>(elements, &pending(&self.name, id))? {
                 elements.remove_existing(pending(&self.name, id), old.encode().len());
-                elements.remove_existing(pending_of_consumer(&self.name, &old.consumer, id), 0);
+                elements
+                    .remove_existing(consumer_pending_element(&self.name, &old.consumer, id), 0);
             }
         }
 
@@ -115,7 +116,7 @@ impl ConsumerGroup<'_, '_> {
             // `Stream::change_group` handles both of these.
             ConsumerGroupWrite::Create { .. } | ConsumerGroupWrite::Delete => Reply::Nil,
             ConsumerGroupWrite::Set { since } => {
-                self.group.last = self.stream.last_before(since);
+                self.group.last = self.stream.resolve_start(since);
                 self.group.read_offset = 0;
                 Reply::Ok
             }
@@ -123,7 +124,7 @@ impl ConsumerGroup<'_, '_> {
                 let state = self.stream.state.unwrap_or_default();
                 let counted = added_until(&self.stream.elements, &state, self.group.last)?;
                 self.group.read_offset =
-                    count.min(state.shown_added()).wrapping_sub(counted).cast_signed();
+                    count.min(state.reported_added_count()).wrapping_sub(counted).cast_signed();
                 Reply::Ok
             }
             ConsumerGroupWrite::CreateConsumer { consumer } => {
@@ -139,7 +140,7 @@ impl ConsumerGroup<'_, '_> {
                     self.remove_pending(*id)?;
                 }
                 self.remove_consumer(&consumer)?;
-                Reply::of_size(ids.len())
+                Reply::from_size(ids.len())
             }
             ConsumerGroupWrite::Deliver { consumer, count, acknowledged } => {
                 self.deliver(&consumer, ReadLimit::of(count), acknowledged)?
@@ -158,7 +159,7 @@ impl ConsumerGroup<'_, '_> {
                 self.group.last = self.group.last.max(last);
                 let mut claimed = Vec::new();
                 for id in ids {
-                    if let Claimed::Yes(entry) = self.claim(&consumer, id, &claim)? {
+                    if let ClaimResult::Yes(entry) = self.claim(&consumer, id, &claim)? {
                         claimed.push(entry);
                     }
                 }
@@ -203,7 +204,7 @@ impl ConsumerGroup<'_, '_> {
         let state = self.stream.state.unwrap_or_default();
         let with_history = |entry: Reply, numbers: [u64; 2]| {
             let parts = entry.into_array().unwrap_or_default().into_iter();
-            Reply::Array(parts.chain(numbers.map(Reply::of_count)).collect())
+            Reply::Array(parts.chain(numbers.map(Reply::from_count)).collect())
         };
 
         let claim = Claim { idle_ms, ..Claim::default() };
@@ -213,7 +214,7 @@ impl ConsumerGroup<'_, '_> {
         let group = (&self.name[..], &self.group);
         for (id, old) in longest_idle(elements, &state, group, until_ms, limit.entries)? {
             if limit.bytes > 0
-                && let Claimed::Yes(entry) = self.claim(consumer, id, &claim)?
+                && let ClaimResult::Yes(entry) = self.claim(consumer, id, &claim)?
             {
                 limit.entries -= 1;
                 limit.bytes = limit.bytes.saturating_sub(entry.value_bytes());
@@ -257,16 +258,16 @@ impl ConsumerGroup<'_, '_> {
         Ok(Reply::Array(replies))
     }
 
-    fn claim(&mut self, consumer: &Bytes, id: EntryId, claim: &Claim) -> Result<Claimed> {
+    fn claim(&mut self, consumer: &Bytes, id: EntryId, claim: &Claim) -> Result<ClaimResult> {
         let now_ms = self.stream.now_ms;
         let Some(entry) = self.entry(id)? else {
-            return self.remove_pending(id).map(|_| Claimed::Deleted);
+            return self.remove_pending(id).map(|_| ClaimResult::Deleted);
         };
 
         let old = self.pending(id)?;
         let is_idle = |old: &Pending| now_ms.saturating_sub(old.delivered_ms) >= claim.idle_ms;
         if !old.as_ref().map_or(claim.force, is_idle) {
-            return Ok(Claimed::No);
+            return Ok(ClaimResult::No);
         }
 
         let deliveries = old.as_ref().map_or(1, |old| old.deliveries);
@@ -281,7 +282,7 @@ impl ConsumerGroup<'_, '_> {
 
         let reply =
             if claim.names_only { Reply::of(id) } else { entry_reply(id, Some(entry.fields)) };
-        Ok(Claimed::Yes(reply))
+        Ok(ClaimResult::Yes(reply))
     }
 
     fn claim_all(
@@ -306,12 +307,12 @@ impl ConsumerGroup<'_, '_> {
                 break;
             }
             match self.claim(consumer, id, claim)? {
-                Claimed::Yes(entry) => {
+                ClaimResult::Yes(entry) => {
                     bytes += entry.value_bytes();
                     claimed.push(entry);
                 }
-                Claimed::No => {}
-                Claimed::Deleted => deleted.push(Reply::of(id)),
+                ClaimResult::No => {}
+                ClaimResult::Deleted => deleted.push(Reply::of(id)),
             }
         }
         Ok(Reply::Array(vec![Reply::of(next), Reply::Array(claimed), Reply::Array(deleted)]))

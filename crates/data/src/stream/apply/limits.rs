@@ -27,20 +27,20 @@ impl Stream<'_> {
     /// for them.
     pub(super) fn enforce_limits(&mut self) -> Result<()> {
         let [_, ms, ..] = self.state.unwrap_or_default().limits;
-        self.remove_beyond_limits(ms / 100).map(drop)
+        self.remove_excess(ms / 100).map(drop)
     }
 
     /// Removes the oldest entries that exceed the stream's limits, allowing them to outlive the
     /// retention period by `slack_ms`. Returns the number of entries removed.
-    pub(super) fn remove_beyond_limits(&mut self, slack_ms: u64) -> Result<u64> {
+    pub(super) fn remove_excess(&mut self, slack_ms: u64) -> Result<u64> {
         let Some(StreamState { limits: [length, ms, bytes, _], first, entries, .. }) = self.state
         else {
             return Ok(0);
         };
 
         let step = match self.is_format_4 {
-            true => (length / 10 + 1).min(Trim::ROUGH_STEP),
-            false => Trim::ROUGH_STEP,
+            true => (length / 10 + 1).min(Trim::APPROXIMATE_STEP),
+            false => Trim::APPROXIMATE_STEP,
         };
         let too_many = |entries: u64| match length {
             0 => 0,
@@ -79,7 +79,7 @@ impl Stream<'_> {
         let (count, end) = match keep {
             TrimStrategy::Length(length) => {
                 let excess = entries.saturating_sub(length).min(limit);
-                (excess - if roughly { excess % Trim::ROUGH_STEP } else { 0 }, EntryId::MAX)
+                (excess - if roughly { excess % Trim::APPROXIMATE_STEP } else { 0 }, EntryId::MAX)
             }
             TrimStrategy::From(id) => match id.previous() {
                 Some(end) => (entries.min(limit), end),
@@ -144,7 +144,7 @@ impl Stream<'_> {
             && is_counted
             && are_single
             && state.entries - excess.count < excess.count.min(self.removals_max)
-            && self.elements.removes_as_range(excess.count)
+            && self.elements.can_remove_as_range(excess.count)
     }
 
     /// Removes all but the `kept` newest entries, and returns the number removed. It only reads the

@@ -11,15 +11,16 @@ use bytes::Bytes;
 use flin_batch::{BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, Batch};
 
 use crate::apply::collection::Collection;
-use crate::apply::context::{ApplyContext, WriteResult, reply_of};
+use crate::apply::context::{ApplyContext, WriteResult, result_to_reply};
 use crate::collection::{Elements, Stored, load};
 use crate::keys::Kind;
 use crate::limits::COMMAND_BYTES_MAX;
 use crate::refusal::Refusal;
 use crate::reply::Reply;
-use crate::stream::entries::{StoredEntries, batch_of, entries_around, first_ids, unpack};
+use crate::stream::entries::{StoredEntries, batch_of, entries_in_same_element, first_ids, unpack};
 use crate::stream::layout::{
-    Entry, ProducerState, StreamState, entry, id_of, key_of_entry, last_entry_of_key, producer,
+    Entry, ProducerState, StreamState, compaction_key_element, entry, id_of, latest_entry_element,
+    producer,
 };
 use crate::stream::operation::{ENTRIES_MAX, EntryId, NewEntryId, Producer, StreamWrite, Trim};
 use crate::timers::record::indexed_time;
@@ -51,7 +52,8 @@ pub(crate) fn apply(
     key: &Bytes,
     write: StreamWrite,
 ) -> WriteResult {
-    Ok(update(context, key, |stream| reply_of(stream.change(write)))?.ok_or(Refusal::WrongType)?)
+    Ok(update(context, key, |stream| result_to_reply(stream.change(write)))?
+        .ok_or(Refusal::WrongType)?)
 }
 
 /// Removes some of the entries that exceed the limits of the stream at `key`. Returns the number of
@@ -61,7 +63,7 @@ pub(crate) fn fire_timers(context: &mut ApplyContext<'_>, key: &Bytes) -> Result
         // Keep this step small because it blocks clients, but large enough for a batch, which can
         // only be removed as a whole.
         stream.removals_max = BATCH_ENTRIES_MAX as u64;
-        stream.remove_beyond_limits(0)
+        stream.remove_excess(0)
     })?;
     let removed = removed.unwrap_or(0) as usize;
     context.command.effects.installed.extend((removed > 0).then(|| key.clone()));
@@ -116,7 +118,7 @@ impl Stream<'_> {
         match write {
             StreamWrite::Add { if_present: true, .. } if self.state.is_none() => Ok(Reply::Nil),
             StreamWrite::Add { id, fields, trim, .. } => {
-                let reply = reply_of(self.add(id, fields, trim))?;
+                let reply = result_to_reply(self.add(id, fields, trim))?;
                 self.enforce_limits()?;
                 Ok(reply)
             }
@@ -135,7 +137,7 @@ impl Stream<'_> {
                 self.enforce_limits()?;
                 Ok(Reply::Ok)
             }
-            StreamWrite::Trim(trim) => Ok(Reply::of_count(self.trim(trim)?)),
+            StreamWrite::Trim(trim) => Ok(Reply::from_count(self.trim(trim)?)),
             StreamWrite::Delete { ids } => {
                 if self.count_batches_of(&ids)? > BATCHES_SPLIT_MAX {
                     return Err(Refusal::BatchTooLarge.into());
@@ -144,7 +146,7 @@ impl Stream<'_> {
                 for id in ids {
                     deleted += usize::from(self.delete(id)?);
                 }
-                Ok(Reply::of_size(deleted))
+                Ok(Reply::from_size(deleted))
             }
             StreamWrite::SetLastId { id, added, deleted } => self.set_last_id(id, added, deleted),
             StreamWrite::Group { name, write } => self.change_group(name, write),
@@ -248,7 +250,7 @@ impl Stream<'_> {
         }
 
         let count = u64::from(batch.count().get());
-        let Some((first, last)) = ids_after(state.last, self.now_ms, count) else {
+        let Some((first, last)) = allocate_ids(state.last, self.now_ms, count) else {
             return Err(Refusal::EntryIdsExhausted.into());
         };
 
@@ -278,11 +280,11 @@ impl Stream<'_> {
         let Some(state) = self.state.filter(|state| state.is_compacted() && !key.is_empty()) else {
             return Ok(());
         };
-        if let Some(previous) = self.elements.get(&last_entry_of_key(&key))? {
+        if let Some(previous) = self.elements.get(&latest_entry_element(&key))? {
             self.delete(id_of(&previous))?;
         }
-        let id = key_of_entry(state.last);
-        self.elements.insert_new(last_entry_of_key(&key), id.slice(1..));
+        let id = compaction_key_element(state.last);
+        self.elements.insert_new(latest_entry_element(&key), id.slice(1..));
         self.elements.insert_new(id, key);
         if let Some(state) = &mut self.state {
             state.keys += 1;
@@ -293,8 +295,8 @@ impl Stream<'_> {
     /// Removes the compaction key of an entry that is being removed.
     fn remove_key(&mut self, id: EntryId) -> Result<()> {
         let Some(state) = self.state.as_mut().filter(|state| state.keys > 0) else { return Ok(()) };
-        if let Some(key) = self.elements.remove(key_of_entry(id))? {
-            self.elements.remove(last_entry_of_key(&key))?;
+        if let Some(key) = self.elements.remove(compaction_key_element(id))? {
+            self.elements.remove(latest_entry_element(&key))?;
             state.keys -= 1;
         }
         Ok(())
@@ -336,7 +338,7 @@ impl Stream<'_> {
     fn split_batch_of(&mut self, id: EntryId) -> Result<()> {
         let mut state = self.state.unwrap_or_default();
         let Some(last) = batch_of(&self.elements, &state, id)? else { return Ok(()) };
-        let entries = entries_around(&self.elements, &state, last)?;
+        let entries = entries_in_same_element(&self.elements, &state, last)?;
         let element = entry(last);
         if let Some(value) = self.elements.remove(element.clone())? {
             state.bytes = state.bytes.saturating_sub((element.len() + value.len()) as u64);
@@ -351,7 +353,7 @@ impl Stream<'_> {
 
 /// Allocates `count` consecutive ids within one millisecond, all greater than `last`. Returns the
 /// first and last of them.
-fn ids_after(last: EntryId, now_ms: u64, count: u64) -> Option<(EntryId, EntryId)> {
+fn allocate_ids(last: EntryId, now_ms: u64, count: u64) -> Option<(EntryId, EntryId)> {
     let first = last.next()?.max(EntryId { ms: now_ms, sequence: 0 });
     let first = match first.sequence.checked_add(count) {
         Some(_) => first,
@@ -406,11 +408,11 @@ mod tests {
     #[test]
     fn ids_of_a_batch_share_one_millisecond() {
         let id = |ms, sequence| EntryId { ms, sequence };
-        assert_eq!(ids_after(id(5, 3), 9, 2), Some((id(9, 0), id(9, 1))));
-        assert_eq!(ids_after(id(5, 3), 5, 2), Some((id(5, 4), id(5, 5))));
-        assert_eq!(ids_after(id(5, 3), 4, 1), Some((id(5, 4), id(5, 4))), "the clock went back");
-        assert_eq!(ids_after(id(5, u64::MAX - 2), 5, 3), Some((id(6, 0), id(6, 2))));
-        assert_eq!(ids_after(id(u64::MAX, u64::MAX - 2), 5, 3), None);
-        assert_eq!(ids_after(EntryId::MAX, 5, 1), None);
+        assert_eq!(allocate_ids(id(5, 3), 9, 2), Some((id(9, 0), id(9, 1))));
+        assert_eq!(allocate_ids(id(5, 3), 5, 2), Some((id(5, 4), id(5, 5))));
+        assert_eq!(allocate_ids(id(5, 3), 4, 1), Some((id(5, 4), id(5, 4))), "the clock went back");
+        assert_eq!(allocate_ids(id(5, u64::MAX - 2), 5, 3), Some((id(6, 0), id(6, 2))));
+        assert_eq!(allocate_ids(id(u64::MAX, u64::MAX - 2), 5, 3), None);
+        assert_eq!(allocate_ids(EntryId::MAX, 5, 1), None);
     }
 }

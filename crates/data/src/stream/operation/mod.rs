@@ -90,7 +90,7 @@ pub struct Claim {
     pub names_only: bool,
     /// The new delivery time, or `None` for the current time.
     #[wire(ZeroIsNone)]
-    pub delivered: Option<Delivered>,
+    pub delivered: Option<DeliveryTime>,
     /// The new delivery count, or `None` to increment it.
     pub deliveries: Option<u64>,
     /// Whether to also claim entries that are not pending (FORCE).
@@ -101,19 +101,19 @@ pub struct Claim {
 /// current time.
 #[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Delivered {
+pub enum DeliveryTime {
     /// This many milliseconds ago.
     Ago(u64) = 1,
     /// This many milliseconds after the Unix epoch.
     At(u64) = 2,
 }
 
-impl Delivered {
+impl DeliveryTime {
     /// Returns the time in milliseconds since the Unix epoch.
     pub fn at_ms(self, now_ms: u64) -> u64 {
         match self {
-            Delivered::Ago(ms) => now_ms.checked_sub(ms).unwrap_or(now_ms),
-            Delivered::At(ms) => ms.min(now_ms),
+            DeliveryTime::Ago(ms) => now_ms.checked_sub(ms).unwrap_or(now_ms),
+            DeliveryTime::At(ms) => ms.min(now_ms),
         }
     }
 }
@@ -164,5 +164,5 @@ impl FromStr for EntryId {
 impl Trim {
     /// The granularity of an approximate trim by length, which always removes a multiple of this
     /// many entries.
-    pub const ROUGH_STEP: u64 = 100;
+    pub const APPROXIMATE_STEP: u64 = 100;
 }

@@ -78,7 +78,7 @@ impl StreamWrite {
     }
 
     /// Returns whether this write may give blocked clients something to read.
-    pub(crate) fn fills(&self) -> bool {
+    pub(crate) fn may_unblock_clients(&self) -> bool {
         let Self::Group { write, .. } = self else { return self.adds_entries() };
         matches!(write, ConsumerGroupWrite::Set { .. } | ConsumerGroupWrite::Delete)
     }

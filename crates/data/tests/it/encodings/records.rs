@@ -35,7 +35,7 @@ fn envelopes_encode_to_the_pinned_bytes() {
     );
 
     let id = HandoverId(300);
-    let step = Envelope::of_step;
+    let step = Envelope::from_step;
     pin(
         step(HandoverStep::Freeze { id, target: GroupId(5), partitions: partitions(10) }),
         "030000ac020105020204",

@@ -169,7 +169,7 @@ fn stream_write_encoding_is_stable() {
     let pin = |write, hex| pin_write(Write::Stream { key: k(), write }, hex);
     let trim = Trim { keep: TrimStrategy::Length(300), roughly: true, most: 5 };
     let producer = Some(Producer { name: b(), sequence: 300 });
-    let batch = Batch::known(NonZeroU32::new(300).unwrap(), a());
+    let batch = Batch::from_validated(NonZeroU32::new(300).unwrap(), a());
     let add = |id, trim| Add { id, fields: vec![a(), b()], trim, if_present: true };
     pin(add(NewEntryId::Now, Some(trim)), "12016b010002016101620100ac02010501");
     pin(add(NewEntryId::In(300), None), "12016b0101ac0202016101620001");
@@ -216,8 +216,8 @@ fn consumer_group_write_encoding_is_stable() {
         let claim = Claim { delivered: Some(delivered), force: true, ..Claim::default() };
         Group::ClaimAll { consumer: a(), from: id(5), count: 7, claim }
     };
-    pin(claim_all(Delivered::Ago(300)), "12016b0401620a0161050607000001ac020001");
-    pin(claim_all(Delivered::At(300)), "12016b0401620a0161050607000002ac020001");
+    pin(claim_all(DeliveryTime::Ago(300)), "12016b0401620a0161050607000001ac020001");
+    pin(claim_all(DeliveryTime::At(300)), "12016b0401620a0161050607000002ac020001");
 }
 
 #[test]

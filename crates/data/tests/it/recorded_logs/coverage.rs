@@ -21,7 +21,7 @@ use super::recording::{Recording, content};
 
 #[test]
 fn recording_of_level_1_has_every_write_of_that_level() {
-    Coverage::of_bare_entries(&Recording::read(1)).assert_lacks(&[
+    Coverage::from_bare_entries(&Recording::read(1)).assert_unseen_variants(&[
         // Added in level 2.
         "Write::Database",
         "Write::Restore",
@@ -46,7 +46,7 @@ fn recording_of_level_1_has_every_write_of_that_level() {
 
 #[test]
 fn recording_of_level_2_has_every_write_of_that_level() {
-    Coverage::of_bare_entries(&Recording::read(2)).assert_lacks(&[
+    Coverage::from_bare_entries(&Recording::read(2)).assert_unseen_variants(&[
         // Nodes send `DatabaseWrite::Flush` instead.
         "Write::Flush",
         // Added in level 3.
@@ -73,7 +73,7 @@ fn recordings_have_every_write_of_level_3() {
     for envelope in Recording::all().iter().flat_map(Recording::envelopes) {
         coverage.add_envelope(&envelope);
     }
-    coverage.assert_lacks(&[
+    coverage.assert_unseen_variants(&[
         // A flush is a transaction at this level.
         "Write::Flush",
         "DatabaseWrite::Flush",
@@ -108,7 +108,7 @@ struct Coverage {
 }
 
 impl Coverage {
-    fn of_bare_entries(recording: &Recording) -> Coverage {
+    fn from_bare_entries(recording: &Recording) -> Coverage {
         let mut coverage = Coverage::default();
         for (_, entry) in &recording.entries {
             if !Envelope::is_envelope(entry)
@@ -120,7 +120,7 @@ impl Coverage {
         coverage
     }
 
-    fn assert_lacks(&self, expected: &[&str]) {
+    fn assert_unseen_variants(&self, expected: &[&str]) {
         let lacking: BTreeSet<&str> =
             self.known.difference(&self.seen).map(String::as_str).collect();
         assert_eq!(lacking, expected.iter().copied().collect::<BTreeSet<&str>>());

@@ -43,7 +43,7 @@ fn entries_are_encoded_as_they_were_recorded() {
                 continue;
             } else if Envelope::is_envelope(entry) {
                 let mut envelope = Envelope::decode(entry.clone()).unwrap();
-                envelope.sections = envelope.sections.iter().map(encode_again).collect();
+                envelope.sections = envelope.sections.iter().map(reencode).collect();
                 envelope.encode()
             } else {
                 Command::decode(entry.clone()).unwrap().encode()
@@ -65,7 +65,7 @@ fn entries_applied_in_long_runs_reproduce_the_recorded_rows_and_digests() {
 
 /// Decodes and re-encodes the writes of a section. A section stores its writes in encoded form, so
 /// encoding the section alone would not test their codec.
-fn encode_again(section: &Section) -> Section {
+fn reencode(section: &Section) -> Section {
     let writes = section.writes().expect("the writes can be decoded");
     let mut again = Section::new(section.partition, section.index, section.digest, &writes);
     again.link = section.link;

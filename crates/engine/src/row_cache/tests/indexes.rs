@@ -99,7 +99,7 @@ proptest! {
     ) {
         let plain = MemoryEngine::new();
         let below = MemoryEngine::new();
-        let row_cache = RowCache::new(below.clone(), sealing_at(usize::MAX));
+        let row_cache = RowCache::new(below.clone(), options_sealing_at(usize::MAX));
         before.iter().for_each(|step| run(step, &row_cache, &plain));
 
         plain.with_snapshot(&mut |expected| {

@@ -8,7 +8,8 @@ use crate::row_cache::generations::Generations;
 
 #[test]
 fn only_ordinary_writes_wait_for_a_flush_that_is_late() {
-    let engine = RowCache::with_flusher(MemoryEngine::new(), sealing_at(ROW_OVERHEAD_BYTES));
+    let engine =
+        RowCache::with_flusher(MemoryEngine::new(), options_sealing_at(ROW_OVERHEAD_BYTES));
     let engine = engine.expect("a thread");
     let late = engine.shared.begin_flush();
     for name in ["sealed", "full", "overfull"] {
@@ -37,7 +38,8 @@ fn writer_leaves_the_event_loop_only_when_it_has_to_wait() {
     assert_eq!(LEFT.load(Ordering::SeqCst), 0);
 
     let engine =
-        RowCache::with_flusher(MemoryEngine::new(), sealing_at(ROW_OVERHEAD_BYTES)).unwrap();
+        RowCache::with_flusher(MemoryEngine::new(), options_sealing_at(ROW_OVERHEAD_BYTES))
+            .unwrap();
     let late = engine.shared.begin_flush();
     ["sealed", "full"].into_iter().for_each(|name| engine.write_at_once(batch(name)).unwrap());
     thread::scope(|scope| {
@@ -81,7 +83,8 @@ fn end_of_a_flush_wakes_the_task_that_waits_while_the_row_cache_is_behind() {
     let task = Arc::new(Task(false.into()));
     let waker = Waker::from(task.clone());
     let engine =
-        RowCache::with_flusher(MemoryEngine::new(), sealing_at(ROW_OVERHEAD_BYTES)).unwrap();
+        RowCache::with_flusher(MemoryEngine::new(), options_sealing_at(ROW_OVERHEAD_BYTES))
+            .unwrap();
     let poll = || engine.poll_caught_up(&mut Context::from_waker(&waker));
     let add = |name| engine.write_at_once(WriteBatch { edits: vec![put(name, "1")] }).unwrap();
 

@@ -31,15 +31,15 @@ impl Drop for KillOnDrop {
 
 #[test]
 fn durable_writes_survive_kill() {
-    survive(false);
+    assert_writes_survive_kill(false);
 }
 
 #[test]
 fn relaxed_writes_survive_kill() {
-    survive(true);
+    assert_writes_survive_kill(true);
 }
 
-fn survive(relaxed: bool) {
+fn assert_writes_survive_kill(relaxed: bool) {
     let directory = tempfile::tempdir().unwrap();
     let mut written = Vec::new();
     for _run in 0..3 {

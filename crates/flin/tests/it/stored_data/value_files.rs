@@ -38,7 +38,7 @@ fn numbered(number: usize, generation: u8) -> (String, Vec<u8>) {
 }
 
 /// Returns one key-value pair for each of the [`LENGTHS`].
-fn of_each_length(prefix: &str) -> [(String, Vec<u8>); 5] {
+fn pairs_of_each_length(prefix: &str) -> [(String, Vec<u8>); 5] {
     LENGTHS.map(|length| (format!("{prefix}/{length}"), value(prefix, 0, length)))
 }
 
@@ -60,7 +60,7 @@ pub fn write_unclosed(path: &Path) -> flin::Result<Flin> {
     write(path, MANY_OVERWRITTEN)?;
 
     let db = open_relaxed(path)?;
-    set_all(&db, of_each_length("late"))?;
+    set_all(&db, pairs_of_each_length("late"))?;
     set_all(&db, (0..LATE_OVERWRITTEN).map(|number| numbered(number, 2)))?;
     db.delete("relaxed/300000")?;
     Ok(db)
@@ -70,7 +70,7 @@ fn write(path: &Path, overwritten: usize) -> flin::Result<()> {
     for session in 0..SESSIONS {
         let db = open_relaxed(path)?;
         if session == 0 {
-            set_all(&db, of_each_length("relaxed"))?;
+            set_all(&db, pairs_of_each_length("relaxed"))?;
             for key in ["expiring", "persisted"] {
                 db.set_with_ttl(key, value(key, 0, 1_000), HUNDRED_YEARS)?;
             }
@@ -88,7 +88,7 @@ fn write(path: &Path, overwritten: usize) -> flin::Result<()> {
     }
 
     let db = Flin::open(path)?;
-    set_all(&db, of_each_length("fsync"))?;
+    set_all(&db, pairs_of_each_length("fsync"))?;
     db.persist("persisted")?;
     db.expire("expiring-later", HUNDRED_YEARS)?;
     db.delete("deleted")?;
@@ -111,7 +111,7 @@ pub fn check_closed(path: &Path) {
 /// Checks and then modifies a copy of the database that [`write_unclosed`] created.
 pub fn check_killed(path: &Path) {
     let mut expected = expected(MANY_OVERWRITTEN);
-    expected.extend(of_each_length("late"));
+    expected.extend(pairs_of_each_length("late"));
     expected.extend((0..LATE_OVERWRITTEN).map(|number| numbered(number, 2)));
     expected.remove("relaxed/300000");
     check(path, expected);
@@ -122,8 +122,8 @@ fn expected(overwritten: usize) -> BTreeMap<String, Vec<u8>> {
     let numbers = 0..SESSIONS * KEYS_PER_SESSION;
     let mut expected: BTreeMap<_, _> =
         numbers.map(|number| numbered(number, u8::from(number < overwritten))).collect();
-    expected.extend(of_each_length("relaxed"));
-    expected.extend(of_each_length("fsync"));
+    expected.extend(pairs_of_each_length("relaxed"));
+    expected.extend(pairs_of_each_length("fsync"));
     for key in ["expiring", "persisted", "expiring-later"] {
         expected.insert(key.into(), value(key, 0, 1_000));
     }
@@ -139,8 +139,8 @@ fn check(path: &Path, mut expected: BTreeMap<String, Vec<u8>>) {
     assert_content(&db, &expected);
 
     // New values must not overwrite the stored values.
-    set_all(&db, of_each_length("new")).unwrap();
-    expected.extend(of_each_length("new"));
+    set_all(&db, pairs_of_each_length("new")).unwrap();
+    expected.extend(pairs_of_each_length("new"));
     drop(db);
     assert_content(&Flin::open(path).unwrap(), &expected);
 }

@@ -83,10 +83,10 @@ impl Observation {
 pub(super) fn decide(state: &ClusterState, observation: &Observation, plan: Plan) -> Vec<Change> {
     let mut changes = finished_moves(state, observation);
     changes.extend(finished_handovers(state, observation));
-    changes.extend(unexpected_voters(state, observation));
-    changes.extend(impossible_jobs(state, observation));
+    changes.extend(adopt_unexpected_voters(state, observation));
+    changes.extend(roll_back_impossible_jobs(state, observation));
     changes.extend(liveness_changes(state, observation));
-    changes.extend(empty_members(state));
+    changes.extend(remove_empty_members(state));
 
     let undo = plan.undo.into_iter();
     let undo = undo.filter(|(group, job)| observation.finished_job(*group, *job).is_none());
@@ -128,7 +128,7 @@ fn finished_handovers(state: &ClusterState, observation: &Observation) -> Vec<Ch
 }
 
 /// Adopts the actual voters of each group that has no job, if they differ from the placement.
-fn unexpected_voters(state: &ClusterState, observation: &Observation) -> Vec<Change> {
+fn adopt_unexpected_voters(state: &ClusterState, observation: &Observation) -> Vec<Change> {
     let adopt = |(group, known): (&GroupId, &ObservedGroup)| {
         let voters = known.settled_voters(state, *group)?;
         if state.jobs.contains_key(group) {
@@ -149,8 +149,8 @@ fn unexpected_voters(state: &ClusterState, observation: &Observation) -> Vec<Cha
 /// This happens when a leader continues a job because it has not learned that the job ended. The
 /// next job is then planned for voters that the group does not have, and may never finish, because
 /// the node that should receive a replica may already have one. After the rollback,
-/// [`unexpected_voters`] corrects the placement.
-fn impossible_jobs(state: &ClusterState, observation: &Observation) -> Vec<Change> {
+/// [`adopt_unexpected_voters`] corrects the placement.
+fn roll_back_impossible_jobs(state: &ClusterState, observation: &Observation) -> Vec<Change> {
     let undo = |(group, job): (&GroupId, &MoveJob)| {
         let voters = observation.groups.get(group)?.settled_voters(state, *group)?;
         if job.undo {
@@ -192,7 +192,7 @@ fn liveness_changes(state: &ClusterState, observation: &Observation) -> Vec<Chan
 }
 
 /// Removes members that were replaced and have no replicas left.
-fn empty_members(state: &ClusterState) -> Vec<Change> {
+fn remove_empty_members(state: &ClusterState) -> Vec<Change> {
     let replaced = state.members.iter().filter(|(_, member)| member.state == MemberState::Replaced);
     let gone = replaced.filter(|(node, _)| state.holds(**node) == 0);
     gone.map(|(node, _)| Change::RemoveMember { node: *node }).collect()
@@ -433,7 +433,7 @@ pub(super) mod tests {
         let mut state = cluster(4);
         state.members.get_mut(&NodeId(4)).expect("a member").state = MemberState::Replaced;
         assert_eq!(decide(&state, &all_alive(4), plan()), []);
-        for group in state.data_groups().into_iter().collect::<Vec<_>>() {
+        for group in state.data_groups().collect::<Vec<_>>() {
             state
                 .replicas_mut(group)
                 .expect("it exists")

@@ -10,7 +10,7 @@ use prometheus_client::registry::Registry;
 
 use super::moment::Moment;
 use super::move_rate::MoveRate;
-use super::progress::{Progress, StallWatch};
+use super::progress::{Progress, StallDetector};
 use crate::metrics::Registration;
 use crate::routing::cluster_view::ClusterView;
 
@@ -37,7 +37,7 @@ pub struct RebalanceMetrics {
 #[derive(Default)]
 struct History {
     move_rate: MoveRate,
-    stall_watch: StallWatch,
+    stall_watch: StallDetector,
 }
 
 impl RebalanceMetrics {

@@ -51,7 +51,7 @@ const HANDOVER_BACKOFF_MS: u64 = 5_000;
 /// The longest normal gap between passes. After a longer gap, the balancer may have been suspended
 /// or cut off from the network, so the lack of reports from other nodes says nothing about their
 /// health.
-const PAUSE_MS_MAX: u64 = 5_000;
+const PASS_GAP_MS_MAX: u64 = 5_000;
 
 /// Balances the cluster whenever this node leads the meta group, until `stop` is cancelled.
 pub async fn rebalance(
@@ -67,7 +67,7 @@ pub async fn rebalance(
         router,
         clock,
         metrics,
-        watch: MemberWatch::default(),
+        watch: MemberTracker::default(),
         warned: None,
         stalls: 0,
         no_handovers_before_ms: 0,
@@ -118,7 +118,7 @@ struct Balancer {
     router: Router,
     clock: Arc<dyn Clock>,
     metrics: RebalanceMetrics,
-    watch: MemberWatch,
+    watch: MemberTracker,
     /// The last warning, so that it is not repeated every second.
     warned: Option<String>,
     /// The number of stalls in the last pass.
@@ -129,12 +129,12 @@ struct Balancer {
 /// The time since which this node, acting as the balancer, has watched each member without
 /// interruption.
 #[derive(Debug, Default)]
-struct MemberWatch {
+struct MemberTracker {
     since_ms: BTreeMap<NodeId, u64>,
     last_pass_ms: u64,
 }
 
-impl MemberWatch {
+impl MemberTracker {
     /// Records a pass over `members` at `now_ms`, and returns how long each member has been
     /// watched.
     fn pass(
@@ -142,11 +142,11 @@ impl MemberWatch {
         members: impl Iterator<Item = NodeId>,
         now_ms: u64,
     ) -> BTreeMap<NodeId, u64> {
-        if now_ms.saturating_sub(self.last_pass_ms) > PAUSE_MS_MAX {
+        if now_ms.saturating_sub(self.last_pass_ms) > PASS_GAP_MS_MAX {
             self.since_ms.clear();
         }
         let since_ms = members.map(|node| (node, *self.since_ms.get(&node).unwrap_or(&now_ms)));
-        *self = MemberWatch { since_ms: since_ms.collect(), last_pass_ms: now_ms };
+        *self = MemberTracker { since_ms: since_ms.collect(), last_pass_ms: now_ms };
         self.since_ms.iter().map(|(node, ms)| (*node, now_ms.saturating_sub(*ms))).collect()
     }
 }
@@ -160,7 +160,7 @@ impl Balancer {
 
         // Only the meta group's leader balances the cluster.
         if !state.formed || self.cluster_view.leadership(GroupId::META).leader != Some(node) {
-            self.watch = MemberWatch::default();
+            self.watch = MemberTracker::default();
             self.metrics.set_plan(None);
             return;
         }
@@ -273,8 +273,8 @@ impl Balancer {
             Change::FinishMove { group, undone, bytes, .. } => {
                 let Some(job) = state.jobs.get(group) else { return };
                 self.metrics.record_move(*undone);
-                let to_node = node_number(job.add);
-                let from_node = node_number(job.remove);
+                let to_node = node_id_for_log(job.add);
+                let from_node = node_id_for_log(job.remove);
                 let group = name(*group);
                 if *undone {
                     info!(group, to_node, from_node, bytes, "rolled back a replica move");
@@ -304,8 +304,8 @@ impl Balancer {
             }
             Change::UndoMove { group, .. } => {
                 let Some(job) = state.jobs.get(group) else { return };
-                let to_node = node_number(job.add);
-                let from_node = node_number(job.remove);
+                let to_node = node_id_for_log(job.add);
+                let from_node = node_id_for_log(job.remove);
                 info!(group = name(*group), to_node, from_node, "rolling back a replica move");
             }
             Change::SetLost { node, lost } => {
@@ -350,7 +350,7 @@ fn log_workload(old: &Workload, new: &Workload) {
 }
 
 /// Returns a replica's node id for log messages, or 0 if there is no replica.
-fn node_number(replica: Option<Placement>) -> u64 {
+fn node_id_for_log(replica: Option<Placement>) -> u64 {
     replica.map_or(0, |placed| placed.node.0)
 }
 
@@ -365,13 +365,13 @@ mod tests {
 
     #[test]
     fn member_is_watched_since_it_joined_or_since_the_last_pause() {
-        let mut watch = MemberWatch::default();
+        let mut watch = MemberTracker::default();
         let mut pass = |members, now_ms| {
             watch.pass((1..=members).map(NodeId), now_ms).into_values().collect::<Vec<_>>()
         };
         assert_eq!(pass(1, 1_000), [0]);
-        assert_eq!(pass(2, 1_000 + PAUSE_MS_MAX), [PAUSE_MS_MAX, 0]);
-        assert_eq!(pass(2, 2_000 + PAUSE_MS_MAX), [1_000 + PAUSE_MS_MAX, 1_000]);
-        assert_eq!(pass(2, 2_001 + 2 * PAUSE_MS_MAX), [0, 0]);
+        assert_eq!(pass(2, 1_000 + PASS_GAP_MS_MAX), [PASS_GAP_MS_MAX, 0]);
+        assert_eq!(pass(2, 2_000 + PASS_GAP_MS_MAX), [1_000 + PASS_GAP_MS_MAX, 1_000]);
+        assert_eq!(pass(2, 2_001 + 2 * PASS_GAP_MS_MAX), [0, 0]);
     }
 }

@@ -115,13 +115,13 @@ fn scaled(amount: u64, numerator: u64, denominator: u64) -> Option<u64> {
 mod tests {
     use std::collections::BTreeMap;
 
-    use flin_meta::{MoveJob, Moved};
+    use flin_meta::{MoveJob, MoveTotals};
     use flin_storage::ids::GroupId;
 
     use super::*;
     use crate::membership::rebalance::decide::tests::cluster;
 
-    fn state(moved: Moved, is_moving: bool) -> ClusterState {
+    fn state(moved: MoveTotals, is_moving: bool) -> ClusterState {
         let job = MoveJob { id: 1, add: None, remove: None, undo: false };
         let jobs: BTreeMap<_, _> = is_moving.then_some((GroupId(1), job)).into_iter().collect();
         ClusterState { jobs, moved, ..cluster(4) }
@@ -132,7 +132,7 @@ mod tests {
     fn move_rate(seconds: &[(u64, bool)]) -> MoveRate {
         let mut move_rate = MoveRate::default();
         for (second, (bytes, is_moving)) in (0..).zip(seconds) {
-            let moved = Moved { replicas: bytes / 100, bytes: *bytes };
+            let moved = MoveTotals { replicas: bytes / 100, bytes: *bytes };
             move_rate.sample(&state(moved, *is_moving), Copied::default(), second * 1_000);
         }
         move_rate
@@ -176,7 +176,7 @@ mod tests {
         for (second, gib) in (0..).zip([0, 2, 4, 0, 2]) {
             running = Copied::default();
             running.add(gib << 30, 50 << 30, 1);
-            move_rate.sample(&state(Moved::default(), true), running, second * 1_000);
+            move_rate.sample(&state(MoveTotals::default(), true), running, second * 1_000);
         }
         // 6 GiB were copied in 4 s, and 48 GiB remain. The many small replicas in the plan do not
         // affect the estimate.

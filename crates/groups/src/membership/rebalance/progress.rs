@@ -44,7 +44,7 @@ pub struct Progress {
 
 /// The monotonic time at which each piece of work last made progress.
 #[derive(Debug, Default)]
-pub(super) struct StallWatch {
+pub(super) struct StallDetector {
     sampled_ms: u64,
     /// For each job, the time when it started or when its leader last reported a transfer that
     /// explains the wait.
@@ -82,12 +82,12 @@ struct CallOffs {
     last_ms: u64,
 }
 
-impl StallWatch {
+impl StallDetector {
     /// Records which work has made progress. Called about once a second.
     pub(super) fn sample(&mut self, now: Moment<'_>) {
         // A long gap means that this node was suspended and missed any progress in the meantime.
         if now.now_ms.saturating_sub(self.sampled_ms) >= STALL_MS {
-            *self = StallWatch::default();
+            *self = StallDetector::default();
         }
         self.sampled_ms = now.now_ms;
 
@@ -266,7 +266,7 @@ mod tests {
 
     /// A five-node cluster as seen by node 1. Node 2 leads all groups, and each group holds 1,000
     /// MiB.
-    struct Scene {
+    struct Fixture {
         state: ClusterState,
         cluster_view: Arc<ClusterView>,
         metrics: RebalanceMetrics,
@@ -282,14 +282,14 @@ mod tests {
         LedGroup { group: group.0.into(), term: 1, bytes: 1_000 * MIB, ..Default::default() }
     }
 
-    impl Scene {
-        fn idle() -> Scene {
+    impl Fixture {
+        fn idle() -> Fixture {
             let mut state = cluster(5);
             let cluster_view = ClusterView::new(NodeId(1));
             let placed = |id| Placement { replica: ReplicaId(id), node: NodeId(id) };
             *state.replicas_mut(GROUP).unwrap() = [1, 2, 3].map(placed).into();
             cluster_view.set_cluster(Arc::new(state.clone()));
-            Scene {
+            Fixture {
                 state,
                 cluster_view,
                 metrics: RebalanceMetrics::register(&mut Registry::default()),
@@ -302,8 +302,8 @@ mod tests {
         }
 
         /// Creates a scene in which a replica moves from node 3 to node 4.
-        fn moving() -> Scene {
-            let mut scene = Scene::idle();
+        fn moving() -> Fixture {
+            let mut scene = Fixture::idle();
             let add = Some(Placement { replica: ReplicaId(99), node: NodeId(4) });
             let remove = scene.state.replicas_of(GROUP).last().copied();
             scene.state.jobs.insert(GROUP, MoveJob { id: 5, add, remove, undo: false });
@@ -352,7 +352,7 @@ mod tests {
 
     #[test]
     fn remaining_bytes_and_time_decrease_during_the_first_transfer() {
-        let mut scene = Scene::moving();
+        let mut scene = Fixture::moving();
         scene.transfer(4, 0, 0, "");
         assert_eq!(scene.after(1).seconds_left, None);
         for second in 1..100 {
@@ -371,7 +371,7 @@ mod tests {
 
     #[test]
     fn transfer_is_stalled_after_30_seconds_with_its_error_and_a_remedy() {
-        let mut scene = Scene::moving();
+        let mut scene = Fixture::moving();
         scene.transfer(4, 0, 29, "it broke");
         assert_eq!(scene.stalled_after(1), "");
         scene.transfer(4, 0, 30, "it broke");
@@ -389,7 +389,7 @@ mod tests {
 
     #[test]
     fn stall_timer_of_a_follower_snapshot_runs_only_while_the_follower_is_up() {
-        let mut scene = Scene { down: vec![3], ..Scene::idle() };
+        let mut scene = Fixture { down: vec![3], ..Fixture::idle() };
         scene.transfer(3, 0, 500, "it does not respond");
         assert_eq!((scene.after(60).transfers, scene.after(0).stalls), (vec![], vec![]));
         scene.down.clear();
@@ -400,7 +400,7 @@ mod tests {
 
     #[test]
     fn move_without_a_leader_is_stalled() {
-        let mut scene = Scene::moving();
+        let mut scene = Fixture::moving();
         scene.transfer(4, 10, 0, "");
         scene.after(1);
         (scene.led, scene.down) = (None, vec![3]);
@@ -415,16 +415,16 @@ mod tests {
 
     #[test]
     fn move_without_a_transfer_is_stalled_unless_its_leader_is_too_old_to_report_one() {
-        let mut old = Scene { feature_level: FeatureLevel::THIRD, ..Scene::moving() };
+        let mut old = Fixture { feature_level: FeatureLevel::THIRD, ..Fixture::moving() };
         assert_eq!(old.stalled_after(600), "");
         assert!(
-            Scene::moving().stalled_after(31).contains("its membership change is not completing")
+            Fixture::moving().stalled_after(31).contains("its membership change is not completing")
         );
     }
 
     #[test]
     fn transfer_restarted_by_each_new_leader_is_stalled_until_a_leader_lasts() {
-        let mut scene = Scene::moving();
+        let mut scene = Fixture::moving();
         scene.transfer(4, 500, 0, "");
         scene.after(1);
         let mut elect = |seconds| {
@@ -439,7 +439,7 @@ mod tests {
 
     #[test]
     fn handover_that_stays_open_is_stalled() {
-        let mut scene = Scene::idle();
+        let mut scene = Fixture::idle();
         let partitions = scene.state.partitions_of(GROUP).iter().copied().collect();
         let open = Handover { source: GROUP, target: GroupId(4), partitions };
         scene.state.handovers.insert(HandoverId(1), open);
@@ -452,7 +452,7 @@ mod tests {
     #[test]
     fn repeatedly_cancelled_handovers_are_stalled_until_one_completes_or_they_stop() {
         let called_off = |times| {
-            let mut scene = Scene::idle();
+            let mut scene = Fixture::idle();
             for _ in 0..times {
                 scene.after(6);
                 scene.state.regrouped.called_off += 1;

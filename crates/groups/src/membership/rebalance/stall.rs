@@ -53,19 +53,20 @@ impl Stall {
             "" => "the sender reports no error",
             problem => problem,
         };
-        let subject = format!("the transfer of {} from {from} to {to}", name(transfer.raft_group));
+        let subject =
+            format!("the transfer of {} from {from} to {to}", group_name(transfer.raft_group));
         Stall { subject, cause: cause.to_owned(), remedy }
     }
 
     /// Describes a stalled move that has no transfer.
     pub(super) fn moving(now: Moment<'_>, group: GroupId) -> Stall {
-        let subject = format!("the move of {}", name(group.0.into()));
+        let subject = format!("the move of {}", group_name(group.0.into()));
         Stall::waiting(now, subject, &[group], "its membership change is not completing")
     }
 
     pub(super) fn handing_over(now: Moment<'_>, open: &Handover) -> Stall {
         let kind = if now.state.is_merge(open) { "merge" } else { "split" };
-        let subject = format!("the {kind} of {}", name(open.source.0.into()));
+        let subject = format!("the {kind} of {}", group_name(open.source.0.into()));
         Stall::waiting(
             now,
             subject,
@@ -89,7 +90,7 @@ impl Stall {
         let leaderless = needed.copied().find(|group| now.leader(*group).is_none());
         let cause = leaderless.map_or_else(
             || otherwise.to_owned(),
-            |group| format!("{} has no leader", name(group.0.into())),
+            |group| format!("{} has no leader", group_name(group.0.into())),
         );
 
         let replicas = groups.iter().chain(&leaderless).flat_map(|id| now.state.replicas_of(*id));
@@ -106,7 +107,7 @@ impl Stall {
     }
 }
 
-fn name(group: u32) -> String {
+fn group_name(group: u32) -> String {
     match group == u32::from(GroupId::META.0) {
         true => "the meta group".to_owned(),
         false => format!("Raft group {group}"),

@@ -8,9 +8,12 @@ use flin_storage::mutex::lock;
 use futures::future::join_all;
 use tokio::sync::oneshot;
 
-use super::{Attempt, Destination, Encoded, OUTCOME_TIME, Router, TOO_LATE, lost_outcome_error};
+use super::{
+    Attempt, Destination, Encoded, OUTCOME_TIMEOUT, OUTCOME_TIMEOUT_MESSAGE, Router,
+    lost_outcome_error,
+};
 use crate::batch::{BatchProgress, SharedBatch};
-use crate::clock::within;
+use crate::clock::with_timeout;
 use crate::executor::batch::{BatchOutcome, SubmittedBatch};
 use crate::executor::task::Request;
 use crate::mailbox::dropped_request_error;
@@ -25,7 +28,7 @@ impl Router {
     /// Runs a prefix of the requests in `batch` in this node's executor. After
     /// [`RequestError::Unknown`], the executor may still be using the batch.
     pub async fn execute_batch(&self, batch: &SharedBatch) -> Attempt<BatchProgress> {
-        self.into_attempt(self.try_execute_batch(batch).await)
+        self.to_attempt(self.try_execute_batch(batch).await)
     }
 
     async fn try_execute_batch(&self, batch: &SharedBatch) -> Result<BatchProgress, RequestError> {
@@ -46,11 +49,11 @@ impl Router {
             self.groups.execute(Request::Batch(submitted));
 
             let BatchOutcome { progress, needed, awaited } =
-                match within(&*self.clock, OUTCOME_TIME, outcome).await {
+                match with_timeout(&*self.clock, OUTCOME_TIMEOUT, outcome).await {
                     Some(outcome) => {
                         outcome.unwrap_or_else(|_| Err(dropped_request_error(true)))?
                     }
-                    None => return Err(lost_outcome_error(false, TOO_LATE)),
+                    None => return Err(lost_outcome_error(false, OUTCOME_TIMEOUT_MESSAGE)),
                 };
 
             let Some((other, read)) = needed.filter(|_| progress.done == 0).map(|boxed| *boxed)

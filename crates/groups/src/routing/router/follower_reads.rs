@@ -18,23 +18,23 @@ use flin_storage::ids::{NodeId, PartitionId};
 use flin_storage::mutant::{Bug, is_active};
 use flin_storage::mutex::lock;
 
-use super::{Attempt, Destination, Encoded, REPLICA_TIME, Router};
+use super::{Attempt, Destination, Encoded, FOLLOWER_READ_TIMEOUT, Router};
 use crate::batch::{BatchProgress, RequestBatch};
-use crate::clock::{within, yield_now};
-use crate::read::batches::{ReadAccess, ReadsDone};
+use crate::clock::{with_timeout, yield_now};
+use crate::read::batches::{ReadAccess, ReadStepOutcome};
 use crate::read::position::Position;
 use crate::routing::forward::Run;
 
 /// After a partition's replica is found at a different position from its leader, the partition's
 /// reads are forwarded for this long without a position query. This keeps the number of queries low
 /// for partitions that are written constantly.
-const FORWARD_MS: u64 = 20;
+const FORWARD_AFTER_MISMATCH_MS: u64 = 20;
 
 /// The state shared by all readers on a node.
 #[derive(Default)]
 pub(super) struct FollowerReads {
     leaders: BTreeMap<NodeId, PositionQueries>,
-    partitions: BTreeMap<PartitionId, History>,
+    partitions: BTreeMap<PartitionId, PartitionReadState>,
 }
 
 /// The position queries to one leader. At most one query is in flight at a time.
@@ -57,7 +57,7 @@ struct PositionsResponse {
 }
 
 #[derive(Default)]
-struct History {
+struct PartitionReadState {
     forwards_until_ms: u64,
     /// The number of reads that this node has answered and the leader has not counted yet.
     unreported_reads: u32,
@@ -89,9 +89,9 @@ impl Router {
             let history = shared.partitions.entry(batch.partition(position)).or_default();
             history.unreported_reads = history.unreported_reads.saturating_add(1);
         }
-        if !matches!(done, ReadsDone::Paused(_)) {
+        if !matches!(done, ReadStepOutcome::Paused(_)) {
             let history = shared.partitions.entry(batch.partition(progress.done)).or_default();
-            history.forwards_until_ms = self.clock.monotonic_ms() + FORWARD_MS;
+            history.forwards_until_ms = self.clock.monotonic_ms() + FORWARD_AFTER_MISMATCH_MS;
         }
         progress
     }
@@ -137,10 +137,11 @@ impl Router {
 
     /// Sends the next query. If it fails, the returned response contains no positions.
     async fn ask(&self, leader: NodeId) -> PositionsResponse {
-        let (number, partitions, question) = lock(&self.follower_reads).next_question(leader);
+        let (number, partitions, question) = lock(&self.follower_reads).next_query(leader);
         let to = Destination::Partition(partitions.first().copied().unwrap_or(PartitionId(0)));
         let request = Encoded { to, run: Run::Positions(question), is_idempotent: true };
-        let attempt = within(&*self.clock, REPLICA_TIME, self.on_peer(leader, request));
+        let attempt =
+            with_timeout(&*self.clock, FOLLOWER_READ_TIMEOUT, self.on_peer(leader, request));
         let replies = match attempt.await {
             Some(Attempt::Done(Ok(replies))) => replies,
             Some(Attempt::Done(Err(_)) | Attempt::Retry(_)) | None => Vec::new(),
@@ -155,7 +156,7 @@ impl Router {
 impl FollowerReads {
     /// Builds the next query to `leader`. Returns its sequence number, its partitions and the query
     /// itself.
-    fn next_question(&mut self, leader: NodeId) -> (u64, BTreeSet<PartitionId>, PositionsQuestion) {
+    fn next_query(&mut self, leader: NodeId) -> (u64, BTreeSet<PartitionId>, PositionsQuestion) {
         let questions = self.leaders.entry(leader).or_default();
         questions.asked += 1;
         let partitions = mem::take(&mut questions.wanted);

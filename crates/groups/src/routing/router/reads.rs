@@ -10,10 +10,13 @@
 use flin_data::operation::Read;
 use flin_storage::ids::PartitionId;
 
-use super::{Attempt, OUTCOME_TIME, REPLICA_TIME, Router, TOO_LATE, lost_outcome_error};
+use super::{
+    Attempt, FOLLOWER_READ_TIMEOUT, OUTCOME_TIMEOUT, OUTCOME_TIMEOUT_MESSAGE, Router,
+    lost_outcome_error,
+};
 use crate::batch::{BatchProgress, RequestBatch};
-use crate::clock::within;
-use crate::read::batches::{ReadAccess, ReadsDone};
+use crate::clock::with_timeout;
+use crate::read::batches::{ReadAccess, ReadStepOutcome};
 use crate::read::operations::ReadOperations;
 use crate::routing::requests::{
     BatchResult, Operations, RequestError, Route, Topology, read_barrier,
@@ -32,7 +35,7 @@ impl Router {
     ) -> Attempt<BatchProgress> {
         let leader = topology.leader_of(batch.partition(0));
         if leader == Some(topology.node) {
-            return self.into_attempt(self.read_confirmed(batch, count, ReadAccess::Lease).await);
+            return self.to_attempt(self.read_confirmed(batch, count, ReadAccess::Lease).await);
         }
 
         let mut progress = BatchProgress::default();
@@ -57,7 +60,7 @@ impl Router {
         let replicas = &self.groups.partitions;
         let partition = batch.partition(0);
         let done = replicas.read(batch, count, &access).await;
-        let ReadsDone::NotAllowed = done else { return Ok(done.progress()) };
+        let ReadStepOutcome::NotAllowed = done else { return Ok(done.progress()) };
         let Some(role) = replicas.role(partition) else { return Ok(done.progress()) };
 
         Box::pin(self.confirm(partition, &access)).await?;
@@ -70,11 +73,11 @@ impl Router {
         let confirmed = match access {
             ReadAccess::Lease => {
                 let barrier = self.groups.run(partition, Operations::Reads(barrier));
-                within(&*self.clock, OUTCOME_TIME, barrier).await
+                with_timeout(&*self.clock, OUTCOME_TIMEOUT, barrier).await
             }
             _ => self.run_on_follower(partition, barrier).await,
         };
-        confirmed.unwrap_or_else(|| Err(lost_outcome_error(true, TOO_LATE)))
+        confirmed.unwrap_or_else(|| Err(lost_outcome_error(true, OUTCOME_TIMEOUT_MESSAGE)))
     }
 
     /// Answers one partition's `reads` on this node. Returns `None` if they have to go to the
@@ -92,7 +95,7 @@ impl Router {
             Some(mut batch) => {
                 // Matching positions say nothing about locks or waiters, so only key reads can rely
                 // on them.
-                let forward = route.forward && reads.iter().all(Read::names_its_keys);
+                let forward = route.forward && reads.iter().all(Read::accesses_only_named_keys);
                 match self.read_here(&topology, &mut batch, 1, Route { forward, ..route }).await {
                     Attempt::Done(Ok(progress)) => batch.into_result(progress),
                     Attempt::Done(Err(error)) => Some(Err(error)),
@@ -114,7 +117,12 @@ impl Router {
         partition: PartitionId,
         reads: Vec<Read>,
     ) -> Option<BatchResult> {
-        within(&*self.clock, REPLICA_TIME, self.groups.read_on_follower(partition, reads)).await?
+        with_timeout(
+            &*self.clock,
+            FOLLOWER_READ_TIMEOUT,
+            self.groups.read_on_follower(partition, reads),
+        )
+        .await?
     }
 }
 

@@ -6,16 +6,16 @@ use std::time::Duration;
 use flin_storage::ids::PartitionId;
 
 use super::{Destination, Router};
-use crate::clock::within;
+use crate::clock::with_timeout;
 use crate::routing::requests::{RequestError, Topology};
 
 /// The maximum time that a request spends looking for a leader.
-const SEARCH_TIME: Duration = Duration::from_secs(5);
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a request that may not be forwarded waits while no leader is known. It waits so that
 /// its client can be redirected to the next leader, since a leadership transfer takes only
 /// milliseconds. The timer restarts whenever this node is found to be the leader, as happens during
 /// a split or merge.
-const TRANSFER_TIME: Duration = Duration::from_millis(500);
+const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_millis(500);
 /// The initial pause before looking for a leader again. It doubles each time, up to the maximum.
 const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
@@ -36,7 +36,13 @@ impl<'a> LeaderSearch<'a> {
     /// other nodes. Otherwise, its client is redirected.
     pub fn new(router: &'a Router, is_forwarded: bool) -> Self {
         let begun_us = router.clock.monotonic_us();
-        LeaderSearch { router, is_forwarded, begun_us, pause: PAUSE_MIN, deadline: TRANSFER_TIME }
+        LeaderSearch {
+            router,
+            is_forwarded,
+            begun_us,
+            pause: PAUSE_MIN,
+            deadline: LEADER_TRANSFER_TIMEOUT,
+        }
     }
 
     /// Waits until the next attempt is due. The previous attempt used the topology `seen` and
@@ -64,14 +70,14 @@ impl<'a> LeaderSearch<'a> {
         let Router { clock, cluster_view, .. } = self.router;
         let searched = Duration::from_micros(clock.monotonic_us().saturating_sub(self.begun_us));
         if has_leader {
-            self.deadline = (searched + TRANSFER_TIME).min(SEARCH_TIME);
+            self.deadline = (searched + LEADER_TRANSFER_TIMEOUT).min(SEARCH_TIMEOUT);
         }
 
         if !self.is_forwarded && searched + self.pause > self.deadline {
             return Err(RequestError::NotLeader { leader: None });
         }
-        if searched + self.pause > SEARCH_TIME {
-            let seconds = SEARCH_TIME.as_secs();
+        if searched + self.pause > SEARCH_TIMEOUT {
+            let seconds = SEARCH_TIMEOUT.as_secs();
             let message = format!("{to} could not be reached within {seconds} s: {reason}");
             return Err(RequestError::TryLater(message));
         }
@@ -80,7 +86,7 @@ impl<'a> LeaderSearch<'a> {
         // change.
         let changed = cluster_view.topology_changed();
         if Arc::ptr_eq(seen, &cluster_view.topology())
-            && within(&**clock, self.pause, changed).await.is_none()
+            && with_timeout(&**clock, self.pause, changed).await.is_none()
         {
             self.pause = (self.pause * 2).min(PAUSE_MAX);
         }

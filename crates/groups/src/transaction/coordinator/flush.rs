@@ -8,7 +8,8 @@ use flin_data::transaction::{
 use flin_storage::ids::{LogIndex, PartitionId};
 
 use super::{
-    CONFLICTS_TIME_MS, Committed, Coordinator, Failure, definite_failure, failure_of, pause,
+    CONFLICT_RETRY_TIMEOUT_MS, Committed, Coordinator, Failure, definite_failure, pause,
+    prepare_failure,
 };
 use crate::routing::requests::{Batch, BatchResult, Operations, RequestError, Requests, Route};
 use crate::transaction::participants::has_committed;
@@ -24,7 +25,7 @@ impl<R: Requests> Coordinator<R> {
         let partitions = self.participants.partitioner()?.partitions();
         let all: Vec<_> = (0..partitions).map(PartitionId).collect();
         let started = clock.now();
-        let deadline_ms = clock.monotonic_ms() + CONFLICTS_TIME_MS;
+        let deadline_ms = clock.monotonic_ms() + CONFLICT_RETRY_TIMEOUT_MS;
         let mut conflicts = 0;
 
         loop {
@@ -63,7 +64,7 @@ impl<R: Requests> Coordinator<R> {
         }
 
         let is_restoring = statuses.values().any(|status| *status == Ok(Status::Restoring));
-        let failure = failure_of(statuses);
+        let failure = prepare_failure(statuses);
         if !matches!(failure, Failure::Request(RequestError::Unknown(_))) {
             participants.finish(id, all, false).await;
         }

@@ -51,7 +51,7 @@ impl<R: Requests> Coordinator<R> {
         while let Some(fetch) = copy.next_fetch() {
             let rows = replicas.rows(&copy.from, fetch).await;
             let page = rows.and_then(|rows| copy.next_page(rows));
-            let page = page.map_err(|abort| Failure::of_read(abort, &replicas))?;
+            let page = page.map_err(|abort| Failure::from_read_abort(abort, &replicas))?;
             self.send_page(attempt, Some((&copy.to, page))).await?;
         }
         Ok(())

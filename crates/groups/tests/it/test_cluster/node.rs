@@ -66,7 +66,7 @@ impl Clock for ManualClock {
     }
 }
 
-const ALONE: &str = "one thread alone drives the nodes";
+const POISON: &str = "one thread alone drives the nodes";
 
 /// Messages grouped by destination node.
 pub type Outgoing = Vec<(NodeId, Vec<Message>)>;
@@ -80,12 +80,12 @@ struct MemoryOutbox {
 
 impl Outbox for MemoryOutbox {
     fn post(&self, node: NodeId, messages: Vec<Message>) -> bool {
-        self.messages.lock().expect(ALONE).push((node, messages));
+        self.messages.lock().expect(POISON).push((node, messages));
         true
     }
 
     fn send_snapshot(&self, transfer: Transfer) {
-        self.snapshots.lock().expect(ALONE).push(transfer);
+        self.snapshots.lock().expect(POISON).push(transfer);
     }
 }
 
@@ -106,7 +106,7 @@ pub fn poll<T>(answer: &mut Pin<Box<impl Future<Output = T> + ?Sized>>) -> Optio
     }
 }
 
-fn only(replies: Vec<Reply>) -> Reply {
+fn single_reply(replies: Vec<Reply>) -> Reply {
     let [reply] = <[Reply; 1]>::try_from(replies).expect("one reply to one write");
     reply
 }
@@ -221,12 +221,12 @@ impl TestNode {
     }
 
     /// Creates a single node that evicts keys when its data exceeds `bytes`.
-    pub fn cache_of(policy: &str, bytes: u64) -> Self {
+    pub fn new_cache(policy: &str, bytes: u64) -> Self {
         Self::cache_with_last_uses(policy, bytes, 4 << 20)
     }
 
-    /// Works like `cache_of`, but with `last_uses_bytes` of memory for tracking when keys were last
-    /// used.
+    /// Works like `new_cache`, but with `last_uses_bytes` of memory for tracking when keys were
+    /// last used.
     pub fn cache_with_last_uses(policy: &str, bytes: u64, last_uses_bytes: usize) -> Self {
         Self::configured(NodeId(1), 1, |deps| {
             let options = RowCacheOptions { dirty_bytes: 1 << 16, cache_bytes: 1 << 20 };
@@ -354,12 +354,12 @@ impl TestNode {
 
     /// Takes the node's outgoing messages.
     pub fn take_messages(&self) -> Outgoing {
-        std::mem::take(&mut self.outbox.messages.lock().expect(ALONE))
+        std::mem::take(&mut self.outbox.messages.lock().expect(POISON))
     }
 
     /// Takes the most recent transfer that the node started.
     pub fn take_snapshot(&self) -> Option<Transfer> {
-        self.outbox.snapshots.lock().expect(ALONE).pop()
+        self.outbox.snapshots.lock().expect(POISON).pop()
     }
 
     /// Returns whether the node reports itself as ready.
@@ -405,7 +405,7 @@ impl TestNode {
     pub fn write_to(&self, partition: PartitionId, write: Write) -> PendingWrite {
         let groups = self.groups.clone();
         let mut answer: PendingWrite =
-            Box::pin(async move { groups.write(partition, vec![write]).await.map(only) });
+            Box::pin(async move { groups.write(partition, vec![write]).await.map(single_reply) });
         // Poll once to put the write into the mailbox.
         assert!(poll(&mut answer).is_none(), "a write waits for the worker");
         answer

@@ -20,13 +20,13 @@ pub const OTHER_GROUP: GroupId = GroupId(2);
 /// A number of ticks that exceeds the time for which a node keeps the log of a dissolved group.
 pub const RETIRED_TICKS: usize = 1_300;
 
-pub struct Regrouping {
+pub struct HandoverTest {
     pub cluster: TestCluster,
     pub engines: Vec<Arc<MemoryEngine>>,
     pub state: ClusterState,
 }
 
-impl Regrouping {
+impl HandoverTest {
     /// Starts a cluster with two partitions, each in its own group and with a counter set to 1.
     pub fn start() -> Self {
         let engines: Vec<_> = (0..3).map(|_| Arc::new(MemoryEngine::new())).collect();
@@ -35,7 +35,7 @@ impl Regrouping {
         };
         let (cluster, ..) = TestCluster::of((1..).zip(&engines).map(node).collect(), 2);
         let state = cluster.nodes[0].state();
-        let mut this = Regrouping { cluster, engines, state };
+        let mut this = HandoverTest { cluster, engines, state };
         this.change(Change::SetRaftGroups { count: Some(1) });
         this.run_until(|this| this.leader(OTHER_GROUP).is_some());
         assert_eq!([PARTITION, OTHER].map(|partition| this.increment(partition)), [1, 1]);
@@ -44,7 +44,7 @@ impl Regrouping {
 
     /// Works like `start`, but merges the two partitions into one group.
     pub fn merged() -> Self {
-        let mut this = Regrouping::start();
+        let mut this = HandoverTest::start();
         let id = this.begin(Some(GROUP));
         assert!(this.finish(id));
         this

@@ -72,7 +72,7 @@ impl Simulation {
         let replicas = if seed.is_multiple_of(4) { 1 } else { 3 };
         let cluster = Cluster::new(replicas, seed);
         let replica_nodes = |id: u64| (ReplicaId(id), NodeId(id));
-        let configuration = Configuration::of_voters((1..=replicas).map(replica_nodes));
+        let configuration = Configuration::from_voters((1..=replicas).map(replica_nodes));
         let mut simulation = Simulation {
             rng: Rng(seed),
             cluster,
@@ -224,7 +224,7 @@ impl Simulation {
             let replica = self.cluster.replica(id);
             if let Ok(index) = replica.propose(data.clone()) {
                 let term = replica.status().term;
-                self.safety.proposed(id, index, term, data);
+                self.safety.record_proposal(id, index, term, data);
             }
         }
         self.maybe_run(id);

@@ -3,14 +3,14 @@
 use std::borrow::Cow;
 
 use super::{DEPTH_MAX, Setting};
-use crate::errors::{Error, Result, message};
+use crate::errors::{Error, Result, message_error};
 use crate::limits::Meter;
 use crate::lua::{Lua, Value};
 
 /// Parses the JSON `text` and pushes the resulting value.
 pub(super) fn decode(lua: &Lua, text: &[u8]) -> Result<()> {
     if matches!(text, [0, _, ..] | [_, 0, ..]) {
-        return Err(message("JSON parser does not support UTF-16 or UTF-32"));
+        return Err(message_error("JSON parser does not support UTF-16 or UTF-32"));
     }
     let lenient = Setting::DecodeInvalidNumbers.is_on(lua)?;
     let depth_max = Setting::DecodeDepth.get(lua)?.min(DEPTH_MAX);
@@ -92,7 +92,7 @@ impl Parser<'_> {
     fn push_table(&mut self, depth: i64) -> Result<()> {
         if depth > self.depth_max {
             let at = self.lexer.at;
-            return Err(message(format!(
+            return Err(message_error(format!(
                 "Found too many nested data structures ({depth}) at character {at}"
             )));
         }
@@ -132,7 +132,7 @@ impl Parser<'_> {
         let offset =
             if let Token::Invalid(_) = self.token { self.lexer.at } else { self.lexer.start };
         let found = self.token.name();
-        message(format!("Expected {what} but found {found} at character {}", offset + 1))
+        message_error(format!("Expected {what} but found {found} at character {}", offset + 1))
     }
 }
 
@@ -147,7 +147,7 @@ struct Lexer<'a> {
 
 impl<'a> Lexer<'a> {
     fn token(&mut self) -> Token<'a> {
-        self.at += span(&self.text[self.at..], |byte| b" \t\r\n".contains(byte));
+        self.at += prefix_len(&self.text[self.at..], |byte| b" \t\r\n".contains(byte));
         self.start = self.at;
         let rest = &self.text[self.at..];
 
@@ -239,12 +239,12 @@ fn number(text: &[u8]) -> Option<(f64, usize)> {
     let sign = usize::from(matches!(text, [b'+' | b'-', ..]));
     let len = match &text[sign..] {
         [b'0', b'x' | b'X', digits @ ..] if digits.first().is_some_and(u8::is_ascii_hexdigit) => {
-            let len = span(digits, u8::is_ascii_hexdigit);
+            let len = prefix_len(digits, u8::is_ascii_hexdigit);
             let number = hexadecimal(&digits[..len]);
             return Some((if text[0] == b'-' { -number } else { number }, sign + 2 + len));
         }
-        digits @ [b'0'..=b'9', ..] => span(digits, |byte| b"0123456789.eE+-".contains(byte)),
-        word => span(word, u8::is_ascii_alphabetic),
+        digits @ [b'0'..=b'9', ..] => prefix_len(digits, |byte| b"0123456789.eE+-".contains(byte)),
+        word => prefix_len(word, u8::is_ascii_alphabetic),
     };
     Some((str::from_utf8(&text[..sign + len]).ok()?.parse().ok()?, sign + len))
 }
@@ -256,6 +256,6 @@ fn hexadecimal(digits: &[u8]) -> f64 {
         .fold(0.0, |number, digit| number * 16.0 + f64::from(digit))
 }
 
-fn span(text: &[u8], accepts: impl Fn(&u8) -> bool) -> usize {
+fn prefix_len(text: &[u8], accepts: impl Fn(&u8) -> bool) -> usize {
     text.iter().take_while(|byte| accepts(byte)).count()
 }

@@ -1,7 +1,7 @@
 //! Implements `cjson.encode`.
 
 use super::{DEPTH_MAX, Setting};
-use crate::errors::{Error, Result, message};
+use crate::errors::{Error, Result, message_error};
 use crate::limits::Buffer;
 use crate::lua::{self, Lua, Table, Value};
 
@@ -36,7 +36,7 @@ impl Encoder<'_> {
     /// Returns the length of `table` as an array, or 0 if it should be encoded as an object.
     fn array_len(&mut self, table: Table, depth: i64) -> Result<i64> {
         if depth > self.depth_max {
-            return Err(message(format!("Cannot serialise, excessive nesting ({depth})")));
+            return Err(message_error(format!("Cannot serialise, excessive nesting ({depth})")));
         }
 
         let mut items = 0;
@@ -54,7 +54,7 @@ impl Encoder<'_> {
         let ratio = Setting::SparseRatio.get(self.lua)?;
         match ratio > 0 && len > items * ratio && len > Setting::SparseSafe.get(self.lua)? {
             true if Setting::SparseConvert.is_on(self.lua)? => Ok(0),
-            true => Err(refused("table", "excessively sparse array")),
+            true => Err(serialize_error("table", "excessively sparse array")),
             false => Ok(len),
         }
     }
@@ -82,9 +82,14 @@ impl Encoder<'_> {
     fn key(&mut self, key: Value, first: bool) -> Result<()> {
         self.out.put(if first { b"\"" } else { b",\"" })?;
         match key {
-            Value::String(text) => self.escaped(text)?,
+            Value::String(text) => self.put_escaped(text)?,
             Value::Number(number) => self.number(number)?,
-            _ => return Err(refused(key.type_name(), "table key must be a number or string")),
+            _ => {
+                return Err(serialize_error(
+                    key.type_name(),
+                    "table key must be a number or string",
+                ));
+            }
         }
         self.out.put(b"\":")
     }
@@ -94,12 +99,12 @@ impl Encoder<'_> {
             Value::Number(number) => self.number(number),
             Value::String(text) => {
                 self.out.put(b"\"")?;
-                self.escaped(text)?;
+                self.put_escaped(text)?;
                 self.out.put(b"\"")
             }
             Value::Boolean(truth) => self.out.put(if truth { b"true" } else { b"false" }),
             Value::Nil | Value::Null => self.out.put(b"null"),
-            _ => Err(refused(value.type_name(), "type not supported")),
+            _ => Err(serialize_error(value.type_name(), "type not supported")),
         }
     }
 
@@ -109,17 +114,17 @@ impl Encoder<'_> {
         {
             self.out.put(itoa::Buffer::new().format(integer).as_bytes())
         } else if number.is_finite() {
-            self.out.put(significant(number, self.precision).as_bytes())
+            self.out.put(format_significant_digits(number, self.precision).as_bytes())
         } else if Setting::InvalidNumbersAsNull.is_on(self.lua)? {
             self.out.put(b"null")
         } else if Setting::EncodeInvalidNumbers.is_on(self.lua)? {
             self.out.put(number.to_string().to_lowercase().as_bytes())
         } else {
-            Err(refused("number", "must not be NaN or Inf"))
+            Err(serialize_error("number", "must not be NaN or Inf"))
         }
     }
 
-    fn escaped(&mut self, mut text: &[u8]) -> Result<()> {
+    fn put_escaped(&mut self, mut text: &[u8]) -> Result<()> {
         while let Some(at) =
             text.iter().position(|byte| matches!(byte, ..0x20 | 0x7f | b'"' | b'\\' | b'/'))
         {
@@ -139,13 +144,13 @@ impl Encoder<'_> {
     }
 }
 
-fn refused(kind: &str, reason: &str) -> Error {
-    message(format!("Cannot serialise {kind}: {reason}"))
+fn serialize_error(kind: &str, reason: &str) -> Error {
+    message_error(format!("Cannot serialise {kind}: {reason}"))
 }
 
 /// Formats a finite `number` like C's `%g`, with the given number of significant `digits` (at most
 /// 14).
-fn significant(number: f64, digits: i64) -> String {
+fn format_significant_digits(number: f64, digits: i64) -> String {
     let scientific = format!("{number:.*e}", digits as usize - 1);
     let (mantissa, exponent) = scientific.split_once('e').expect("the format has an exponent");
     let parse = |text: &str| text.parse::<f64>().expect("it was just formatted");

@@ -19,23 +19,27 @@ const SETTING_MAX: i64 = i32::MAX as i64;
 pub(super) const FUNCTIONS: &[Native] = &[
     Native("new", new),
     Native("encode", |lua| {
-        expect_one(lua)?;
+        expect_one_argument(lua)?;
         encode::encode(lua, lua.argument(1))
     }),
     Native("decode", |lua| {
-        expect_one(lua)?;
+        expect_one_argument(lua)?;
         decode::decode(lua, &lua.check_string(1)?)
     }),
     Native("encode_sparse_array", |lua| {
-        switch(lua, Setting::SparseConvert)?;
-        integer(lua, 2, 0..=SETTING_MAX, Setting::SparseRatio)?;
-        integer(lua, 3, 0..=SETTING_MAX, Setting::SparseSafe)
+        boolean_setting(lua, Setting::SparseConvert)?;
+        integer_setting(lua, 2, 0..=SETTING_MAX, Setting::SparseRatio)?;
+        integer_setting(lua, 3, 0..=SETTING_MAX, Setting::SparseSafe)
     }),
-    Native("encode_max_depth", |lua| integer(lua, 1, 1..=SETTING_MAX, Setting::EncodeDepth)),
-    Native("decode_max_depth", |lua| integer(lua, 1, 1..=SETTING_MAX, Setting::DecodeDepth)),
-    Native("encode_number_precision", |lua| integer(lua, 1, 1..=14, Setting::Precision)),
-    Native("encode_keep_buffer", |lua| switch(lua, Setting::KeepBuffer)),
-    Native("decode_invalid_numbers", |lua| switch(lua, Setting::DecodeInvalidNumbers)),
+    Native("encode_max_depth", |lua| {
+        integer_setting(lua, 1, 1..=SETTING_MAX, Setting::EncodeDepth)
+    }),
+    Native("decode_max_depth", |lua| {
+        integer_setting(lua, 1, 1..=SETTING_MAX, Setting::DecodeDepth)
+    }),
+    Native("encode_number_precision", |lua| integer_setting(lua, 1, 1..=14, Setting::Precision)),
+    Native("encode_keep_buffer", |lua| boolean_setting(lua, Setting::KeepBuffer)),
+    Native("decode_invalid_numbers", |lua| boolean_setting(lua, Setting::DecodeInvalidNumbers)),
     Native("encode_invalid_numbers", encode_invalid_numbers),
 ];
 
@@ -106,15 +110,15 @@ fn encode_invalid_numbers(lua: &Lua) -> Result<()> {
     }
     match Setting::InvalidNumbersAsNull.is_on(lua)? {
         true => lua.push("null"),
-        false => switch(lua, Setting::EncodeInvalidNumbers),
+        false => boolean_setting(lua, Setting::EncodeInvalidNumbers),
     }
 }
 
-fn expect_one(lua: &Lua) -> Result<()> {
+fn expect_one_argument(lua: &Lua) -> Result<()> {
     if lua.argument_count() == 1 { Ok(()) } else { Err(lua.bad_argument(1, "expected 1 argument")) }
 }
 
-fn switch(lua: &Lua, setting: Setting) -> Result<()> {
+fn boolean_setting(lua: &Lua, setting: Setting) -> Result<()> {
     let is_on = match lua.argument(1) {
         Value::Nil => setting.is_on(lua)?,
         Value::Boolean(is_on) => is_on,
@@ -128,7 +132,12 @@ fn switch(lua: &Lua, setting: Setting) -> Result<()> {
     lua.push(is_on)
 }
 
-fn integer(lua: &Lua, position: usize, range: RangeInclusive<i64>, setting: Setting) -> Result<()> {
+fn integer_setting(
+    lua: &Lua,
+    position: usize,
+    range: RangeInclusive<i64>,
+    setting: Setting,
+) -> Result<()> {
     let value = lua.integer_or(position, setting.get(lua)?)?;
     if !range.contains(&value) {
         let reason = format!("expected integer between {} and {}", range.start(), range.end());

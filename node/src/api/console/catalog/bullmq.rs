@@ -16,35 +16,35 @@ pub(super) const QUEUES_MAX: usize = 64;
 const SIGNATURE_KEYS: [(&str, Kind); 2] = [("meta", Kind::Hash), ("id", Kind::String)];
 
 /// The keys that hold jobs, each with its index into the ready, leased, delayed and dead counts.
-const STATES: [(&str, Holder, usize); 7] = [
-    ("wait", Holder::List, 0),
-    ("paused", Holder::List, 0),
-    ("prioritized", Holder::SortedSet, 0),
-    ("active", Holder::List, 1),
-    ("delayed", Holder::SortedSet, 2),
-    ("waiting-children", Holder::SortedSet, 2),
-    ("failed", Holder::SortedSet, 3),
+const STATES: [(&str, JobContainer, usize); 7] = [
+    ("wait", JobContainer::List, 0),
+    ("paused", JobContainer::List, 0),
+    ("prioritized", JobContainer::SortedSet, 0),
+    ("active", JobContainer::List, 1),
+    ("delayed", JobContainer::SortedSet, 2),
+    ("waiting-children", JobContainer::SortedSet, 2),
+    ("failed", JobContainer::SortedSet, 3),
 ];
 
 /// The type of a key that holds jobs.
 #[derive(Clone, Copy)]
-enum Holder {
+enum JobContainer {
     List,
     SortedSet,
 }
 
-impl Holder {
+impl JobContainer {
     fn command(self) -> &'static str {
         match self {
-            Holder::List => "llen",
-            Holder::SortedSet => "zcard",
+            JobContainer::List => "llen",
+            JobContainer::SortedSet => "zcard",
         }
     }
 
     fn count(self, key: Bytes) -> Read {
         match self {
-            Holder::List => Read::List { key, read: ListRead::Length },
-            Holder::SortedSet => {
+            JobContainer::List => Read::List { key, read: ListRead::Length },
+            JobContainer::SortedSet => {
                 Read::SortedSet { key, read: SortedSetRead::Count { range: SortedRange::ALL } }
             }
         }
@@ -81,6 +81,6 @@ pub(super) async fn count(reader: &Reader, prefix: &[u8]) -> ReadResult<Option<[
 
 /// Returns whether `login` may count every key that [`count`] reads.
 pub(super) fn may_count(login: &Login, prefix: &[u8]) -> bool {
-    let request = |part, holder: Holder| [holder.command().into(), key_of(prefix, part)];
+    let request = |part, holder: JobContainer| [holder.command().into(), key_of(prefix, part)];
     STATES.into_iter().all(|(part, holder, _)| login.allows(&request(part, holder)))
 }

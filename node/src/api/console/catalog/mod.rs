@@ -27,7 +27,7 @@ use scan::Inventory;
 /// The pause between two snapshots.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a viewer waits for the first snapshot.
-const WAIT_TIME: Duration = Duration::from_secs(2);
+const FIRST_SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a snapshot is kept without demand. It is then dropped, so that the next viewer does not
 /// mistake it for current data.
 const AGE_MAX: Duration = Duration::from_secs(10);
@@ -46,8 +46,11 @@ impl Catalog {
     /// empty snapshot that is marked as not ready.
     pub(super) async fn snapshot(&self) -> Arc<Snapshot> {
         self.demand.notify_one();
-        let _ =
-            timeout(WAIT_TIME, self.latest.subscribe().wait_for(|latest| latest.is_ready)).await;
+        let _ = timeout(
+            FIRST_SNAPSHOT_TIMEOUT,
+            self.latest.subscribe().wait_for(|latest| latest.is_ready),
+        )
+        .await;
         self.latest.borrow().clone()
     }
 

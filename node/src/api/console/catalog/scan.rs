@@ -21,9 +21,9 @@ const BYTES_MAX: usize = 8 << 20;
 const PAGE_PAUSE: Duration = Duration::from_millis(2);
 /// The pause after a scan, per key examined, per key found and per page. Each value is roughly 100
 /// times the cost of that work.
-const REST_PER_KEY: Duration = Duration::from_micros(100);
-const REST_PER_FIND: Duration = Duration::from_millis(1);
-const REST_PER_PAGE: Duration = Duration::from_millis(10);
+const PAUSE_PER_KEY_EXAMINED: Duration = Duration::from_micros(100);
+const PAUSE_PER_KEY_FOUND: Duration = Duration::from_millis(1);
+const PAUSE_PER_PAGE_READ: Duration = Duration::from_millis(10);
 /// The maximum number of queues that are recounted between scans.
 const RECOUNTED_MAX: usize = 100;
 
@@ -31,7 +31,7 @@ const RECOUNTED_MAX: usize = 100;
 #[derive(Default)]
 pub(super) struct Inventory {
     /// The keys that were found, in stored form. Each shard is a separate key.
-    pub(super) keys: BTreeMap<Bytes, Found>,
+    pub(super) keys: BTreeMap<Bytes, FoundKey>,
     /// Whether more keys exist than the inventory keeps.
     pub(super) is_truncated: bool,
     pub(super) gaps: Gaps,
@@ -54,7 +54,7 @@ struct PartitionScan {
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct Found {
+pub(super) struct FoundKey {
     pub(super) kind: Kind,
     /// See [`DatabaseRead::Catalog`].
     pub(super) counts: [u64; 4],
@@ -105,9 +105,9 @@ impl Inventory {
 
     /// Returns how long to wait before the next scan.
     pub(super) fn rest(&self) -> Duration {
-        REST_PER_KEY.mul_f64(self.examined as f64)
-            + REST_PER_FIND.mul_f64(self.keys.len() as f64)
-            + REST_PER_PAGE * self.pages
+        PAUSE_PER_KEY_EXAMINED.mul_f64(self.examined as f64)
+            + PAUSE_PER_KEY_FOUND.mul_f64(self.keys.len() as f64)
+            + PAUSE_PER_PAGE_READ * self.pages
     }
 
     /// Refreshes the lengths of the queues with the most messages. A queue that cannot be read
@@ -150,7 +150,7 @@ impl PartitionScan {
             part.examined += examined.parse::<u64>()?;
             part.pages += 1;
             for row in rows.into_array()? {
-                let (key, found) = Found::parse(row)?;
+                let (key, found) = FoundKey::parse(row)?;
                 self.keys_left = self.keys_left.saturating_sub(1);
                 self.bytes_left = self.bytes_left.saturating_sub(key.len());
                 part.keys.insert(key, found);
@@ -167,8 +167,8 @@ impl PartitionScan {
     }
 }
 
-impl Found {
-    fn parse(row: Reply) -> ReadResult<(Bytes, Found)> {
+impl FoundKey {
+    fn parse(row: Reply) -> ReadResult<(Bytes, FoundKey)> {
         let [Reply::Bytes(key), Reply::Type(Some(kind)), given] = row.into_parts()? else {
             return Err(unexpected());
         };
@@ -177,7 +177,7 @@ impl Found {
             *count = given.parse()?;
         }
         // Copy the key, because it would otherwise keep its whole page in memory.
-        Ok((Bytes::copy_from_slice(&key), Found { kind, counts }))
+        Ok((Bytes::copy_from_slice(&key), FoundKey { kind, counts }))
     }
 }
 
@@ -192,7 +192,7 @@ mod tests {
         let row =
             vec![Reply::Bytes(from), Reply::Type(Some(Kind::Queue)), Reply::Array(Vec::new())];
         let rows = Reply::Array(vec![Reply::Array(row)]);
-        Reply::Array(vec![Reply::of_value(next.map(Bytes::from)), Reply::Int(1), rows])
+        Reply::Array(vec![Reply::from_value(next.map(Bytes::from)), Reply::Int(1), rows])
     }
 
     #[tokio::test(start_paused = true)]

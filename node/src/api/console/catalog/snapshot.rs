@@ -10,7 +10,7 @@ use flin_data::operation::{Kind, split_shard};
 use flin_proto::admin::{Backlog, GroupBacklog, QueueBacklog};
 
 use super::bullmq;
-use super::scan::{Found, Inventory};
+use super::scan::{FoundKey, Inventory};
 use crate::api::auth::Login;
 use crate::api::console::groups::{self, ConsumerGroup};
 use crate::api::console::reader::{Gaps, Reader};
@@ -150,7 +150,7 @@ impl Row {
         &self,
         login: &Login,
     ) -> Option<Vec<GroupBacklog>> {
-        let needed = groups::needed_request(&self.name, self.kind == Kind::Topic);
+        let needed = groups::required_permission(&self.name, self.kind == Kind::Topic);
         let backlog = |group: &ConsumerGroup| GroupBacklog {
             database: self.database.into(),
             topic: text(&self.name),
@@ -179,7 +179,7 @@ async fn bullmq_queues(reader: &Reader, streams: &[Row], gaps: &mut Gaps) -> (Ve
 
 /// Adds each shard's counts to the totals of its queue or topic. A queue's first shard is the
 /// queue's own key.
-fn fold_shards(keys: &BTreeMap<Bytes, Found>) -> impl Iterator<Item = Row> {
+fn fold_shards(keys: &BTreeMap<Bytes, FoundKey>) -> impl Iterator<Item = Row> {
     let mut rows = BTreeMap::new();
     for (key, found) in keys {
         let parent = split_shard(key).and_then(|(parent, shard)| {
@@ -212,8 +212,8 @@ mod tests {
             ("orders[1]", Kind::Stream, 32),
             ("other[1]", Kind::Queue, 64),
         ];
-        let keys =
-            keys.map(|(key, kind, count)| (key.into(), Found { kind, counts: [count, 0, 0, 0] }));
+        let keys = keys
+            .map(|(key, kind, count)| (key.into(), FoundKey { kind, counts: [count, 0, 0, 0] }));
         let rows: Vec<_> = fold_shards(&keys.into())
             .map(|row| format!("{} {} {}", text(&row.name), row.shards, row.counts[0]))
             .collect();

@@ -24,7 +24,7 @@ pub(super) fn authorize(mut caller: Caller, writes: &[WireWrite]) -> Result<(), 
     })
 }
 
-fn limit(what: &str, count: usize) -> Result<(), Status> {
+fn check_count(what: &str, count: usize) -> Result<(), Status> {
     if count <= WRITES_MAX {
         return Ok(());
     }
@@ -32,7 +32,7 @@ fn limit(what: &str, count: usize) -> Result<(), Status> {
 }
 
 /// Returns how many operations `write` counts as.
-fn weight(write: &WireWrite) -> usize {
+fn operation_count(write: &WireWrite) -> usize {
     match &write.write {
         Some(Body::Delete(delete)) => delete.keys.len().max(1),
         _ => 1,
@@ -42,7 +42,7 @@ fn weight(write: &WireWrite) -> usize {
 /// Converts `writes` to operations, in order. Fails if any write exceeds a limit, so that nothing
 /// is proposed.
 pub(super) fn operations(writes: &[WireWrite]) -> Result<Vec<Write>, Status> {
-    limit("writes", writes.iter().map(weight).sum())?;
+    check_count("writes", writes.iter().map(operation_count).sum())?;
 
     let mut operations = Vec::with_capacity(writes.len());
     for (index, write) in writes.iter().enumerate() {
@@ -51,10 +51,10 @@ pub(super) fn operations(writes: &[WireWrite]) -> Result<Vec<Write>, Status> {
         };
         match write.write.clone() {
             Some(Body::Set(set)) => {
-                operations.push(convert::set(set).and_then(checked).map_err(named)?)
+                operations.push(convert::set(set).and_then(validate_write).map_err(named)?)
             }
             Some(Body::Increment(IncrementRequest { key, by })) => {
-                operations.push(checked(Write::Increment { key, by }).map_err(named)?)
+                operations.push(validate_write(Write::Increment { key, by }).map_err(named)?)
             }
             Some(Body::Delete(delete)) => operations.extend(deletions(delete.keys).map_err(named)?),
             None => {
@@ -69,20 +69,20 @@ pub(super) fn operations(writes: &[WireWrite]) -> Result<Vec<Write>, Status> {
 
 /// Returns one delete operation per key, because the keys may belong to different partitions.
 pub(super) fn deletions(keys: Vec<Bytes>) -> Result<Vec<Write>, Status> {
-    limit("keys", keys.len())?;
-    keys.into_iter().map(|key| checked(Write::Delete { keys: vec![key] })).collect()
+    check_count("keys", keys.len())?;
+    keys.into_iter().map(|key| validate_write(Write::Delete { keys: vec![key] })).collect()
 }
 
-fn checked(write: Write) -> Result<Write, Status> {
+fn validate_write(write: Write) -> Result<Write, Status> {
     write.check().map(|()| write).map_err(convert::refusal)
 }
 
 /// Converts `conditions` to reads, each paired with the reply that it must return.
 pub(super) fn conditions(conditions: Vec<Condition>) -> Result<Vec<(Read, Reply)>, Status> {
-    limit("conditions", conditions.len())?;
+    check_count("conditions", conditions.len())?;
     let condition = |Condition { key, expected }| {
         let read = Read::Get { key };
-        read.check().map(|()| (read, Reply::of_value(expected))).map_err(convert::refusal)
+        read.check().map(|()| (read, Reply::from_value(expected))).map_err(convert::refusal)
     };
     conditions.into_iter().map(condition).collect()
 }

@@ -131,7 +131,7 @@ impl Page {
 
     fn merge(&mut self, found: PairPage) {
         if let Some(next) = found.next {
-            self.lower(next);
+            self.lower_horizon(next);
         }
 
         for (key, value) in found.pairs {
@@ -144,13 +144,13 @@ impl Page {
                 || (self.bytes > PAGE_BYTES_MAX && self.pairs.len() > 1)
             {
                 let last = self.pairs.last_key_value().map(|(key, _)| key.clone());
-                self.lower(last.expect("more than one pair is there"));
+                self.lower_horizon(last.expect("more than one pair is there"));
             }
         }
     }
 
     /// Lowers the horizon to `key`, unless it is already lower, and drops the pairs beyond it.
-    fn lower(&mut self, key: Bytes) {
+    fn lower_horizon(&mut self, key: Bytes) {
         if self.horizon.as_ref().is_some_and(|horizon| *horizon <= key) {
             return;
         }

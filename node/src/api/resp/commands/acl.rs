@@ -6,7 +6,7 @@ use bytes::Bytes;
 use flin_commands::Mode;
 use flin_commands::acl::{CATEGORIES, CommandInfo, Selector, User, shown};
 use flin_commands::arguments::integer;
-use flin_commands::errors::{self, SYNTAX, constant};
+use flin_commands::errors::{self, SYNTAX, static_error};
 use flin_groups::routing::requests::Topology;
 use flin_resp::Value;
 
@@ -25,7 +25,7 @@ pub(super) fn answer(login: &Login, name: &str, arguments: &[Bytes]) -> Result<V
     let auth = &*login.auth;
     Ok(match (name, arguments) {
         ("cat", []) => strings(CATEGORIES),
-        ("cat", [category]) => commands_of(category)?,
+        ("cat", [category]) => commands_in_category(category)?,
         ("dryrun", [user, request @ ..]) => dry_run(auth, user, request)?,
         ("genpass", []) => generate_password(PASSWORD_BITS)?,
         ("genpass", [bits]) => generate_password(integer(bits)?)?,
@@ -38,7 +38,7 @@ pub(super) fn answer(login: &Login, name: &str, arguments: &[Bytes]) -> Result<V
                 .map(|account| format!("user {} {}", account.name, account.user.rules().join(" "))),
         ),
         ("load", _) => {
-            constant("ERR There is no ACL file: the cluster stores what ACL SETUSER sets")
+            static_error("ERR There is no ACL file: the cluster stores what ACL SETUSER sets")
         }
         ("log", []) => log(login, LOG_ENTRIES),
         ("log", [reset]) if reset.eq_ignore_ascii_case(b"reset") => {
@@ -66,7 +66,7 @@ pub(super) fn edit(
         }
         [subcommand, names @ ..] if subcommand.eq_ignore_ascii_case(b"deluser") => {
             if names.iter().any(|name| name == DEFAULT_USER) {
-                return Err(constant("ERR The 'default' user cannot be removed"));
+                return Err(static_error("ERR The 'default' user cannot be removed"));
             }
             (names.to_vec(), Edit::Delete)
         }
@@ -93,7 +93,7 @@ pub(super) fn edit(
     }))
 }
 
-fn commands_of(category: &[u8]) -> Result<Value, Value> {
+fn commands_in_category(category: &[u8]) -> Result<Value, Value> {
     let known = CATEGORIES.iter().find(|known| category.eq_ignore_ascii_case(known.as_bytes()));
     let known =
         known.ok_or_else(|| Value::error(format!("ERR Unknown category '{}'", shown(category))))?;

@@ -40,7 +40,7 @@ pub(super) fn reply(port: Arc<Port>, client_id: u64, rest: &[Bytes]) -> LaterRep
 
         // Cluster clients send CLIENT to every node themselves.
         let is_local = port.options.mode == Mode::Redirect && request.subcommand != "idletime";
-        if !is_local && !has_found_its_client(&request, &replies) {
+        if !is_local && !has_found_targets(&request, &replies) {
             for (node, reply) in port.options.broker.ask_ports(request.clone()).await {
                 match reply {
                     Some(reply) => replies.push(reply),
@@ -84,7 +84,7 @@ fn execute(port: &Port, request: &PortRequest) -> Result<PortReply, Value> {
 
 /// Returns whether no further nodes need to be asked: either the request targets a single
 /// connection and a node has acted on it, or all connections to be listed have been found.
-fn has_found_its_client(request: &PortRequest, replies: &[PortReply]) -> bool {
+fn has_found_targets(request: &PortRequest, replies: &[PortReply]) -> bool {
     let is_unique =
         |name: &Bytes| name.eq_ignore_ascii_case(b"id") || name.eq_ignore_ascii_case(b"addr");
     let targets_one_client = match (request.subcommand.as_str(), &request.arguments[..]) {
@@ -99,7 +99,7 @@ fn has_found_its_client(request: &PortRequest, replies: &[PortReply]) -> bool {
 }
 
 fn merge(request: &PortRequest, replies: Vec<PortReply>, missing: &[String]) -> Value {
-    let missing = if has_found_its_client(request, &replies) { &[] } else { missing };
+    let missing = if has_found_targets(request, &replies) { &[] } else { missing };
     let numbers = || replies.iter().map(|reply| reply.number.cast_signed());
     match (request.subcommand.as_str(), request.arguments.len()) {
         ("list", _) => {
@@ -109,7 +109,7 @@ fn merge(request: &PortRequest, replies: Vec<PortReply>, missing: &[String]) -> 
         }
         ("kill-function" | "kill-script", _) if numbers().any(|count| count > 0) => Value::OK,
         ("kill-function" | "kill-script", _) => {
-            errors::constant("NOTBUSY No scripts in execution right now.")
+            errors::static_error("NOTBUSY No scripts in execution right now.")
         }
         ("slow-function", _) => {
             let oldest = replies.into_iter().max_by_key(|reply| reply.number).unwrap_or_default();
@@ -122,7 +122,9 @@ fn merge(request: &PortRequest, replies: Vec<PortReply>, missing: &[String]) -> 
             missing.join(", ")
         )),
         ("idletime", _) => Value::Integer(numbers().min().unwrap_or(0)),
-        ("kill", 1) if numbers().all(|count| count == 0) => errors::constant("ERR No such client"),
+        ("kill", 1) if numbers().all(|count| count == 0) => {
+            errors::static_error("ERR No such client")
+        }
         ("kill", 2..) | ("unblock", _) => Value::Integer(numbers().sum()),
         _ => Value::OK,
     }

@@ -13,7 +13,7 @@ use super::tracking;
 use crate::api::resp::Port;
 use crate::api::resp::clients::{Blocking, ConnectionInfo};
 use crate::api::resp::pause::Pause;
-use crate::api::resp::session::{ReplyMode, Session, label};
+use crate::api::resp::session::{ReplyMode, Session, validate_label};
 
 /// Executes `CLIENT name arguments`. The argument count has already been checked.
 pub(super) fn answer(
@@ -36,9 +36,9 @@ pub(super) fn answer(
         "no-evict" | "no-touch" if arguments[0].eq_ignore_ascii_case(b"on") => {}
         "no-evict" | "no-touch" if arguments[0].eq_ignore_ascii_case(b"off") => {}
         "reply" => session.reply_mode = reply_mode(session.reply_mode, &arguments[0])?,
-        "setinfo" => set_info(info, &arguments[0], label(&arguments[1])?)?,
-        "setname" => info.labels().name = label(&arguments[0])?,
-        "tracking" => tracking::switch(port, session, arguments)?,
+        "setinfo" => set_info(info, &arguments[0], validate_label(&arguments[1])?)?,
+        "setname" => info.labels().name = validate_label(&arguments[0])?,
+        "tracking" => tracking::set_tracking(port, session, arguments)?,
         _ => return Err(SYNTAX),
     }
     Ok(Value::OK)
@@ -64,7 +64,7 @@ pub(super) fn list(port: &Port, filter: &[Bytes]) -> Result<String, Value> {
         [by, name] if by.eq_ignore_ascii_case(b"type") => retain_type(&mut chosen, name)?,
         [by, ids @ ..] if by.eq_ignore_ascii_case(b"id") && !ids.is_empty() => {
             let ids: Option<BTreeSet<u64>> = ids.iter().map(client_id).collect();
-            let ids = ids.ok_or(errors::constant("ERR Invalid client ID"))?;
+            let ids = ids.ok_or(errors::static_error("ERR Invalid client ID"))?;
             chosen.retain(|info| ids.contains(&info.id));
         }
         _ => return Err(SYNTAX),
@@ -84,7 +84,7 @@ pub(super) fn kill(port: &Port, own_id: u64, filter: &[Bytes]) -> Result<u64, Va
         match name.to_ascii_lowercase().as_slice() {
             b"id" => match client_id(value) {
                 Some(id) => chosen.retain(|info| info.id == id),
-                None => return Err(errors::constant("ERR client-id should be greater than 0")),
+                None => return Err(errors::static_error("ERR client-id should be greater than 0")),
             },
             b"addr" => chosen.retain(|info| info.peer.to_string() == text),
             b"type" => retain_type(&mut chosen, value)?,
@@ -92,7 +92,7 @@ pub(super) fn kill(port: &Port, own_id: u64, filter: &[Bytes]) -> Result<u64, Va
                 Ok(seconds @ 1..) => {
                     chosen.retain(|info| info.opened.elapsed().as_secs() >= seconds)
                 }
-                _ => return Err(errors::constant("ERR maxage should be greater than 0")),
+                _ => return Err(errors::static_error("ERR maxage should be greater than 0")),
             },
             b"user" => chosen.retain(|info| info.labels().user() == text),
             b"laddr" => chosen.retain(|info| info.local.to_string() == text),
@@ -115,11 +115,11 @@ pub(super) fn pause(pause: &Pause, ms: &Bytes, mode: &[Bytes]) -> Result<(), Val
         [] => false,
         [mode] if mode.eq_ignore_ascii_case(b"all") => false,
         [mode] if mode.eq_ignore_ascii_case(b"write") => true,
-        _ => return Err(errors::constant("ERR CLIENT PAUSE mode must be WRITE or ALL")),
+        _ => return Err(errors::static_error("ERR CLIENT PAUSE mode must be WRITE or ALL")),
     };
     let ms = integer(ms)
-        .map_err(|_| errors::constant("ERR timeout is not an integer or out of range"))?;
-    let ms = u64::try_from(ms).map_err(|_| errors::constant("ERR timeout is negative"))?;
+        .map_err(|_| errors::static_error("ERR timeout is not an integer or out of range"))?;
+    let ms = u64::try_from(ms).map_err(|_| errors::static_error("ERR timeout is negative"))?;
     pause.begin(Duration::from_millis(ms), only_writes);
     Ok(())
 }
@@ -151,7 +151,11 @@ pub(super) fn unblock(port: &Port, id: &Bytes, reason: &[Bytes]) -> Result<bool,
         [] => Blocking::TimedOut,
         [reason] if reason.eq_ignore_ascii_case(b"timeout") => Blocking::TimedOut,
         [reason] if reason.eq_ignore_ascii_case(b"error") => Blocking::Failed,
-        _ => return Err(errors::constant("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")),
+        _ => {
+            return Err(errors::static_error(
+                "ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR",
+            ));
+        }
     };
     let id = integer(id)?.cast_unsigned();
 

@@ -36,9 +36,13 @@ pub(super) fn answer(
         "keyslot" => return Value::Integer(i64::from(slot_of(&arguments[1]))),
         "myid" => return Value::bulk(id(topology.node)),
         "countkeysinslot" => {
-            return errors::constant("ERR keys are not counted by slot; DBSIZE counts all of them");
+            return errors::static_error(
+                "ERR keys are not counted by slot; DBSIZE counts all of them",
+            );
         }
-        "getkeysinslot" => return errors::constant("ERR keys are not listed by slot; use SCAN"),
+        "getkeysinslot" => {
+            return errors::static_error("ERR keys are not listed by slot; use SCAN");
+        }
         _ => {}
     }
 

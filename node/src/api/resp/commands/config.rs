@@ -40,7 +40,7 @@ pub(super) fn check_change<'a>(
                 event_letters = Some(&pair[1]);
                 continue;
             }
-            Some((_, current)) if is_same(current, &value) => continue,
+            Some((_, current)) if matches_current_value(current, &value) => continue,
             Some((_, current)) => format!("{}; {name} is '{current}'", remedy(&name)),
             None => format!("change a setting that CONFIG GET * lists; there is no {name:.128}"),
         };
@@ -75,7 +75,7 @@ pub(super) fn get(options: &RespOptions, patterns: &[Bytes]) -> Value {
 }
 
 /// Returns whether `value`, which may have a Redis unit suffix, equals `current`.
-fn is_same(current: &str, value: &str) -> bool {
+fn matches_current_value(current: &str, value: &str) -> bool {
     const UNITS: [(&str, u64); 7] = [
         ("b", 1),
         ("k", 1_000),

@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 use flin_commands::acl::User;
-use flin_commands::arguments::{integer, named_natural};
+use flin_commands::arguments::{integer, parse_named_count};
 use flin_commands::errors::{self, SYNTAX};
 use flin_resp::Value;
 
 use crate::api::resp::RespOptions;
-use crate::api::resp::diagnostics::redaction::{redacted_words, sees_recorded_key};
+use crate::api::resp::diagnostics::redaction::{may_see_recorded_key, redacted_words};
 use crate::api::resp::diagnostics::slow_log::{Entry, History, SlowLog};
 use crate::api::resp::stats::{CommandCounts, LATENCY_BOUNDS_US};
 
@@ -26,7 +26,7 @@ pub(super) fn slow_log(log: &SlowLog, user: &User, name: &str, arguments: &[Byte
         (_, []) => COUNT_DEFAULT,
         (_, [count]) => match integer(count) {
             Ok(count @ -1..) => usize::try_from(count).unwrap_or(usize::MAX),
-            _ => return errors::constant("ERR count should be greater than or equal to -1"),
+            _ => return errors::static_error("ERR count should be greater than or equal to -1"),
         },
         _ => return SYNTAX,
     };
@@ -112,12 +112,12 @@ pub(super) fn hot_keys(
 ) -> Result<Value, Value> {
     let count = match arguments {
         [] => COUNT_DEFAULT,
-        [count] => named_natural("count", "keys", count)? as usize,
+        [count] => parse_named_count("count", "keys", count)? as usize,
         _ => return Err(SYNTAX),
     };
 
     let keys = options.stats.hot_keys.hottest(options.clock.monotonic_ms());
-    let visible = keys.into_iter().filter(|((_, key), _)| sees_recorded_key(user, key));
+    let visible = keys.into_iter().filter(|((_, key), _)| may_see_recorded_key(user, key));
     let rows = visible.take(count).map(|((database, key), requests)| {
         Value::map([
             ("key", Value::bulk(key)),

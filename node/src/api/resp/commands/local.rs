@@ -49,7 +49,7 @@ pub(in crate::api::resp) fn reply(
             }
             name => acl::answer(login(session)?, name, &rest[1..])?,
         },
-        "asking" => errors::constant("ERR ASKING is not needed: this server never answers ASK"),
+        "asking" => errors::static_error("ERR ASKING is not needed: this server never answers ASK"),
         "auth" => session.auth(rest, options),
         "bgsave" => server::background_save(rest),
         "client" => match subcommand()? {
@@ -113,7 +113,7 @@ pub(in crate::api::resp) fn reply(
         "unwatch" => session.transaction.unwatch(),
         "wait" | "waitaof" => server::wait(topology, rest),
         "watch" if session.transaction.is_open() => {
-            errors::constant("ERR WATCH inside MULTI is not allowed")
+            errors::static_error("ERR WATCH inside MULTI is not allowed")
         }
         _ => return Ok(Reply::FromLeaders),
     }))

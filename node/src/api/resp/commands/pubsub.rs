@@ -18,7 +18,7 @@ use crate::api::pubsub::event_channel::key_in_channel;
 use crate::api::pubsub::event_filter::{EventFilter, EventSetting};
 use crate::api::resp::{Port, RespOptions};
 
-const INVALID_FILTER: Value = errors::constant(
+const INVALID_FILTER: Value = errors::static_error(
     "ERR CONFIG SET failed (possibly related to argument 'notify-keyspace-events') - Invalid event \
      class character. Use 'Ag$lshzxeKEtmdn'.",
 );

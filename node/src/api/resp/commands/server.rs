@@ -13,7 +13,7 @@ use crate::api::resp::clients::Blocking;
 use crate::api::resp::session::REDIS_VERSION;
 use crate::api::resp::stats::{CommandCounts, percentile_us};
 use crate::api::resp::{Port, RespOptions};
-use crate::procfs::{machine_bytes, process_bytes};
+use crate::procfs::{host_memory_bytes, process_bytes};
 
 /// Executes `WAIT replicas timeout` or `WAITAOF local replicas timeout`. There is nothing to wait
 /// for, because a majority has already synced every acknowledged write.
@@ -24,7 +24,7 @@ pub(super) fn wait(topology: &Topology, arguments: &[Bytes]) -> Value {
     let followers = Value::Integer(followers.unwrap_or(0) as i64);
     match arguments.iter().map(integer).collect::<Result<Vec<_>, _>>().as_deref() {
         Err(error) => error.clone(),
-        Ok([.., i64::MIN..0]) => errors::constant("ERR timeout is negative"),
+        Ok([.., i64::MIN..0]) => errors::static_error("ERR timeout is negative"),
         Ok([_, _]) => followers,
         Ok(_) => Value::Array(vec![Value::Integer(1), followers]),
     }
@@ -140,7 +140,7 @@ fn clients(port: &Port) -> Fields {
 fn memory(port: &Port) -> Fields {
     let options = &port.options;
     let [resident, peak] = ["VmRSS:", "VmHWM:"].map(|name| process_bytes(name).unwrap_or(0));
-    let total = machine_bytes().unwrap_or(0);
+    let total = host_memory_bytes().unwrap_or(0);
     let setting = |name, default: &str| {
         let found = options.settings.iter().find(|(other, _)| other == name);
         found.map_or(default, |(_, value)| value).to_owned()

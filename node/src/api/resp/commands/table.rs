@@ -34,7 +34,7 @@ pub(super) fn answer(name: &str, arguments: &[Bytes]) -> Value {
 }
 
 fn list(filter: &[Bytes]) -> Value {
-    let mut all: Vec<_> = CommandInfo::all().into_iter().collect();
+    let mut all: Vec<_> = CommandInfo::all().collect();
     let filter: Vec<_> = filter.iter().map(|word| word.to_ascii_lowercase()).collect();
     match filter.iter().map(Vec::as_slice).collect::<Vec<_>>()[..] {
         [] => {}
@@ -52,17 +52,17 @@ fn list(filter: &[Bytes]) -> Value {
 
 fn keys_of(request: &[Bytes], describe: fn(Value, KeyUse) -> Value) -> Value {
     let Some(info) = CommandInfo::of(request) else {
-        return errors::constant("ERR Invalid command specified");
+        return errors::static_error("ERR Invalid command specified");
     };
     if !info.command.accepts(request.len()) {
-        return errors::constant("ERR Invalid number of arguments specified for command");
+        return errors::static_error("ERR Invalid number of arguments specified for command");
     }
 
     let keys: Vec<Value> = flin_commands::acl::keys_of(info, request)
         .map(|(position, usage)| describe(Value::Bulk(request[position].clone()), usage))
         .collect();
     if keys.is_empty() {
-        return errors::constant("ERR The command has no key arguments");
+        return errors::static_error("ERR The command has no key arguments");
     }
     Value::Array(keys)
 }

@@ -19,15 +19,19 @@ const PREFIX_BYTES_MAX: usize = 256;
 
 /// Executes `CLIENT TRACKING ON|OFF [REDIRECT id] [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT]
 /// [NOLOOP]`.
-pub(super) fn switch(port: &Port, session: &mut Session, arguments: &[Bytes]) -> Result<(), Value> {
+pub(super) fn set_tracking(
+    port: &Port,
+    session: &mut Session,
+    arguments: &[Bytes],
+) -> Result<(), Value> {
     let mut options = parse(&arguments[1..])?;
     let Some(receiver) = port.connections.get(options.redirect.unwrap_or(session.info.id)) else {
-        return Err(errors::constant("ERR The client ID you want redirect to does not exist"));
+        return Err(errors::static_error("ERR The client ID you want redirect to does not exist"));
     };
     match arguments[0].to_ascii_lowercase().as_slice() {
         b"off" => session.tracking = None,
         b"on" => {
-            complete(&mut options, session.tracking.as_ref().map(|old| &old.options))?;
+            fill_in_prefixes(&mut options, session.tracking.as_ref().map(|old| &old.options))?;
             authorize(session, &options, &receiver)?;
             let new = || Registration::new(port.tracker.clone(), session.info.clone());
             session.tracking.get_or_insert_with(new).configure(options, receiver);
@@ -47,12 +51,12 @@ fn authorize(
     let Some(login) =
         session.login.as_ref().filter(|login| login.name() == receiver.labels().user())
     else {
-        return Err(errors::constant("NOPERM REDIRECT needs a connection of the same user"));
+        return Err(errors::static_error("NOPERM REDIRECT needs a connection of the same user"));
     };
     if options.are_allowed(login) {
         return Ok(());
     }
-    Err(errors::constant("NOPERM BCAST needs the right to GET every key of its prefixes"))
+    Err(errors::static_error("NOPERM BCAST needs the right to GET every key of its prefixes"))
 }
 
 fn parse(arguments: &[Bytes]) -> Result<TrackingOptions, Value> {
@@ -66,7 +70,7 @@ fn parse(arguments: &[Bytes]) -> Result<TrackingOptions, Value> {
             "NOLOOP" => parsed.ignores_own_writes = true,
             "PREFIX" => add_prefix(&mut parsed.prefixes, options.value()?)?,
             "REDIRECT" if parsed.redirect.is_some() => {
-                return Err(errors::constant(
+                return Err(errors::static_error(
                     "ERR A client can only redirect to a single other client",
                 ));
             }
@@ -80,15 +84,15 @@ fn parse(arguments: &[Bytes]) -> Result<TrackingOptions, Value> {
 fn set_mode(mode: &mut TrackingMode, new: TrackingMode) -> Result<(), Value> {
     match std::mem::replace(mode, new) {
         old if old == new || old == TrackingMode::Reads => Ok(()),
-        _ => {
-            Err(errors::constant("ERR BCAST, OPTIN and OPTOUT are not compatible with each other"))
-        }
+        _ => Err(errors::static_error(
+            "ERR BCAST, OPTIN and OPTOUT are not compatible with each other",
+        )),
     }
 }
 
 fn add_prefix(prefixes: &mut BTreeSet<Bytes>, new: &[u8]) -> Result<(), Value> {
     if prefixes.iter().any(|old| old.starts_with(new) != new.starts_with(old)) {
-        return Err(errors::constant("ERR Prefixes for a single client must not overlap."));
+        return Err(errors::static_error("ERR Prefixes for a single client must not overlap."));
     }
     prefixes.insert(Bytes::copy_from_slice(new));
     if prefixes.len() > PREFIXES_MAX || new.len() > PREFIX_BYTES_MAX {
@@ -100,9 +104,12 @@ fn add_prefix(prefixes: &mut BTreeSet<Bytes>, new: &[u8]) -> Result<(), Value> {
 }
 
 /// Adds the prefixes that `options` implies, and the prefixes that the client already tracks.
-fn complete(options: &mut TrackingOptions, old: Option<&TrackingOptions>) -> Result<(), Value> {
+fn fill_in_prefixes(
+    options: &mut TrackingOptions,
+    old: Option<&TrackingOptions>,
+) -> Result<(), Value> {
     if old.is_some_and(|old| old.mode != options.mode) {
-        return Err(errors::constant(
+        return Err(errors::static_error(
             "ERR You can't switch the mode before disabling tracking for this client",
         ));
     }
@@ -110,7 +117,11 @@ fn complete(options: &mut TrackingOptions, old: Option<&TrackingOptions>) -> Res
     match (options.mode, options.prefixes.is_empty()) {
         (TrackingMode::Broadcast, true) => add_prefix(&mut options.prefixes, b"")?,
         (TrackingMode::Broadcast, false) | (_, true) => {}
-        _ => return Err(errors::constant("ERR PREFIX option requires BCAST mode to be enabled")),
+        _ => {
+            return Err(errors::static_error(
+                "ERR PREFIX option requires BCAST mode to be enabled",
+            ));
+        }
     }
 
     old.iter()
@@ -126,7 +137,7 @@ pub(super) fn caching(tracking: Option<&mut Registration>, choice: &[u8]) -> Val
     };
 
     if tracking.is_none() {
-        return errors::constant(
+        return errors::static_error(
             "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN \
              or OPTOUT mode enabled",
         );

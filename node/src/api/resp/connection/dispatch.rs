@@ -34,7 +34,7 @@ impl Connection<'_> {
         let position = Command::position(name);
         let command = position.map(|index| &Command::all()[index]);
         if self.port.options.stats.pause.is_set()
-            && command.is_some_and(|known| self.is_held_back(known, arguments))
+            && command.is_some_and(|known| self.is_delayed_by_pause(known, arguments))
         {
             self.is_paused = true;
             return Flow::Alone;
@@ -78,7 +78,7 @@ impl Connection<'_> {
             Some(command) if !command.accepts(arguments.len()) => {
                 Some(errors::wrong_arity(command, None))
             }
-            Some(command) if is_queued && !fits_transaction(command, arguments) => {
+            Some(command) if is_queued && !is_allowed_in_transaction(command, arguments) => {
                 Some(errors::not_in_transaction(command.name))
             }
             Some(command) if !command.has(Flag::Loading) => {
@@ -105,7 +105,7 @@ impl Connection<'_> {
             return Flow::Go;
         }
 
-        let flow = self.take_if_local(pipeline, position, command, arguments);
+        let flow = self.handle_if_local(pipeline, position, command, arguments);
         if flow != Some(Flow::Alone) {
             self.feed_monitors(command, arguments);
         }
@@ -121,7 +121,7 @@ impl Connection<'_> {
 
     /// Processes an authorized request if this node handles it locally, such as `PING` or `EXEC`.
     /// Returns `None` for a command on keys, which the partition's leader executes.
-    fn take_if_local(
+    fn handle_if_local(
         &mut self,
         pipeline: &mut Pipeline,
         position: Option<usize>,
@@ -130,7 +130,7 @@ impl Connection<'_> {
     ) -> Option<Flow> {
         let protocol = self.session.protocol;
         let rest = &arguments[1..];
-        if let Some(flow) = self.take_pubsub(pipeline, position, command, rest) {
+        if let Some(flow) = self.handle_pubsub(pipeline, position, command, rest) {
             return Some(flow);
         }
 
@@ -203,7 +203,7 @@ impl Connection<'_> {
 
 /// Returns whether a request can take effect atomically with other requests. A request that cannot
 /// aborts its transaction before anything has run.
-fn fits_transaction(command: &Command, arguments: &[Bytes]) -> bool {
+fn is_allowed_in_transaction(command: &Command, arguments: &[Bytes]) -> bool {
     let innermost = command.innermost(arguments).map(|subcommand| subcommand.name);
     match command.name {
         "acl" => !matches!(innermost, Some("setuser" | "deluser")),

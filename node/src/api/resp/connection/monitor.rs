@@ -6,7 +6,7 @@ use flin_dispatch::pipeline::Pipeline;
 use flin_resp::Value;
 
 use super::Connection;
-use crate::api::resp::monitor::{Monitor, renewal, report};
+use crate::api::resp::monitor::{Monitor, lease_renewal_request, report};
 
 impl Connection<'_> {
     /// Executes MONITOR. The reply is delayed until the nodes have started reporting their
@@ -14,17 +14,17 @@ impl Connection<'_> {
     pub(super) fn start_monitor(&mut self, pipeline: &mut Pipeline, position: Option<usize>) {
         let session = &mut self.session;
         if !session.login.as_ref().is_some_and(Monitor::is_allowed) {
-            let denial = errors::constant("NOPERM MONITOR needs the right to read all keys");
+            let denial = errors::static_error("NOPERM MONITOR needs the right to read all keys");
             return pipeline.push_reply(position, session.protocol, denial);
         }
 
         session.monitor.get_or_insert_with(|| Monitor::new(session.info.id, &self.port.options));
-        session.guard_inboxes();
+        session.install_inbox_filters();
         session.info.labels().is_monitor = true;
 
         let broker = self.port.options.broker.clone();
         let reply = async move {
-            broker.broadcast(renewal()).await;
+            broker.broadcast(lease_renewal_request()).await;
             Value::OK
         };
         pipeline.push_future(position, session.protocol, Box::pin(reply));

@@ -7,7 +7,7 @@ use flin_dispatch::client_memory::progress_timeout;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, sleep};
 
-use super::{Connection, OUTPUT_BYTES};
+use super::{Connection, FLUSH_THRESHOLD_BYTES};
 
 impl Connection<'_> {
     /// Sends the encoded output. The kernel almost always accepts all of it immediately.
@@ -33,7 +33,7 @@ impl Connection<'_> {
             self.send_with_timeout(input_bytes_max).await?;
         }
 
-        if sent.max(self.output.capacity()) > OUTPUT_BYTES * 2 {
+        if sent.max(self.output.capacity()) > FLUSH_THRESHOLD_BYTES * 2 {
             self.output = BytesMut::new();
         }
         self.port.options.stats.output_bytes.inc_by(sent as u64);

@@ -12,18 +12,18 @@ use crate::api::resp::pause::is_write;
 impl Connection<'_> {
     /// Returns whether `request` has to wait. A client can always log in and end the pause.
     #[cold]
-    pub(super) fn is_held_back(&self, command: &Command, request: &[Bytes]) -> bool {
+    pub(super) fn is_delayed_by_pause(&self, command: &Command, request: &[Bytes]) -> bool {
         let ends_pause =
             command.innermost(request).is_some_and(|subcommand| subcommand.name == "unpause");
         self.session.login.is_some()
             && !command.has(Flag::NoAuth)
             && !ends_pause
-            && self.port.options.stats.pause.deadline(self.writes(request)).is_some()
+            && self.port.options.stats.pause.deadline(self.is_write_request(request)).is_some()
     }
 
     /// Waits until the postponed request may run. Returns false if the connection closes first.
     pub(super) async fn wait_out_pause(&mut self) -> io::Result<bool> {
-        let writes = self.postponed.as_ref().is_some_and(|request| self.writes(request));
+        let writes = self.postponed.as_ref().is_some_and(|request| self.is_write_request(request));
         loop {
             tokio::select! {
                 biased;
@@ -35,7 +35,7 @@ impl Connection<'_> {
         }
     }
 
-    fn writes(&self, request: &[Bytes]) -> bool {
+    fn is_write_request(&self, request: &[Bytes]) -> bool {
         let queued = self.session.transaction.requests();
         is_write(request)
             || (request[0].eq_ignore_ascii_case(b"exec")

@@ -15,12 +15,12 @@ use super::{Connection, Flow};
 use crate::api::pubsub::inbox::Inbox;
 use crate::api::resp::INPUT_BYTES_MIN;
 use crate::api::resp::session::Session;
-use crate::api::resp::subscriber::{Subscriber, restricted_reply};
+use crate::api::resp::subscriber::{Subscriber, resp2_subscriber_reply};
 
 impl Connection<'_> {
     /// Processes a request that publishes, subscribes, or is affected by publishing or subscribing.
     /// Returns `None` for any other request.
-    pub(super) fn take_pubsub(
+    pub(super) fn handle_pubsub(
         &mut self,
         pipeline: &mut Pipeline,
         position: Option<usize>,
@@ -30,7 +30,7 @@ impl Connection<'_> {
         let protocol = self.session.protocol;
         if self.session.subscriber.is_some()
             && protocol == Protocol::Resp2
-            && let Some(reply) = restricted_reply(command, rest)
+            && let Some(reply) = resp2_subscriber_reply(command, rest)
         {
             pipeline.push_reply(position, protocol, reply);
             return Some(Flow::Go);
@@ -69,7 +69,7 @@ impl Connection<'_> {
         let session = &mut self.session;
         if session.subscriber.is_none() {
             session.subscriber = Some(Subscriber::new(session.info.id, &self.port.options));
-            session.guard_inboxes();
+            session.install_inbox_filters();
         }
         let subscriber = session.subscriber.as_mut().expect("it was set above");
 

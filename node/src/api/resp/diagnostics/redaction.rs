@@ -8,7 +8,7 @@ use flin_commands::{Command, Keys};
 pub(super) const NAME_BYTES_MAX: usize = 128;
 
 /// Returns whether `user` may see the key that was recorded as `name`, which may be truncated.
-pub(crate) fn sees_recorded_key(user: &User, name: &[u8]) -> bool {
+pub(crate) fn may_see_recorded_key(user: &User, name: &[u8]) -> bool {
     if name.len() < NAME_BYTES_MAX { user.sees_key(name) } else { user.sees_all_under(name) }
 }
 
@@ -17,7 +17,7 @@ pub(crate) fn redacted_words(user: &User, words: &[Bytes]) -> Vec<Bytes> {
     let mut words = words.to_vec();
     if let [command, key, ..] = words.as_mut_slice()
         && Command::find(command).is_none_or(|command| command.keys != Keys::None)
-        && !sees_recorded_key(user, key)
+        && !may_see_recorded_key(user, key)
     {
         *key = Bytes::from_static(b"(redacted)");
     }
@@ -32,8 +32,8 @@ mod tests {
     fn truncated_name_does_not_match_a_suffix_pattern() {
         let cut = [b'a'; NAME_BYTES_MAX];
         let user = |rule: &str| User::default().with(&[rule]).unwrap();
-        assert!(!sees_recorded_key(&user("~*a"), &cut));
-        assert!(sees_recorded_key(&user("~*a"), &cut[1..]));
-        assert!(sees_recorded_key(&user("~a*"), &cut));
+        assert!(!may_see_recorded_key(&user("~*a"), &cut));
+        assert!(may_see_recorded_key(&user("~*a"), &cut[1..]));
+        assert!(may_see_recorded_key(&user("~a*"), &cut));
     }
 }

@@ -107,7 +107,7 @@ impl TrackingTable {
             }
 
             client.receiver.invalidations.push(&key);
-            client.check_receiver();
+            client.report_broken_redirect();
             if client.keys.remove(&key) {
                 self.readers.remove(&(key.clone(), id));
                 client.bytes -= KEY_OVERHEAD_BYTES + key.len();
@@ -122,7 +122,7 @@ impl TrackingTable {
             && (client.bytes > 0 || self.prefixes.contains_key(&id))
         {
             client.receiver.invalidations.push_flush();
-            client.check_receiver();
+            client.report_broken_redirect();
             self.forget_keys(id);
         }
     }
@@ -154,7 +154,7 @@ impl TrackingTable {
 }
 
 impl Client {
-    fn check_receiver(&self) {
+    fn report_broken_redirect(&self) {
         if self.receiver.id != self.connection.id && self.receiver.close.is_cancelled() {
             self.connection.invalidations.push_broken_redirect(self.receiver.id);
         }

@@ -20,7 +20,7 @@ use super::table::TrackingTable;
 /// How long a leader may hold a poll open while waiting for a change.
 const WAIT_MS: u32 = 1_000;
 /// The reply timeout. If a leader takes longer, client caches are flushed.
-const REPLY_TIME: Duration = Duration::from_secs(3);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// How often to check whether any tracking clients remain.
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);
@@ -75,7 +75,7 @@ impl Tracker {
             self.is_following.send_replace(true);
             tokio::select! {
                 _ = join_all(partitions().map(|partition| self.follow(&requests, partition))) => {}
-                () = self.idle() => {}
+                () = self.wait_until_no_clients() => {}
             }
         }
     }
@@ -90,7 +90,7 @@ impl Tracker {
         join_all(partitions.into_iter().map(|partition| self.poll(requests, partition, 0))).await;
     }
 
-    async fn idle(&self) {
+    async fn wait_until_no_clients(&self) {
         loop {
             sleep(IDLE_INTERVAL).await;
             // Hold the table lock while stopping, so that the next client sees that it has to
@@ -149,6 +149,7 @@ async fn ask(
     partition: PartitionId,
     request: ChangesRequest,
 ) -> Option<Changes> {
-    let replies = timeout(REPLY_TIME, requests.read(partition, vec![Read::Changes(request)])).await;
+    let replies =
+        timeout(REPLY_TIMEOUT, requests.read(partition, vec![Read::Changes(request)])).await;
     Changes::from_reply(replies.ok()?.ok()?.pop()?)
 }

@@ -149,7 +149,7 @@ impl<W: Connector + Sync> Delivery<'_, W> {
         };
 
         loop {
-            let last = match self.connection(&mut transfer).await {
+            let last = match self.send_over_connection(&mut transfer).await {
                 Err(SendError::Open(error)) => error,
                 result => return result,
             };
@@ -193,7 +193,7 @@ impl<W: Connector + Sync> Delivery<'_, W> {
 
     /// Sends frames over one connection until the receiver has decided. If the connection ends
     /// first, returns [`SendError::Open`] with the reason.
-    async fn connection(&self, transfer: &mut TransferState) -> Result<(), SendError> {
+    async fn send_over_connection(&self, transfer: &mut TransferState) -> Result<(), SendError> {
         let (out, frames) = mpsc::channel(1);
         out.try_send(transfer.outgoing.open()).expect("a new channel has room for one");
 
@@ -201,7 +201,8 @@ impl<W: Connector + Sync> Delivery<'_, W> {
         let (limit, deadline) = transfer.limit(self.limits);
         let opened = timeout_at(limit, self.connector.open(ReceiverStream::new(frames))).await;
         transfer.progress_timeout.waited(began.elapsed());
-        let mut answers = opened.map_err(|_| self.timed_out(transfer, deadline, silence()))??;
+        let mut answers =
+            opened.map_err(|_| self.timed_out(transfer, deadline, not_responding_error()))??;
 
         // `is_due` is set once the rate limiter lets the next frame pass. `is_taken` is cleared
         // when the call stops accepting frames.
@@ -212,7 +213,7 @@ impl<W: Connector + Sync> Delivery<'_, W> {
             // progress. That includes waiting for it to accept the frame that is due, even if it
             // has acknowledged all earlier frames.
             let began = Instant::now();
-            let owed = is_due || transfer.outgoing.awaits_answer();
+            let owed = is_due || transfer.outgoing.awaits_response();
             let (limit, deadline) = transfer.limit(self.limits);
             let next_bytes = transfer.outgoing.next().map(pair_bytes);
 
@@ -225,7 +226,7 @@ impl<W: Connector + Sync> Delivery<'_, W> {
                         return Ok(());
                     }
                     let bytes = transfer.acknowledge(answer.taken, self.limits)?;
-                    self.meter.add_taken(bytes, transfer.outgoing.is_all_taken());
+                    self.meter.add_acknowledged(bytes, transfer.outgoing.is_fully_acknowledged());
                 }
                 permit = out.reserve(), if is_due && is_taken => match permit {
                     Ok(permit) => {
@@ -243,7 +244,7 @@ impl<W: Connector + Sync> Delivery<'_, W> {
                     None => return Err(SendError::Lost),
                 },
                 () = sleep_until(limit), if owed => {
-                    return Err(self.timed_out(transfer, deadline, silence()));
+                    return Err(self.timed_out(transfer, deadline, not_responding_error()));
                 }
             }
 
@@ -283,7 +284,7 @@ impl<W: Connector + Sync> Delivery<'_, W> {
     }
 }
 
-fn silence() -> OpenError {
+fn not_responding_error() -> OpenError {
     OpenError::Call(Status::deadline_exceeded("it is not responding"))
 }
 
@@ -298,7 +299,7 @@ impl TransferState {
         match self.broken_since {
             // The reconnect limit does not apply once the receiver has all frames, because no
             // connection can make progress until the decision.
-            Some(since) if !self.outgoing.is_all_taken() => {
+            Some(since) if !self.outgoing.is_fully_acknowledged() => {
                 limit.min((since + limits.reconnect_time, Deadline::Reconnect))
             }
             _ => limit,

@@ -87,7 +87,7 @@ impl Default for Limits {
 
 /// Runs `work` on a low-priority thread, so that reading and staging rows does not take CPU time
 /// away from clients.
-fn spawn_yielding<T: Send + 'static>(
+fn spawn_low_priority<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> impl Future<Output = io::Result<T>> {
     let done = tokio::task::spawn_blocking(|| with_low_priority(work));

@@ -31,13 +31,13 @@ use tonic::Status;
 use tracing::{info, warn};
 
 use super::room::{FreeBytes, Room, SendInput};
-use super::{Limits, spawn_yielding};
+use super::{Limits, spawn_low_priority};
 
 /// The maximum number of connections queued for a group's receiver. Each one replaces its
 /// predecessor.
-const WAITING_MAX: usize = 4;
+const QUEUED_CONNECTIONS_MAX: usize = 4;
 /// The maximum number of responses queued for a connection.
-const ANSWERS_MAX: usize = 8;
+const QUEUED_RESPONSES_MAX: usize = 8;
 
 /// The frames on one connection.
 pub(super) type Frames = BoxStream<'static, Result<SnapshotFrame, Status>>;
@@ -106,9 +106,9 @@ impl SnapshotReceiver {
             () = self.stop.cancelled() => return Err(stopping()),
         };
         let Handshake { identity, resumed, disk_bytes } =
-            read_handshake(sender, first).map_err(refusal)?;
+            read_handshake(sender, first).map_err(stage_error_status)?;
 
-        let (answers, stream) = mpsc::channel(ANSWERS_MAX);
+        let (answers, stream) = mpsc::channel(QUEUED_RESPONSES_MAX);
         let sender_handle = SenderHandle { identity, resumed, disk_bytes, answers };
         self.dispatch(Connection { sender_handle, frames })?;
         Ok(ReceiverStream::new(stream))
@@ -119,7 +119,7 @@ impl SnapshotReceiver {
         let group = connection.sender_handle.identity.message.group;
         let mut receivers = self.receivers.lock().expect(POISON);
         let mailbox = receivers.entry(group).or_insert_with(|| {
-            let (mailbox, connections) = mpsc::channel(WAITING_MAX);
+            let (mailbox, connections) = mpsc::channel(QUEUED_CONNECTIONS_MAX);
             self.tasks.spawn(GroupReceiver { context: self.clone(), group, connections }.run());
             mailbox
         });
@@ -162,7 +162,7 @@ impl GroupReceiver {
                 let Some(next) = self.next_or_close() else { return };
                 Some(next)
             } else {
-                self.hold(matches!(retained, Retained::Unfinished(_))).await
+                self.wait_for_reconnect(matches!(retained, Retained::Unfinished(_))).await
             };
 
             // The staged data of an interrupted transfer is removed when the engine is next opened.
@@ -190,7 +190,7 @@ impl GroupReceiver {
 
     /// Waits for the next connection for as long as the staged data may be kept. Keeping staged
     /// data requires a permit, so the data is dropped if other groups already hold all the permits.
-    async fn hold(&mut self, has_staged_data: bool) -> Option<Connection> {
+    async fn wait_for_reconnect(&mut self, has_staged_data: bool) -> Option<Connection> {
         let _permit = has_staged_data.then(|| self.context.held.try_acquire()).transpose().ok()?;
         tokio::select! {
             () = self.context.stop.cancelled() => None,
@@ -252,7 +252,7 @@ impl GroupReceiver {
             Retained::Decided(identity) if identity == sender_handle.identity => {
                 Err((Retained::Decided(identity), Ok(decided())))
             }
-            retained if sender_handle.resumed => Err((retained, Err(unknown()))),
+            retained if sender_handle.resumed => Err((retained, Err(unknown_transfer_error()))),
             retained => {
                 self.forget(retained).await;
                 let engine = self.context.engine.clone();
@@ -270,7 +270,7 @@ impl GroupReceiver {
         frames: &mut Frames,
         mut incoming: Incoming,
     ) -> Result<Served, Status> {
-        let mut room = self.room();
+        let mut room = self.space_guard();
         let message = &sender_handle.identity.message;
         let expected_bytes = if incoming.taken() == 0 { sender_handle.disk_bytes } else { 0 };
         room.admit(message, expected_bytes).await?;
@@ -281,7 +281,7 @@ impl GroupReceiver {
                 biased;
                 () = self.context.stop.cancelled() => return Ok((Retained::Unfinished(incoming), None)),
                 Some(next_connection) = self.connections.recv() => {
-                    if let Some(status) = next_connection.sender_handle.cannot_replace(sender_handle) {
+                    if let Some(status) = next_connection.sender_handle.replacement_error(sender_handle) {
                         next_connection.sender_handle.answer(Err(status)).await;
                         continue;
                     }
@@ -308,13 +308,13 @@ impl GroupReceiver {
                     room.continue_after_frame(message, bytes, free).await?;
                 }
                 TransferProgress::Complete(identity, content) => {
-                    return self.decide(sender_handle, identity, content, sequence).await;
+                    return self.await_decision(sender_handle, identity, content, sequence).await;
                 }
             }
         }
     }
 
-    fn room(&self) -> Room {
+    fn space_guard(&self) -> Room {
         let SnapshotReceiver { engine, send_input, free_bytes, limits, .. } = &*self.context;
         let engine = engine.clone();
         let send_input = send_input.clone();
@@ -327,7 +327,7 @@ impl GroupReceiver {
     /// transfers are rejected in the meantime, because their senders do not know about this
     /// snapshot yet. If the sender loses its connection, it can receive the decision on another
     /// one.
-    async fn decide(
+    async fn await_decision(
         &mut self,
         sender_handle: &SenderHandle,
         identity: TransferIdentity,
@@ -358,7 +358,7 @@ impl GroupReceiver {
                 next_connection.sender_handle.answer(Ok(taken(frames))).await;
                 reconnected = Some(next_connection.sender_handle);
             } else if next_connection.sender_handle.resumed {
-                next_connection.sender_handle.answer(Err(unknown())).await;
+                next_connection.sender_handle.answer(Err(unknown_transfer_error())).await;
             } else {
                 let status = Status::aborted("it is installing an earlier snapshot");
                 next_connection.sender_handle.answer(Err(status)).await;
@@ -376,9 +376,9 @@ impl GroupReceiver {
 impl SenderHandle {
     /// Returns the error to respond with if this connection may not replace the `running`
     /// connection.
-    fn cannot_replace(&self, running: &SenderHandle) -> Option<Status> {
+    fn replacement_error(&self, running: &SenderHandle) -> Option<Status> {
         if self.resumed && self.identity != running.identity {
-            return Some(unknown());
+            return Some(unknown_transfer_error());
         }
         let is_deposed = self.identity.message.term() < running.identity.message.term();
         is_deposed.then(|| Status::aborted("it gets a snapshot from a later leader"))
@@ -398,7 +398,7 @@ fn decided() -> SnapshotResult {
     SnapshotResult { taken: 0, decided: true }
 }
 
-fn unknown() -> Status {
+fn unknown_transfer_error() -> Status {
     Status::not_found("the transfer is not known here any more")
 }
 
@@ -410,11 +410,12 @@ fn stopping() -> Status {
 async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, StageError> + Send + 'static,
 ) -> Result<T, Status> {
-    let done = spawn_yielding(work).await.map_err(|error| Status::internal(error.to_string()))?;
-    done.map_err(refusal)
+    let done =
+        spawn_low_priority(work).await.map_err(|error| Status::internal(error.to_string()))?;
+    done.map_err(stage_error_status)
 }
 
-fn refusal(error: StageError) -> Status {
+fn stage_error_status(error: StageError) -> Status {
     match error {
         StageError::Format(_) => Status::unimplemented(error.to_string()),
         StageError::Damaged => Status::data_loss(error.to_string()),

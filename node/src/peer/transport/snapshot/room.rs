@@ -22,7 +22,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Snapshots up to this size skip the space check, so that a node with a full disk can still learn
 /// the cluster state.
-const SMALL_BYTES: u64 = 1 << 20;
+const UNCHECKED_BYTES_MAX: u64 = 1 << 20;
 
 /// A function that passes an input to the Raft worker and may block. It returns false once the
 /// worker has stopped.
@@ -47,7 +47,7 @@ impl Room {
     /// Waits until there is space to start receiving the snapshot of `message`. `bytes` is the
     /// sender's size estimate.
     pub(super) async fn admit(&mut self, message: &Message, bytes: u64) -> Result<(), Status> {
-        if bytes <= SMALL_BYTES { Ok(()) } else { self.make(message, bytes).await }
+        if bytes <= UNCHECKED_BYTES_MAX { Ok(()) } else { self.ensure_free(message, bytes).await }
     }
 
     /// Waits until there is space to continue after a frame of `bytes` bytes, which has left `free`
@@ -59,15 +59,15 @@ impl Room {
         free: u64,
     ) -> Result<(), Status> {
         self.staged_bytes += bytes;
-        if free > 0 || self.staged_bytes <= SMALL_BYTES {
+        if free > 0 || self.staged_bytes <= UNCHECKED_BYTES_MAX {
             Ok(())
         } else {
-            self.make(message, 0).await
+            self.ensure_free(message, 0).await
         }
     }
 
     /// Ensures that more than `bytes` bytes are free, discarding the replica's data if necessary.
-    async fn make(&mut self, message: &Message, bytes: u64) -> Result<(), Status> {
+    async fn ensure_free(&mut self, message: &Message, bytes: u64) -> Result<(), Status> {
         let free = self.measure().await;
         if bytes < free {
             return Ok(());
@@ -81,7 +81,7 @@ impl Room {
             }
             sleep(CHECK_INTERVAL).await;
         }
-        Err(no_room(bytes, free))
+        Err(out_of_space_error(bytes, free))
     }
 
     async fn measure(&self) -> u64 {
@@ -110,7 +110,7 @@ impl Room {
     }
 }
 
-fn no_room(bytes: u64, free: u64) -> Status {
+fn out_of_space_error(bytes: u64, free: u64) -> Status {
     let need = match bytes {
         0 => "the snapshot has used all space beside the reserve".to_owned(),
         _ => format!(

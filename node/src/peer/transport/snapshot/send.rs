@@ -16,7 +16,7 @@ use tracing::{info, warn};
 
 use super::delivery::{Connector, Delivery, OpenError, Responses, SendError};
 use super::slots::Slots;
-use super::{Limits, spawn_yielding};
+use super::{Limits, spawn_low_priority};
 use crate::error_chain::error_chain;
 use crate::peer::transport::MESSAGE_BYTES_MAX;
 use crate::peer::transport::peers::Peers;
@@ -91,7 +91,7 @@ impl SnapshotSender {
         // Sending a frame only fails once the delivery has ended, and the delivery returns the
         // reason. The engine view is kept until then, across connections.
         let mut feed = move |frame| read.blocking_send(frame).is_ok();
-        let reading = spawn_yielding(move || read_frames(&*engine, &transfer, &mut feed));
+        let reading = spawn_low_priority(move || read_frames(&*engine, &transfer, &mut feed));
 
         let delivery = Delivery {
             connector: PeerConnector { peers: self.peers.clone(), node },

@@ -57,21 +57,21 @@ mod tests {
     }
 
     /// Returns a slot if one is available immediately.
-    fn at_once(slots: &Slots, node: u64) -> Option<Slot> {
+    fn try_acquire(slots: &Slots, node: u64) -> Option<Slot> {
         slots.take(NodeId(node)).now_or_never().map(|slot| slot.expect("the slots are open"))
     }
 
     #[tokio::test]
     async fn slow_node_leaves_slots_for_other_nodes() {
         let slots = slots(3, 2);
-        let slow = [at_once(&slots, 1), at_once(&slots, 1)];
+        let slow = [try_acquire(&slots, 1), try_acquire(&slots, 1)];
         assert!(slow.iter().all(Option::is_some));
 
         // A snapshot that is waiting for the slow node does not delay other nodes.
         let mut third = Box::pin(slots.take(NodeId(1)));
         assert!((&mut third).now_or_never().is_none());
         for _ in 0..3 {
-            assert!(at_once(&slots, 2).is_some());
+            assert!(try_acquire(&slots, 2).is_some());
         }
 
         drop(slow);
@@ -81,18 +81,18 @@ mod tests {
     #[tokio::test]
     async fn total_transfers_do_not_exceed_the_slot_limit() {
         let slots = slots(2, 2);
-        let held = [at_once(&slots, 1), at_once(&slots, 2)];
+        let held = [try_acquire(&slots, 1), try_acquire(&slots, 2)];
         assert!(held.iter().all(Option::is_some));
-        assert!(at_once(&slots, 3).is_none());
+        assert!(try_acquire(&slots, 3).is_none());
         drop(held);
-        assert!(at_once(&slots, 3).is_some());
+        assert!(try_acquire(&slots, 3).is_some());
     }
 
     #[tokio::test]
     async fn nodes_without_transfers_are_forgotten() {
         let slots = slots(2, 2);
         for node in 1..100 {
-            drop(at_once(&slots, node));
+            drop(try_acquire(&slots, node));
         }
         assert_eq!(slots.nodes.lock().expect(POISON).len(), 1);
     }

@@ -142,7 +142,7 @@ impl Network {
         network.room.store(room, Ordering::Relaxed);
         let partition = PartitionId(0);
         let bytes = OWN_FRAMES * FRAME_BYTES;
-        let owner = Owner::FirstGroup(Configuration::of_voters([(ReplicaId(2), NodeId(2))]));
+        let owner = Owner::FirstGroup(Configuration::from_voters([(ReplicaId(2), NodeId(2))]));
         let row = Edit::of(
             EngineKey::Element(b"k", b"").to_bytes(partition),
             Some(vec![0; bytes as usize].into()),
@@ -334,7 +334,7 @@ async fn connections_without_progress_do_not_keep_a_transfer_alive() {
 }
 
 /// Returns how long the sender tolerates a receiver that never finishes.
-async fn borne_with(fault: Fault) -> Duration {
+async fn time_until_sender_gives_up(fault: Fault) -> Duration {
     let network = Network::new(Limits::default(), [fault]);
     let (outcome, sent) = network.send(GroupId(3), 7, 200).await;
     assert!(matches!(outcome, Err(SendError::TooSlow { .. })), "{outcome:?}");
@@ -346,7 +346,7 @@ async fn stalled_receiver_is_abandoned() {
     let limit = Limits::default().stall_time + Duration::from_secs(18);
     // If only the head was delivered, no frame is awaiting acknowledgement.
     for frames in [1, 20] {
-        let time = borne_with(Fault::StandsStill(frames)).await;
+        let time = time_until_sender_gives_up(Fault::StandsStill(frames)).await;
         assert!(time <= limit, "{time:?} after {frames} frames");
     }
 }
@@ -354,7 +354,7 @@ async fn stalled_receiver_is_abandoned() {
 #[tokio::test(start_paused = true)]
 async fn trickling_receiver_is_abandoned_even_though_it_never_stalls() {
     // This is 10% of the minimum rate, but no single frame takes as long as the stall timeout.
-    let time = borne_with(Fault::Trickles(Duration::from_secs(10))).await;
+    let time = time_until_sender_gives_up(Fault::Trickles(Duration::from_secs(10))).await;
     assert!(time <= Duration::from_secs(60), "{time:?}");
 }
 

@@ -17,12 +17,12 @@ use super::recorder::HistoryRecorder;
 /// The keys that make up one object.
 const KEYS: Range<Key> = 0..3;
 /// How long a client waits for a connection and for a reply.
-const CONNECTION_TIME: Duration = Duration::from_secs(1);
-const ANSWER_TIME: Duration = Duration::from_secs(3);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 /// The longest pause between two requests. The client also pauses like this when no node answers.
 const PAUSE_MS: u64 = 20;
 /// The maximum number of redirects that a client follows before it abandons a request.
-const MOVES_MAX: usize = 4;
+const REDIRECTS_MAX: usize = 4;
 
 /// A client of a chaos test.
 pub struct Client {
@@ -47,7 +47,7 @@ impl Client {
                 self.connection = None;
             }
             let object = self.rng.random_range(objects.clone());
-            let action = self.any();
+            let action = self.random_action();
             self.perform(object, action).await;
             self.pause().await;
         }
@@ -68,7 +68,7 @@ impl Client {
         tokio::time::sleep(pause).await;
     }
 
-    fn any(&mut self) -> Action {
+    fn random_action(&mut self) -> Action {
         let key = self.rng.random_range(KEYS);
         let value = self.recorder.fresh_value();
         match self.rng.random_range(0..100) {
@@ -97,7 +97,7 @@ impl Client {
             Reply::Unknown if matches!(action, Action::Get(_)) => return false,
             Reply::Unknown => None,
             Reply::Said(value) => {
-                let response = understood(&action, &value);
+                let response = parse_response(&action, &value);
                 assert!(response.is_some(), "{action:?} returned {value:?}");
                 response
             }
@@ -112,7 +112,7 @@ impl Client {
 
     /// Sends a request and follows any redirects.
     pub async fn send(&mut self, request: &Cmd) -> Reply {
-        for _ in 0..MOVES_MAX {
+        for _ in 0..REDIRECTS_MAX {
             let Some(mut connection) = self.connected().await else { return Reply::NotDone };
             let error = match request.query_async(&mut connection).await {
                 Ok(value) => return Reply::Said(value),
@@ -155,8 +155,8 @@ pub enum Reply {
 async fn connect(address: &str) -> Option<MultiplexedConnection> {
     let client = redis::Client::open(format!("redis://{address}/")).expect("an address");
     let config = AsyncConnectionConfig::new()
-        .set_connection_timeout(Some(CONNECTION_TIME))
-        .set_response_timeout(Some(ANSWER_TIME));
+        .set_connection_timeout(Some(CONNECT_TIMEOUT))
+        .set_response_timeout(Some(REPLY_TIMEOUT));
     client.get_multiplexed_async_connection_with_config(&config).await.ok()
 }
 
@@ -192,7 +192,7 @@ fn request(object: u32, action: &Action) -> Cmd {
 }
 
 /// Parses the reply to an action. Returns `None` if the reply is not valid for that kind of action.
-fn understood(action: &Action, reply: &Value) -> Option<Response> {
+fn parse_response(action: &Action, reply: &Value) -> Option<Response> {
     let value = |reply: &Value| match reply {
         Value::Nil => Some(None),
         Value::BulkString(bytes) => Some(Some(std::str::from_utf8(bytes).ok()?.parse().ok()?)),

@@ -10,7 +10,7 @@ use rand::seq::IndexedRandom as _;
 
 /// The spacing of corrupted bytes in a file that is corrupted throughout. The spacing is small
 /// enough that every part of a table file or log is hit.
-const DISTANCE_BYTES: u64 = 64;
+const SPACING_BYTES: u64 = 64;
 
 /// The extent of the corruption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,8 +31,8 @@ pub fn damage(data: &Path, extent: Extent, rng: &mut StdRng) -> String {
         Extent::AllOver => {
             for file in &files {
                 let length = fs::metadata(file).expect("a file").len();
-                for from in (0..length).step_by(DISTANCE_BYTES as usize) {
-                    flip(file, from, length.min(from + DISTANCE_BYTES), rng);
+                for from in (0..length).step_by(SPACING_BYTES as usize) {
+                    flip(file, from, length.min(from + SPACING_BYTES), rng);
                 }
             }
             format!("{} files {dir}/*{ending} all over", files.len())

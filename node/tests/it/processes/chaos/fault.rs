@@ -13,13 +13,13 @@ use super::ChaosTest;
 use super::damage::{Extent, damage};
 use super::disk::stall;
 use crate::processes::cluster::TIMEOUT;
-use crate::processes::damage::REPAIRS;
+use crate::processes::damage::REPAIR_MESSAGE;
 
 /// How long a fault lasts. This exceeds the duration of a lease and an election, so that a node
 /// that is cut off loses its leadership.
-const OUTLAST: Duration = Duration::from_secs(2);
+const FAULT_DURATION: Duration = Duration::from_secs(2);
 /// How long the cluster stays without a quorum.
-const DARKNESS: Duration = Duration::from_millis(500);
+const QUORUM_LOSS_DURATION: Duration = Duration::from_millis(500);
 /// The data that is written to a full disk. It is several times the log's budget and repeatedly
 /// overwrites a few keys.
 const BULK_VALUES: usize = 256;
@@ -85,22 +85,22 @@ impl ChaosTest {
         match fault {
             Fault::Kill => {
                 self.cluster.kill(*node);
-                self.outlast().await;
+                self.let_fault_persist().await;
                 self.launch(*node);
             }
             Fault::KillOfMajority => self.kill_and_restart(&nodes[..nodes.len() / 2 + 1]).await,
             Fault::KillOfAll => self.kill_and_restart(&nodes).await,
             Fault::Suspension => {
                 self.cluster.suspend(*node);
-                self.outlast().await;
+                self.let_fault_persist().await;
                 self.cluster.resume(*node);
             }
-            Fault::Isolation => self.part(&[*node], others, [true, true]).await,
-            Fault::Deafness => self.part(&[*node], others, [false, true]).await,
-            Fault::Muteness => self.part(&[*node], others, [true, false]).await,
+            Fault::Isolation => self.partition_network(&[*node], others, [true, true]).await,
+            Fault::Deafness => self.partition_network(&[*node], others, [false, true]).await,
+            Fault::Muteness => self.partition_network(&[*node], others, [true, false]).await,
             Fault::Bridge => {
                 let (left, right) = others.split_at(others.len() / 2);
-                self.part(left, right, [true, true]).await;
+                self.partition_network(left, right, [true, true]).await;
             }
             Fault::SlowDisk => self.slow_disk(*node).await,
             Fault::FullDisk => self.full_disk(*node).await,
@@ -111,26 +111,26 @@ impl ChaosTest {
 
     /// Lets the fault persist for a fixed time, then waits until every object is being served. The
     /// sleep only sets the fault's duration, so there is no condition to wait for instead.
-    async fn outlast(&mut self) {
-        tokio::time::sleep(OUTLAST).await;
+    async fn let_fault_persist(&mut self) {
+        tokio::time::sleep(FAULT_DURATION).await;
         self.served().await;
     }
 
     /// Kills enough nodes to break the quorum, and restarts them after a pause.
     async fn kill_and_restart(&mut self, nodes: &[usize]) {
         nodes.iter().for_each(|node| self.cluster.kill(*node));
-        tokio::time::sleep(DARKNESS).await;
+        tokio::time::sleep(QUORUM_LOSS_DURATION).await;
         nodes.iter().for_each(|node| self.launch(*node));
     }
 
     /// Temporarily partitions the network between two sets of nodes. `cut` selects whether to drop
     /// the packets from `one` to `other`, and from `other` to `one`.
-    async fn part(&mut self, one: &[usize], other: &[usize], cut: [bool; 2]) {
+    async fn partition_network(&mut self, one: &[usize], other: &[usize], cut: [bool; 2]) {
         for (a, b) in one.iter().flat_map(|a| other.iter().map(move |b| (*a, *b))) {
             let ways = [(a, b), (b, a)].into_iter().zip(cut).filter(|(_, cut)| *cut);
             ways.for_each(|((from, to), _)| self.network.cut(from, to));
         }
-        self.outlast().await;
+        self.let_fault_persist().await;
         self.network.heal();
     }
 
@@ -145,7 +145,7 @@ impl ChaosTest {
             }
         });
         let stop = stop.drop_guard();
-        self.outlast().await;
+        self.let_fault_persist().await;
         drop(stop);
         stalls.join_all().await;
     }
@@ -153,15 +153,15 @@ impl ChaosTest {
     /// Temporarily fills a node's disk. The node may exit, and may keep exiting whenever it needs
     /// space until the space is freed.
     async fn full_disk(&mut self, node: usize) {
-        self.excuse(node, &["No space left on device"]);
+        self.allow_exit(node, &["No space left on device"]);
         self.disks[node].fill();
-        self.press(node).await;
-        self.outlast().await;
+        self.write_bulk_data(node).await;
+        self.let_fault_persist().await;
         self.disks[node].make_room();
     }
 
     /// Writes more data than a full disk can hold.
-    async fn press(&self, node: usize) {
+    async fn write_bulk_data(&self, node: usize) {
         let mut redis = self.cluster.redis((node + 1) % self.nodes()).await;
         let value = vec![b'x'; BULK_VALUE_BYTES];
         for number in 0..BULK_VALUES {
@@ -183,21 +183,21 @@ impl ChaosTest {
 
         let logged = self.cluster.log(node).len();
         self.launch(node);
-        assert_eq!(self.ended_or_ready(node).await, None, "{what}: node {node} has exited");
-        if self.cluster.log(node)[logged..].contains(REPAIRS) {
+        assert_eq!(self.wait_for_exit_or_ready(node).await, None, "{what}: node {node} has exited");
+        if self.cluster.log(node)[logged..].contains(REPAIR_MESSAGE) {
             return;
         }
 
         // The node has not noticed the flipped bit. Replace its data anyway, because the replicas
         // are compared on disk later.
         assert_eq!(extent, Extent::OneBit, "{what}: node {node} is still serving");
-        self.outlast().await;
+        self.let_fault_persist().await;
         self.cluster.kill(node);
         fs::remove_dir_all(self.cluster.data(node)).expect("the data directory");
         self.launch(node);
     }
 
-    async fn ended_or_ready(&mut self, node: usize) -> Option<ExitStatus> {
+    async fn wait_for_exit_or_ready(&mut self, node: usize) -> Option<ExitStatus> {
         let deadline = Instant::now() + TIMEOUT;
         loop {
             if let Some(status) = self.cluster.try_ended(node) {

@@ -49,9 +49,9 @@ const CLIENTS: u32 = 6;
 const OBJECTS: u32 = 12;
 /// How long to wait for the cluster to become healthy before checking for nodes that have exited
 /// and need a restart.
-const LOOK_TIME: Duration = Duration::from_secs(5);
+const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time limit of a chaos test, per fault.
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT_PER_FAULT: Duration = Duration::from_secs(60);
 /// Settings that keep the logs small, so that they are truncated and the state is flushed to table
 /// files during the test.
 const SETTINGS: [(&str, &str); 2] = [("log-segment-bytes", "1MiB"), ("log-budget-bytes", "4MiB")];
@@ -106,17 +106,17 @@ impl ChaosTest {
         for (number, faults) in rounds.iter().enumerate() {
             if number > 0 {
                 (0..self.nodes()).for_each(|node| self.launch(node));
-                self.healthy().await;
+                self.wait_until_healthy().await;
             }
             for fault in faults {
-                self.endure(*fault).await;
+                self.run_fault(*fault).await;
             }
             self.check_after_round().await;
         }
     }
 
     /// Injects one fault while clients are active, and then checks their history.
-    async fn endure(&mut self, fault: Fault) {
+    async fn run_fault(&mut self, fault: Fault) {
         let started = Instant::now();
         self.objects = self.objects.end..self.objects.end + OBJECTS;
         for number in 0..CLIENTS {
@@ -126,14 +126,14 @@ impl ChaosTest {
 
         self.served().await;
         self.strike(fault).await;
-        self.healthy().await;
+        self.wait_until_healthy().await;
         self.served().await;
 
         self.stop.store(true, Ordering::Relaxed);
-        self.clients_end().await;
+        self.join_clients().await;
         self.stop.store(false, Ordering::Relaxed);
 
-        let verdict = self.read_and_judge(self.objects.clone()).await;
+        let verdict = self.read_and_check_history(self.objects.clone()).await;
         println!("{fault:?}: {:.1} s, {verdict}", started.elapsed().as_secs_f64());
     }
 
@@ -144,8 +144,8 @@ impl ChaosTest {
         (0..self.nodes()).for_each(|node| self.cluster.kill(node));
         self.excuses.clear();
         (0..self.nodes()).for_each(|node| self.launch(node));
-        self.healthy().await;
-        let verdict = self.read_and_judge(0..self.objects.end).await;
+        self.wait_until_healthy().await;
+        let verdict = self.read_and_check_history(0..self.objects.end).await;
 
         // The replicas must be identical, because a ready node has applied everything that was
         // committed before it started, and no client has written since.
@@ -188,13 +188,13 @@ impl ChaosTest {
             if let Some(ended) = self.clients.try_join_next() {
                 ended.expect("the clients keep running");
             }
-            self.revive();
+            self.restart_exited_nodes();
             assert!(Instant::now() < deadline, "no requests succeed for the objects {unserved:?}");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
 
-    async fn clients_end(&mut self) {
+    async fn join_clients(&mut self) {
         let all = async {
             while let Some(ended) = self.clients.join_next().await {
                 ended.expect("a client finishes without an error");
@@ -205,19 +205,19 @@ impl ChaosTest {
 
     /// Waits until every node is ready, every partition has all its replicas, and the load is
     /// spread evenly.
-    async fn healthy(&mut self) {
+    async fn wait_until_healthy(&mut self) {
         let deadline = Instant::now() + TIMEOUT;
         while Instant::now() < deadline {
-            self.revive();
-            if timeout(LOOK_TIME, self.all_well()).await.is_ok() {
+            self.restart_exited_nodes();
+            if timeout(HEALTH_CHECK_TIMEOUT, self.wait_until_settled()).await.is_ok() {
                 return;
             }
         }
         // Check once more without the short timeout, so that a failure reports what is wrong.
-        self.all_well().await;
+        self.wait_until_settled().await;
     }
 
-    async fn all_well(&self) {
+    async fn wait_until_settled(&self) {
         self.cluster.ready().await;
         for node in 0..self.nodes() {
             self.cluster.poll_status(node, |answer| settled(answer, self.nodes())).await;
@@ -230,31 +230,31 @@ impl ChaosTest {
     }
 
     /// Allows a node to exit on its own from now on, provided that its log contains one of `words`.
-    fn excuse(&mut self, node: usize, words: &[&'static str]) {
+    fn allow_exit(&mut self, node: usize, words: &[&'static str]) {
         self.excuses.entry(node).or_default().extend(words);
     }
 
     /// Restarts nodes that have exited on their own, as a process supervisor would.
-    fn revive(&mut self) {
+    fn restart_exited_nodes(&mut self) {
         for node in 0..self.nodes() {
             if let Some(status) = self.cluster.try_ended(node) {
-                self.assert_excused(node, status);
+                self.assert_exit_is_allowed(node, status);
                 self.launch(node);
             }
         }
     }
 
-    fn assert_excused(&self, node: usize, status: ExitStatus) {
+    fn assert_exit_is_allowed(&self, node: usize, status: ExitStatus) {
         let log = self.cluster.log(node).split_off(self.logged[node]);
         let words = self.excuses.get(&node).map_or(&[][..], Vec::as_slice);
         let is_excused = !status.success() && words.iter().any(|words| log.contains(words));
         assert!(is_excused, "node {node} exited with {status} and logged none of {words:?}\n{log}");
     }
 
-    async fn read_and_judge(&mut self, objects: Range<u32>) -> String {
+    async fn read_and_check_history(&mut self, objects: Range<u32>) -> String {
         let reader = self.client(CLIENTS);
         self.clients.spawn(reader.read_all(objects.clone()));
-        self.clients_end().await;
+        self.join_clients().await;
         self.recorder.judge(objects)
     }
 }
@@ -271,7 +271,8 @@ fn run_chaos_test(
     prerequisites::require();
     println!("the seed is {seed}");
     let rounds = plan_rounds(seed, faults, rounds, faults_per_round);
-    let limit = LIMIT * u32::try_from(rounds.len() * (faults_per_round + 1)).expect("a few");
+    let limit =
+        TIMEOUT_PER_FAULT * u32::try_from(rounds.len() * (faults_per_round + 1)).expect("a few");
 
     let network = Network::make(nodes);
     Disk::remove_leftovers();

@@ -15,11 +15,11 @@ const STEPS_MAX: u64 = 5_000_000;
 /// are omitted.
 pub struct HistoryRecorder {
     began: Instant,
-    written: Mutex<Written>,
+    written: Mutex<RecorderState>,
 }
 
 #[derive(Default)]
-struct Written {
+struct RecorderState {
     history: Vec<Operation>,
     /// For each object, the send time of the most recent request that was answered.
     served_us: BTreeMap<u32, u64>,
@@ -32,7 +32,7 @@ impl HistoryRecorder {
         HistoryRecorder { began: Instant::now(), written: Mutex::default() }
     }
 
-    fn written(&self) -> MutexGuard<'_, Written> {
+    fn lock_state(&self) -> MutexGuard<'_, RecorderState> {
         self.written.lock().expect("no client panics while it writes")
     }
 
@@ -44,14 +44,14 @@ impl HistoryRecorder {
     /// Returns a value that has never been written. Values are spaced apart to leave room for
     /// counter increments.
     pub fn fresh_value(&self) -> i64 {
-        let mut written = self.written();
+        let mut written = self.lock_state();
         written.last_value += 1_000;
         written.last_value
     }
 
     /// Records an operation that was answered or may still take effect.
     pub fn add(&self, operation: Operation) {
-        let mut written = self.written();
+        let mut written = self.lock_state();
         if operation.response.is_some() {
             let served_us = written.served_us.entry(operation.object).or_default();
             *served_us = operation.from_us.max(*served_us);
@@ -61,7 +61,7 @@ impl HistoryRecorder {
 
     /// Returns the `objects` for which no request sent after `since_us` has been answered.
     pub fn unserved(&self, objects: Range<u32>, since_us: u64) -> Vec<u32> {
-        let written = self.written();
+        let written = self.lock_state();
         let is_served =
             |object: &u32| written.served_us.get(object).is_some_and(|at| *at > since_us);
         objects.filter(|object| !is_served(object)).collect()
@@ -72,7 +72,7 @@ impl HistoryRecorder {
     /// An object that would take too long to check does not fail the test, but is counted as
     /// undecided.
     pub fn judge(&self, objects: Range<u32>) -> String {
-        let mut history = self.written().history.clone();
+        let mut history = self.lock_state().history.clone();
         history.retain(|operation| objects.contains(&operation.object));
 
         // No keys expire in these tests, so clock error is irrelevant.

@@ -9,7 +9,7 @@ use rand::prelude::*;
 
 use super::connection::Connection;
 use super::server::RedisServer;
-use super::{Request, seed, shown};
+use super::{Request, format_request, seed};
 use crate::processes::cluster::Cluster;
 
 const NAMES: &str = "a a1 b b1 c a*";
@@ -117,7 +117,7 @@ impl Generator {
 
 /// Reduces a reply to `OK`, `error`, or the kind of thing that was denied: `command`, `key` or
 /// `channel`. The rest of the message depends on the Redis version.
-fn verdict(reply: &Value) -> &str {
+fn classify_reply(reply: &Value) -> &str {
     match reply {
         Value::Simple(ok) => ok,
         Value::Bulk(words) => str::from_utf8(words).unwrap().rsplit(' ').next().unwrap(),
@@ -168,12 +168,12 @@ async fn compare_permissions(server: RedisServer, left_out: &[&str]) {
         let (expected, replies) =
             tokio::join!(redis.query_all(&requests), flin.query_all(&requests));
         for ((request, expected), reply) in requests.iter().zip(expected).zip(replies) {
-            verdicts.insert(verdict(&reply).to_owned());
-            if verdict(&expected) != verdict(&reply) {
+            verdicts.insert(classify_reply(&reply).to_owned());
+            if classify_reply(&expected) != classify_reply(&reply) {
                 differences.push(format!(
                     "{}: {expected:?}, not {reply:?}, after {}",
-                    shown(request),
-                    shown(&requests[0])
+                    format_request(request),
+                    format_request(&requests[0])
                 ));
             }
         }

@@ -10,7 +10,7 @@ use super::requests::Requests;
 impl Requests {
     /// Returns a random request for a hash, set or list. Commands that pick random members request
     /// all members, so that their replies are comparable.
-    pub(super) fn about_collections(&mut self) -> Request {
+    pub(super) fn collection_request(&mut self) -> Request {
         let key = self.key();
         let member = self.key();
         let value = self.value();

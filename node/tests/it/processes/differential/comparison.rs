@@ -13,17 +13,17 @@ use super::differences::{Difference, REQUESTS};
 use super::requests::{KEYS, Requests, Step, request};
 use super::server::RedisServer;
 use super::streams::{consumer_creation, masked};
-use super::{Request, integer, name, shown};
+use super::{Request, format_request, integer, name};
 use crate::processes::cluster::TIMEOUT;
 
 /// The maximum difference between two replies about a key's expiry. They can differ because the
 /// servers are queried at different moments.
-const MS_APART_MAX: i64 = 10_000;
+const EXPIRY_TOLERANCE_MS: i64 = 10_000;
 /// The maximum number of undeclared differences to collect. Further differences would add no
 /// information.
 const UNDECLARED_MAX: usize = 20;
 /// The upper bound for a short TTL. Keys with a longer TTL do not expire during a comparison.
-const SHORT_LIFE_MS: i64 = 60_000;
+const SHORT_TTL_MS: i64 = 60_000;
 
 /// A connection to each server, both using the same protocol version.
 struct Pair {
@@ -46,8 +46,8 @@ impl Comparison {
     pub async fn begin(redis: &RedisServer, flin: &str, seed: u64) -> Self {
         let pair = async |protocol| {
             let mut pair = Pair { redis: redis.connect().await, flin: Connection::tcp(flin).await };
-            pair.redis.speak(protocol).await;
-            pair.flin.speak(protocol).await;
+            pair.redis.set_protocol(protocol).await;
+            pair.flin.set_protocol(protocol).await;
             pair
         };
         Comparison {
@@ -64,9 +64,9 @@ impl Comparison {
         while self.compared < count && self.undeclared.len() < UNDECLARED_MAX {
             match self.requests.step() {
                 Step::Batch(requests) => self.batch(requests).await,
-                Step::ShortLife(request) => self.short_life(request).await,
-                Step::Walk(options) => self.walk(&options).await,
-                Step::Count => self.count().await,
+                Step::ShortLife(request) => self.compare_short_ttl(request).await,
+                Step::Walk(options) => self.compare_scan(&options).await,
+                Step::Count => self.compare_dbsize().await,
             }
         }
     }
@@ -106,7 +106,7 @@ impl Comparison {
             let keys = keys_of(&request);
             self.compare(vec![request]).await;
             if !keys.is_empty() {
-                self.forget(&keys).await;
+                self.delete_keys(&keys).await;
             }
         }
         self.compare(together).await;
@@ -124,7 +124,7 @@ impl Comparison {
         let mut differ = false;
         for ((request, expected), answer) in requests.iter().zip(expected).zip(answers) {
             self.compared += 1;
-            if alike(request, &expected, &answer) {
+            if are_equivalent(request, &expected, &answer) {
                 continue;
             }
             let declared = REQUESTS.iter().find(|difference| {
@@ -136,9 +136,9 @@ impl Comparison {
                     differ = true;
                     self.undeclared.push(format!(
                         "{}\n  Redis: {expected:?}\n  Flin:  {answer:?}\n  in RESP{} within {}",
-                        shown(request),
+                        format_request(request),
                         which + 2,
-                        requests.iter().map(|r| shown(r)).collect::<Vec<_>>().join("; "),
+                        requests.iter().map(|r| format_request(r)).collect::<Vec<_>>().join("; "),
                     ));
                 }
             }
@@ -146,13 +146,13 @@ impl Comparison {
 
         if differ {
             // Start over with no keys, because this difference would make later replies differ too.
-            self.forget(&[]).await;
+            self.delete_keys(&[]).await;
         }
     }
 
     /// Deletes `keys` on both servers, or all keys if `keys` is empty, without comparing the
     /// replies.
-    async fn forget(&mut self, keys: &[Bytes]) {
+    async fn delete_keys(&mut self, keys: &[Bytes]) {
         let forget = match keys {
             [] => request(&["FLUSHALL"]),
             keys => [&[Bytes::from("DEL")], keys].concat(),
@@ -168,13 +168,13 @@ impl Comparison {
 
     /// Sends a request that gives a key a short TTL, and waits until the key has expired on both
     /// servers.
-    async fn short_life(&mut self, request: Request) {
+    async fn compare_short_ttl(&mut self, request: Request) {
         let key = request[1].clone();
         self.compare(vec![request]).await;
         let left = [Bytes::from("PTTL"), key];
         let deadline = Instant::now() + TIMEOUT;
         for connection in [&mut self.pairs[0].redis, &mut self.pairs[0].flin] {
-            while let ms @ 0..SHORT_LIFE_MS = integer(&connection.query(&left).await).unwrap_or(0) {
+            while let ms @ 0..SHORT_TTL_MS = integer(&connection.query(&left).await).unwrap_or(0) {
                 assert!(Instant::now() < deadline, "{ms} ms remain");
                 let rest = Duration::from_millis(ms.unsigned_abs() + 1);
                 tokio::time::sleep(rest).await;
@@ -183,7 +183,7 @@ impl Comparison {
     }
 
     /// Runs a full `SCAN` on both servers and checks that they return the same keys, in any order.
-    async fn walk(&mut self, options: &[Bytes]) {
+    async fn compare_scan(&mut self, options: &[Bytes]) {
         self.touch_all_keys().await;
         let which = self.requests.rng.random_range(0..self.pairs.len());
         let Pair { redis, flin } = &mut self.pairs[which];
@@ -191,13 +191,13 @@ impl Comparison {
         let found = scan_all(flin, options).await;
         self.compared += 1;
         if expected != found {
-            let options = shown(options);
+            let options = format_request(options);
             self.undeclared
                 .push(format!("SCAN with {options}\n  Redis: {expected:?}\n  Flin:  {found:?}"));
         }
     }
 
-    async fn count(&mut self) {
+    async fn compare_dbsize(&mut self) {
         self.touch_all_keys().await;
         self.compare(vec![request(&["DBSIZE"])]).await;
     }
@@ -217,12 +217,12 @@ fn keys_of(request: &Request) -> Vec<Bytes> {
 
 /// Returns whether two replies are equivalent, allowing for clock differences and unspecified
 /// ordering.
-fn alike(request: &[Bytes], redis: &Value, flin: &Value) -> bool {
+fn are_equivalent(request: &[Bytes], redis: &Value, flin: &Value) -> bool {
     let apart = match name(request).as_str() {
-        "ttl" | "expiretime" => MS_APART_MAX / 1_000,
-        "pttl" | "pexpiretime" => MS_APART_MAX,
+        "ttl" | "expiretime" => EXPIRY_TOLERANCE_MS / 1_000,
+        "pttl" | "pexpiretime" => EXPIRY_TOLERANCE_MS,
         "xinfo" | "xpending" => return masked(redis) == masked(flin),
-        name if WITHOUT_ORDER.contains(&name) => return sorted(redis) == sorted(flin),
+        name if UNORDERED_COMMANDS.contains(&name) => return sorted(redis) == sorted(flin),
         _ => return redis == flin,
     };
     match (integer(redis), integer(flin)) {
@@ -232,7 +232,7 @@ fn alike(request: &[Bytes], redis: &Value, flin: &Value) -> bool {
 }
 
 /// Commands whose replies have no defined order.
-const WITHOUT_ORDER: &[&str] = &[
+const UNORDERED_COMMANDS: &[&str] = &[
     "hgetall",
     "hkeys",
     "hvals",

@@ -8,7 +8,7 @@ use flin_resp::{Protocol, Value};
 use tokio::net::{TcpStream, UnixStream};
 use tokio_util::either::Either;
 
-use super::{Request, shown};
+use super::{Request, format_request};
 use crate::resp::wire::{Wire, encode};
 
 pub struct Connection {
@@ -27,7 +27,7 @@ impl Connection {
     }
 
     /// Selects the protocol version.
-    pub async fn speak(&mut self, protocol: Protocol) {
+    pub async fn set_protocol(&mut self, protocol: Protocol) {
         let version = if protocol == Protocol::Resp3 { "3" } else { "2" };
         let greeting = self.query(&[Bytes::from("HELLO"), Bytes::from(version)]).await;
         assert!(!greeting.is_error(), "{greeting:?}");
@@ -70,6 +70,6 @@ impl Connection {
     /// Reads the next reply or message. `request` is only used in the panic message if that fails.
     pub async fn reply(&mut self, request: &[Bytes]) -> Value {
         let reply = self.wire.try_reply().await;
-        reply.unwrap_or_else(|error| panic!("no reply to {}: {error}", shown(request)))
+        reply.unwrap_or_else(|error| panic!("no reply to {}: {error}", format_request(request)))
     }
 }

@@ -43,7 +43,7 @@ fn names(commands: &Value) -> BTreeSet<String> {
 }
 
 async fn documented(mut server: Connection) -> BTreeSet<String> {
-    server.speak(Protocol::Resp3).await;
+    server.set_protocol(Protocol::Resp3).await;
     names(&server.query(&words("COMMAND DOCS")).await)
 }
 

@@ -25,9 +25,10 @@ pub const REQUESTS: &[Difference] = &[
         reason: "Flin refuses what is surely wrong before it asks a partition, so that it never \
                  reaches a log.",
         parts: false,
-        request: |request| is(request, &["getex"]),
+        request: |request| is_command(request, &["getex"]),
         replies: |redis, flin| {
-            (*redis == Value::Null || begins(redis, "WRONGTYPE ")) && about_a_number(flin)
+            (*redis == Value::Null || error_starts_with(redis, "WRONGTYPE "))
+                && is_number_error(flin)
         },
     },
     Difference {
@@ -35,8 +36,8 @@ pub const REQUESTS: &[Difference] = &[
         reason: "Redis looks at the key first; Flin refuses what is surely wrong before it asks a \
                  partition.",
         parts: false,
-        request: |request| is(request, &["lindex", "lset"]),
-        replies: |_, flin| says(flin, "ERR value is not an integer or out of range"),
+        request: |request| is_command(request, &["lindex", "lset"]),
+        replies: |_, flin| is_error(flin, "ERR value is not an integer or out of range"),
     },
     Difference {
         what: "LSET with an index beyond 32 bits",
@@ -45,9 +46,10 @@ pub const REQUESTS: &[Difference] = &[
         parts: true,
         request: |request| {
             let index = || str::from_utf8(request.get(2)?).ok()?.parse::<i64>().ok();
-            is(request, &["lset"]) && index().is_some_and(|index| i32::try_from(index).is_err())
+            is_command(request, &["lset"])
+                && index().is_some_and(|index| i32::try_from(index).is_err())
         },
-        replies: |redis, flin| !redis.is_error() && says(flin, "ERR index out of range"),
+        replies: |redis, flin| !redis.is_error() && is_error(flin, "ERR index out of range"),
     },
     Difference {
         what: "XREADGROUP after the greatest id",
@@ -56,7 +58,7 @@ pub const REQUESTS: &[Difference] = &[
         parts: true,
         request: |request| {
             let greatest = format!("{0}-{0}", u64::MAX);
-            is(request, &["xreadgroup"]) && request.iter().any(|word| *word == greatest)
+            is_command(request, &["xreadgroup"]) && request.iter().any(|word| *word == greatest)
         },
         replies: |redis, flin| !redis.is_error() && !flin.is_error(),
     },
@@ -65,7 +67,7 @@ pub const REQUESTS: &[Difference] = &[
         reason: "The choice is random.",
         parts: true,
         request: |request| {
-            is(request, &["spop", "srandmember", "hrandfield"]) && request.len() == 2
+            is_command(request, &["spop", "srandmember", "hrandfield"]) && request.len() == 2
         },
         replies: |redis, flin| matches!((redis, flin), (Value::Bulk(_), Value::Bulk(_))),
     },
@@ -74,25 +76,27 @@ pub const REQUESTS: &[Difference] = &[
         reason: "Redis looks at the key first; Flin refuses what is surely wrong before it asks a \
                  partition.",
         parts: false,
-        request: |request| is(request, &["hscan", "sscan"]),
+        request: |request| is_command(request, &["hscan", "sscan"]),
         replies: |_, flin| flin.is_error(),
     },
     Difference {
         what: "a value that is too long",
         reason: "The limit is a number in Flin and a setting in Redis, and each names its own.",
         parts: false,
-        request: |request| is(request, &["append", "setrange"]),
+        request: |request| is_command(request, &["append", "setrange"]),
         replies: |redis, flin| {
             let words = "ERR string exceeds maximum allowed size (";
-            begins(redis, words) && begins(flin, words)
+            error_starts_with(redis, words) && error_starts_with(flin, words)
         },
     },
     Difference {
         what: "SCAN with an empty cursor",
         reason: "Redis begins anew; Flin takes it for the mistake that it is.",
         parts: false,
-        request: |request| is(request, &["scan"]) && request.get(1).is_some_and(Bytes::is_empty),
-        replies: |_, flin| says(flin, "ERR invalid cursor"),
+        request: |request| {
+            is_command(request, &["scan"]) && request.get(1).is_some_and(Bytes::is_empty)
+        },
+        replies: |_, flin| is_error(flin, "ERR invalid cursor"),
     },
     Difference {
         what: "an unknown option with a zero byte in it",
@@ -101,7 +105,9 @@ pub const REQUESTS: &[Difference] = &[
         request: |request| request.iter().skip(3).any(|option| option.contains(&0)),
         replies: |redis, flin| {
             let words = ["ERR Unsupported option ", "ERR Unrecognized XCLAIM option "];
-            words.iter().any(|words| begins(redis, words) && begins(flin, words))
+            words
+                .iter()
+                .any(|words| error_starts_with(redis, words) && error_starts_with(flin, words))
         },
     },
     Difference {
@@ -109,17 +115,20 @@ pub const REQUESTS: &[Difference] = &[
         reason: "Redis names the key and the group in several ways; a partition answers with a \
                  number, for which there are words.",
         parts: false,
-        request: is_about_streams,
-        replies: |redis, flin| begins(redis, "NOGROUP ") && begins(flin, "NOGROUP "),
+        request: is_stream_request,
+        replies: |redis, flin| {
+            error_starts_with(redis, "NOGROUP ") && error_starts_with(flin, "NOGROUP ")
+        },
     },
     Difference {
         what: "a request about a stream that is surely wrong",
         reason: "Redis looks at the key first; Flin refuses what is surely wrong before it asks a \
                  partition.",
         parts: false,
-        request: is_about_streams,
+        request: is_stream_request,
         replies: |redis, flin| {
-            !redis.is_error() && begins(flin, "ERR ") || is_about_the_key(redis) && flin.is_error()
+            !redis.is_error() && error_starts_with(flin, "ERR ")
+                || is_key_error(redis) && flin.is_error()
         },
     },
     Difference {
@@ -127,20 +136,21 @@ pub const REQUESTS: &[Difference] = &[
         reason: "Redis reads it as the C library does; Flin takes it for the mistake that it is.",
         parts: true,
         request: |request| {
-            is(request, &["xack", "xclaim", "xdel"])
+            is_command(request, &["xack", "xclaim", "xdel"])
                 && request.last().is_some_and(|id| matches!(id[..], [b' ' | b'-', _, ..]))
         },
-        replies: |redis, flin| !redis.is_error() && begins(flin, "ERR "),
+        replies: |redis, flin| !redis.is_error() && error_starts_with(flin, "ERR "),
     },
     Difference {
         what: "XREAD and XREADGROUP with ids that do not fit",
         reason: "Redis 8 has other words for it than Redis 7.0 and Flin.",
         parts: false,
-        request: |request| is(request, &["xread", "xreadgroup"]),
+        request: |request| is_command(request, &["xread", "xreadgroup"]),
         replies: |redis, flin| {
-            (begins(redis, "ERR Unbalanced 'xread") && begins(flin, "ERR Unbalanced XREAD"))
-                || (begins(redis, "ERR The + ID is meaningless")
-                    && begins(flin, "ERR Invalid stream ID"))
+            (error_starts_with(redis, "ERR Unbalanced 'xread")
+                && error_starts_with(flin, "ERR Unbalanced XREAD"))
+                || (error_starts_with(redis, "ERR The + ID is meaningless")
+                    && error_starts_with(flin, "ERR Invalid stream ID"))
         },
     },
     Difference {
@@ -148,7 +158,7 @@ pub const REQUESTS: &[Difference] = &[
         reason: "Redis has a null for it where there is a stream, and no entries where there is \
                  none.",
         parts: false,
-        request: |request| is(request, &["xrange", "xrevrange"]),
+        request: |request| is_command(request, &["xrange", "xrevrange"]),
         replies: |redis, flin| {
             matches!(redis, Value::Null | Value::NullArray) && *flin == Value::Array(Vec::new())
         },
@@ -161,47 +171,48 @@ pub const REQUESTS: &[Difference] = &[
         request: |request| Command::find(&request[0]).is_none(),
         replies: |redis, flin| {
             let words = "ERR unknown command '";
-            begins(redis, words) && begins(flin, words)
+            error_starts_with(redis, words) && error_starts_with(flin, words)
         },
     },
     Difference {
         what: "COMMAND GETKEYS of a command without arguments",
         reason: "Its arity is -4 in Redis 7.0, and -3 in later versions and in Flin.",
         parts: false,
-        request: |request| is(request, &["command"]) && request.len() == 3,
+        request: |request| is_command(request, &["command"]) && request.len() == 3,
         replies: |redis, _| {
-            says(redis, "ERR wrong number of arguments for 'command|getkeys' command")
+            is_error(redis, "ERR wrong number of arguments for 'command|getkeys' command")
         },
     },
 ];
 
-fn is_about_streams(request: &[Bytes]) -> bool {
+fn is_stream_request(request: &[Bytes]) -> bool {
     Command::find(&request[0])
         .is_some_and(|command| command.category == flin_commands::CommandCategory::Stream)
 }
 
-fn is(request: &[Bytes], names: &[&str]) -> bool {
+fn is_command(request: &[Bytes], names: &[&str]) -> bool {
     names.contains(&name(request).as_str())
 }
 
-fn says(value: &Value, words: &str) -> bool {
+fn is_error(value: &Value, words: &str) -> bool {
     matches!(value, Value::Error(message) if message == words)
 }
 
-fn begins(value: &Value, words: &str) -> bool {
+fn error_starts_with(value: &Value, words: &str) -> bool {
     matches!(value, Value::Error(message) if message.starts_with(words))
 }
 
-fn is_about_the_key(value: &Value) -> bool {
+fn is_key_error(value: &Value) -> bool {
     let words = ["NOGROUP ", "WRONGTYPE ", "ERR no such key", "ERR The XGROUP subcommand requires"];
-    words.iter().any(|words| begins(value, words))
+    words.iter().any(|words| error_starts_with(value, words))
 }
 
-fn about_a_number(value: &Value) -> bool {
-    begins(value, "ERR invalid expire time in ") || begins(value, "ERR value is not an integer")
+fn is_number_error(value: &Value) -> bool {
+    error_starts_with(value, "ERR invalid expire time in ")
+        || error_starts_with(value, "ERR value is not an integer")
 }
 
-const ZERO_FIRST: &str =
+const LEADING_ZERO_REASON: &str =
     "Flin has always read 01 as 1; Redis reads only what it would write itself.";
 
 /// Raw byte streams that contain malformed or inline requests, each with a reason if the two
@@ -228,13 +239,13 @@ pub const STREAMS: &[(&[u8], Option<&str>)] = &[
     (b"*1\r\n$4\r\nPING\r\nPING\r\n*1\r\n$4\r\nPING\r\n", None),
     (b"*x\r\nPING\r\n", None),
     (b"*\r\nPING\r\n", None),
-    (b"*01\r\n$4\r\nPING\r\n", Some(ZERO_FIRST)),
+    (b"*01\r\n$4\r\nPING\r\n", Some(LEADING_ZERO_REASON)),
     (b"*+1\r\n$4\r\nPING\r\n", None),
     (b"* 1\r\n$4\r\nPING\r\n", None),
     (b"*99999999999999999999\r\nPING\r\n", None),
     (b"*1\r\n$-1\r\nPING\r\n", None),
     (b"*1\r\n$x\r\nPING\r\n", None),
-    (b"*1\r\n$04\r\nPING\r\n", Some(ZERO_FIRST)),
+    (b"*1\r\n$04\r\nPING\r\n", Some(LEADING_ZERO_REASON)),
     (b"*1\r\n$99999999999999999999\r\n", None),
     (b"*1\r\nPING\r\n", None),
     (b"*1\r\n+PING\r\n", None),

@@ -15,7 +15,7 @@ async fn compare(script: &str) {
     let mut redis = server.connect().await;
     let mut flin = Connection::tcp(&cluster.resp_address(0)).await;
     for protocol in [Protocol::Resp2, Protocol::Resp3] {
-        tokio::join!(redis.speak(protocol), flin.speak(protocol));
+        tokio::join!(redis.set_protocol(protocol), flin.set_protocol(protocol));
         for line in script.trim().split(['|', '\n']) {
             let words = line.split_whitespace().map(|word| Bytes::copy_from_slice(word.as_bytes()));
             let requests: [Request; 1] = [words.collect()];

@@ -89,8 +89,8 @@ async fn broken_and_inline_requests_are_answered_as_redis_does() {
     let address = cluster.resp_address(0);
     let mut wrong = Vec::new();
     for (stream, reason) in differences::STREAMS {
-        let expected = redis.connect().await.wire.answer_to(stream).await;
-        let answer = Connection::tcp(&address).await.wire.answer_to(stream).await;
+        let expected = redis.connect().await.wire.send_and_read_to_end(stream).await;
+        let answer = Connection::tcp(&address).await.wire.send_and_read_to_end(stream).await;
         if (expected == answer) != reason.is_none() {
             let [stream, expected, answer] =
                 [*stream, &expected, &answer].map(|bytes| bytes.escape_ascii().to_string());
@@ -113,7 +113,7 @@ fn words(line: &str) -> Request {
 }
 
 /// Formats a request as one readable line, truncating long words.
-fn shown(request: &[Bytes]) -> String {
+fn format_request(request: &[Bytes]) -> String {
     const WORD_BYTES_MAX: usize = 40;
     let word = |word: &Bytes| match word.get(..WORD_BYTES_MAX) {
         Some(prefix) => format!("\"{}\"...({})", prefix.escape_ascii(), word.len()),

@@ -128,7 +128,7 @@ async fn every_key_that_redis_invalidates_is_invalidated() {
     let (redis, cluster) = tokio::join!(RedisServer::start(), Cluster::start(1, 8, &[]));
     let mut servers = Clients::connect(&redis, &cluster).await;
     for clients in &mut servers {
-        clients.listener.speak(Protocol::Resp3).await;
+        clients.listener.set_protocol(Protocol::Resp3).await;
         assert_eq!(clients.listener.query(&words("CLIENT TRACKING ON")).await, Value::OK);
     }
 

@@ -87,8 +87,8 @@ async fn subscribers_receive_the_same_messages_as_in_redis() {
         messages += received.iter().flatten().filter(|value| value.contains("message")).count();
         // Switch to RESP3, in which a subscriber may send any command.
         if request == "RESET" && sender < 3 {
-            expected[sender].speak(Protocol::Resp3).await;
-            actual[sender].speak(Protocol::Resp3).await;
+            expected[sender].set_protocol(Protocol::Resp3).await;
+            actual[sender].set_protocol(Protocol::Resp3).await;
         }
     }
     assert!(messages > 100, "{messages}");

@@ -87,7 +87,7 @@ const OFFSETS: &[&str] = &[
 ];
 
 /// Times that are malformed, in the past, or too large to represent.
-const ODD_TIMES: &[&str] = &[
+const EDGE_CASE_TIMES: &[&str] = &[
     "0",
     "-1",
     "-9223372036854775808",
@@ -168,8 +168,8 @@ impl Requests {
 
     pub fn step(&mut self) -> Step {
         match self.rng.random_range(0..100) {
-            0..3 => Step::ShortLife(self.short_life()),
-            3..7 => Step::Walk(self.walk()),
+            0..3 => Step::ShortLife(self.short_ttl_request()),
+            3..7 => Step::Walk(self.scan_options()),
             7 => Step::Count,
             8..14 => Step::Batch(self.transaction()),
             _ => {
@@ -182,11 +182,11 @@ impl Requests {
     /// Returns a random request, which sometimes contains a mistake.
     fn any(&mut self) -> Request {
         let mut request = match self.rng.random_range(0..100) {
-            0..30 => self.about_values(),
-            30..50 => self.about_collections(),
-            50..70 => self.about_streams(),
-            70..90 => self.about_keys(),
-            90 => return self.about_all_keys(),
+            0..30 => self.value_request(),
+            30..50 => self.collection_request(),
+            50..70 => self.stream_request(),
+            70..90 => self.key_request(),
+            90 => return self.keyspace_request(),
             _ => return self.keyless_request(),
         };
 
@@ -203,13 +203,13 @@ impl Requests {
         request
     }
 
-    fn about_values(&mut self) -> Request {
+    fn value_request(&mut self) -> Request {
         let key = self.key();
         let value = self.value();
         match self.rng.random_range(0..32) {
             0..7 => {
                 let mut request = vec![Bytes::from("SET"), key, value];
-                for _ in 0..self.options() {
+                for _ in 0..self.option_count() {
                     request.extend(self.set_option());
                 }
                 request
@@ -218,7 +218,7 @@ impl Requests {
             10 => vec!["GETDEL".into(), key],
             11 | 12 => {
                 let mut request = vec![Bytes::from("GETEX"), key];
-                for _ in 0..self.options() {
+                for _ in 0..self.option_count() {
                     request.extend(self.getex_option());
                 }
                 request
@@ -233,9 +233,9 @@ impl Requests {
             22 | 23 => vec!["SETRANGE".into(), key, self.choice(OFFSETS), value],
             24 => vec!["STRLEN".into(), key],
             25 => vec!["SETNX".into(), key, value],
-            26 => vec!["SETEX".into(), key, self.life_s(), value],
-            27 => vec!["PSETEX".into(), key, self.life_ms(), value],
-            28 | 29 => self.several("MGET"),
+            26 => vec!["SETEX".into(), key, self.ttl_s(), value],
+            27 => vec!["PSETEX".into(), key, self.ttl_ms(), value],
+            28 | 29 => self.multi_key_request("MGET"),
             _ => {
                 let mut request = vec![Bytes::from("MSET")];
                 for _ in 0..self.rng.random_range(1..5) {
@@ -246,29 +246,29 @@ impl Requests {
         }
     }
 
-    fn about_keys(&mut self) -> Request {
+    fn key_request(&mut self) -> Request {
         let key = self.key();
         match self.rng.random_range(0..25) {
-            0 | 1 => self.several("DEL"),
-            2 => self.several("UNLINK"),
-            3 | 4 => self.several("EXISTS"),
-            5 => self.several("TOUCH"),
+            0 | 1 => self.multi_key_request("DEL"),
+            2 => self.multi_key_request("UNLINK"),
+            3 | 4 => self.multi_key_request("EXISTS"),
+            5 => self.multi_key_request("TOUCH"),
             6 => vec!["TYPE".into(), key],
             7 | 8 => vec!["TTL".into(), key],
             9 | 10 => vec!["PTTL".into(), key],
             11 => vec!["EXPIRETIME".into(), key],
             12 => vec!["PEXPIRETIME".into(), key],
             13 | 14 => vec!["PERSIST".into(), key],
-            15..18 => self.expire("EXPIRE", Self::life_s),
-            18..20 => self.expire("PEXPIRE", Self::life_ms),
-            20..23 => self.expire("EXPIREAT", Self::moment_s),
-            _ => self.expire("PEXPIREAT", Self::moment_ms),
+            15..18 => self.expire("EXPIRE", Self::ttl_s),
+            18..20 => self.expire("PEXPIRE", Self::ttl_ms),
+            20..23 => self.expire("EXPIREAT", Self::timestamp_s),
+            _ => self.expire("PEXPIREAT", Self::timestamp_ms),
         }
     }
 
     /// Returns a request that applies to the whole keyspace. Scans that return keys are left to the
     /// walk step.
-    fn about_all_keys(&mut self) -> Request {
+    fn keyspace_request(&mut self) -> Request {
         const FIXED: &[&[&str]] = &[
             &["FLUSHALL"],
             &["FLUSHDB", "async"],
@@ -350,13 +350,13 @@ impl Requests {
 
     fn expire(&mut self, name: &'static str, time: fn(&mut Self) -> Bytes) -> Request {
         let mut request = vec![name.into(), self.key(), time(self)];
-        for _ in 0..self.options() {
+        for _ in 0..self.option_count() {
             request.push(self.choice(&["NX", "XX", "GT", "LT", "gt", "lt", "xx", "ZZ"]));
         }
         request
     }
 
-    fn short_life(&mut self) -> Request {
+    fn short_ttl_request(&mut self) -> Request {
         let key = self.key();
         let value = self.value();
         let ms: Bytes = self.rng.random_range(1..30).to_string().into();
@@ -369,7 +369,7 @@ impl Requests {
         }
     }
 
-    fn walk(&mut self) -> Vec<Bytes> {
+    fn scan_options(&mut self) -> Vec<Bytes> {
         let mut options = Vec::new();
         if self.rng.random_bool(0.8) {
             let pattern = PATTERNS.choose(&mut self.rng).expect("there are some");
@@ -388,7 +388,7 @@ impl Requests {
         options
     }
 
-    fn several(&mut self, name: &'static str) -> Request {
+    fn multi_key_request(&mut self, name: &'static str) -> Request {
         let count = self.rng.random_range(1..6);
         let keys = (0..count).map(|_| self.key());
         std::iter::once(Bytes::from(name)).chain(keys).collect()
@@ -400,10 +400,10 @@ impl Requests {
             1 => vec!["XX".into()],
             2 => vec!["GET".into()],
             3 => vec!["KEEPTTL".into()],
-            4 => vec!["ex".into(), self.life_s()],
-            5 => vec!["PX".into(), self.life_ms()],
-            6 => vec!["EXAT".into(), self.moment_s()],
-            7 => vec!["pxat".into(), self.moment_ms()],
+            4 => vec!["ex".into(), self.ttl_s()],
+            5 => vec!["PX".into(), self.ttl_ms()],
+            6 => vec!["EXAT".into(), self.timestamp_s()],
+            7 => vec!["pxat".into(), self.timestamp_ms()],
             _ => vec![self.choice(&["FROB", "EX", "PERSIST", "", "NXX"])],
         }
     }
@@ -411,16 +411,16 @@ impl Requests {
     fn getex_option(&mut self) -> Vec<Bytes> {
         match self.rng.random_range(0..6) {
             0 => vec!["PERSIST".into()],
-            1 => vec!["EX".into(), self.life_s()],
-            2 => vec!["px".into(), self.life_ms()],
-            3 => vec!["EXAT".into(), self.moment_s()],
-            4 => vec!["PXAT".into(), self.moment_ms()],
+            1 => vec!["EX".into(), self.ttl_s()],
+            2 => vec!["px".into(), self.ttl_ms()],
+            3 => vec!["EXAT".into(), self.timestamp_s()],
+            4 => vec!["PXAT".into(), self.timestamp_ms()],
             _ => vec![self.choice(&["FROB", "EX", "KEEPTTL", "NX"])],
         }
     }
 
     /// Returns a random number of options, which is usually 0 or 1.
-    fn options(&mut self) -> usize {
+    fn option_count(&mut self) -> usize {
         [0, 0, 0, 1, 1, 1, 2, 3][self.rng.random_range(0..8)]
     }
 
@@ -454,24 +454,24 @@ impl Requests {
 
     fn time(&mut self, usual: impl FnOnce(&mut Self) -> i64) -> Bytes {
         if self.rng.random_range(0..6) == 0 {
-            return self.choice(ODD_TIMES);
+            return self.choice(EDGE_CASE_TIMES);
         }
         usual(self).to_string().into()
     }
 
-    fn life_s(&mut self) -> Bytes {
+    fn ttl_s(&mut self) -> Bytes {
         self.time(Self::distinct_ttl_s)
     }
 
-    fn life_ms(&mut self) -> Bytes {
+    fn ttl_ms(&mut self) -> Bytes {
         self.time(|this| this.distinct_ttl_s() * 1_000)
     }
 
-    fn moment_s(&mut self) -> Bytes {
+    fn timestamp_s(&mut self) -> Bytes {
         self.time(|this| 4_000_000_000 + this.distinct_ttl_s())
     }
 
-    fn moment_ms(&mut self) -> Bytes {
+    fn timestamp_ms(&mut self) -> Bytes {
         self.time(|this| (4_000_000_000 + this.distinct_ttl_s()) * 1_000)
     }
 }

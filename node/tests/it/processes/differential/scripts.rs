@@ -20,7 +20,7 @@ async fn compare(requests: Vec<Request>) {
     let mut flin = Connection::tcp(&cluster.resp_address(0)).await;
     let mut wrong = Vec::new();
     for (protocol, pipeline_depth) in [(Protocol::Resp2, 1), (Protocol::Resp3, 100)] {
-        tokio::join!(redis.speak(protocol), flin.speak(protocol));
+        tokio::join!(redis.set_protocol(protocol), flin.set_protocol(protocol));
         for requests in requests.chunks(pipeline_depth) {
             let (expected, replies) =
                 tokio::join!(redis.query_all(requests), flin.query_all(requests));

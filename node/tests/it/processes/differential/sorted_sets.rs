@@ -8,7 +8,7 @@ use rand::{Rng, SeedableRng};
 
 use super::connection::Connection;
 use super::server::RedisServer;
-use super::{Request, seed, shown};
+use super::{Request, format_request, seed};
 use crate::processes::cluster::Cluster;
 
 /// Request templates, one per line. `a|b` picks one of the words, `a,b` uses both, and [`expand`]
@@ -108,7 +108,7 @@ async fn compare(fill: &str, templates: &str) {
     let lines: Vec<&str> = templates.lines().collect();
 
     for protocol in [Protocol::Resp2, Protocol::Resp3] {
-        tokio::join!(redis.speak(protocol), flin.speak(protocol));
+        tokio::join!(redis.set_protocol(protocol), flin.set_protocol(protocol));
         let mut requests = vec![request("sadd set m1", rng)];
         requests.extend((0..300).map(|member| request(&format!("{fill} m{member}"), rng)));
         requests.extend((0..30 * lines.len()).map(|_| request(lines.choose(rng).unwrap(), rng)));
@@ -120,7 +120,7 @@ async fn compare(fill: &str, templates: &str) {
                     normalized(reply),
                     normalized(expected),
                     "{} in {protocol:?}",
-                    shown(request)
+                    format_request(request)
                 );
             }
         }

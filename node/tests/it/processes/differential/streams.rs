@@ -58,7 +58,7 @@ impl Requests {
 
     /// Returns a random stream request. Anything that would depend on a clock is either omitted or
     /// given explicitly.
-    pub(super) fn about_streams(&mut self) -> Request {
+    pub(super) fn stream_request(&mut self) -> Request {
         let key = self.choice(&["{tag}s", "{tag}t", "{tag}u", "a"]);
         let group = self.choice(GROUPS);
         let consumer = self.choice(CONSUMERS);
@@ -184,17 +184,18 @@ pub fn consumer_creation(request: &[Bytes]) -> Option<Request> {
 }
 
 /// Returns whether a field of `XINFO STREAM` relates to `XADD IDMP`, which Flin does not support.
-pub fn is_about_producers(name: &Value) -> bool {
+pub fn is_producer_field(name: &Value) -> bool {
     matches!(name, Value::Bulk(name) if [b"idmp-", b"pids-", b"iids-"].iter().any(|prefix| name.starts_with(*prefix)))
 }
 
 /// The fields in which the two servers cannot agree: elapsed times, Redis's internal data
 /// structures, and values that Redis does not always know.
-const BLURRED: &[&str] = &["idle", "radix-tree-keys", "radix-tree-nodes", "entries-read", "lag"];
+const MASKED_FIELDS: &[&str] =
+    &["idle", "radix-tree-keys", "radix-tree-nodes", "entries-read", "lag"];
 
 /// Returns a stream reply with the fields that cannot be compared masked out.
 pub fn masked(value: &Value) -> Value {
-    let is_blurred = |name: Option<&Value>| matches!(name, Some(Value::Bulk(name)) if BLURRED.iter().any(|word| name == word));
+    let is_blurred = |name: Option<&Value>| matches!(name, Some(Value::Bulk(name)) if MASKED_FIELDS.iter().any(|word| name == word));
     let pair = |(name, value): &(Value, Value)| match is_blurred(Some(name)) {
         true => (name.clone(), Value::Null),
         false => (name.clone(), masked(value)),
@@ -205,14 +206,14 @@ pub fn masked(value: &Value) -> Value {
         Value::Array(items) if items.iter().nth_back(1) == Some(&Value::text("inactive")) => {
             masked(&Value::Array(items[..items.len() - 2].to_vec()))
         }
-        Value::Array(items) if items.iter().any(is_about_producers) => {
-            let fields = items.chunks(2).filter(|field| !is_about_producers(&field[0]));
+        Value::Array(items) if items.iter().any(is_producer_field) => {
+            let fields = items.chunks(2).filter(|field| !is_producer_field(&field[0]));
             masked(&Value::Array(fields.flatten().cloned().collect()))
         }
         Value::Map(pairs) => Value::Map(
             pairs
                 .iter()
-                .filter(|(name, _)| *name != Value::text("inactive") && !is_about_producers(name))
+                .filter(|(name, _)| *name != Value::text("inactive") && !is_producer_field(name))
                 .map(pair)
                 .collect(),
         ),

@@ -9,8 +9,8 @@ use rand::seq::IndexedRandom;
 
 use super::connection::Connection;
 use super::server::RedisServer;
-use super::streams::is_about_producers;
-use super::{Request, seed, shown};
+use super::streams::is_producer_field;
+use super::{Request, format_request, seed};
 use crate::resp::ports::proxy;
 
 /// The placeholders that templates can use, each with the words that it can expand to.
@@ -48,7 +48,7 @@ impl Servers {
         };
         let request: Request = template.split_whitespace().map(word).collect();
         let (expected, reply) = tokio::join!(self.redis.query(&request), self.flin.query(&request));
-        assert_eq!(comparable(reply), comparable(expected), "{}", shown(&request));
+        assert_eq!(comparable(reply), comparable(expected), "{}", format_request(&request));
     }
 }
 
@@ -62,7 +62,7 @@ fn comparable(value: Value) -> Value {
         }
         Value::Map(mut fields) => {
             let ignored = ["radix-tree-keys", "radix-tree-nodes"].map(Value::text);
-            fields.retain(|(name, _)| !ignored.contains(name) && !is_about_producers(name));
+            fields.retain(|(name, _)| !ignored.contains(name) && !is_producer_field(name));
             Value::Map(fields)
         }
         other => other,
@@ -74,8 +74,8 @@ async fn with_servers(test: impl AsyncFnOnce(&mut Servers)) {
     let flin = Connection::tcp(&port.address.to_string()).await;
     let mut servers =
         Servers { redis: redis.connect().await, flin, rng: StdRng::seed_from_u64(seed()) };
-    servers.redis.speak(Protocol::Resp3).await;
-    servers.flin.speak(Protocol::Resp3).await;
+    servers.redis.set_protocol(Protocol::Resp3).await;
+    servers.flin.set_protocol(Protocol::Resp3).await;
     test(&mut servers).await;
 }
 

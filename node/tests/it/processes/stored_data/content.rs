@@ -10,7 +10,7 @@ use sha2::{Digest as _, Sha256};
 use super::notation::{bytes, items, list, pairs, text, value};
 
 /// The first millisecond of the year 2100.
-pub const FAR_MS: u64 = 4_102_444_800_000;
+pub const YEAR_2100_MS: u64 = 4_102_444_800_000;
 /// The length limit for a key's content. Content of this length or more is represented by its hash.
 const TEXT_BYTES_MAX: usize = 2_000;
 
@@ -51,7 +51,7 @@ async fn write_strings(redis: &mut MultiplexedConnection) {
     query::<()>(redis, cmd("SET").arg("str:binary").arg(binary)).await;
     query::<()>(redis, cmd("SET").arg("str:large").arg("L".repeat(300_000))).await;
     query::<()>(redis, cmd("SET").arg("str:empty").arg("")).await;
-    send(redis, &format!("SET ttl:far later PXAT {FAR_MS}")).await;
+    send(redis, &format!("SET ttl:far later PXAT {YEAR_2100_MS}")).await;
     send(redis, "INCRBY counter 42").await;
     send(redis, "DECRBY counter 2").await;
 }

@@ -6,7 +6,7 @@ use redis::aio::MultiplexedConnection;
 use redis::{Cmd, Value, cmd};
 use tokio::task::JoinSet;
 
-use super::content::{self, FAR_MS, query, send};
+use super::content::{self, YEAR_2100_MS, query, send};
 use super::dev_cluster::DevCluster;
 use super::notation::value;
 
@@ -40,10 +40,10 @@ const COMMITTED_MIN: u64 = 5;
 pub async fn write(redis: &mut MultiplexedConnection) {
     for database in [0].into_iter().chain(DATABASES) {
         send(redis, &format!("SELECT {database}")).await;
-        send(redis, &format!("SET database {database} PXAT {FAR_MS}")).await;
+        send(redis, &format!("SET database {database} PXAT {YEAR_2100_MS}")).await;
         write_sorted_sets(redis).await;
         write_hashes_and_strings(redis).await;
-        write_over_partitions(redis).await;
+        write_across_partitions(redis).await;
     }
     send(redis, "XADD stream 7-7 f v").await;
 
@@ -65,7 +65,7 @@ async fn write_sorted_sets(redis: &mut MultiplexedConnection) {
 async fn write_hashes_and_strings(redis: &mut MultiplexedConnection) {
     let fields: Vec<_> = (0..100).map(|i| (format!("f{i}"), i)).collect();
     query::<()>(redis, cmd("HSET").arg("fields").arg(fields)).await;
-    send(redis, &format!("HPEXPIREAT fields {FAR_MS} FIELDS 3 f1 f2 f3")).await;
+    send(redis, &format!("HPEXPIREAT fields {YEAR_2100_MS} FIELDS 3 f1 f2 f3")).await;
     send(redis, "HPERSIST fields FIELDS 1 f3").await;
     send(redis, &format!("HSET long:field {} v", "k".repeat(100_000))).await;
     send(redis, &format!("SADD long:member {}", "m".repeat(100_000))).await;
@@ -74,7 +74,7 @@ async fn write_hashes_and_strings(redis: &mut MultiplexedConnection) {
     query::<()>(redis, cmd("PFADD").arg("unique").arg((0..3_000).collect::<Vec<u32>>())).await;
 }
 
-async fn write_over_partitions(redis: &mut MultiplexedConnection) {
+async fn write_across_partitions(redis: &mut MultiplexedConnection) {
     let many: Vec<_> = (0..30).map(|i| (format!("many:{i}"), i)).collect();
     query::<()>(redis, cmd("MSET").arg(many)).await;
     send(redis, "RENAME many:0 renamed").await;
@@ -143,7 +143,7 @@ pub async fn start_transactions(cluster: &DevCluster) -> JoinSet<()> {
 
 /// Asserts that each transaction from [`start_transactions`] was applied either completely or not
 /// at all, and left no locks behind.
-pub async fn assert_transactions_are_whole(redis: &mut MultiplexedConnection) {
+pub async fn assert_transactions_are_atomic(redis: &mut MultiplexedConnection) {
     send(redis, &format!("SELECT {INTERRUPTED_DATABASE}")).await;
     for keys in (0..INTERRUPTED_CLIENTS).map(keys_of) {
         let numbers: BTreeSet<u64> = query(redis, cmd("MGET").arg(&keys)).await;

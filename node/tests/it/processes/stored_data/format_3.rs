@@ -4,7 +4,7 @@
 use redis::aio::MultiplexedConnection;
 use redis::{Value, cmd};
 
-use super::content::{self, FAR_MS, query, send};
+use super::content::{self, YEAR_2100_MS, query, send};
 use super::dev_cluster::DevCluster;
 use super::format_2::replies;
 
@@ -91,10 +91,11 @@ async fn create_hashes_and_sets(redis: &mut MultiplexedConnection) {
     add_fields(redis, "{near}:before", 150).await;
 
     add_fields(redis, "expiring:small", 5).await;
-    send(redis, &format!("HSETEX expiring:small PXAT {FAR_MS} FIELDS 2 f1 later new too")).await;
+    send(redis, &format!("HSETEX expiring:small PXAT {YEAR_2100_MS} FIELDS 2 f1 later new too"))
+        .await;
     add_fields(redis, "expiring:large", 500).await;
     let expiring = members(250).join(" ");
-    send(redis, &format!("HPEXPIREAT expiring:large {FAR_MS} FIELDS 250 {expiring}")).await;
+    send(redis, &format!("HPEXPIREAT expiring:large {YEAR_2100_MS} FIELDS 250 {expiring}")).await;
 }
 
 async fn create_lists(redis: &mut MultiplexedConnection) {
@@ -134,7 +135,7 @@ pub async fn change(redis: &mut MultiplexedConnection, database: u8) {
         "SADD set:5 last",
         "SREM set:700 f9",
         "HPERSIST expiring:large FIELDS 1 f0",
-        &format!("HGETEX expiring:large PXAT {} FIELDS 1 f499", FAR_MS + 1),
+        &format!("HGETEX expiring:large PXAT {} FIELDS 1 f499", YEAR_2100_MS + 1),
         &format!("LINSERT list:tree BEFORE {:040} between", 3_000),
         &format!("LREM list:tree 0 {:040}", 4_000),
         "LSET list:tree 1000 set",

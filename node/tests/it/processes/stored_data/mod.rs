@@ -141,7 +141,7 @@ async fn read_stored(directory: &TempDir, format: u32, is_killed: bool) -> Vec<S
     let found = read(&cluster, format).await;
 
     if is_killed && format >= 2 {
-        format_2::assert_transactions_are_whole(&mut cluster.redis().await).await;
+        format_2::assert_transactions_are_atomic(&mut cluster.redis().await).await;
     }
     if format >= 3 {
         let stored = if is_killed { format_3::GROUPS_AFTER_MERGE } else { format_3::GROUPS };
@@ -228,7 +228,7 @@ async fn new_data_has_the_same_content_as_stored_data() {
     }
 
     if let Some(sample) = new_sample(newest) {
-        keep_sample(cluster, directory.path(), &sample).await;
+        save_sample(cluster, directory.path(), &sample).await;
     } else {
         format_4::write_timers(&cluster, timers::SHORT_DELAY_MS).await;
         format_4::check(&cluster).await;
@@ -236,7 +236,7 @@ async fn new_data_has_the_same_content_as_stored_data() {
 }
 
 /// Writes a sample's files from the cluster whose data is in `directory`.
-async fn keep_sample(cluster: DevCluster, directory: &Path, sample: &Path) {
+async fn save_sample(cluster: DevCluster, directory: &Path, sample: &Path) {
     let file = |suffix: &str| PathBuf::from(format!("{}{suffix}", sample.display()));
     let data = directory.join(DIRECTORY);
     let lines = read(&cluster, format_of(&data)).await;

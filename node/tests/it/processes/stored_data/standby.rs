@@ -58,7 +58,7 @@ pub async fn write(directory: &Path, timer_delay_ms: u64) {
     stage_round(&standby, &copies.path().join("staged"));
     standby.kill();
     copy(&directory.join("standby"), &directory.join("standby-killed"));
-    start_refusing(&directory.join("standby"), "standby").await.stop();
+    start_and_assert_rejects(&directory.join("standby"), "standby").await.stop();
 
     copy(&directory.join("standby"), &directory.join("promoted"));
     let promoted = DevCluster::start_small(&directory.join("promoted")).await;
@@ -106,19 +106,19 @@ async fn check(directory: &Path) {
 
     for name in ["standby", "standby-killed"] {
         println!("{name}: a promotion completes the staged round without the archive");
-        let cluster = start_refusing(&directory.join(name), "standby").await;
+        let cluster = start_and_assert_rejects(&directory.join(name), "standby").await;
         promote(&cluster);
         assert_serves(cluster, &PHASES[..2]).await;
     }
 
     println!("standby: it continues from its cursor");
-    let cluster = start_refusing(&directory.join("following"), "standby").await;
+    let cluster = start_and_assert_rejects(&directory.join("following"), "standby").await;
     assert!(follow(&cluster, &archive), "the standby has not reached the demotion");
     promote(&cluster);
     assert_serves(cluster, &PHASES).await;
 
     println!("demoted: the demotion can be undone");
-    let cluster = start_refusing(&directory.join("resumed"), "demoted").await;
+    let cluster = start_and_assert_rejects(&directory.join("resumed"), "demoted").await;
     set_demoted(&cluster, false).await;
     assert_serves(cluster, &PHASES).await;
 
@@ -130,14 +130,14 @@ async fn check(directory: &Path) {
     // The demoted cluster only discards its data if both clusters still have the tokens from its
     // demotion.
     println!("demoted: it becomes the standby of its successor");
-    let cluster = start_refusing(&directory.join("demoted"), "demoted").await;
+    let cluster = start_and_assert_rejects(&directory.join("demoted"), "demoted").await;
     follow(&cluster, &new_archive);
     promote(&cluster);
     assert_serves(cluster, &PHASES).await;
 }
 
 /// Starts a cluster, and checks that it rejects reads and writes because of its `role`.
-async fn start_refusing(data: &Path, role: &str) -> DevCluster {
+async fn start_and_assert_rejects(data: &Path, role: &str) -> DevCluster {
     let cluster = DevCluster::start_small(data).await;
     let mut redis = cluster.redis().await;
     for request in ["LRANGE phases 0 -1", "RPUSH phases rejected", "MSET a 1 b 2 c 3 d 4"] {

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use redis::aio::MultiplexedConnection;
 
-use super::content::{FAR_MS, send};
+use super::content::{YEAR_2100_MS, send};
 use super::dev_cluster::TIMEOUT;
 use super::fifo_groups::{fail_next, lease_next, messages};
 use super::notation::value;
@@ -31,7 +31,7 @@ pub async fn write(redis: &mut MultiplexedConnection, delay_ms: u64) {
         &format!("Q.PUSH timer:ttl GROUP ada TTL {delay_ms} VALUES first"),
         "Q.PUSH timer:ttl GROUP ada VALUES second",
         "XADD timer:retention * n 1",
-        &format!("XADD timer:retention {FAR_MS}-0 n 2"),
+        &format!("XADD timer:retention {YEAR_2100_MS}-0 n 2"),
         &format!("T.CONFIG timer:retention RETENTION-MS {delay_ms}"),
     ] {
         send(redis, request).await;
@@ -53,7 +53,7 @@ pub async fn assert_all_fire(redis: &mut MultiplexedConnection) {
         wait_until(deadline, &format!("{request} returns {expected}"), has_fired).await;
     }
 
-    let retained = format!("[[b'{FAR_MS}-0', [b'n', b'2']]]");
+    let retained = format!("[[b'{YEAR_2100_MS}-0', [b'n', b'2']]]");
     let has_fired = async || value(&send(redis, "XRANGE timer:retention - +").await) == retained;
     wait_until(deadline, "the retention removes the first entry", has_fired).await;
 }

@@ -19,7 +19,7 @@ use crate::processes::soak;
 
 const PING: &str = "PING\r\nQUIT\r\n";
 
-async fn closed_node() -> (Cluster, Pem) {
+async fn node_requiring_tls() -> (Cluster, Pem) {
     let cluster = start(1).await;
     let pem = certificate();
     cluster.configure(&[0], &pem, Mode::Required).await;
@@ -40,7 +40,7 @@ async fn assert_reported(cluster: &Cluster, connector: &Connector, port: &str, r
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs redis-cli"]
 async fn tls_clients_are_served_despite_unfinished_handshakes() {
-    let (cluster, _) = closed_node().await;
+    let (cluster, _) = node_requiring_tls().await;
     let [resp, grpc, _, _, cluster_resp] = cluster.addresses(0);
     let tls = cluster.connector();
     let mut unfinished = Vec::new();
@@ -80,7 +80,7 @@ async fn tls_clients_are_served_despite_unfinished_handshakes() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
 async fn pipeline_larger_than_the_socket_buffers_is_answered_completely() {
-    let (cluster, _) = closed_node().await;
+    let (cluster, _) = node_requiring_tls().await;
     let reply = format!("$100000\r\n{}\r\n", "x".repeat(100_000));
     let mut stream = cluster.connector().connect(&cluster.resp_address(0)).await.unwrap();
     let mut replies = vec![0; 150 * reply.len()];
@@ -97,7 +97,7 @@ async fn pipeline_larger_than_the_socket_buffers_is_answered_completely() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
 async fn plain_clients_are_told_to_use_tls_except_for_health_checks() {
-    let (cluster, _) = closed_node().await;
+    let (cluster, _) = node_requiring_tls().await;
     let [resp, grpc, _, peer, cluster_resp] = cluster.addresses(0);
     let plain = Connector::plain();
     let call = AdminClient::new(channel(&plain, &grpc)).get_node(GetNodeRequest {}).await;
@@ -118,7 +118,7 @@ async fn plain_clients_are_told_to_use_tls_except_for_health_checks() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
 async fn wrong_certificates_are_rejected_with_the_reason() {
-    let (cluster, pem) = closed_node().await;
+    let (cluster, pem) = node_requiring_tls().await;
     let [resp, _, _, peer, _] = cluster.addresses(0);
     let tls = cluster.connector();
     let foreign = certificate();
@@ -153,7 +153,7 @@ async fn client_learns_that_tls_is_off_or_that_the_certificate_has_expired() {
     let plain = Connector::plain();
     assert_has(exchange(&tls, &resp, PING).await, "TLS seems to be off");
     assert_reported(&cluster, &plain, "resp", "tls_off").await;
-    assert_has(exchange(&tls.clone().or_plain(), &resp, PING).await, "+PONG");
+    assert_has(exchange(&tls.clone().with_plaintext_fallback(), &resp, PING).await, "+PONG");
 
     let past = SystemTime::UNIX_EPOCH..SystemTime::UNIX_EPOCH + DAY;
     cluster

@@ -56,7 +56,7 @@ impl Keys {
     /// Stops all clients and checks the history that they have recorded since the last check.
     pub async fn stop(&mut self, recorder: &HistoryRecorder) -> String {
         self.stop.store(true, Ordering::Relaxed);
-        self.end().await;
+        self.join_clients().await;
         let unchecked = std::mem::replace(&mut self.unchecked, self.objects.end);
         recorder.judge(unchecked..self.objects.end)
     }
@@ -64,11 +64,11 @@ impl Keys {
     /// Reads all keys that were ever used and checks the entire history.
     pub async fn read_all(&mut self, reader: Client, recorder: &HistoryRecorder) -> String {
         self.clients.spawn(reader.read_all(0..self.objects.end));
-        self.end().await;
+        self.join_clients().await;
         recorder.judge(0..self.objects.end)
     }
 
-    async fn end(&mut self) {
+    async fn join_clients(&mut self) {
         while let Some(ended) = self.clients.join_next().await {
             ended.expect("a client does not panic");
         }

@@ -30,7 +30,7 @@ use crate::processes::chaos::replicas;
 use crate::processes::cluster::{Cluster, wait_for_exit};
 use crate::processes::place::Place;
 use crate::processes::version::{Release, Version};
-use crate::processes::{RETIRED, UNUSABLE_DATA, settled};
+use crate::processes::{EXIT_RETIRED, EXIT_UNUSABLE_DATA, settled};
 use crate::resp::wire::Wire;
 use keys::Keys;
 use queues::Queues;
@@ -170,7 +170,7 @@ impl Upgrade {
 
             self.cluster.set_version(node, Version::Released(self.release));
             let mut process = self.cluster.command(node).spawn().expect("flin-node starts");
-            assert_eq!(wait_for_exit(&mut process).await.code(), Some(UNUSABLE_DATA));
+            assert_eq!(wait_for_exit(&mut process).await.code(), Some(EXIT_UNUSABLE_DATA));
 
             let reason = format!(
                 "the data directory {} has format {}, this version reads up to {}; start the newer \
@@ -187,7 +187,7 @@ impl Upgrade {
 
     /// Rolls all nodes back to the release, and checks that it serves clients and has everything
     /// that was ever written.
-    async fn go_back(&mut self) {
+    async fn roll_back(&mut self) {
         for node in 0..NODES {
             self.cluster.set_version(node, Version::Released(self.release));
             self.cluster.launch(node);
@@ -246,7 +246,7 @@ impl Upgrade {
         };
         self.cluster.poll_status(JOINING, is_empty).await;
         self.cluster.remove(JOINING, member.node_id).await;
-        assert_eq!(self.cluster.ended(node).await.code(), Some(RETIRED));
+        assert_eq!(self.cluster.ended(node).await.code(), Some(EXIT_RETIRED));
 
         self.cluster.set_version(node, version);
         self.cluster.launch(node);
@@ -345,7 +345,7 @@ async fn upgrade_from(release: &'static Release) {
         if upgrade.raises_level() {
             upgrade.assert_release_is_refused().await;
         } else {
-            upgrade.go_back().await;
+            upgrade.roll_back().await;
         }
     };
     timeout(TIMEOUT, all).await.expect("the upgrade finishes in time");

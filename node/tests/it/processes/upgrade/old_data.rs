@@ -35,7 +35,7 @@ use crate::test_cluster::wait_until;
 
 const NODES: usize = 3;
 /// The exit code of a node that was started with invalid settings.
-const USAGE: i32 = 64;
+const EXIT_USAGE: i32 = 64;
 /// Slightly longer than the period after startup during which a node exits if it finds a member
 /// that is too old.
 const VERSION_CHECK_TIME: Duration = Duration::from_secs(12);
@@ -174,7 +174,7 @@ async fn wait_for_cluster(is_wanted: impl Fn(&ClusterStatus) -> bool) {
 }
 
 /// Returns whether every Raft group has a leader.
-fn is_led(answer: &ClusterStatus) -> bool {
+fn all_groups_have_leaders(answer: &ClusterStatus) -> bool {
     answer.formed && answer.meta_led && answer.leaderless == 0
 }
 
@@ -246,7 +246,7 @@ async fn old_cluster_serves_once_its_lost_member_is_replaced() {
         fs::remove_dir_all(nodes.data.join("node-2")).expect("the data directory");
         (0..2).for_each(|node| nodes.launch(node, Version::Current));
 
-        wait_for_cluster(is_led).await;
+        wait_for_cluster(all_groups_have_leaders).await;
         let reply = query(0, "SET early 1").await;
         assert!(reply.starts_with("-LOADING"), "{reply}");
         assert!(!is_ready(0).await);
@@ -285,7 +285,7 @@ async fn node_rejects_a_rolling_upgrade_that_skips_0_4_0_and_leaves_its_data_int
         };
         wait_until(has_ended).await;
 
-        assert_eq!(nodes.exit_code(0).await, Some(USAGE));
+        assert_eq!(nodes.exit_code(0).await, Some(EXIT_USAGE));
         let reason = format!(
             "node-2 runs Flin {version}, and a rolling upgrade to this version begins at 0.4.0. \
              Start the earlier version here again, and upgrade all nodes {advice}. Or stop all \
@@ -306,7 +306,7 @@ async fn old_member_that_starts_later_does_not_stop_the_nodes_that_serve() {
     let directory = extract(3, false);
     let mut nodes = StoredNodes::new(directory.path()).await;
     (0..2).for_each(|node| nodes.launch(node, Version::Current));
-    wait_for_cluster(is_led).await;
+    wait_for_cluster(all_groups_have_leaders).await;
     // A node does not signal when this period is over, so there is no condition to wait for.
     tokio::time::sleep(VERSION_CHECK_TIME).await;
 
@@ -326,7 +326,7 @@ async fn node_of_0_3_0_does_not_become_a_member_at_level_3() {
     let directory = extract(3, false);
     let mut nodes = StoredNodes::new(directory.path()).await;
     (0..2).for_each(|node| nodes.launch(node, Version::Current));
-    wait_for_cluster(is_led).await;
+    wait_for_cluster(all_groups_have_leaders).await;
 
     let join = JoinRequest {
         nonce: "new".into(),

@@ -14,7 +14,7 @@ const TOPICS: usize = 2;
 const UNKNOWN: u64 = u64::MAX;
 
 /// The reply to `XREAD`: a list of streams with their entries, each of which has an ID and fields.
-type Streamed = Vec<(String, Vec<(String, Vec<String>)>)>;
+type XreadReply = Vec<(String, Vec<(String, Vec<String>)>)>;
 
 /// The topics for one period of the test, each with one publisher and one reader.
 pub struct Streams {
@@ -75,7 +75,7 @@ async fn read(mut client: Client, stream: String, last: Arc<AtomicU64>) -> u64 {
         let mut request = redis::cmd("XREAD");
         request.arg(&["COUNT", "100", "BLOCK", "200", "STREAMS"]).arg(&stream).arg(&position);
         let reply = retry(&mut client, &request).await;
-        let streams: Option<Streamed> = from_redis_value(reply).expect("streams with entries");
+        let streams: Option<XreadReply> = from_redis_value(reply).expect("streams with entries");
         for (id, fields) in streams.into_iter().flatten().flat_map(|(_, entries)| entries) {
             seen += 1;
             assert_eq!(fields, ["number", &seen.to_string()], "{id} of {stream}");

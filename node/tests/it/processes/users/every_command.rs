@@ -85,7 +85,7 @@ impl Sample {
 
     /// Runs the request with a forbidden name for the placeholder `forbidden`, if given, and
     /// returns the replies that are wrong.
-    async fn faults(&self, cluster: &Cluster, forbidden: Option<&str>) -> Vec<String> {
+    async fn wrong_replies(&self, cluster: &Cluster, forbidden: Option<&str>) -> Vec<String> {
         let request = self.with(forbidden);
         let mut replies = self.run(cluster, &request).await;
         let is_expected = match forbidden {
@@ -204,9 +204,9 @@ async fn no_command_reveals_or_changes_data_without_permission() {
         }
         for placeholder in sample.placeholders() {
             seed(&mut admin, ALLOWED, placeholder).await;
-            faults.extend(sample.faults(&cluster, Some(placeholder)).await);
+            faults.extend(sample.wrong_replies(&cluster, Some(placeholder)).await);
         }
-        faults.extend(sample.faults(&cluster, None).await);
+        faults.extend(sample.wrong_replies(&cluster, None).await);
     }
     assert_eq!(forbidden_data(&mut admin).await, before);
 

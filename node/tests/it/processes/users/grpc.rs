@@ -17,7 +17,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 use tonic_prost::ProstCodec;
 
-use super::{PASSWORD, expect, log_in, sent_by, set_user, with_user};
+use super::{PASSWORD, authenticated_request, expect, log_in, set_user, with_user};
 
 fn code<T>(result: Result<T, Status>) -> Code {
     result.err().map_or(Code::Ok, |status| status.code())
@@ -44,7 +44,11 @@ async fn call(
     let mut client = Grpc::new(channel);
     let codec = ProstCodec::<(), ()>::default();
     client.ready().await.unwrap();
-    code(client.client_streaming(sent_by("ada", messages), path.parse().unwrap(), codec).await)
+    code(
+        client
+            .client_streaming(authenticated_request("ada", messages), path.parse().unwrap(), codec)
+            .await,
+    )
 }
 
 async fn allowed_methods(channel: &Channel) -> String {
@@ -90,16 +94,22 @@ async fn calls_on_several_keys_touch_only_the_keys_of_their_user() {
     let conditional =
         TransactionRequest { conditions: vec![Default::default()], writes: Vec::new() };
     let codes = [
-        code(keys.delete(sent_by("ada", delete)).await),
-        code(keys.batch(sent_by("ada", BatchRequest { writes: writes.clone() })).await),
+        code(keys.delete(authenticated_request("ada", delete)).await),
         code(
-            keys.transaction(sent_by("ada", TransactionRequest { conditions: Vec::new(), writes }))
-                .await,
+            keys.batch(authenticated_request("ada", BatchRequest { writes: writes.clone() })).await,
         ),
-        code(keys.transaction(sent_by("ada", conditional)).await),
+        code(
+            keys.transaction(authenticated_request(
+                "ada",
+                TransactionRequest { conditions: Vec::new(), writes },
+            ))
+            .await,
+        ),
+        code(keys.transaction(authenticated_request("ada", conditional)).await),
     ];
     assert_eq!(codes, [Code::PermissionDenied; 4]);
-    let page = keys.scan(sent_by("ada", ScanRequest::default())).await.unwrap().into_inner();
+    let page =
+        keys.scan(authenticated_request("ada", ScanRequest::default())).await.unwrap().into_inner();
     assert_eq!(page.pairs.into_iter().map(|pair| pair.key).collect::<Vec<_>>(), ["a"]);
 }
 
@@ -113,7 +123,11 @@ async fn taking_messages_without_a_lease_needs_pop_permission() {
         for (visible_ms, expected) in [(allowed_ms, Code::Ok), (denied_ms, Code::PermissionDenied)]
         {
             let take = TakeRequest { queue: "jobs".into(), visible_ms, ..Default::default() };
-            assert_eq!(code(queues.take(sent_by("ada", take)).await), expected, "{command}");
+            assert_eq!(
+                code(queues.take(authenticated_request("ada", take)).await),
+                expected,
+                "{command}"
+            );
         }
     }
 }
@@ -128,8 +142,8 @@ async fn revocation_terminates_waiting_calls_and_streams() {
     let fetch =
         FetchRequest { stream: "s".into(), count: 1, wait_ms: 600_000, ..Default::default() };
     let (taken, fetched, streamed, ()) = tokio::join!(
-        queues.take(sent_by("ada", take)),
-        streams.fetch(sent_by("ada", fetch)),
+        queues.take(authenticated_request("ada", take)),
+        streams.fetch(authenticated_request("ada", fetch)),
         call(cluster.channel(0), "/flin.admin.v1.Users/ListUsers", stream::pending()),
         async {
             cluster.wait_for_metric(0, "flin_auth_logins_total", 4.0).await;
@@ -154,7 +168,8 @@ async fn managed_user_is_changed_only_by_its_manager() {
         managed_by: "FlinUser shop/ada".into(),
         ..Default::default()
     };
-    let user = users.put_user(sent_by("ada", managed.clone())).await.unwrap().into_inner();
+    let user =
+        users.put_user(authenticated_request("ada", managed.clone())).await.unwrap().into_inner();
     assert_eq!(user.rules, "~a* resetchannels role:read -keys (~b resetchannels -@all +set)");
     assert_eq!(users.list_users(ListUsersRequest {}).await.unwrap().into_inner().users[0], user);
     expect(&mut ada, "SET a 1 => -NOPERM\nSET b 1 => OK").await;

@@ -61,12 +61,12 @@ async fn expect(wire: &mut Wire, script: &str) {
     }
 }
 
-fn basic(user: &str) -> String {
+fn basic_auth_header(user: &str) -> String {
     format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{PASSWORD}")))
 }
 
-fn sent_by<T>(user: &str, message: T) -> tonic::Request<T> {
+fn authenticated_request<T>(user: &str, message: T) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
-    request.metadata_mut().insert("authorization", basic(user).parse().unwrap());
+    request.metadata_mut().insert("authorization", basic_auth_header(user).parse().unwrap());
     request
 }

@@ -4,7 +4,10 @@ use flin_proto::keys::ScanRequest;
 use flin_proto::keys::keys_client::KeysClient;
 use serde_json::{Value, json};
 
-use super::{PASSWORD, basic, connect, expect, sent_by, set_user, wait_for_reply, with_user};
+use super::{
+    PASSWORD, authenticated_request, basic_auth_header, connect, expect, set_user, wait_for_reply,
+    with_user,
+};
 use crate::processes::cluster::Cluster;
 use crate::resp::wire::{Wire, shown};
 
@@ -17,7 +20,7 @@ async fn fill(admin: &mut Wire) {
 
 async fn console(cluster: &Cluster, name: &str, body: &Value) -> Value {
     let body = body.to_string();
-    let authorization = basic("ada");
+    let authorization = basic_auth_header("ada");
     let request = format!(
         "POST /api/{name} HTTP/1.1\r\nHost: node\r\nConnection: close\r\nAuthorization: \
          {authorization}\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
@@ -58,7 +61,7 @@ async fn ordered_walks_are_complete_and_their_cursors_name_no_forbidden_key() {
         let mut next = Some("".into());
         while let Some(from) = next {
             let request = ScanRequest { from, limit: 1, ..ScanRequest::default() };
-            let page = keys.scan(sent_by("ada", request)).await.unwrap().into_inner();
+            let page = keys.scan(authenticated_request("ada", request)).await.unwrap().into_inner();
             assert!(page.pairs.len() <= 1 && !format!("{page:?}").contains("salary"), "{page:?}");
             found.extend(page.pairs.into_iter().map(|pair| pair.key));
             next = page.next;
@@ -85,11 +88,11 @@ async fn page_is_the_same_whether_its_range_ends_before_or_after_forbidden_keys(
     let mut keys = KeysClient::new(cluster.channel(0));
     for (to, limit) in [("salary", 1), ("salary1\0", 1), ("salary2", 2), ("t", 1_500)] {
         let request = ScanRequest { from: "a2".into(), to: to.into(), limit, ..Default::default() };
-        let page = keys.scan(sent_by("ada", request)).await.unwrap().into_inner();
+        let page = keys.scan(authenticated_request("ada", request)).await.unwrap().into_inner();
         assert_eq!((page.pairs.len(), page.next), (1, None), "{to}");
     }
     let request = ScanRequest { from: "a2".into(), limit: 2, ..Default::default() };
-    let page = keys.scan(sent_by("ada", request)).await.unwrap().into_inner();
+    let page = keys.scan(authenticated_request("ada", request)).await.unwrap().into_inner();
     assert_eq!(page.pairs.into_iter().map(|pair| pair.key).collect::<Vec<_>>(), ["a2", "z:1"]);
 }
 

@@ -9,7 +9,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::{
-    PASSWORD, basic, connect, expect, log_in, sent_by, set_user, wait_for_reply, with_user,
+    PASSWORD, authenticated_request, basic_auth_header, connect, expect, log_in, set_user,
+    wait_for_reply, with_user,
 };
 use crate::processes::cluster::{CLUSTER_ID, Cluster};
 
@@ -77,7 +78,10 @@ async fn node_that_missed_a_revocation_admits_only_built_in_users() {
     let cluster_id = CLUSTER_ID.into();
     let lost_node_ids = vec![1, 2];
     let survey = RecoverRequest { cluster_id, lost_node_ids, accept_data_loss: false };
-    AdminClient::new(cluster.channel(2)).recover(sent_by("flin-operator", survey)).await.unwrap();
+    AdminClient::new(cluster.channel(2))
+        .recover(authenticated_request("flin-operator", survey))
+        .await
+        .unwrap();
 
     cluster.launch(0);
     cluster.launch(1);
@@ -121,7 +125,8 @@ async fn isolated_node_closes_user_connections() {
 
 async fn status_of_metrics(cluster: &Cluster, user: &str) -> String {
     let mut stream = TcpStream::connect(&cluster.addresses(0)[2]).await.unwrap();
-    let request = format!("GET /metrics HTTP/1.0\r\nAuthorization: {}\r\n\r\n", basic(user));
+    let request =
+        format!("GET /metrics HTTP/1.0\r\nAuthorization: {}\r\n\r\n", basic_auth_header(user));
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut response = String::new();
     stream.read_to_string(&mut response).await.unwrap();

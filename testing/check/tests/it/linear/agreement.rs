@@ -50,7 +50,7 @@ fn arbitrary() -> impl Strategy<Value = Vec<Operation>> {
     proptest::collection::vec(operation, 1..6).prop_map(|parts| {
         let operation = |(client, from_us, length, known, action, response): Parts| {
             let to_us = known.then_some(from_us + length);
-            let response = known.then(|| matching(&action, response));
+            let response = known.then(|| response_for(&action, response));
             Operation { client, object: 0, from_us, to_us, action, response }
         };
         parts.into_iter().map(operation).collect()
@@ -88,7 +88,7 @@ fn response() -> impl Strategy<Value = (Option<Value>, Option<Value>, bool)> {
     (value(), value(), any::<bool>())
 }
 
-fn matching(action: &Action, (a, b, done): (Option<Value>, Option<Value>, bool)) -> Response {
+fn response_for(action: &Action, (a, b, done): (Option<Value>, Option<Value>, bool)) -> Response {
     match action {
         Action::Get(keys) => Response::Values([a, b][..keys.len()].to_vec()),
         Action::Swap { .. } => Response::Values(vec![a]),

@@ -11,7 +11,7 @@ const DELIVERIES_MAX: u32 = 3;
 
 /// What happens to a request on the network.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Fate {
+enum NetworkOutcome {
     Delivered,
     ResponseLost,
     RequestLost,
@@ -21,17 +21,17 @@ enum Fate {
 enum Step {
     Push {
         message: u8,
-        fate: Fate,
+        fate: NetworkOutcome,
     },
     Take {
-        fate: Fate,
+        fate: NetworkOutcome,
     },
     /// Acknowledges or returns one of the deliveries that workers have received, whether or not its
     /// lease is still valid.
     End {
         which: usize,
         done: bool,
-        fate: Fate,
+        fate: NetworkOutcome,
     },
     Wait {
         ms: u64,
@@ -95,12 +95,12 @@ impl Queue {
         self.history.records.push(Record { queue, message, from, to: self.now, action });
     }
 
-    fn push(&mut self, message: u8, fate: Fate) {
+    fn push(&mut self, message: u8, fate: NetworkOutcome) {
         let from = self.now;
         self.wait(1);
 
         let mut id = None;
-        if fate != Fate::RequestLost {
+        if fate != NetworkOutcome::RequestLost {
             let known = self.known.get(&message).copied();
             let new = self.all.len() as u64;
             id = known.filter(|_| self.bug != Some(Bug::IgnoreDeduplication)).or(Some(new));
@@ -118,24 +118,28 @@ impl Queue {
             }
         }
 
-        self.record(message, from, Action::Push { id: id.filter(|_| fate == Fate::Delivered) });
+        self.record(
+            message,
+            from,
+            Action::Push { id: id.filter(|_| fate == NetworkOutcome::Delivered) },
+        );
     }
 
-    fn take(&mut self, fate: Fate) {
+    fn take(&mut self, fate: NetworkOutcome) {
         let from = self.now;
         self.wait(1);
 
         let lease = if self.bug == Some(Bug::HalveLeases) { LEASE / 2 } else { LEASE };
         let ready = self.all.iter_mut().find(|held| held.state == State::Ready);
         let mut taken = None;
-        if let Some(held) = ready.filter(|_| fate != Fate::RequestLost) {
+        if let Some(held) = ready.filter(|_| fate != NetworkOutcome::RequestLost) {
             held.delivery.number += 1;
             held.state = State::Leased(self.now + lease);
             taken = Some(*held);
         }
 
-        match taken.filter(|_| fate == Fate::Delivered) {
-            None if fate == Fate::Delivered => {}
+        match taken.filter(|_| fate == NetworkOutcome::Delivered) {
+            None if fate == NetworkOutcome::Delivered => {}
             None => self.history.unanswered_takes.push(("jobs".into(), 1)),
             Some(Message { message, delivery, .. }) => {
                 let before = self
@@ -150,35 +154,35 @@ impl Queue {
         }
     }
 
-    fn end(&mut self, which: usize, done: bool, fate: Fate) {
+    fn end(&mut self, which: usize, done: bool, fate: NetworkOutcome) {
         let Some(at) = which.checked_rem(self.deliveries.len()) else { return };
         let (message, delivery, _) = self.deliveries[at];
         let from = self.now;
         self.wait(1);
 
         let mut accepted = None;
-        if fate != Fate::RequestLost {
+        if fate != NetworkOutcome::RequestLost {
             let held = &mut self.all[delivery.id as usize];
             let is_good = held.delivery == delivery && matches!(held.state, State::Leased(_));
             accepted = Some(is_good);
             match done {
                 _ if !is_good => {}
                 true if self.bug == Some(Bug::KeepAcknowledged) => {
-                    self.bug_visible |= fate == Fate::Delivered
+                    self.bug_visible |= fate == NetworkOutcome::Delivered
                 }
                 true => held.state = State::Acknowledged,
                 false => held.release(),
             }
             let is_early = !is_good && self.deliveries[at].2 > self.now;
-            self.bug_visible |= fate == Fate::Delivered && is_early;
+            self.bug_visible |= fate == NetworkOutcome::Delivered && is_early;
         }
 
-        if accepted == Some(true) || fate != Fate::Delivered {
+        if accepted == Some(true) || fate != NetworkOutcome::Delivered {
             // As far as the client knows, the lease may have ended.
             self.deliveries[at].2 = 0;
         }
 
-        let accepted = accepted.filter(|_| fate == Fate::Delivered);
+        let accepted = accepted.filter(|_| fate == NetworkOutcome::Delivered);
         let action = if done {
             Action::Acknowledge { delivery, accepted }
         } else {
@@ -191,14 +195,14 @@ impl Queue {
     fn drain(mut self) -> (History, bool) {
         let pushed: Vec<u8> = self.known.keys().copied().collect();
         for message in pushed {
-            self.push(message, Fate::Delivered);
+            self.push(message, NetworkOutcome::Delivered);
         }
 
         while self.all.iter().any(|held| !matches!(held.state, State::Acknowledged | State::Dead)) {
             let before = self.deliveries.len();
-            self.take(Fate::Delivered);
+            self.take(NetworkOutcome::Delivered);
             if self.deliveries.len() > before {
-                self.end(before, true, Fate::Delivered);
+                self.end(before, true, NetworkOutcome::Delivered);
             }
             self.wait(5);
         }
@@ -226,7 +230,7 @@ impl Message {
 fn step() -> impl Strategy<Value = Step> {
     let fate = || {
         prop_oneof![
-            6 => Just(Fate::Delivered), 1 => Just(Fate::ResponseLost), 1 => Just(Fate::RequestLost)
+            6 => Just(NetworkOutcome::Delivered), 1 => Just(NetworkOutcome::ResponseLost), 1 => Just(NetworkOutcome::RequestLost)
         ]
     };
     prop_oneof![
@@ -240,7 +244,7 @@ fn step() -> impl Strategy<Value = Step> {
 
 /// Runs `steps` on a queue with the given `bug`. Returns the history that the clients recorded, and
 /// whether the bug was visible to them.
-fn work(steps: &[Step], bug: Option<Bug>) -> (History, bool) {
+fn run_workload(steps: &[Step], bug: Option<Bug>) -> (History, bool) {
     let mut queue = Queue { bug, ..Queue::default() };
     for step in steps {
         match *step {
@@ -258,7 +262,7 @@ fn work(steps: &[Step], bug: Option<Bug>) -> (History, bool) {
 proptest! {
     #[test]
     fn correct_queue_has_no_anomalies(steps in proptest::collection::vec(step(), 0..120)) {
-        let verdict = check(&work(&steps, None).0);
+        let verdict = check(&run_workload(&steps, None).0);
         prop_assert!(verdict.is_clean(), "{verdict}");
     }
 
@@ -270,7 +274,7 @@ proptest! {
             (Bug::KeepAcknowledged, AnomalyKind::Redelivered),
             (Bug::HalveLeases, AnomalyKind::LeaseCutShort),
         ] {
-            let (history, bug_visible) = work(&steps, Some(bug));
+            let (history, bug_visible) = run_workload(&steps, Some(bug));
             let verdict = check(&history);
             let found = verdict.anomalies.iter().any(|anomaly| anomaly.kind == kind);
             prop_assert_eq!(found, bug_visible, "{:?}: {}", bug, verdict);

@@ -25,7 +25,7 @@ fn acknowledge(number: u32, accepted: Option<bool>, from: u64) -> Record {
     record(Action::Acknowledge { delivery: delivery(number), accepted }, from)
 }
 
-fn give_back(number: u32, accepted: Option<bool>, from: u64) -> Record {
+fn return_message(number: u32, accepted: Option<bool>, from: u64) -> Record {
     record(Action::Return { delivery: delivery(number), accepted }, from)
 }
 
@@ -37,12 +37,12 @@ fn history(records: &[Record]) -> History {
     History { records: records.to_vec(), deliveries_max: DELIVERIES_MAX, ..History::default() }
 }
 
-fn found(history: &History) -> Vec<AnomalyKind> {
+fn anomaly_kinds(history: &History) -> Vec<AnomalyKind> {
     check(history).anomalies.iter().map(|anomaly| anomaly.kind).collect()
 }
 
 fn anomalies(records: &[Record]) -> Vec<AnomalyKind> {
-    found(&history(records))
+    anomaly_kinds(&history(records))
 }
 
 #[test]
@@ -59,7 +59,7 @@ fn message_that_is_pushed_taken_and_acknowledged_is_correct() {
 fn message_never_acknowledged_is_lost() {
     assert_eq!(anomalies(&[push(Some(7), 0)]), [AnomalyKind::Lost]);
     assert_eq!(anomalies(&[push(None, 0), take(1, 10)]), [AnomalyKind::Lost]);
-    let given_back = [push(Some(7), 0), take(1, 10), give_back(1, Some(true), 20)];
+    let given_back = [push(Some(7), 0), take(1, 10), return_message(1, Some(true), 20)];
     assert_eq!(anomalies(&given_back), [AnomalyKind::Lost]);
 }
 
@@ -88,7 +88,7 @@ fn message_delivered_after_its_acknowledgement_is_redelivered() {
     records.pop();
     let mut dead_too = history(&records);
     dead_too.dead = vec![dead(2)];
-    assert!(found(&dead_too).contains(&AnomalyKind::Redelivered));
+    assert!(anomaly_kinds(&dead_too).contains(&AnomalyKind::Redelivered));
 }
 
 #[test]
@@ -123,7 +123,7 @@ fn returned_message_may_be_taken_immediately() {
         let records = [
             push(Some(7), 0),
             take(1, 10),
-            give_back(1, accepted, 20),
+            return_message(1, accepted, 20),
             take(2, 21),
             acknowledge(2, Some(true), 30),
         ];
@@ -149,25 +149,25 @@ fn message_never_pushed_is_unexpected() {
 
 #[test]
 fn dead_letters_have_exactly_the_configured_number_of_deliveries() {
-    let mut all = history(&[push(Some(7), 0), take(1, 10), give_back(1, Some(true), 20)]);
+    let mut all = history(&[push(Some(7), 0), take(1, 10), return_message(1, Some(true), 20)]);
     all.dead = vec![dead(1)];
-    assert_eq!(found(&all), [AnomalyKind::WrongDeliveryCount]);
-    all.records.extend([take(2, 30), give_back(2, Some(true), 40)]);
+    assert_eq!(anomaly_kinds(&all), [AnomalyKind::WrongDeliveryCount]);
+    all.records.extend([take(2, 30), return_message(2, Some(true), 40)]);
     all.dead = vec![dead(2)];
-    assert_eq!(found(&all), []);
+    assert_eq!(anomaly_kinds(&all), []);
     all.records.extend([take(3, 50), acknowledge(3, Some(true), 60)]);
     all.dead.clear();
-    assert_eq!(found(&all), [AnomalyKind::WrongDeliveryCount]);
+    assert_eq!(anomaly_kinds(&all), [AnomalyKind::WrongDeliveryCount]);
 }
 
 #[test]
 fn unrecorded_delivery_needs_a_take_without_a_response() {
     let mut all = history(&[push(Some(7), 0), take(2, 110), acknowledge(2, Some(true), 120)]);
-    assert_eq!(found(&all), [AnomalyKind::WrongDeliveryCount]);
+    assert_eq!(anomaly_kinds(&all), [AnomalyKind::WrongDeliveryCount]);
     all.unanswered_takes = vec![("mails".into(), 1)];
-    assert_eq!(found(&all), [AnomalyKind::WrongDeliveryCount], "another queue was asked");
+    assert_eq!(anomaly_kinds(&all), [AnomalyKind::WrongDeliveryCount], "another queue was asked");
     all.unanswered_takes = vec![("jobs".into(), 1)];
-    assert_eq!(found(&all), []);
+    assert_eq!(anomaly_kinds(&all), []);
 }
 
 #[test]
@@ -192,7 +192,7 @@ fn fifo_group_message_waits_until_its_predecessor_is_done() {
         let mut history = history(&[push(Some(7), 0), take(1, 10), acknowledge(1, Some(true), 50)]);
         history.records.extend(next.map(|record| Record { message: "n".into(), ..record }));
         history.groups = ["m", "n"].map(|message| (message.into(), "a".into())).into();
-        found(&history)
+        anomaly_kinds(&history)
     };
 
     assert_eq!(taken_at(20), [AnomalyKind::GroupOutOfOrder]);

@@ -65,7 +65,7 @@ async fn fill(server: &mut Server) {
     server.connection.query_all(&entries).await;
 }
 
-async fn travel(product: Product) {
+async fn round_trip(product: Product) {
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();
     let options = format!("--dir {} {PACKED}", directory.display());
@@ -100,19 +100,19 @@ async fn travel(product: Product) {
 #[tokio::test]
 #[ignore = "needs a Redis server"]
 async fn values_of_every_size_round_trip_with_redis_7() {
-    travel(Product::Redis7).await;
+    round_trip(Product::Redis7).await;
 }
 
 #[tokio::test]
 #[ignore = "needs a Redis server"]
 async fn values_of_every_size_round_trip_with_redis_8() {
-    travel(Product::Redis8).await;
+    round_trip(Product::Redis8).await;
 }
 
 #[tokio::test]
 #[ignore = "needs a Valkey server"]
 async fn values_of_every_size_round_trip_with_valkey() {
-    travel(Product::Valkey).await;
+    round_trip(Product::Valkey).await;
 }
 
 #[tokio::test]

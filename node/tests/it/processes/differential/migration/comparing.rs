@@ -25,7 +25,7 @@ async fn corrupting_proxy(mut client: TcpStream, server: String) -> std::io::Res
     }
 }
 
-fn named(notices: &[String]) -> Vec<&str> {
+fn differing_keys(notices: &[String]) -> Vec<&str> {
     let differences = notices.iter().filter_map(|notice| notice.strip_prefix("differs: key \""));
     differences.filter_map(|rest| rest.split('"').next()).collect()
 }
@@ -62,7 +62,7 @@ async fn values_altered_in_transit_are_reported() {
         for (result, notices) in outcomes {
             assert!(matches!(result, Err(Error::Different(7))), "{result:?}");
             assert_eq!(
-                named(&notices),
+                differing_keys(&notices),
                 ["groups", "hash", "list", "set", "stream", "string", "zset"]
             );
         }
@@ -158,7 +158,7 @@ async fn write_to_the_target_while_following_fails_the_cut_over() {
     migration.monitor.cut_over();
     let (result, notices) = migration.outcome().await;
     assert!(matches!(result, Err(Error::Different(5))), "{result:?}");
-    assert_eq!(named(&notices), ["changed", "deleted", "expiring", "extra", "retyped"]);
+    assert_eq!(differing_keys(&notices), ["changed", "deleted", "expiring", "extra", "retyped"]);
 }
 
 #[tokio::test]

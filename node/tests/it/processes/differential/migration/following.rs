@@ -65,14 +65,14 @@ async fn only_the_source_expires_keys_until_the_cut_over() {
     let proxy = Proxy::to(flin.endpoint.address.clone()).await;
     let endpoint = Endpoint { address: proxy.address(), ..flin.endpoint.clone() };
     let migration = Migration::follow(&redis, Target { endpoint, ..flin.target() }).await;
-    proxy.jam(true);
+    proxy.set_paused(true);
 
     // Time does not advance within a script, so the session survives on the source. Its first
     // expiry time has already passed by the time Flin receives it.
     let script = "redis.call('set','session','v','px',1);redis.call('expire','session',9000)";
     redis.run(&format!("EVAL {script} 0 | SET brief v PX 2")).await;
     redis.wait_for("EXISTS brief", "0").await;
-    proxy.jam(false);
+    proxy.set_paused(false);
     migration.cut_over().await;
 
     for read in ["PEXPIRETIME old", "PEXPIRETIME session", "EXISTS brief"] {
@@ -89,12 +89,12 @@ async fn field_that_the_source_extends_in_time_is_not_lost() {
     let endpoint = Endpoint { address: proxy.address(), ..flin.endpoint.clone() };
     let migration = Migration::follow(&redis, Target { endpoint, ..flin.target() }).await;
 
-    proxy.jam(true);
+    proxy.set_paused(true);
     let script = "redis.call('hsetex','cart','px',50,'fields',1,'f','v');\
                   redis.call('hexpire','cart',9000,'fields',1,'f')";
     redis.run(&format!("EVAL {script} 0 | HSETEX brief PX 51 FIELDS 1 f v")).await;
     redis.wait_for("EXISTS brief", "0").await;
-    proxy.jam(false);
+    proxy.set_paused(false);
     flin.wait_for("HGET cart f", "Bulk").await;
     assert_eq!(migration.monitor.progress().stale_keys, 0);
 

@@ -23,7 +23,7 @@ use flin_tls::Connector;
 
 use super::connection::Connection;
 use super::server::RedisServer;
-use super::{Request, shown};
+use super::{Request, format_request};
 use crate::processes::cluster::Cluster;
 use crate::processes::place::free_ports;
 use crate::test_cluster::wait_until;
@@ -123,7 +123,7 @@ impl Server {
             lines.map(|line| line.split_whitespace().map(word).collect()).collect();
         let mut replies = self.connection.query_all(&requests).await;
         for (request, reply) in requests.iter().zip(&replies) {
-            assert!(!reply.is_error(), "{}: {reply:?}", shown(request));
+            assert!(!reply.is_error(), "{}: {reply:?}", format_request(request));
         }
         replies.pop().unwrap()
     }

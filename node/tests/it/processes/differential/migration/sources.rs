@@ -7,7 +7,7 @@ use super::*;
 
 const METHODS: [Method; 3] = [Method::Snapshot, Method::Scan, Method::Follow];
 
-async fn assert_refused(source: &Server, flin: &Server, words: &str) {
+async fn assert_rejected(source: &Server, flin: &Server, words: &str) {
     for method in METHODS {
         let error = Migration::copy(source, flin.target(), method).result().await.unwrap_err();
         assert!(error.to_string().contains(words), "{method:?}: {error}");
@@ -31,7 +31,7 @@ async fn sentinel_is_rejected_with_the_address_of_its_primary() {
             false => RedisServer::start_recent(&options).await,
         };
         let sentinel = Server::at(format!("127.0.0.1:{port}"), Box::new(process)).await;
-        assert_refused(&sentinel, &flin, &format!("main is at {address}")).await;
+        assert_rejected(&sentinel, &flin, &format!("main is at {address}")).await;
         let export = Migration::copy(&flin, sentinel.target(), Method::Scan).result().await;
         assert!(matches!(export, Err(Error::Sentinel { .. })));
     }
@@ -45,7 +45,7 @@ async fn replica_is_a_source_only_while_it_has_a_link_to_its_primary() {
     let address = primary.endpoint.address.replace(':', " ");
     primary.run("SET k v | ACL SETUSER default -psync -sync").await;
     replica.run(&format!("REPLICAOF {address}")).await;
-    assert_refused(&replica, &flin, "without a link").await;
+    assert_rejected(&replica, &flin, "without a link").await;
 
     primary.run("ACL SETUSER default +psync").await;
     replica.wait_for("INFO replication", "master_link_status:up").await;
@@ -57,7 +57,7 @@ async fn replica_is_a_source_only_while_it_has_a_link_to_its_primary() {
     migration.monitor.cut_over();
     assert!(matches!(migration.result().await, Err(Error::Incomplete { .. })));
     flin.run("FLUSHALL").await;
-    assert_refused(&replica, &flin, "without a link").await;
+    assert_rejected(&replica, &flin, "without a link").await;
 }
 
 #[tokio::test]
@@ -69,7 +69,7 @@ async fn server_that_is_loading_is_rejected() {
     let mut reloading = Connection::tcp(&redis.endpoint.address).await;
     reloading.send(&[flin_rdb::request!["DEBUG", "RELOAD"]]).await;
     redis.wait_for("INFO persistence", "\\nloading:1").await;
-    assert_refused(&redis, &flin, "is loading").await;
+    assert_rejected(&redis, &flin, "is loading").await;
 }
 
 #[tokio::test]
@@ -77,7 +77,7 @@ async fn server_that_is_loading_is_rejected() {
 async fn cluster_that_lacks_slots_is_rejected() {
     let (mut shard, flin) = tokio::join!(Server::redis("--cluster-enabled yes"), Server::flin());
     shard.run("CLUSTER ADDSLOTSRANGE 0 8191").await;
-    assert_refused(&shard, &flin, "its cluster is down").await;
+    assert_rejected(&shard, &flin, "its cluster is down").await;
 }
 
 #[tokio::test]

@@ -9,7 +9,7 @@ use super::*;
 const WRITES: &str = include_str!("writes.txt");
 
 /// The scripts that create the keys used in [`WRITES`].
-const PREPARED: [(&str, &str); 11] = [
+const SETUP_SCRIPTS: [(&str, &str); 11] = [
     ("@string", "SET @string text"),
     ("@number", "SET @number 10"),
     ("@expiring", "SET @expiring v PXAT 4102444800123"),
@@ -45,7 +45,7 @@ fn lines(product: Product) -> Vec<(String, String)> {
         if line.starts_with('[') {
             applies = line.contains(&format!("{product:?}"));
         } else if applies && !line.is_empty() && !line.starts_with('#') {
-            let used = PREPARED.iter().filter(|(name, _)| line.contains(name));
+            let used = SETUP_SCRIPTS.iter().filter(|(name, _)| line.contains(name));
             let scripts: Vec<_> = used.map(|(_, script)| *script).chain(["PING"]).collect();
             let own = |script: &str| script.replace('@', &format!("line-{number}-"));
             lines.push((own(&scripts.join("|")), own(line)));
