@@ -1,5 +1,6 @@
-//! The custom resources of `flin.io/v1alpha1` ([`FlinCluster`], [`FlinQueue`] and [`FlinTopic`]),
-//! and the [`names`] of the objects that the operator creates for them.
+//! The custom resources of `flin.io/v1alpha1` ([`FlinCluster`], [`FlinQueue`], [`FlinTopic`],
+//! [`FlinUser`], [`FlinBackup`] and [`FlinBackupSchedule`]), and the [`names`] of the objects that
+//! the operator creates for them.
 //!
 //! The validation rules for specs are part of the schema, as bounds and CEL expressions, so the API
 //! server enforces them and no webhook is needed. The `flin-crds` binary generates `crds/flin.yaml`

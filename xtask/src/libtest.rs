@@ -219,7 +219,8 @@ pub(crate) fn failure_output(log: &str) -> String {
     output.trim().to_owned()
 }
 
-/// Parses the output of `flin-e2e run`, which has one line per scenario, such as `ok      install    2.1 s  ...`. A failed scenario's error follows on indented lines.
+/// Parses the output of `flin-e2e run`, which has one line per scenario, such as
+/// `ok      install    2.1 s  ...`. A failed scenario's error follows on indented lines.
 pub(crate) fn read_scenarios(log: &str) -> Tests {
     let mut tests = Tests::default();
     let mut lines = log.lines();

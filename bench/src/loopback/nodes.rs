@@ -5,37 +5,28 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use flin_bench::output;
-use rustix::process::{Pid, Signal, kill_process};
+use flin_kit::Process;
+use flin_kit::node::{READY, addresses, dev_args, server_args};
 
 use crate::loopback::elections;
 use crate::loopback::process::memory_kib;
-use crate::loopback::store::free_ports;
 use crate::loopback::system::Ports;
 
 /// A node's memory budget. This is the default outside a cgroup.
 const MEMORY_MIB: u64 = 1_024;
 const NODES_MAX: u16 = 9;
-const PAUSE: Duration = Duration::from_millis(50);
+/// How long a cluster may take to form, or a process to exit.
+const TIMEOUT: Duration = Duration::from_secs(300);
 /// How long file sizes must stay unchanged for compactions to count as finished. A compaction that
 /// waits for the disk uses little CPU time, but its output file grows within this period.
 const QUIET: Duration = Duration::from_secs(3);
 const COMPACTIONS_TIME_MAX: Duration = Duration::from_secs(900);
-/// A node's addresses, each with its offset from the node's first port.
-const ADDRESSES: [(&str, u16); 7] = [
-    ("resp", 0),
-    ("grpc", 1),
-    ("http", 2),
-    ("peer", 3),
-    ("cluster-resp", 4),
-    ("advertised-peer", 3),
-    ("advertised-client", 4),
-];
 
 /// A set of nodes that run until this value is dropped. Dropping it removes their data but keeps
 /// their logs.
@@ -44,7 +35,7 @@ pub(super) struct Nodes {
     ports: Ports,
     data: PathBuf,
     logs: PathBuf,
-    running: BTreeMap<u16, Child>,
+    running: BTreeMap<u16, Process>,
     /// The number of unplanned elections that have already been reported for each node.
     elections_seen: BTreeMap<u16, usize>,
 }
@@ -73,7 +64,7 @@ impl Nodes {
         };
         let mut nodes = Self {
             program: program.to_owned(),
-            ports: free_ports(NODES_MAX)?,
+            ports: Ports::find(NODES_MAX)?,
             data: empty(data)?,
             logs: empty(logs)?,
             running: BTreeMap::new(),
@@ -84,43 +75,39 @@ impl Nodes {
         Ok(nodes)
     }
 
-    /// Runs `flin-node dev` until it has formed the cluster. `flin-node dev` gives up on its own
-    /// after a minute.
+    /// Runs `flin-node dev` until it has formed the cluster.
     fn run_dev(&self) -> Result<()> {
-        let log = self.logs.join("dev.log");
         let mut command = Command::new(&self.program);
-        command.args(["dev", "--base-port", &self.ports.client(0).to_string(), "--data"]);
-        let mut dev = spawn(command.arg(&self.data), &log)?;
-        while !read(&log).contains("Ready: ") {
-            ensure!(dev.try_wait()?.is_none(), "no cluster was formed: {}", read(&log));
-            sleep(PAUSE);
-        }
-        kill_process(Pid::from_child(&dev), Signal::TERM)?;
-        dev.wait()?;
+        command.args(dev_args(self.ports.client(0), &self.data));
+
+        let mut dev = spawn(&mut command, &self.logs.join("dev.log"))?;
+        dev.wait_for_log(READY, TIMEOUT).context("form the cluster")?;
+        dev.stop(TIMEOUT)?;
         Ok(())
     }
 
     /// Starts a node, which joins the cluster if it has no data.
     pub(super) fn start(&mut self, node: u16) -> Result<()> {
+        let name = name(node);
+        let bootstrap_file = self.data.join("cluster.json");
+        let addresses = addresses(self.ports.client(0), node);
+        let [.., peer, cluster_resp] = &addresses;
+
         let mut command = Command::new(&self.program);
-        command.args(["server", "--end-with-parent", "--allow-no-auth=true"]);
-        command.args(["--node-name", &name(node), "--log-level", elections::LOG_LEVEL]);
+        command.args(server_args(&name, &self.data.join(&name), &bootstrap_file, &addresses));
+        command.args(["--end-with-parent", "--log-level", elections::LOG_LEVEL]);
         command.arg(format!("--memory-bytes={MEMORY_MIB}MiB"));
-        command.arg("--data-dir").arg(self.data.join(name(node)));
-        command.arg("--bootstrap-file").arg(self.data.join("cluster.json"));
-        for (name, offset) in ADDRESSES {
-            command.arg(format!("--{name}-address={}", self.address(node, offset)));
-        }
-        self.running.insert(node, spawn(&mut command, &self.log(node))?);
+        command.arg(format!("--advertised-peer-address={peer}"));
+        command.arg(format!("--advertised-client-address={cluster_resp}"));
+
+        let log = self.logs.join(name + ".log");
+        self.running.insert(node, spawn(&mut command, &log)?);
         Ok(())
     }
 
     /// Stops a node and restarts it with `program`. Nodes that start later use `program` too.
     pub(super) fn restart(&mut self, node: u16, program: &Path) -> Result<()> {
-        let mut child = self.running.remove(&node).context("the node does not run")?;
-        kill_process(Pid::from_child(&child), Signal::TERM)?;
-        child.wait()?;
-
+        self.running.remove(&node).context("the node does not run")?.stop(TIMEOUT)?;
         program.clone_into(&mut self.program);
         self.start(node)
     }
@@ -129,9 +116,7 @@ impl Nodes {
     /// [`Nodes::delete_lost_data`], because a real lost volume would not keep the other nodes'
     /// disks busy.
     pub(super) fn lose(&mut self, node: u16) -> Result<()> {
-        let mut child = self.running.remove(&node).context("the node does not run")?;
-        child.kill()?;
-        child.wait()?;
+        self.running.remove(&node).context("the node does not run")?.kill()?;
         Ok(fs::rename(self.data.join(name(node)), self.data.join("lost"))?)
     }
 
@@ -153,7 +138,7 @@ impl Nodes {
     }
 
     pub(super) fn processes(&self) -> Vec<u32> {
-        self.running.values().map(Child::id).collect()
+        self.running.values().map(Process::id).collect()
     }
 
     pub(super) fn grpc_address(&self, node: u16) -> String {
@@ -170,15 +155,8 @@ impl Nodes {
     /// # Errors
     /// Fails if a node has exited on its own. The error includes the end of the node's log.
     pub(super) fn check_running(&mut self) -> Result<()> {
-        for node in self.all().collect::<Vec<_>>() {
-            if let Some(Some(status)) =
-                self.running.get_mut(&node).map(Child::try_wait).transpose()?
-            {
-                let log = read(&self.log(node));
-                let lines: Vec<_> = log.lines().collect();
-                let end = lines[lines.len().saturating_sub(10)..].join("\n");
-                bail!("{} ended with {status}:\n{end}", name(node));
-            }
+        for (node, process) in &mut self.running {
+            process.check_running().with_context(|| name(*node))?;
         }
         Ok(())
     }
@@ -199,7 +177,7 @@ impl Nodes {
     /// Returns the peak resident memory of any node since the last call.
     pub(super) fn take_peak_mib(&self) -> Result<u64> {
         let mut peak_kib = 0;
-        for process in self.running.values().map(Child::id) {
+        for process in self.running.values().map(Process::id) {
             peak_kib = peak_kib.max(memory_kib(process, "VmHWM")?);
             // See `man 5 proc_pid_clear_refs`.
             fs::write(format!("/proc/{process}/clear_refs"), "5").context("reset the peak")?;
@@ -212,7 +190,8 @@ impl Nodes {
     /// # Errors
     /// Fails if the logs contain no role changes, and so could not show an election.
     pub(super) fn take_elections(&mut self) -> Result<Vec<String>> {
-        let logs: Vec<_> = self.all().map(|node| (node, read(&self.log(node)))).collect();
+        let logs: Vec<_> =
+            self.running.iter().map(|(node, process)| (*node, process.log())).collect();
         let shows_roles = logs.iter().any(|(_, log)| elections::shows_roles(log));
         ensure!(shows_roles, "no node logs its roles at the level {}", elections::LOG_LEVEL);
         let mut new = Vec::new();
@@ -240,31 +219,20 @@ impl Nodes {
     fn address(&self, node: u16, offset: u16) -> String {
         format!("127.0.0.1:{}", self.ports.client(node) + offset)
     }
-
-    fn log(&self, node: u16) -> PathBuf {
-        self.logs.join(name(node) + ".log")
-    }
 }
 
 impl Drop for Nodes {
     fn drop(&mut self) {
-        for child in self.running.values_mut() {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        // Kill the nodes before their data is removed.
+        self.running.clear();
         fs::remove_dir_all(&self.data).ok();
     }
 }
 
 /// Starts a process with an empty environment, because our variables could change its settings.
-fn spawn(command: &mut Command, log: &Path) -> Result<Child> {
-    let log = File::options().create(true).append(true).open(log)?;
-    command.env_clear().stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-    command.spawn().with_context(|| format!("start {}", command.get_program().display()))
-}
-
-fn read(log: &Path) -> String {
-    String::from_utf8_lossy(&fs::read(log).unwrap_or_default()).into_owned()
+fn spawn(command: &mut Command, log: &Path) -> Result<Process> {
+    let process = Process::start(command.env_clear(), log);
+    process.with_context(|| format!("start {}", command.get_program().display()))
 }
 
 /// Returns the total size of the files under `folder`, tolerating files that disappear meanwhile.

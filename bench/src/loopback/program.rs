@@ -8,6 +8,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 use clap::Args;
+use flin_kit::node::dev_args;
 
 use super::beside;
 use super::messaging::{self, versioned};
@@ -40,8 +41,8 @@ pub(super) struct Programs {
     /// The Kvrocks binary, for `flin-bench larger-than-memory`.
     #[arg(long)]
     kvrocks: Option<PathBuf>,
-    /// The directory that contains the PostgreSQL binaries. If set, `flin-bench redis` also measures
-    /// BullMQ on PostgreSQL.
+    /// The directory that contains the PostgreSQL binaries. If set, `flin-bench redis` also
+    /// measures BullMQ on PostgreSQL.
     #[arg(long)]
     pub(super) postgres: Option<PathBuf>,
     /// A library that is preloaded into every server.
@@ -125,8 +126,8 @@ impl Programs {
         match system {
             System::FlinOne | System::FlinThree => {
                 let mut command = Command::new(beside("flin-node")?);
-                command.args(["dev", "--nodes", &system.nodes().to_string(), "--base-port"]);
-                command.arg(ports.client(0).to_string()).arg("--data").arg(folder.join("nodes"));
+                command.args(dev_args(ports.client(0), &folder.join("nodes")));
+                command.args(["--nodes", &system.nodes().to_string()]);
                 command.arg("--").args(&self.node_flags);
                 command.args(self.memory_mib.map(|mib| format!("--memory-bytes={mib}MiB")));
                 Ok(vec![command])

@@ -3,13 +3,14 @@
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
+use std::process::Command;
 use std::thread::{scope, sleep};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use flin_bench::output;
 use flin_bench::report::{Host, Results, Section, Spread, Table, or_dash, publish};
+use flin_kit::Process;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -67,9 +68,6 @@ struct Regions {
     folder: PathBuf,
 }
 
-/// A `flin` process that runs until this value is dropped.
-struct Background(Child);
-
 /// Runs the benchmark, prints the tables and writes the result files.
 ///
 /// # Errors
@@ -116,17 +114,17 @@ fn under_load(regions: &Regions, seconds: u32) -> Result<UnderLoad> {
     Ok(UnderLoad { highest_per_second, per_second, minutes, switch_ms })
 }
 
-fn watch_a_minute(regions: &Regions, [archive, follower]: &[Background; 2]) -> Result<Minute> {
+fn watch_a_minute(regions: &Regions, [archive, follower]: &[Process; 2]) -> Result<Minute> {
     let mut minute = Minute { lag_ms: [i64::MAX, 0], memory_mib: [0; 4] };
     let began = Instant::now();
     while began.elapsed() < Duration::from_secs(60) {
         sleep(Duration::from_secs(1));
-        let moment = regions.moment()?.context("the standby has lost its moment")?;
+        let moment = data_time(&follower.log()).context("the standby has lost its moment")?;
         let lag_ms = Timestamp::now().as_millisecond() - moment.as_millisecond();
         minute.lag_ms = [minute.lag_ms[0].min(lag_ms), minute.lag_ms[1].max(lag_ms)];
 
         let nodes = [regions.source.leader_process()?, regions.standby.leader_process()?];
-        let processes = nodes.into_iter().chain([archive.0.id(), follower.0.id()]);
+        let processes = nodes.into_iter().chain([archive.id(), follower.id()]);
         for (peak, process) in minute.memory_mib.iter_mut().zip(processes) {
             *peak = (*peak).max(memory_kib(process, "RssAnon")? >> 10);
         }
@@ -196,40 +194,26 @@ impl Regions {
 
     /// Takes a backup and starts the archiver and the follower. Returns both processes once the
     /// standby has reached a consistent point in time.
-    fn follow(&self) -> Result<[Background; 2]> {
+    fn follow(&self) -> Result<[Process; 2]> {
         let start = |words, cluster, log| {
-            let log = File::create(self.folder.join(log))?;
-            anyhow::Ok(Background(self.flin(words, cluster)?.stdout(log).spawn()?))
+            let mut command = self.flin(words, cluster)?;
+            anyhow::Ok(Process::start(&mut command, &self.folder.join(log))?)
         };
         output(&mut self.flin("backup create", &self.source)?)?;
-        let archive = start("backup archive", &self.source, "archive.json")?;
-        let follower = start("backup restore --follow", &self.standby, "follower.json")?;
+        let archive = start("backup archive", &self.source, "archive.log")?;
+        let mut follower = start("backup restore --follow", &self.standby, "follower.log")?;
 
-        let deadline = Instant::now() + TIMEOUT;
-        while self.moment()?.is_none() {
-            ensure!(Instant::now() < deadline, "the standby does not load its backup");
-            sleep(Duration::from_millis(200));
-        }
+        follower.wait_until("load the backup", TIMEOUT, |log| data_time(log).is_some())?;
         Ok([archive, follower])
-    }
-
-    /// Returns the point in time of the standby's data, as last printed by the follower.
-    fn moment(&self) -> Result<Option<Timestamp>> {
-        let moment = |line| {
-            serde_json::from_str::<serde_json::Value>(line).ok()?["data_time"]
-                .as_str()?
-                .parse()
-                .ok()
-        };
-        Ok(fs::read_to_string(self.folder.join("follower.json"))?.lines().rev().find_map(moment))
     }
 }
 
-impl Drop for Background {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
+/// Returns the point in time of the standby's data, as last printed in the follower's `log`.
+fn data_time(log: &str) -> Option<Timestamp> {
+    log.lines().rev().find_map(|line| {
+        let status: serde_json::Value = serde_json::from_str(line).ok()?;
+        status["data_time"].as_str()?.parse().ok()
+    })
 }
 
 impl Results for Report {

@@ -1,19 +1,18 @@
 //! Starts a store's servers on free loopback ports with an empty data directory, and stops them.
 
-use std::fs::File;
 use std::io::{Read as _, Write as _};
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use flin_bench::client::{Topology, metric_value};
+use flin_kit::node::READY;
+use flin_kit::{Process, Signal, log, poll};
 use flin_load::ValuePool;
 use rand::SeedableRng as _;
 use rand::rngs::SmallRng;
-use rustix::process::{Pid, Signal, kill_process};
 
 use super::beside;
 use super::disk;
@@ -21,17 +20,11 @@ use super::messaging;
 use super::postgres::Postgres;
 use super::process::{Usage, await_idle, child_with_argument, memory_kib};
 use super::program::Programs;
-use super::system::{PORTS_PER_NODE, Ports, System};
+use super::system::{Ports, System};
 use super::workload::Workload;
 
 /// How long servers may take to become ready or to exit.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// The pause between two checks.
-const PAUSE: Duration = Duration::from_millis(50);
-/// The range that is searched for free ports. It is below the kernel's ephemeral port range.
-const PORTS: std::ops::Range<u16> = 20_000..32_000;
-/// The maximum number of ports per node that any store uses.
-const PORTS_USED: u16 = 5;
 /// The number of connections that fill a store. Each writes `FILL_BATCH` keys per request.
 const FILL_CONNECTIONS: usize = 4;
 const FILL_BATCH: u32 = 256;
@@ -42,7 +35,7 @@ pub(super) struct Store {
     ports: Ports,
     folder: PathBuf,
     /// The processes that were spawned.
-    children: Vec<Child>,
+    children: Vec<Process>,
     /// The server processes, in node order. These are either the spawned processes or their
     /// children.
     processes: Vec<u32>,
@@ -57,16 +50,15 @@ impl Store {
     /// serving.
     ///
     /// # Errors
-    /// Fails if the store does not become ready. The error includes the store's log.
+    /// Fails if the store does not become ready. The error includes the end of the store's log.
     pub(super) fn start(system: System, data: &Path, programs: &Programs) -> Result<Store> {
-        let ports = free_ports(system.nodes())?;
+        let ports = Ports::find(system.nodes())?;
         let folder = data.join(format!("{system:?}"));
         // Remove any leftovers of an earlier run.
         std::fs::remove_dir_all(&folder).ok();
         std::fs::create_dir_all(&folder).with_context(|| format!("make {}", folder.display()))?;
 
         let commands = programs.commands(system, ports, &folder)?;
-        let log = File::options().create(true).append(true).open(folder.join("log"))?;
         let foreign_load =
             system.is_foreign().then(|| programs.load()).transpose()?.map(Path::to_owned);
         let postgres = (system == System::Postgres).then(|| programs.postgres()).transpose()?;
@@ -81,9 +73,9 @@ impl Store {
         };
 
         for mut command in commands {
-            command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log.try_clone()?);
             command.envs(programs.preload.iter().map(|library| ("LD_PRELOAD", library)));
-            let child = command.spawn().with_context(|| format!("start {}", system.title()))?;
+            let child = Process::start(&mut command, &store.folder.join("log"))
+                .with_context(|| format!("start {}", system.title()))?;
             store.children.push(child);
         }
 
@@ -283,50 +275,30 @@ impl Store {
         }
 
         for child in &self.children {
-            let process = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
-            kill_process(process.context("a process has an id")?, Signal::TERM)?;
+            child.signal(Signal::TERM)?;
         }
-
-        let deadline = Instant::now() + TIMEOUT;
-        while !self.has_ended()? {
-            if Instant::now() > deadline {
-                bail!("{} does not end; it said: {}", self.system.title(), self.said());
-            }
-            sleep(PAUSE);
+        for child in &mut self.children {
+            child.wait(TIMEOUT).with_context(|| format!("stop {}", self.system.title()))?;
         }
         Ok(())
-    }
-
-    fn has_ended(&mut self) -> Result<bool> {
-        for child in &mut self.children {
-            if child.try_wait()?.is_none() {
-                return Ok(false);
-            }
-        }
-        Ok(true)
     }
 
     fn await_ready(&mut self) -> Result<()> {
-        let deadline = Instant::now() + TIMEOUT;
-        while !self.is_ready() {
-            for child in &mut self.children {
-                if let Some(status) = child.try_wait()? {
-                    bail!("{} ended with {status}; it said: {}", self.system.title(), self.said());
-                }
-            }
-            if Instant::now() > deadline {
-                bail!("{} is not ready; it said: {}", self.system.title(), self.said());
-            }
-            sleep(PAUSE);
-        }
-        Ok(())
+        let outcome = poll(TIMEOUT, || {
+            let running = self.children.iter_mut().try_for_each(Process::check_running);
+            if self.is_ready() { Some(Ok(())) } else { running.err().map(Err) }
+        });
+
+        // The servers share one log, so any of them can supply the last lines for the error.
+        let timed_out = || Err(self.children[0].failure("the store was not ready in time"));
+        outcome.unwrap_or_else(timed_out).with_context(|| format!("start {}", self.system.title()))
     }
 
     fn is_ready(&self) -> bool {
         let mut nodes = 0..self.system.nodes();
         match self.system {
             // This is printed once all nodes have caught up.
-            System::FlinOne | System::FlinThree => self.said().contains("Ready: "),
+            System::FlinOne | System::FlinThree => self.said().contains(READY),
             System::RedisAlways | System::RedisEverySecond | System::Kvrocks => {
                 ask(self.port(), "PING\r\n", "+PONG").is_ok()
             }
@@ -355,17 +327,14 @@ impl Store {
     }
 
     fn said(&self) -> String {
-        std::fs::read_to_string(self.folder.join("log")).unwrap_or_default()
+        log::read(&self.folder.join("log"))
     }
 }
 
 impl Drop for Store {
     fn drop(&mut self) {
-        // Flin nodes exit with their parent. After `stop`, there is nothing left to kill.
-        for child in self.children.iter_mut().rev() {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        // Kill the servers before their data is removed.
+        self.children.clear();
         std::fs::remove_dir_all(&self.folder).ok();
     }
 }
@@ -374,18 +343,6 @@ fn connect(port: u16) -> Result<redis::Connection> {
     let connection = redis::Client::open(("127.0.0.1", port))?.get_connection()?;
     connection.set_read_timeout(Some(TIMEOUT))?;
     Ok(connection)
-}
-
-/// Finds free ports for `nodes` nodes.
-pub(super) fn free_ports(nodes: u16) -> Result<Ports> {
-    let is_free = |port: &u16| {
-        (0..nodes)
-            .flat_map(|node| {
-                (0..PORTS_USED).map(move |offset| port + node * PORTS_PER_NODE + offset)
-            })
-            .all(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok())
-    };
-    PORTS.step_by(100).find(is_free).map(Ports).context("no ports are free")
 }
 
 /// Fetches an HTTP page, reading until `end` appears.

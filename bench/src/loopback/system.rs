@@ -1,9 +1,10 @@
 //! The stores that are compared, and their ports.
 
-use serde::{Deserialize, Serialize};
+use std::io;
 
-/// The distance between the ports of two nodes, as in `flin-node dev`.
-pub(super) const PORTS_PER_NODE: u16 = 10;
+use flin_kit::free_ports;
+use flin_kit::node::PORTS_PER_NODE;
+use serde::{Deserialize, Serialize};
 
 /// A store to benchmark.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -127,6 +128,11 @@ impl System {
 pub(super) struct Ports(pub(super) u16);
 
 impl Ports {
+    /// Finds free ports for `nodes` nodes.
+    pub(super) fn find(nodes: u16) -> io::Result<Ports> {
+        free_ports(nodes * PORTS_PER_NODE).map(Ports)
+    }
+
     /// Returns a node's client port.
     pub(super) const fn client(self, node: u16) -> u16 {
         self.0 + node * PORTS_PER_NODE

@@ -112,7 +112,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         ],
     ),
     ("client", &["resp", "batch", "tls", "kit"]),
-    ("bench", &["proto", "client", "load", "tls"]),
+    ("bench", &["proto", "client", "load", "tls", "kit"]),
     ("e2e", &["crds", "proto", "check", "client", "load", "tls", "bench"]),
 ];
 

@@ -39,8 +39,8 @@ const ORDERS: &[(&str, &str)] = &[
     ),
     (
         "groups",
-        "clock, agreed_clock, disk_usage, error, eviction_policy, metrics, dependencies + \
-         executor + handover + installer + job + mailbox + membership + prefetch + raft + read + \
+        "clock, agreed_clock, disk_usage, error, eviction_policy, metrics, batch + dependencies + \
+         executor + handover + installer + mailbox + membership + prefetch + raft + read + \
          routing + snapshot + wait, transaction, raft_store",
     ),
     (

@@ -47,7 +47,8 @@ pub(crate) struct Options {
 pub(crate) fn run(options: &Options) -> Result<()> {
     let local = &options.local;
     local.prepare()?;
-    let is_wanted = |it: &&Collection| local.only.as_ref().is_none_or(|only| only == it.name);
+    let is_wanted =
+        |collection: &&Collection| local.only.as_ref().is_none_or(|only| only == collection.name);
     let collections: Vec<_> = COLLECTIONS.iter().filter(is_wanted).collect();
     let names = COLLECTIONS.map(|collection| collection.name).join(", ");
     ensure!(!collections.is_empty(), "there is no such data type; they are called {names}");

@@ -52,9 +52,9 @@ pub(crate) struct Options {
 pub(crate) fn run(options: &Options) -> Result<()> {
     let local = &options.local;
     local.prepare()?;
-    let is_wanted = |it: &&Workload| match &local.only {
-        Some(only) => it.is_called(only),
-        None => it.is_published,
+    let is_wanted = |workload: &&Workload| match &local.only {
+        Some(only) => workload.is_called(only),
+        None => workload.is_published,
     };
     let (slow, fast): (Vec<_>, Vec<_>) =
         WORKLOADS.iter().filter(is_wanted).partition(|workload| workload.has_slow_disk);

@@ -170,7 +170,8 @@ impl Steps {
         (0..3)
             .filter(|other| *other != node)
             .try_for_each(|other| self.cluster.step_down(other))?;
-        let leads = |it: &Cluster| member(it, node).is_ok_and(|new| new.leaders == it.partitions);
+        let leads =
+            |state: &Cluster| member(state, node).is_ok_and(|new| new.leaders == state.partitions);
         self.cluster.expect("the replaced node leads", leads).map(drop)
     }
 

@@ -11,11 +11,11 @@
 //!   R  removals:      bucket of keys (2 bytes, big endian) -> stamp of its last removal, for WATCH
 //!   S  standby:       nothing -> the cursor; offset (8 bytes, big endian) -> a piece of the staged log
 //!   T  expiry index:  expiry (8 bytes, big endian) user key -> nothing; for a collection as `H`
-//!   X  field expiry index: first expiry of a field (as in `T`) user key -> nothing
+//!   X  timer index:   earliest timer of a hash, queue or stream (as in `T`) user key -> nothing
 //! 00 00 C                                                 -> the cluster's state, JSON
 //! 00 00 M                                                 -> GroupState of the meta group
-//! 00 00 O                                                 -> keys that an embedded database has counted twice (as `V`)
-//! 00 00 V                                                 -> live bytes of an embedded database (8 bytes, big endian)
+//! 00 00 O                                                 -> keys that an embedded database has counted twice (8 bytes, big endian)
+//! 00 00 V                                                 -> an embedded database's census: seven numbers (each as `O`), live bytes first
 //! FF FF G | group (2 bytes, big endian)                   -> GroupState
 //! ```
 //!

@@ -75,12 +75,12 @@ async fn switch(bank: &mut Bank, source: &FlinCluster, standby: &FlinCluster) ->
     let steps = async {
         await_standby(standby, "Following").await?;
         source.scale(4).await?;
-        let has_scaled = |it: &Value| it["status"]["ready"] == "4/4" && is_ready(it);
+        let has_scaled = |object: &Value| object["status"]["ready"] == "4/4" && is_ready(object);
         source.await_status("it has four nodes", TIMEOUT, has_scaled).await?;
 
         standby.change(json!({"standby": {"promote": "Planned"}})).await?;
         source.change(json!({"demoted": true})).await?;
-        let is_demoted = |it: &Value| it["status"]["demotion"] == "Complete";
+        let is_demoted = |object: &Value| object["status"]["demotion"] == "Complete";
         source.await_status("it is demoted", TIMEOUT, is_demoted).await.map(drop)
     };
     bank.transfer_during(&mut session, steps).await?;
@@ -138,7 +138,7 @@ fn is_ready(cluster: &Value) -> bool {
 
 /// Waits until the cluster is ready in this phase, and returns `status.standby`.
 async fn await_standby(cluster: &FlinCluster, phase: &str) -> Result<Value> {
-    let holds = |it: &Value| it["status"]["standby"]["phase"] == phase && is_ready(it);
+    let holds = |object: &Value| object["status"]["standby"]["phase"] == phase && is_ready(object);
     let object = cluster.await_status(&format!("the standby is {phase}"), TIMEOUT, holds).await?;
     Ok(object["status"]["standby"].clone())
 }
