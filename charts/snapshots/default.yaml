@@ -100,19 +100,19 @@ spec:
               adopt:
                 default: false
                 description: |-
-                  Use the volumes of an earlier cluster with this name, with their data. Without it, such
-                  volumes keep the cluster from forming (phase FoundExistingData).
+                  Whether to reuse the volumes and data of an earlier cluster with this name. If false, such
+                  volumes stop the cluster from forming (phase FoundExistingData).
                 type: boolean
               auth:
                 description: |-
-                  The Secret with the passwords. By default the operator creates the Secret `<name>-auth` with
-                  random passwords.
+                  The Secret that holds the passwords. By default, the operator creates the Secret
+                  `<name>-auth` with random passwords.
                 nullable: true
                 properties:
                   secretName:
                     description: |-
                       The name of a Secret in the same namespace with the keys `client-password` and
-                      `peer-secret`. The operator reads it and never writes it. It cannot be changed.
+                      `peer-secret`. The operator only reads it. Cannot be changed.
                     maxLength: 253
                     minLength: 1
                     type: string
@@ -123,82 +123,84 @@ spec:
                 - secretName
                 type: object
               bootstrap:
-                description: The first data of a new cluster.
+                description: The initial data of a new cluster.
                 nullable: true
                 properties:
                   restoreFrom:
                     description: |-
-                      Restore a backup before clients are served. The numbers of nodes and partitions may differ
-                      from those of the backup. It has no effect on a cluster that exists.
+                      Restores a backup before clients are served. The node and partition counts may differ from
+                      the backup's. Has no effect on an existing cluster.
                     nullable: true
                     properties:
                       backupName:
                         description: |-
-                          The name of the backup in the store: `status.backup.name` of a FlinBackup. The default is
-                          the newest backup, before `time` if that is given.
+                          The backup's name in the store (`status.backup.name` of a FlinBackup). Defaults to the
+                          newest backup, or the newest before `time` if set.
                         maxLength: 128
                         nullable: true
                         pattern: ^[a-z0-9][-.a-z0-9]*$
                         type: string
                       clusterId:
-                        description: The id of the cluster that was backed up, if the store has backups of several.
+                        description: The id of the cluster that was backed up, if the store holds several clusters.
                         maxLength: 128
                         nullable: true
                         pattern: ^[-.\w]+$
                         type: string
                       deadlineSeconds:
-                        description: The restore fails if it is not complete after this number of seconds. The default is a day.
+                        description: The time limit in seconds, after which an incomplete restore fails. Defaults to one day.
                         format: int32
                         minimum: 1.0
                         nullable: true
                         type: integer
                       podTemplate:
                         description: |-
-                          A strategic merge patch of the pod: resources, variables, volumes, labels,
+                          A strategic merge patch for the pod, to set resources, variables, volumes, labels,
                           annotations and so on. The container is named `flin`.
                         nullable: true
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       scratchClaimName:
                         description: |-
-                          The name of a PersistentVolumeClaim with room for the replayed log and the keys that it
-                          changes. By default they are kept on the disk of the machine.
+                          The name of a PersistentVolumeClaim with space for the replayed log and the keys that it
+                          changes. By default, they are kept on the host's disk.
                         maxLength: 253
                         minLength: 1
                         nullable: true
                         type: string
                       scratchSize:
                         description: |-
-                          Without `scratchClaimName`, how much of the machine's disk is reserved and may be used. By
-                          default 1Gi is reserved and 20Gi may be used.
+                          How much of the host's disk to reserve and allow if `scratchClaimName` is unset. By default,
+                          1Gi is reserved and 20Gi is allowed.
                         nullable: true
                         pattern: ^[0-9]+(\.[0-9]+)?(m|Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
                         x-kubernetes-int-or-string: true
                       store:
-                        description: Where the backup is.
+                        description: Where the backup is stored.
                         properties:
                           bytesPerSecond:
-                            description: The highest rate in bytes per second, for example `50Mi`. There is no limit by default.
+                            description: |-
+                              The maximum transfer rate in bytes per second, for example `50Mi`. There is no limit by
+                              default.
                             maxLength: 12
                             nullable: true
                             pattern: ^[1-9][0-9]*(Mi|Gi)$
                             type: string
                           encryptionSecretName:
                             description: |-
-                              The name of a Secret with the key `passphrase`, which encrypts the backups. They cannot be
-                              restored without it, so keep a copy outside of Kubernetes.
+                              The name of a Secret whose `passphrase` key is used to encrypt the backups. The backups
+                              cannot be restored without the passphrase, so keep a copy of it outside Kubernetes.
                             maxLength: 253
                             minLength: 1
                             nullable: true
                             type: string
                           path:
-                            description: The folder in the bucket or on the volume, for example `flin/daily`.
+                            description: The directory in the bucket or on the volume, for example `flin/daily`.
                             maxLength: 512
                             nullable: true
                             pattern: ^\w[-.\w]*(/\w[-.\w]*)*/?$
                             type: string
                           s3:
-                            description: A bucket of S3 or of a compatible service.
+                            description: A bucket in S3 or an S3-compatible service.
                             nullable: true
                             properties:
                               bucket:
@@ -239,7 +241,7 @@ spec:
                             - message: s3 needs either credentialsSecretName or serviceAccountName
                               rule: has(self.credentialsSecretName) != has(self.serviceAccountName)
                           volume:
-                            description: A volume.
+                            description: A persistent volume.
                             nullable: true
                             properties:
                               claimName:
@@ -256,8 +258,8 @@ spec:
                           rule: has(self.s3) != has(self.volume)
                       time:
                         description: |-
-                          Replay the log archive up to this time, for example `2026-03-01T14:30:00.250Z`, or all of
-                          it with `latest`. By default only the backup is restored.
+                          Replays the log archive up to this time, such as `2026-03-01T14:30:00.250Z`, or to the end
+                          with `latest`. By default, only the backup is restored.
                         maxLength: 40
                         nullable: true
                         pattern: ^(latest|\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[-+]\d\d:\d\d))$
@@ -267,37 +269,35 @@ spec:
                     type: object
                 type: object
               config:
-                description: |-
-                  Settings of the nodes. Settings without a value have the default of the node. A change
-                  restarts one node at a time.
+                description: Node settings. Unset settings use the node's defaults. A change restarts one node at a time.
                 properties:
                   blockCacheBytes:
-                    description: 'The memory for blocks of data that were read from disk. If it is not set: a sixteenth of `memory_bytes`. Indexes and filters that need more take it from the cache of records. In bytes.'
+                    description: The memory for caching data blocks that were read from disk. Defaults to 1/16 of `memory_bytes`. If indexes and filters need more than this, they take the extra memory from the row cache. In bytes.
                     format: int64
                     maximum: 1099511627776.0
                     minimum: 1048576.0
                     nullable: true
                     type: integer
                   console:
-                    description: Whether `http_address` serves the web console. It has the same users and rights as the other ports.
+                    description: Whether `http_address` serves the web console. The console uses the same users and permissions as the other ports.
                     nullable: true
                     type: boolean
                   eventLoops:
-                    description: The number of threads that serve Redis clients and execute their commands. With 0 there is one for each processor of the node. In a pod only those count that it requests, but at least two.
+                    description: The number of threads that serve Redis clients and execute their commands. If this is 0, the node uses one thread per CPU. In a pod, only the requested CPUs are counted, with a minimum of two.
                     format: int32
                     maximum: 256.0
                     minimum: 0.0
                     nullable: true
                     type: integer
                   evictAboveBytes:
-                    description: 'For caches: the size of the live data of the whole cluster, keys and values counted once, above which keys are evicted. If it is not set, nothing is evicted. It must be the same on all nodes. In bytes.'
+                    description: The size of the cluster's live data above which keys are evicted, for using Flin as a cache. The size covers the whole cluster and counts each key and value once. If this is not set, nothing is evicted. The value must be the same on all nodes. In bytes.
                     format: int64
                     maximum: 1125899906842624.0
                     minimum: 1048576.0
                     nullable: true
                     type: integer
                   evictionPolicy:
-                    description: Which keys are evicted above `evict_above_bytes`, as `maxmemory-policy` in Redis. `volatile` policies take only keys with a time to live; `allkeys` policies also others, except queues, streams and topics. `ttl` takes those that expire soonest, and `lru` those that were used longest ago; `lfu` does the same. If no key may be evicted, writes that add data get `OOM`. It must be the same on all nodes.
+                    description: Which keys are evicted when the data exceeds `evict_above_bytes`, like `maxmemory-policy` in Redis. The `volatile` policies only evict keys that have a time to live. The `allkeys` policies evict other keys too, except for queues, streams and topics. `ttl` evicts the keys that expire soonest, and both `lru` and `lfu` evict the least recently used keys. If no key can be evicted, writes that add data fail with `OOM`. The value must be the same on all nodes.
                     enum:
                     - noeviction
                     - volatile-ttl
@@ -310,22 +310,22 @@ spec:
                     nullable: true
                     type: string
                   identifyAsRedis:
-                    description: Whether `HELLO` names the server `redis` instead of `flin`. redis-py needs that for client-side caching.
+                    description: Whether `HELLO` reports the server name as `redis` instead of `flin`. redis-py requires this for client-side caching.
                     nullable: true
                     type: boolean
                   leaseReads:
-                    description: Whether a leader answers reads alone for about half a second after a majority confirmed it. Turn it off if machines can be paused without their clocks counting the pause, as some hypervisors do. Every read then costs a round trip between nodes.
+                    description: Whether a leader serves reads without contacting other nodes for about half a second after a majority has confirmed its leadership. Turn this off if hosts can be paused without their clocks counting the pause, as happens with some hypervisors. Every read then costs a round trip between nodes.
                     nullable: true
                     type: boolean
                   logBudgetBytes:
-                    description: The disk space for the raft log, at least four times `log_segment_bytes`. Above it the oldest quarter is removed. While the disk has room, the log grows to twice this size for a follower that is down, and to eight times, or the size of the data, for one that catches up. Followers that need removed entries get a snapshot. On a volume below 4GiB the default is an eighth of the volume. In bytes.
+                    description: The disk space for the Raft log, which must be at least four times `log_segment_bytes`. When the log exceeds this size, its oldest 25% is removed. As long as the disk has free space, the log can grow to twice this size for a follower that is down. For a follower that is catching up, it can grow to eight times this size, or to the size of the data if that is larger. Followers that need removed entries receive a snapshot instead. On a volume smaller than 4GiB, the default is 1/8 of the volume. In bytes.
                     format: int64
                     maximum: 1099511627776.0
                     minimum: 67108864.0
                     nullable: true
                     type: integer
                   logLevel:
-                    description: The log level, or a list of levels by module.
+                    description: The log level, or a list of per-module levels.
                     enum:
                     - error
                     - warn
@@ -335,14 +335,14 @@ spec:
                     nullable: true
                     type: string
                   maxConnections:
-                    description: The number of connections that each port for clients (RESP, Redis Cluster and gRPC) accepts at the same time. Further ones are closed; Redis clients get an error before that.
+                    description: The maximum number of concurrent connections on each client port (RESP, Redis Cluster and gRPC). Additional connections are closed, and Redis clients receive an error first.
                     format: int32
                     maximum: 1000000.0
                     minimum: 1.0
                     nullable: true
                     type: integer
                   maxRequestBytes:
-                    description: The size of the largest request, with all its arguments. A payload of `RESTORE` above 16MiB does not count, and may have 64MiB. In bytes.
+                    description: The maximum size of a request, including all its arguments. A `RESTORE` payload larger than 16MiB does not count towards this limit, and can be up to 64MiB. In bytes.
                     format: int64
                     maximum: 50331648.0
                     minimum: 65536.0
@@ -356,7 +356,7 @@ spec:
                     nullable: true
                     type: integer
                   writeBufferBytes:
-                    description: 'The size of a write buffer (memtable). Recent writes take up to four times as much. If it is not set: a thirty-second of `memory_bytes`. In bytes.'
+                    description: The size of one write buffer (memtable). Recent writes can use up to four times this much memory. Defaults to 1/32 of `memory_bytes`. In bytes.
                     format: int64
                     maximum: 68719476736.0
                     minimum: 1048576.0
@@ -366,28 +366,28 @@ spec:
               deletionProtection:
                 default: false
                 description: |-
-                  Whether the API server refuses to delete the FlinCluster and its namespace. It needs the
-                  admission policies that come with the definitions; the condition DeletionProtected says whether
-                  they exist.
+                  Whether the API server denies deletion of the FlinCluster and its namespace. Requires the
+                  admission policies shipped with the CRDs. The DeletionProtected condition shows whether they
+                  exist.
                 type: boolean
               demoted:
                 description: |-
-                  Whether the cluster refuses all clients, so that its standby can take over without losing a
-                  write. It keeps its data, and its archive goes on.
+                  Whether the cluster rejects all clients so that its standby can take over without losing
+                  writes. It keeps its data and continues archiving.
                 type: boolean
               externalAccess:
                 description: |-
-                  An address for each node, for Redis Cluster clients outside of Kubernetes. It can be changed
-                  at any time.
+                  Gives each node an address for Redis Cluster clients outside Kubernetes. Can be changed at
+                  any time.
                 nullable: true
                 properties:
                   annotations:
                     additionalProperties:
                       type: string
-                    description: Annotations of the Services. In their values `{node}` stands for the name of the pod.
+                    description: Annotations for the Services. `{node}` in a value is replaced by the pod name.
                     type: object
                   externalTrafficPolicy:
-                    description: How a Service routes clients from outside of Kubernetes.
+                    description: How a Service routes clients from outside Kubernetes.
                     enum:
                     - Cluster
                     - Local
@@ -395,28 +395,28 @@ spec:
                     type: string
                   host:
                     description: |-
-                      The host that nodes advertise, in which `{node}` stands for the name of the pod. The default
-                      is the address of the load balancer, or with `NodePort` that of the pod's machine.
+                      The host that nodes advertise, with `{node}` replaced by the pod name. Defaults to the load
+                      balancer's address, or with `NodePort` to the address of the pod's host.
                     maxLength: 200
                     nullable: true
                     pattern: ^([-a-z0-9.]|\{node\})+$
                     type: string
                   loadBalancerClass:
                     description: |-
-                      The controller of the load balancer; that of the cloud by default. Kubernetes does not let it
-                      change while the type is `LoadBalancer`.
+                      The load balancer controller, by default the cloud provider's. Kubernetes forbids changing
+                      it while the type is `LoadBalancer`.
                     maxLength: 317
                     minLength: 1
                     nullable: true
                     type: string
                   loadBalancerSourceRanges:
-                    description: The networks from which the load balancers accept clients; all by default.
+                    description: The networks from which the load balancers accept clients. Defaults to all.
                     items:
                       type: string
                     nullable: true
                     type: array
                   port:
-                    description: The port of the Services, which nodes advertise. The default is 6384.
+                    description: The Service port that nodes advertise. Defaults to 6384.
                     format: int32
                     maximum: 65535.0
                     minimum: 1.0
@@ -445,23 +445,23 @@ spec:
                   rule: self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)
               hibernated:
                 default: false
-                description: Whether all pods are stopped. The volumes keep the data.
+                description: Whether all pods are stopped. The data remains on the volumes.
                 type: boolean
               image:
                 description: |-
-                  The image of the nodes. The default is the node image of the operator that created the
-                  cluster. A change restarts one node at a time, each after the previous one is ready again. A
-                  version that cannot read the data of the cluster is rejected in the condition Progressing.
+                  The node image. Defaults to the node image of the operator that created the cluster. A
+                  change restarts one node at a time, waiting for each to be ready again. A version that
+                  cannot read the cluster's data is rejected, as reported in the Progressing condition.
                 maxLength: 512
                 minLength: 1
                 nullable: true
                 type: string
               keyFamilies:
                 description: |-
-                  Prefixes of keys in which one `*` stands for a name, such as `bull:*:`. All keys with the
-                  same prefix share a partition, so scripts on them stay fast on any number of nodes. Without
-                  this field a new cluster gets `bull:*:`, a standby takes the families of its source, and an
-                  existing cluster keeps what it has. They cannot be changed, and need version 0.5.0.
+                  Key prefixes in which one `*` matches a name, such as `bull:*:`. Keys with the same prefix
+                  share a partition, so scripts on them stay fast on any number of nodes. If unset, a new
+                  cluster uses `bull:*:`, a standby inherits its source's families, and an existing cluster
+                  keeps its own. Cannot be changed. Requires version 0.5.0.
                 items:
                   maxLength: 64
                   type: string
@@ -475,17 +475,17 @@ spec:
                 additionalProperties:
                   type: string
                 description: |-
-                  Labels for the StatefulSet, Services, ConfigMaps, Secrets, volume claims and so on. They do not
-                  replace those of the operator. Pods get theirs from `podTemplate`.
+                  Labels for the StatefulSet, Services, ConfigMaps, Secrets, volume claims and so on. They do
+                  not override the operator's labels. Set pod labels in `podTemplate`.
                 type: object
               maintenance:
-                description: Takes one node out of service, for work on its machine.
+                description: Takes one node out of service for maintenance on its host.
                 nullable: true
                 properties:
                   node:
                     description: |-
-                      The name of its pod. The node leads no partition, gets no new clients, can be evicted, and is
-                      not replaced while it is down.
+                      The node's pod name. The node leads no partitions, gets no new clients, can be evicted, and
+                      is not replaced while it is down.
                     maxLength: 63
                     minLength: 1
                     type: string
@@ -494,21 +494,21 @@ spec:
                 type: object
               metrics:
                 description: |-
-                  The metrics endpoint. Without this field, a new cluster asks for credentials if it has TLS,
-                  and an existing one stays as it is. A change restarts one node at a time.
+                  The metrics endpoint. If unset, a new cluster requires credentials if it uses TLS, and an
+                  existing cluster is left unchanged. A change restarts one node at a time.
                 nullable: true
                 properties:
                   authentication:
                     description: |-
-                      Whether port 6382 asks for credentials, except on `/healthz` and `/readyz`, and is left out
-                      of the Service for clients. The Secret `<name>-metrics` has credentials.
+                      Whether port 6382 requires credentials (except for `/healthz` and `/readyz`) and is omitted
+                      from the client Service. The credentials are in the Secret `<name>-metrics`.
                     type: boolean
                 required:
                 - authentication
                 type: object
               partitions:
                 default: 64
-                description: The number of partitions that share the 16384 hash slots. It cannot be changed.
+                description: The number of partitions that share the 16384 hash slots. Cannot be changed.
                 format: int32
                 maximum: 1024.0
                 minimum: 1.0
@@ -519,22 +519,22 @@ spec:
               paused:
                 default: false
                 description: |-
-                  Whether the operator leaves the cluster as it is. It still updates the status, the
-                  PodDisruptionBudget, the Service for the leader, TLS, passwords and the retention of volumes.
+                  Whether the operator stops changing the cluster. It still updates the status, the
+                  PodDisruptionBudget, the leader Service, TLS, passwords and volume retention.
                 type: boolean
               podTemplate:
                 description: |-
-                  A strategic merge patch of the pod template: labels, annotations, affinity, sidecars and so
-                  on. The container of the node is named `node`. A change restarts one node at a time.
+                  A strategic merge patch for the pod template, to add labels, annotations, affinity, sidecars
+                  and so on. The node's container is named `node`. A change restarts one node at a time.
                 nullable: true
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               raftGroups:
                 description: |-
-                  The number of Raft groups that own the partitions, at most `partitions`. Without it, the
-                  number follows the nodes. Transactions and scripts within one group are faster; more groups
-                  spread data and writes over more nodes. It can be changed or removed at any time: groups are
-                  split and merged while clients are served.
+                  The number of Raft groups that own the partitions, at most `partitions`. If unset, it
+                  follows the node count. Transactions and scripts are faster within one group, while more
+                  groups spread data and writes over more nodes. Can be changed or removed at any time, and
+                  groups are split and merged online.
                 format: int32
                 maximum: 1024.0
                 minimum: 1.0
@@ -545,12 +545,12 @@ spec:
                   maxMoves: 4
                   paused: false
                   replaceAfterSeconds: 600
-                description: How replicas are moved between nodes. It can be changed at any time.
+                description: How replicas are moved between nodes. Can be changed at any time.
                 properties:
                   bytesPerSecond:
                     description: |-
-                      The highest rate at which a node sends replicas, in bytes per second, for example `50Mi`; at
-                      least `64Ki`. By default moves go as fast as they can without slowing down clients.
+                      The maximum rate at which a node sends replicas, in bytes per second, such as `50Mi`. At
+                      least `64Ki`. By default, moves run as fast as possible without slowing down clients.
                     maxLength: 20
                     nullable: true
                     pattern: ^[0-9]+(\.[0-9]+)?(Ki|Mi|Gi|Ti|k|M|G|T)?$
@@ -560,7 +560,7 @@ spec:
                       rule: quantity(self).compareTo(quantity('64Ki')) >= 0
                   maxMoves:
                     default: 4
-                    description: The number of replicas that are moved at the same time in the whole cluster.
+                    description: The maximum number of concurrent replica moves in the cluster.
                     format: int32
                     maximum: 64.0
                     minimum: 1.0
@@ -568,14 +568,14 @@ spec:
                   paused:
                     default: false
                     description: |-
-                      Whether no new move starts. Moves in progress are finished, and a change of `replicas`
+                      Whether new moves are paused. Moves in progress still finish, and a change to `replicas`
                       waits.
                     type: boolean
                   replaceAfterSeconds:
                     default: 600
                     description: |-
-                      After how many seconds without a heartbeat the replicas of a node are created anew on other
-                      nodes, if there is space; 0 for never.
+                      The seconds without a heartbeat after which a node's replicas are rebuilt on other nodes,
+                      space permitting, or 0 for never.
                     format: int32
                     maximum: 31536000.0
                     minimum: 0.0
@@ -584,9 +584,9 @@ spec:
               replicas:
                 default: 3
                 description: |-
-                  The number of nodes (pods), at least `replicationFactor`. It can be changed at any time,
-                  also during another change: partitions move while clients are served. If the data does not
-                  fit on fewer nodes, the condition Progressing says so and nothing changes.
+                  The number of nodes (pods), at least `replicationFactor`. Can be changed at any time, even
+                  during another change, and partitions move online. If the data would not fit on fewer nodes,
+                  nothing changes and the Progressing condition explains why.
                 format: int32
                 maximum: 100.0
                 minimum: 1.0
@@ -594,9 +594,9 @@ spec:
               replicationFactor:
                 default: 3
                 description: |-
-                  The number of replicas of each partition, on different nodes: 1, 3 or 5. An acknowledged
-                  write is on the disks of a majority of them. It can be changed at any time; replicas are
-                  added or removed while clients are served.
+                  The number of replicas of each partition, each on a different node: 1, 3 or 5. An
+                  acknowledged write is on disk on a majority of the replicas. Can be changed at any time, and
+                  replicas are added or removed online.
                 enum:
                 - 1
                 - 3
@@ -617,7 +617,7 @@ spec:
                       x-kubernetes-int-or-string: true
                     default:
                       memory: 1Gi
-                    description: The resources that the pod cannot exceed.
+                    description: The resource limits of the pod.
                     type: object
                   requests:
                     additionalProperties:
@@ -626,23 +626,23 @@ spec:
                     default:
                       cpu: 100m
                     description: |-
-                      The resources that are reserved for the pod. Without `memory`, Kubernetes reserves the
-                      limit, by which the node sizes its caches.
+                      The resources reserved for the pod. If `memory` is unset, Kubernetes reserves the limit,
+                      which the node uses to size its caches.
                     type: object
                 type: object
               restartedAt:
-                description: Any text, by convention the time. A change restarts one node at a time.
+                description: Any text, usually a timestamp. A change restarts one node at a time.
                 maxLength: 64
                 minLength: 1
                 nullable: true
                 type: string
               scheduling:
                 description: |-
-                  Constraints on where pods run. Pods are always spread over hosts and zones as far as
-                  possible. A change restarts one node at a time.
+                  Constraints on where pods run. Pods are always spread across hosts and zones where possible.
+                  A change restarts one node at a time.
                 properties:
                   imagePullSecrets:
-                    description: The names of Secrets to pull the image with.
+                    description: The names of the Secrets for pulling the image.
                     items:
                       type: string
                     maxItems: 16
@@ -650,7 +650,7 @@ spec:
                   nodeSelector:
                     additionalProperties:
                       type: string
-                    description: Labels that a machine must have.
+                    description: Labels that a Kubernetes node must have.
                     type: object
                   priorityClassName:
                     description: The PriorityClass of the pods.
@@ -687,18 +687,18 @@ spec:
                 default:
                   leader: false
                   type: ClusterIP
-                description: The Service for clients. It can be changed at any time.
+                description: The Service for clients. Can be changed at any time.
                 properties:
                   annotations:
                     additionalProperties:
                       type: string
-                    description: Annotations of the Service, for load balancer controllers.
+                    description: Annotations for the Service, used by load balancer controllers.
                     type: object
                   dualStack:
-                    description: Whether the Service has addresses of both IP families, where Kubernetes has both.
+                    description: Whether the Service gets both IPv4 and IPv6 addresses, if Kubernetes supports both.
                     type: boolean
                   externalTrafficPolicy:
-                    description: How a Service routes clients from outside of Kubernetes.
+                    description: How a Service routes clients from outside Kubernetes.
                     enum:
                     - Cluster
                     - Local
@@ -707,36 +707,36 @@ spec:
                   leader:
                     default: false
                     description: |-
-                      Whether there is also a ClusterIP Service `<name>-leader`, which leads to the node that leads
-                      most partitions. Its clients save the forwarding of their requests.
+                      Whether to also create a ClusterIP Service `<name>-leader` that routes to the node leading
+                      the most partitions. Its clients avoid request forwarding.
                     type: boolean
                   loadBalancerClass:
                     description: |-
-                      The controller of the load balancer; that of the cloud by default. Kubernetes does not let it
-                      change while the type is `LoadBalancer`.
+                      The load balancer controller, by default the cloud provider's. Kubernetes forbids changing
+                      it while the type is `LoadBalancer`.
                     maxLength: 317
                     minLength: 1
                     nullable: true
                     type: string
                   loadBalancerSourceRanges:
-                    description: The networks from which the load balancer accepts clients; all by default.
+                    description: The networks from which the load balancer accepts clients. Defaults to all.
                     items:
                       type: string
                     nullable: true
                     type: array
                   nodePorts:
-                    description: Ports on every machine. Kubernetes chooses those without a value.
+                    description: The ports on every host. Kubernetes picks any that are unset.
                     nullable: true
                     properties:
                       grpc:
-                        description: For gRPC.
+                        description: The gRPC port.
                         format: int32
                         maximum: 65535.0
                         minimum: 1.0
                         nullable: true
                         type: integer
                       resp:
-                        description: For the Redis protocol.
+                        description: The Redis protocol port.
                         format: int32
                         maximum: 65535.0
                         minimum: 1.0
@@ -746,8 +746,8 @@ spec:
                   type:
                     default: ClusterIP
                     description: |-
-                      The type: reachable inside the Kubernetes cluster, on a port of every machine, or through a
-                      load balancer.
+                      How the Service is exposed: inside the Kubernetes cluster, on a port of every host, or
+                      through a load balancer.
                     enum:
                     - ClusterIP
                     - NodePort
@@ -763,20 +763,23 @@ spec:
                   rule: self.type == 'LoadBalancer' || (!has(self.loadBalancerSourceRanges) && !has(self.loadBalancerClass))
               standby:
                 description: |-
-                  Follow the archive of another cluster with as many partitions, and refuse clients until a
-                  promotion. It works in a new cluster, and in a `demoted` one whose standby has taken over.
+                  Follows the archive of another cluster with the same partition count, and rejects clients
+                  until promoted. Works in a new cluster, or a `demoted` one whose standby has taken over.
                 nullable: true
                 properties:
                   clusterId:
-                    description: The id of the source, if the store has backups of several other clusters.
+                    description: |-
+                      The id of the source cluster. Required if the store contains backups of several other
+                      clusters.
                     maxLength: 128
                     nullable: true
                     pattern: ^[-.\w]+$
                     type: string
                   podTemplate:
                     description: |-
-                      A strategic merge patch of the pod that follows the archive: resources, variables, volumes,
-                      labels, annotations and so on. The container is named `flin`.
+                      A strategic merge patch for the pod that follows the archive, for setting resources,
+                      environment variables, volumes, labels, annotations and so on. The container is named
+                      `flin`.
                     nullable: true
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
@@ -789,36 +792,40 @@ spec:
                     type: string
                   scratchSize:
                     description: |-
-                      How much of the machine's disk is reserved and may be used for the log of one round. By
-                      default 1Gi is reserved and 20Gi may be used.
+                      The disk space on the Kubernetes node for the log that is downloaded in one round. The size
+                      is both reserved and used as the limit. By default, 1Gi is reserved and the limit is 20Gi.
                     nullable: true
                     pattern: ^[0-9]+(\.[0-9]+)?(m|Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
                     x-kubernetes-int-or-string: true
                   store:
-                    description: The `store` of the source's FlinBackupSchedule, which needs `logArchive`. It is only read.
+                    description: |-
+                      The `store` of the source cluster's FlinBackupSchedule, which must have `logArchive`
+                      enabled. The standby only reads from the store.
                     properties:
                       bytesPerSecond:
-                        description: The highest rate in bytes per second, for example `50Mi`. There is no limit by default.
+                        description: |-
+                          The maximum transfer rate in bytes per second, for example `50Mi`. There is no limit by
+                          default.
                         maxLength: 12
                         nullable: true
                         pattern: ^[1-9][0-9]*(Mi|Gi)$
                         type: string
                       encryptionSecretName:
                         description: |-
-                          The name of a Secret with the key `passphrase`, which encrypts the backups. They cannot be
-                          restored without it, so keep a copy outside of Kubernetes.
+                          The name of a Secret whose `passphrase` key is used to encrypt the backups. The backups
+                          cannot be restored without the passphrase, so keep a copy of it outside Kubernetes.
                         maxLength: 253
                         minLength: 1
                         nullable: true
                         type: string
                       path:
-                        description: The folder in the bucket or on the volume, for example `flin/daily`.
+                        description: The directory in the bucket or on the volume, for example `flin/daily`.
                         maxLength: 512
                         nullable: true
                         pattern: ^\w[-.\w]*(/\w[-.\w]*)*/?$
                         type: string
                       s3:
-                        description: A bucket of S3 or of a compatible service.
+                        description: A bucket in S3 or an S3-compatible service.
                         nullable: true
                         properties:
                           bucket:
@@ -859,7 +866,7 @@ spec:
                         - message: s3 needs either credentialsSecretName or serviceAccountName
                           rule: has(self.credentialsSecretName) != has(self.serviceAccountName)
                       volume:
-                        description: A volume.
+                        description: A persistent volume.
                         nullable: true
                         properties:
                           claimName:
@@ -883,8 +890,8 @@ spec:
                   onScaleDown:
                     default: Retain
                     description: |-
-                      What happens to the volume of a node that a scale-down removes, after its data has moved to
-                      other nodes: `Retain` keeps it, `Delete` deletes it.
+                      What happens to a node's volume after a scale-down has moved its data to other nodes and
+                      removed it. `Retain` keeps the volume, and `Delete` deletes it.
                     enum:
                     - Retain
                     - Delete
@@ -892,23 +899,23 @@ spec:
                   retain:
                     default: Retain
                     description: |-
-                      What happens to the volumes when the FlinCluster is deleted: `Retain` keeps them with their
-                      data, for `spec.adopt`; `Delete` deletes them.
+                      What happens to the volumes when the FlinCluster is deleted. `Retain` keeps them and their
+                      data for `spec.adopt`, and `Delete` deletes them.
                     enum:
                     - Retain
                     - Delete
                     type: string
                   size:
                     description: |-
-                      The size of each node's volume, for example `10Gi`; at least `1Gi`. Volumes grow while
-                      clients are served if their StorageClass allows it. They never shrink.
+                      The size of each node's volume, such as `10Gi`. At least `1Gi`. Volumes are expanded online
+                      if their StorageClass allows it, and never shrink.
                     maxLength: 20
                     pattern: ^[0-9]+(\.[0-9]+)?(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
                     type: string
                   storageClassName:
                     description: |-
-                      The StorageClass of the volumes. The default is that of the Kubernetes cluster. It cannot be
-                      changed once the cluster is formed.
+                      The StorageClass of the volumes. Defaults to the Kubernetes cluster's default. Cannot be
+                      changed once the cluster has formed.
                     maxLength: 253
                     minLength: 1
                     nullable: true
@@ -920,26 +927,26 @@ spec:
                 - message: storage.size must be at least 1Gi
                   rule: quantity(self.size).compareTo(quantity('1Gi')) >= 0
               tls:
-                description: TLS on all ports; off by default. It can be changed at any time, and no node is restarted.
+                description: TLS for all ports, off by default. Can be changed at any time without restarting nodes.
                 nullable: true
                 properties:
                   caGeneration:
                     default: 0
-                    description: Increase it to replace the operator's CA.
+                    description: Increase this to replace the operator's CA.
                     format: int32
                     minimum: 0.0
                     type: integer
                   caGraceSeconds:
                     default: 604800
-                    description: For how many seconds a new CA is published to clients before the nodes use it.
+                    description: How long a new CA is published to clients before the nodes use it, in seconds.
                     format: int32
                     maximum: 1209600.0
                     minimum: 0.0
                     type: integer
                   extraNames:
                     description: |-
-                      More DNS names and IP addresses for the operator's certificate, such as those of a load
-                      balancer.
+                      Additional DNS names and IP addresses for the operator-issued certificate, such as a load
+                      balancer's.
                     items:
                       maxLength: 253
                       pattern: ^(\*\.)?[-a-z0-9.:]+$
@@ -948,8 +955,8 @@ spec:
                     type: array
                   mode:
                     description: |-
-                      `Required` accepts only TLS, `Optional` also plain connections, `"Off"` only plain ones.
-                      YAML needs the quotes around the last.
+                      `Required` accepts only TLS, `Optional` also plaintext, and `"Off"` only plaintext. `"Off"`
+                      must be quoted in YAML.
                     enum:
                     - 'Off'
                     - Optional
@@ -957,8 +964,8 @@ spec:
                     type: string
                   secretName:
                     description: |-
-                      The name of a Secret with `tls.crt`, `tls.key` and `ca.crt`, as cert-manager writes it. By
-                      default the operator issues and renews the certificate with a CA of its own.
+                      The name of a Secret with `tls.crt`, `tls.key` and `ca.crt`, as written by cert-manager. By
+                      default, the operator issues and renews the certificate with its own CA.
                     maxLength: 253
                     minLength: 1
                     nullable: true
@@ -972,22 +979,22 @@ spec:
               upgrade:
                 default:
                   finalizeAfterSeconds: 86400
-                description: When an upgrade of the nodes is finalized. It can be changed at any time.
+                description: When a node upgrade is finalized. Can be changed at any time.
                 properties:
                   finalizeAfterSeconds:
                     default: 86400
                     description: |-
-                      After how many seconds an upgrade is finalized, counted from when all nodes run the new
-                      version and are healthy; 0 for never. After that, nodes of the previous version do not start
-                      any more.
+                      The delay in seconds before an upgrade is finalized, counted from when all nodes are healthy
+                      on the new version, or 0 for never. After finalization, the previous version no longer
+                      starts.
                     format: int32
                     maximum: 31536000.0
                     minimum: 0.0
                     type: integer
                   finalizeVersion:
                     description: |-
-                      Finalize the upgrade to this version, for example `0.2.0`, as soon as all nodes run it and
-                      are healthy. It has no effect on upgrades to other versions.
+                      Finalizes the upgrade to this version, such as `0.2.0`, as soon as all nodes run it and are
+                      healthy. Has no effect on upgrades to other versions.
                     maxLength: 64
                     nullable: true
                     type: string
@@ -1012,28 +1019,28 @@ spec:
           status:
             default:
               observedGeneration: -1
-            description: The observed state of a cluster. It does not change while the cluster does not.
+            description: The observed state of a cluster. It only changes when the cluster does.
             nullable: true
             properties:
               bootstrap:
                 description: |-
-                  The bootstrap of the cluster. It is written before any object is created. If it is lost, it is
-                  recovered from the bootstrap ConfigMap or the volume claims.
+                  The cluster's bootstrap record, written before any object is created. If the record is lost,
+                  it is recovered from the bootstrap ConfigMap or the volume claims.
                 nullable: true
                 properties:
                   abandonedClusterId:
                     description: |-
-                      The id of an earlier attempt with more nodes, which never served clients. Its StatefulSet
-                      and volume claims are deleted.
+                      The id of an earlier bootstrap attempt that had more nodes and never served clients. That
+                      attempt's StatefulSet and volume claims are deleted.
                     nullable: true
                     type: string
                   clusterId:
-                    description: The id of the cluster, a random UUID.
+                    description: The cluster id, a random UUID.
                     type: string
                   members:
-                    description: The first nodes, by name.
+                    description: The initial nodes, by name.
                     items:
-                      description: One of the first nodes of a cluster.
+                      description: One of a cluster's initial nodes.
                       properties:
                         clientAddress:
                           description: The address for Redis Cluster clients.
@@ -1042,7 +1049,7 @@ spec:
                           description: The pod's name.
                           type: string
                         nodeId:
-                          description: Its id in the cluster.
+                          description: The node's id.
                           format: int64
                           type: integer
                         peerAddress:
@@ -1069,7 +1076,7 @@ spec:
                     - Formed
                     type: string
                   replicationFactor:
-                    description: The first number of replicas of each partition.
+                    description: The initial number of replicas per partition.
                     format: int32
                     type: integer
                 required:
@@ -1081,8 +1088,8 @@ spec:
                 type: object
               conditions:
                 description: |-
-                  The conditions Ready, Available, Progressing, Degraded and Rebalancing. NodesBlocked and Stalled
-                  exist only while they are true.
+                  The Ready, Available, Progressing, Degraded and Rebalancing conditions. NodesBlocked and
+                  Stalled are only present while true.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -1125,7 +1132,7 @@ spec:
                 nullable: true
                 type: string
               keyFamilies:
-                description: The key families of the cluster, from feature level 5 on.
+                description: The cluster's key families, at feature level 5 and above.
                 items:
                   maxLength: 64
                   type: string
@@ -1134,8 +1141,8 @@ spec:
                 type: array
               lastValidSpec:
                 description: |-
-                  The last spec that the operator and Kubernetes accepted, as JSON. The cluster runs with it while
-                  the current one is refused.
+                  The last spec that the operator and Kubernetes accepted, as JSON. The cluster uses it while
+                  the current spec is rejected.
                 nullable: true
                 type: string
               members:
@@ -1145,36 +1152,36 @@ spec:
                   properties:
                     alive:
                       default: false
-                      description: Whether the other nodes get heartbeats from it.
+                      description: Whether other nodes receive its heartbeats.
                       type: boolean
                     externalAddress:
-                      description: Its address by `spec.externalAccess`, as `host:port`.
+                      description: The node's `spec.externalAccess` address, as `host:port`.
                       nullable: true
                       type: string
                     leaders:
                       default: 0
-                      description: The number of partitions that it leads.
+                      description: The number of partitions the node leads.
                       format: int32
                       type: integer
                     message:
-                      description: Why it is not healthy, or leaves.
+                      description: Why the node is unhealthy or leaving.
                       nullable: true
                       type: string
                     name:
                       description: The pod's name.
                       type: string
                     nodeId:
-                      description: Its id in the cluster.
+                      description: The node's id.
                       format: int64
                       nullable: true
                       type: integer
                     ready:
                       default: false
-                      description: Whether its pod is ready, and so serves clients.
+                      description: Whether the pod is ready and serving clients.
                       type: boolean
                     replicas:
                       default: 0
-                      description: The number of its replicas.
+                      description: The node's replica count.
                       format: int32
                       type: integer
                   required:
@@ -1185,11 +1192,11 @@ spec:
                 - name
                 x-kubernetes-list-type: map
               nodeInMaintenance:
-                description: The node that is in maintenance, recorded before it is taken out of service.
+                description: The node under maintenance, recorded before it is taken out of service.
                 nullable: true
                 type: string
               observedGeneration:
-                description: The generation of the spec that the status is about.
+                description: The spec generation that this status describes.
                 format: int64
                 nullable: true
                 type: integer
@@ -1206,7 +1213,7 @@ spec:
                     format: int32
                     type: integer
                   underReplicated:
-                    description: Partitions with fewer live and caught-up replicas than they should have.
+                    description: Partitions with too few live, caught-up replicas.
                     format: int32
                     type: integer
                 required:
@@ -1237,19 +1244,21 @@ spec:
                 nullable: true
                 properties:
                   count:
-                    description: Their number.
+                    description: The number of groups.
                     format: int32
                     type: integer
                   hint:
-                    description: What would make the cluster faster.
+                    description: A suggestion for making the cluster faster.
                     nullable: true
                     type: string
                   lastScaleUp:
-                    description: What the last scale-up has achieved, or why it could not help and what would.
+                    description: What the last scale-up achieved, or why it did not help and what would.
                     nullable: true
                     type: string
                   uneven:
-                    description: Why the nodes hold the data unevenly, or why keys that are used together are in several groups.
+                    description: |-
+                      Why data is spread unevenly over the nodes, or why keys that are used together span several
+                      groups.
                     nullable: true
                     type: string
                   unevenReason:
@@ -1260,7 +1269,7 @@ spec:
                 - count
                 type: object
               ready:
-                description: The number of ready and of desired nodes, for example `3/3`.
+                description: The number of ready and desired nodes, such as `3/3`.
                 nullable: true
                 type: string
               readyReplicas:
@@ -1278,26 +1287,26 @@ spec:
                 nullable: true
                 properties:
                   backup:
-                    description: The backup that was made or restored.
+                    description: The backup that was created or restored.
                     nullable: true
                     properties:
                       clusterId:
-                        description: The id of the cluster that it was made of.
+                        description: The id of the cluster that was backed up.
                         type: string
                       keys:
-                        description: The number of keys.
+                        description: The number of keys in the backup.
                         format: int64
                         type: integer
                       name:
-                        description: Its name in the store, for `restoreFrom.backupName`.
+                        description: The backup's name in the store. Use it as `restoreFrom.backupName`.
                         type: string
                       storedBytes:
-                        description: Its size in the store in bytes.
+                        description: The backup's size in the store, in bytes.
                         format: int64
                         nullable: true
                         type: integer
                       time:
-                        description: The time of its data.
+                        description: The point in time that the backup's data reflects.
                         format: date-time
                         type: string
                     required:
@@ -1308,7 +1317,7 @@ spec:
                     type: object
                   message:
                     default: ''
-                    description: What it waits for, how far it is, or why it failed.
+                    description: What the backup or restore is waiting for, how far it has progressed, or why it failed.
                     type: string
                   phase:
                     default: Pending
@@ -1321,23 +1330,25 @@ spec:
                     - Skipped
                     type: string
                   problem:
-                    description: What went wrong last, such as a quota that refuses the pod. The message repeats it.
+                    description: |-
+                      The most recent problem, for example a quota that rejects the pod. The message includes this
+                      text too.
                     nullable: true
                     type: string
                   progress:
-                    description: The progress while it runs.
+                    description: The progress of the backup or restore while it is running.
                     nullable: true
                     properties:
                       bytes:
-                        description: The bytes that were copied.
+                        description: The number of bytes copied so far.
                         format: int64
                         type: integer
                       partitions:
-                        description: The number of partitions of the backup.
+                        description: The total number of partitions in the backup.
                         format: int32
                         type: integer
                       partitionsDone:
-                        description: The number of complete partitions.
+                        description: The number of partitions that have been copied completely.
                         format: int32
                         type: integer
                     required:
@@ -1348,8 +1359,8 @@ spec:
                 type: object
               rollout:
                 description: |-
-                  The progress of a rollout: the restart of nodes after a change of image, resources, settings
-                  or scheduling.
+                  The progress of a rollout, which restarts nodes after the image, resources, settings or
+                  scheduling change.
                 nullable: true
                 properties:
                   current:
@@ -1357,7 +1368,7 @@ spec:
                     nullable: true
                     type: string
                   message:
-                    description: What the rollout waits for, or why it is blocked.
+                    description: What the rollout is waiting for, or why it is blocked.
                     nullable: true
                     type: string
                   phase:
@@ -1368,7 +1379,7 @@ spec:
                     - Blocked
                     type: string
                   step:
-                    description: The steps of the restart of a pod.
+                    description: The steps of a pod restart.
                     enum:
                     - HandingOver
                     - Restarting
@@ -1388,26 +1399,26 @@ spec:
                 - phase
                 type: object
               scale:
-                description: The progress of a change of the number of nodes or replicas.
+                description: The progress of a change to the number of nodes or replicas.
                 nullable: true
                 properties:
                   bytesLeft:
-                    description: The estimated size of their live data in bytes.
+                    description: The estimated live data left to move, in bytes.
                     format: int64
                     nullable: true
                     type: integer
                   from:
-                    description: The number of nodes before the change; absent if no change is in progress.
+                    description: The number of nodes before the change. Absent if no change is in progress.
                     format: int32
                     nullable: true
                     type: integer
                   joining:
-                    description: Nodes that start for the first time, by name. They do not count as missing.
+                    description: The names of nodes starting for the first time. They do not count as missing.
                     items:
                       type: string
                     type: array
                   message:
-                    description: What the change waits for, or why it has not started.
+                    description: What the change is waiting for, or why it has not started.
                     nullable: true
                     type: string
                   phase:
@@ -1421,12 +1432,14 @@ spec:
                     - Shrinking
                     type: string
                   replicasLeft:
-                    description: The number of replicas left to move; in the phase Draining, the number on the leaving nodes.
+                    description: |-
+                      The number of replicas left to move. In the Draining phase, this is the number of replicas
+                      on the departing nodes.
                     format: int64
                     nullable: true
                     type: integer
                   to:
-                    description: The number of nodes after the change; absent if no change is in progress.
+                    description: The number of nodes after the change. Absent if no change is in progress.
                     format: int32
                     nullable: true
                     type: integer
@@ -1442,13 +1455,15 @@ spec:
                 nullable: true
                 properties:
                   followedUntil:
-                    description: The moment of the source that a promotion would give now. Its age is the lag.
+                    description: |-
+                      The point in the source's history that the standby would serve if it were promoted now. The
+                      age of this timestamp is the standby's lag.
                     format: date-time
                     nullable: true
                     type: string
                   message:
                     default: ''
-                    description: What it does or waits for.
+                    description: What the standby is doing or waiting for.
                     type: string
                   phase:
                     default: Pending
@@ -1461,16 +1476,18 @@ spec:
                     - Promoted
                     type: string
                   problem:
-                    description: Why it does not go on, such as a gap in the archive. The message repeats it.
+                    description: |-
+                      Why the standby is not making progress, for example a gap in the archive. The message
+                      includes this text too.
                     nullable: true
                     type: string
                   promotedAsOf:
-                    description: The moment of the source that the promotion has given.
+                    description: The point in the source's history at which the standby was promoted.
                     format: date-time
                     nullable: true
                     type: string
                   reloadedBecause:
-                    description: Why it has last discarded its data, and begun again with a full backup.
+                    description: Why the standby last discarded its data and started over from a full backup.
                     nullable: true
                     type: string
                   source:
@@ -1483,32 +1500,32 @@ spec:
                 nullable: true
                 properties:
                   size:
-                    description: The size that all volumes have reached. `spec.storage.size` can be set back to it.
+                    description: The size that all volumes have reached. `spec.storage.size` can be reverted to it.
                     maxLength: 32
                     type: string
                 required:
                 - size
                 type: object
               tls:
-                description: TLS; absent if it was never switched on.
+                description: The TLS state. Absent if TLS was never enabled.
                 nullable: true
                 properties:
                   available:
                     default: false
-                    description: Whether all nodes accept TLS, so that backups and the Secrets of users switch to it.
+                    description: Whether all nodes accept TLS. Once they do, backups and user Secrets switch to TLS.
                     type: boolean
                   caExpiresAt:
-                    description: When its CA expires.
+                    description: When the CA expires.
                     format: date-time
                     nullable: true
                     type: string
                   certificateExpiresAt:
-                    description: When the certificate of the nodes expires.
+                    description: When the nodes' certificate expires.
                     format: date-time
                     nullable: true
                     type: string
                   mode:
-                    description: The mode. It reaches that of the spec step by step.
+                    description: The current mode. It moves toward the spec's mode in steps.
                     enum:
                     - 'Off'
                     - Optional
@@ -1518,39 +1535,39 @@ spec:
                 - mode
                 type: object
               upgrade:
-                description: The feature level of the cluster, and an upgrade that is not final yet.
+                description: The cluster's feature level, and any upgrade not yet finalized.
                 nullable: true
                 properties:
                   featureLevel:
                     description: |-
-                      The feature level of the cluster: what its nodes may write. It rises when an upgrade is
-                      finalized, and never falls.
+                      The cluster's feature level, which limits what nodes may write. It increases when an upgrade
+                      is finalized and never decreases.
                     format: int32
                     type: integer
                   finalizeAt:
-                    description: When the upgrade is finalized; absent if only `spec.upgrade.finalizeVersion` does it.
+                    description: When the upgrade will be finalized. Absent if that requires `spec.upgrade.finalizeVersion`.
                     format: date-time
                     nullable: true
                     type: string
                   message:
-                    description: How to go back to the previous version, or what the upgrade waits for.
+                    description: How to roll back to the previous version, or what the upgrade is waiting for.
                     nullable: true
                     type: string
                   oldestVersion:
-                    description: The oldest version of Flin that can read the data of the cluster.
+                    description: The oldest Flin version that can read the cluster's data.
                     nullable: true
                     type: string
                   pendingVersion:
-                    description: The version that all nodes run, if the upgrade to it is not final yet.
+                    description: The version that all nodes run, if its upgrade is not finalized yet.
                     nullable: true
                     type: string
                   upgradedAt:
-                    description: When all nodes ran this version and were healthy for the first time.
+                    description: When all nodes were first healthy on this version.
                     format: date-time
                     nullable: true
                     type: string
                   versions:
-                    description: The versions of the nodes while they differ, the oldest first.
+                    description: The nodes' versions if they differ, oldest first.
                     items:
                       type: string
                     type: array
@@ -1558,11 +1575,11 @@ spec:
                 - featureLevel
                 type: object
               version:
-                description: The version of the nodes; the lowest one while they differ.
+                description: The nodes' version, or the lowest version if they differ.
                 nullable: true
                 type: string
               wakingSince:
-                description: When hibernation ended, while the nodes are still starting.
+                description: When hibernation ended. Only set while the nodes are starting.
                 format: date-time
                 nullable: true
                 type: string
@@ -1654,10 +1671,10 @@ spec:
         description: 'A queue of a FlinCluster: messages that are leased and acknowledged.'
         properties:
           spec:
-            description: The desired state of a queue. Fields without a value have their defaults.
+            description: The desired state of a queue. Unset fields use their defaults.
             properties:
               cluster:
-                description: The FlinCluster of the queue, in the same namespace. It cannot be changed.
+                description: The queue's FlinCluster, in the same namespace. Cannot be changed.
                 maxLength: 40
                 minLength: 1
                 type: string
@@ -1666,7 +1683,7 @@ spec:
                   rule: self == oldSelf
               deduplicationSeconds:
                 default: 300
-                description: For how many seconds the queue remembers the deduplication id of a message.
+                description: How long the queue remembers a message's deduplication id, in seconds.
                 format: int32
                 maximum: 315360000.0
                 minimum: 0.0
@@ -1674,8 +1691,8 @@ spec:
               deletionPolicy:
                 default: Retain
                 description: |-
-                  What happens to the queue when the FlinQueue is deleted: `Retain` keeps it in the cluster,
-                  `Delete` deletes it with all its messages.
+                  What happens to the queue when the FlinQueue is deleted. `Retain` keeps it in the cluster,
+                  and `Delete` deletes it with all its messages.
                 enum:
                 - Retain
                 - Delete
@@ -1683,44 +1700,48 @@ spec:
               dropOldest:
                 default: false
                 description: |-
-                  What happens to a new message beyond `maxLength`: `false` rejects it, `true` drops the
-                  oldest message of the lowest priority for it.
+                  How a new message is handled at `maxLength`. `false` rejects it, and `true` drops the oldest
+                  lowest-priority message instead.
                 type: boolean
               maxDeliveries:
                 default: 16
-                description: The number of deliveries after which an unacknowledged message is dead; 0 for never.
+                description: |-
+                  The number of deliveries after which an unacknowledged message becomes a dead letter, or 0
+                  for never.
                 format: int32
                 minimum: 0.0
                 type: integer
               maxLength:
                 default: 0
-                description: The highest number of messages, without dead ones; 0 for no limit.
+                description: The maximum number of messages, excluding dead letters, or 0 for no limit.
                 format: int64
                 minimum: 0.0
                 type: integer
               queue:
-                description: The key of the queue. The default is the name of the FlinQueue. It cannot be changed.
+                description: The queue's key. Defaults to the FlinQueue's name. Cannot be changed.
                 maxLength: 1024
                 minLength: 1
                 nullable: true
                 type: string
               retentionSeconds:
                 default: 0
-                description: The default time to live of messages in seconds; 0 for no limit.
+                description: The default message time to live in seconds, or 0 for no limit.
                 format: int32
                 maximum: 315360000.0
                 minimum: 0.0
                 type: integer
               retryDelayMaxSeconds:
                 default: 900
-                description: The longest such delay in seconds.
+                description: The maximum retry delay in seconds.
                 format: int32
                 maximum: 315360000.0
                 minimum: 0.0
                 type: integer
               retryDelaySeconds:
                 default: 0
-                description: The delay in seconds after the first delivery of a message has failed. It doubles with each further one.
+                description: |-
+                  The retry delay in seconds after a message's first failed delivery. It doubles with each
+                  further failure.
                 format: int32
                 maximum: 315360000.0
                 minimum: 0.0
@@ -1728,8 +1749,8 @@ spec:
               shards:
                 default: 1
                 description: |-
-                  The number of partitions that the queue is spread over, for a higher throughput. Messages
-                  are ordered within each shard. It can be increased, but not decreased.
+                  The number of partitions that the queue is spread over, for higher throughput. Messages are
+                  ordered within each shard. Can be increased but not decreased.
                 format: int32
                 maximum: 32.0
                 minimum: 1.0
@@ -1739,7 +1760,7 @@ spec:
                   rule: self >= oldSelf
               visibilitySeconds:
                 default: 30
-                description: The default length of a lease in seconds.
+                description: The default lease duration in seconds.
                 format: int32
                 maximum: 315360000.0
                 minimum: 1.0
@@ -1759,11 +1780,11 @@ spec:
             nullable: true
             properties:
               clusterId:
-                description: The id of the cluster that has it. Its data is only deleted in this cluster.
+                description: The id of the cluster that stores the data. Data is only deleted in this cluster.
                 nullable: true
                 type: string
               conditions:
-                description: The condition Ready.
+                description: The Ready condition.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -1799,23 +1820,23 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               messages:
-                description: The numbers of messages after the last reconcile.
+                description: The message counts as of the last reconcile.
                 nullable: true
                 properties:
                   dead:
-                    description: Dead messages, which reached `maxDeliveries`.
+                    description: Dead letters, which have reached `maxDeliveries`.
                     format: int64
                     type: integer
                   delayed:
-                    description: Messages that are delivered later.
+                    description: Messages scheduled for later delivery.
                     format: int64
                     type: integer
                   leased:
-                    description: Messages that are leased by consumers.
+                    description: Messages leased by consumers.
                     format: int64
                     type: integer
                   ready:
-                    description: Waiting messages.
+                    description: Messages waiting for delivery.
                     format: int64
                     type: integer
                 required:
@@ -1825,7 +1846,7 @@ spec:
                 - ready
                 type: object
               observedGeneration:
-                description: The generation of the spec that the status is about.
+                description: The spec generation that this status describes.
                 format: int64
                 nullable: true
                 type: integer
@@ -1902,10 +1923,10 @@ spec:
         description: 'A topic of a FlinCluster: a stream in several shards, with consumer groups.'
         properties:
           spec:
-            description: The desired state of a topic. Fields without a value have their defaults.
+            description: The desired state of a topic. Unset fields use their defaults.
             properties:
               cluster:
-                description: The FlinCluster of the topic, in the same namespace. It cannot be changed.
+                description: The topic's FlinCluster, in the same namespace. Cannot be changed.
                 maxLength: 40
                 minLength: 1
                 type: string
@@ -1914,40 +1935,40 @@ spec:
                   rule: self == oldSelf
               compact:
                 default: false
-                description: Whether each shard keeps only the last entry of each key. Entries without a key are kept.
+                description: Whether each shard keeps only the latest entry for each key. Entries without a key are kept.
                 type: boolean
               deletionPolicy:
                 default: Retain
                 description: |-
-                  What happens to the topic when the FlinTopic is deleted: `Retain` keeps it in the cluster,
-                  `Delete` deletes it with all its entries and groups.
+                  What happens to the topic when the FlinTopic is deleted. `Retain` keeps it in the cluster,
+                  and `Delete` deletes it with all its entries and groups.
                 enum:
                 - Retain
                 - Delete
                 type: string
               maxBytes:
                 default: 0
-                description: The approximate size of the entries that each shard keeps, in bytes; 0 for all.
+                description: The approximate size in bytes of the entries that each shard keeps, or 0 for no limit.
                 format: int64
                 minimum: 0.0
                 type: integer
               maxLength:
                 default: 0
-                description: The approximate number of entries that each shard keeps; 0 for all.
+                description: The approximate number of entries that each shard keeps, or 0 for no limit.
                 format: int64
                 minimum: 0.0
                 type: integer
               retentionSeconds:
                 default: 0
-                description: How long entries are kept, in seconds; 0 for no limit.
+                description: How long entries are kept in seconds, or 0 for no limit.
                 format: int32
                 maximum: 315360000.0
                 minimum: 0.0
                 type: integer
               shards:
                 description: |-
-                  The number of shards, and so of members of a group that can read at the same time. It cannot
-                  be changed.
+                  The number of shards, which limits how many members of a consumer group can read
+                  concurrently. Cannot be changed.
                 format: int32
                 maximum: 256.0
                 minimum: 1.0
@@ -1956,7 +1977,7 @@ spec:
                 - message: 'shards is fixed: entries with the same key must stay in the same shard'
                   rule: self == oldSelf
               topic:
-                description: The key of the topic. The default is the name of the FlinTopic. It cannot be changed.
+                description: The topic's key. Defaults to the FlinTopic's name. Cannot be changed.
                 maxLength: 1024
                 minLength: 1
                 nullable: true
@@ -1975,16 +1996,16 @@ spec:
             nullable: true
             properties:
               bytes:
-                description: Their approximate size in bytes.
+                description: The entries' approximate size in bytes.
                 format: int64
                 nullable: true
                 type: integer
               clusterId:
-                description: The id of the cluster that has it. Its data is only deleted in this cluster.
+                description: The id of the cluster that stores the data. Data is only deleted in this cluster.
                 nullable: true
                 type: string
               conditions:
-                description: The condition Ready.
+                description: The Ready condition.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -2020,12 +2041,12 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               entries:
-                description: The number of entries in all shards after the last reconcile.
+                description: The number of entries in all shards as of the last reconcile.
                 format: int64
                 nullable: true
                 type: integer
               groups:
-                description: The first hundred groups, by name.
+                description: The first 100 consumer groups, by name.
                 items:
                   description: A consumer group of a topic.
                   properties:
@@ -2034,11 +2055,11 @@ spec:
                       format: int64
                       type: integer
                     members:
-                      description: The number of its members.
+                      description: The number of members.
                       format: int32
                       type: integer
                     name:
-                      description: Its name.
+                      description: The group's name.
                       type: string
                   required:
                   - lag
@@ -2050,12 +2071,12 @@ spec:
                 - name
                 x-kubernetes-list-type: map
               lag:
-                description: The number of entries left to read for the slowest group; absent without groups.
+                description: The number of unread entries for the slowest group. Absent if there are no groups.
                 format: int64
                 nullable: true
                 type: integer
               observedGeneration:
-                description: The generation of the spec that the status is about.
+                description: The spec generation that this status describes.
                 format: int64
                 nullable: true
                 type: integer
@@ -2122,7 +2143,7 @@ spec:
         description: A user of a FlinCluster, with its rights and a Secret for applications.
         properties:
           spec:
-            description: The desired state of a user. It logs in with the name of the FlinUser.
+            description: The desired state of a user. The username is the FlinUser's name.
             properties:
               access:
                 description: The role of a user.
@@ -2135,7 +2156,7 @@ spec:
               channels:
                 default:
                 - '*'
-                description: Glob patterns of the channels that it may use. An empty list allows none.
+                description: Glob patterns for the channels the user may access. An empty list allows none.
                 items:
                   maxLength: 1024
                   minLength: 1
@@ -2143,7 +2164,7 @@ spec:
                 maxItems: 64
                 type: array
               cluster:
-                description: The FlinCluster of the user, in the same namespace. It cannot be changed.
+                description: The user's FlinCluster, in the same namespace. Cannot be changed.
                 maxLength: 40
                 minLength: 1
                 type: string
@@ -2153,7 +2174,9 @@ spec:
               keys:
                 default:
                 - '*'
-                description: Glob patterns of the keys, queues and topics that it may use. An empty list allows none.
+                description: |-
+                  Glob patterns for the keys, queues and topics the user may access. An empty list allows
+                  none.
                 items:
                   maxLength: 1024
                   minLength: 1
@@ -2164,34 +2187,34 @@ spec:
                 default:
                   generation: 0
                   graceSeconds: 86400
-                description: The source and the rotation of the password.
+                description: The password's source and rotation.
                 properties:
                   generation:
                     default: 0
                     description: |-
-                      Increase it to get a new password. A rotation waits until the one before has ended. It has no
-                      effect with `secretKeyRef`.
+                      Increase this to generate a new password. A rotation waits for the previous one to finish.
+                      Has no effect with `secretKeyRef`.
                     format: int32
                     minimum: 0.0
                     type: integer
                   graceSeconds:
                     default: 86400
                     description: |-
-                      For how many seconds after a rotation the previous password is valid, too. Then the
-                      connections that used it are closed.
+                      How long the previous password stays valid after a rotation, in seconds. Connections that
+                      used it are then closed.
                     format: int32
                     maximum: 31536000.0
                     minimum: 0.0
                     type: integer
                   secretKeyRef:
                     description: |-
-                      An existing Secret with the password, which the operator only reads. A change of it begins a
-                      rotation. Without it, the operator generates the password.
+                      An existing Secret that holds the password. The operator only reads it, and changing it
+                      starts a rotation. If unset, the operator generates the password.
                     nullable: true
                     properties:
                       key:
                         default: password
-                        description: The key. Line breaks at the end of its value are not a part of the password.
+                        description: The key. Trailing line breaks in its value are not part of the password.
                         maxLength: 253
                         pattern: ^[-._a-zA-Z0-9]+$
                         type: string
@@ -2205,7 +2228,7 @@ spec:
                     type: object
                 type: object
               rules:
-                description: ACL rules as in Redis, which are applied last, for example `-flushdb`.
+                description: Redis-style ACL rules, such as `-flushdb`. They are applied last.
                 items:
                   maxLength: 1024
                   minLength: 1
@@ -2214,8 +2237,8 @@ spec:
                 type: array
               secretName:
                 description: |-
-                  The Secret that the operator creates, with `host`, `port`, `username`, `password`, `url` and,
-                  with TLS, `ca.crt`. The default is the name of the FlinUser. It cannot be changed. If
+                  The Secret that the operator creates, containing `host`, `port`, `username`, `password`,
+                  `url` and, with TLS, `ca.crt`. Defaults to the FlinUser's name. Cannot be changed. If
                   `password.secretKeyRef` has the same name, `-credentials` is appended.
                 maxLength: 253
                 nullable: true
@@ -2236,7 +2259,7 @@ spec:
             nullable: true
             properties:
               conditions:
-                description: The condition Ready.
+                description: The Ready condition.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -2272,7 +2295,7 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               observedGeneration:
-                description: The generation of the spec that the status is about.
+                description: The spec generation that this status describes.
                 format: int64
                 nullable: true
                 type: integer
@@ -2282,12 +2305,12 @@ spec:
                 nullable: true
                 type: integer
               previousPasswordExpiresAt:
-                description: Until when the previous password is valid; absent if there is none.
+                description: When the previous password expires. Absent if there is none.
                 format: date-time
                 nullable: true
                 type: string
               secretName:
-                description: The Secret with its credentials.
+                description: The Secret with the user's credentials.
                 nullable: true
                 type: string
             type: object
@@ -2360,7 +2383,7 @@ spec:
         description: A full backup of a FlinCluster. Deleting the resource keeps the data in the store.
         properties:
           spec:
-            description: A full backup that is made once. It cannot be changed.
+            description: A one-time full backup. The spec cannot be changed.
             properties:
               cluster:
                 description: The FlinCluster to back up, in the same namespace.
@@ -2368,32 +2391,35 @@ spec:
                 minLength: 1
                 type: string
               deadlineSeconds:
-                description: The backup fails if it is not complete after this number of seconds. The default is a day.
+                description: |-
+                  The number of seconds after which the backup fails if it has not finished. The default is
+                  one day.
                 format: int32
                 minimum: 1.0
                 nullable: true
                 type: integer
               podTemplate:
                 description: |-
-                  A strategic merge patch of the pod: resources, variables, volumes, labels,
-                  annotations and so on. The container is named `flin`.
+                  A strategic merge patch for the backup pod, for setting resources, environment variables,
+                  volumes, labels, annotations and so on. The container is named `flin`.
                 nullable: true
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               retention:
                 description: |-
-                  Which backups of the cluster stay in the store after this one. By default all stay. It is not
-                  applied if the cluster has had a FlinBackup with this name before.
+                  Which of the cluster's backups to keep in the store after this backup. By default, all
+                  backups are kept. Retention is not applied if the cluster has had a FlinBackup with the same
+                  name before.
                 nullable: true
                 properties:
                   count:
-                    description: Keep this number of the newest backups.
+                    description: The number of most recent backups to keep.
                     format: int32
                     minimum: 1.0
                     nullable: true
                     type: integer
                   days:
-                    description: Keep what is needed to go back this number of days, also beyond `count`.
+                    description: Keeps the backups that are needed to go back this many days, even if that exceeds `count`.
                     format: int32
                     maximum: 36500.0
                     minimum: 1.0
@@ -2404,27 +2430,29 @@ spec:
                 description: Where the backup is stored.
                 properties:
                   bytesPerSecond:
-                    description: The highest rate in bytes per second, for example `50Mi`. There is no limit by default.
+                    description: |-
+                      The maximum transfer rate in bytes per second, for example `50Mi`. There is no limit by
+                      default.
                     maxLength: 12
                     nullable: true
                     pattern: ^[1-9][0-9]*(Mi|Gi)$
                     type: string
                   encryptionSecretName:
                     description: |-
-                      The name of a Secret with the key `passphrase`, which encrypts the backups. They cannot be
-                      restored without it, so keep a copy outside of Kubernetes.
+                      The name of a Secret whose `passphrase` key is used to encrypt the backups. The backups
+                      cannot be restored without the passphrase, so keep a copy of it outside Kubernetes.
                     maxLength: 253
                     minLength: 1
                     nullable: true
                     type: string
                   path:
-                    description: The folder in the bucket or on the volume, for example `flin/daily`.
+                    description: The directory in the bucket or on the volume, for example `flin/daily`.
                     maxLength: 512
                     nullable: true
                     pattern: ^\w[-.\w]*(/\w[-.\w]*)*/?$
                     type: string
                   s3:
-                    description: A bucket of S3 or of a compatible service.
+                    description: A bucket in S3 or an S3-compatible service.
                     nullable: true
                     properties:
                       bucket:
@@ -2465,7 +2493,7 @@ spec:
                     - message: s3 needs either credentialsSecretName or serviceAccountName
                       rule: has(self.credentialsSecretName) != has(self.serviceAccountName)
                   volume:
-                    description: A volume.
+                    description: A persistent volume.
                     nullable: true
                     properties:
                       claimName:
@@ -2494,26 +2522,26 @@ spec:
             nullable: true
             properties:
               backup:
-                description: The backup that was made or restored.
+                description: The backup that was created or restored.
                 nullable: true
                 properties:
                   clusterId:
-                    description: The id of the cluster that it was made of.
+                    description: The id of the cluster that was backed up.
                     type: string
                   keys:
-                    description: The number of keys.
+                    description: The number of keys in the backup.
                     format: int64
                     type: integer
                   name:
-                    description: Its name in the store, for `restoreFrom.backupName`.
+                    description: The backup's name in the store. Use it as `restoreFrom.backupName`.
                     type: string
                   storedBytes:
-                    description: Its size in the store in bytes.
+                    description: The backup's size in the store, in bytes.
                     format: int64
                     nullable: true
                     type: integer
                   time:
-                    description: The time of its data.
+                    description: The point in time that the backup's data reflects.
                     format: date-time
                     type: string
                 required:
@@ -2523,7 +2551,7 @@ spec:
                 - time
                 type: object
               conditions:
-                description: 'The condition Ready: whether the backup is complete.'
+                description: The Ready condition, which is true once the backup is complete.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -2560,10 +2588,10 @@ spec:
                 x-kubernetes-list-type: map
               message:
                 default: ''
-                description: What it waits for, how far it is, or why it failed.
+                description: What the backup or restore is waiting for, how far it has progressed, or why it failed.
                 type: string
               observedGeneration:
-                description: The generation of the spec that the status is about.
+                description: The generation of the spec that this status describes.
                 format: int64
                 nullable: true
                 type: integer
@@ -2578,23 +2606,25 @@ spec:
                 - Skipped
                 type: string
               problem:
-                description: What went wrong last, such as a quota that refuses the pod. The message repeats it.
+                description: |-
+                  The most recent problem, for example a quota that rejects the pod. The message includes this
+                  text too.
                 nullable: true
                 type: string
               progress:
-                description: The progress while it runs.
+                description: The progress of the backup or restore while it is running.
                 nullable: true
                 properties:
                   bytes:
-                    description: The bytes that were copied.
+                    description: The number of bytes copied so far.
                     format: int64
                     type: integer
                   partitions:
-                    description: The number of partitions of the backup.
+                    description: The total number of partitions in the backup.
                     format: int32
                     type: integer
                   partitionsDone:
-                    description: The number of complete partitions.
+                    description: The number of partitions that have been copied completely.
                     format: int32
                     type: integer
                 required:
@@ -2674,7 +2704,7 @@ spec:
         description: Regular backups of a FlinCluster, and an archive of its log.
         properties:
           spec:
-            description: Regular backups of a cluster.
+            description: A schedule of regular backups for a cluster.
             properties:
               cluster:
                 description: The FlinCluster to back up, in the same namespace. It cannot be changed.
@@ -2685,13 +2715,13 @@ spec:
                 - message: 'cluster is fixed: make another FlinBackupSchedule for another cluster'
                   rule: self == oldSelf
               deadlineSeconds:
-                description: A backup fails if it is not complete after this number of seconds. The default is a day.
+                description: The number of seconds after which an unfinished backup fails. The default is one day.
                 format: int32
                 minimum: 1.0
                 nullable: true
                 type: integer
               logArchive:
-                description: Also archive the log, so that any point in time can be restored.
+                description: Archives the log in addition to taking full backups, which enables point-in-time recovery.
                 nullable: true
                 properties:
                   intervalSeconds:
@@ -2704,23 +2734,24 @@ spec:
                 type: object
               podTemplate:
                 description: |-
-                  A strategic merge patch of the pods of backups and archive: resources, variables, volumes, labels,
-                  annotations and so on. The container is named `flin`.
+                  A strategic merge patch for the backup and log archive pods, for setting resources,
+                  environment variables, volumes, labels, annotations and so on. The container is named
+                  `flin`.
                 nullable: true
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               retention:
-                description: Which backups of the cluster stay in the store. By default all stay.
+                description: Which of the cluster's backups to keep in the store. By default, all backups are kept.
                 nullable: true
                 properties:
                   count:
-                    description: Keep this number of the newest backups.
+                    description: The number of most recent backups to keep.
                     format: int32
                     minimum: 1.0
                     nullable: true
                     type: integer
                   days:
-                    description: Keep what is needed to go back this number of days, also beyond `count`.
+                    description: Keeps the backups that are needed to go back this many days, even if that exceeds `count`.
                     format: int32
                     maximum: 36500.0
                     minimum: 1.0
@@ -2729,9 +2760,10 @@ spec:
                 type: object
               schedule:
                 description: |-
-                  When full backups start, in cron format and UTC, for example `0 3 * * *` or `@daily`. The
-                  first one starts at once, and so does one after a change of the store or its Secrets. A
-                  backup that is due waits for the previous one.
+                  When to start full backups, as a cron expression in UTC, for example `0 3 * * *` or
+                  `@daily`. The first backup starts immediately, and so does a backup after the store or its
+                  Secrets change. If a backup becomes due while the previous one is running, it waits for that
+                  one to finish.
                 maxLength: 256
                 minLength: 1
                 type: string
@@ -2739,27 +2771,29 @@ spec:
                 description: Where the backups are stored.
                 properties:
                   bytesPerSecond:
-                    description: The highest rate in bytes per second, for example `50Mi`. There is no limit by default.
+                    description: |-
+                      The maximum transfer rate in bytes per second, for example `50Mi`. There is no limit by
+                      default.
                     maxLength: 12
                     nullable: true
                     pattern: ^[1-9][0-9]*(Mi|Gi)$
                     type: string
                   encryptionSecretName:
                     description: |-
-                      The name of a Secret with the key `passphrase`, which encrypts the backups. They cannot be
-                      restored without it, so keep a copy outside of Kubernetes.
+                      The name of a Secret whose `passphrase` key is used to encrypt the backups. The backups
+                      cannot be restored without the passphrase, so keep a copy of it outside Kubernetes.
                     maxLength: 253
                     minLength: 1
                     nullable: true
                     type: string
                   path:
-                    description: The folder in the bucket or on the volume, for example `flin/daily`.
+                    description: The directory in the bucket or on the volume, for example `flin/daily`.
                     maxLength: 512
                     nullable: true
                     pattern: ^\w[-.\w]*(/\w[-.\w]*)*/?$
                     type: string
                   s3:
-                    description: A bucket of S3 or of a compatible service.
+                    description: A bucket in S3 or an S3-compatible service.
                     nullable: true
                     properties:
                       bucket:
@@ -2800,7 +2834,7 @@ spec:
                     - message: s3 needs either credentialsSecretName or serviceAccountName
                       rule: has(self.credentialsSecretName) != has(self.serviceAccountName)
                   volume:
-                    description: A volume.
+                    description: A persistent volume.
                     nullable: true
                     properties:
                       claimName:
@@ -2817,7 +2851,9 @@ spec:
                   rule: has(self.s3) != has(self.volume)
               suspend:
                 default: false
-                description: Start no backups, and stop the log archive. A running backup is finished.
+                description: |-
+                  Stops starting new backups and stops archiving the log. A backup that is already running is
+                  allowed to finish.
                 type: boolean
             required:
             - cluster
@@ -2831,14 +2867,14 @@ spec:
             nullable: true
             properties:
               archivedUntil:
-                description: The log is archived at least up to this time.
+                description: The log has been archived at least up to this time.
                 format: date-time
                 nullable: true
                 type: string
               conditions:
                 description: |-
-                  The condition Ready: whether the last backup succeeded with the present settings, and the
-                  log archive keeps up.
+                  The Ready condition, which is true if the last backup succeeded with the current settings
+                  and log archiving is keeping up.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -2875,8 +2911,9 @@ spec:
                 x-kubernetes-list-type: map
               fingerprint:
                 description: |-
-                  Identifies the cluster, the store and the Secrets of the last successful backup. It is
-                  removed when one of them changes. It is a keyed hash, which does not help to guess a secret.
+                  Identifies the cluster, the store and the Secrets that the last successful backup used. The
+                  fingerprint is removed when any of them changes. It is a keyed hash, so it cannot be used to
+                  guess a secret.
                 nullable: true
                 type: string
               lastBackup:
@@ -2884,22 +2921,22 @@ spec:
                 nullable: true
                 properties:
                   clusterId:
-                    description: The id of the cluster that it was made of.
+                    description: The id of the cluster that was backed up.
                     type: string
                   keys:
-                    description: The number of keys.
+                    description: The number of keys in the backup.
                     format: int64
                     type: integer
                   name:
-                    description: Its name in the store, for `restoreFrom.backupName`.
+                    description: The backup's name in the store. Use it as `restoreFrom.backupName`.
                     type: string
                   storedBytes:
-                    description: Its size in the store in bytes.
+                    description: The backup's size in the store, in bytes.
                     format: int64
                     nullable: true
                     type: integer
                   time:
-                    description: The time of its data.
+                    description: The point in time that the backup's data reflects.
                     format: date-time
                     type: string
                 required:
@@ -2909,7 +2946,7 @@ spec:
                 - time
                 type: object
               lastBackupMissing:
-                description: Whether the last successful backup has since vanished from the store.
+                description: Whether the last successful backup has since disappeared from the store.
                 type: boolean
               lastScheduleTime:
                 description: When the last FlinBackup was created.
@@ -2922,7 +2959,7 @@ spec:
                 nullable: true
                 type: string
               observedGeneration:
-                description: The generation of the spec that the status is about.
+                description: The generation of the spec that this status describes.
                 format: int64
                 nullable: true
                 type: integer
@@ -2955,13 +2992,13 @@ rules:
   # The resources that the operator reconciles, and their status.
   - apiGroups: [flin.io]
     resources: [flinclusters]
-    # The patch writes the annotation with the id of the cluster.
+    # The operator patches a FlinCluster to annotate it with the cluster id.
     verbs: [get, list, watch, patch]
   - apiGroups: [flin.io]
     resources: [flinqueues, flintopics, flinusers, flinbackups, flinbackupschedules]
-    # The patch adds and removes the finalizer.
+    # The operator patches these resources to add and remove its finalizer.
     verbs: [get, list, watch, patch]
-  # The backups of a schedule.
+  # The backups that the operator manages for a schedule.
   - apiGroups: [flin.io]
     resources: [flinbackups]
     verbs: [create, delete]
@@ -2974,11 +3011,12 @@ rules:
       - flinbackups/status
       - flinbackupschedules/status
     verbs: [update, patch]
-  # OpenShift requires this right to create an object that blocks the deletion of its owner.
+  # OpenShift requires this permission to create an object that blocks the deletion of its owner.
   - apiGroups: [flin.io]
     resources: [flinclusters/finalizers, flinusers/finalizers, flinbackups/finalizers, flinbackupschedules/finalizers]
     verbs: [update]
-  # The objects that it creates for a FlinCluster. OpenShift lets only those change the owner of an object who may delete it.
+  # The objects that the operator creates for a FlinCluster. OpenShift requires the delete permission
+  # to change an object's owner.
   - apiGroups: [apps]
     resources: [statefulsets]
     verbs: [get, list, watch, create, patch, delete]
@@ -2988,18 +3026,19 @@ rules:
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
     verbs: [get, list, watch, create, patch, delete]
-  # The Secrets with passwords and keys, which it reads by name.
+  # The Secrets with passwords and keys, which the operator reads by name.
   - apiGroups: [""]
     resources: [secrets]
     verbs: [get, create, update, delete]
-  # The pods, which it deletes to restart nodes and creates only in dry runs, and their volume claims.
+  # Pods and their volume claims. The operator deletes pods to restart nodes, and only creates them in
+  # dry runs.
   - apiGroups: [""]
     resources: [pods]
     verbs: [list, watch, create, patch, delete]
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     verbs: [get, list, watch, create, patch, delete]
-  # Backups, restores and the log archive, whose progress is in the log of their pods.
+  # The Jobs for backups, restores and the log archive, which report their progress in pod logs.
   - apiGroups: [batch]
     resources: [jobs]
     verbs: [get, list, watch, create, delete]
@@ -3009,7 +3048,7 @@ rules:
   - apiGroups: [""]
     resources: [pods/log]
     verbs: [get]
-  # Only events say why a Job gets no pod, or a pod no volume.
+  # Events are the only way to find out why a Job has no pod, or why a pod has no volume.
   - apiGroups: [""]
     resources: [events]
     verbs: [list]
@@ -3030,14 +3069,14 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: "flin-0.5.0"
 rules:
-  # The zones of machines, and whether volumes can grow.
+  # The operator reads the zones of Kubernetes nodes, and checks whether volumes can be expanded.
   - apiGroups: [""]
     resources: [nodes]
     verbs: [get]
   - apiGroups: [storage.k8s.io]
     resources: [storageclasses]
     verbs: [get]
-  # Whether deletionProtection is enforced.
+  # The operator checks whether deletionProtection is enforced.
   - apiGroups: [admissionregistration.k8s.io]
     resources: [validatingadmissionpolicies, validatingadmissionpolicybindings]
     resourceNames: [protect-clusters.flin.io, protect-namespaces.flin.io]
@@ -3136,7 +3175,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: "flin-0.5.0"
 rules:
-  # The lease, which the active operator holds.
+  # The leader election Lease, which the active operator holds.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     resourceNames: [flin-operator]
@@ -3204,11 +3243,11 @@ spec:
     spec:
       serviceAccountName: flin-operator
       automountServiceAccountToken: true
-      # The variables for Services would look like settings.
+      # The environment variables that Kubernetes adds for Services would be mistaken for settings.
       enableServiceLinks: false
       terminationGracePeriodSeconds: 10
       securityContext:
-        # The user is that of the image, unless the platform assigns one, as OpenShift does.
+        # The pod runs as the image's user, unless the platform assigns one, as OpenShift does.
         runAsNonRoot: true
         seccompProfile:
           type: RuntimeDefault
@@ -3225,7 +3264,7 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
-            # Nodes listen on IPv6 too if pods have such an address.
+            # Nodes also listen on IPv6 if pods have an IPv6 address.
             - name: POD_IPS
               valueFrom:
                 fieldRef:

@@ -148,13 +148,13 @@ rules:
   # The resources that the operator reconciles, and their status.
   - apiGroups: [flin.io]
     resources: [flinclusters]
-    # The patch writes the annotation with the id of the cluster.
+    # The operator patches a FlinCluster to annotate it with the cluster id.
     verbs: [get, list, watch, patch]
   - apiGroups: [flin.io]
     resources: [flinqueues, flintopics, flinusers, flinbackups, flinbackupschedules]
-    # The patch adds and removes the finalizer.
+    # The operator patches these resources to add and remove its finalizer.
     verbs: [get, list, watch, patch]
-  # The backups of a schedule.
+  # The backups that the operator manages for a schedule.
   - apiGroups: [flin.io]
     resources: [flinbackups]
     verbs: [create, delete]
@@ -167,11 +167,12 @@ rules:
       - flinbackups/status
       - flinbackupschedules/status
     verbs: [update, patch]
-  # OpenShift requires this right to create an object that blocks the deletion of its owner.
+  # OpenShift requires this permission to create an object that blocks the deletion of its owner.
   - apiGroups: [flin.io]
     resources: [flinclusters/finalizers, flinusers/finalizers, flinbackups/finalizers, flinbackupschedules/finalizers]
     verbs: [update]
-  # The objects that it creates for a FlinCluster. OpenShift lets only those change the owner of an object who may delete it.
+  # The objects that the operator creates for a FlinCluster. OpenShift requires the delete permission
+  # to change an object's owner.
   - apiGroups: [apps]
     resources: [statefulsets]
     verbs: [get, list, watch, create, patch, delete]
@@ -184,18 +185,19 @@ rules:
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
     verbs: [get, list, watch, create, patch, delete]
-  # The Secrets with passwords and keys, which it reads by name.
+  # The Secrets with passwords and keys, which the operator reads by name.
   - apiGroups: [""]
     resources: [secrets]
     verbs: [get, create, update, delete]
-  # The pods, which it deletes to restart nodes and creates only in dry runs, and their volume claims.
+  # Pods and their volume claims. The operator deletes pods to restart nodes, and only creates them in
+  # dry runs.
   - apiGroups: [""]
     resources: [pods]
     verbs: [list, watch, create, patch, delete]
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     verbs: [get, list, watch, create, patch, delete]
-  # Backups, restores and the log archive, whose progress is in the log of their pods.
+  # The Jobs for backups, restores and the log archive, which report their progress in pod logs.
   - apiGroups: [batch]
     resources: [jobs]
     verbs: [get, list, watch, create, delete]
@@ -205,7 +207,7 @@ rules:
   - apiGroups: [""]
     resources: [pods/log]
     verbs: [get]
-  # Only events say why a Job gets no pod, or a pod no volume.
+  # Events are the only way to find out why a Job has no pod, or why a pod has no volume.
   - apiGroups: [""]
     resources: [events]
     verbs: [list]
@@ -230,13 +232,13 @@ rules:
   # The resources that the operator reconciles, and their status.
   - apiGroups: [flin.io]
     resources: [flinclusters]
-    # The patch writes the annotation with the id of the cluster.
+    # The operator patches a FlinCluster to annotate it with the cluster id.
     verbs: [get, list, watch, patch]
   - apiGroups: [flin.io]
     resources: [flinqueues, flintopics, flinusers, flinbackups, flinbackupschedules]
-    # The patch adds and removes the finalizer.
+    # The operator patches these resources to add and remove its finalizer.
     verbs: [get, list, watch, patch]
-  # The backups of a schedule.
+  # The backups that the operator manages for a schedule.
   - apiGroups: [flin.io]
     resources: [flinbackups]
     verbs: [create, delete]
@@ -249,11 +251,12 @@ rules:
       - flinbackups/status
       - flinbackupschedules/status
     verbs: [update, patch]
-  # OpenShift requires this right to create an object that blocks the deletion of its owner.
+  # OpenShift requires this permission to create an object that blocks the deletion of its owner.
   - apiGroups: [flin.io]
     resources: [flinclusters/finalizers, flinusers/finalizers, flinbackups/finalizers, flinbackupschedules/finalizers]
     verbs: [update]
-  # The objects that it creates for a FlinCluster. OpenShift lets only those change the owner of an object who may delete it.
+  # The objects that the operator creates for a FlinCluster. OpenShift requires the delete permission
+  # to change an object's owner.
   - apiGroups: [apps]
     resources: [statefulsets]
     verbs: [get, list, watch, create, patch, delete]
@@ -266,18 +269,19 @@ rules:
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
     verbs: [get, list, watch, create, patch, delete]
-  # The Secrets with passwords and keys, which it reads by name.
+  # The Secrets with passwords and keys, which the operator reads by name.
   - apiGroups: [""]
     resources: [secrets]
     verbs: [get, create, update, delete]
-  # The pods, which it deletes to restart nodes and creates only in dry runs, and their volume claims.
+  # Pods and their volume claims. The operator deletes pods to restart nodes, and only creates them in
+  # dry runs.
   - apiGroups: [""]
     resources: [pods]
     verbs: [list, watch, create, patch, delete]
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     verbs: [get, list, watch, create, patch, delete]
-  # Backups, restores and the log archive, whose progress is in the log of their pods.
+  # The Jobs for backups, restores and the log archive, which report their progress in pod logs.
   - apiGroups: [batch]
     resources: [jobs]
     verbs: [get, list, watch, create, delete]
@@ -287,7 +291,7 @@ rules:
   - apiGroups: [""]
     resources: [pods/log]
     verbs: [get]
-  # Only events say why a Job gets no pod, or a pod no volume.
+  # Events are the only way to find out why a Job has no pod, or why a pod has no volume.
   - apiGroups: [""]
     resources: [events]
     verbs: [list]
@@ -309,7 +313,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: "flin-0.5.0"
 rules:
-  # The lease, which the active operator holds.
+  # The leader election Lease, which the active operator holds.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     resourceNames: [flin-operator-canary]
@@ -423,14 +427,14 @@ spec:
     spec:
       serviceAccountName: flin-operator
       automountServiceAccountToken: true
-      # The variables for Services would look like settings.
+      # The environment variables that Kubernetes adds for Services would be mistaken for settings.
       enableServiceLinks: false
       terminationGracePeriodSeconds: 10
       priorityClassName: "system-cluster-critical"
       imagePullSecrets:
         - name: "registry"
       securityContext:
-        # The user is that of the image, unless the platform assigns one, as OpenShift does.
+        # The pod runs as the image's user, unless the platform assigns one, as OpenShift does.
         runAsNonRoot: true
         seccompProfile:
           type: RuntimeDefault
@@ -447,7 +451,7 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
-            # Nodes listen on IPv6 too if pods have such an address.
+            # Nodes also listen on IPv6 if pods have an IPv6 address.
             - name: POD_IPS
               valueFrom:
                 fieldRef:
@@ -535,7 +539,7 @@ spec:
       app.kubernetes.io/component: operator
   podMetricsEndpoints:
     - port: http
-      # The label `namespace` is that of the resource, not that of the operator.
+      # Keep the resource's `namespace` label instead of replacing it with the operator's.
       honorLabels: true
 
 ---
@@ -560,8 +564,8 @@ spec:
         - alert: FlinClusterUnavailable
           annotations:
             runbook_url: https://github.com/flin-io/flin/blob/main/docs/operate/runbooks.md#flinclusterunavailable
-            summary: Flin cluster {{ $labels.namespace }}/{{ $labels.flin_cluster }} does
-              not serve all its keys.
+            summary: Flin cluster {{ $labels.namespace }}/{{ $labels.flin_cluster }} cannot
+              serve all of its keys.
           expr: |
             min by (namespace, flin_cluster) (flin_partitions_leaderless) > 0
             or max by (namespace, flin_cluster) (flin_operator_cluster_condition{condition="Available", reason!~"Demoted|Forming|Hibernated|Restoring|StandbyLoading"}) == 0
@@ -572,7 +576,7 @@ spec:
         - alert: FlinClusterDegraded
           annotations:
             runbook_url: https://github.com/flin-io/flin/blob/main/docs/operate/runbooks.md#flinclusterdegraded
-            summary: Flin cluster {{ $labels.namespace }}/{{ $labels.flin_cluster }} lacks
+            summary: Flin cluster {{ $labels.namespace }}/{{ $labels.flin_cluster }} is missing
               a node, replica or Secret, or a node has a defect.
           expr: |
             max by (namespace, flin_cluster) (flin_operator_cluster_condition{condition="Degraded", reason!~"NodeInMaintenance|NodeRestarting"}) == 1
@@ -584,7 +588,7 @@ spec:
           annotations:
             runbook_url: https://github.com/flin-io/flin/blob/main/docs/operate/runbooks.md#flinrolloutblocked
             summary: A restarted node of {{ $labels.namespace }}/{{ $labels.flin_cluster }}
-              does not become ready.
+              is not becoming ready.
           expr: |
             count by (namespace, flin_cluster) (flin_operator_cluster_condition{reason="RolloutBlocked"})
           for: 10m
@@ -594,8 +598,8 @@ spec:
         - alert: FlinNodesBlocked
           annotations:
             runbook_url: https://github.com/flin-io/flin/blob/main/docs/operate/runbooks.md#flinnodesblocked
-            summary: Kubernetes does not create or start a node of {{ $labels.namespace }}/{{
-              $labels.flin_cluster }}.
+            summary: Kubernetes is failing to create or start a node of {{ $labels.namespace
+              }}/{{ $labels.flin_cluster }}.
           expr: |
             max by (namespace, flin_cluster) (flin_operator_cluster_condition{condition="NodesBlocked"}) == 1
           for: 10m
@@ -605,8 +609,8 @@ spec:
         - alert: FlinSpecNotApplied
           annotations:
             runbook_url: https://github.com/flin-io/flin/blob/main/docs/operate/runbooks.md#flinspecnotapplied
-            summary: A part of the spec of {{ $labels.namespace }}/{{ $labels.flin_cluster
-              }} is not in effect.
+            summary: Part of the spec of {{ $labels.namespace }}/{{ $labels.flin_cluster }}
+              has not been applied.
           expr: |
             max by (namespace, flin_cluster) (flin_operator_cluster_condition{condition="Stalled", reason!="RolloutBlocked"}) == 1
             or max by (namespace, flin_cluster) (flin_operator_cluster_condition{condition="DeletionProtected", reason="PolicyMissing"}) == 0
@@ -618,7 +622,7 @@ spec:
           annotations:
             runbook_url: https://github.com/flin-io/flin/blob/main/docs/operate/runbooks.md#flinzonesshared
             summary: Flin cluster {{ $labels.namespace }}/{{ $labels.flin_cluster }} has several
-              replicas of a partition in one zone.
+              replicas of a partition in the same zone.
           expr: |
             count by (namespace, flin_cluster) (flin_operator_cluster_condition{reason="ZonesShared"})
           for: 30m
@@ -628,8 +632,8 @@ spec:
         - alert: FlinMoveStalled
           annotations:
             runbook_url: https://github.com/flin-io/flin/blob/main/docs/operate/runbooks.md#flinmovestalled
-            summary: A move or repair of replicas in {{ $labels.namespace }}/{{ $labels.flin_cluster
-              }} makes no progress.
+            summary: A replica move or repair in {{ $labels.namespace }}/{{ $labels.flin_cluster
+              }} is making no progress.
           expr: |
             max by (namespace, flin_cluster) (max_over_time(flin_rebalance_stalled[1m])) > 0
           labels:
@@ -638,8 +642,8 @@ spec:
         - alert: FlinHandoverStuck
           annotations:
             runbook_url: https://github.com/flin-io/flin/blob/main/docs/operate/runbooks.md#flinhandoverstuck
-            summary: A split or merge of Raft groups in {{ $labels.namespace }}/{{ $labels.flin_cluster
-              }} does not finish.
+            summary: A Raft group split or merge in {{ $labels.namespace }}/{{ $labels.flin_cluster
+              }} is stuck.
           expr: |
             max by (namespace, flin_cluster) (max_over_time(flin_handovers_running[2m])) > 0
             unless sum by (namespace, flin_cluster) (increase(flin_handovers_total{outcome=~"split|merge"}[5m])) > 0
@@ -651,7 +655,7 @@ spec:
           annotations:
             runbook_url: https://github.com/flin-io/flin/blob/main/docs/operate/runbooks.md#flindiskfillingup
             summary: The volume of {{ $labels.namespace }}/{{ $labels.pod }} is full, or will
-              be within a day.
+              be full within a day.
           expr: |
             flin_disk_full == 1
             or (flin_disk_free_bytes / flin_disk_size_bytes < 0.4 and predict_linear(flin_disk_free_bytes[6h], 24 * 3600) < 0)
@@ -662,8 +666,8 @@ spec:
         - alert: FlinSlowDisk
           annotations:
             runbook_url: https://github.com/flin-io/flin/blob/main/docs/operate/runbooks.md#flinslowdisk
-            summary: One in a hundred fsyncs of {{ $labels.namespace }}/{{ $labels.pod }}
-              takes over 100 ms.
+            summary: The 99th percentile fsync latency on {{ $labels.namespace }}/{{ $labels.pod
+              }} is over 100 ms.
           expr: |
             histogram_quantile(0.99, rate(flin_log_sync_seconds_bucket[5m])) > 0.1
           for: 10m
@@ -683,8 +687,8 @@ spec:
         - alert: FlinReplicasDiffer
           annotations:
             runbook_url: https://github.com/flin-io/flin/blob/main/docs/operate/runbooks.md#flinreplicasdiffer
-            summary: '{{ $labels.namespace }}/{{ $labels.pod }} has computed other data than
-              the leader of a partition.'
+            summary: '{{ $labels.namespace }}/{{ $labels.pod }} has a replica whose data differs
+              from its leader''s.'
           expr: |
             flin_replica_differs == 1 or flin_raft_digest_mismatches_total > 0
           labels:
@@ -693,7 +697,7 @@ spec:
         - alert: FlinDataDamaged
           annotations:
             runbook_url: https://github.com/flin-io/flin/blob/main/docs/operate/runbooks.md#flindatadamaged
-            summary: '{{ $labels.namespace }}/{{ $labels.pod }} has a damaged file and has
+            summary: '{{ $labels.namespace }}/{{ $labels.pod }} has a corrupted file and has
               not repaired itself.'
           expr: |
             flin_data_damaged == 1
@@ -705,7 +709,7 @@ spec:
           annotations:
             runbook_url: https://github.com/flin-io/flin/blob/main/docs/operate/runbooks.md#flinclockskew
             summary: The clock of {{ $labels.namespace }}/{{ $labels.pod }} is {{ $value |
-              humanizeDuration }} from those of the other nodes.
+              humanizeDuration }} off from the other nodes' clocks.
           expr: |
             abs(flin_clock_offset_seconds) > 1
           for: 5m
@@ -715,8 +719,9 @@ spec:
         - alert: FlinTimeAhead
           annotations:
             runbook_url: https://github.com/flin-io/flin/blob/main/docs/operate/runbooks.md#flintimeahead
-            summary: 'Keys and leases in {{ $labels.namespace }}/{{ $labels.flin_cluster }}
-              do not expire: its time is {{ $value | humanizeDuration }} ahead.'
+            summary: Keys and leases in {{ $labels.namespace }}/{{ $labels.flin_cluster }}
+              are not expiring, because a partition's time is {{ $value | humanizeDuration
+              }} ahead.
           expr: |
             max by (namespace, flin_cluster) (max_over_time(flin_partition_time_ahead_seconds[1m])) > 0
           for: 5m
@@ -726,8 +731,8 @@ spec:
         - alert: FlinClientsRefused
           annotations:
             runbook_url: https://github.com/flin-io/flin/blob/main/docs/operate/runbooks.md#flinclientsrefused
-            summary: '{{ $labels.namespace }}/{{ $labels.pod }} refuses requests for lack
-              of memory, or connections.'
+            summary: '{{ $labels.namespace }}/{{ $labels.pod }} is rejecting requests for
+              lack of memory, or is rejecting connections.'
           expr: |
             rate(flin_client_memory_refusals_total[5m]) > 0 or rate(flin_front_connections_refused_total[5m]) > 0
           for: 10m
@@ -764,7 +769,7 @@ spec:
           annotations:
             runbook_url: https://github.com/flin-io/flin/blob/main/docs/operate/runbooks.md#flinbackupstalled
             summary: FlinBackupSchedule {{ $labels.namespace }}/{{ $labels.schedule }} has
-              waited two hours for a backup.
+              been waiting two hours for a backup.
           expr: |
             max by (namespace, flin_cluster, schedule) (
               (flin_operator_backup_next_timestamp_seconds unless on (namespace, flin_cluster, schedule) flin_operator_backup_last_success_timestamp_seconds)
@@ -778,7 +783,7 @@ spec:
           annotations:
             runbook_url: https://github.com/flin-io/flin/blob/main/docs/operate/runbooks.md#flinarchivebehind
             summary: Recent writes to {{ $labels.namespace }}/{{ $labels.flin_cluster }} are
-              not in its log archive.
+              missing from its log archive.
           expr: |
             max by (namespace, flin_cluster, schedule) (
               time() - flin_operator_backup_archive_timestamp_seconds > 20 * 60
@@ -792,8 +797,8 @@ spec:
         - alert: FlinStandbyBehind
           annotations:
             runbook_url: https://github.com/flin-io/flin/blob/main/docs/operate/runbooks.md#flinstandbybehind
-            summary: The standby {{ $labels.namespace }}/{{ $labels.flin_cluster }} lacks
-              recent writes of its source, or cannot be promoted.
+            summary: The standby {{ $labels.namespace }}/{{ $labels.flin_cluster }} is missing
+              recent writes from its source, or cannot be promoted.
           expr: |
             max by (namespace, flin_cluster) (
               time() - flin_operator_standby_timestamp_seconds > 10 * 60

@@ -36,7 +36,7 @@ impl LogWriter {
             stored: start.ends.clone(),
             next: first_chunk(0),
             users: None,
-            feature_level: start.feature_level.of_data(),
+            feature_level: start.feature_level.data_level(),
             has_manifest: false,
         }
     }
@@ -128,7 +128,7 @@ impl LogWriter {
                 "this address now belongs to a different cluster".into(),
             ));
         }
-        self.require_level(positions.feature_level.of_data())?;
+        self.require_level(positions.feature_level.data_level())?;
         Ok(positions)
     }
 

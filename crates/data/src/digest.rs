@@ -29,7 +29,7 @@ pub struct Digest(pub u64);
 
 impl Digest {
     /// Returns the digest of a key and its record, or of a key that was removed.
-    pub(crate) fn of_record(key: &[u8], record: Option<&Record>) -> Digest {
+    pub(crate) fn from_record(key: &[u8], record: Option<&Record>) -> Digest {
         let digest = Digest::default().with_bytes(key);
         let Some(Record { kind, expires, value, .. }) = record else { return digest };
         digest.with_number(*kind as u8, expires.map_or(0, |at| at.0)).with_bytes(value)

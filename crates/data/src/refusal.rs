@@ -89,7 +89,7 @@ pub enum Refusal {
     /// A consumer group with this name already exists.
     #[error("Consumer Group name already exists")]
     GroupExists = 23,
-    /// A batch contains a read of a whole partition.
+    /// A transaction contains a read of a whole partition.
     #[error("this is not possible inside a transaction")]
     NotInBatch = 24,
     /// A topic would have no shards, or too many.

@@ -152,7 +152,7 @@ impl Reply {
 impl Nesting for Reply {
     /// Replaces an array that is nested too deeply with an error. No operation returns such a
     /// reply.
-    fn stand_in(&self) -> Option<Reply> {
+    fn too_deep_placeholder(&self) -> Option<Reply> {
         matches!(self, Reply::Array(_)).then(|| Refusal::ReplyTooLarge.into())
     }
 }

@@ -119,7 +119,7 @@ impl Clock for AgreedClock {
         if own.0.abs_diff(agreed_ms) <= TOLERANCE_MS { own } else { Timestamp(agreed_ms) }
     }
 
-    fn machine_now(&self) -> Timestamp {
+    fn host_now(&self) -> Timestamp {
         self.machine.now()
     }
 
@@ -278,7 +278,7 @@ mod tests {
 
             assert_eq!(node.hear(2, &[0, 0]).error_ms(), 0);
             let ClockComparison { offset_ms, is_skewed } = node.1.compare();
-            let machine = node.1.machine_now();
+            let machine = node.1.host_now();
             assert_eq!((machine, offset_ms, is_skewed), (node.0.now(), error_ms, true));
             assert!(!node.jump(0).1.compare().is_skewed);
         }

@@ -24,7 +24,7 @@ pub trait Clock: Send + Sync + 'static {
 
     /// Returns the host's own wall-clock time, which the node reports to its peers even if it is
     /// wrong.
-    fn machine_now(&self) -> Timestamp {
+    fn host_now(&self) -> Timestamp {
         self.now()
     }
 

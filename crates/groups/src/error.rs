@@ -39,7 +39,7 @@ pub enum Fatal {
     #[error("the snapshot of group {group} was accepted before it was staged")]
     SnapshotNotStaged { group: GroupId },
     /// A replica could not be restored or created.
-    #[error("host a group")]
+    #[error("failed to host a group")]
     Host(#[from] HostError),
     /// An executor or the installer stopped first. Its own result contains the cause.
     #[error("the executor stopped")]
@@ -57,10 +57,10 @@ pub enum Fatal {
 #[expect(missing_docs, reason = "the messages say what the fields are")]
 pub enum HostError {
     /// The log lists a replica of the group, but the engine has no state for it.
-    #[error("the log hosts replica {replica} of group {group}, but its state is gone")]
+    #[error("the log hosts replica {replica} of group {group}, but its state is missing")]
     StateMissing { group: GroupId, replica: ReplicaId },
     /// The log and the state are inconsistent.
-    #[error("restore group {group}")]
+    #[error("failed to restore group {group}")]
     Replica { group: GroupId, source: flin_replica::Error },
     /// The engine failed.
     #[error("the engine failed")]

@@ -144,7 +144,7 @@ impl Installer {
         table.groups.insert(group, state.ownership.clone());
         table.reserved.remove(&group);
         table.collect_garbage(&*self.engine, &mut batch)?;
-        self.engine.write_at_once(batch)?;
+        self.engine.write_unthrottled(batch)?;
         Ok(state)
     }
 

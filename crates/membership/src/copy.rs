@@ -41,7 +41,7 @@ impl OriginalCluster {
     /// The caller must not be listening on its own peer port yet.
     pub async fn find(network: &impl Network, state: &ClusterState, node: NodeId) -> Option<Self> {
         let address = &state.members.get(&node)?.peer_address;
-        if is_active(Bug::AdmitCopies) || !network.answers_as(address, node).await {
+        if is_active(Bug::AdmitCopies) || !network.has_node_at(address, node).await {
             return None;
         }
 

@@ -35,7 +35,7 @@ pub trait Network {
     ) -> impl Future<Output = Result<JoinResponse, String>>;
 
     /// Returns whether a process with the identity `node` responds at `address`.
-    fn answers_as(&self, address: &str, node: NodeId) -> impl Future<Output = bool>;
+    fn has_node_at(&self, address: &str, node: NodeId) -> impl Future<Output = bool>;
 }
 
 /// Fetches the cluster state from the node at `address`.

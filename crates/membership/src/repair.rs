@@ -21,7 +21,8 @@
 //! A stopped node acknowledges nothing, so no later entry can depend on it. If two corrupted nodes
 //! have stopped, neither counts towards the other's majority.
 //!
-//! A running node only uses the reports to decide when it is worth stopping ([`until_due`]).
+//! A running node only uses the reports to decide when it is worth stopping
+//! ([`wait_until_repair_due`]).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -93,7 +94,11 @@ fn newest(states: impl Iterator<Item = ClusterState>) -> Option<ClusterState> {
 }
 
 /// Waits until a corrupted node that is still running should stop in order to repair itself.
-pub async fn until_due(network: &impl Network, cluster_view: &ClusterView, clock: &dyn Clock) {
+pub async fn wait_until_repair_due(
+    network: &impl Network,
+    cluster_view: &ClusterView,
+    clock: &dyn Clock,
+) {
     let mut settles_ms = clock.monotonic_ms() + STOP_DELAY_MS;
     loop {
         clock.sleep(INTERVAL).await;

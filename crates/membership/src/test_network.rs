@@ -75,7 +75,7 @@ impl Network for TestNetwork {
         })
     }
 
-    async fn answers_as(&self, address: &str, _: NodeId) -> bool {
+    async fn has_node_at(&self, address: &str, _: NodeId) -> bool {
         !self.down.contains(address)
     }
 }

@@ -11,10 +11,10 @@ use flin_storage::membership::ImpossibleChange;
 #[expect(missing_docs, reason = "the messages say what the fields are")]
 pub enum Error {
     /// The options contradict each other.
-    #[error("impossible options for group {group}: {what}")]
+    #[error("invalid options for group {group}: {what}")]
     Options { group: GroupId, what: String },
     /// The configuration breaks Raft's rules.
-    #[error("impossible configuration of group {group}: {what}")]
+    #[error("invalid configuration for group {group}: {what}")]
     Configuration { group: GroupId, what: String },
     /// The log has no such replica, or has only a tombstone for it. A removed replica never comes
     /// back.
@@ -36,7 +36,7 @@ pub enum Error {
     #[error("group {group}: the log ends at {last}, but {known} was committed")]
     LogBehindState { group: GroupId, known: LogIndex, last: LogIndex },
     /// The log could not be read. Any output that Raft has produced since the failure is discarded.
-    #[error("read the log of group {group}")]
+    #[error("failed to read the log of group {group}")]
     Log { group: GroupId, source: Arc<LogError> },
 }
 
@@ -44,7 +44,7 @@ pub enum Error {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
     /// The message has a different version.
-    #[error("message envelope version {found}, this node speaks {known}")]
+    #[error("the message has envelope version {found}, but this node supports version {known}")]
     Version {
         /// The version in the message.
         found: u8,
@@ -58,7 +58,7 @@ pub enum Malformed {
     #[error("impossible message: {0}")]
     Impossible(&'static str),
     /// A configuration change cannot be decoded.
-    #[error("malformed change of the configuration: {0}")]
+    #[error("malformed configuration change: {0}")]
     Change(String),
 }
 
@@ -68,11 +68,11 @@ pub enum Malformed {
 #[expect(missing_docs, reason = "the messages say what the fields are")]
 pub enum StepError {
     /// The message is for another group.
-    #[error("message for group {found}, this is group {own}")]
+    #[error("the message is for group {found}, but this is group {own}")]
     WrongGroup { found: GroupId, own: GroupId },
     /// The message is for another replica. Either the replica on this node was replaced, or the
     /// sender has an outdated configuration.
-    #[error("message for replica {found}, this is replica {own}")]
+    #[error("the message is for replica {found}, but this is replica {own}")]
     WrongReplica { found: ReplicaId, own: ReplicaId },
     /// The sender is not in the configuration. Either it was removed, or the message is an
     /// unsolicited response.
@@ -87,7 +87,9 @@ pub enum StepError {
     LocalMessage(&'static str),
     /// A vote request arrived while a leader may still hold a lease (leader stickiness). The
     /// candidate will retry.
-    #[error("no vote while a leader was heard, or might have been before the start, a moment ago")]
+    #[error(
+        "vote rejected: this replica heard from a leader recently, or may have before it restarted"
+    )]
     LeaderAlive,
     /// This replica cannot answer a read index request at the moment. The sender will retry.
     #[error("a read request cannot be answered: {0}")]
@@ -95,7 +97,7 @@ pub enum StepError {
     /// The leader has committed entries that this replica acknowledged, but they are missing from
     /// this replica's log. This means that the disk has lost synced data. The replica must not
     /// continue, and the node stops.
-    #[error("the leader committed {commit} here, but the log ends at {last}: entries were lost")]
+    #[error("the leader's commit index is {commit}, but the log ends at {last}: entries were lost")]
     LostLog {
         /// The leader's commit index for this replica.
         commit: LogIndex,
@@ -103,7 +105,7 @@ pub enum StepError {
         last: LogIndex,
     },
     /// The log has failed. [`crate::Replica::ready`] returns the cause.
-    #[error("the replica stopped after a failure of its log")]
+    #[error("the replica stopped because its log failed")]
     Stopped,
 }
 
@@ -148,6 +150,6 @@ pub enum ReadIndexError {
     Busy,
     /// The context is not greater than the previous one. Contexts must increase, so that a response
     /// cannot be mistaken for the response to a later request.
-    #[error("the context of a read must be greater than those before")]
+    #[error("a read's context must be greater than the contexts of all earlier reads")]
     ContextReused,
 }

@@ -1,9 +1,9 @@
 //! Messages between replicas, which use Raft's own encoding prefixed with a version and a type.
 //!
 //! ```text
-//! 0  version, 1
-//! 1  kind, raft's message type
-//! 2  the raft message (Protocol Buffers)
+//! byte 0   the version (currently 1)
+//! byte 1   the kind (Raft's message type)
+//! byte 2.. the Raft message (Protocol Buffers)
 //! ```
 //! A snapshot message carries no data, only a head with the index, term and configuration. The node
 //! transfers the data separately.
@@ -154,7 +154,7 @@ pub(crate) fn decode_head(
     let metadata =
         snapshot.metadata.as_ref().ok_or(Malformed::Impossible("a snapshot without a head"))?;
     if metadata.index == 0 || metadata.term == 0 || metadata.term > term {
-        return Err(Malformed::Impossible("a snapshot of no state"));
+        return Err(Malformed::Impossible("a snapshot with an invalid index or term"));
     }
 
     let configuration: Configuration = serde_json::from_slice(&snapshot.data)

@@ -228,7 +228,7 @@ pub trait Engine: Reader + Send + Sync + 'static {
 
     /// Works like [`Engine::write`], but does not wait for the disk to catch up. This is meant for
     /// the few small batches that Raft waits for.
-    fn write_at_once(&self, batch: WriteBatch) -> Result<()> {
+    fn write_unthrottled(&self, batch: WriteBatch) -> Result<()> {
         self.write(batch)
     }
 

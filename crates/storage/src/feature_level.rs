@@ -72,7 +72,7 @@ impl FeatureLevel {
     /// Returns the level of the log entries and rows in a cluster at this level. That is the only
     /// level that a reader of the cluster's backups must support. A level that this version does
     /// not know is returned unchanged.
-    pub fn of_data(self) -> FeatureLevel {
+    pub fn data_level(self) -> FeatureLevel {
         if self > FeatureLevel::NEWEST { self } else { self.min(FeatureLevel::NEWEST_DATA_LEVEL) }
     }
 
@@ -98,8 +98,11 @@ mod tests {
 
     #[test]
     fn data_level_is_the_last_level_that_changed_the_data_unless_it_is_unknown() {
-        assert_eq!([1, 2, 3, 4, 5].map(|level| FeatureLevel(level).of_data().0), [1, 2, 3, 4, 4]);
+        assert_eq!(
+            [1, 2, 3, 4, 5].map(|level| FeatureLevel(level).data_level().0),
+            [1, 2, 3, 4, 4]
+        );
         let unknown = FeatureLevel(FeatureLevel::NEWEST.0 + 1);
-        assert_eq!(unknown.of_data(), unknown);
+        assert_eq!(unknown.data_level(), unknown);
     }
 }

@@ -52,7 +52,7 @@ impl Machine {
             "expected one control plane machine, found {}",
             machines.len()
         );
-        machines.pop().context("there is one")
+        machines.pop().context("no control plane node")
     }
 
     async fn labelled(kubernetes: &Kubernetes, selector: &str) -> Result<Vec<Self>> {

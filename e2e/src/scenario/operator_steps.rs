@@ -154,8 +154,9 @@ async fn reverted(failpoints: &Failpoints, loaded: &LoadedCluster) -> Result<()>
         loaded.cluster.change(json!({"config": {"logLevel": "warn"}})).await?;
         // The operator has exited by the time this step is seen, and Kubernetes takes ten seconds
         // to restart it.
-        let is_pod_chosen =
-            |observation: &Observation| observation.word("/status/rollout/step") == "HandingOver";
+        let is_pod_chosen = |observation: &Observation| {
+            observation.string_at("/status/rollout/step") == "HandingOver"
+        };
         loaded.observer.until("the first pod has been chosen", TIMEOUT, is_pod_chosen).await?;
         loaded.cluster.change(json!({"config": null})).await?;
         loaded.settled(NODES, TIMEOUT).await

@@ -27,13 +27,14 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         let options = LoadOptions::modest(KEYS, PARTITIONS);
         let (impact, settled) = with_load(&cluster, &options, async |loaded| {
             loaded.settled(NODES, TIMEOUT).await?;
-            let impact = loaded.restart_all(NODES, TIMEOUT).await.context("another log level")?;
+            let impact =
+                loaded.restart_all(NODES, TIMEOUT).await.context("rolling out a new log level")?;
             blocked(loaded).await.context("an image that does not exist")?;
             Ok(impact)
         })
         .await?;
         Ok(format!(
-            "every pod restarted once: {impact}; a bad image stopped at one; {}",
+            "every pod restarted once: {impact}; a bad image reached only the first pod; {}",
             summarize(&settled)
         ))
     })
@@ -48,7 +49,7 @@ async fn blocked(loaded: &LoadedCluster) -> Result<()> {
     let given_up = |observation: &Observation| observation.rollout_phase() == "Blocked";
     let observation =
         loaded.observer.until("the rollout is Blocked", GIVE_UP_TIMEOUT, given_up).await?;
-    let current = observation.word("/status/rollout/current").to_owned();
+    let current = observation.string_at("/status/rollout/current").to_owned();
     let message = observation.message("Progressing");
     ensure!(
         observation.is("Progressing", "False"),
@@ -71,7 +72,7 @@ async fn blocked(loaded: &LoadedCluster) -> Result<()> {
         let message = format!(
             "{} {}",
             observation.message("Progressing"),
-            observation.word("/status/scale/message")
+            observation.string_at("/status/scale/message")
         );
         observation.is_current()
             && message.to_lowercase().contains("rollout")
@@ -79,7 +80,7 @@ async fn blocked(loaded: &LoadedCluster) -> Result<()> {
     };
     loaded
         .observer
-        .until("the status says that 4 nodes wait for the rollout", TIMEOUT, waits)
+        .until("the status says that scaling to 4 nodes is waiting for the rollout", TIMEOUT, waits)
         .await?;
     ensure!(
         loaded.cluster.pods().await?.len() == NODES as usize,

@@ -53,7 +53,7 @@ pub(super) async fn spread(kubernetes: &Kubernetes) -> Result<String> {
     with_namespace(kubernetes, "e2e-scale-jobs", async |namespace| {
         let spec = json!({"storage": {"size": "9Gi", "onScaleDown": "Delete"}});
         scale_up_and_down(namespace, spec, async |_, seen| {
-            let last_scale_up = seen.word("/status/raftGroups/lastScaleUp");
+            let last_scale_up = seen.string_at("/status/raftGroups/lastScaleUp");
             ensure!(
                 last_scale_up.contains("stores from 100% to 5"),
                 "the cache did not spread: {last_scale_up}"

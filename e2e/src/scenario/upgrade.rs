@@ -75,7 +75,8 @@ fn image(version: &str) -> String {
 async fn upgrade_first_node(loaded: &LoadedCluster) -> Result<()> {
     loaded.cluster.change(json!({"image": image(CURRENT)})).await?;
     let second = format!("{}-{}", loaded.cluster.name, NODES - 2);
-    let is_next = |observation: &Observation| observation.word("/status/rollout/current") == second;
+    let is_next =
+        |observation: &Observation| observation.string_at("/status/rollout/current") == second;
     loaded.observer.until(&format!("{second} will be restarted next"), TIMEOUT, is_next).await?;
     Ok(())
 }
@@ -85,7 +86,7 @@ async fn upgrade_first_node(loaded: &LoadedCluster) -> Result<()> {
 async fn roll_out(loaded: &LoadedCluster, version: &str) -> Result<()> {
     loaded.cluster.change(json!({"image": image(version)})).await?;
     let runs = |observation: &Observation| {
-        observation.is_settled(NODES) && observation.word("/status/version") == version
+        observation.is_settled(NODES) && observation.string_at("/status/version") == version
     };
     loaded.observer.until(&format!("every node runs {version}"), TIMEOUT, runs).await?;
     Ok(())
@@ -108,7 +109,7 @@ fn level(observation: &Observation) -> i64 {
 async fn return_to(loaded: &LoadedCluster, release: &ReleasedVersion) -> Result<()> {
     let is_unchanged = |observation: &Observation| {
         level(observation) == release.level
-            && observation.word("/status/upgrade/pendingVersion").is_empty()
+            && observation.string_at("/status/upgrade/pendingVersion").is_empty()
     };
     loaded.observer.until("nothing waits to be finalized", DECISION_TIMEOUT, is_unchanged).await?;
     let finalized = loaded.cluster.flin_json(&["cluster", "finalize"]).await?;
@@ -118,14 +119,15 @@ async fn return_to(loaded: &LoadedCluster, release: &ReleasedVersion) -> Result<
 }
 
 async fn finalize(loaded: &LoadedCluster) -> Result<()> {
-    let is_pending =
-        |observation: &Observation| observation.word("/status/upgrade/pendingVersion") == CURRENT;
+    let is_pending = |observation: &Observation| {
+        observation.string_at("/status/upgrade/pendingVersion") == CURRENT
+    };
     let what = "the upgrade waits to be finalized";
     let before = loaded.observer.until(what, DECISION_TIMEOUT, is_pending).await?;
     loaded.cluster.change(json!({"upgrade": {"finalizeVersion": CURRENT}})).await?;
     let is_final = |observation: &Observation| {
         level(observation) > level(&before)
-            && observation.word("/status/upgrade/pendingVersion").is_empty()
+            && observation.string_at("/status/upgrade/pendingVersion").is_empty()
     };
     loaded.observer.until("the feature level has risen", DECISION_TIMEOUT, is_final).await?;
     Ok(())

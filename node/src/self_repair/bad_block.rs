@@ -73,7 +73,7 @@ impl BadBlockWatch {
     }
 
     /// Updates the state and returns the verdict. `failure` is `None` if no block fails. Otherwise,
-    /// it holds a flag that is true if other reads succeed, and the failing block.
+    /// it is `(other_reads_succeed, failing_block)`.
     fn judge(&mut self, failure: Option<(bool, Block)>, now: Instant) -> Verdict {
         let earlier = self.suspect.take();
         let Some((is_disk_readable, block)) = failure else { return Verdict::Readable };
@@ -91,11 +91,13 @@ impl BadBlockWatch {
 /// Returns the last path under `data_dir` that appears in an error message.
 fn path_in_error(error: &str, data_dir: &Path) -> Option<PathBuf> {
     let prefix = data_dir.join("").display().to_string();
-    let is_of_name =
+    let is_path_character =
         |character: char| character.is_ascii_alphanumeric() || "/.-_".contains(character);
 
-    let names =
-        error.split(&prefix).skip(1).filter_map(|rest| rest.split(|c| !is_of_name(c)).next());
+    let names = error
+        .split(&prefix)
+        .skip(1)
+        .filter_map(|rest| rest.split(|c| !is_path_character(c)).next());
     let paths = names.map(|name| data_dir.join(name));
     paths.filter(|path| path.extension().is_some() || path.is_file()).last()
 }

@@ -15,7 +15,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// Loads the defects that earlier processes recorded in `directory`.
 pub(crate) fn load_marks(directory: &DataDir, view: &ClusterView) -> Result<(), DataDirError> {
     if let Some(cause) = directory.mark_cause(Mark::Damaged)? {
-        view.defects.note_damage(&cause);
+        view.defects.record_corruption(&cause);
     }
     if directory.mark_cause(Mark::Differs)?.is_some() {
         view.defects.record_divergence();

@@ -190,6 +190,6 @@ pub(crate) fn note_corruption(cluster_view: &ClusterView, error: &(dyn Error + '
 fn report_corruption(cluster_view: &ClusterView, cause: &str) {
     if cluster_view.defects.own().damage.is_empty() {
         error!(cause, "a file is damaged: transferring all leaderships until the node is repaired");
-        cluster_view.defects.note_damage(cause);
+        cluster_view.defects.record_corruption(cause);
     }
 }

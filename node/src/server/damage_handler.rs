@@ -8,7 +8,7 @@ use flin_groups::Fatal;
 use flin_groups::clock::Clock;
 use flin_groups::routing::cluster_view::ClusterView;
 use flin_membership::fault::Fault;
-use flin_membership::repair::{prove_redundant, until_due};
+use flin_membership::repair::{prove_redundant, wait_until_repair_due};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, warn};
 
@@ -130,7 +130,7 @@ impl DamageHandler {
                     if self.check_repair_is_possible().is_err() {
                         std::future::pending().await
                     }
-                    until_due(&*self.network, cluster_view, clock).await;
+                    wait_until_repair_due(&*self.network, cluster_view, clock).await;
                 };
                 let is_due = timeout(RECHECK_INTERVAL, due).await.is_ok();
 

@@ -11,7 +11,7 @@ use crate::pod_template::guards::{check_mounts, check_unset, check_volumes, elem
 const POD_FIELDS: [(&str, &str); 4] = [
     ("restartPolicy", "the operator handles retries"),
     ("activeDeadlineSeconds", "use deadlineSeconds"),
-    ("enableServiceLinks", "the tool would mistake the variables for options"),
+    ("enableServiceLinks", "`flin backup` would mistake the Service variables for its options"),
     ("ephemeralContainers", "use kubectl debug"),
 ];
 /// The container fields that cannot be set, each with the reason.

@@ -19,8 +19,9 @@ pub struct Disruptions {
     pub exempt: Vec<String>,
 }
 
-/// Plans the budget. `is_reserved` means that the operator itself is taking a node out of service.
-pub(super) fn plan(input: PlanInput<'_>, scale: &Scale, is_reserved: bool) -> Disruptions {
+/// Plans the budget. `is_taking_node_out` means that the operator itself is taking a node out of
+/// service.
+pub(super) fn plan(input: PlanInput<'_>, scale: &Scale, is_taking_node_out: bool) -> Disruptions {
     let PlanInput { cluster, observed, .. } = input;
     let Some(report) = &observed.report else { return Disruptions::default() };
 
@@ -48,7 +49,7 @@ pub(super) fn plan(input: PlanInput<'_>, scale: &Scale, is_reserved: bool) -> Di
         ScalePhase::Joining => scale.status.joining.iter().all(|name| exempt.contains(name)),
         _ => progress.settings().paused || !progress.blocked.is_empty(),
     };
-    Disruptions { allows_one: !is_reserved && is_quiet && can_spare_a_node(report), exempt }
+    Disruptions { allows_one: !is_taking_node_out && is_quiet && can_spare_a_node(report), exempt }
 }
 
 /// Returns whether no leader or replica is missing, no replica is moving, and no Raft group is

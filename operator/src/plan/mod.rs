@@ -241,8 +241,8 @@ fn desired_state(input: PlanInput<'_>, bootstrap: &Bootstrap) -> DesiredState {
     let maintenance = maintenance::plan(input);
     let (scale, rollout) = changes::plan(input, bootstrap, &pod_config.revision(), &maintenance);
     let volumes = volumes::plan(input, &bootstrap.cluster_id, scale.replicas);
-    let is_reserved = rollout.status.current.is_some() || maintenance.node.is_some();
-    let raft_groups = raft_groups::plan(input, is_reserved);
+    let is_taking_node_out = rollout.status.current.is_some() || maintenance.node.is_some();
+    let raft_groups = raft_groups::plan(input, is_taking_node_out);
 
     let mut rejections: Vec<_> = volumes.rejection.clone().into_iter().collect();
     rejections.extend(scale.rejection.clone());
@@ -260,7 +260,7 @@ fn desired_state(input: PlanInput<'_>, bootstrap: &Bootstrap) -> DesiredState {
     let (generate_passwords, passwords_problem) = check_passwords(input);
     let is_idle = !scale.is_under_way() && !rollout.is_under_way();
     let is_settled =
-        mode == Mode::Active && is_idle && !is_reserved && report.is_some_and(is_healthy);
+        mode == Mode::Active && is_idle && !is_taking_node_out && report.is_some_and(is_healthy);
 
     // An image that is too new can only be used once the current upgrade is finalized, so rejecting
     // that image must not block finalization.
@@ -294,7 +294,7 @@ fn desired_state(input: PlanInput<'_>, bootstrap: &Bootstrap) -> DesiredState {
         published_phase: bootstrap::published_phase(bootstrap, observed),
         needs_confirmation: bootstrap::needs_confirmation(bootstrap, observed.report.as_ref()),
         default_image: default_image.to_owned(),
-        disruptions: disruptions::plan(input, &scale, is_reserved),
+        disruptions: disruptions::plan(input, &scale, is_taking_node_out),
         advertisements: advertise::plan(input, scale.replicas),
         leader_selection: leader_service::plan(input, &rollout, &maintenance),
         // If pods have already run with these ids, keep them, because the platform has allowed

@@ -20,8 +20,8 @@ pub struct RaftGroupsPlan {
     pub rejection: Option<Rejection>,
 }
 
-/// Plans the change. `is_reserved` means that the operator is taking a node out of service.
-pub(super) fn plan(input: PlanInput<'_>, is_reserved: bool) -> RaftGroupsPlan {
+/// Plans the change. `is_taking_node_out` means that the operator is taking a node out of service.
+pub(super) fn plan(input: PlanInput<'_>, is_taking_node_out: bool) -> RaftGroupsPlan {
     let PlanInput { cluster, report, .. } = input;
     let desired = cluster.raft_groups;
     let differs = |report: &&Report| report.raft_groups.fixed != desired && !cluster.spec.paused;
@@ -35,7 +35,7 @@ pub(super) fn plan(input: PlanInput<'_>, is_reserved: bool) -> RaftGroupsPlan {
     if report.feature_level < FEATURE_LEVEL {
         return waiting("an upgrade of the nodes to version 0.3.0 or newer to be finalized");
     }
-    if is_reserved {
+    if is_taking_node_out {
         return waiting("a node's restart or maintenance to finish");
     }
     if !report.meta_led {

@@ -157,7 +157,7 @@ impl<'a> Planner<'a> {
         let mut commands = Vec::new();
         let mut obstacle = None;
         // Records the first unmet precondition, which is the one that gets reported.
-        let mut meets_or_notes = |check: Result<(), UnmetPrecondition>| {
+        let mut check_and_record_obstacle = |check: Result<(), UnmetPrecondition>| {
             let is_met = check.is_ok();
             obstacle = obstacle.take().or(check.err());
             is_met
@@ -165,14 +165,14 @@ impl<'a> Planner<'a> {
 
         let factor = self.input.replication_factor;
         let changes_factor = self.report.replication_factor != factor
-            && meets_or_notes(self.check_can_change_replication_factor());
+            && check_and_record_obstacle(self.check_can_change_replication_factor());
         // Send the command only after the status records the change, because afterwards the report
         // does not show that the change is in progress.
         if changes_factor && is_under_way(prior) {
             commands.push(AdminCommand::SetReplicationFactor(factor));
         }
 
-        let grows = spec_replicas > current && meets_or_notes(self.check_can_begin());
+        let grows = spec_replicas > current && check_and_record_obstacle(self.check_can_begin());
         let replicas = match grows {
             true => spec_replicas,
             false => current.min(spec_replicas).max(self.min_replicas(current)),
@@ -180,7 +180,7 @@ impl<'a> Planner<'a> {
 
         let may_leave = self.leaving_members().next().is_some()
             && (self.to_drain().is_subset(&self.draining_node_ids())
-                || meets_or_notes(self.check_can_drain()));
+                || check_and_record_obstacle(self.check_can_drain()));
         commands.extend(self.drain_command(may_leave));
         let may_remove = may_leave && prior.phase == ScalePhase::Removing && commands.is_empty();
         if may_remove && self.leaving_members().all(|member| member.holds == 0) {
@@ -382,7 +382,7 @@ impl<'a> Planner<'a> {
             ScalePhase::Rebalancing => "balancing replicas and leaders".to_owned(),
             ScalePhase::Draining => format!("draining {}, {amount} left", join_names(&leaving)),
             ScalePhase::Removing => format!("removing {} from the cluster", join_names(&leaving)),
-            ScalePhase::Shrinking => "waiting for the other pods to be deleted".to_owned(),
+            ScalePhase::Shrinking => "waiting for the removed nodes' pods to be deleted".to_owned(),
         };
         let moves = matches!(status.phase, ScalePhase::Rebalancing | ScalePhase::Draining);
         status.message =

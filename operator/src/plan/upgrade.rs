@@ -3,7 +3,7 @@
 //! refuses to start.
 //!
 //! ```text
-//! versions differ -> all nodes run one version (its time is recorded) -> finalized
+//! versions differ -> all nodes run one version (the operator records when) -> finalized
 //! ```
 
 use std::collections::BTreeMap;

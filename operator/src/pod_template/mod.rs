@@ -90,10 +90,12 @@ fn normalize_quantities(json: &mut Value) {
 }
 
 fn normalize_quantity(amount: &mut Value) {
-    const MEBI: u128 = 1000 << 20;
+    const THOUSANDTHS_PER_MEBI: u128 = 1000 << 20;
     let written = amount.as_str().map_or_else(|| amount.to_string(), str::to_owned);
     match Quantity::from(written.as_str()).thousandths() {
-        Some(milli) if milli % MEBI == 0 => *amount = format!("{}Mi", milli / MEBI).into(),
+        Some(milli) if milli % THOUSANDTHS_PER_MEBI == 0 => {
+            *amount = format!("{}Mi", milli / THOUSANDTHS_PER_MEBI).into()
+        }
         Some(milli) => *amount = format!("{milli}m").into(),
         None => {}
     }

@@ -43,7 +43,7 @@ pub(super) fn remaining_work(report: &Report) -> Option<String> {
     report.describe_work(remaining_moves(report))
 }
 
-/// Appends any stalled or slow transfer to a message about something that is waiting for transfers.
+/// If a transfer is stalled or slow, appends a description of the problem to `message`.
 pub(super) fn with_transfer_problem(message: String, report: Option<&Report>) -> String {
     match report.and_then(Report::transfer_problem) {
         Some(problem) => format!("{message}; {problem}"),
@@ -96,8 +96,9 @@ mod tests {
         (status, reason, message)
     }
 
-    fn set_remaining(now: &mut Rebalance, replicas: u32, bytes: u64) {
-        (now.balanced, now.replicas_left, now.bytes_left) = (false, replicas, bytes);
+    fn set_remaining(rebalance: &mut Rebalance, replicas: u32, bytes: u64) {
+        (rebalance.balanced, rebalance.replicas_left, rebalance.bytes_left) =
+            (false, replicas, bytes);
     }
 
     #[test]
@@ -148,8 +149,8 @@ mod tests {
     #[test]
     fn shared_zones_are_added_to_the_message() {
         let shared = SharedZones { nodes: 4, zones: 2, fullest: 2, replication_factor: 3 };
-        let now = Rebalance { balanced: true, ..Rebalance::default() };
-        let state = assess(&Report { rebalance: now, ..Report::default() }, Some(&shared));
+        let rebalance = Rebalance { balanced: true, ..Rebalance::default() };
+        let state = assess(&Report { rebalance, ..Report::default() }, Some(&shared));
         assert_eq!((state.status, state.reason), (ConditionStatus::False, "ZonesShared"));
         assert!(state.message.contains("4 nodes are in 2 zones"), "{}", state.message);
     }

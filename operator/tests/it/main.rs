@@ -1,4 +1,4 @@
-//! Tests reconcile passes against an in-memory API server and in-memory nodes. The API server
+//! Tests the reconciler against an in-memory API server and in-memory nodes. The API server
 //! records every write, and can make a write fail before or after it takes effect.
 
 mod adoption;

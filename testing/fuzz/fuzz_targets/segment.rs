@@ -146,14 +146,15 @@ fn payload(input: &mut Input<'_>) -> Vec<u8> {
 }
 
 fn operation(input: &mut Input<'_>, out: &mut Vec<u8>) {
-    const NUMBERS: [(u8, usize); 6] = [(1, 3), (3, 3), (4, 2), (5, 2), (6, 1), (8, 9)];
+    const TAGS_AND_FIELD_COUNTS: [(u8, usize); 6] =
+        [(1, 3), (3, 3), (4, 2), (5, 2), (6, 1), (8, 9)];
     const APPEND: u8 = 2;
     const MOVED: u8 = 7;
 
     let group = input.below(3) as u16;
     match input.below(12) {
         kind @ 0..6 => {
-            let (tag, count) = NUMBERS[kind];
+            let (tag, count) = TAGS_AND_FIELD_COUNTS[kind];
             let numbers: Vec<u64> = (0..count).map(|_| input.number()).collect();
             put(out, tag, group, &numbers);
         }

@@ -115,8 +115,8 @@ impl Network for CopyNetwork {
         Ok(answer)
     }
 
-    async fn answers_as(&self, address: &str, node: NodeId) -> bool {
+    async fn has_node_at(&self, address: &str, node: NodeId) -> bool {
         self.stall_if_original_is_down().await;
-        self.caller.answers_as(address, node).await
+        self.caller.has_node_at(address, node).await
     }
 }

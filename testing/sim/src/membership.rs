@@ -121,7 +121,7 @@ impl Network for Caller {
         with_timeout(clock, timeout, call).await.unwrap_or_else(|| Err("it does not answer".into()))
     }
 
-    async fn answers_as(&self, address: &str, node: NodeId) -> bool {
+    async fn has_node_at(&self, address: &str, node: NodeId) -> bool {
         let endpoint = self.machine_at(address).and_then(|machine| self.endpoints.get(machine));
         endpoint.is_some_and(|endpoint| endpoint.node == node)
     }

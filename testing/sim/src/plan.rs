@@ -150,7 +150,7 @@ impl Plan {
         plan
     }
 
-    /// Spreads far clock jumps among the other faults, in half of the plans that use TTLs and
+    /// Spreads large clock jumps among the other faults, in half of the plans that use TTLs and
     /// leases.
     fn add_far_jumps(&mut self) {
         // Use a separate generator, so that these faults do not change the other faults of a

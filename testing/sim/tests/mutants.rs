@@ -15,7 +15,7 @@ const SEEDS: u64 = 150;
 
 /// Returns a seed's plan, adjusted to the workload that `bug` needs.
 fn plan(bug: Bug, seed: u64) -> Plan {
-    // Most bugs need no workers, far clock jumps or disasters, which would only slow down the
+    // Most bugs need no workers, large clock jumps or disasters, which would only slow down the
     // search.
     let mut plan =
         Plan { workers: 0, disaster: None, ..Plan::from_seed(seed, PlanSize::default()) };
@@ -193,7 +193,7 @@ detected! {
     uncommitted_rows_that_survive_their_term: KeepUncommittedRows,
     uncommitted_rows_in_the_engine: PublishBeforeCommit,
     transaction_in_the_executor_that_ignores_locks: ExecuteThroughLocks,
-    message_that_leaves_before_the_commit: NotifyBeforeCommit,
+    notification_sent_before_the_commit: NotifyBeforeCommit,
     follower_that_computes_another_result: LogUndoneWrites,
     confirmation_of_an_earlier_handover: ConfuseHandovers,
     takeover_without_all_confirmations: TakeOverUnconfirmed,
@@ -202,6 +202,6 @@ detected! {
     partitions_deleted_before_their_takeover: DeleteAwaitedPartitions,
     index_of_a_partition_that_runs_backwards: AdoptIndexOfTarget,
     read_of_half_a_transaction_in_one_entry: HideLinkedSections,
-    read_of_a_follower_that_is_behind: ReadAtAnyPosition,
-    read_by_the_answer_to_an_earlier_question: ShareEarlierQuestion,
+    read_from_a_lagging_follower: ReadAtAnyPosition,
+    follower_read_that_reuses_an_earlier_position_query: ShareEarlierQuestion,
 }

@@ -1,4 +1,4 @@
-//! A connection to a server that reconnects automatically when it breaks.
+//! A client connection that reconnects automatically when it breaks.
 
 use std::io::{self, ErrorKind};
 use std::time::Duration;
@@ -158,7 +158,7 @@ impl Connection {
                         return Err(ConnectionError { kind: "refused", text: text.into_owned() });
                     }
                     *state = State::Ready;
-                } else if let Some(request) = self.pipeline.end() {
+                } else if let Some(request) = self.pipeline.pop_oldest() {
                     workload.complete(request, reply, now_ns);
                 } else {
                     return Err(protocol_error(format!("{reply:?} does not match any request")));
@@ -189,7 +189,7 @@ impl Connection {
         if self.pipeline.is_empty() {
             add_error(&mut workload.measurements.errors, error.kind, 1, || text.clone());
         }
-        while let Some(request) = self.pipeline.end() {
+        while let Some(request) = self.pipeline.pop_oldest() {
             workload.fail_request(request, error.kind, &text);
         }
         workload.topology_is_stale = true;

@@ -76,7 +76,7 @@ impl Pipeline {
     }
 
     /// Records a response, and returns the request that it belongs to, which is the oldest one.
-    pub(crate) fn end(&mut self) -> Option<Request> {
+    pub(crate) fn pop_oldest(&mut self) -> Option<Request> {
         let request = self.in_flight.pop_front();
         if let Pacing::ClosedLoop(left) = &mut self.pacing
             && self.in_flight.is_empty()
@@ -120,7 +120,7 @@ mod tests {
         for now_ns in (0..10_000).map(|ms| ms * MS) {
             let stalled = (5_000 * MS..6_000 * MS).contains(&now_ns);
             while !stalled && pipeline.oldest_sent_ns().is_some_and(|sent_ns| sent_ns < now_ns) {
-                let request = pipeline.end().unwrap();
+                let request = pipeline.pop_oldest().unwrap();
                 measurements.writes.record(now_ns - request.start_ns, true);
             }
             while let Some(start_ns) = pipeline.due(now_ns) {
@@ -163,11 +163,11 @@ mod tests {
                 pipeline.begin(request);
             }
             assert_eq!(pipeline.due(8), None);
-            assert!(pipeline.end().is_some() && pipeline.end().is_some());
+            assert!(pipeline.pop_oldest().is_some() && pipeline.pop_oldest().is_some());
             assert_eq!(pipeline.due(9), None);
-            assert!(pipeline.end().is_some());
+            assert!(pipeline.pop_oldest().is_some());
         }
-        assert_eq!(pipeline.end(), None);
+        assert_eq!(pipeline.pop_oldest(), None);
     }
 
     #[test]

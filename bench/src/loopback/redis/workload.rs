@@ -14,7 +14,8 @@ pub(super) struct Workload {
     pub(super) title: &'static str,
     pub(super) load: Load,
     pub(super) has_slow_disk: bool,
-    /// Whether the workload runs without `--only`. The page shows each workload in only one table.
+    /// Whether the workload runs by default, without `--only`. This is false if another table of
+    /// the benchmarks page already shows the workload.
     pub(super) is_published: bool,
 }
 
@@ -40,7 +41,8 @@ const FORTY_CALLS: &str =
 
 pub(super) const WORKLOADS: [Workload; 12] = [
     row("get", "`GET`", requests(&["GET", KEY])),
-    // C1 already covers this workload, including its latency and a comparison with the peers.
+    // Benchmark C1 (`SET` on one connection) already covers this workload, including its latency
+    // and a comparison with other systems.
     Workload {
         is_published: false,
         ..row(

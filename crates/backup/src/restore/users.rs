@@ -17,8 +17,8 @@ pub struct RestoredUsers {
     pub added: Vec<String>,
     /// The users that already exist in the target. They keep their passwords and permissions.
     pub existing: Vec<String>,
-    /// The managed users, which are missing until their manager creates them. The manager may have
-    /// deleted them since the backup.
+    /// The users that were skipped because a tool manages them. They are missing until that tool
+    /// creates them, since it may have deleted them on purpose after the backup.
     pub managed: Vec<String>,
     /// The users that the target rejected, each with the reason.
     pub refused: Vec<(String, String)>,

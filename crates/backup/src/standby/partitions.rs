@@ -41,7 +41,7 @@ impl<'a> Partitions<'a> {
 
     /// Checks that the nodes can apply the log of `backup`.
     pub fn check_level(&self, backup: &Manifest) -> Result<()> {
-        if backup.feature_level.of_data() <= self.feature_level {
+        if backup.feature_level.data_level() <= self.feature_level {
             return Ok(());
         }
         Err(Error::Refused(format!(

@@ -44,7 +44,7 @@ pub struct State {
     pub compacted: u64,
     /// The number of restore writes that will succeed before all further ones fail.
     pub restore_writes_left: Option<usize>,
-    pub groups: Vec<(PartitionState, Vec<Bytes>)>,
+    pub partitions: Vec<(PartitionState, Vec<Bytes>)>,
     /// The users, or `None` to simulate a cluster that cannot report them.
     pub users: Option<Vec<User>>,
     /// The layout that the cluster reports. It has no effect on storage, where keys are always
@@ -70,7 +70,7 @@ pub fn user(name: &str, rule: &str) -> User {
 
 impl Cluster {
     pub fn new(partitions: u16) -> Cluster {
-        let groups = vec![(PartitionState::blank(), Vec::new()); partitions.into()];
+        let blank_partitions = vec![(PartitionState::blank(), Vec::new()); partitions.into()];
         Cluster {
             partitions,
             engine: MemoryEngine::new(),
@@ -78,7 +78,7 @@ impl Cluster {
                 id: 7,
                 feature_level: FeatureLevel::NEWEST,
                 entry_level: FeatureLevel::NEWEST_DATA_LEVEL,
-                groups,
+                partitions: blank_partitions,
                 ..State::default()
             }),
         }
@@ -105,10 +105,10 @@ impl Cluster {
         self
     }
 
-    pub fn set_levels(&self, reported: u32, of_entries: u32) {
+    pub fn set_levels(&self, reported: u32, entry_level: u32) {
         let mut state = self.lock();
         (state.feature_level, state.entry_level) =
-            (FeatureLevel(reported), FeatureLevel(of_entries));
+            (FeatureLevel(reported), FeatureLevel(entry_level));
     }
 
     /// Sets a different cluster id.
@@ -125,11 +125,11 @@ impl Cluster {
         let mut state = self.lock();
         let command = Command { stamp: Timestamp(state.now_ms), writes: vec![write] };
         let level = state.entry_level;
-        let (group, log) = &mut state.groups[usize::from(partition.0)];
+        let (stored, log) = &mut state.partitions[usize::from(partition.0)];
 
-        let index = group.applied.next();
+        let index = stored.applied.next();
         let content = Content::Command(command.clone());
-        let mut run = Apply::begin(&self.engine, partition, group.clone());
+        let mut run = Apply::begin(&self.engine, partition, stored.clone());
         let entry = Committed { index, term: Term(0), content };
         let mut replies = run.entry(partition, level, entry).unwrap();
         log.push(if level >= FeatureLevel::THIRD {
@@ -141,7 +141,7 @@ impl Cluster {
         });
 
         let mut batch = WriteBatch::default();
-        run.finish(&mut batch, |_, after| *group = after).unwrap();
+        run.finish(&mut batch, |_, after| *stored = after).unwrap();
         self.engine.write(batch).unwrap();
         replies.remove(0)
     }
@@ -163,7 +163,7 @@ impl Cluster {
         keys.chars().filter(exists).collect()
     }
 
-    /// Returns all records and elements, without their group prefixes.
+    /// Returns all records and elements, without their partition prefixes.
     pub fn rows(&self) -> Vec<(Bytes, Bytes)> {
         let mut rows = Vec::new();
         for partition in (0..self.partitions).map(PartitionId) {
@@ -181,7 +181,7 @@ impl Cluster {
     /// rows as this leader.
     pub fn assert_follower_agrees(&self) {
         let engine = MemoryEngine::new();
-        for (partition, (_, log)) in (0..).map(PartitionId).zip(&self.lock().groups) {
+        for (partition, (_, log)) in (0..).map(PartitionId).zip(&self.lock().partitions) {
             let mut state = PartitionState::blank();
             let mut entries = log.iter().peekable();
             while entries.peek().is_some() {
@@ -243,12 +243,12 @@ impl Source for Cluster {
             time_ms: state.now_ms,
             layout: state.layout.clone(),
             ends: state
-                .groups
+                .partitions
                 .iter()
-                .map(|(group, log)| Position {
-                    index: group.applied.0,
+                .map(|(stored, log)| Position {
+                    index: stored.applied.0,
                     term: state.term,
-                    time_ms: group.last_time.0,
+                    time_ms: stored.last_time.0,
                     fingerprint: log.last().map_or(0, ArchivedEntry::fingerprint),
                 })
                 .collect(),
@@ -261,7 +261,7 @@ impl Source for Cluster {
         take: &mut dyn FnMut(Bytes) -> Result<()>,
     ) -> Result<()> {
         let state = self.lock();
-        take(state.groups[usize::from(partition.0)].0.encode())?;
+        take(state.partitions[usize::from(partition.0)].0.encode())?;
         read_pages(&self.engine, partition, take)?
     }
 
@@ -271,7 +271,7 @@ impl Source for Cluster {
             return Err(Error::Gap(partition));
         }
         Ok((
-            vec![state.groups[usize::from(partition.0)].1[after.index as usize].clone()],
+            vec![state.partitions[usize::from(partition.0)].1[after.index as usize].clone()],
             state.term,
         ))
     }
@@ -349,10 +349,10 @@ impl transaction::Source for Cluster {
     }
 
     fn read(&self, partition: PartitionId, read: Read) -> std::result::Result<Reply, Abort> {
-        let group = &self.lock().groups[usize::from(partition.0)].0;
-        match read_partition(&self.engine, partition, group, group.last_time, &read).unwrap() {
+        let stored = &self.lock().partitions[usize::from(partition.0)].0;
+        match read_partition(&self.engine, partition, stored, stored.last_time, &read).unwrap() {
             ReadOutcome::Reply(reply) => Ok(reply),
-            ReadOutcome::ExpireFirst => panic!("the read has the partition's time"),
+            ReadOutcome::ExpireFirst => panic!("no key can be due at the partition's own time"),
         }
     }
 }

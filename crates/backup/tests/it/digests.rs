@@ -35,7 +35,7 @@ fn cluster_with_transaction() -> (Cluster, Repository) {
 /// cluster's.
 fn tamper_with_write(source: &Cluster) {
     let mut state = source.lock();
-    let entry = &mut state.groups[0].1[1];
+    let entry = &mut state.partitions[0].1[1];
     let mut envelope = Envelope::decode(entry.clone()).unwrap();
     let writes = [Write::set("a", "other")];
     envelope.sections = vec![Section::new(PartitionId(0), LogIndex(2), Digest(0), &writes)];

@@ -77,7 +77,7 @@ fn replay_reproduces_decisions_based_on_versions_sizes_and_namespaces() {
     rename("b", "c");
     push("b");
     push("c");
-    let down_to_bytes = source.lock().groups[0].0.data_bytes().unwrap() - 1;
+    let down_to_bytes = source.lock().partitions[0].0.data_bytes().unwrap() - 1;
     source.write(Write::Database(DatabaseWrite::Evict {
         keys: vec!["x".into(), "y".into()],
         down_to_bytes,
@@ -91,14 +91,14 @@ fn replay_reproduces_decisions_based_on_versions_sizes_and_namespaces() {
 
 #[test]
 fn archiver_starts_a_new_backup_when_the_cluster_or_entry_level_rises() {
-    for (before, reported, of_entries) in [(2, 3, 2), (2, 2, 3), (3, 4, 3), (3, 3, 4)] {
+    for (before, reported, entry_level) in [(2, 3, 2), (2, 2, 3), (3, 4, 3), (3, 3, 4)] {
         let source = Cluster::new(2);
         let store = MemoryStore::default();
         let repository = Repository::new(store.clone());
         source.set_levels(before, before);
         repository.create(source.at(10), None).unwrap();
         let mut archiver = Archiver::new(&repository, &source);
-        source.set_levels(reported, of_entries);
+        source.set_levels(reported, entry_level);
         append(source.at(20), "new");
 
         archiver.round(|reason| assert!(matches!(reason, Error::LevelRaised(_)))).unwrap();
@@ -142,7 +142,7 @@ fn section_of_another_partition_is_reported_as_corruption() {
     let repository = Repository::new(MemoryStore::default());
     repository.create(source.at(10), None).unwrap();
     (0..2).for_each(|id| drop(source.at(20).write_to(PartitionId(id), Write::Flush)));
-    source.lock().groups.swap(0, 1);
+    source.lock().partitions.swap(0, 1);
     Archiver::new(&repository, &source).round(|reason| panic!("{reason}")).unwrap();
     let error = Cluster::new(1).restore_from(&repository, Until::Latest).unwrap_err();
     assert!(matches!(error, Error::Damaged { .. }), "{error}");

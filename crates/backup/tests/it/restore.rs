@@ -44,7 +44,7 @@ fn restore_interrupted_at_any_point_can_be_retried() {
         assert!(
             target
                 .lock()
-                .groups
+                .partitions
                 .iter()
                 .all(|(group, _)| group.keys == 1 && !group.restore.is_running)
         );

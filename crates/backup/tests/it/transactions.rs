@@ -53,7 +53,9 @@ pub fn take(cluster: &Cluster, (partition, write): &Step) {
 fn archive_and_restore(source: &Cluster, repository: &Repository, time_ms: u64) -> Cluster {
     Archiver::new(repository, source.at(1_000)).round(|gap| panic!("{gap}")).unwrap();
     let target = Cluster::restored(repository, Until::Time(time_ms));
-    assert!(target.lock().groups.iter().all(|(group, _)| group.transactions.entries.is_empty()));
+    assert!(
+        target.lock().partitions.iter().all(|(group, _)| group.transactions.entries.is_empty())
+    );
     target
 }
 
@@ -187,7 +189,7 @@ fn flush_at_the_cut_removes_the_transaction_it_was_waiting_for() {
 /// Also returns the number of steps up to and including the second `Prepare`.
 pub fn rename_steps(cluster: &Cluster) -> (Vec<Step>, usize) {
     let lock = |key: &'static str| TransactionWrite::Lock { keys: vec![key.into()] };
-    let mut txn = OptimisticTxn::new(Partitioner::new(2), Timestamp(0)).with_pages_of(1);
+    let mut txn = OptimisticTxn::new(Partitioner::new(2), Timestamp(0)).with_page_elements(1);
     txn.transaction(cluster).rename(&"a".into(), &"b".into()).unwrap();
 
     let mut writes = vec![lock("b"), lock("a")];

@@ -299,8 +299,9 @@ impl<S: Store> Queues<S> {
         let mut before = self.settings(queue, 0).await?;
         // Drop level 4 settings that would not change, so that a cluster below feature level 4 can
         // still execute the request.
-        settings
-            .retain(|(setting, value)| !setting.is_of_level_4() || *value != before.get(*setting));
+        settings.retain(|(setting, value)| {
+            !setting.requires_level_4() || *value != before.get(*setting)
+        });
 
         let replies = loop {
             let mut wanted = before;

@@ -210,7 +210,7 @@ impl KeyEntry<'_> {
     }
 
     /// Works like [`KeyEntry::set`], but removes the key if `record` has already expired at `now`.
-    pub fn set_unless_due(&mut self, record: Record, now: Timestamp) -> Option<Record> {
+    pub fn set_unless_expired(&mut self, record: Record, now: Timestamp) -> Option<Record> {
         if record.is_due(now) { self.remove() } else { self.set(record) }
     }
 }
@@ -236,9 +236,9 @@ impl KeyEntryWithoutValue<'_> {
         self.0.set_with_version(record);
     }
 
-    /// Works like [`KeyEntry::set_unless_due`].
-    pub fn set_unless_due(&mut self, record: Record, now: Timestamp) {
-        self.0.set_unless_due(record, now);
+    /// Works like [`KeyEntry::set_unless_expired`].
+    pub fn set_unless_expired(&mut self, record: Record, now: Timestamp) {
+        self.0.set_unless_expired(record, now);
     }
 
     /// Removes the record. Returns whether there was one.

@@ -264,7 +264,7 @@ impl Collection<'_> {
         }
 
         let expires =
-            field_expiries.map_or(self.key_expiry, |expiries| expiries.of_record(self.extent));
+            field_expiries.map_or(self.key_expiry, |expiries| expiries.record_expiry(self.extent));
         let value = self.extent.encode(&self.metadata);
         let version = match self.is_changed {
             true => self.entry.next_version(),

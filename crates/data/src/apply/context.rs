@@ -163,7 +163,7 @@ impl ApplyContext<'_> {
     /// Returns the digest of the last command.
     pub fn digest(&self) -> Digest {
         let changed = self.buffer.changed_by_entry();
-        let records = changed.map(|(key, record)| Digest::of_record(key, record));
+        let records = changed.map(|(key, record)| Digest::from_record(key, record));
         self.command.replies.with_rows(records, self.buffer.key_count())
     }
 
@@ -236,7 +236,8 @@ impl ApplyContext<'_> {
         key: &Bytes,
         kind: Kind,
     ) -> Result<Option<(Collection<'_>, UniqueIds<'_>)>> {
-        let first = if self.allows_format_4() { UniqueIds::first_of(self.partition) } else { 0 };
+        let first =
+            if self.allows_format_4() { UniqueIds::initial_counter(self.partition) } else { 0 };
         let ids =
             UniqueIds::new(self.buffer.index_with_offset(), first, &mut self.command.ids_given);
         let collection = self.buffer.collection(key, kind, self.state.last_time)?;

@@ -122,7 +122,7 @@ impl ApplyContext<'_> {
 
         let bytes = counted_bytes(&record);
         if record.expires != Some(expires) {
-            entry.set_unless_due(Record { expires: Some(expires), ..record }, now);
+            entry.set_unless_expired(Record { expires: Some(expires), ..record }, now);
         }
         self.count_value_bytes(bytes);
         Ok(Reply::Int(1))

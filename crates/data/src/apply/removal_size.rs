@@ -1,9 +1,10 @@
 //! Detects writes that would remove more rows than a node can hold in memory, before they are
 //! logged.
 //!
-//! Most writes either name the rows that they change or have a limit. However, a few short writes
-//! can remove any number of rows individually, all in one batch. Once such a write is committed,
-//! every replica has to apply it, even after a restart, so only the leader can reject it.
+//! Most writes either name the rows that they change or have a limit. However, a few kinds of write
+//! are small but can delete any number of rows, one by one, in a single write batch. Once such a
+//! write is committed, every replica has to apply it, even after a restart, so only the leader can
+//! reject it.
 
 use bytes::Bytes;
 

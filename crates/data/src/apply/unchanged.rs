@@ -23,7 +23,7 @@ impl ApplyContext<'_> {
     /// change a version or because it needs a higher feature level than the command has. This check
     /// changes no rows or counts, so followers do not need to know about it.
     pub(crate) fn skip_if_unchanged(&mut self, write: &mut Write) -> Result<Option<Reply>> {
-        if !self.allows_format_4() && write.is_of_level_4() {
+        if !self.allows_format_4() && write.requires_level_4() {
             return Ok(Some(Refusal::NeedsUpgrade.into()));
         }
 

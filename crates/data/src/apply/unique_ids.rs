@@ -23,7 +23,7 @@ impl<'a> UniqueIds<'a> {
     /// different partitions issue different ids (docs/internals/queues.md). Reversing the bits of
     /// the partition id spreads any number of partitions evenly over the first half of the
     /// counter's range.
-    pub fn first_of(partition: PartitionId) -> u64 {
+    pub fn initial_counter(partition: PartitionId) -> u64 {
         let reversed = partition.0.reverse_bits() >> (u16::BITS - PARTITIONS_MAX.ilog2());
         u64::from(reversed) * (IDS_PER_ENTRY / 2 / u64::from(PARTITIONS_MAX))
     }

@@ -258,7 +258,7 @@ impl ZeroIsNone {
 pub(crate) trait Nesting: Wire {
     /// Returns the value to encode instead of this one if its list would be nested too deeply, or
     /// `None` if this value contains no list.
-    fn stand_in(&self) -> Option<Self>;
+    fn too_deep_placeholder(&self) -> Option<Self>;
 }
 
 /// The encoding of a `Vec` with a limit on its nesting depth. Anything that can be encoded can also
@@ -272,8 +272,8 @@ impl Nested {
         *out.depth() += 1;
         let is_deepest = *out.depth() >= DEPTH_MAX;
         for item in items {
-            let stand_in = if is_deepest { item.stand_in() } else { None };
-            stand_in.as_ref().unwrap_or(item).put(out);
+            let too_deep_placeholder = if is_deepest { item.too_deep_placeholder() } else { None };
+            too_deep_placeholder.as_ref().unwrap_or(item).put(out);
         }
         *out.depth() -= 1;
     }

@@ -417,7 +417,7 @@ impl FieldExpiries {
 
     /// Returns when the record expires, which is when the key or its last field expires, whichever
     /// comes first.
-    pub fn of_record(self, extent: Extent) -> Option<Timestamp> {
+    pub fn record_expiry(self, extent: Extent) -> Option<Timestamp> {
         let last = (self.fields(extent) <= self.count).then_some(self.latest);
         last.into_iter().chain(self.of_key).min()
     }

@@ -279,9 +279,9 @@ impl Write {
     }
 
     /// Returns whether this write is only allowed in log entries of feature level 4 or higher.
-    pub fn is_of_level_4(&self) -> bool {
+    pub fn requires_level_4(&self) -> bool {
         match self {
-            Write::Queue { write, .. } => write.is_of_level_4(),
+            Write::Queue { write, .. } => write.requires_level_4(),
             Write::IndexTimers
             | Write::Restore {
                 write: RestoreWrite::InquireFormat4 | RestoreWrite::Standby(_),
@@ -304,7 +304,7 @@ impl Write {
 impl Nesting for Write {
     /// Returns a placeholder for a batch that is nested too deeply. Its contents do not matter,
     /// because a nested batch is always rejected.
-    fn stand_in(&self) -> Option<Write> {
+    fn too_deep_placeholder(&self) -> Option<Write> {
         let has_list = matches!(self, Write::Atomic(_) | Write::IfUnchanged { .. });
         has_list.then(|| Write::Delete { keys: Vec::new() })
     }

@@ -212,13 +212,13 @@ fn check_ms(ms: u64) -> Result<(), Refusal> {
 }
 
 impl QueueWrite {
-    pub(crate) fn is_of_level_4(&self) -> bool {
+    pub(crate) fn requires_level_4(&self) -> bool {
         match self {
             QueueWrite::Push { messages, .. } => {
                 messages.iter().any(|message| message.group.is_some())
             }
             QueueWrite::Configure { settings } => {
-                settings.iter().any(|pair| pair.0.is_of_level_4())
+                settings.iter().any(|pair| pair.0.requires_level_4())
             }
             QueueWrite::Remove { .. } => true,
             _ => false,

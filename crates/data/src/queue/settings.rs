@@ -80,7 +80,7 @@ impl QueueSetting {
     }
 
     /// Returns whether the setting requires feature level 4.
-    pub fn is_of_level_4(self) -> bool {
+    pub fn requires_level_4(self) -> bool {
         self as usize >= LEVEL_3_SETTING_COUNT
     }
 

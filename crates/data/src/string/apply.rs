@@ -40,7 +40,7 @@ pub(crate) fn set(
         entry = context.entry_without_value(key)?;
     }
     if is_condition_met {
-        entry.set_unless_due(Record::string(expires, value), now);
+        entry.set_unless_expired(Record::string(expires, value), now);
     }
 
     if return_old {
@@ -103,7 +103,7 @@ pub(crate) fn get_ex(context: &mut ApplyContext<'_>, key: &Bytes, expiry: Expiry
     let Some(record) = entry.record().cloned() else { return Ok(Reply::Nil) };
     let expires = resolve_expiry(expiry, record.expires, now)?;
     if expires != record.expires {
-        entry.set_unless_due(Record { expires, ..record }, now);
+        entry.set_unless_expired(Record { expires, ..record }, now);
     }
     Ok(Reply::Bytes(value))
 }

@@ -64,7 +64,7 @@ fn set_if_equal(
     if old.as_ref() != Some(expected) {
         return Ok(Reply::Array(vec![Reply::Nil, Reply::from_value(old)]));
     }
-    entry.set_unless_due(Record::string(expires, new), now);
+    entry.set_unless_expired(Record::string(expires, new), now);
     Ok(Reply::Array(vec![Reply::Ok, Reply::from_value(old)]))
 }
 

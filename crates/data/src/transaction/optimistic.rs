@@ -47,7 +47,7 @@ pub struct OptimisticTxn {
     fetched_keys: usize,
     /// See [`Transaction::expect`].
     expected: KeyMap<()>,
-    /// See [`OptimisticTxn::with_pages_of`].
+    /// See [`OptimisticTxn::with_page_elements`].
     page_elements: Option<u32>,
     paged_copy: Option<PagedCopy>,
     /// The keys to which the transaction has assigned a new value of more than one page.
@@ -100,7 +100,7 @@ impl OptimisticTxn {
 
     /// Allows the transaction to stage large values in pages of at most `elements` elements.
     #[must_use]
-    pub fn with_pages_of(self, elements: u32) -> Self {
+    pub fn with_page_elements(self, elements: u32) -> Self {
         OptimisticTxn { page_elements: Some(elements), ..self }
     }
 

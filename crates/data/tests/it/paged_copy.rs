@@ -86,7 +86,7 @@ fn with_list() -> Partition {
 }
 
 fn txn() -> OptimisticTxn {
-    OptimisticTxn::new(Partitioner::new(1), Timestamp(NOW)).with_pages_of(PAGE_ELEMENTS)
+    OptimisticTxn::new(Partitioner::new(1), Timestamp(NOW)).with_page_elements(PAGE_ELEMENTS)
 }
 
 fn lock(partition: &mut Partition) {
@@ -95,7 +95,7 @@ fn lock(partition: &mut Partition) {
 }
 
 fn single_prepare(txn: OptimisticTxn) -> Prepare {
-    txn.with_pages_of(u32::MAX)
+    txn.with_page_elements(u32::MAX)
         .into_commit()
         .expect("it is small")
         .prepares

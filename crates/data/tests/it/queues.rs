@@ -333,7 +333,7 @@ fn message() -> impl Strategy<Value = Message> {
 }
 
 fn settings() -> impl Strategy<Value = (QueueSetting, u64)> {
-    let older = QueueSetting::ALL.into_iter().filter(|setting| !setting.is_of_level_4());
+    let older = QueueSetting::ALL.into_iter().filter(|setting| !setting.requires_level_4());
     let setting = prop::sample::select(older.into_iter().collect::<Vec<_>>());
     (setting, 0..4_u64).prop_map(|(setting, value)| match setting {
         QueueSetting::VisibilityMs | QueueSetting::DeduplicationMs => (setting, value * 10 + 1),

@@ -53,7 +53,7 @@ impl TombstoneCount {
         TombstoneCount { before: context.metric(PerfMetric::InternalDeleteSkippedCount), context }
     }
 
-    fn passed(&self) -> u64 {
+    fn skipped(&self) -> u64 {
         self.context.metric(PerfMetric::InternalDeleteSkippedCount) - self.before
     }
 }
@@ -80,7 +80,7 @@ impl TombstoneCompactor {
         rows: u64,
         range: impl FnOnce() -> KeyRange,
     ) {
-        let wasted = count.passed().saturating_sub(FREE_TOMBSTONES + rows).cast_signed();
+        let wasted = count.skipped().saturating_sub(FREE_TOMBSTONES + rows).cast_signed();
         if wasted == 0 || self.allowance.fetch_sub(wasted, Ordering::Relaxed) > wasted {
             return;
         }
@@ -138,7 +138,7 @@ mod tests {
         let edits = deleted.map(|number| Edit::of(key(number), None)).collect();
         engine.write(WriteBatch { edits }).expect("write");
 
-        let passed_by_a_scan = || {
+        let skipped_by_a_scan = || {
             let count = TombstoneCount::begin();
             let mut rows = 0;
             let visit = &mut |_: &[u8], _: &[u8]| {
@@ -147,12 +147,12 @@ mod tests {
             };
             engine.scan(&key(0), &key(50_000), visit).expect("scan");
             assert_eq!(rows, 500);
-            count.passed()
+            count.skipped()
         };
 
-        assert_eq!(passed_by_a_scan(), 49_500);
+        assert_eq!(skipped_by_a_scan(), 49_500);
         let deadline = Instant::now() + Duration::from_secs(120);
-        while passed_by_a_scan() > 0 {
+        while skipped_by_a_scan() > 0 {
             assert!(Instant::now() < deadline, "the tombstones were not removed");
         }
 

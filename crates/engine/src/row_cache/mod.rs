@@ -358,7 +358,7 @@ impl<E: Engine> Engine for RowCache<E> {
         self.write_and_pause(batch, None, blocking)
     }
 
-    fn write_at_once(&self, batch: WriteBatch) -> Result<()> {
+    fn write_unthrottled(&self, batch: WriteBatch) -> Result<()> {
         if self.publish(batch, None)?.is_none() {
             self.seal_if_full();
         }

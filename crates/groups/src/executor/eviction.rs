@@ -54,13 +54,13 @@ pub(super) enum EvictionOutcome {
     /// As many keys were evicted as necessary or possible.
     Enough,
     /// The entry has reached its eviction limit.
-    ForNow,
+    LimitReached,
     /// The entry has reached its eviction limit, and the previous requests added more data than has
     /// been evicted since. The next requests must wait, or they would outpace eviction.
     Behind,
     /// A search sees only committed keys, so requests must wait for the commit. Otherwise, they
     /// could add keys faster than the search is repeated.
-    UntilCommit,
+    WaitingForCommit,
 }
 
 impl Executor {
@@ -152,19 +152,21 @@ impl Eviction {
         let search = self.search(executor, machine).filter(|_| !self.cannot_evict);
         let mut evicted = match &search {
             None => EvictionOutcome::Enough,
-            Some(_) if awaits_commit => EvictionOutcome::UntilCommit,
+            Some(_) if awaits_commit => EvictionOutcome::WaitingForCommit,
             Some(search) => {
                 self.evict(executor, search, (entry, is_first), &mut bytes, target_bytes)?
             }
         };
-        (self.is_due, self.awaits_commit) =
-            (evicted == EvictionOutcome::ForNow, evicted == EvictionOutcome::UntilCommit);
+        (self.is_due, self.awaits_commit) = (
+            evicted == EvictionOutcome::LimitReached,
+            evicted == EvictionOutcome::WaitingForCommit,
+        );
 
         // Hold requests back if eviction is making progress but has not caught up with them.
-        if evicted == EvictionOutcome::ForNow && turn_bytes < bytes && bytes < bytes_before {
+        if evicted == EvictionOutcome::LimitReached && turn_bytes < bytes && bytes < bytes_before {
             evicted = EvictionOutcome::Behind;
         }
-        let has_turn = matches!(evicted, EvictionOutcome::Enough | EvictionOutcome::ForNow);
+        let has_turn = matches!(evicted, EvictionOutcome::Enough | EvictionOutcome::LimitReached);
         self.last_turn = Some((if has_turn { bytes } else { turn_bytes }, false));
 
         // Never reject writes based on an estimated size.
@@ -203,7 +205,7 @@ impl Eviction {
 
         while *bytes > target_bytes {
             if tried == EVICTED_MAX || samples > SAMPLES_MAX || entry.is_exhausted() {
-                return Ok(EvictionOutcome::ForNow);
+                return Ok(EvictionOutcome::LimitReached);
             }
 
             if let Some((partition, key, last_use)) = self.candidates.pop(search) {
@@ -237,7 +239,7 @@ impl Eviction {
                 return Ok(if is_committed {
                     EvictionOutcome::Enough
                 } else {
-                    EvictionOutcome::UntilCommit
+                    EvictionOutcome::WaitingForCommit
                 });
             }
             (samples, is_fruitless) = (samples + 1, !self.candidates.is_empty());

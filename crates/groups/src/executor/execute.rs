@@ -143,7 +143,7 @@ impl Executor {
         let Leader { waiting, parked, expiring, eviction, uncommitted, .. } = leader;
 
         // Requests read the uncommitted rows of earlier entries, layered over the engine.
-        uncommitted.index();
+        uncommitted.build_row_index();
         let overlay = uncommitted.over(&*self.engine);
         let reader = MeteredReader::new(&overlay);
         let before =
@@ -221,9 +221,9 @@ impl Execution<'_> {
         if !mem::take(&mut self.expiring.has_filled_entry) || self.waiting.is_empty() {
             self.remove_expired()?;
             match self.evict()? {
-                EvictionOutcome::UntilCommit => return Ok(false),
+                EvictionOutcome::WaitingForCommit => return Ok(false),
                 EvictionOutcome::Behind => return Ok(true),
-                EvictionOutcome::Enough | EvictionOutcome::ForNow => {}
+                EvictionOutcome::Enough | EvictionOutcome::LimitReached => {}
             }
         }
 
@@ -306,11 +306,11 @@ impl Execution<'_> {
     fn evict(&mut self) -> Result<EvictionOutcome> {
         let entry = (&mut self.entry, self.is_first);
         let evicted = match self.eviction.run(self.executor, self.machine, entry)? {
-            EvictionOutcome::Behind if self.has_waited_long() => EvictionOutcome::ForNow,
+            EvictionOutcome::Behind if self.has_waited_long() => EvictionOutcome::LimitReached,
             evicted => evicted,
         };
         self.expiring.has_filled_entry |=
-            evicted == EvictionOutcome::ForNow && self.entry.is_full();
+            evicted == EvictionOutcome::LimitReached && self.entry.is_full();
 
         // Hold the eviction events until the commit, attached to a reply that has no receiver.
         let events = mem::take(&mut self.entry.event_log().events);
@@ -434,7 +434,8 @@ impl Execution<'_> {
             && (done == 0 || (!self.entry.is_exhausted() && reply_bytes < batch::STEP_BYTES_MAX))
         {
             // A panic must not stop the executor. The request is retried as an optimistic
-            // transaction, where a panic fails only its own shared commit.
+            // transaction, where a panic fails only the requests that are committed together with
+            // it.
             let partition = batch.partition(done);
             let run = |transaction: &mut Transaction<'_>| {
                 let ran = catch_unwind(AssertUnwindSafe(|| batch.run(done, transaction)));

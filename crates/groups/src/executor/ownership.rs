@@ -94,7 +94,7 @@ impl Executor {
         if frozen.is_empty() && gained.is_empty() {
             table.collect_garbage(&*self.engine, &mut batch)?;
         }
-        self.engine.write_at_once(batch)?;
+        self.engine.write_unthrottled(batch)?;
         for (partition, record) in &gained {
             self.worker.partitions.of(*partition).serve(group, &machine.lease, record);
         }
@@ -149,7 +149,7 @@ impl Executor {
         table.groups.remove(&group);
         let mut batch = WriteBatch { edits: vec![Edit::delete_range(group_range(group))] };
         table.collect_garbage(&*self.engine, &mut batch)?;
-        self.engine.write_at_once(batch)?;
+        self.engine.write_unthrottled(batch)?;
         if group == GroupId::META {
             // From now on, this node receives the meta state from the members of the meta group.
             self.cluster = None;

@@ -78,14 +78,14 @@ mod tests {
         Task::Commit { group: GroupId(group), entries: indexes.map(entry).collect(), waiters }
     }
 
-    /// Describes the tasks of each turn. A task is shown as its group, followed for a commit by its
-    /// last index and its number of waiters.
+    /// Describes the tasks of each turn. A commit is shown as `group:last_index/waiters`, and any
+    /// other task as just its group.
     fn turns(tasks: impl IntoIterator<Item = Task>) -> Vec<String> {
         let describe = |task: Task| match task {
             Task::Commit { group, entries, waiters } => {
                 format!("{group}:{}/{}", entries[entries.len() - 1].index, waiters.len())
             }
-            other => format!("{}", other.group().expect("no sweep")),
+            other => format!("{}", other.group().expect("these tests queue no sweeps")),
         };
         let mut queue: VecDeque<_> = tasks.into_iter().collect();
         let turn = || (!queue.is_empty()).then(|| take_turn(&mut queue, 256));

@@ -118,7 +118,7 @@ impl Uncommitted {
     /// Drops all entries and rows.
     pub(super) fn clear(&mut self) {
         let kept = is_active(Bug::KeepUncommittedRows).then(|| {
-            self.index();
+            self.build_row_index();
             (std::mem::take(&mut self.records), std::mem::take(&mut self.rows))
         });
         let (records, rows) = kept.unwrap_or_default();
@@ -126,7 +126,7 @@ impl Uncommitted {
     }
 
     /// Makes the rows of all entries readable.
-    pub(super) fn index(&mut self) {
+    pub(super) fn build_row_index(&mut self) {
         for entry in self.entries.range(self.indexed..) {
             let index = entry.index;
             for edit in &entry.batch.edits {
@@ -152,7 +152,8 @@ impl Uncommitted {
         self.indexed = self.entries.len();
     }
 
-    /// Returns a view of `engine` with the [indexed](Uncommitted::index) entries applied on top.
+    /// Returns a view of `engine` with the [indexed](Uncommitted::build_row_index) entries applied
+    /// on top.
     pub(super) fn over<'a>(&'a self, engine: &'a dyn Reader) -> Overlay<'a, &'a Self> {
         Overlay { changes: self, below: engine }
     }

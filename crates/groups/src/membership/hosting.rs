@@ -85,7 +85,7 @@ pub fn create_replicas(
         states.push(state);
     }
 
-    engine.write_at_once(batch)?;
+    engine.write_unthrottled(batch)?;
     if must_flush {
         engine.flush()?;
     }
@@ -203,7 +203,7 @@ impl Worker {
             let mut batch = WriteBatch::default();
             let InitialReplicaState { configuration, partitions } = birth.clone();
             GroupState::create(group, configuration, partitions, &mut batch);
-            engine.write_at_once(batch)?;
+            engine.write_unthrottled(batch)?;
         }
         Ok(GroupState::load_persisted(engine, group)?.is_some())
     }
@@ -260,7 +260,7 @@ fn delete_leftovers(engine: &dyn Engine, states: &BTreeMap<GroupId, GroupState>)
         return Ok(());
     }
 
-    engine.write_at_once(batch)?;
+    engine.write_unthrottled(batch)?;
     // Without a flush, a deleted initial state would be mistaken for a durable one when its replica
     // is created again.
     Ok(engine.flush()?)

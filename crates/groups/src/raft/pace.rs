@@ -55,13 +55,13 @@ const STALLED_US: u64 = 300_000;
 /// therefore sent only 1.5 times as fast as new entries are written. The follower still catches up,
 /// in about twice the time that it was offline. While commits are fast, the limit grows until it is
 /// lifted.
-pub(crate) struct CatchUpPace {
+pub(crate) struct CatchUpThrottle {
     pace_percent: u64,
 }
 
-impl CatchUpPace {
+impl CatchUpThrottle {
     pub(crate) fn new() -> Self {
-        CatchUpPace { pace_percent: PACE_PERCENT_MAX }
+        CatchUpThrottle { pace_percent: PACE_PERCENT_MAX }
     }
 
     /// Advances by one tick, and divides the next limit among the groups that have a follower
@@ -177,7 +177,7 @@ mod tests {
 
     #[test]
     fn slow_commits_impose_a_limit_and_fast_commits_lift_it() {
-        let mut pace = CatchUpPace::new();
+        let mut pace = CatchUpThrottle::new();
         let mut tick = |bytes, took_us| pace.next_limit(CommitTimes::single(bytes, took_us));
         assert_eq!(tick(1 << 20, SLOW_COMMIT_US), None);
         assert_eq!(tick(1 << 20, SLOW_COMMIT_US + 1), Some(3 << 19));

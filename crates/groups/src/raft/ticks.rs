@@ -283,7 +283,7 @@ impl Worker {
             node_id: cluster_view.node().0,
             work: Some(self.work_report(&led)),
             groups: led,
-            clock_ms: self.deps.clock.machine_now().0,
+            clock_ms: self.deps.clock.host_now().0,
             leaving: self.stepping_down,
             disk_total_bytes: disk.total,
             disk_free_bytes: disk.free,

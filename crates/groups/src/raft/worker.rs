@@ -36,7 +36,7 @@ use crate::executor::task::Reads;
 use crate::mailbox::{Groups, Input};
 use crate::raft::flow_control::{ApplyBacklog, DeferredAppends};
 use crate::raft::group::{RaftGroup, ReadBatch, Suspended};
-use crate::raft::pace::{CatchUpPace, CommitTimes, SnapshotThrottle};
+use crate::raft::pace::{CatchUpThrottle, CommitTimes, SnapshotThrottle};
 use crate::routing::requests::RequestError;
 use crate::snapshot::TransferId;
 
@@ -65,7 +65,7 @@ pub(crate) struct Worker {
     pub(crate) handover_deadlines: BTreeMap<HandoverId, u64>,
     deferred: DeferredAppends,
     pub(crate) commit_times: CommitTimes,
-    pub(crate) catch_up_pace: CatchUpPace,
+    pub(crate) catch_up_pace: CatchUpThrottle,
     pub(crate) snapshot_pace: SnapshotThrottle,
     pub(crate) next_transfer: TransferId,
     /// Groups that may have requests or a Raft `Ready` for the next round.
@@ -130,7 +130,7 @@ impl Worker {
             suspended: BTreeMap::new(),
             deferred: DeferredAppends::default(),
             commit_times: CommitTimes::default(),
-            catch_up_pace: CatchUpPace::new(),
+            catch_up_pace: CatchUpThrottle::new(),
             snapshot_pace: SnapshotThrottle::default(),
             dirty,
             throttled: BTreeSet::new(),

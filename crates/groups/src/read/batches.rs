@@ -24,7 +24,7 @@ use flin_storage::mutant::{Bug, is_active};
 use crate::batch::{BatchProgress, RequestBatch, STEP_BYTES_MAX};
 use crate::prefetch::Prefetch;
 use crate::read::local::{
-    KEYS_MAX, LocalReader, RecordReader, ShortReader, view_insufficient_error,
+    BudgetedReader, KEYS_MAX, LocalReader, RecordReader, view_insufficient_error,
 };
 use crate::read::partitions::{OpenPartition, Partitions, Role, is_fresh, is_leased};
 use crate::read::position::Position;
@@ -290,7 +290,7 @@ impl RunningRead<'_, '_> {
         let LocalReader { engine, disk, .. } = reader;
         let mut result = None;
         let mut run = |view: &dyn Reader| {
-            let short = ShortReader::new(view);
+            let short = BudgetedReader::new(view);
             let view = if thread == Thread::Own { view } else { &short };
             self.run(view, usize::MAX).map(|outcome| result = Some(outcome))
         };

@@ -1,4 +1,5 @@
-//! The dependencies and engine views of reads that run on connection threads.
+//! Support for reads that run on an event loop: the shared state that they need, and restricted
+//! readers over the engine.
 
 use std::cell::Cell;
 use std::ops::ControlFlow;
@@ -40,7 +41,8 @@ pub(crate) struct LocalReader {
     pub(crate) follower_reads: Counter,
 }
 
-/// Reads individual records without a snapshot, either from memory or from a quick disk.
+/// Reads individual records without a snapshot, from memory, or from disk if the disk is currently
+/// fast.
 pub(super) struct RecordReader<'a>(pub(super) &'a LocalReader);
 
 impl Reader for RecordReader<'_> {
@@ -63,14 +65,14 @@ impl Reader for RecordReader<'_> {
 }
 
 /// Wraps a view and fails once it has read more data than an event loop has time for.
-pub(super) struct ShortReader<'a> {
+pub(super) struct BudgetedReader<'a> {
     view: &'a dyn Reader,
     bytes: Cell<usize>,
 }
 
-impl<'a> ShortReader<'a> {
+impl<'a> BudgetedReader<'a> {
     pub(super) fn new(view: &'a dyn Reader) -> Self {
-        ShortReader { view, bytes: Cell::new(0) }
+        BudgetedReader { view, bytes: Cell::new(0) }
     }
 
     fn count(&self, value: &[u8]) {
@@ -94,7 +96,7 @@ impl<'a> ShortReader<'a> {
     }
 }
 
-impl Reader for ShortReader<'_> {
+impl Reader for BudgetedReader<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
         self.check()?;
         self.view.get(key).inspect(|value| self.count(value.as_deref().unwrap_or_default()))

@@ -34,7 +34,7 @@ impl OwnDefects {
     }
 
     /// Records that this node cannot read a file. Only the first `cause` is kept.
-    pub fn note_damage(&self, cause: &str) {
+    pub fn record_corruption(&self, cause: &str) {
         self.change(|own| {
             if own.damage.is_empty() {
                 cause.clone_into(&mut own.damage);

@@ -18,16 +18,18 @@ use crate::raft::wire::from_wire;
 #[derive(Debug, thiserror::Error)]
 pub enum StageError {
     /// The first frame was not a head.
-    #[error("a snapshot begins with its head")]
+    #[error("the first frame of the snapshot is not a head")]
     NoHead,
     /// The snapshot uses a newer format than this node supports.
-    #[error("snapshot format {0} is not known here, only up to {FORMAT}; upgrade this node first")]
+    #[error(
+        "the snapshot has format {0}, but this node reads up to {FORMAT}; upgrade this node first"
+    )]
     Format(u32),
     /// The head did not contain a Raft snapshot message.
-    #[error("the head carries no snapshot message")]
+    #[error("the head frame contains no snapshot message")]
     NoMessage,
     /// A frame was missing or arrived twice.
-    #[error("frame {found} came where frame {wanted} was expected")]
+    #[error("expected frame {wanted}, but received frame {found}")]
     OutOfOrder {
         /// The sequence number that was expected.
         wanted: u64,
@@ -35,16 +37,16 @@ pub enum StageError {
         found: u64,
     },
     /// A frame had an unexpected type, or different numbers of keys and values.
-    #[error("a malformed snapshot frame")]
+    #[error("malformed snapshot frame")]
     Malformed,
     /// A key belongs to another group.
-    #[error("a key outside the group")]
+    #[error("the snapshot contains a key outside the group")]
     Foreign,
     /// The number of pairs or the checksum is wrong.
     #[error("the snapshot arrived damaged")]
     Damaged,
     /// The engine failed.
-    #[error("stage a snapshot")]
+    #[error("failed to stage a snapshot")]
     Engine(#[from] EngineError),
 }
 

@@ -13,7 +13,7 @@ const PAIR_OVERHEAD_BYTES: usize = 64;
 
 /// The receiver acknowledged frames that were never sent, or fewer frames than before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the receiver says it has {taken} frames; {known} were acknowledged and {sent} sent")]
+#[error("the receiver reports {taken} frames, but {known} were acknowledged and {sent} were sent")]
 pub struct InvalidAcknowledgement {
     taken: u64,
     known: u64,

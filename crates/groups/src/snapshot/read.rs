@@ -23,13 +23,13 @@ const FRAME_BYTES: usize = 256 << 10;
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
     /// The engine failed.
-    #[error("read the state")]
+    #[error("failed to read the state")]
     Engine(#[from] EngineError),
     /// This node has no replica of the group.
-    #[error("group {0} has no state here")]
+    #[error("group {0} has no state on this node")]
     NoState(GroupId),
     /// The Raft message is not a snapshot message.
-    #[error("rewrite the message: {0}")]
+    #[error("failed to rewrite the message: {0}")]
     Message(String),
 }
 

@@ -99,7 +99,7 @@ impl<R: Requests> Coordinator<R> {
     /// Copies values in pages if they have more than the given number of `elements`. This is for
     /// the simulation, whose values are small.
     #[must_use]
-    pub fn with_pages_of(self, elements: u32) -> Self {
+    pub fn with_page_elements(self, elements: u32) -> Self {
         Coordinator { page_elements: elements, ..self }
     }
 
@@ -272,7 +272,7 @@ impl<R: Requests> Coordinator<R> {
         let failure = |abort| Failure::from_read_abort(abort, &replicas);
         let mut txn =
             OptimisticTxn::new(attempt.partitioner.clone(), self.participants.clock.now())
-                .with_pages_of(self.page_elements)
+                .with_page_elements(self.page_elements)
                 .with_feature_level(self.participants.requests.topology().entry_feature_level());
 
         for keys in keys.iter().collect::<Vec<_>>().chunks(CONCURRENT_FETCHES) {

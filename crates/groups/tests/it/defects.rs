@@ -12,7 +12,7 @@ fn leadership_leaves_corrupted_nodes_until_none_is_intact() {
     let (mut cluster, ..) = TestCluster::start();
     let mut leaders = vec![cluster.run_with_reports()];
     for damaged in 0..3 {
-        cluster.nodes[leaders[damaged]].cluster_view.defects.note_damage("a wrong checksum");
+        cluster.nodes[leaders[damaged]].cluster_view.defects.record_corruption("a wrong checksum");
         leaders.push(cluster.run_with_reports());
     }
     assert_eq!(leaders.pop(), leaders.last().copied());

@@ -129,7 +129,10 @@ fn error_names_the_unknown_message_version() {
     other.bytes = Bytes::from(bytes);
     let error = cluster.replica(ReplicaId(2)).step(other).unwrap_err();
     assert_eq!(error, StepError::Malformed(Malformed::Version { found: 2, known: 1 }));
-    assert_eq!(error.to_string(), "message envelope version 2, this node speaks 1");
+    assert_eq!(
+        error.to_string(),
+        "the message has envelope version 2, but this node supports version 1"
+    );
 }
 
 #[test]

@@ -37,18 +37,18 @@ pub(crate) struct PhaseChange {
 
 impl Observation {
     /// Returns the string at a JSON pointer in the object, or an empty string if there is none.
-    pub(crate) fn word(&self, pointer: &str) -> &str {
+    pub(crate) fn string_at(&self, pointer: &str) -> &str {
         self.object.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
     }
 
     /// Returns `status.scale.phase`.
     pub(crate) fn scale_phase(&self) -> &str {
-        self.word("/status/scale/phase")
+        self.string_at("/status/scale/phase")
     }
 
     /// Returns `status.rollout.phase`.
     pub(crate) fn rollout_phase(&self) -> &str {
-        self.word("/status/rollout/phase")
+        self.string_at("/status/rollout/phase")
     }
 
     /// Returns the message of a condition.
@@ -93,7 +93,7 @@ impl Observation {
             && self.leading_nodes() >= self.raft_groups().min(nodes.into());
 
         let is_tied = ["KeysUsedTogether", "SplitForSpace"]
-            .contains(&self.word("/status/raftGroups/unevenReason"));
+            .contains(&self.string_at("/status/raftGroups/unevenReason"));
         is_reported
             && self.cluster().is_some_and(|cluster| {
                 cluster.balanced

@@ -58,7 +58,7 @@ fn contradiction(observation: &Observation) -> Option<String> {
     if observation.is("Progressing", "False") && rollout == "Rolling" {
         return Some("Progressing is False while a rollout is under way".to_owned());
     }
-    let running = observation.word("/status/phase") == "Running";
+    let running = observation.string_at("/status/phase") == "Running";
     (running && !observation.is("Available", "True"))
         .then(|| "the phase is Running while Available is not True".to_owned())
 }

@@ -39,7 +39,7 @@ use tokio_util::sync::CancellationToken;
 use super::bursts;
 use super::client::ConnectedClient;
 use super::clients::{Blocking, ConnectionInfo, connection_id};
-use super::commands::LaterReply;
+use super::commands::DeferredReply;
 use super::diagnostics::sampler::Sampler;
 use super::session::Session;
 use super::stats::Latency;
@@ -123,7 +123,7 @@ struct Connection<'a> {
     has_changed_subscriptions: bool,
     /// The cluster-wide commands in the EXEC that ends the pipeline, each with its index in the
     /// EXEC reply.
-    after_exec: Vec<(usize, LaterReply)>,
+    after_exec: Vec<(usize, DeferredReply)>,
     /// Whether the postponed request is delayed by CLIENT PAUSE.
     is_paused: bool,
     /// The indexes of the replies that CLIENT REPLY suppresses, in ascending order.

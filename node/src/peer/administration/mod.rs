@@ -178,15 +178,15 @@ impl Administration for AdminHandler {
 
 impl AdminHandler {
     /// Returns whether the cluster is a standby or demoted, using the values of [`Cluster::role`].
-    /// Only the partitions know the role, so this reads the record of a partition hosted on this
-    /// node. Returns an empty string if no record is readable.
+    /// Only the partitions know the role, so this reads the stored state of a partition hosted on
+    /// this node. Returns an empty string if no partition's state is readable.
     async fn role(&self, state: &ClusterState) -> &'static str {
         let groups = state.groups_on(self.cluster_view.node());
         let hosted = groups.filter_map(|(group, _)| state.partitions_of(group).first().copied());
         let hosted: Vec<_> = hosted.into_iter().collect();
         let engine = Arc::clone(&self.engine);
 
-        // A replica that is still waiting for its snapshot has no record yet.
+        // A replica that is still waiting for its snapshot has no stored state yet.
         let load = move |partition| PartitionState::load(&*engine, partition).ok()?;
         let record = spawn_blocking(|| hosted.into_iter().find_map(load)).await;
         match record.ok().flatten().map(|record| record.role) {

@@ -164,8 +164,8 @@ impl Backup for BackupService {
         // Older tools reject a feature level that they do not know, even if they could read the
         // data. That is intentional when there are key families, which those tools would omit.
         let feature_level = match cluster.key_families.is_empty() {
-            true => cluster.feature_level.of_data(),
-            false => cluster.feature_level.of_data().max(FeatureLevel::FIFTH),
+            true => cluster.feature_level.data_level(),
+            false => cluster.feature_level.data_level().max(FeatureLevel::FIFTH),
         };
         Ok(Response::new(GetPositionsResponse {
             cluster_id: self.backup_id(&cluster)?.to_string(),

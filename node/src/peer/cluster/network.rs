@@ -131,7 +131,7 @@ impl Network for PeerNetwork {
 
     /// Checks the identity with a call addressed to `node`. In every version, only `node` itself
     /// accepts such a call.
-    async fn answers_as(&self, address: &str, node: NodeId) -> bool {
+    async fn has_node_at(&self, address: &str, node: NodeId) -> bool {
         let call = async {
             let request = self.credentials.request_between(node, node, DiagnoseRequest::default());
             self.connect(address).await.ok()?.diagnose(request).await.ok()

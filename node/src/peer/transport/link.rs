@@ -67,7 +67,7 @@ pub(crate) struct Links {
 }
 
 /// A guard that allows one call's links to be accepted until the guard is dropped.
-pub(super) struct Expectation<'a> {
+pub(super) struct ExpectedLinkGuard<'a> {
     links: &'a Links,
     token: u128,
 }
@@ -92,9 +92,9 @@ impl Default for Links {
 }
 
 impl Links {
-    pub(super) fn expect(&self, token: u128) -> Expectation<'_> {
+    pub(super) fn expect(&self, token: u128) -> ExpectedLinkGuard<'_> {
         lock(&self.expected).insert(token, CancellationToken::new());
-        Expectation { links: self, token }
+        ExpectedLinkGuard { links: self, token }
     }
 
     /// Serves a connection that started with [`LINK_BYTE`].
@@ -136,7 +136,7 @@ impl Links {
     }
 }
 
-impl Drop for Expectation<'_> {
+impl Drop for ExpectedLinkGuard<'_> {
     fn drop(&mut self) {
         lock(&self.links.expected).remove(&self.token).iter().for_each(CancellationToken::cancel);
     }

@@ -27,7 +27,7 @@ impl Cluster {
     }
 
     /// Limits the rate at which each node sends data for replica moves.
-    pub async fn slow(&self, at: usize, bytes_per_second: u64) {
+    pub async fn limit_move_rate(&self, at: usize, bytes_per_second: u64) {
         let rebalance = RebalanceSettings { bytes_per_second, max_moves: 4, ..Default::default() };
         self.set_rebalance(at, rebalance).await;
     }
@@ -44,7 +44,7 @@ impl Cluster {
     }
 
     /// Changes the replication factor.
-    pub async fn replicate(&self, at: usize, replication_factor: u32) {
+    pub async fn set_replication_factor(&self, at: usize, replication_factor: u32) {
         let mut admin = self.wait_for(at, |_| true).await;
         let cluster_id = CLUSTER_ID.into();
         let request = ConfigureRequest { cluster_id, replication_factor, ..Default::default() };

@@ -27,7 +27,7 @@ async fn founder_that_lost_its_disk() -> Cluster {
     write_keys(&mut cluster.redis(0).await, "k", 500).await;
     assert_eq!((cluster.add(), cluster.add()), (1, 2));
     cluster.poll_status(0, |answer| answer.members.len() == 3).await;
-    cluster.replicate(0, 3).await;
+    cluster.set_replication_factor(0, 3).await;
     cluster.poll_status(0, |answer| is_fully_replicated(answer, 3)).await;
     cluster.ready().await;
 

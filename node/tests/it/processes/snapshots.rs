@@ -30,7 +30,7 @@ async fn three_slow_nodes() -> Cluster {
         redis.set::<_, _, ()>(format!("big-{i}"), &value).await.expect("acknowledged");
     }
     write_keys(&mut redis, "k", 100).await;
-    cluster.slow(0, BYTES_PER_SECOND).await;
+    cluster.limit_move_rate(0, BYTES_PER_SECOND).await;
     for node in 0..3 {
         cluster.wait_for(node, |answer| rate_limit(answer) == BYTES_PER_SECOND).await;
     }
@@ -129,7 +129,7 @@ async fn transfer_resumes_after_its_connection_is_cut() {
     }
 
     cluster.wait_for(0, |answer| answer.members.len() == 3).await;
-    cluster.replicate(0, 3).await;
+    cluster.set_replication_factor(0, 3).await;
     cluster.pause(0, false).await;
     cluster.poll_status(0, |answer| settled(answer, 3)).await;
 

@@ -37,7 +37,7 @@ async fn remaining_bytes_decrease_during_a_transfer_and_a_stall_is_reported_with
     let bytes = (VALUES * VALUE_BYTES) as u64;
     cluster.poll_status(0, |answer| answer.raft_groups[0].bytes > bytes / 2).await;
 
-    cluster.slow(0, 256 << 10).await;
+    cluster.limit_move_rate(0, 256 << 10).await;
     let leaves = (cluster.leader(0).await + 1) % 3;
     let node = cluster.add();
     let to = cluster.member(0, node).await.node_id;
@@ -79,7 +79,7 @@ async fn remaining_bytes_decrease_during_a_transfer_and_a_stall_is_reported_with
     assert_eq!(redis.strlen::<_, usize>("big-0").await.expect("served"), VALUE_BYTES);
 
     cluster.resume(node);
-    cluster.slow(0, 0).await;
+    cluster.limit_move_rate(0, 0).await;
     let is_drained = |answer: &ClusterStatus| answer.members[leaves].holds == 0;
     cluster
         .poll_status(0, |answer| is_drained(answer) && rebalance(answer).stalled.is_empty())

@@ -235,7 +235,7 @@ async fn delayed_large_pop_returns_to_the_executor() {
         for reply in ["OK"].into_iter().chain(requests.iter().map(|(_, reply)| &**reply)) {
             assert!(shown(&wire.reply().await.unwrap()) == reply, "not {reply:.20}");
         }
-        assert_eq!(runs(), 4, "in the executor, in a batch, alone, and in the executor again");
+        assert_eq!(runs(), 4, "expected runs: executor, shared commit, on its own, executor again");
         assert_eq!(wire.query("EXISTS l").await, ":0");
     }
 }

@@ -44,7 +44,7 @@ fn variable<'a>(workload: &'a Value, name: &str) -> Option<&'a Value> {
 
 /// Checks that a backup Job neither deletes other backups nor pushes them out of the retention
 /// window.
-fn assert_is_extra(job: &Value) {
+fn assert_is_exempt_from_retention(job: &Value) {
     assert_eq!(container(job)["args"], json!(["create", format!("--name=gap-{}", name(job))]));
 }
 
@@ -76,7 +76,7 @@ impl TestCluster {
         self.api.put(POD, json!({"metadata": metadata, "status": status}));
     }
 
-    fn print(&self, owner: &Value, line: Value) {
+    fn append_pod_log(&self, owner: &Value, line: Value) {
         self.put_task_pod(owner, json!({"running": {}}));
         self.api.put(&format!("{POD}/log"), line);
     }

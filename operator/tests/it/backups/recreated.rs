@@ -56,7 +56,7 @@ async fn reapplied_manifest_makes_a_backup_and_reports_that_retention_was_skippe
     let test = finished().await;
     create(&test, store());
     pass(&test).await;
-    assert_is_extra(&test.only(JOBS));
+    assert_is_exempt_from_retention(&test.only(JOBS));
 
     let mut made = result("2026-03-02T03:00:00Z");
     made["name"] = json!(format!("gap-{}", name(&test.only(JOBS))));
@@ -73,7 +73,7 @@ async fn backup_that_an_older_operator_finished_is_remembered() {
     pass(&test).await;
     create(&test, store());
     pass(&test).await;
-    assert_is_extra(&test.only(JOBS));
+    assert_is_exempt_from_retention(&test.only(JOBS));
 }
 
 #[tokio::test]
@@ -85,7 +85,7 @@ async fn backup_that_comes_back_with_an_adopting_cluster_deletes_nothing() {
         test.api.change(path, |object| object["metadata"]["creationTimestamp"] = json!(time));
     }
     pass(&test).await;
-    assert_is_extra(&test.only(JOBS));
+    assert_is_exempt_from_retention(&test.only(JOBS));
 }
 
 #[tokio::test]

@@ -96,7 +96,10 @@ async fn archive_is_watched_until_the_schedule_is_suspended() {
     let test = scheduled().await;
     set(&test, "logArchive", json!({}));
     assert_eq!(pass(&test, "01T13:00").await, "ArchiveBehind");
-    test.print(&test.only(DEPLOYMENTS), json!({"archived_until": "2026-03-01T13:00:30.5Z"}));
+    test.append_pod_log(
+        &test.only(DEPLOYMENTS),
+        json!({"archived_until": "2026-03-01T13:00:30.5Z"}),
+    );
     assert_eq!(pass(&test, "01T13:01").await, "Settled");
     test.api.writes();
     pass(&test, "01T13:02").await;
@@ -131,7 +134,7 @@ async fn backup_that_vanishes_from_the_store_is_made_again() {
     for (watched, exists, reason) in
         [("b", true, "Settled"), ("a", false, "Settled"), ("b", false, "BackupFailed")]
     {
-        test.print(&watcher, json!({"watched": watched, "exists": exists}));
+        test.append_pod_log(&watcher, json!({"watched": watched, "exists": exists}));
         assert_eq!(pass(&test, "01T12:03").await, reason);
     }
     assert_eq!(pass(&test, "01T12:04").await, "WaitingForBackup");

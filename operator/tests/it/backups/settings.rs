@@ -33,7 +33,10 @@ fn succeed(test: &TestCluster) {
 }
 
 fn report_archived(test: &TestCluster, time: &str) {
-    test.print(&test.only(DEPLOYMENTS), json!({"archived_until": format!("2026-03-{time}:00Z")}));
+    test.append_pod_log(
+        &test.only(DEPLOYMENTS),
+        json!({"archived_until": format!("2026-03-{time}:00Z")}),
+    );
 }
 
 /// Returns a cluster whose schedule has a log archive and is ready at 12:02.
@@ -75,7 +78,7 @@ async fn change_needs_a_new_backup_and_then_a_new_archive() {
         assert_eq!(test.only(DEPLOYMENTS), old_archive, "{what}");
 
         succeed(&test);
-        test.print(&old_archive, json!({"archived_until": "2026-03-01T12:05:00Z"}));
+        test.append_pod_log(&old_archive, json!({"archived_until": "2026-03-01T12:05:00Z"}));
         assert_eq!(pass(&test, "01T12:05").await, "ArchiveBehind", "{what}");
         assert_eq!(test.field(SCHEDULE, "/status/archivedUntil"), Value::Null, "{what}");
         report_archived(&test, "01T12:05");
@@ -106,14 +109,14 @@ async fn return_to_the_old_passphrase_needs_a_backup_too() {
 }
 
 #[tokio::test]
-async fn backup_after_a_change_deletes_and_displaces_nothing() {
+async fn backup_after_a_settings_change_does_not_count_towards_retention() {
     let test = ready(bucket()).await;
     set(&test, "retention", json!({"count": 2}));
     set_passphrase(&test, "second");
     pass(&test, "01T12:03").await;
     test.api.put(single::BACKUP, test.api.all(BACKUPS).pop().unwrap());
     single::pass(&test).await;
-    assert_is_extra(&test.only(JOBS));
+    assert_is_exempt_from_retention(&test.only(JOBS));
 }
 
 #[tokio::test]

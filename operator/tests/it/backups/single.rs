@@ -28,7 +28,10 @@ async fn backup_waits_for_its_cluster_shows_progress_and_runs_once() {
     let test = test.with_backups().await;
     assert_eq!(pass(&test).await.phase, Running);
 
-    test.print(&test.only(JOBS), json!({"partitions_done": 3, "partitions": 64, "bytes": 5}));
+    test.append_pod_log(
+        &test.only(JOBS),
+        json!({"partitions_done": 3, "partitions": 64, "bytes": 5}),
+    );
     assert_eq!(pass(&test).await.message, "3 of 64 partitions");
     test.assert_idle().await;
 

@@ -22,7 +22,7 @@ async fn loading() -> TestCluster {
 
 impl TestCluster {
     async fn follower_prints(&self, line: Value) {
-        self.print(&self.only(DEPLOYMENTS), line);
+        self.append_pod_log(&self.only(DEPLOYMENTS), line);
         self.passes(2).await;
     }
 

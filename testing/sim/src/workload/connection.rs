@@ -28,7 +28,7 @@ pub(crate) enum Request {
 
 /// The path that a request takes through its node.
 #[derive(Clone, Copy)]
-struct Way {
+struct RequestPath {
     /// Whether the operation may be forwarded to the leader.
     route: Route,
     /// Whether the request is sent in a request batch. Otherwise it goes directly to its partition,
@@ -38,16 +38,21 @@ struct Way {
     as_script: bool,
 }
 
-impl Way {
+impl RequestPath {
     fn random(prng: &mut Prng) -> Self {
         let route = if prng.percent(20) { Route::LOCAL } else { Route::LEADER };
-        Way { route, in_part: prng.percent(75), as_script: prng.percent(45) }
+        RequestPath { route, in_part: prng.percent(75), as_script: prng.percent(45) }
     }
 }
 
 impl Request {
     /// Sends the request through a node.
-    async fn send(self, endpoint: &Endpoint, partition: PartitionId, way: Way) -> BatchResult {
+    async fn send(
+        self,
+        endpoint: &Endpoint,
+        partition: PartitionId,
+        way: RequestPath,
+    ) -> BatchResult {
         if let Request::Read(read) = &self
             && way.as_script
             && let Some(reply) = read_in_executor(&endpoint.router, partition, read).await
@@ -101,7 +106,7 @@ impl Connection<'_> {
     ) -> Option<Result<Vec<Reply>, RequestError>> {
         self.time.sleep(1 + prng.below(LATENCY_US)).await;
         let (reply, result) = oneshot::channel();
-        let way = Way::random(prng);
+        let way = RequestPath::random(prng);
         let endpoint = self.endpoint;
         self.spawner.spawn(Owner::Process(self.machine_id), async move {
             let _ = reply.send(request.send(&endpoint, partition, way).await);

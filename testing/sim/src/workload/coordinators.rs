@@ -79,7 +79,7 @@ impl Coordinators {
         let router = injector.start(&client.spawner, Owner::Process(machine_id));
         let coordinator = Coordinator::new(router, endpoint.clock, client.prng.next_u64())
             .without_blocking()
-            .with_pages_of(PAGE_ELEMENTS);
+            .with_page_elements(PAGE_ELEMENTS);
         self.started.insert(machine_id, (Rc::new(coordinator), killed));
     }
 }

@@ -306,7 +306,7 @@ impl TopicMember {
         let is_known = |value| state.published.contains(value) || state.pending.contains(value);
         let wrong = values.iter().filter(|(value, count)| **count > 1 || !is_known(value));
         let wrong =
-            wrong.map(|(value, count)| format!("value {value} is {count} times in a topic"));
+            wrong.map(|(value, count)| format!("value {value} appears {count} times in the topic"));
         let anomalies: Vec<_> = lost.chain(wrong).collect();
         state.anomalies.extend(anomalies);
     }
@@ -316,7 +316,7 @@ fn group_write(write: TopicGroupWrite) -> Write {
     Write::Topic { key: TOPIC, write: TopicWrite::Group { name: GROUP, write } }
 }
 
-/// Parses an assigned shard, which has the fields listed in [`TopicGroupWrite::SHARE`].
+/// Parses an assigned shard, which has the fields listed in [`TopicGroupWrite::ASSIGNMENT_FIELDS`].
 fn assignment(reply: &Reply) -> Option<Assignment> {
     let Reply::Array(parts) = reply else { return None };
     let [Reply::Int(shard), _, Reply::Int(generation), Reply::Bytes(position), release] =

@@ -128,7 +128,7 @@ fn standby_reloads_if_retention_or_a_recovery_removed_its_log() {
 
 /// Rolls the source back to its state before `a` existed, then writes that key `count` times.
 fn roll_back(regions: &mut Regions, count: usize) {
-    let partitions = regions.source.lock().groups.len();
+    let partitions = regions.source.lock().partitions.len();
     regions.source = Cluster::new(partitions.try_into().unwrap());
     for _ in 0..count {
         regions.source.at(20).write(Write::set("a", "another history"));
@@ -166,7 +166,7 @@ fn archiver_detects_a_rollback_even_if_the_log_reached_the_same_index_again() {
 #[test]
 fn log_forked_by_two_copies_of_a_cluster_fails_verify_and_restore() {
     let regions = Regions::new();
-    let partitions = regions.source.lock().groups.len();
+    let partitions = regions.source.lock().partitions.len();
     let copy = Cluster::new(partitions.try_into().unwrap());
     let mut archivers =
         [&regions.source, &copy].map(|source| Archiver::new(&regions.repository, source));

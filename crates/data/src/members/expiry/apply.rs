@@ -126,7 +126,7 @@ impl<'o> ExpiringHash<'o> {
         }
 
         let mut hash = self.collection;
-        let expires = hash.field_expiries.and_then(|expiries| expiries.of_record(hash.extent));
+        let expires = hash.field_expiries.and_then(|expiries| expiries.record_expiry(hash.extent));
         if expires.is_some_and(|at| at <= self.now) {
             hash.clear();
         }

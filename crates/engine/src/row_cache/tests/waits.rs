@@ -13,7 +13,7 @@ fn only_ordinary_writes_wait_for_a_flush_that_is_late() {
     let engine = engine.expect("a thread");
     let late = engine.shared.begin_flush();
     for name in ["sealed", "full", "overfull"] {
-        engine.write_at_once(WriteBatch { edits: vec![put(name, "1")] }).unwrap();
+        engine.write_unthrottled(WriteBatch { edits: vec![put(name, "1")] }).unwrap();
     }
 
     thread::scope(|scope| {
@@ -41,7 +41,7 @@ fn writer_leaves_the_event_loop_only_when_it_has_to_wait() {
         RowCache::with_flusher(MemoryEngine::new(), options_sealing_at(ROW_OVERHEAD_BYTES))
             .unwrap();
     let late = engine.shared.begin_flush();
-    ["sealed", "full"].into_iter().for_each(|name| engine.write_at_once(batch(name)).unwrap());
+    ["sealed", "full"].into_iter().for_each(|name| engine.write_unthrottled(batch(name)).unwrap());
     thread::scope(|scope| {
         let writer = scope.spawn(|| engine.write_on_loop(batch("a"), blocking).unwrap());
         while LEFT.load(Ordering::SeqCst) == 0 {
@@ -86,7 +86,7 @@ fn end_of_a_flush_wakes_the_task_that_waits_while_the_row_cache_is_behind() {
         RowCache::with_flusher(MemoryEngine::new(), options_sealing_at(ROW_OVERHEAD_BYTES))
             .unwrap();
     let poll = || engine.poll_caught_up(&mut Context::from_waker(&waker));
-    let add = |name| engine.write_at_once(WriteBatch { edits: vec![put(name, "1")] }).unwrap();
+    let add = |name| engine.write_unthrottled(WriteBatch { edits: vec![put(name, "1")] }).unwrap();
 
     let late = engine.shared.begin_flush();
     add("sealed");

@@ -73,8 +73,8 @@ impl Router {
         count: usize,
     ) -> BatchProgress {
         let mut wanted = BTreeSet::new();
-        for position in 0..count {
-            batch.each_key(position, &mut |partition, _| _ = wanted.insert(partition));
+        for index in 0..count {
+            batch.each_key(index, &mut |partition, _| _ = wanted.insert(partition));
         }
         let Some(positions) = self.positions_at(leader, &wanted).await else {
             return BatchProgress::default();
@@ -85,13 +85,13 @@ impl Router {
         let progress = done.progress();
 
         let mut shared = lock(&self.follower_reads);
-        for position in 0..progress.done {
-            let history = shared.partitions.entry(batch.partition(position)).or_default();
-            history.unreported_reads = history.unreported_reads.saturating_add(1);
+        for index in 0..progress.done {
+            let read_state = shared.partitions.entry(batch.partition(index)).or_default();
+            read_state.unreported_reads = read_state.unreported_reads.saturating_add(1);
         }
         if !matches!(done, ReadStepOutcome::Paused(_)) {
-            let history = shared.partitions.entry(batch.partition(progress.done)).or_default();
-            history.forwards_until_ms = self.clock.monotonic_ms() + FORWARD_AFTER_MISMATCH_MS;
+            let read_state = shared.partitions.entry(batch.partition(progress.done)).or_default();
+            read_state.forwards_until_ms = self.clock.monotonic_ms() + FORWARD_AFTER_MISMATCH_MS;
         }
         progress
     }
@@ -108,9 +108,9 @@ impl Router {
             let mut shared = lock(&self.follower_reads);
             let now_ms = self.clock.monotonic_ms();
             let is_worth_asking = |partition: &PartitionId| {
-                let history = shared.partitions.get(partition);
+                let read_state = shared.partitions.get(partition);
                 self.groups.partitions.may_have_position(*partition)
-                    && history.is_none_or(|recent| recent.forwards_until_ms <= now_ms)
+                    && read_state.is_none_or(|recent| recent.forwards_until_ms <= now_ms)
             };
             if !wanted.iter().all(is_worth_asking) {
                 return None;

@@ -23,9 +23,9 @@ use crate::routing::requests::{
 };
 
 impl Router {
-    /// Runs up to `count` read-only requests from the start of `batch` on this node's replica. If a
-    /// request could not be answered, it has to go to the leader's executor, unless it was
-    /// declined.
+    /// Runs up to `count` read-only requests from the start of `batch` on this node's replica. The
+    /// first unanswered request has to go to the leader's executor, unless the result has
+    /// `is_declined` set, which means that no executor can run the request either.
     pub async fn read_here(
         &self,
         topology: &Topology,
@@ -93,8 +93,8 @@ impl Router {
             // The changed keys cannot be determined from the engine alone.
             Some(_) if matches!(reads, [Read::Changes(_)]) => None,
             Some(mut batch) => {
-                // Matching positions say nothing about locks or waiters, so only key reads can rely
-                // on them.
+                // Being at the leader's position says nothing about locks or waiters, so a follower
+                // may serve only reads of named keys.
                 let forward = route.forward && reads.iter().all(Read::accesses_only_named_keys);
                 match self.read_here(&topology, &mut batch, 1, Route { forward, ..route }).await {
                     Attempt::Done(Ok(progress)) => batch.into_result(progress),

@@ -10,7 +10,7 @@ use flin_commands::errors::{self, SYNTAX, static_error};
 use flin_groups::routing::requests::Topology;
 use flin_resp::Value;
 
-use super::LaterReply;
+use super::DeferredReply;
 use crate::api::auth::{
     Auth, DEFAULT_USER, Denied, Edit, EditError, LoggedRefusal, Login, RequestContext,
 };
@@ -59,7 +59,7 @@ pub(super) fn edit(
     mode: Mode,
     topology: Arc<Topology>,
     arguments: &[Bytes],
-) -> Result<LaterReply, Value> {
+) -> Result<DeferredReply, Value> {
     let (names, edit) = match arguments {
         [subcommand, name, rules @ ..] if subcommand.eq_ignore_ascii_case(b"setuser") => {
             (vec![name.clone()], Edit::Set(rules.to_vec()))

@@ -9,7 +9,7 @@ use flin_proto::peer::{PortReply, PortRequest};
 use flin_resp::Value;
 use flin_storage::ids::NodeId;
 
-use super::{LaterReply, client};
+use super::{DeferredReply, client};
 use crate::api::resp::Port;
 
 /// The CLIENT subcommands that run on all nodes.
@@ -29,7 +29,7 @@ pub(in crate::api::resp) fn serve_peers(port: &Arc<Port>) {
 
 /// Returns the merged reply for the connection `client_id`. `rest` contains the subcommand and its
 /// arguments, whose count has already been checked.
-pub(super) fn reply(port: Arc<Port>, client_id: u64, rest: &[Bytes]) -> LaterReply {
+pub(super) fn reply(port: Arc<Port>, client_id: u64, rest: &[Bytes]) -> DeferredReply {
     let subcommand = String::from_utf8_lossy(&rest[0]).to_ascii_lowercase();
     let request = PortRequest { subcommand, arguments: rest[1..].to_vec(), client_id };
     Box::pin(async move {

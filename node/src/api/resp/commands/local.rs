@@ -10,7 +10,7 @@ use flin_groups::routing::requests::{Requests, Topology};
 use flin_resp::Value;
 
 use super::{
-    LaterReply, acl, all_nodes, client, cluster, config, diagnostics, pubsub, server, table,
+    DeferredReply, acl, all_nodes, client, cluster, config, diagnostics, pubsub, server, table,
 };
 use crate::api::auth::Login;
 use crate::api::resp::Port;
@@ -21,7 +21,7 @@ pub(in crate::api::resp) enum Reply {
     /// This node replies immediately.
     Now(Value),
     /// This node replies after querying other nodes.
-    Later(LaterReply),
+    Later(DeferredReply),
     /// The leaders of the command's partitions produce the reply.
     FromLeaders,
 }
@@ -126,8 +126,8 @@ pub(in crate::api::resp) fn reply_in_transaction(
     login: &Login,
     command: &'static Command,
     rest: &[Bytes],
-) -> Option<LaterReply> {
-    let ready = |reply| -> LaterReply { Box::pin(std::future::ready(reply)) };
+) -> Option<DeferredReply> {
+    let ready = |reply| -> DeferredReply { Box::pin(std::future::ready(reply)) };
     Some(match command.name {
         "info" => ready(server::info(port, &port.services.router().topology(), rest)),
         "function" | "object" => all_nodes::reply(port.clone(), 0, rest),

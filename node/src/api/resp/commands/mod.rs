@@ -17,4 +17,4 @@ use flin_resp::Value;
 use futures::future::BoxFuture;
 
 /// A reply that requires other nodes. No work is done until the future is polled.
-pub(super) type LaterReply = BoxFuture<'static, Value>;
+pub(super) type DeferredReply = BoxFuture<'static, Value>;

@@ -11,7 +11,7 @@ use flin_groups::routing::requests::Topology;
 use flin_proto::peer::{BrokerRequest, SubscriptionKind, SubscriptionQuery};
 use flin_resp::Value;
 
-use super::LaterReply;
+use super::DeferredReply;
 use crate::api::auth::Login;
 use crate::api::pubsub::Broker;
 use crate::api::pubsub::event_channel::key_in_channel;
@@ -29,7 +29,7 @@ pub(super) fn query(
     login: Login,
     command: &Command,
     rest: &[Bytes],
-) -> Result<LaterReply, Value> {
+) -> Result<DeferredReply, Value> {
     let query = parse_query(command, rest)?;
     let broker = options.broker.clone();
     let mode = options.mode;
@@ -89,7 +89,7 @@ pub(super) fn set_event_filter(
     topology: Arc<Topology>,
     command: &'static Command,
     letters: &[u8],
-) -> Result<LaterReply, Value> {
+) -> Result<DeferredReply, Value> {
     let filter = EventFilter::parse(letters).ok_or(INVALID_FILTER)?;
     topology.cluster.as_ref().ok_or(errors::LOADING)?;
 

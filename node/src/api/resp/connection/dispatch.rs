@@ -13,7 +13,7 @@ use flin_resp::Value;
 use super::{Connection, Flow};
 use crate::api::resp::clients::Blocking;
 use crate::api::resp::commands::local::{self, Reply};
-use crate::api::resp::commands::{LaterReply, server};
+use crate::api::resp::commands::{DeferredReply, server};
 use crate::api::resp::transaction::QueuedRequests;
 
 impl Connection<'_> {
@@ -215,7 +215,7 @@ fn is_allowed_in_transaction(command: &Command, arguments: &[Bytes]) -> bool {
 /// Runs `commands` on all nodes if their transaction has committed, and inserts their replies into
 /// the EXEC reply.
 pub(super) async fn finish_exec(
-    commands: Vec<(usize, LaterReply)>,
+    commands: Vec<(usize, DeferredReply)>,
     reply: &mut Value,
     reservation: &MemoryReservation,
 ) {

@@ -31,7 +31,7 @@ pub(super) async fn receive(
 
 impl Connection<'_> {
     /// Reads any further input that has already arrived, if the last read filled the buffer.
-    /// Otherwise a long pipeline of writes would wait for a disk sync after each small buffer.
+    /// Without this, a long pipeline of writes would wait for a disk sync after each small buffer.
     pub(super) fn receive_backlog(&mut self) {
         if self.input.len() < self.input.capacity() || !self.session.admits(&[]) {
             return;

@@ -85,7 +85,7 @@ async fn new_replicas_get_snapshots_from_the_other_version() {
             cluster.launch(node);
         }
         cluster.poll_status(0, |answer| answer.members.len() == 3).await;
-        cluster.replicate(0, 3).await;
+        cluster.set_replication_factor(0, 3).await;
         for node in 0..3 {
             cluster.poll_status(node, |answer| answer.replication_factor == 3).await;
         }

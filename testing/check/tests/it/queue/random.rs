@@ -30,7 +30,7 @@ enum Step {
     /// lease is still valid.
     End {
         which: usize,
-        done: bool,
+        acknowledge: bool,
         fate: NetworkOutcome,
     },
     Wait {
@@ -154,7 +154,7 @@ impl Queue {
         }
     }
 
-    fn end(&mut self, which: usize, done: bool, fate: NetworkOutcome) {
+    fn end(&mut self, which: usize, acknowledge: bool, fate: NetworkOutcome) {
         let Some(at) = which.checked_rem(self.deliveries.len()) else { return };
         let (message, delivery, _) = self.deliveries[at];
         let from = self.now;
@@ -165,7 +165,7 @@ impl Queue {
             let held = &mut self.all[delivery.id as usize];
             let is_good = held.delivery == delivery && matches!(held.state, State::Leased(_));
             accepted = Some(is_good);
-            match done {
+            match acknowledge {
                 _ if !is_good => {}
                 true if self.bug == Some(Bug::KeepAcknowledged) => {
                     self.bug_visible |= fate == NetworkOutcome::Delivered
@@ -183,7 +183,7 @@ impl Queue {
         }
 
         let accepted = accepted.filter(|_| fate == NetworkOutcome::Delivered);
-        let action = if done {
+        let action = if acknowledge {
             Action::Acknowledge { delivery, accepted }
         } else {
             Action::Return { delivery, accepted }
@@ -237,7 +237,7 @@ fn step() -> impl Strategy<Value = Step> {
         3 => (0_u8..10, fate()).prop_map(|(message, fate)| Step::Push { message, fate }),
         4 => fate().prop_map(|fate| Step::Take { fate }),
         3 => (any::<usize>(), any::<bool>(), fate())
-            .prop_map(|(which, done, fate)| Step::End { which, done, fate }),
+            .prop_map(|(which, acknowledge, fate)| Step::End { which, acknowledge, fate }),
         1 => (1_u64..80).prop_map(|ms| Step::Wait { ms }),
     ]
 }
@@ -250,7 +250,7 @@ fn run_workload(steps: &[Step], bug: Option<Bug>) -> (History, bool) {
         match *step {
             Step::Push { message, fate } => queue.push(message, fate),
             Step::Take { fate } => queue.take(fate),
-            Step::End { which, done, fate } => queue.end(which, done, fate),
+            Step::End { which, acknowledge, fate } => queue.end(which, acknowledge, fate),
             Step::Wait { ms } => queue.wait(ms),
         }
         // Ensure that no request is invoked at the exact time that another one completes.
