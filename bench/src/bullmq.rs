@@ -62,6 +62,6 @@ impl BullMq {
             }
             Backend::Postgres => node.env("BACKEND", "postgres"),
         };
-        serde_json::from_str(&output(&mut node)?).context("understand the figures of BullMQ")
+        serde_json::from_str(&output(&mut node)?).context("parse the BullMQ results")
     }
 }

@@ -18,6 +18,6 @@ pub fn output(command: &mut Command) -> Result<String> {
     let program = command.get_program().display().to_string();
     let output = command.output().with_context(|| format!("start {program}"))?;
     let stderr = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{program} ended with {}: {}", output.status, stderr.trim());
+    ensure!(output.status.success(), "{program} failed with {}: {}", output.status, stderr.trim());
     Ok(String::from_utf8(output.stdout)?)
 }

@@ -53,7 +53,7 @@ fn ensure_conda(cache: &Path, step: &Step, package: &str, version: &str) -> Resu
     fill_unless_cached(step, &prefix, || {
         conda::install(&prefix, &[format!("{package}={version}")], step)
     })
-    .with_context(|| format!("{package} comes from conda-forge"))?;
+    .with_context(|| format!("install {package} from conda-forge"))?;
     Ok(prefix.join("bin"))
 }
 
@@ -99,7 +99,7 @@ pub(crate) fn ensure_kafka(workspace: &Workspace, step: &Step) -> Result<PathBuf
 }
 
 /// Ensures that the load generator for RabbitMQ and Kafka is built, and returns its path.
-pub(crate) fn ensure_load(workspace: &Workspace, step: &Step) -> Result<PathBuf> {
+pub(crate) fn ensure_load_generator(workspace: &Workspace, step: &Step) -> Result<PathBuf> {
     let source = workspace.root.join("e2e/peers/load");
     let dir = cache_dir_for(workspace, "load-", &source)?;
     let program = dir.join("load");
@@ -113,7 +113,8 @@ fn cache_dir_for(workspace: &Workspace, prefix: &str, source: &Path) -> Result<P
     let peers = workspace.cache.join("peers");
     let key = Key::default().add_files(source)?.short();
     let dir = peers.join(format!("{prefix}{key}"));
-    std::fs::create_dir_all(&dir).with_context(|| format!("make {}", dir.display()))?;
+    std::fs::create_dir_all(&dir)
+        .with_context(|| format!("create the directory {}", dir.display()))?;
     remove_older(&peers, prefix, &dir)?;
     Ok(dir)
 }

@@ -140,7 +140,7 @@ impl Connection {
     async fn exchange(&mut self, request: &[u8]) -> Result<Value, String> {
         self.requests.write_all(request).await.map_err(|e| e.to_string())?;
         self.requests.flush().await.map_err(|e| e.to_string())?;
-        let reply = self.replies.next().await.expect("the replies have no end");
+        let reply = self.replies.next().await.expect("the reply stream never ends");
         reply.map_err(|e| e.to_string())
     }
 }

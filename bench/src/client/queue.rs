@@ -45,7 +45,7 @@ impl Message {
             Value::Int(id),
             Value::BulkString(note),
             Value::BulkString(payload),
-            Value::Int(times),
+            Value::Int(deliveries),
             _,
         ] = fields.as_slice()
         else {
@@ -55,7 +55,7 @@ impl Message {
             id: u64::try_from(*id).ok()?,
             note: note.clone(),
             payload: payload.clone(),
-            deliveries: u32::try_from(*times).ok()?,
+            deliveries: u32::try_from(*deliveries).ok()?,
         })
     }
 }

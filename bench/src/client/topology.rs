@@ -39,20 +39,20 @@ pub struct Topology {
 impl Topology {
     /// Returns the address of the owner of `slot`, or `None` if the owner is unknown.
     pub fn owner(&self, slot: u16) -> Option<Arc<str>> {
-        let owners = self.owners.read().expect("no holder of the lock panics");
+        let owners = self.owners.read().expect("the lock is not poisoned");
         owners.get(usize::from(slot)).cloned().flatten()
     }
 
     /// Records the new owner reported by a `MOVED` redirect.
     pub fn moved(&self, slot: u16, address: &str) {
-        let mut owners = self.owners.write().expect("no holder of the lock panics");
+        let mut owners = self.owners.write().expect("the lock is not poisoned");
         owners.resize(usize::from(SLOTS), None);
         owners[usize::from(slot % SLOTS)] = Some(address.into());
     }
 
     /// Forgets all slots owned by `address`. Called when that node does not respond.
     pub fn forget(&self, address: &str) {
-        let mut owners = self.owners.write().expect("no holder of the lock panics");
+        let mut owners = self.owners.write().expect("the lock is not poisoned");
         for owner in owners.iter_mut().filter(|owner| owner.as_deref() == Some(address)) {
             *owner = None;
         }
@@ -67,7 +67,7 @@ impl Topology {
         for (first, last, address) in parse_slots(answer)? {
             fresh[usize::from(first)..=usize::from(last)].fill(Some(Arc::from(address)));
         }
-        *self.owners.write().expect("no holder of the lock panics") = fresh;
+        *self.owners.write().expect("the lock is not poisoned") = fresh;
         Ok(())
     }
 }
@@ -78,9 +78,9 @@ impl Topology {
 /// # Errors
 /// Fails if the reply is malformed.
 pub fn parse_slots(answer: &Value) -> Result<Vec<(u16, u16, String)>, String> {
-    let strange = || format!("CLUSTER SLOTS returned {answer:?}");
-    let Value::Array(ranges) = answer else { return Err(strange()) };
-    ranges.iter().map(|range| parse_range(range).ok_or_else(strange)).collect()
+    let unexpected_reply = || format!("CLUSTER SLOTS returned {answer:?}");
+    let Value::Array(ranges) = answer else { return Err(unexpected_reply()) };
+    ranges.iter().map(|range| parse_range(range).ok_or_else(unexpected_reply)).collect()
 }
 
 fn parse_range(range: &Value) -> Option<(u16, u16, String)> {

@@ -141,12 +141,12 @@ impl Tally {
         Tally { begin, end: None, measurements: Measurements::default(), answered_before: 0 }
     }
 
-    fn record(&mut self, took: Range<Instant>, result: Result<Response, String>) {
-        let latency_ns = (took.end - took.start).as_nanos() as u64;
-        let in_time = self.end.is_none_or(|end| took.end <= end);
+    fn record(&mut self, interval: Range<Instant>, result: Result<Response, String>) {
+        let latency_ns = (interval.end - interval.start).as_nanos() as u64;
+        let in_time = self.end.is_none_or(|end| interval.end <= end);
         match result {
             Err(why) => add_error(&mut self.measurements.errors, "failed", 1, || why),
-            Ok(_) if took.start < self.begin => self.answered_before += 1,
+            Ok(_) if interval.start < self.begin => self.answered_before += 1,
             Ok(Response::Written) => self.measurements.writes.record(latency_ns, in_time),
             Ok(Response::Read { found }) => {
                 self.measurements.reads.record(latency_ns, in_time);
@@ -157,7 +157,7 @@ impl Tally {
 }
 
 fn lock(tally: &Mutex<Tally>) -> MutexGuard<'_, Tally> {
-    tally.lock().expect("no holder of the lock panics")
+    tally.lock().expect("the lock is not poisoned")
 }
 
 #[cfg(test)]

@@ -78,7 +78,7 @@ struct Connection {
 pub(super) async fn run(options: Options) -> Result<()> {
     ensure!(
         options.connections > 0 && options.keys > 0,
-        "a load needs at least one connection and one key"
+        "at least one connection and one key are required"
     );
     if options.fill && options.store == Peer::Nats {
         let created = until_accepted(async || Bucket::create(&options.members[0]).await).await;
@@ -86,11 +86,13 @@ pub(super) async fn run(options: Options) -> Result<()> {
     }
 
     let options = Arc::new(options);
-    let connect = connect(&options).await?;
+    let connections = connect(&options).await?;
     if options.fill {
-        return timeout(FILL_MAX, fill(&options, connect)).await.context("write every key once")?;
+        return timeout(FILL_MAX, fill(&options, connections))
+            .await
+            .context("write every key once")?;
     }
-    println!("{}", serde_json::to_string(&bench(connect, options.seconds).await?)?);
+    println!("{}", serde_json::to_string(&bench(connections, options.seconds).await?)?);
     Ok(())
 }
 

@@ -29,7 +29,7 @@ impl Admin {
 
     pub(super) fn cluster(&mut self) -> Result<Cluster> {
         let response = Handle::current().block_on(self.0.get_cluster(GetClusterRequest {}));
-        Ok(response.context("ask for the cluster")?.into_inner())
+        Ok(response.context("get the cluster state")?.into_inner())
     }
 
     /// Drains the nodes in a single change, as the operator does, so that no draining node receives
@@ -48,7 +48,7 @@ impl Admin {
         let request = SetRaftGroupsRequest { cluster_id: cluster.cluster_id.clone(), count };
         Handle::current()
             .block_on(self.0.set_raft_groups(request))
-            .context("set the Raft groups")?;
+            .context("set the number of Raft groups")?;
         Ok(())
     }
 
@@ -73,7 +73,7 @@ pub(super) fn member(cluster: &Cluster, node: u16) -> Result<&Member> {
     let named = cluster.members.iter().filter(|member| member.name == name(node));
     named
         .max_by_key(|member| member.node_id)
-        .with_context(|| format!("{} is no member", name(node)))
+        .with_context(|| format!("{} is not a member", name(node)))
 }
 
 /// Returns whether a node leads no Raft group.
@@ -116,7 +116,7 @@ pub(super) fn summary(cluster: &Cluster) -> String {
     let replicas: Vec<_> = cluster.members.iter().map(|member| member.replicas).collect();
     let blocked = if moves.blocked.is_empty() { "" } else { "; blocked: " };
     format!(
-        "{} moving, {} MiB left, {} groups, {} partitions short of a replica, replicas \
+        "{} moving, {} MiB left, {} groups, {} under-replicated partitions, replicas \
          {replicas:?}{blocked}{}",
         moves.moving,
         moves.bytes_left >> 20,

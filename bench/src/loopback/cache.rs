@@ -71,7 +71,7 @@ impl ExactLru {
 /// Fails if a request fails.
 pub(crate) fn run(local: &Options) -> Result<()> {
     local.prepare()?;
-    ensure!(local.only.is_none(), "this benchmark has no parts to choose from");
+    ensure!(local.only.is_none(), "this benchmark does not support --only");
     let mut programs = local.programs.clone();
     programs.node_flags =
         vec![format!("--evict-above-bytes={LIMIT_BYTES}"), "--eviction-policy=allkeys-lru".into()];
@@ -81,9 +81,10 @@ pub(crate) fn run(local: &Options) -> Result<()> {
     let mut redis = stores[1].connect()?;
 
     let random = &mut SmallRng::seed_from_u64(1);
-    let [least, most] = VALUE_BYTES;
-    let sizes: Vec<_> =
-        (0..KEYS).map(|_| (least * (most / least).powf(random.random())) as usize).collect();
+    let [min_bytes, max_bytes] = VALUE_BYTES;
+    let sizes: Vec<_> = (0..KEYS)
+        .map(|_| (min_bytes * (max_bytes / min_bytes).powf(random.random())) as usize)
+        .collect();
     let zipf = WeightedIndex::new((1..=KEYS).map(|rank| (rank as f64).powf(-ZIPF_EXPONENT)))?;
 
     let mut exact = ExactLru::default();

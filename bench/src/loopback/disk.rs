@@ -10,7 +10,7 @@ use std::time::Instant;
 use anyhow::{Context, Result};
 
 /// The number of syncs to time.
-const TRIES: usize = 201;
+const SAMPLES: usize = 201;
 /// The unit of the kernel's disk statistics, regardless of the disk's actual sector size.
 const SECTOR_BYTES: u64 = 512;
 /// One page of data.
@@ -31,15 +31,15 @@ pub(super) fn sync_us(folder: &Path) -> Result<u64> {
     let measure = || {
         let file = File::create(&path)?;
         sync_page(&file)?;
-        let mut times = Vec::with_capacity(TRIES);
-        for _ in 0..TRIES {
+        let mut times = Vec::with_capacity(SAMPLES);
+        for _ in 0..SAMPLES {
             let began = Instant::now();
             sync_page(&file)?;
             times.push(began.elapsed());
         }
         times.sort_unstable();
         std::fs::remove_file(&path)?;
-        io::Result::Ok(times[TRIES / 2])
+        io::Result::Ok(times[SAMPLES / 2])
     };
     let median = measure().with_context(|| format!("measure the disk in {}", folder.display()))?;
     Ok(u64::try_from(median.as_micros())?)

@@ -7,7 +7,7 @@ use anyhow::Result;
 use flin_bench::output;
 use flin_bench::report::{Host, Section, update_page};
 
-use super::{Options, beside};
+use super::{Options, sibling_binary};
 
 /// The name in the markers that enclose this benchmark's section of the page.
 const MARKER: &str = "cargo xtask bench --embedded";
@@ -34,7 +34,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         ("short", options.rounds),
     ] {
         println!("measuring {table}");
-        let mut example = Command::new(beside("examples/throughput")?);
+        let mut example = Command::new(sibling_binary("examples/throughput")?);
         example.current_dir(&options.data).args([table, &rounds.to_string()]);
         section.push(output(&mut example)?);
     }

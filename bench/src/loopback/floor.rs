@@ -107,7 +107,7 @@ impl Leader {
                 sleep(CONNECT.1);
                 TcpStream::connect((Ipv4Addr::LOCALHOST, *port)).ok()
             };
-            Connection::new((0..CONNECT.0).find_map(attempt).context("reach a follower")?)
+            Connection::new((0..CONNECT.0).find_map(attempt).context("connect to a follower")?)
         };
         let followers = followers.iter().map(connect).collect::<Result<_>>()?;
         let (clients, batch, waiting) = Default::default();
@@ -151,7 +151,7 @@ impl Leader {
 
     fn read_acknowledgements(&mut self, follower: usize, buffer: &mut [u8]) -> Result<()> {
         let follower = &mut self.followers[follower];
-        ensure!(follower.receive(buffer), "a follower is gone");
+        ensure!(follower.receive(buffer), "a follower has disconnected");
         while let Some(position) = follower.input.first_chunk() {
             self.committed = self.committed.max(u64::from_le_bytes(*position));
             follower.input.drain(..ACK_BYTES);

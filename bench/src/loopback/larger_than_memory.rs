@@ -17,7 +17,7 @@ use flin_bench::report::{Host, Results, Round, Section, Table, publish, throughp
 use rustix::fs::{Advice, fadvise};
 use serde::{Deserialize, Serialize};
 
-use super::one;
+use super::measure_round;
 use super::report::Run;
 use super::store::Store;
 use super::system::System;
@@ -91,7 +91,7 @@ impl Resident {
 /// Fails if a request fails or a key is missing.
 pub(crate) fn run(Options { local, memory_mib, times }: &Options) -> Result<()> {
     local.prepare()?;
-    ensure!(local.only.is_none(), "this benchmark has no parts to choose from");
+    ensure!(local.only.is_none(), "this benchmark does not support --only");
 
     let keys = times * memory_mib * ((1 << 20) / VALUE_BYTES);
     let mut programs = local.programs.clone();
@@ -110,13 +110,18 @@ pub(crate) fn run(Options { local, memory_mib, times }: &Options) -> Result<()> 
         for round in 1..=local.rounds {
             for turn in 0..stores.len() {
                 let store = &stores[(turn + round as usize) % stores.len()];
-                let load = || one(store, &Workload { keys, ..workload }, round, local.seconds);
+                let load =
+                    || measure_round(store, &Workload { keys, ..workload }, round, local.seconds);
                 let run = match drops_cache {
                     true => without_cache(store.folder(), load)?,
                     false => fill_cache(store.folder()).and_then(|()| load())?,
                 };
                 println!("{}", run.line());
-                ensure!(run.errors == 0, "{} failed requests or lost keys", store.system.title());
+                ensure!(
+                    run.errors == 0,
+                    "{}: requests failed or keys were lost",
+                    store.system.title()
+                );
                 runs.push(run);
 
                 // Wait for this store's compactions, so that they do not take CPU time from the
@@ -143,7 +148,7 @@ pub(crate) fn run(Options { local, memory_mib, times }: &Options) -> Result<()> 
 
 /// Runs `load` while repeatedly dropping the data files under `folder` from the page cache.
 fn without_cache(folder: &Path, load: impl FnOnce() -> Result<Run> + Send) -> Result<Run> {
-    ensure!(!data_files(folder)?.is_empty(), "{} has no files of RocksDB", folder.display());
+    ensure!(!data_files(folder)?.is_empty(), "{} contains no RocksDB files", folder.display());
     drop_cache(folder)?;
     scope(|scope| {
         let loading = scope.spawn(load);
@@ -171,7 +176,7 @@ fn data_files(folder: &Path) -> Result<Vec<File>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(folder).with_context(|| format!("read {}", folder.display()))? {
         let path = entry?.path();
-        if path.extension().is_some_and(|end| end == "sst" || end == "blob") {
+        if path.extension().is_some_and(|extension| extension == "sst" || extension == "blob") {
             // A compaction may have removed the file.
             files.extend(File::open(&path));
         } else if path.is_dir() {

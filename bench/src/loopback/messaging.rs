@@ -24,7 +24,7 @@ pub(super) fn versioned(folder: &Path, prefix: &str, suffix: &str) -> Result<(Pa
             return Ok((path, version));
         }
     }
-    anyhow::bail!("{} holds no {prefix}VERSION{suffix}", folder.display())
+    anyhow::bail!("{} does not contain {prefix}VERSION{suffix}", folder.display())
 }
 
 /// Returns the commands that start the RabbitMQ servers, preceded by `epmd`, through which they
@@ -39,19 +39,20 @@ pub(super) fn rabbitmq(
     write(&folder.join(".erlang.cookie"), "bench")?;
     restrict(&folder.join(".erlang.cookie"))?;
 
-    let names_port = ports.http(0).to_string();
+    let epmd_port = ports.http(0).to_string();
     let with_home = |program: &Path| {
         let mut command = Command::new(program);
-        command.env("HOME", folder).env("ERL_EPMD_PORT", &names_port);
+        command.env("HOME", folder).env("ERL_EPMD_PORT", &epmd_port);
         command
     };
-    let mut names = with_home(Path::new("epmd"));
-    names.args(["-address", "127.0.0.1", "-port", &names_port]);
-    let mut commands = vec![names];
+    let mut epmd = with_home(Path::new("epmd"));
+    epmd.args(["-address", "127.0.0.1", "-port", &epmd_port]);
+    let mut commands = vec![epmd];
 
     for node in 0..nodes {
         let node_dir = folder.join(node.to_string());
-        fs::create_dir_all(&node_dir).with_context(|| format!("make {}", node_dir.display()))?;
+        fs::create_dir_all(&node_dir)
+            .with_context(|| format!("create the directory {}", node_dir.display()))?;
         write(&node_dir.join("rabbitmq.conf"), &rabbitmq_settings(ports, node, nodes))?;
         write(&node_dir.join("plugins"), "[].")?;
         let mut command = with_home(&program.join("sbin/rabbitmq-server"));
@@ -88,7 +89,7 @@ fn rabbitmq_settings(ports: Ports, node: u16, nodes: u16) -> String {
 
 /// Counts how often a RabbitMQ server has logged the arrival of another server. In each pair of
 /// servers, one logs the other's arrival.
-pub(super) fn rabbitmq_meetings(folder: &Path, nodes: u16) -> usize {
+pub(super) fn rabbitmq_peer_connections(folder: &Path, nodes: u16) -> usize {
     let log = |node| folder.join(format!("{node}/log/node{node}@localhost.log"));
     let logs = (0..nodes).filter_map(|node| fs::read_to_string(log(node)).ok());
     logs.map(|log| log.matches("rabbit on node node").count()).sum()
@@ -113,7 +114,7 @@ pub(super) fn kafka(jars: &Path, ports: Ports, nodes: u16, folder: &Path) -> Res
         format.args(["format", "-t", KAFKA_CLUSTER, "-c"]).arg(&file);
         let output = format.output().context("start java")?;
         let stderr = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "Kafka does not make its disk ready: {}", stderr.trim());
+        ensure!(output.status.success(), "failed to format Kafka's storage: {}", stderr.trim());
 
         let mut command = java("kafka.Kafka");
         command.arg(&file);
@@ -155,7 +156,8 @@ fn write(path: &Path, text: &str) -> Result<()> {
 fn restrict(path: &Path) -> Result<()> {
     use std::os::unix::fs::PermissionsExt as _;
     let owner_only = fs::Permissions::from_mode(0o400);
-    fs::set_permissions(path, owner_only).with_context(|| format!("restrict {}", path.display()))
+    fs::set_permissions(path, owner_only)
+        .with_context(|| format!("restrict the permissions of {}", path.display()))
 }
 
 #[cfg(test)]

@@ -74,8 +74,9 @@ pub(crate) struct Options {
 impl Options {
     /// Validates the options and creates the data directory.
     fn prepare(&self) -> Result<()> {
-        ensure!(self.rounds > 0 && self.seconds > 0, "nothing to measure in no time");
-        std::fs::create_dir_all(&self.data).with_context(|| format!("make {}", self.data.display()))
+        ensure!(self.rounds > 0 && self.seconds > 0, "--rounds and --seconds must be at least 1");
+        std::fs::create_dir_all(&self.data)
+            .with_context(|| format!("create the directory {}", self.data.display()))
     }
 }
 
@@ -129,11 +130,11 @@ fn plan(
     let mut plan: Vec<_> = SETTINGS.iter().map(chosen).collect();
     plan.retain(|(_, workloads)| !workloads.is_empty());
 
-    let only = only.unwrap_or("so");
-    ensure!(!plan.is_empty(), "no workload is called {only}");
+    let only = only.unwrap_or_default();
+    ensure!(!plan.is_empty(), "unknown workload {only}");
     ensure!(
         peers.is_empty() || plan.iter().any(|(setting, _)| setting.with_peers),
-        "peers are measured with C1, C2, Q1, T1 and T2, and not with {only}"
+        "peers support only the workloads C1, C2, Q1, T1 and T2, not {only}"
     );
     Ok(plan)
 }
@@ -150,8 +151,8 @@ fn measure(
     let systems = systems.iter().filter(is_measured);
     let mut stores = systems.map(start).collect::<Result<Vec<Store>>>()?;
 
-    let about_keys = || workloads.iter().filter(|workload| !workload.has_messages());
-    let mut sizes: Vec<u32> = about_keys().map(|workload| workload.value_bytes).collect();
+    let key_workloads = || workloads.iter().filter(|workload| !workload.has_messages());
+    let mut sizes: Vec<u32> = key_workloads().map(|workload| workload.value_bytes).collect();
     sizes.dedup();
     for store in stores.iter().filter(|store| store.system.has_keys()) {
         for value_bytes in &sizes {
@@ -159,7 +160,7 @@ fn measure(
         }
     }
 
-    for workload in about_keys() {
+    for workload in key_workloads() {
         let ceiling = ceiling(&stores[0], workload).context("measure the generator itself")?;
         report.ceilings.insert(workload.title.to_owned(), ceiling);
     }
@@ -167,7 +168,7 @@ fn measure(
     for round in 1..=options.rounds {
         for workload in workloads {
             for store in stores.iter().filter(|store| workload.suits(store.system)) {
-                let run = one(store, workload, round, options.seconds);
+                let run = measure_round(store, workload, round, options.seconds);
                 let run = run.with_context(|| {
                     format!("{} {} on {}", workload.id, workload.title, store.system.title())
                 })?;
@@ -181,7 +182,7 @@ fn measure(
     stores.into_iter().try_for_each(Store::stop)
 }
 
-fn one(store: &Store, workload: &Workload, round: u32, seconds: u32) -> Result<Run> {
+fn measure_round(store: &Store, workload: &Workload, round: u32, seconds: u32) -> Result<Run> {
     let before = store.usage()?;
     let warm_up = warm_up(seconds.into()).as_secs().to_string();
     let seconds = seconds.to_string();
@@ -211,24 +212,26 @@ fn fill(store: &Store, value_bytes: u32) -> Result<()> {
 /// still needs a server, to which it sends a single request.
 fn ceiling(store: &Store, workload: &Workload) -> Result<f64> {
     let once = ["--ceiling", "--no-fill", "--requests", "1", "--warm-up", "0"];
-    load(store, workload, &once)?.ceiling_per_second.context("`flin bench` reports its ceiling")
+    load(store, workload, &once)?
+        .ceiling_per_second
+        .context("`flin bench` did not report its ceiling")
 }
 
-fn load(store: &Store, workload: &Workload, more: &[&str]) -> Result<Load> {
-    let figures = generate(store, workload, more)?;
-    serde_json::from_str(&figures).context("understand the figures of the generator")
+fn load(store: &Store, workload: &Workload, extra_args: &[&str]) -> Result<Load> {
+    let figures = generate(store, workload, extra_args)?;
+    serde_json::from_str(&figures).context("parse the load generator's results")
 }
 
 /// Puts a store under load and returns the generator's output.
-fn generate(store: &Store, workload: &Workload, more: &[&str]) -> Result<String> {
-    output(store.generator(workload)?.args(workload.arguments()).args(more))
+fn generate(store: &Store, workload: &Workload, extra_args: &[&str]) -> Result<String> {
+    output(store.generator(workload)?.args(workload.arguments()).args(extra_args))
 }
 
 /// Returns the path of a binary that was built alongside this one.
-fn beside(name: &str) -> Result<PathBuf> {
-    let this = std::env::current_exe().context("find this program")?;
+fn sibling_binary(name: &str) -> Result<PathBuf> {
+    let this = std::env::current_exe().context("find the current executable")?;
     let program = this.parent().unwrap_or(Path::new("")).join(name);
-    ensure!(program.is_file(), "{} is not built", program.display());
+    ensure!(program.is_file(), "{} has not been built", program.display());
     Ok(program)
 }
 

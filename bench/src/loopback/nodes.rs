@@ -48,7 +48,7 @@ pub(super) fn name(node: u16) -> String {
 /// Returns the version of a `flin-node` binary.
 pub(super) fn version(program: &Path) -> Result<String> {
     let stdout = output(Command::new(program).arg("--version"))?;
-    Ok(stdout.split_whitespace().last().context("the node names no version")?.to_owned())
+    Ok(stdout.split_whitespace().last().context("the node did not print a version")?.to_owned())
 }
 
 impl Nodes {
@@ -59,7 +59,8 @@ impl Nodes {
     pub(super) fn form(program: &Path, data: &Path, logs: &Path) -> Result<Self> {
         let empty = |folder: &Path| {
             fs::remove_dir_all(folder).ok();
-            fs::create_dir_all(folder).with_context(|| format!("make {}", folder.display()))?;
+            fs::create_dir_all(folder)
+                .with_context(|| format!("create the directory {}", folder.display()))?;
             anyhow::Ok(folder.canonicalize()?)
         };
         let mut nodes = Self {
@@ -107,7 +108,7 @@ impl Nodes {
 
     /// Stops a node and restarts it with `program`. Nodes that start later use `program` too.
     pub(super) fn restart(&mut self, node: u16, program: &Path) -> Result<()> {
-        self.running.remove(&node).context("the node does not run")?.stop(TIMEOUT)?;
+        self.running.remove(&node).context("the node is not running")?.stop(TIMEOUT)?;
         program.clone_into(&mut self.program);
         self.start(node)
     }
@@ -116,7 +117,7 @@ impl Nodes {
     /// [`Nodes::delete_lost_data`], because a real lost volume would not keep the other nodes'
     /// disks busy.
     pub(super) fn lose(&mut self, node: u16) -> Result<()> {
-        self.running.remove(&node).context("the node does not run")?.kill()?;
+        self.running.remove(&node).context("the node is not running")?.kill()?;
         Ok(fs::rename(self.data.join(name(node)), self.data.join("lost"))?)
     }
 
@@ -167,10 +168,10 @@ impl Nodes {
         let began = Instant::now();
         let mut before = Vec::new();
         while std::mem::replace(&mut before, sizes()) != before {
-            ensure!(began.elapsed() < COMPACTIONS_TIME_MAX, "the compactions do not end");
+            ensure!(began.elapsed() < COMPACTIONS_TIME_MAX, "compactions did not finish in time");
             sleep(QUIET);
         }
-        println!("    {:.0?}: no compaction runs; MiB on disk {before:?}", began.elapsed());
+        println!("    {:.0?}: compactions have finished; MiB on disk {before:?}", began.elapsed());
         Ok(())
     }
 
@@ -180,7 +181,8 @@ impl Nodes {
         for process in self.running.values().map(Process::id) {
             peak_kib = peak_kib.max(memory_kib(process, "VmHWM")?);
             // See `man 5 proc_pid_clear_refs`.
-            fs::write(format!("/proc/{process}/clear_refs"), "5").context("reset the peak")?;
+            fs::write(format!("/proc/{process}/clear_refs"), "5")
+                .context("reset the peak memory")?;
         }
         Ok(peak_kib.div_ceil(1_024))
     }
@@ -193,7 +195,7 @@ impl Nodes {
         let logs: Vec<_> =
             self.running.iter().map(|(node, process)| (*node, process.log())).collect();
         let shows_roles = logs.iter().any(|(_, log)| elections::shows_roles(log));
-        ensure!(shows_roles, "no node logs its roles at the level {}", elections::LOG_LEVEL);
+        ensure!(shows_roles, "no node logged a role change at log level {}", elections::LOG_LEVEL);
         let mut new = Vec::new();
         for (node, log) in logs {
             let all = elections::unplanned(&log);

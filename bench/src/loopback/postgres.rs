@@ -48,7 +48,7 @@ impl Postgres {
         let mut initdb = self.program("initdb");
         initdb.args(["--username=postgres", "--auth=trust", "--no-locale", "--encoding=UTF8"]);
         output(initdb.arg(&primary_data))
-            .context("create a database; under root, `nobody` must reach its programs and data")?;
+            .context("run initdb; as root, `nobody` needs access to the binaries and data")?;
 
         // A copy of a stopped server's files is a valid base backup.
         output(Command::new("cp").arg("--archive").args([&primary_data, &standby_data]))?;
@@ -82,7 +82,7 @@ impl Postgres {
                 PERFORM pg_logical_emit_message(true, 'slow', '');
                 COMMIT;
                 ASSERT clock_timestamp() - began >= 2 * interval '{sync_us} microseconds',
-                    'PostgreSQL committed before two slow syncs could end';
+                    'PostgreSQL committed before two slow syncs could finish';
             END LOOP; END $$"
         );
         self.query(port, &commits).map(drop)

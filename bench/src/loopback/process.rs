@@ -62,7 +62,7 @@ impl Usage {
 fn cpu_time_us(process: u32) -> Result<u64> {
     let path = format!("/proc/{process}/stat");
     let stat = std::fs::read_to_string(&path).with_context(|| format!("read {path}"))?;
-    Ok(ticks(&stat).context("a process has used time")? * TICK_US)
+    Ok(ticks(&stat).with_context(|| format!("{path} has no CPU times"))? * TICK_US)
 }
 
 fn difference(now: Option<u64>, before: Option<u64>) -> Option<u64> {
@@ -108,7 +108,7 @@ pub(super) fn child_with_argument(parent: u32, argument: &str) -> Result<u32> {
         arguments.unwrap_or_default().split('\0').any(|own| own == argument)
     };
     let child = children(parent)?.into_iter().find(has_argument);
-    child.with_context(|| format!("process {parent} has started no child with {argument}"))
+    child.with_context(|| format!("process {parent} has no child with the argument {argument}"))
 }
 
 /// Returns the running children of `parent`.

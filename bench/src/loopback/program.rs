@@ -10,9 +10,9 @@ use anyhow::{Context, Result};
 use clap::Args;
 use flin_kit::node::dev_args;
 
-use super::beside;
 use super::messaging::{self, versioned};
 use super::postgres::Postgres;
+use super::sibling_binary;
 use super::system::{Ports, System};
 
 /// The binaries of third-party servers, and the settings that all servers are started with.
@@ -79,8 +79,8 @@ impl Programs {
         let programs = [redis, etcd, nats, kvrocks].into_iter().flatten();
 
         let mut versions = BTreeMap::new();
-        for (name, program, mark) in programs {
-            versions.insert(name.to_owned(), version(program, mark)?);
+        for (name, program, prefix) in programs {
+            versions.insert(name.to_owned(), version(program, prefix)?);
         }
 
         if self.postgres.is_some() {
@@ -102,7 +102,7 @@ impl Programs {
     /// # Errors
     /// Fails if its path was not given.
     pub(super) fn load(&self) -> Result<&Path> {
-        self.load.as_deref().context("no program was named that puts others under load")
+        self.load.as_deref().context("no external load generator was given (--load)")
     }
 
     /// Returns the PostgreSQL installation.
@@ -110,7 +110,7 @@ impl Programs {
     /// # Errors
     /// Fails if its path was not given.
     pub(super) fn postgres(&self) -> Result<Postgres> {
-        Postgres::new(self.postgres.as_deref().context("no PostgreSQL was named")?)
+        Postgres::new(self.postgres.as_deref().context("--postgres was not given")?)
     }
 
     /// Returns the commands that start a store with its data in `folder`, one per process.
@@ -125,7 +125,7 @@ impl Programs {
     ) -> Result<Vec<Command>> {
         match system {
             System::FlinOne | System::FlinThree => {
-                let mut command = Command::new(beside("flin-node")?);
+                let mut command = Command::new(sibling_binary("flin-node")?);
                 command.args(dev_args(ports.client(0), &folder.join("nodes")));
                 command.args(["--nodes", &system.nodes().to_string()]);
                 command.arg("--").args(&self.node_flags);
@@ -136,7 +136,7 @@ impl Programs {
             System::RedisEverySecond => Ok(vec![self.redis(ports.client(0), folder, "everysec")]),
             System::FloorOne | System::FloorThree => {
                 let process = |node: u16| {
-                    let mut command = Command::new(beside("flin-bench")?);
+                    let mut command = Command::new(sibling_binary("flin-bench")?);
                     command.args(["floor", "--port", &ports.client(node).to_string(), "--log"]);
                     command.arg(folder.join(node.to_string()));
                     match node {
@@ -152,7 +152,7 @@ impl Programs {
             System::Kvrocks => Ok(vec![self.kvrocks(ports.client(0), folder)?]),
             System::Postgres => self.postgres()?.commands(ports, folder),
             System::EtcdThree => {
-                let program = self.etcd.as_ref().context("no program of etcd was named")?;
+                let program = self.etcd.as_ref().context("--etcd was not given")?;
                 let member = |node: u16| {
                     let mut command = Command::new(program);
                     command.args(etcd_arguments(ports, node, system.nodes())).arg("--data-dir");
@@ -162,7 +162,7 @@ impl Programs {
                 Ok((0..system.nodes()).map(member).collect())
             }
             System::NatsThree => {
-                let program = self.nats.as_ref().context("no program of NATS was named")?;
+                let program = self.nats.as_ref().context("--nats was not given")?;
                 let server = |node: u16| {
                     let file = folder.join(format!("{node}.conf"));
                     let data = folder.join(node.to_string());
@@ -175,12 +175,12 @@ impl Programs {
                 (0..system.nodes()).map(server).collect()
             }
             System::RabbitmqThree => {
-                let install_dir = self.rabbitmq.as_ref().context("no RabbitMQ was named")?;
+                let install_dir = self.rabbitmq.as_ref().context("--rabbitmq was not given")?;
                 let (program, _) = versioned(install_dir, "rabbitmq_server-", "")?;
                 messaging::rabbitmq(&program, ports, system.nodes(), folder)
             }
             System::KafkaThree => {
-                let jars = self.kafka.as_ref().context("no Kafka was named")?;
+                let jars = self.kafka.as_ref().context("--kafka was not given")?;
                 messaging::kafka(jars, ports, system.nodes(), folder)
             }
         }
@@ -197,7 +197,7 @@ impl Programs {
     /// Returns the command that starts Kvrocks. It has no setting for its total memory, so its
     /// block cache gets 50% of the budget and its four write buffers share 25%.
     fn kvrocks(&self, port: u16, folder: &Path) -> Result<Command> {
-        let program = self.kvrocks.as_ref().context("no program of Kvrocks was named")?;
+        let program = self.kvrocks.as_ref().context("--kvrocks was not given")?;
         let mut command = Command::new(program);
         command.args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--log-dir", "stdout"]);
         command.args(["--rocksdb.write_options.sync", "yes", "--dir"]).arg(folder);
@@ -255,13 +255,13 @@ fn redis_server(program: &Path) -> Command {
     command
 }
 
-/// Runs a binary with `--version` and returns the word that follows `mark`.
-fn version(mut program: Command, mark: &str) -> Result<String> {
+/// Runs a binary with `--version` and returns the word that follows `prefix`.
+fn version(mut program: Command, prefix: &str) -> Result<String> {
     let output = program.arg("--version").output();
     let output = output.with_context(|| format!("start {}", program.get_program().display()))?;
-    let said = String::from_utf8_lossy(&output.stdout);
-    let version = said.split_once(mark).and_then(|(_, rest)| rest.split_whitespace().next());
-    Ok(version.with_context(|| format!("a server says its version, not {said:?}"))?.to_owned())
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    let version = stdout.split_once(prefix).and_then(|(_, rest)| rest.split_whitespace().next());
+    Ok(version.with_context(|| format!("found no version in the output {stdout:?}"))?.to_owned())
 }
 
 #[cfg(test)]

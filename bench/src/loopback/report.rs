@@ -173,10 +173,10 @@ impl Run {
     pub(super) fn line(&self) -> String {
         let errors = match &self.error {
             _ if self.errors == 0 => String::new(),
-            Some(first) => format!("  {} ERRORS, the first: {first}", self.errors),
+            Some(first) => format!("  {} ERRORS, first error: {first}", self.errors),
             None => format!("  {} reads found nothing", self.errors),
         };
-        let of_disk = |name, figure: Option<f64>| match figure {
+        let disk_figure = |name, figure: Option<f64>| match figure {
             Some(figure) => format!("  {name} {figure:.3}"),
             None => String::new(),
         };
@@ -190,8 +190,8 @@ impl Run {
             latency(self.p50_us as u64),
             latency(self.p99_us as u64),
             self.cpu_us,
-            of_disk("written per byte", self.written),
-            of_disk("syncs per write", self.syncs),
+            disk_figure("written per byte", self.written),
+            disk_figure("syncs per write", self.syncs),
         )
     }
 }

@@ -18,7 +18,7 @@ use super::disk::sync_page;
 use super::process::memory_kib;
 use super::store::Store;
 use super::system::System;
-use super::{Options, beside};
+use super::{Options, sibling_binary};
 
 /// The subdirectory of the data directory that holds the nodes and the backup store.
 const FOLDER: &str = "regions";
@@ -74,8 +74,8 @@ struct Regions {
 /// Fails if a command fails, or if a promoted standby's keys differ from its source's.
 pub(crate) fn run(local: &Options) -> Result<()> {
     local.prepare()?;
-    ensure!(local.only.is_none(), "this benchmark has no parts to choose from");
-    ensure!(local.seconds >= 60, "the load has to last for a minute or more");
+    ensure!(local.only.is_none(), "this benchmark does not support --only");
+    ensure!(local.seconds >= 60, "--seconds must be at least 60");
 
     let load = under_load(&Regions::start(local)?, local.seconds)?;
     let [small, large] = PROMOTED_MIB.map(|mib| promotion_ms(&Regions::start(local)?, mib));
@@ -88,19 +88,19 @@ pub(crate) fn run(local: &Options) -> Result<()> {
 fn under_load(regions: &Regions, seconds: u32) -> Result<UnderLoad> {
     let Regions { source, standby, .. } = regions;
     let address = format!("127.0.0.1:{}", source.leader_port()?);
-    let load = |more: &str| {
-        let words = format!("bench -o json {address} {LOAD} {more}");
-        let figures = output(Command::new(beside("flin")?).args(words.split(' ')))?;
+    let load = |extra_args: &str| {
+        let words = format!("bench -o json {address} {LOAD} {extra_args}");
+        let figures = output(Command::new(sibling_binary("flin")?).args(words.split(' ')))?;
         let rate =
             serde_json::from_str::<serde_json::Value>(&figures)?["all"]["perSecond"].as_f64();
-        anyhow::Ok(rate.context("`flin bench` reports its rate")? as u64)
+        anyhow::Ok(rate.context("`flin bench` did not report its rate")? as u64)
     };
     let highest_per_second = load("--seconds 10")?;
     let programs = regions.follow()?;
 
-    let more = format!("--no-fill --seconds {seconds} --rate {}", highest_per_second / 2);
+    let extra_args = format!("--no-fill --seconds {seconds} --rate {}", highest_per_second / 2);
     let (minutes, per_second) = scope(|scope| {
-        let load = scope.spawn(|| load(&more));
+        let load = scope.spawn(|| load(&extra_args));
         let minutes = (0..seconds / 60).map(|_| watch_a_minute(regions, &programs));
         anyhow::Ok((minutes.collect::<Result<_>>()?, load.join().expect("no panic")?))
     })?;
@@ -110,7 +110,7 @@ fn under_load(regions: &Regions, seconds: u32) -> Result<UnderLoad> {
     output(&mut regions.flin("cluster demote", source)?)?;
     output(&mut regions.flin("backup promote", standby)?)?;
     let switch_ms = began.elapsed().as_millis() as u64;
-    ensure!(count_keys(standby)? == keys, "the standby has other keys than its source");
+    ensure!(count_keys(standby)? == keys, "the standby's key count differs from the source's");
     Ok(UnderLoad { highest_per_second, per_second, minutes, switch_ms })
 }
 
@@ -119,8 +119,9 @@ fn watch_a_minute(regions: &Regions, [archive, follower]: &[Process; 2]) -> Resu
     let began = Instant::now();
     while began.elapsed() < Duration::from_secs(60) {
         sleep(Duration::from_secs(1));
-        let moment = data_time(&follower.log()).context("the standby has lost its moment")?;
-        let lag_ms = Timestamp::now().as_millisecond() - moment.as_millisecond();
+        let standby_time =
+            data_time(&follower.log()).context("the follower's log has no data_time")?;
+        let lag_ms = Timestamp::now().as_millisecond() - standby_time.as_millisecond();
         minute.lag_ms = [minute.lag_ms[0].min(lag_ms), minute.lag_ms[1].max(lag_ms)];
 
         let nodes = [regions.source.leader_process()?, regions.standby.leader_process()?];
@@ -146,7 +147,7 @@ fn promotion_ms(regions: &Regions, mib: u32) -> Result<u64> {
     let began = Instant::now();
     output(&mut regions.flin("backup promote --force", &regions.standby)?)?;
     let time = began.elapsed();
-    ensure!(count_keys(&regions.standby)? == mib * 256, "the standby lacks keys");
+    ensure!(count_keys(&regions.standby)? == mib * 256, "the standby has the wrong number of keys");
     Ok(time.as_millis() as u64)
 }
 
@@ -157,7 +158,7 @@ fn await_idle_disk(folder: &Path) -> Result<()> {
     let deadline = Instant::now() + TIMEOUT;
     while idle_since.elapsed() < IDLE_TIME {
         let began = Instant::now();
-        ensure!(began < deadline, "syncs keep taking over {IDLE_SYNC:?}: stop what uses the disk");
+        ensure!(began < deadline, "syncs keep taking over {IDLE_SYNC:?}: stop other disk activity");
         sync_page(&probe)?;
         if began.elapsed() > IDLE_SYNC {
             idle_since = Instant::now();
@@ -183,7 +184,7 @@ impl Regions {
     }
 
     fn flin(&self, words: &str, cluster: &Store) -> Result<Command> {
-        let mut command = Command::new(beside("flin")?);
+        let mut command = Command::new(sibling_binary("flin")?);
         // The gRPC port is the RESP port plus one.
         let address = format!("127.0.0.1:{}", cluster.leader_port()? + 1);
         command.args(words.split(' ')).args(["-o", "json", "--address", &address]);

@@ -14,12 +14,12 @@ use flin_load::ValuePool;
 use rand::SeedableRng as _;
 use rand::rngs::SmallRng;
 
-use super::beside;
 use super::disk;
 use super::messaging;
 use super::postgres::Postgres;
 use super::process::{Usage, await_idle, child_with_argument, memory_kib};
 use super::program::Programs;
+use super::sibling_binary;
 use super::system::{Ports, System};
 use super::workload::Workload;
 
@@ -40,7 +40,7 @@ pub(super) struct Store {
     /// children.
     processes: Vec<u32>,
     /// The load generator for a store that none of Flin's tools can talk to.
-    foreign_load: Option<PathBuf>,
+    external_generator: Option<PathBuf>,
     /// The installation that provides the client tools, if the store is PostgreSQL.
     pub(super) postgres: Option<Postgres>,
 }
@@ -56,11 +56,15 @@ impl Store {
         let folder = data.join(format!("{system:?}"));
         // Remove any leftovers of an earlier run.
         std::fs::remove_dir_all(&folder).ok();
-        std::fs::create_dir_all(&folder).with_context(|| format!("make {}", folder.display()))?;
+        std::fs::create_dir_all(&folder)
+            .with_context(|| format!("create the directory {}", folder.display()))?;
 
         let commands = programs.commands(system, ports, &folder)?;
-        let foreign_load =
-            system.is_foreign().then(|| programs.load()).transpose()?.map(Path::to_owned);
+        let external_generator = system
+            .needs_external_generator()
+            .then(|| programs.load())
+            .transpose()?
+            .map(Path::to_owned);
         let postgres = (system == System::Postgres).then(|| programs.postgres()).transpose()?;
         let mut store = Store {
             system,
@@ -68,7 +72,7 @@ impl Store {
             folder,
             children: Vec::new(),
             processes: Vec::new(),
-            foreign_load,
+            external_generator,
             postgres,
         };
 
@@ -129,7 +133,7 @@ impl Store {
 
         let leads = |node: &u16| leader.ends_with(&format!(":{}", self.ports.cluster(*node)));
         let node = (0..self.system.nodes()).find(leads);
-        node.with_context(|| format!("{leader} is none of the nodes"))
+        node.with_context(|| format!("the leader {leader} is not one of the nodes"))
     }
 
     /// Opens a connection to the leader.
@@ -178,10 +182,11 @@ impl Store {
     /// Fails if a server process has exited.
     pub(super) fn await_idle(&self) -> Result<()> {
         await_idle(&self.processes)
-            .with_context(|| format!("it has ended, and said: {}", self.said()))
+            .with_context(|| format!("a server process has exited; its log: {}", self.log_text()))
     }
 
-    /// Returns the sum of a [size](memory_kib) over the store's processes.
+    /// Returns the memory statistic `name` (see [`memory_kib`]) in MiB, summed over the store's
+    /// processes.
     ///
     /// # Errors
     /// Fails if a server process has exited.
@@ -203,7 +208,7 @@ impl Store {
     /// Fails if the generator has not been built.
     pub(super) fn generator(&self, workload: &Workload) -> Result<Command> {
         let address = |node| format!("127.0.0.1:{}", self.ports.client(node));
-        if let Some(program) = &self.foreign_load {
+        if let Some(program) = &self.external_generator {
             let members: Vec<String> = (0..self.system.nodes()).map(address).collect();
             let mut command = Command::new(program);
             command.args([workload.verb(), "--members", &members.join(",")]);
@@ -215,7 +220,7 @@ impl Store {
             System::NatsThree => "nats",
             System::FlinThree if workload.has_messages() => "flin",
             System::RabbitmqThree | System::KafkaThree | System::Postgres => {
-                bail!("nothing was named to load it")
+                bail!("no load generator is configured for this store")
             }
             System::FlinOne
             | System::FlinThree
@@ -224,7 +229,7 @@ impl Store {
             | System::FloorOne
             | System::FloorThree
             | System::Kvrocks => {
-                let mut command = Command::new(beside("flin")?);
+                let mut command = Command::new(sibling_binary("flin")?);
                 command.args(["bench", "-o", "json", &address(0)]);
                 if self.system == System::FlinThree {
                     command.arg("--cluster");
@@ -233,7 +238,7 @@ impl Store {
             }
         };
 
-        let mut command = Command::new(beside("flin-bench")?);
+        let mut command = Command::new(sibling_binary("flin-bench")?);
         command.args(["load", workload.verb(), "--store", store]);
         command.args((0..self.system.nodes()).map(address));
         Ok(command)
@@ -247,8 +252,9 @@ impl Store {
         let mut all = Usage::default();
         for process in &self.processes {
             let usage = Usage::of(*process);
-            all = all
-                .plus(usage.with_context(|| format!("it has ended, and said: {}", self.said()))?);
+            all = all.plus(usage.with_context(|| {
+                format!("a server process has exited; its log: {}", self.log_text())
+            })?);
         }
 
         all.written_bytes = disk::written_bytes(&self.folder);
@@ -257,7 +263,7 @@ impl Store {
             for node in 0..self.system.nodes() {
                 let metrics = get(self.ports.http(node), "/metrics", "# EOF")?;
                 let count = metric_value(&metrics, "flin_log_syncs_total");
-                syncs += count.context("a node counts the syncs of its log")?;
+                syncs += count.context("the node's metrics lack flin_log_syncs_total")?;
             }
             all.syncs = Some(syncs);
         }
@@ -270,7 +276,7 @@ impl Store {
     /// # Errors
     /// Fails if the store does not exit in time.
     pub(super) fn stop(mut self) -> Result<()> {
-        if self.system.is_foreign() {
+        if self.system.needs_external_generator() {
             return Ok(());
         }
 
@@ -298,12 +304,12 @@ impl Store {
         let mut nodes = 0..self.system.nodes();
         match self.system {
             // This is printed once all nodes have caught up.
-            System::FlinOne | System::FlinThree => self.said().contains(READY),
+            System::FlinOne | System::FlinThree => self.log_text().contains(READY),
             System::RedisAlways | System::RedisEverySecond | System::Kvrocks => {
-                ask(self.port(), "PING\r\n", "+PONG").is_ok()
+                send_and_expect(self.port(), "PING\r\n", "+PONG").is_ok()
             }
             System::FloorOne | System::FloorThree => {
-                ask(self.port(), "*1\r\n$4\r\nPING\r\n", "+OK").is_ok()
+                send_and_expect(self.port(), "*1\r\n$4\r\nPING\r\n", "+OK").is_ok()
             }
             System::Postgres => self
                 .postgres
@@ -315,8 +321,10 @@ impl Store {
             System::NatsThree => nodes
                 .all(|node| get(self.ports.http(node), "/healthz", "\"status\":\"ok\"").is_ok()),
             System::RabbitmqThree => {
-                let met = messaging::rabbitmq_meetings(&self.folder, self.system.nodes());
-                self.said().matches("completed with").count() == nodes.len() && met >= nodes.len()
+                let connected =
+                    messaging::rabbitmq_peer_connections(&self.folder, self.system.nodes());
+                self.log_text().matches("completed with").count() == nodes.len()
+                    && connected >= nodes.len()
             }
             // An open port is enough, because creating a topic waits until the brokers know each
             // other.
@@ -326,7 +334,7 @@ impl Store {
         }
     }
 
-    fn said(&self) -> String {
+    fn log_text(&self) -> String {
         log::read(&self.folder.join("log"))
     }
 }
@@ -348,26 +356,26 @@ fn connect(port: u16) -> Result<redis::Connection> {
 /// Fetches an HTTP page, reading until `end` appears.
 fn get(port: u16, path: &str, end: &str) -> Result<String> {
     let request = format!("GET {path} HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n");
-    ask(port, &request, end).with_context(|| format!("read {path} on port {port}"))
+    send_and_expect(port, &request, end).with_context(|| format!("read {path} on port {port}"))
 }
 
 /// Sends a request to a loopback port and returns the response, reading until `end` appears.
-fn ask(port: u16, request: &str, end: &str) -> Result<String> {
+fn send_and_expect(port: u16, request: &str, end: &str) -> Result<String> {
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
     stream.set_read_timeout(Some(TIMEOUT))?;
     stream.write_all(request.as_bytes())?;
 
-    let mut answer = Vec::new();
-    let mut piece = [0; 4_096];
+    let mut response = Vec::new();
+    let mut chunk = [0; 4_096];
     loop {
-        let count = stream.read(&mut piece)?;
-        answer.extend_from_slice(&piece[..count]);
-        let text = String::from_utf8_lossy(&answer);
+        let count = stream.read(&mut chunk)?;
+        response.extend_from_slice(&chunk[..count]);
+        let text = String::from_utf8_lossy(&response);
         if text.contains(end) {
             return Ok(text.into_owned());
         }
         if count == 0 {
-            bail!("port {port} answered {text:?}");
+            bail!("unexpected response from port {port}: {text:?}");
         }
     }
 }

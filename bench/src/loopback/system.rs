@@ -97,7 +97,7 @@ impl System {
 
     /// Returns whether the system is a key-value store.
     pub(super) const fn has_keys(self) -> bool {
-        !self.is_foreign() && !matches!(self, System::Postgres)
+        !self.needs_external_generator() && !matches!(self, System::Postgres)
     }
 
     /// Returns whether the system has queues that are replicated on three nodes and from which
@@ -113,7 +113,7 @@ impl System {
     }
 
     /// Returns whether only the generator in `e2e/peers/load` can talk to the system.
-    pub(super) const fn is_foreign(self) -> bool {
+    pub(super) const fn needs_external_generator(self) -> bool {
         matches!(self, System::RabbitmqThree | System::KafkaThree)
     }
 

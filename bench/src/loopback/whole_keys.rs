@@ -121,16 +121,16 @@ pub(crate) fn run(Options { local, elements }: &Options) -> Result<()> {
             let command = commands[at].to_owned();
             ensure!(
                 [fresh[at].1, flushed[at].1] == [count; 2],
-                "`{command}` counts unlike in Redis"
+                "`{command}` returned different counts in Flin and Redis"
             );
             rows.push(Row { kind, command, fresh: fresh[at].0, flushed: flushed[at].0, redis });
         }
     }
-    ensure!(!rows.is_empty(), "there is no such data type");
+    ensure!(!rows.is_empty(), "unknown data type");
 
     let log_of = |node| read_to_string(flin.folder().join(format!("nodes/node-{node}.log")));
     let logs = (0..3).map(log_of).collect::<Result<Vec<_>, _>>().context("read the logs")?;
-    ensure!(logs.iter().all(|log| elections::shows_roles(log)), "a node does not log its roles");
+    ensure!(logs.iter().all(|log| elections::shows_roles(log)), "a node logged no role changes");
     let report = Report {
         host: Host::read()?,
         flin: env!("CARGO_PKG_VERSION").to_owned(),
@@ -159,7 +159,7 @@ fn measure(
     connection.set_read_timeout(None)?;
     redis::cmd("FLUSHALL").exec(&mut connection)?;
     let collection =
-        COLLECTIONS.iter().find(|candidate| candidate.name == kind).context("a data type")?;
+        COLLECTIONS.iter().find(|candidate| candidate.name == kind).context("unknown data type")?;
     collection.fill(&mut connection, "a".to_owned(), elements)?;
 
     let probe = File::create(store.folder().join("probe"))?;
@@ -180,7 +180,7 @@ fn measure(
         }
 
         let (times, reply) =
-            beside_counter(&mut other, &probe, || Ok(command.query(&mut connection)?))
+            run_alongside_counter(&mut other, &probe, || Ok(command.query(&mut connection)?))
                 .with_context(|| format!("`{words}` on {}", store.system.title()))?;
         println!("{kind}, {}: `{words}`: {times:?}", store.system.title());
         results.push(match reply {
@@ -196,7 +196,7 @@ fn measure(
     Ok(results)
 }
 
-fn beside_counter(
+fn run_alongside_counter(
     other: &mut Connection,
     probe: &File,
     command: impl FnOnce() -> Result<Value>,

@@ -144,7 +144,7 @@ impl Workload {
             About::Queues(_) => system.has_queues(),
             About::Topic(_) => system.has_topics(),
             About::Keys if system.is_peer() => {
-                system.has_keys() && self.pipeline == 1 && !self.has_favourites()
+                system.has_keys() && self.pipeline == 1 && !self.is_zipfian()
             }
             About::Keys => true,
         }
@@ -152,7 +152,7 @@ impl Workload {
 
     /// Returns whether some keys are accessed more often than others (a Zipfian distribution, as in
     /// YCSB).
-    fn has_favourites(&self) -> bool {
+    fn is_zipfian(&self) -> bool {
         (1..100).contains(&self.reads)
     }
 
@@ -190,7 +190,7 @@ impl Workload {
         }
 
         let pipeline = (self.pipeline > 1).then(|| ("--pipeline", self.pipeline.to_string()));
-        let order = self.has_favourites().then(|| ("--order", "zipfian".to_owned()));
+        let order = self.is_zipfian().then(|| ("--order", "zipfian".to_owned()));
         [
             ("--connections", self.connections.to_string()),
             ("--reads", self.reads.to_string()),

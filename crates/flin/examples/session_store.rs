@@ -54,6 +54,6 @@ pub fn main() -> Result<()> {
     let Some(Ttl::Left(left)) = sessions.0.ttl(key("4711"))? else {
         anyhow::bail!("the session has no expiry");
     };
-    println!("ada is logged out in {} minutes", left.as_secs().div_ceil(60));
+    println!("ada will be logged out in {} minutes", left.as_secs().div_ceil(60));
     Ok(())
 }

@@ -27,7 +27,7 @@ pub(super) async fn read_idle(kubernetes: &Kubernetes) -> Result<Memory> {
     let machines: Api<Node> = Api::all(kubernetes.client.clone());
     let mut memory = Memory::default();
     for machine in machines.list(&ListParams::default()).await? {
-        let name = machine.metadata.name.context("a machine has a name")?;
+        let name = machine.metadata.name.context("a Kubernetes node has no name")?;
         let path = format!("/api/v1/nodes/{name}/proxy/stats/summary");
         let summary = kubernetes.get(&path, "application/json").await?;
         for pod in summary["pods"].as_array().into_iter().flatten() {

@@ -88,7 +88,10 @@ pub(super) async fn measure(kubernetes: &Kubernetes, options: &Options) -> Resul
                     let load =
                         load(namespace, job, Duration::from_secs(seconds) + OVERHEAD).await?;
                     let is_clean = load.errors.is_empty() && load.misses == 0;
-                    ensure!(is_clean || *name != "flin", "{workload} went wrong: {load:?}");
+                    ensure!(
+                        is_clean || *name != "flin",
+                        "{workload} had errors or missing messages: {load:?}"
+                    );
 
                     println!(
                         "round {round}  {workload}  {name:<4}  {:>6.0}/s",
@@ -119,7 +122,7 @@ async fn load(namespace: &TestNamespace, job: JobOptions, timeout: Duration) -> 
             }
         }
     }
-    bail!("{name} ended without figures; its last line is {last:?}")
+    bail!("{name} exited without printing results; its last line was {last:?}")
 }
 
 impl Results for Report {

@@ -100,34 +100,34 @@ enum Peer {
 /// Fails if a measurement fails or an acknowledged write was lost.
 pub(crate) async fn run(kubernetes: &Kubernetes, options: &Options) -> Result<()> {
     let is_wanted = |subject| options.only.is_none_or(|only| only == subject);
-    let beside = |name| options.out.as_ref().map(|out| out.with_file_name(name));
+    let output_path = |name| options.out.as_ref().map(|out| out.with_file_name(name));
 
     if is_wanted(Subject::Requests) {
         requests(kubernetes, options).await?;
     }
     if is_wanted(Subject::Scale) {
         let report = scale::measure(kubernetes, options.scale_keys).await?;
-        publish(&report, beside("scale.json").as_deref(), &options.page)?;
+        publish(&report, output_path("scale.json").as_deref(), &options.page)?;
     }
     if is_wanted(Subject::Messages) {
         let report = messages::measure(kubernetes, options).await?;
-        publish(&report, beside("messages.json").as_deref(), &options.page)?;
+        publish(&report, output_path("messages.json").as_deref(), &options.page)?;
     }
     if is_wanted(Subject::Bullmq) {
         let report = bullmq::measure(kubernetes, options).await?;
-        publish(&report, beside("bullmq.json").as_deref(), &options.page)?;
+        publish(&report, output_path("bullmq.json").as_deref(), &options.page)?;
     }
     Ok(())
 }
 
 async fn requests(kubernetes: &Kubernetes, options: &Options) -> Result<()> {
-    ensure!(options.rounds > 0 && options.seconds > 0, "nothing to measure in no time");
+    ensure!(options.rounds > 0 && options.seconds > 0, "--rounds and --seconds must be at least 1");
     let with_etcd = options.peers.contains(&Peer::Etcd);
     let environment =
         environment::read(kubernetes, with_etcd.then(|| Peer::Etcd.image()).transpose()?).await?;
     println!("{}", environment.describe());
 
-    let memory = memory::read_idle(kubernetes).await.context("measure memory at rest")?;
+    let memory = memory::read_idle(kubernetes).await.context("measure idle memory use")?;
     println!("{}", memory.summary());
 
     let report = with_namespace(kubernetes, "e2e-bench", async |namespace| {
@@ -155,9 +155,9 @@ async fn requests(kubernetes: &Kubernetes, options: &Options) -> Result<()> {
         };
 
         measure(&cluster, &etcd, options, &mut report).await.context("measure")?;
-        report.outages.push(flin_outage(&cluster).await.context("kill a leading node of Flin")?);
+        report.outages.push(flin_outage(&cluster).await.context("kill a Flin leader")?);
         if with_etcd {
-            let outage = etcd_outage(&cluster, &etcd).await.context("kill the leader of etcd")?;
+            let outage = etcd_outage(&cluster, &etcd).await.context("kill the etcd leader")?;
             report.outages.push(outage);
         }
         Ok(report)
@@ -206,7 +206,7 @@ async fn measure(
             OutputLine::Other(text) => eprintln!("{text}"),
         }
     }
-    bail!("the Job ended without finishing")
+    bail!("the Job exited before it finished")
 }
 
 async fn flin_outage(cluster: &FlinCluster) -> Result<Outage> {
@@ -219,7 +219,7 @@ async fn flin_outage(cluster: &FlinCluster) -> Result<Outage> {
 
 async fn etcd_outage(cluster: &FlinCluster, etcd: &[String]) -> Result<Outage> {
     outage(cluster, "etcd", stores(cluster, etcd), async |namespace, leader| {
-        let leader = leader.context("etcd has a leader")?;
+        let leader = leader.context("the Job reported no etcd leader")?;
         let name = leader.trim_start_matches("http://").split('.').next().unwrap_or_default();
         let victim = namespace.api::<Pod>().get(name).await?;
         namespace.sigkill(std::slice::from_ref(&victim)).await

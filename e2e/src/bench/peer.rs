@@ -19,7 +19,7 @@ use crate::harness::{Poll, TestNamespace, await_condition};
 /// The number of members of each peer.
 const MEMBERS: i32 = 3;
 /// How long the members may take to form a cluster.
-const START: Duration = Duration::from_secs(120);
+const START_TIMEOUT: Duration = Duration::from_secs(120);
 
 impl Peer {
     /// Returns the name of the peer's StatefulSet and Service.
@@ -48,7 +48,7 @@ impl Peer {
             let containers = &object["spec"]["template"]["spec"]["containers"];
             containers[0]["image"].as_str().map(str::to_owned)
         });
-        image.with_context(|| format!("the manifest of {} names no image", self.name()))
+        image.with_context(|| format!("the {} manifest has no image", self.name()))
     }
 
     /// Starts the members and returns their host names.
@@ -62,12 +62,12 @@ impl Peer {
                 Some("ConfigMap") => create::<ConfigMap>(namespace, object).await?,
                 Some("Service") => create::<Service>(namespace, object).await?,
                 Some("StatefulSet") => create::<StatefulSet>(namespace, object).await?,
-                kind => bail!("the manifest of {name} has an object of kind {kind:?}"),
+                kind => bail!("the {name} manifest has an object of unsupported kind {kind:?}"),
             }
         }
 
         let sets = namespace.api::<StatefulSet>();
-        await_condition(&format!("the members of {name} are ready"), START, async || {
+        await_condition(&format!("the members of {name} are ready"), START_TIMEOUT, async || {
             let status = sets.get(name).await?.status.unwrap_or_default();
             let ready = status.ready_replicas.unwrap_or(0);
             Ok(Poll::when(ready == MEMBERS, format!("{ready} of {MEMBERS} are ready")))
@@ -79,7 +79,7 @@ impl Peer {
     fn objects(self) -> Result<Vec<Value>> {
         let documents = Deserializer::from_str(self.manifest()).map(Value::deserialize);
         let documents = documents.collect::<Result<_, _>>();
-        documents.with_context(|| format!("the manifest of {}", self.name()))
+        documents.with_context(|| format!("parse the {} manifest", self.name()))
     }
 }
 

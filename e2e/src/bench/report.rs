@@ -78,7 +78,12 @@ impl Report {
             ensure!(settled.lost == 0, "{}: {}", settled.store, settled.verdict);
         }
         for outage in &self.outages {
-            ensure!(outage.lost == 0, "{} lost {} keys with its leader", outage.store, outage.lost);
+            ensure!(
+                outage.lost == 0,
+                "{} lost {} keys when its leader was killed",
+                outage.store,
+                outage.lost
+            );
         }
         Ok(())
     }

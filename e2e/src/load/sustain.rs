@@ -62,8 +62,11 @@ pub(super) async fn run(options: Options) -> Result<()> {
     note::print(&Note::Steady { leader: None });
 
     let meter = Arc::new(Meter::default());
-    let client =
-        |worker| CheckingClient { worker, meter: Arc::clone(&meter), without: Duration::ZERO };
+    let client = |worker| CheckingClient {
+        worker,
+        meter: Arc::clone(&meter),
+        time_since_ack: Duration::ZERO,
+    };
     let clients = dataset.connect(system, 0).await?.into_iter().map(client).collect();
     let stop = async {
         tokio::select! {
@@ -98,17 +101,17 @@ struct CheckingClient {
     worker: Worker,
     meter: Arc<Meter>,
     /// The time spent on requests since the last write was acknowledged.
-    without: Duration,
+    time_since_ack: Duration,
 }
 
 impl Requester for CheckingClient {
     type Error = anyhow::Error;
 
     async fn request(&mut self) -> Result<Response> {
-        let Self { worker, meter, without } = self;
+        let Self { worker, meter, time_since_ack } = self;
         let at = worker.random.random_range(0..worker.ledger.len());
         let writes = worker.random.random_range(0..100) < WRITES_PERCENT;
-        let begin = meter.begin(worker.system, *without);
+        let begin = meter.begin(worker.system, *time_since_ack);
         let retries = worker.retries;
 
         let response = if writes {
@@ -123,7 +126,7 @@ impl Requester for CheckingClient {
         };
 
         let waited = meter.end(begin, writes, worker.retries - retries);
-        *without = if writes { Duration::ZERO } else { waited };
+        *time_since_ack = if writes { Duration::ZERO } else { waited };
         Ok(response)
     }
 }
@@ -132,19 +135,19 @@ impl Requester for CheckingClient {
 #[derive(Default)]
 struct Meter {
     second: Mutex<Second>,
-    /// The requests in flight, keyed by id. Each has the time since which its worker has gone
-    /// without an acknowledgement, adjusted to exclude pauses between requests.
+    /// The requests in flight, keyed by id. Each stores when its worker's last write was
+    /// acknowledged, shifted forward to exclude pauses between requests.
     waiting: Mutex<BTreeMap<u64, (System, Instant)>>,
     next: AtomicU64,
 }
 
 impl Meter {
-    /// Registers the start of a request and returns its id. `without` is the time that the worker
-    /// has spent on requests since its last acknowledgement.
-    fn begin(&self, system: System, without: Duration) -> u64 {
+    /// Registers the start of a request and returns its id. `time_since_ack` is the time that the
+    /// worker has spent on requests since its last acknowledgement.
+    fn begin(&self, system: System, time_since_ack: Duration) -> u64 {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         let now = Instant::now();
-        let since = now.checked_sub(without).unwrap_or(now);
+        let since = now.checked_sub(time_since_ack).unwrap_or(now);
         self.waiting().insert(number, (system, since));
         number
     }
@@ -160,9 +163,9 @@ impl Meter {
         if system == System::FlinProxied {
             second.proxied_retries += retries;
         }
-        let without = since.elapsed();
-        second.waited(system, without);
-        without
+        let time_since_ack = since.elapsed();
+        second.waited(system, time_since_ack);
+        time_since_ack
     }
 
     /// Prints a report every second. Never returns.

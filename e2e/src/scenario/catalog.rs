@@ -227,7 +227,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         time_max: TIME_MAX,
         about: "a plaintext cluster under load switches to requiring TLS, without a restart or a \
                 client error",
-        run: |kubernetes| security::run_switch_on(kubernetes).boxed_local(),
+        run: |kubernetes| security::run_enable_tls(kubernetes).boxed_local(),
     },
     Scenario {
         name: "own-certificate",

@@ -32,21 +32,21 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     with_namespace(kubernetes, "e2e-security", async |namespace| {
         let cluster = FlinCluster::create_available(namespace, NAME, small_spec()).await?;
-        check_rejected_clients(&cluster).await.context("refusals")?;
-        permissions(&cluster).await.context("rights")?;
+        check_rejected_clients(&cluster).await.context("check rejected clients")?;
+        permissions(&cluster).await.context("check permissions")?;
         let load = change_without_disruption(cluster, rotate).await?;
         Ok(format!("CA and all passwords replaced without a client error; {load}"))
     })
     .await
 }
 
-pub(super) async fn run_switch_on(kubernetes: &Kubernetes) -> Result<String> {
+pub(super) async fn run_enable_tls(kubernetes: &Kubernetes) -> Result<String> {
     with_namespace(kubernetes, "e2e-tls-on", async |namespace| {
         let spec = small_spec_with(json!({"tls": {"mode": "Off"}}));
         let mut cluster = FlinCluster::create(namespace, NAME, spec).await?;
         cluster.add_user().await?;
         cluster.await_available().await?;
-        let load = change_without_disruption(cluster, switch_on).await?;
+        let load = change_without_disruption(cluster, enable_tls).await?;
         Ok(format!("Off -> Optional -> Required without a client error; {load}"))
     })
     .await
@@ -193,7 +193,7 @@ async fn rotate(loaded: &LoadedCluster) -> Result<()> {
     cluster.flin(&["cluster", "status"]).await.map(drop)
 }
 
-async fn switch_on(loaded: &LoadedCluster) -> Result<()> {
+async fn enable_tls(loaded: &LoadedCluster) -> Result<()> {
     let cluster = &loaded.cluster;
     let plain = cluster.user().credentials().await?;
     change_tls(cluster, json!({"mode": "Optional"}), "Settled").await?;
@@ -225,7 +225,9 @@ async fn await_clients(loaded: &LoadedCluster) -> Result<()> {
         let name = pod.name_any();
         await_condition(&format!("{name} has the new Secret"), TIMEOUT, async || {
             if cluster.user().credentials().await? != current {
-                return Ok(Poll::Pending("the Secret has other CAs".to_owned()));
+                return Ok(Poll::Pending(
+                    "the user's Secret does not have the current CAs yet".to_owned(),
+                ));
             }
 
             // Changing the pod makes the kubelet refresh its mounted files immediately.

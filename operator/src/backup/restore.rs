@@ -1,9 +1,9 @@
 //! Handles `spec.bootstrap.restoreFrom` as a step of the pass over a FlinCluster.
 //!
-//! A restore can only begin in a cluster that is still forming. The cluster's Services select no
-//! pods from the moment they are created until the status records that the restore succeeded. A
-//! closed Service therefore indicates an unfinished restore even if the status is lost, and a
-//! cluster that has served clients is never restored into.
+//! A restore can only begin in a cluster that is still forming. The cluster's Services are created
+//! closed (they select no pods), and stay closed until the status records that the restore
+//! succeeded. A closed Service therefore indicates an unfinished restore even if the status is
+//! lost, and a cluster that has served clients is never restored into.
 
 use flin_crds::TransferPhase::{Failed, Pending, Skipped, Succeeded};
 use flin_crds::{BootstrapPhase, FlinCluster, RestoreFrom, TransferStatus};

@@ -24,7 +24,7 @@ impl Pass<'_> {
             .as_ref()
             .is_some_and(|standby_spec| !is_promoted || standby_spec.promote.is_none());
 
-        let is_demoted = match (phase, spec.demoted, recorded) {
+        let should_be_demoted = match (phase, spec.demoted, recorded) {
             // The cluster has become a standby.
             (Some(StandbyPhase::Following | StandbyPhase::Promoting), ..) => return None,
             (Some(StandbyPhase::Loading), ..) => return recorded,
@@ -44,14 +44,14 @@ impl Pass<'_> {
             return recorded;
         }
 
-        // Record the change before making it, so that an interrupted pass cannot leave partitions
-        // closed or open without the status showing it.
+        // Record the change before making it, so that an interrupted pass cannot leave only some
+        // partitions demoted without the status showing it.
         if recorded != Some(Demotion::Partial) {
             return Some(Demotion::Partial);
         }
 
-        match execute(self.context, &endpoint, &AdminCommand::SetDemoted(is_demoted)).await {
-            Ok(()) => is_demoted.then_some(Demotion::Complete),
+        match execute(self.context, &endpoint, &AdminCommand::SetDemoted(should_be_demoted)).await {
+            Ok(()) => should_be_demoted.then_some(Demotion::Complete),
             Err(error) => {
                 let message = error.rejection().map(|words| format!("spec.demoted: {words}"));
                 state.rejections.extend(message.map(Rejection::ByNodes));

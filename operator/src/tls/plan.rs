@@ -47,11 +47,11 @@ pub struct Input<'a> {
 /// Fails if a certificate cannot be issued.
 pub fn advance(state: &mut TlsState, input: &Input<'_>) -> Result<Option<NotReady>, Error> {
     let files = state.files();
-    let for_clients = match input.desired_ca(state)? {
+    let waiting_for_clients = match input.desired_ca(state)? {
         Some(ca) => input.advance_certificate(state, ca)?,
         None => None,
     };
-    let for_upgrade = input.advance_mode(state);
+    let waiting_for_upgrade = input.advance_mode(state);
 
     state.is_loading |= state.files() != files;
     state.is_available = match state.mode {
@@ -59,7 +59,7 @@ pub fn advance(state: &mut TlsState, input: &Input<'_>) -> Result<Option<NotRead
         TlsMode::Optional => state.is_available || !state.is_loading,
         TlsMode::Required => true,
     };
-    Ok(for_upgrade.or(for_clients))
+    Ok(waiting_for_upgrade.or(waiting_for_clients))
 }
 
 impl Input<'_> {
@@ -122,8 +122,8 @@ impl Input<'_> {
         let use_at = state.trusted_since + grace;
         let is_trusted = !state.is_loading && use_at <= self.now;
         let is_urgent = lifetime_left(&state.certificate, self.now) < URGENT_RENEWAL_THRESHOLD;
-        // If a CA was renewed with the same key, the old CA still verifies its certificates, so
-        // there is no need to wait.
+        // If the CA was renewed with the same key, the old CA certificate also verifies the
+        // certificates that the new one issues, so there is no need to wait.
         let is_renewed = self
             .given
             .is_some_and(|given| Pem { ca: state.issuer.clone(), ..given.clone() }.check().is_ok());

@@ -40,7 +40,7 @@ struct Key {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, strum::IntoStaticStr)]
 pub(crate) enum ReadAnomaly {
     /// The value has no valid header, or its checksum is wrong.
-    #[error("not a verified value, or a damaged one")]
+    #[error("a value that is corrupted or has no verification header")]
     #[strum(serialize = "damaged")]
     Damaged,
     /// The value belongs to this other key.

@@ -281,7 +281,7 @@ fn with_peers(
         bench = bench.arg("--kafka").arg(jars);
     }
     if options.has_messaging_peer() {
-        let load = progress.step("load", |step| peers::ensure_load(workspace, step))?;
+        let load = progress.step("load", |step| peers::ensure_load_generator(workspace, step))?;
         bench = bench.arg("--load").arg(load);
     }
     Ok(bench)

@@ -55,7 +55,11 @@ impl<'a> Bulk<'a> {
             Kind::SortedSet => {
                 let words = [b"ZCARD".to_vec(), series.key(0)];
                 let count = self.client().call(series.tag(0), &words).await?;
-                ensure!(count == Value::Int(series.count.try_into()?), "ZCARD is {count:?}");
+                ensure!(
+                    count == Value::Int(series.count.try_into()?),
+                    "ZCARD returned {count:?}, expected {}",
+                    series.count
+                );
                 self.for_batches(series, check_members).await.map(drop)
             }
             Kind::Queue => self.check_queue(series, unknown_writes * series.batch_len()).await,

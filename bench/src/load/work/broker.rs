@@ -77,7 +77,7 @@ impl Broker {
                 let Some(message) = taken.first() else { return Ok(false) };
                 match query(client, queue, &[b"Q.ACK", name, &message.note]).await? {
                     Value::Int(1) => Ok(true),
-                    other => Err(format!("an acknowledgement returned {other:?}")),
+                    other => Err(format!("Q.ACK returned {other:?}")),
                 }
             }
             Broker::Nats(queue) => queue.take_and_acknowledge().await,

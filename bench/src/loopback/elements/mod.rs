@@ -51,7 +51,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         |collection: &&Collection| local.only.as_ref().is_none_or(|only| only == collection.name);
     let collections: Vec<_> = COLLECTIONS.iter().filter(is_wanted).collect();
     let names = COLLECTIONS.map(|collection| collection.name).join(", ");
-    ensure!(!collections.is_empty(), "there is no such data type; they are called {names}");
+    ensure!(!collections.is_empty(), "unknown data type; valid types are {names}");
 
     let start = |system| Store::start(system, &local.data, &local.programs);
     let stores = [start(System::FlinOne)?, start(System::RedisAlways)?];

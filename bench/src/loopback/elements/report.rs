@@ -67,7 +67,7 @@ impl Results for Report {
         ));
 
         let mut rows: Vec<_> = rows.iter().collect();
-        rows.sort_by(|one, other| other.excess().total_cmp(&one.excess()));
+        rows.sort_by(|a, b| b.excess().total_cmp(&a.excess()));
         let cell = |us @ [small, large]: [f64; 2]| format!("{small}, {large} ({:.1}x)", ratio(us));
         let mut table =
             Table::new(&["command"], &["Flin", "Redis", "Flin after churn", "Redis after churn"]);

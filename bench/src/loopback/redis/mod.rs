@@ -53,13 +53,13 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let local = &options.local;
     local.prepare()?;
     let is_wanted = |workload: &&Workload| match &local.only {
-        Some(only) => workload.is_called(only),
+        Some(only) => workload.has_name(only),
         None => workload.is_published,
     };
     let (slow, fast): (Vec<_>, Vec<_>) =
         WORKLOADS.iter().filter(is_wanted).partition(|workload| workload.has_slow_disk);
     let names = WORKLOADS.map(|workload| workload.name).join(", ");
-    ensure!(slow.len() + fast.len() > 0, "there is no such row; they are called {names}");
+    ensure!(slow.len() + fast.len() > 0, "unknown workload; valid workloads are {names}");
 
     let mut versions = local.programs.versions()?;
     let mut report = Report {
@@ -149,7 +149,7 @@ fn ensure_slow(store: &Store) -> Result<()> {
         let began = Instant::now();
         redis::Cmd::set("slow", 1).exec(&mut connection)?;
         let is_slow = began.elapsed() >= Duration::from_micros(SLOW_SYNC_US);
-        ensure!(is_slow, "{} replied before a slow sync could end", store.system.title());
+        ensure!(is_slow, "{} replied before a slow sync could finish", store.system.title());
     }
     Ok(())
 }
@@ -169,8 +169,8 @@ fn measure(store: &Store, load: Load, options: &Options) -> Result<Sample> {
                 let table = output(generator.args(command))?;
                 rate(&table).with_context(|| format!("redis-benchmark printed {table:?}"))
             };
-            let least = u64::from(connections * pipeline * 50).max(500);
-            sample(store, || send_for(seconds.into(), least, send))
+            let min_requests = u64::from(connections * pipeline * 50).max(500);
+            sample(store, || send_for(seconds.into(), min_requests, send))
         }
         Load::Jobs { unfinished } => sample(store, || {
             let backend = match store.system {
@@ -186,17 +186,21 @@ fn measure(store: &Store, load: Load, options: &Options) -> Result<Sample> {
 /// Sends requests for at least `seconds`, and returns their rate and count.
 ///
 /// `redis-benchmark` accepts a request count but no duration. `send`, which returns the rate that
-/// it achieved, is therefore first called with `least` requests, and then with as many as should
-/// fill the remaining time.
-fn send_for(seconds: f64, least: u64, send: impl Fn(u64) -> Result<f64>) -> Result<(f64, u64)> {
+/// it achieved, is therefore first called with `min_requests` requests, and then with as many as
+/// should fill the remaining time.
+fn send_for(
+    seconds: f64,
+    min_requests: u64,
+    send: impl Fn(u64) -> Result<f64>,
+) -> Result<(f64, u64)> {
     let mut sent = 0;
     let mut elapsed = 0.0;
-    let mut requests = least;
+    let mut requests = min_requests;
     while elapsed < seconds {
         let per_second = send(requests)?;
         sent += requests;
         elapsed += requests as f64 / per_second;
-        requests = least.max(((seconds - elapsed) * per_second) as u64);
+        requests = min_requests.max(((seconds - elapsed) * per_second) as u64);
     }
     Ok((sent as f64 / elapsed, sent))
 }

@@ -85,7 +85,7 @@ const ALIASES: [(&str, &str); 6] = [
 ];
 
 impl Workload {
-    pub(super) fn is_called(&self, name: &str) -> bool {
+    pub(super) fn has_name(&self, name: &str) -> bool {
         let aliases = ALIASES.iter().filter(|(_, own)| *own == self.name).map(|(alias, _)| *alias);
         aliases.chain([self.name]).any(|own| own.eq_ignore_ascii_case(name))
     }

@@ -11,8 +11,8 @@ use flin_bench::output;
 use super::Options;
 use super::generator::{Generator, KEYS, VALUE_BYTES};
 use super::rows::{Load, PYTHON_JOBS, Row};
-use crate::loopback::beside;
 use crate::loopback::nodes::Nodes;
+use crate::loopback::sibling_binary;
 
 /// The number of connections per node, with shared cores and with a CPU quota.
 pub(super) const SHARED_CONNECTIONS: usize = 24;
@@ -59,7 +59,8 @@ impl<'a> Clients<'a> {
             Load::Requests { .. } => {
                 let addresses = (0..connected).cycle().map(|node| nodes.resp_address(node));
                 let addresses: Vec<_> = addresses.take(connections).collect();
-                let generator = self.generator.as_ref().expect("requests have a generator");
+                let generator =
+                    self.generator.as_ref().expect("a request workload has a generator");
 
                 let began = Instant::now();
                 let counts = generator.run(&addresses, Duration::from_secs(seconds.into()))?;
@@ -105,7 +106,7 @@ fn flin_bench(address: &str, flags: &str, seconds: u32) -> Result<Outcome> {
 }
 
 fn flin_bench_command(address: &str) -> Result<Command> {
-    let mut bench = Command::new(beside("flin")?);
+    let mut bench = Command::new(sibling_binary("flin")?);
     bench.args(["bench", address, "--warm-up", "0", "--prefix", "k:", "-o", "json"]);
     bench.args(["--keys", &KEYS.to_string(), "--value-size", &VALUE_BYTES.to_string()]);
     Ok(bench)

@@ -12,9 +12,9 @@ use super::quota::Quota;
 use super::report::Sample;
 use super::rows::{History, Shape};
 use crate::loopback::admin::{Admin, is_balanced};
-use crate::loopback::beside;
 use crate::loopback::nodes::Nodes;
 use crate::loopback::process::{Usage, await_idle};
+use crate::loopback::sibling_binary;
 
 /// How long the load runs before nodes are added.
 const LOAD_BEFORE_SCALING_SECONDS: u32 = 30;
@@ -41,7 +41,7 @@ impl MeasuredCluster {
         released: &Path,
         clients: &Clients,
     ) -> Result<Self> {
-        let current = beside("flin-node")?;
+        let current = sibling_binary("flin-node")?;
         let is_old = matches!(shape.history, History::Released | History::Upgraded);
         let program = if is_old { released } else { &current };
         let nodes = Nodes::form(program, &directory.join("data"), &directory.join("logs"))?;
@@ -136,7 +136,10 @@ impl MeasuredCluster {
             self.nodes.check_running()?;
             match self.admin.cluster() {
                 Ok(state) if condition(&state) => return Ok(state),
-                state => ensure!(began.elapsed() < SETTLE_TIMEOUT, "it does not settle: {state:?}"),
+                state => ensure!(
+                    began.elapsed() < SETTLE_TIMEOUT,
+                    "the cluster did not settle in time: {state:?}"
+                ),
             }
         }
     }

@@ -121,21 +121,21 @@ fn read_replies(
     mut count: usize,
     line: &mut String,
 ) -> Result<bool> {
-    let mut is_good = true;
+    let mut all_succeeded = true;
     while count > 0 {
         line.clear();
         ensure!(input.read_line(line)? > 0, "the node closed the connection");
         count -= 1;
 
         match line.as_bytes() {
-            [b'-', ..] => is_good = false,
+            [b'-', ..] => all_succeeded = false,
             [_, b'-', ..] => {}
             [b'$', ..] => _ = input.skip_until(b'\n')?,
             [b'*', ..] => count += line[1..].trim_end().parse::<usize>()?,
             _ => {}
         }
     }
-    Ok(is_good)
+    Ok(all_succeeded)
 }
 
 #[cfg(test)]

@@ -67,7 +67,7 @@ fn run_all(options: &Options) -> Result<()> {
     for name in &options.only {
         ensure!(
             names.contains(&name.as_str()),
-            "no row is called {name}; there are {}",
+            "unknown workload {name}; valid workloads are {}",
             names.join(", ")
         );
     }

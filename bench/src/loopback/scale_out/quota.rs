@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-/// The percentage of a core that each node gets in the rows with a quota.
+/// The percentage of a core that each node gets in the benchmark runs that have a CPU quota.
 pub(super) const QUOTA_PERCENT: u32 = 13;
 
 /// The cgroup's scheduling period. A short period keeps a throttled node's pauses far below any

@@ -24,8 +24,8 @@ use self::data::Data;
 use self::report::{Report, Run, Step, steps_table};
 use self::steps::{Steps, WatchedCluster, print_elections};
 use self::writers::{Writes, target};
-use super::beside;
 use super::nodes::{Nodes, version};
+use super::sibling_binary;
 
 /// The data sizes that the JSON file records, in percent.
 const RECORDED_PERCENTS: [u32; 2] = [100, 10];
@@ -76,7 +76,7 @@ pub(crate) async fn run(options: Options) -> Result<()> {
 fn run_all(options: &Options) -> Result<()> {
     let program = match &options.released {
         Some(folder) => folder.join("flin-node"),
-        None => beside("flin-node")?,
+        None => sibling_binary("flin-node")?,
     };
 
     let kinds = if options.only.is_empty() { Data::value_variants() } else { &options.only };
@@ -88,7 +88,11 @@ fn run_all(options: &Options) -> Result<()> {
         }
         record(run, options)?;
     }
-    ensure!(unfinished.is_empty(), "a step did not end with: {}", unfinished.join(", "));
+    ensure!(
+        unfinished.is_empty(),
+        "a step timed out for these data sets: {}",
+        unfinished.join(", ")
+    );
     Ok(())
 }
 
@@ -109,18 +113,18 @@ fn measure(program: &Path, data: Data, options: &Options) -> Result<Run> {
     let nodes = &mut steps.cluster.nodes;
     let elections = print_elections(nodes)?;
     let peak_mib = nodes.take_peak_mib()?;
-    println!("  so far {elections} unplanned elections, and a peak of {peak_mib} MiB");
+    println!("  so far: {elections} unplanned elections, peak memory {peak_mib} MiB");
 
     let mut measured = Vec::new();
     let mut rest_on_five = None;
-    let mut ends = |step: Step| {
+    let mut record_step = |step: Step| {
         println!("{}", step.line(&rest_on_three));
         measured.push(step);
         all_ended(&measured)
     };
-    if ends(steps.replace()?) && ends(steps.grow()?) {
+    if record_step(steps.replace()?) && record_step(steps.grow()?) {
         rest_on_five = Some(rest(&mut steps)?);
-        if ends(steps.shrink()?) {
+        if record_step(steps.shrink()?) {
             steps.lead_on_replaced_node()?;
         }
     }
@@ -147,7 +151,7 @@ fn measure(program: &Path, data: Data, options: &Options) -> Result<Run> {
 
 /// Loads the data. Returns the time taken in seconds, and the failed attempts.
 fn fill(cluster: &mut WatchedCluster, series: &[Series]) -> Result<(f64, Failures)> {
-    cluster.await_rest()?;
+    cluster.await_settled()?;
     // Discard the elections that followed the nodes' startup.
     cluster.nodes.take_elections()?;
 
@@ -156,7 +160,7 @@ fn fill(cluster: &mut WatchedCluster, series: &[Series]) -> Result<(f64, Failure
     let bulk = Bulk::new(target(&cluster.nodes.resp_address(0), Mode::Cluster), series, &progress);
     let failures = Handle::current().block_on(bulk.fill()).context("load the data")?;
     if let Some(error) = &failures.example {
-        println!("  {} requests were repeated, such as after: {error}", failures.count);
+        println!("  {} requests were retried, for example after: {error}", failures.count);
     }
     Ok((began.elapsed().as_secs_f64(), failures))
 }
@@ -165,7 +169,10 @@ fn rest(steps: &mut Steps) -> Result<Writes> {
     let writes = steps.rest()?;
     let p99 = latency(writes.p99_us);
     let longest = latency(writes.longest_us);
-    println!("  at rest: {:.0} writes/s, p99 {p99}, longest wait {longest}", writes.per_second);
+    println!(
+        "  with no replica moves: {:.0} writes/s, p99 {p99}, longest wait {longest}",
+        writes.per_second
+    );
     Ok(writes)
 }
 

@@ -54,28 +54,34 @@ impl WatchedCluster {
     }
 
     /// Waits until three nodes are healthy.
-    pub(super) fn await_rest(&mut self) -> Result<Cluster> {
+    pub(super) fn await_settled(&mut self) -> Result<Cluster> {
         self.expect("three nodes are healthy", |cluster| is_settled(cluster, 3))
     }
 
-    fn expect(&mut self, what: &str, holds: impl Fn(&Cluster) -> bool) -> Result<Cluster> {
-        let (wait, cluster) = self.wait(SETTLE_TIME_MAX, |cluster, _| holds(cluster))?;
-        ensure!(wait.has_ended, "not in {:.0} s: {what}; {}", wait.seconds, summary(&cluster));
+    fn expect(&mut self, what: &str, condition: impl Fn(&Cluster) -> bool) -> Result<Cluster> {
+        let (wait, cluster) = self.wait(SETTLE_TIME_MAX, |cluster, _| condition(cluster))?;
+        ensure!(
+            wait.has_ended,
+            "timed out after {:.0} s waiting until {what}; {}",
+            wait.seconds,
+            summary(&cluster)
+        );
         Ok(cluster)
     }
 
-    /// Waits until `holds` is true or `time_max` has passed, and returns the cluster's last state.
+    /// Waits until `condition` is true or `time_max` has passed, and returns the cluster's last
+    /// state.
     fn wait(
         &mut self,
         time_max: Duration,
-        holds: impl Fn(&Cluster, &Nodes) -> bool,
+        condition: impl Fn(&Cluster, &Nodes) -> bool,
     ) -> Result<(Wait, Cluster)> {
         let began = Instant::now();
         let mut print_at = PRINT_INTERVAL;
         loop {
             self.nodes.check_running()?;
             let cluster = self.admin.cluster();
-            let has_ended = cluster.as_ref().is_ok_and(|cluster| holds(cluster, &self.nodes));
+            let has_ended = cluster.as_ref().is_ok_and(|cluster| condition(cluster, &self.nodes));
             let waited = began.elapsed();
             if has_ended || waited > time_max {
                 return Ok((Wait { seconds: waited.as_secs_f64(), has_ended }, cluster?));
@@ -108,9 +114,9 @@ impl Steps {
         step_time_max: Duration,
         awaits_space: bool,
     ) -> Result<Self> {
-        let state = cluster.await_rest()?;
+        let state = cluster.await_settled()?;
         let follower = (0..3).rev().find(|node| only_follows(&state, *node));
-        let follower = follower.context("each node leads a group")?;
+        let follower = follower.context("found no node that is only a follower")?;
         let entry = (follower + 1) % 3;
         cluster.admin = Admin::new(&cluster.nodes.grpc_address(entry))?;
         let mut writers = Writers::new(&cluster.nodes.resp_address(entry), connections);
@@ -185,16 +191,16 @@ impl Steps {
     fn measure(
         &mut self,
         name: &str,
-        givers: &[u16],
+        source_nodes: &[u16],
         is_done: impl Fn(&Cluster) -> bool,
         change: impl FnOnce(&mut WatchedCluster, &Cluster) -> Result<()>,
     ) -> Result<Step> {
         let Self { cluster, writers, step_time_max, awaits_space, .. } = self;
         let before = cluster.admin.cluster()?;
-        let stored_before = givers.iter().map(|node| stored(&before, &cluster.nodes, *node));
+        let stored_before = source_nodes.iter().map(|node| stored(&before, &cluster.nodes, *node));
         let stored_before = stored_before.collect::<Result<Vec<_>>>()?;
 
-        println!("  {name} begins");
+        println!("  starting step: {name}");
         let ((time, after), mut writes) = writers.during(|| {
             let began = Instant::now();
             change(cluster, &before)?;
@@ -203,10 +209,10 @@ impl Steps {
         })?;
 
         let mut space = None;
-        if time.has_ended && *awaits_space && !givers.is_empty() {
-            println!("  {name} took {:.1} s; waiting for the space", time.seconds);
+        if time.has_ended && *awaits_space && !source_nodes.is_empty() {
+            println!("  {name} took {:.1} s; waiting for disk space to be freed", time.seconds);
             let is_free = |state: &Cluster, nodes: &Nodes| {
-                givers.iter().zip(&stored_before).all(|(node, before)| {
+                source_nodes.iter().zip(&stored_before).all(|(node, before)| {
                     stored(state, nodes, *node).is_ok_and(|now| now.has_freed_space_since(*before))
                 })
             };

@@ -46,7 +46,7 @@ pub fn alternating_steps(nonce: u64, mut writes: Vec<TransactionWrite>) -> Vec<S
         .collect()
 }
 
-pub fn take(cluster: &Cluster, (partition, write): &Step) {
+pub fn run_step(cluster: &Cluster, (partition, write): &Step) {
     cluster.write_to(*partition, write.clone());
 }
 
@@ -60,20 +60,23 @@ fn archive_and_restore(source: &Cluster, repository: &Repository, time_ms: u64) 
 }
 
 #[test]
-fn transaction_is_restored_exactly_if_both_partitions_prepared_it_before_the_cut() {
-    for early in (0..4).flat_map(|first| (0..4).map(move |second| [first, second])) {
+fn transaction_is_restored_if_and_only_if_both_partitions_prepared_it_before_the_cut() {
+    for steps_before_cut in (0..4).flat_map(|first| (0..4).map(move |second| [first, second])) {
         let source = Cluster::new(2);
         let repository = Repository::new(MemoryStore::default());
         repository.create(&source, None).unwrap();
         for (number, step) in steps(&source, 1, ["a", "b"]).iter().enumerate() {
-            take(source.at(if number / 2 < early[number % 2] { 10 } else { 30 }), step);
+            run_step(
+                source.at(if number / 2 < steps_before_cut[number % 2] { 10 } else { 30 }),
+                step,
+            );
         }
 
-        let expected = if early.contains(&0) { "" } else { "ab" };
+        let expected = if steps_before_cut.contains(&0) { "" } else { "ab" };
         assert_eq!(
             archive_and_restore(&source, &repository, 20).existing("ab"),
             expected,
-            "steps before the cut: {early:?}"
+            "steps before the cut: {steps_before_cut:?}"
         );
     }
 }
@@ -86,7 +89,7 @@ fn transaction_in_the_snapshots_is_finished_or_dropped() {
         for key in ["a", "b"] {
             source.write(put_field(key, "old"));
         }
-        steps(&source, 1, ["a", "b"])[..taken].iter().for_each(|step| take(&source, step));
+        steps(&source, 1, ["a", "b"])[..taken].iter().for_each(|step| run_step(&source, step));
         repository.create(&source, None).unwrap();
         let target = Cluster::restored(&repository, Until::Backup);
         let fields = if taken == 1 { 1 } else { 2 };
@@ -128,7 +131,7 @@ fn replay_validates_like_the_nodes_even_if_keys_expire_without_being_written() {
     repository.create(&source, None).unwrap();
 
     source.at(10).write_to(PartitionId(0), Write::ExpireDue { limit: 1 });
-    steps(&source, 1, ["a", "b"]).iter().for_each(|step| take(&source, step));
+    steps(&source, 1, ["a", "b"]).iter().for_each(|step| run_step(&source, step));
     assert_eq!(archive_and_restore(&source, &repository, 20).rows(), source.rows());
 }
 
@@ -146,17 +149,20 @@ pub fn cluster_to_flush() -> Cluster {
 
 #[test]
 fn flush_is_restored_in_all_partitions_or_in_none_wherever_the_logs_are_cut() {
-    for early in (0..5).flat_map(|first| (0..5).map(move |second| [first, second])) {
+    for steps_before_cut in (0..5).flat_map(|first| (0..5).map(move |second| [first, second])) {
         let source = cluster_to_flush();
         let repository = Repository::new(MemoryStore::default());
         repository.create(&source, None).unwrap();
         for (number, step) in flush_steps(2).iter().enumerate() {
-            take(source.at(if number / 2 < early[number % 2] { 10 } else { 30 }), step);
+            run_step(
+                source.at(if number / 2 < steps_before_cut[number % 2] { 10 } else { 30 }),
+                step,
+            );
         }
         assert_eq!(source.rows().len(), 2);
-        let expected = if early.contains(&0) { 2_402 } else { 2 };
+        let expected = if steps_before_cut.contains(&0) { 2_402 } else { 2 };
         let rows = archive_and_restore(&source, &repository, 20).rows();
-        assert_eq!(rows.len(), expected, "steps before the cut: {early:?}");
+        assert_eq!(rows.len(), expected, "steps before the cut: {steps_before_cut:?}");
     }
 }
 
@@ -165,7 +171,7 @@ fn flush_in_the_snapshots_is_finished_or_dropped() {
     for taken in 1..=7 {
         let source = cluster_to_flush();
         let repository = Repository::new(MemoryStore::default());
-        flush_steps(2)[..taken].iter().for_each(|step| take(&source, step));
+        flush_steps(2)[..taken].iter().for_each(|step| run_step(&source, step));
         repository.create(&source, None).unwrap();
         let rows = Cluster::restored(&repository, Until::Backup).rows();
         assert_eq!(rows.len(), if taken == 1 { 2_402 } else { 2 }, "after {taken} steps");
@@ -178,8 +184,8 @@ fn flush_at_the_cut_removes_the_transaction_it_was_waiting_for() {
         let source = Cluster::new(2);
         let repository = Repository::new(MemoryStore::default());
         source.write(put_field("c", "old"));
-        steps(&source, 10, ["a", "b"])[..prepares].iter().for_each(|step| take(&source, step));
-        flush_steps(1)[..2].iter().for_each(|step| take(&source, step));
+        steps(&source, 10, ["a", "b"])[..prepares].iter().for_each(|step| run_step(&source, step));
+        flush_steps(1)[..2].iter().for_each(|step| run_step(&source, step));
         repository.create(&source, None).unwrap();
         assert_eq!(Cluster::restored(&repository, Until::Backup).existing("abc"), "");
     }
@@ -219,7 +225,7 @@ fn paged_rename_is_restored_atomically_at_any_snapshot_and_cut_position() {
         let writes = fields("a").into_iter().chain([put_field("b", "old")]);
         writes.for_each(|write| drop(cluster.write(write)));
         // The first transaction step in a partition raises the partition's fence.
-        alternating_steps(0, Vec::new()).iter().for_each(|step| take(&cluster, step));
+        alternating_steps(0, Vec::new()).iter().for_each(|step| run_step(&cluster, step));
         cluster
     };
     let renamed = Cluster::new(2);
@@ -236,14 +242,14 @@ fn paged_rename_is_restored_atomically_at_any_snapshot_and_cut_position() {
             if number == in_snapshots {
                 repository.create(&source, None).unwrap();
             }
-            take(source.at(if number < cut { 10 } else { 30 }), step);
+            run_step(source.at(if number < cut { 10 } else { 30 }), step);
         }
 
         let target = archive_and_restore(&source, &repository, 20);
         assert_eq!(target.existing("ab"), if cut < committed { "ab" } else { "b" });
         assert!(
             elements(&target) == expected,
-            "{in_snapshots} steps in the snapshots, {cut} in all"
+            "{in_snapshots} steps in the snapshots, {cut} steps before the cut"
         );
     }
 }

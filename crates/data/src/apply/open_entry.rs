@@ -26,11 +26,11 @@ use crate::reply::Reply;
 use flin_storage::engine::{Result, WriteBatch};
 use flin_storage::ids::{FeatureLevel, GroupId, LogIndex, PartitionId, Timestamp};
 
-/// The number of [steps](MeteredReader) after which an entry is full. The limit keeps its replies
-/// from waiting for more than a millisecond of other work.
+/// The number of [steps](MeteredReader) after which an entry is full. With this limit, a reply
+/// waits for at most a millisecond of the entry's other work.
 const ENTRY_STEPS_MAX: usize = 2_000;
-/// The total size of the writes, and of the rows, at which an entry is also full. A request is
-/// never split across entries.
+/// An entry is also full once its writes or its rows reach these total sizes. A request is never
+/// split across entries.
 const WRITE_BYTES_MAX: usize = 1 << 20;
 const ROW_BYTES_MAX: usize = 4 << 20;
 /// The initial capacity for the encoded writes, which is enough for a typical entry. Growing the
@@ -51,8 +51,8 @@ pub struct OpenEntry<'a> {
     last_before: Cell<Option<(PartitionId, &'a PartitionState)>>,
     level: FeatureLevel,
     stamp: Timestamp,
-    /// The run, which contains the partitions that get a section. All other partitions keep the
-    /// time of their last section.
+    /// The apply state of the partitions that have a section in this entry. The clocks of all other
+    /// partitions do not advance.
     apply: Apply<'a>,
     /// The writes to all partitions, in execution order.
     writes: Vec<LoggedWrite>,
@@ -220,9 +220,9 @@ impl<'a> OpenEntry<'a> {
         writes.into_iter().map(|write| self.write(partition, write)).collect()
     }
 
-    /// Returns the state machine context for `partition`, which gives the partition a section.
-    /// Anything that changes a row must go through [`OpenEntry::write`] instead, so that it is
-    /// logged.
+    /// Returns the state machine context for `partition`, adding a section for the partition if it
+    /// has none. Anything that changes a row must go through [`OpenEntry::write`] instead, so that
+    /// it is logged.
     pub(crate) fn context(&mut self, partition: PartitionId) -> ApplyContext<'_> {
         self.require(partition);
         self.apply.context(partition)

@@ -182,32 +182,32 @@ impl RocksEngine {
     /// fails.
     pub fn open(path: impl AsRef<Path>, options: RocksOptions) -> Result<Self> {
         let path = path.as_ref();
-        let act = || format!("open the engine {}", path.display());
+        let action = || format!("open the engine {}", path.display());
         let stages = path.join("stages");
-        fs::create_dir_all(&stages).map_err(|e| EngineError::new(act(), e))?;
+        fs::create_dir_all(&stages).map_err(|e| EngineError::new(action(), e))?;
 
         let RocksOptions { write_buffer_bytes, free_bytes, .. } = options;
         let db = path.join("db");
         let truncator = options.background_bytes_per_second.map(|_| Truncator::start(db.clone()));
-        let truncator = truncator.transpose().map_err(|e| EngineError::new(act(), e))?;
+        let truncator = truncator.transpose().map_err(|e| EngineError::new(action(), e))?;
         let large_values = LargeValues::open(path, options.blob_bytes_min)
-            .map_err(|e| EngineError::new(act(), e))?;
+            .map_err(|e| EngineError::new(action(), e))?;
 
         let block_cache = BlockCache::new(options.block_cache_bytes);
         let mut options =
-            db_options(&options, &block_cache.cache).map_err(|e| EngineError::new(act(), e))?;
+            db_options(&options, &block_cache.cache).map_err(|e| EngineError::new(action(), e))?;
         files::split_files_at_partitions(&mut options);
         let blob_gc = BlobGc::configure(&mut options, path, &db, free_bytes);
 
-        manifest::truncate_torn_end(&db).map_err(|e| EngineError::new(act(), e))?;
+        manifest::truncate_torn_end(&db).map_err(|e| EngineError::new(action(), e))?;
         let partial_blobs = partial_blobs::PartialBlobs::find(&db);
-        let db = Arc::new(DB::open(&options, db).map_err(|e| EngineError::new(act(), e))?);
-        files::check_all(&db).map_err(|e| EngineError::new(act(), e))?;
-        partial_blobs.remove(&db).map_err(|e| EngineError::new(act(), e))?;
+        let db = Arc::new(DB::open(&options, db).map_err(|e| EngineError::new(action(), e))?);
+        files::check_all(&db).map_err(|e| EngineError::new(action(), e))?;
+        partial_blobs.remove(&db).map_err(|e| EngineError::new(action(), e))?;
 
         // RocksDB syncs its own directory, but not the parent directories.
         for dir in [path.to_owned(), path.join("..")] {
-            sync_dir(&dir).map_err(|e| EngineError::new(act(), e))?;
+            sync_dir(&dir).map_err(|e| EngineError::new(action(), e))?;
         }
 
         blob_gc.resume(&db);
@@ -367,8 +367,8 @@ impl Engine for RocksEngine {
         let (edits, bytes) = rows.size();
         let failed = |error| EngineError::new(format!("write a batch of {edits} edits"), error);
 
-        // Flush before a large batch, so that it gets its own memtable and can use the memory of
-        // the other memtables.
+        // Flush before a large batch, so that the batch gets its own memtable and the other
+        // memtables' memory is free for it.
         let is_large = bytes + edits * MEMTABLE_ROW_BYTES >= self.write_buffer_bytes / 2;
         if is_large {
             flush_despite_backlog(&self.db, true)?;

@@ -186,7 +186,10 @@ fn readers_see_whole_batches_in_order_while_rows_are_flushed() {
             while last < BATCHES {
                 let pairs = content(&engine);
                 let Some((_, first)) = pairs.first() else { continue };
-                assert!(pairs.iter().all(|(_, value)| value == first), "a part: {pairs:?}");
+                assert!(
+                    pairs.iter().all(|(_, value)| value == first),
+                    "saw a partial batch: {pairs:?}"
+                );
                 assert!(number(first) >= last);
                 last = number(first);
             }
@@ -256,7 +259,7 @@ fn cache_has_the_current_record_after_a_read_or_write() {
 }
 
 #[test]
-fn released_record_leaves_a_full_cache_with_its_flush_and_evicts_no_other() {
+fn full_cache_drops_a_released_record_on_flush_instead_of_evicting_others() {
     let engine = large_row_cache();
     let mut names = (0..).map(|number: u32| number.to_string());
     let mut add = |count, is_released: bool| {
@@ -277,8 +280,8 @@ fn released_record_leaves_a_full_cache_with_its_flush_and_evicts_no_other() {
 
     assert_eq!(add(100, true), 100, "there is room");
     add(20_000, false);
-    // The cache evicted records to free up space for the sealed rows, but at most half of its
-    // capacity.
+    // To free up space for the sealed rows, the cache evicted records, but freed at most half of
+    // its capacity.
     assert!(add(5_000, true) < 3_300);
     assert!(add(5_000, false) > 3_300);
 }
@@ -302,7 +305,7 @@ fn released_record_that_is_read_stays_in_a_full_cache() {
 }
 
 #[test]
-fn record_read_before_a_write_does_not_fill_the_cache_after_it() {
+fn stale_snapshot_read_is_not_cached_after_a_write() {
     let engine = large_row_cache();
     write(&engine, vec![put("a", "1")]);
     engine

@@ -17,8 +17,8 @@ const PAGED_BYTES_MAX: u32 = 8 << 10;
 /// the whole block.
 const READ_AHEAD_BYTES: u32 = 128 << 10;
 
-/// A reader that presents the stored rows as they would appear on a node, with every pointer
-/// replaced by its value.
+/// A reader that replaces every pointer with its value, so that the embedded database's rows look
+/// like a cluster node's rows.
 pub(crate) struct Resolver<'a> {
     pub stored: &'a dyn Reader,
     pub files: &'a Files,
@@ -30,9 +30,9 @@ impl Files {
         let ValuePointer { segment, offset, length, checksum } = pointer;
         let failed = |why: io::Error| {
             let key = user_key_from_data_key(key).escape_ascii();
-            let act =
+            let action =
                 format!("read the value of `{key}` at byte {offset} of log segment {segment}");
-            EngineError::new(act, why)
+            EngineError::new(action, why)
         };
         let damaged = |what| failed(io::Error::new(ErrorKind::InvalidData, what));
 

@@ -27,11 +27,11 @@ fn blocks(page: &str) -> Vec<String> {
 
 #[test]
 fn all_code_in_the_docs_is_tested_here() {
-    let run = without_indentation(include_str!("guide.rs"));
+    let tested_code = without_indentation(include_str!("guide.rs"));
     for page in [README, GUIDE] {
         assert!(!blocks(page).is_empty());
         for block in blocks(page) {
-            assert!(run.contains(&block), "this code is not run:\n{block}");
+            assert!(tested_code.contains(&block), "this code is not run:\n{block}");
         }
     }
     assert_eq!(GUIDE.matches("```").count(), 2 * blocks(GUIDE).len(), "all code blocks are Rust");
@@ -56,7 +56,7 @@ fn keys_that_expire() {
         db.set_with_ttl("session/4711", "ada", Duration::from_secs(1800))?;
         db.expire("session/4711", Duration::from_secs(3600))?; // an hour from now instead
         if let Some(Ttl::Left(left)) = db.ttl("session/4711")? {
-            println!("ada is logged out in {left:?}");
+            println!("ada will be logged out in {left:?}");
         }
         Ok(())
     });
@@ -137,7 +137,7 @@ fn queues_retry_and_keep_dead_letters() {
         assert_eq!(first.payload, "high");
         // The older names of `nack` and `ack`.
         assert!(jobs.give_back(&first, Duration::ZERO, "broken")?);
-        assert!(!jobs.acknowledge(&first)?, "its lease has expired");
+        assert!(!jobs.acknowledge(&first)?, "the nack has ended its lease");
         assert_eq!(jobs.dead()?[0].reason.as_deref(), Some(&b"broken"[..]));
 
         drop((jobs, db));

@@ -86,10 +86,10 @@ impl Leader {
     }
 
     /// Fails all requests. This replica will never learn the outcome of the requests that have
-    /// already run, and `unknown` gives the reason.
-    pub(super) fn give_up(&mut self, unknown: &str) {
+    /// already run, and `reason` explains why.
+    pub(super) fn give_up(&mut self, reason: &str) {
         for request in self.executed.skip(LogIndex(u64::MAX - 1)) {
-            request.fail(&RequestError::Unknown(unknown.into()));
+            request.fail(&RequestError::Unknown(reason.into()));
         }
         self.fail_waiting(&RequestError::NotLeader { leader: None });
     }

@@ -158,14 +158,14 @@ impl Executor {
     }
 
     /// Stops applying the entries of `group` and serving its partitions. Writes that are waiting
-    /// for an entry fail with an unknown outcome, and `unknown` gives the reason.
-    pub(super) fn release_group(&mut self, group: GroupId, unknown: &str) {
+    /// for an entry fail with an unknown outcome, and `reason` explains why.
+    pub(super) fn release_group(&mut self, group: GroupId, reason: &str) {
         self.progress.clear(group);
         let Some(mut machine) = self.groups.remove(&group) else { return };
         for partition in machine.partitions.keys() {
             self.worker.partitions.of(*partition).release();
         }
-        machine.leader.give_up(unknown);
+        machine.leader.give_up(reason);
     }
 }
 
@@ -178,13 +178,13 @@ impl StateMachine {
         mut gained: Records,
         out: &mut WriteBatch,
     ) -> Vec<PartitionId> {
-        let mut lost = Vec::new();
+        let mut newly_frozen = Vec::new();
         if let Some(frozen) = &after.frozen {
             for partition in &frozen.partitions {
                 let Some(record) = self.partitions.remove(partition) else { continue };
                 let owner = Owner::Frozen { epoch: frozen.id, target: frozen.target };
                 PartitionState { owner, ..record }.save(*partition, out);
-                lost.push(*partition);
+                newly_frozen.push(*partition);
             }
         }
 
@@ -197,6 +197,6 @@ impl StateMachine {
 
         gained.iter().for_each(|(partition, record)| record.save(*partition, out));
         self.partitions.append(&mut gained);
-        lost
+        newly_frozen
     }
 }

@@ -87,7 +87,7 @@ fn message_for_another_group_or_replica_is_dropped() {
 }
 
 #[test]
-fn message_of_a_removed_replica_is_dropped_and_a_newer_one_may_lead() {
+fn message_from_a_removed_replica_is_dropped_but_a_newer_replica_may_lead() {
     let mut cluster = Cluster::new(0, 0);
     let configuration = Configuration::from_voters(
         [4, 6, 8].map(|id| (ReplicaId(id), flin_storage::ids::NodeId(id))),
@@ -150,7 +150,8 @@ fn heartbeat_that_commits_beyond_the_log_reveals_lost_entries() {
     let heartbeat = message(MessageType::MsgHeartbeat, 1, 2);
     let error = step(&mut cluster, &eraftpb::Message { commit: 9, ..heartbeat }).unwrap_err();
     assert_eq!(error, StepError::LostLog { commit: LogIndex(9), last: LogIndex(7) });
-    // The same applies to the leader of an older term, which would first become a follower.
+    // The same applies if the recipient is the leader of an older term, which would first become a
+    // follower.
     let newer = eraftpb::Message { term: 7, commit: 9, ..message(MessageType::MsgHeartbeat, 2, 1) };
     assert!(matches!(step(&mut cluster, &newer), Err(StepError::LostLog { .. })));
 }
@@ -193,8 +194,8 @@ pub fn change(kind: u8, promote: &[u64], remove: &[u64]) -> Vec<u8> {
     let single = |change_type| move |id: &u64| ConfChangeSingle { change_type, node_id: *id };
     let number = |number: u64| number.to_be_bytes();
     let list = |ids: &[u64]| -> Vec<u8> {
-        let ids_follow = std::iter::once(ids.len() as u64).chain(ids.iter().copied());
-        ids_follow.flat_map(number).collect()
+        let count_then_ids = std::iter::once(ids.len() as u64).chain(ids.iter().copied());
+        count_then_ids.flat_map(number).collect()
     };
     let (transition, changes, rest) = match kind {
         0 => {
@@ -389,10 +390,10 @@ fn any_message() -> impl Strategy<Value = eraftpb::Message> {
         number(),
         prop::collection::vec(any::<u8>(), 0..3),
     );
-    (head, body, any::<bool>()).prop_map(|(head, body, straight)| {
+    (head, body, any::<bool>()).prop_map(|(head, body, is_consecutive)| {
         let (msg_type, from, to, term, log_term, index) = head;
         let (mut entries, commit, commit_term, snapshot, reject, reject_hint, context) = body;
-        if straight {
+        if is_consecutive {
             // Consecutive entries pass more of the checks than random ones.
             for (entry, place) in entries.iter_mut().zip(1..) {
                 (entry.index, entry.term) = (index.wrapping_add(place), term);

@@ -28,7 +28,7 @@ struct State {
     /// The added entries and their values.
     added: BTreeMap<EntryId, String>,
     /// The values whose append got no response.
-    pending: BTreeSet<String>,
+    unknown_appends: BTreeSet<String>,
     delivered: BTreeSet<EntryId>,
     acknowledged: BTreeSet<EntryId>,
     /// The number of values created so far.
@@ -109,7 +109,7 @@ impl StreamReader {
                     state.report(id, "has the id of another entry");
                 }
             }
-            RequestOutcome::Unknown => drop(state.pending.insert(value)),
+            RequestOutcome::Unknown => drop(state.unknown_appends.insert(value)),
             RequestOutcome::Ok(_) | RequestOutcome::Failed => {}
         }
     }
@@ -191,8 +191,12 @@ impl StreamReader {
         let mut state = self.history.0.borrow_mut();
         for (id, value) in stream {
             match state.added.get(id).cloned() {
-                Some(added) if added != *value => state.report(*id, "has another value"),
-                None if !state.pending.remove(value) => state.report(*id, "was never added"),
+                Some(added) if added != *value => {
+                    state.report(*id, "has a different value from the one that was added")
+                }
+                None if !state.unknown_appends.remove(value) => {
+                    state.report(*id, "was never added")
+                }
                 _ => {}
             }
             if !state.delivered.contains(id) {

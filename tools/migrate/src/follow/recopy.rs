@@ -13,9 +13,9 @@ use crate::load::load;
 use crate::monitor::Monitor;
 use crate::source::scan::{self, Description, PIPELINE_BYTES, ReadMode};
 
-/// The time limit for a round, after which it starts no new batches. The replay is paused during a
-/// round.
-const ROUND_TIME_LIMIT: Duration = Duration::from_millis(250);
+/// How long one call to [`copy_due`] keeps starting new batches. The replay is paused during the
+/// call.
+const COPY_TIME_LIMIT: Duration = Duration::from_millis(250);
 /// The maximum total size of the values in one batch.
 const BATCH_BYTES_MAX: u64 = 32 << 20;
 
@@ -24,7 +24,7 @@ const BATCH_BYTES_MAX: u64 = 32 << 20;
 pub(super) fn copy_due(replayer: &mut Replayer<'_>) -> Result {
     let start = Instant::now();
     let silent = Monitor::default();
-    while start.elapsed() < ROUND_TIME_LIMIT {
+    while start.elapsed() < COPY_TIME_LIMIT {
         let due = replayer.stale.take_due(SCAN_COUNT);
         if due.is_empty() {
             break;

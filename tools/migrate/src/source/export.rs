@@ -28,7 +28,7 @@ pub(super) fn is_available(client: &mut Client) -> Result<bool> {
 }
 
 /// Emits all keys, while a background thread prefetches the next page.
-pub(super) fn read_all(client: &mut Client, form: ReadMode, emit: Emit<'_>) -> Result {
+pub(super) fn read_all(client: &mut Client, mode: ReadMode, emit: Emit<'_>) -> Result {
     let (sender, pages) = sync_channel(1);
     let mut fetching = Client::lazy(&client.endpoint);
     let request = |cursor: Bytes| request!["EXPORT", cursor];
@@ -44,7 +44,7 @@ pub(super) fn read_all(client: &mut Client, form: ReadMode, emit: Emit<'_>) -> R
                 let value = Event::Element(Element::String(value));
                 [key, value, Event::EndOfKey].into_iter().try_for_each(&mut *emit)?;
             }
-            read_described(client, database, page.collections, form, emit)
+            read_described(client, database, page.collections, mode, emit)
         });
         root_cause([join(fetcher), emitted]).map(drop)
     })

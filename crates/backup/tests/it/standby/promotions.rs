@@ -10,7 +10,7 @@ use flin_storage::ids::PartitionId;
 use super::{Regions, follow, follower};
 use crate::cluster::{Cluster, put_field, user};
 use crate::transactions::{
-    alternating_steps, cluster_to_flush, flush_steps, rename_steps, steps, take,
+    alternating_steps, cluster_to_flush, flush_steps, rename_steps, run_step, steps,
 };
 
 fn apply(cluster: &Cluster, partitions: &[u16], step: &StandbyWrite) {
@@ -22,17 +22,23 @@ fn apply(cluster: &Cluster, partitions: &[u16], step: &StandbyWrite) {
 
 #[test]
 fn transaction_is_atomic_at_any_cut_even_if_clock_skew_delays_it_for_rounds() {
-    for early in (0..4).flat_map(|first| (0..4).map(move |second| [first, second])) {
+    for steps_before_cut in (0..4).flat_map(|first| (0..4).map(move |second| [first, second])) {
         let regions = Regions::new();
         for (number, step) in steps(&regions.source, 1, ["a", "b"]).iter().enumerate() {
-            take(regions.source.at(if number / 2 < early[number % 2] { 10 } else { 30 }), step);
+            run_step(
+                regions.source.at(if number / 2 < steps_before_cut[number % 2] { 10 } else { 30 }),
+                step,
+            );
         }
         for time_ms in [20, 21] {
             regions.archive_at(time_ms);
             regions.follow();
         }
-        assert_eq!(regions.promote_and_compare(&format!("{early:?}")), 21);
-        assert_eq!(regions.standby.existing("ab"), if early.contains(&0) { "" } else { "ab" });
+        assert_eq!(regions.promote_and_compare(&format!("{steps_before_cut:?}")), 21);
+        assert_eq!(
+            regions.standby.existing("ab"),
+            if steps_before_cut.contains(&0) { "" } else { "ab" }
+        );
     }
 }
 
@@ -41,10 +47,10 @@ fn flush_is_atomic_at_any_snapshot_and_cut_position() {
     for (in_snapshots, cut) in [(0, 1), (0, 2), (0, 3), (1, 5), (3, 4), (3, 8)] {
         let source = cluster_to_flush();
         let steps = flush_steps(2);
-        steps[..in_snapshots].iter().for_each(|step| take(&source, step));
+        steps[..in_snapshots].iter().for_each(|step| run_step(&source, step));
         let regions = Regions::of(source);
         regions.follow();
-        steps[in_snapshots..cut].iter().for_each(|step| take(&regions.source, step));
+        steps[in_snapshots..cut].iter().for_each(|step| run_step(&regions.source, step));
         regions.archive_at(10);
         regions.follow();
         regions.promote_and_compare(&format!("{in_snapshots} and {cut} steps"));
@@ -57,12 +63,12 @@ fn paged_rename_leaves_no_staged_elements() {
     for (in_snapshots, cut) in [(0, 3), (3, 5), (5, 8), (5, 12)] {
         let source = Cluster::new(2);
         ["1", "2"].into_iter().for_each(|field| drop(source.write(put_field("a", field))));
-        alternating_steps(0, Vec::new()).iter().for_each(|step| take(&source, step));
+        alternating_steps(0, Vec::new()).iter().for_each(|step| run_step(&source, step));
         let (steps, committed) = rename_steps(&source);
-        steps[..in_snapshots].iter().for_each(|step| take(&source, step));
+        steps[..in_snapshots].iter().for_each(|step| run_step(&source, step));
         let regions = Regions::of(source);
 
-        steps[in_snapshots..cut].iter().for_each(|step| take(&regions.source, step));
+        steps[in_snapshots..cut].iter().for_each(|step| run_step(&regions.source, step));
         regions.archive_at(10);
         regions.follow();
         regions.promote_and_compare(&format!("{in_snapshots} and {cut} steps"));
@@ -75,7 +81,9 @@ fn paged_rename_leaves_no_staged_elements() {
 fn write_and_archive(regions: &Regions) {
     regions.source.at(10).write(Write::set("{a}long", vec![7; 600_000]));
     regions.source.write(Write::Increment { key: "c".into(), by: 1 });
-    steps(&regions.source, 1, ["a", "b"])[..3].iter().for_each(|step| take(&regions.source, step));
+    steps(&regions.source, 1, ["a", "b"])[..3]
+        .iter()
+        .for_each(|step| run_step(&regions.source, step));
     regions.source.lock().users = Some(vec![user("shop", "+get")]);
     regions.archive_at(20);
 }
@@ -168,7 +176,7 @@ fn planned_switch_keeps_prepared_transactions_and_old_source_follows_the_new_one
     let source = &regions.source;
     let mut new = regions.follower();
     source.write(Write::Delete { keys: vec!["c".into()] });
-    steps(source, 1, ["a", "b"])[..2].iter().for_each(|step| take(source, step));
+    steps(source, 1, ["a", "b"])[..2].iter().for_each(|step| run_step(source, step));
     for (partition, time_ms) in [(0, 10), (1, 20)] {
         assert!(!new.has_demotion(0).unwrap());
         apply(source, &[partition], &StandbyWrite::Demote);
