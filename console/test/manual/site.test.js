@@ -125,7 +125,7 @@ test("on a phone the menu leads to a page", async (t) => {
 test("on a phone no page is wider than the screen", async (t) => {
   const page = await openTab(t, browser, `${site}index.html`, PHONE);
   const tooWide = [];
-  for (const name of PAGES.filter((name) => !/adr\/\d/.test(name))) {
+  for (const name of PAGES) {
     await page.goto(site + name);
     // Tables and blocks of code scroll by themselves, so they do not count.
     const fits = await page.getByRole("main").evaluate((main) => {

@@ -280,7 +280,7 @@ mod tests {
 
         let dir = tempfile::tempdir().unwrap();
         let mut child = Command::new(std::env::current_exe().unwrap());
-        child.arg("fault_of_other_code").env("FLIN_TEST_FAULT", "1").current_dir(&dir);
+        child.arg("fault_in_unrelated_code").env("FLIN_TEST_FAULT", "1").current_dir(&dir);
         assert_eq!(child.output().unwrap().status.signal(), Some(libc::SIGBUS));
     }
 }

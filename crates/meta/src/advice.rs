@@ -47,7 +47,7 @@ pub fn describe_scale_up(state: &ClusterState, plan: &Plan, usage: &Usage) -> Op
 
     Some(match (led.filter(|_| !has_one_busy_leader(state, usage)), stored, &plan.uneven) {
         (Some(led), Some(stored), _) => format!("{subject} reduced {led}, and {stored}"),
-        (Some(led), None, _) => format!("{subject} cut {led}"),
+        (Some(led), None, _) => format!("{subject} reduced {led}"),
         (None, Some(stored), _) => format!(
             "{subject} reduced {stored}, but did not relieve the busiest node, whose keys cannot \
              be spread"

@@ -254,6 +254,6 @@ mod tests {
         assert!(check(&good, 4, 2).is_err(), "three turns are too few for two members");
         assert_eq!(refused(&[0, 40, 40], 3), "customer 0: entry 40 was done after entry 40");
         assert_eq!(refused(&[40, 0], 2), "customer 0: entry 0 was done after entry 40");
-        assert_eq!(refused(&[0, 1], 3), "2 entries of 3 were done");
+        assert_eq!(refused(&[0, 1], 3), "2 of 3 entries were processed");
     }
 }

@@ -34,7 +34,7 @@ fuzz_target!(|data: &[u8]| {
 
 fn check(bootstrap: &Bootstrap, file: &mut MemoryFile) {
     let Bootstrap { genesis, phase, node_id } = bootstrap;
-    assert_eq!(bootstrap.namesake().map(|member| member.node_id), *node_id);
+    assert_eq!(bootstrap.own_genesis_member().map(|member| member.node_id), *node_id);
     let others = bootstrap.other_addresses().len();
     assert_eq!(others + usize::from(node_id.is_some()), genesis.members.len());
     assert!(!bootstrap.member_names().is_empty());

@@ -439,7 +439,7 @@ mod tests {
             payload.bytes
         };
         let what = corruption(&[checkpoint(1), moved(entry(6, 9))]);
-        assert!(what.contains("ends in term 9, and should in 5"), "{what}");
+        assert!(what.contains("ends in term 9 instead of term 5"), "{what}");
         let what = corruption(&[checkpoint(1), moved(entry(u64::MAX, 5))]);
         assert!(what.contains("was moved, but is not in the log"), "{what}");
         assert!(opened(&[checkpoint(1), moved(entry(6, 5))]).is_ok());

@@ -123,7 +123,7 @@ fn error_names_invalid_options() {
     let dir = crate::model::log_dir();
     let tiny = LogOptions { segment_bytes: 1, ..LogOptions::default() };
     let error = SharedLog::open(disk.clone(), &dir, tiny).expect_err("too small");
-    assert!(error.to_string().contains("log segments of 1 bytes"), "{error}");
+    assert!(error.to_string().contains("log segment size 1 "), "{error}");
     let tight = LogOptions { budget_bytes: 16 << 20, ..LogOptions::default() };
     let error = SharedLog::open(disk, &dir, tight).expect_err("too tight");
     assert!(error.to_string().contains("log budget"), "{error}");

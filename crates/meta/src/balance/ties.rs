@@ -160,7 +160,7 @@ fn scale_up_claims_no_relief_while_one_partition_gets_most_requests() {
     cluster.change(0..64, |partition| partition.operations = 0.0);
     cluster.scale(6);
     cluster.run(60, 3);
-    assert!(cluster.summary().contains("the partitions that one node leads from 100%"));
+    assert!(cluster.summary().contains("partitions that one node leads from 100%"));
 
     cluster.change(7..8, |partition| partition.operations = 400.0);
     cluster.run(HOUR_S, 10);
@@ -277,8 +277,8 @@ fn advice_names_a_hot_key_and_a_family_that_outgrows_its_node() {
     cluster.partitions[9].dominant_name = Some(b"bull:mails:".to_vec());
 
     let hints = advice(&cluster.simulation.state, &cluster.usage());
-    assert!(hints[0].starts_with(r#"the key or hash tag "counter\n" gets most"#), "{hints:?}");
-    assert!(hints[1].starts_with(r#"the key family "bull:mails:" takes more"#), "{hints:?}");
+    assert!(hints[0].starts_with(r#"the key or hash tag "counter\n" receives most"#), "{hints:?}");
+    assert!(hints[1].starts_with(r#"the key family "bull:mails:" uses more"#), "{hints:?}");
 }
 
 #[derive(Clone, Debug)]

@@ -75,7 +75,7 @@ fn wrong_address_and_password_are_reported_before_the_run() {
 fn inconsistent_plan_is_rejected_with_a_remedy() {
     let base = || plan("127.0.0.1:1", 10);
     let rows = [
-        (Plan { value_bytes: 10, verify: true, ..base() }, "takes 24 bytes"),
+        (Plan { value_bytes: 10, verify: true, ..base() }, "take 24 bytes"),
         (Plan { reads_percent: 0, verify: true, ..base() }, "the workload has none"),
         (Plan { keys: 41, verify: true, ..base() }, "42 to 100000000 keys"),
         (Plan { connections: 1, ..base() }, "each thread needs one"),

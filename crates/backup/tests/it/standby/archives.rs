@@ -226,7 +226,7 @@ fn cluster_with_keys_or_different_partitions_cannot_become_a_standby() {
 
     let larger = Cluster::new(3).with_id(9);
     let error = follower(&regions.repository, &larger).round().unwrap_err();
-    assert!(error.to_string().contains("needs the 2 partitions"), "{error}");
+    assert!(error.to_string().contains("needs the same 2 partitions"), "{error}");
 }
 
 #[test]
