@@ -94,7 +94,10 @@ async fn split_waits_for_a_node_that_is_down_and_more_groups_than_partitions_are
     cluster.poll_status(0, |answer| answer.meta_led && !answer.members[2].alive).await;
     cluster.set_raft_groups(0, 2).await.expect("the cluster agrees");
     let names_node = |answer: &ClusterStatus| {
-        answer.rebalance.as_ref().is_some_and(|rebalance| rebalance.blocked.contains("wait for n2"))
+        answer
+            .rebalance
+            .as_ref()
+            .is_some_and(|rebalance| rebalance.blocked.contains("waiting for n2"))
     };
     assert_eq!(cluster.poll_status(0, names_node).await.raft_groups.len(), 1);
     assert_keys(&mut cluster.redis(0).await, "k", 200).await;
