@@ -36,7 +36,7 @@ test("a live tail goes on through another node, and the overview outlasts the qu
   assert.equal(new Set(await column(page, "Entries", 4)).size, 20);
 
   await follow(page, "Overview");
-  await sees(page, "Not heard of: node-2");
+  await sees(page, "Not responding: node-2");
   await sees(page, "16 of 16 partitions with fewer than 3 live replicas");
   await cluster.kill(1);
   await sees(page, "16 of 16 partitions without a leader");

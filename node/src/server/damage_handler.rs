@@ -157,7 +157,7 @@ impl DamageHandler {
             _ => Mark::Damaged,
         };
         let cause = error_chain(failure);
-        error!(cause, "the data is damaged: stopping the node");
+        error!(cause, "the data is damaged: the node stops");
         save_mark(self.directory.clone(), mark, Some(cause)).await
     }
 
