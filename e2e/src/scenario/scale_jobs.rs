@@ -27,6 +27,7 @@ pub(super) const TIME_MAX: Duration = Duration::from_secs(1_800);
 /// contains Node.js.
 const BULLMQ: &str = "e2e/frameworks/node/bullmq-steady.js";
 const CLIENT_KEYS: u32 = 5_000;
+const NODE_MEMORY_MIB: u32 = 1_024;
 /// How long the jobs run before the scale-up.
 const WARM_UP: Duration = Duration::from_secs(60);
 /// How long the layout is watched after each change.
@@ -52,7 +53,7 @@ pub(super) async fn spread(kubernetes: &Kubernetes) -> Result<String> {
 
     with_namespace(kubernetes, "e2e-scale-jobs", async |namespace| {
         let spec = json!({"storage": {"size": "9Gi", "onScaleDown": "Delete"}});
-        scale_up_and_down(namespace, spec, async |_, seen| {
+        scale_up_and_down(namespace, spec, NODE_MEMORY_MIB, async |_, seen| {
             let last_scale_up = seen.string_at("/status/raftGroups/lastScaleUp");
             ensure!(
                 last_scale_up.contains("stores from 100% to 5"),
@@ -75,7 +76,10 @@ pub(super) async fn tied(kubernetes: &Kubernetes) -> Result<String> {
     let result = with_namespace(kubernetes, "e2e-scale-tied", async |namespace| {
         let storage = json!({"size": "1Gi", "storageClassName": SMALL_CLASS, "retain": "Delete"});
         let spec = json!({"keyFamilies": [], "storage": storage});
-        scale_up_and_down(namespace, spec, async |loaded, seen| {
+
+        // The small disks are in memory, and their files count against the pod's memory limit.
+        let memory_mib = NODE_MEMORY_MIB + SMALL_DISK_MIB;
+        scale_up_and_down(namespace, spec, memory_mib, async |loaded, seen| {
             let members = &seen.cluster().context("the nodes were never observed")?.members;
             let empty = members.iter().filter(|member| member.replicas == 0).count();
             ensure!(reason(&seen.object) == "KeysUsedTogether" && empty == 3, "{}", seen.summary());
@@ -96,11 +100,14 @@ pub(super) async fn tied(kubernetes: &Kubernetes) -> Result<String> {
 async fn scale_up_and_down(
     namespace: &TestNamespace,
     mut fields: Value,
+    memory_mib: u32,
     on_six: impl AsyncFnOnce(&LoadedCluster, &Observation) -> Result<String>,
 ) -> Result<String> {
     fields["partitions"] = PARTITIONS.into();
-    fields["resources"] =
-        json!({"requests": {"cpu": "50m", "memory": "96Mi"}, "limits": {"memory": "1Gi"}});
+    fields["resources"] = json!({
+        "requests": {"cpu": "50m", "memory": "96Mi"},
+        "limits": {"memory": format!("{memory_mib}Mi")},
+    });
     let cluster = FlinCluster::create_available(namespace, "jobs", small_spec_with(fields)).await?;
     bulk(&cluster, "fill").await.context("write the data")?;
 
