@@ -73,6 +73,7 @@ impl Overview<'_> {
             spanning_per_second: loads.iter().map(|load| load.spanning_per_second).sum(),
             transactions_per_second: loads.iter().map(|load| load.transactions_per_second).sum(),
             role: role.to_owned(),
+            successor: String::new(),
         }
     }
 
