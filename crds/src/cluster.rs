@@ -32,8 +32,9 @@ use crate::tls::{MetricsEndpoint, Tls};
         status_replicas_path = ".status.replicas",
         label_selector_path = ".status.selector"
     ),
-    validation = Rule::new("quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) \
-        >= 0 || (has(oldSelf.status) && has(oldSelf.status.bootstrap) && \
+    validation = Rule::new("quantity(self.spec.storage.size).compareTo(\
+        quantity(oldSelf.spec.storage.size)) >= 0 \
+        || (has(oldSelf.status) && has(oldSelf.status.bootstrap) && \
         oldSelf.status.bootstrap.phase == 'Forming') || (has(oldSelf.status) && \
         has(oldSelf.status.storage) && \
         quantity(self.spec.storage.size).compareTo(quantity(oldSelf.status.storage.size)) >= 0)")
@@ -96,7 +97,9 @@ pub struct FlinClusterSpec {
     /// The number of partitions that share the 16384 hash slots. Cannot be changed.
     #[serde(default = "number::<64>")]
     #[schemars(range(min = 1, max = 1024))]
-    #[x_kube(validation = Rule::new("self == oldSelf").message("partitions is fixed when the cluster is created: keys cannot be redistributed"))]
+    #[x_kube(validation = Rule::new("self == oldSelf").message(
+        "partitions is fixed when the cluster is created: keys cannot be redistributed"
+    ))]
     pub partitions: i32,
 
     /// Key prefixes in which one `*` matches a name, such as `bull:*:`. Keys with the same prefix
@@ -105,7 +108,14 @@ pub struct FlinClusterSpec {
     /// keeps its own. Cannot be changed. Requires version 0.5.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 16), inner(length(max = 64)))]
-    #[x_kube(validation = Rule::new("self.all(family, family.matches('^[^*{}, ]*[*][^*{}, ]+$'))").message("a key family must have exactly one '*' with text after it, as in 'bull:*:', and no braces, commas or spaces"))]
+    #[x_kube(
+        validation = Rule::new(
+            "self.all(family, family.matches('^[^*{}, ]*[*][^*{}, ]+$'))"
+        ).message(
+            "a key family must have exactly one '*' with text after it, as in 'bull:*:', \
+             and no braces, commas or spaces"
+        )
+    )]
     pub key_families: Option<Vec<String>>,
 
     /// The number of Raft groups that own the partitions, at most `partitions`. If unset, it

@@ -32,7 +32,9 @@ use crate::spec::RetainPolicy;
 pub struct FlinQueueSpec {
     /// The queue's FlinCluster, in the same namespace. Cannot be changed.
     #[schemars(length(min = 1, max = 40))]
-    #[x_kube(validation = Rule::new("self == oldSelf").message("cluster is fixed: a queue does not move to another cluster"))]
+    #[x_kube(validation = Rule::new("self == oldSelf").message(
+        "cluster is fixed: a queue does not move to another cluster"
+    ))]
     pub cluster: String,
 
     /// The queue's key. Defaults to the FlinQueue's name. Cannot be changed.
@@ -44,7 +46,9 @@ pub struct FlinQueueSpec {
     /// ordered within each shard. Can be increased but not decreased.
     #[serde(default = "number::<1>")]
     #[schemars(range(min = 1, max = 32))]
-    #[x_kube(validation = Rule::new("self >= oldSelf").message("shards can grow but not shrink, because they may hold messages"))]
+    #[x_kube(validation = Rule::new("self >= oldSelf").message(
+        "shards can grow but not shrink, because they may hold messages"
+    ))]
     pub shards: i32,
 
     /// The number of deliveries after which an unacknowledged message becomes a dead letter, or 0

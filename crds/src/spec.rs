@@ -199,7 +199,9 @@ pub struct Auth {
     /// The name of a Secret in the same namespace with the keys `client-password` and
     /// `peer-secret`. The operator only reads it. Cannot be changed.
     #[schemars(length(min = 1, max = 253))]
-    #[x_kube(validation = Rule::new("self == oldSelf").message("auth.secretName is fixed when the cluster is created"))]
+    #[x_kube(validation = Rule::new("self == oldSelf").message(
+        "auth.secretName is fixed when the cluster is created"
+    ))]
     pub secret_name: String,
 }
 
@@ -221,7 +223,9 @@ pub struct Rebalance {
     /// least `64Ki`. By default, moves run as fast as possible without slowing down clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 20), regex(pattern = r"^[0-9]+(\.[0-9]+)?(Ki|Mi|Gi|Ti|k|M|G|T)?$"))]
-    #[x_kube(validation = Rule::new("quantity(self).compareTo(quantity('64Ki')) >= 0").message("rebalance.bytesPerSecond must be at least 64Ki; leave it out for no limit"))]
+    #[x_kube(validation = Rule::new("quantity(self).compareTo(quantity('64Ki')) >= 0").message(
+        "rebalance.bytesPerSecond must be at least 64Ki; leave it out for no limit"
+    ))]
     pub bytes_per_second: Option<String>,
 
     /// The seconds without a heartbeat after which a node's replicas are rebuilt on other nodes,
@@ -261,7 +265,13 @@ pub struct Upgrade {
     /// healthy. Has no effect on upgrades to other versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
-    #[x_kube(validation = Rule::new("self.matches('^[0-9]+[.][0-9]+[.][0-9]+(-[-.0-9A-Za-z]+)?$')").message("upgrade.finalizeVersion must be a version such as 0.2.0"))]
+    #[x_kube(
+        validation = Rule::new(
+            "self.matches('^[0-9]+[.][0-9]+[.][0-9]+(-[-.0-9A-Za-z]+)?$')"
+        ).message(
+            "upgrade.finalizeVersion must be a version such as 0.2.0"
+        )
+    )]
     pub finalize_version: Option<String>,
 }
 

@@ -29,7 +29,9 @@ use crate::spec::RetainPolicy;
 pub struct FlinTopicSpec {
     /// The topic's FlinCluster, in the same namespace. Cannot be changed.
     #[schemars(length(min = 1, max = 40))]
-    #[x_kube(validation = Rule::new("self == oldSelf").message("cluster is fixed: a topic does not move to another cluster"))]
+    #[x_kube(validation = Rule::new("self == oldSelf").message(
+        "cluster is fixed: a topic does not move to another cluster"
+    ))]
     pub cluster: String,
 
     /// The topic's key. Defaults to the FlinTopic's name. Cannot be changed.
@@ -40,7 +42,9 @@ pub struct FlinTopicSpec {
     /// The number of shards, which limits how many members of a consumer group can read
     /// concurrently. Cannot be changed.
     #[schemars(range(min = 1, max = 256))]
-    #[x_kube(validation = Rule::new("self == oldSelf").message("shards is fixed: entries with the same key must stay in the same shard"))]
+    #[x_kube(validation = Rule::new("self == oldSelf").message(
+        "shards is fixed: entries with the same key must stay in the same shard"
+    ))]
     pub shards: i32,
 
     /// The approximate number of entries that each shard keeps, or 0 for no limit.

@@ -34,7 +34,9 @@ use serde::{Deserialize, Serialize};
 pub struct FlinUserSpec {
     /// The user's FlinCluster, in the same namespace. Cannot be changed.
     #[schemars(length(min = 1, max = 40))]
-    #[x_kube(validation = Rule::new("self == oldSelf").message("cluster is fixed: a user does not move to another cluster"))]
+    #[x_kube(validation = Rule::new("self == oldSelf").message(
+        "cluster is fixed: a user does not move to another cluster"
+    ))]
     pub cluster: String,
 
     /// The commands the user may run: `read`, `write` (includes reading) or `admin`. If unset, only

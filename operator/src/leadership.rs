@@ -141,7 +141,10 @@ impl Candidate {
             return Ok(());
         }
         let spec = json!({
-            "holderIdentity": null, "acquireTime": null, "renewTime": null, "leaseDurationSeconds": null,
+            "holderIdentity": null,
+            "acquireTime": null,
+            "renewTime": null,
+            "leaseDurationSeconds": null,
         });
         self.write(version, spec).await
     }

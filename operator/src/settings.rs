@@ -15,7 +15,12 @@ const NODE_IMAGE: &str = concat!("flin-node:", env!("CARGO_PKG_VERSION"));
 #[command(name = "flin-operator", version)]
 pub struct Settings {
     /// A comma-separated list of namespaces to watch. If empty, all namespaces are watched.
-    #[arg(long, env = "FLIN_OPERATOR_WATCH_NAMESPACE", default_value = "", value_parser = parse_namespaces)]
+    #[arg(
+        long,
+        env = "FLIN_OPERATOR_WATCH_NAMESPACE",
+        default_value = "",
+        value_parser = parse_namespaces,
+    )]
     pub watch_namespace: String,
 
     /// Manage only resources whose `flin.io/operator-class` label has this value. By default, the

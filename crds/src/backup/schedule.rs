@@ -29,7 +29,9 @@ use crate::spec::PodTemplate;
 pub struct FlinBackupScheduleSpec {
     /// The FlinCluster to back up, in the same namespace. It cannot be changed.
     #[schemars(length(min = 1, max = 40))]
-    #[x_kube(validation = Rule::new("self == oldSelf").message("cluster is fixed: make another FlinBackupSchedule for another cluster"))]
+    #[x_kube(validation = Rule::new("self == oldSelf").message(
+        "cluster is fixed: make another FlinBackupSchedule for another cluster"
+    ))]
     pub cluster: String,
 
     /// When to start full backups, as a cron expression in UTC, for example `0 3 * * *` or

@@ -24,7 +24,9 @@ use crate::spec::PodTemplate;
         .message("the name of a FlinBackup may have at most 54 characters, because names of Jobs \
                   are derived from it")
 )]
-#[x_kube(validation = Rule::new("self == oldSelf").message("a FlinBackup cannot be changed: create another one"))]
+#[x_kube(validation = Rule::new("self == oldSelf").message(
+    "a FlinBackup cannot be changed: create another one"
+))]
 #[serde(rename_all = "camelCase")]
 pub struct FlinBackupSpec {
     /// The FlinCluster to back up, in the same namespace.

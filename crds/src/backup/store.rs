@@ -5,7 +5,9 @@ use serde::{Deserialize, Serialize};
 
 /// Where backups are stored: in S3 or on a volume. Clusters can share a store.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[x_kube(validation = Rule::new("has(self.s3) != has(self.volume)").message("a store needs either s3 or volume"))]
+#[x_kube(validation = Rule::new("has(self.s3) != has(self.volume)").message(
+    "a store needs either s3 or volume"
+))]
 #[serde(rename_all = "camelCase")]
 pub struct BackupStore {
     /// A bucket in S3 or an S3-compatible service.

@@ -87,7 +87,11 @@ fn malformed_key_family_is_rejected() {
 fn key_families_of_an_existing_cluster_can_only_be_restated_or_unset() {
     let mut old = minimal_cluster();
     let bootstrap = json!({
-        "clusterId": "1", "phase": "Formed", "partitions": 64, "replicationFactor": 3, "members": [],
+        "clusterId": "1",
+        "phase": "Formed",
+        "partitions": 64,
+        "replicationFactor": 3,
+        "members": [],
     });
     old.status.get_or_insert_default().bootstrap = serde_json::from_value(bootstrap).unwrap();
     let set = |old: &FlinCluster, families: Option<&[&str]>| {
@@ -152,7 +156,11 @@ fn class_and_size_can_be_corrected_until_the_cluster_is_formed() {
     for (phase, is_accepted) in [("Forming", true), ("Formed", false)] {
         let mut old = minimal_cluster();
         let bootstrap = json!({
-            "clusterId": "id", "phase": phase, "partitions": 64, "replicationFactor": 3, "members": [],
+            "clusterId": "id",
+            "phase": phase,
+            "partitions": 64,
+            "replicationFactor": 3,
+            "members": [],
         });
         old.status = serde_json::from_value(json!({"bootstrap": bootstrap})).expect("a status");
         assert_eq!(validation_error(&new, Some(&old)).is_none(), is_accepted, "{phase}");

@@ -36,10 +36,18 @@ pub(crate) fn pod_monitor(
         "port": "http",
         "relabelings": [
             // A sidecar may have a port with the same name.
-            {"action": "keep", "sourceLabels": ["__meta_kubernetes_pod_container_name"], "regex": names::CONTAINER_NODE},
+            {
+                "action": "keep",
+                "sourceLabels": ["__meta_kubernetes_pod_container_name"],
+                "regex": names::CONTAINER_NODE,
+            },
             {"action": "replace", "targetLabel": "flin_cluster", "replacement": cluster.name},
             // Unlike its address, a pod's name survives a restart.
-            {"action": "replace", "targetLabel": "instance", "sourceLabels": ["__meta_kubernetes_pod_name"]},
+            {
+                "action": "replace",
+                "targetLabel": "instance",
+                "sourceLabels": ["__meta_kubernetes_pod_name"],
+            },
         ],
     });
 

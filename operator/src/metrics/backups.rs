@@ -178,7 +178,10 @@ mod tests {
             (2, json!({"phase": "Failed"})),
             (
                 3,
-                json!({"phase": "Running", "progress": {"partitionsDone": 1, "partitions": 4, "bytes": 9}}),
+                json!({
+                    "phase": "Running",
+                    "progress": {"partitionsDone": 1, "partitions": 4, "bytes": 9},
+                }),
             ),
         ] {
             let created = format!("2026-01-0{day}T00:00:00Z");

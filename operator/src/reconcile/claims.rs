@@ -16,7 +16,8 @@ impl Pass<'_> {
     pub(super) async fn update_claim_metadata(&self, state: &DesiredState) -> Result<()> {
         for claim in &state.volumes.update_metadata {
             let patch = json!({"metadata": {
-                "resourceVersion": claim.resource_version, "ownerReferences": claim.owner_references,
+                "resourceVersion": claim.resource_version,
+                "ownerReferences": claim.owner_references,
                 "labels": claim.labels.clone().unwrap_or_default(),
             }});
             self.applier().patch_observed::<PersistentVolumeClaim>(claim, patch).await?;

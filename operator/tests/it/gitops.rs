@@ -31,7 +31,8 @@ async fn status_says_whether_deletion_protection_is_enforced() {
     for kind in ["policies", "policybindings"] {
         for name in ["clusters", "namespaces"] {
             let path = format!(
-                "/apis/admissionregistration.k8s.io/v1/validatingadmission{kind}/protect-{name}.flin.io"
+                "/apis/admissionregistration.k8s.io/v1/\
+                 validatingadmission{kind}/protect-{name}.flin.io"
             );
             test.api.put(&path, json!({}));
         }

@@ -43,7 +43,12 @@ async fn plain_cluster_is_scraped_without_a_secret() {
 #[tokio::test]
 async fn pod_monitor_of_a_user_is_not_changed() {
     let test = monitored("Off");
-    let own = json!({"apiVersion": "monitoring.coreos.com/v1", "kind": "PodMonitor", "metadata": {}, "spec": {}});
+    let own = json!({
+        "apiVersion": "monitoring.coreos.com/v1",
+        "kind": "PodMonitor",
+        "metadata": {},
+        "spec": {},
+    });
     test.api.put(MONITOR, own);
     test.passes(2).await;
     assert_eq!(test.api.get(MONITOR).unwrap()["spec"], json!({}));

@@ -111,7 +111,12 @@ async fn restore(
     moment: Timestamp,
 ) -> Result<FlinCluster> {
     let from = json!({"store": store, "time": format!("{moment:.3}"), "backupName": "mistyped"});
-    let spec = json!({"replicas": 2, "replicationFactor": 1, "partitions": 5, "bootstrap": {"restoreFrom": from}});
+    let spec = json!({
+        "replicas": 2,
+        "replicationFactor": 1,
+        "partitions": 5,
+        "bootstrap": {"restoreFrom": from},
+    });
     let cluster = FlinCluster::create(namespace, CLUSTER, small_spec_with(spec)).await?;
 
     let has_failed = |object: &Value| object["status"]["restore"]["phase"] == "Failed";

@@ -31,7 +31,8 @@ const SERVICE_TIME: Duration = Duration::from_secs(25);
 /// An idempotent script that transfers money and records the transfer in a queue and a topic.
 const TRANSFER: &str = "if redis.call('SADD', 'done', ARGV[1]) == 1 then
     redis.call('DECRBY', KEYS[1], ARGV[1]) redis.call('INCRBY', KEYS[2], ARGV[1])
-    redis.call('Q.PUSH', 'jobs', ARGV[1]) redis.call('T.PUBLISH', 'events', KEYS[1], 'amount', ARGV[1])
+    redis.call('Q.PUSH', 'jobs', ARGV[1])
+    redis.call('T.PUBLISH', 'events', KEYS[1], 'amount', ARGV[1])
 end";
 
 /// The time at which each transfer was acknowledged. A transfer's index is also its amount.

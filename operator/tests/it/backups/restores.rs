@@ -5,7 +5,14 @@ use crate::fake_api_server::Fault;
 use crate::test_cluster::{DEMO, SERVICE};
 
 fn bootstrap() -> Value {
-    json!({"restoreFrom": {"store": store(), "backupName": "b", "time": "latest", "scratchClaimName": "room"}})
+    json!({
+        "restoreFrom": {
+            "store": store(),
+            "backupName": "b",
+            "time": "latest",
+            "scratchClaimName": "room",
+        },
+    })
 }
 
 fn new_cluster() -> TestCluster {

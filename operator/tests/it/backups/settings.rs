@@ -12,7 +12,10 @@ const SECRETS: &str = "/api/v1/namespaces/flin/secrets";
 type Change = fn(&TestCluster);
 
 fn bucket() -> Value {
-    json!({"s3": {"bucket": "b", "credentialsSecretName": "keys"}, "encryptionSecretName": "phrase"})
+    json!({
+        "s3": {"bucket": "b", "credentialsSecretName": "keys"},
+        "encryptionSecretName": "phrase",
+    })
 }
 
 fn put_secret(test: &TestCluster, name: &str, key: &str, value: &str) {

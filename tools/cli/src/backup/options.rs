@@ -39,14 +39,26 @@ pub(crate) struct Options {
     #[arg(long, global = true, help_heading = HEADING, value_name = "FILE")]
     key_file: Option<PathBuf>,
     /// The maximum number of key and value bytes to transfer per second, such as 50MiB
-    #[arg(long, global = true, help_heading = HEADING, env = "FLIN_BACKUP_RATE", value_parser = parse_rate)]
+    #[arg(
+        long,
+        global = true,
+        help_heading = HEADING,
+        env = "FLIN_BACKUP_RATE",
+        value_parser = parse_rate,
+    )]
     rate: Option<NonZeroU64>,
     /// The cluster whose backups to read or delete, if the store contains backups of several
     /// clusters
     #[arg(long, global = true, help_heading = HEADING, value_name = "ID")]
     pub cluster_id: Option<String>,
     /// Also write the result or the error to this file, as JSON
-    #[arg(long, global = true, help_heading = HEADING, env = "FLIN_BACKUP_RESULT_FILE", value_name = "FILE")]
+    #[arg(
+        long,
+        global = true,
+        help_heading = HEADING,
+        env = "FLIN_BACKUP_RESULT_FILE",
+        value_name = "FILE",
+    )]
     pub result_file: Option<PathBuf>,
     #[command(subcommand)]
     pub task: Task,

@@ -8,7 +8,8 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use flin_backup::{Error, S3, Store};
 use tokio::runtime::Runtime;
 
-const LISTING: &str = "<ListBucketResult><Contents><Key>folder/a</Key><Size>1</Size><LastModified>2026-01-01T00:00:00Z</LastModified></Contents></ListBucketResult>";
+const LISTING: &str = "<ListBucketResult><Contents><Key>folder/a</Key><Size>1</Size>\
+    <LastModified>2026-01-01T00:00:00Z</LastModified></Contents></ListBucketResult>";
 
 /// Returns a store backed by a mock server. The server calls `answer` with the head of each request
 /// to get the response status and body.
