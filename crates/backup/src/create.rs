@@ -135,12 +135,6 @@ impl Repository {
         let Content { snapshots, floors, time_ms } =
             written.inspect_err(|_| drop(objects.delete_all()))?;
 
-        // Key families require level 5. An older binary would ignore them, and load a standby that
-        // cannot find its keys.
-        let feature_level = match layout.key_families.is_empty() {
-            true => log.feature_level(),
-            false => log.feature_level().max(FeatureLevel::FIFTH),
-        };
         let manifest = Manifest {
             name,
             cluster_id,
@@ -150,7 +144,7 @@ impl Repository {
             data_bytes: objects.data_bytes.load(Relaxed),
             stored_bytes: objects.stored_bytes.load(Relaxed),
             id,
-            feature_level,
+            feature_level: log.feature_level(),
             key_iterations: passphrase.map(|passphrase| passphrase.iterations),
             snapshots,
             floors,
@@ -250,7 +244,7 @@ fn snapshot_from_record(partition: PartitionId, record: Bytes) -> Result<Snapsho
     let succeeds = match state.role {
         Role::Standby(_) => return Err(Error::Unavailable(Refusal::Standby.to_string())),
         Role::Promoted { token } => Some(token),
-        Role::Primary | Role::Demoted { .. } => None,
+        Role::Primary | Role::Demoted { .. } | Role::Superseded { .. } => None,
     };
 
     let keys =

@@ -42,7 +42,7 @@ pub const LEVELS: [Level; 5] = [
     Level {
         version: "0.5.0",
         adds: "key families; placement by joint work and by load; a backup id for an independent \
-               copy of a cluster",
+               copy of a cluster; the successor of a demoted cluster",
     },
 ];
 
@@ -56,7 +56,7 @@ impl FeatureLevel {
     /// The level that added indexed timers, FIFO groups, and replicas that discard their outdated
     /// state to make way for a snapshot.
     pub const FOURTH: FeatureLevel = FeatureLevel(4);
-    /// The level that added key families and ties. It does not change log entries or rows.
+    /// The level that added key families, ties, and the successor of a demoted cluster.
     pub const FIFTH: FeatureLevel = FeatureLevel(5);
     /// The oldest level at which this version serves clients. This version can still apply log
     /// entries from older levels.
@@ -67,7 +67,7 @@ impl FeatureLevel {
     /// The newest level that this version supports.
     pub const NEWEST: FeatureLevel = FeatureLevel(LEVELS.len() as u32);
     /// The newest level that extended the format of log entries or rows.
-    pub const NEWEST_DATA_LEVEL: FeatureLevel = FeatureLevel::FOURTH;
+    pub const NEWEST_DATA_LEVEL: FeatureLevel = FeatureLevel::FIFTH;
 
     /// Returns the level of the log entries and rows in a cluster at this level. That is the only
     /// level that a reader of the cluster's backups must support. A level that this version does
@@ -100,7 +100,7 @@ mod tests {
     fn data_level_is_the_last_level_that_changed_the_data_unless_it_is_unknown() {
         assert_eq!(
             [1, 2, 3, 4, 5].map(|level| FeatureLevel(level).data_level().0),
-            [1, 2, 3, 4, 4]
+            [1, 2, 3, 4, 5]
         );
         let unknown = FeatureLevel(FeatureLevel::NEWEST.0 + 1);
         assert_eq!(unknown.data_level(), unknown);

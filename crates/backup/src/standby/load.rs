@@ -119,8 +119,12 @@ fn replaced(status: &StandbyStatus, snapshot: &Snapshot) -> Result<u64> {
     match status.role {
         Role::Primary if status.is_empty => Ok(0),
         Role::Standby(ref standby) => Ok(standby.id),
-        Role::Demoted { token } if snapshot.succeeds == Some(token) => Ok(token),
-        Role::Demoted { .. } => Err(Error::Refused(
+        Role::Demoted { token } | Role::Superseded { token, .. }
+            if snapshot.succeeds == Some(token) =>
+        {
+            Ok(token)
+        }
+        Role::Demoted { .. } | Role::Superseded { .. } => Err(Error::Refused(
             "the newest backup is not from a standby that has taken over from this cluster, so \
              this cluster keeps its data: back up that standby after its planned promotion"
                 .into(),

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use flin_batch::Batch;
 use flin_storage::ids::{
-    GroupId, HandoverId, LogIndex, NodeId, PartitionId, ReplicaId, Term, Timestamp,
+    ClusterId, GroupId, HandoverId, LogIndex, NodeId, PartitionId, ReplicaId, Term, Timestamp,
 };
 use flin_storage::membership::Configuration;
 use flin_storage::merge::Direction;
@@ -90,6 +90,16 @@ macro_rules! ids {
 }
 
 ids!(GroupId, HandoverId, LogIndex, NodeId, PartitionId, ReplicaId, Term, Timestamp);
+
+impl Wire for ClusterId {
+    fn put(&self, out: &mut impl Encoder) {
+        self.0.to_be_bytes().put(out);
+    }
+
+    fn take(input: &mut Decoder) -> Result<Self, Malformed> {
+        Ok(ClusterId(u128::from_be_bytes(input.take()?)))
+    }
+}
 
 impl Wire for Bytes {
     fn put(&self, out: &mut impl Encoder) {

@@ -12,8 +12,15 @@
 //!    |                 ^  Load          |  Stage, Decide, Apply                 |
 //!    |                 +----- Begin ----+                                       |
 //!    |                 |                                                        |
-//!    +--> Demoted -----+       Demoted is also reached from Promoted, and Resume leads back there
+//!    +--> Demoted -----+
+//!            |         |
+//!       Supersede      |
+//!            v         |
+//!        Superseded ---+
 //! ```
+//!
+//! A promoted partition can be demoted too. `Resume` leads from `Demoted` to `Promoted`, and only
+//! `ForceResume` does the same for `Superseded`.
 //!
 //! The invariant is that **only a standby's own steps change its rows, and each step ends its
 //! run.** As a result, nested entries see the same state on every replica that they saw in the

@@ -1,6 +1,7 @@
 //! The steps of a standby in one partition.
 
 use bytes::Bytes;
+use flin_storage::ids::{ClusterId, FeatureLevel};
 
 use crate::codec::{self, wire};
 use crate::reply::Reply;
@@ -42,8 +43,13 @@ pub enum StandbyWrite {
     Open { index_offset: u64 } = 10,
     /// Closes a partition that is serving clients. Transactions that are already prepared continue.
     Demote = 11,
-    /// Reverses a demotion.
+    /// Reverses a demotion, unless the partition has been superseded.
     Resume = 12,
+    /// Allows `successor` to take over, if the partition is still demoted with `token` and has no
+    /// successor yet. Requires feature level 5.
+    Supersede { token: u64, successor: ClusterId } = 13,
+    /// Reverses a demotion even if the partition has been superseded. Requires feature level 5.
+    ForceResume = 14,
 }
 
 /// The status of a partition after a standby step.
@@ -72,6 +78,14 @@ impl StandbyStatus {
 }
 
 impl StandbyWrite {
+    /// Returns the feature level that introduced this step.
+    pub fn feature_level(&self) -> FeatureLevel {
+        match self {
+            StandbyWrite::Supersede { .. } | StandbyWrite::ForceResume => FeatureLevel::FIFTH,
+            _ => FeatureLevel::FOURTH,
+        }
+    }
+
     /// Returns whether this step is rejected when a disk is nearly full. A promotion does not need
     /// any such step.
     pub(crate) fn grows(&self) -> bool {

@@ -1,6 +1,7 @@
 //! The standby and demotion state that is stored in a partition's record.
 
 use bytes::Bytes;
+use flin_storage::ids::ClusterId;
 
 use crate::codec::wire;
 use crate::refusal::Refusal;
@@ -21,6 +22,9 @@ pub enum Role {
     /// The partition serves clients again. A nonzero `token` identifies a demotion of the source,
     /// and means that this partition has all the data that the source had when it was demoted.
     Promoted { token: u64 } = 3,
+    /// The partition was demoted with `token`, and has since allowed the standby `successor` to
+    /// take over. Only an administrator can make it serve clients again. Requires feature level 5.
+    Superseded { token: u64, successor: ClusterId } = 4,
 }
 
 /// The progress of a standby's partition.
@@ -73,8 +77,24 @@ impl Role {
     pub fn refusal(&self) -> Option<Refusal> {
         match self {
             Role::Primary | Role::Promoted { .. } => None,
-            Role::Demoted { .. } => Some(Refusal::Demoted),
+            Role::Demoted { .. } | Role::Superseded { .. } => Some(Refusal::Demoted),
             Role::Standby(_) => Some(Refusal::Standby),
+        }
+    }
+
+    /// Returns the token of the demotion, if the partition is demoted or superseded.
+    pub fn demotion_token(&self) -> Option<u64> {
+        match self {
+            Role::Demoted { token } | Role::Superseded { token, .. } => Some(*token),
+            _ => None,
+        }
+    }
+
+    /// Returns the standby that the partition has allowed to take over, if any.
+    pub fn successor(&self) -> Option<ClusterId> {
+        match self {
+            Role::Superseded { successor, .. } => Some(*successor),
+            _ => None,
         }
     }
 }

@@ -83,8 +83,10 @@ impl Topology {
 
     /// Returns the feature level of the log entries that this node writes.
     pub fn entry_feature_level(&self) -> FeatureLevel {
-        let newest = FeatureLevel::NEWEST_DATA_LEVEL;
-        if self.allows(newest) { newest } else { FeatureLevel::OLDEST_SERVED }
+        let level = self.cluster.as_ref().map(|cluster| cluster.feature_level);
+        level
+            .unwrap_or_default()
+            .clamp(FeatureLevel::OLDEST_SERVED, FeatureLevel::NEWEST_DATA_LEVEL)
     }
 }
 

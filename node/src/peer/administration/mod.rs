@@ -191,7 +191,7 @@ impl AdminHandler {
         let record = spawn_blocking(|| hosted.into_iter().find_map(load)).await;
         match record.ok().flatten().map(|record| record.role) {
             Some(Role::Standby(_)) => "standby",
-            Some(Role::Demoted { .. }) => "demoted",
+            Some(Role::Demoted { .. } | Role::Superseded { .. }) => "demoted",
             _ => "",
         }
     }

@@ -114,9 +114,13 @@ impl BackupService {
             return Err(unavailable("the cluster is still forming"));
         }
 
-        // A leader running 0.3.0 would be unable to decode these steps.
-        let is_new = matches!(write, RestoreWrite::InquireFormat4 | RestoreWrite::Standby(_));
-        if is_new && !cluster.allows(FeatureLevel::FOURTH) {
+        // A leader that runs an older version would be unable to decode newer steps.
+        let required = match &write {
+            RestoreWrite::Standby(step) => step.feature_level(),
+            RestoreWrite::InquireFormat4 => FeatureLevel::FOURTH,
+            _ => FeatureLevel::FIRST,
+        };
+        if !cluster.allows(required) {
             return Ok(vec![Refusal::NeedsUpgrade.into()]);
         }
 
@@ -161,15 +165,9 @@ impl Backup for BackupService {
             .map(position)
             .buffered(POSITION_CONCURRENCY);
 
-        // Older tools reject a feature level that they do not know, even if they could read the
-        // data. That is intentional when there are key families, which those tools would omit.
-        let feature_level = match cluster.key_families.is_empty() {
-            true => cluster.feature_level.data_level(),
-            false => cluster.feature_level.data_level().max(FeatureLevel::FIFTH),
-        };
         Ok(Response::new(GetPositionsResponse {
             cluster_id: self.backup_id(&cluster)?.to_string(),
-            feature_level: feature_level.0,
+            feature_level: cluster.feature_level.data_level().0,
             key_families: cluster.key_families.patterns(),
             may_adopt_key_families: self.layout.may_adopt_families(&cluster),
             tied_partitions: cluster.workload.tied().iter().map(|id| id.0.into()).collect(),
@@ -251,14 +249,14 @@ impl Backup for BackupService {
         let is_demoted = request.into_inner().demoted;
         let step = if is_demoted { StandbyWrite::Demote } else { StandbyWrite::Resume };
         let id = rand::random::<u64>().max(1);
-        for reply in self.send(id, RestoreWrite::Standby(step), None).await? {
-            let reason = match StandbyStatus::from_reply(reply).map(|status| status.role) {
-                None => Refusal::NeedsUpgrade,
-                Some(Role::Standby(_)) => Refusal::Standby,
-                Some(Role::Primary | Role::Promoted { .. }) if is_demoted => Refusal::Restoring,
-                Some(_) => continue,
-            };
-            return Err(Status::failed_precondition(reason.to_string()));
+
+        // The first partition decides between an undo and a takeover, so no other partition may
+        // reopen before it has.
+        let targets = if is_demoted { &[None][..] } else { &[Some(0), None] };
+        for only in targets {
+            for reply in self.send(id, RestoreWrite::Standby(step.clone()), *only).await? {
+                check_demotion(reply, is_demoted).map_err(Status::failed_precondition)?;
+            }
         }
         Ok(Response::new(SetDemotedResponse {}))
     }
@@ -293,6 +291,23 @@ impl Backup for BackupService {
         let now_s = self.clock.now().0 / 1_000;
         self.layout.adopt_ties(&*self.cluster()?, request.get_ref(), now_s).await?;
         Ok(Response::new(AdoptTiesResponse {}))
+    }
+}
+
+/// Checks a partition's reply to a demotion, or to its undo if `is_demoted` is false. Returns the
+/// reason if the partition has rejected the change.
+fn check_demotion(reply: Reply, is_demoted: bool) -> Result<(), String> {
+    match StandbyStatus::from_reply(reply).map(|status| status.role) {
+        None => Err(Refusal::NeedsUpgrade.to_string()),
+        Some(Role::Standby(_)) => Err(Refusal::Standby.to_string()),
+        Some(Role::Primary | Role::Promoted { .. }) if is_demoted => {
+            Err(Refusal::Restoring.to_string())
+        }
+        Some(Role::Superseded { successor, .. }) if !is_demoted => Err(format!(
+            "cluster {successor} has taken over, so this cluster stays closed: make it a standby of \
+             that cluster, or delete that cluster and run `flin cluster demote --undo --force`"
+        )),
+        Some(_) => Ok(()),
     }
 }
 

@@ -23,7 +23,7 @@ use crate::transaction::Phase;
 use crate::transaction::intents::Intents;
 
 pub(super) fn apply(context: &mut ApplyContext<'_>, id: u64, write: StandbyWrite) -> Result<Reply> {
-    if !context.allows_format_4() {
+    if context.buffer.ledger.level < write.feature_level() {
         return Ok(Refusal::NeedsUpgrade.into());
     }
     let mut cursor = match (&write, &context.state.role) {
@@ -44,7 +44,13 @@ pub(super) fn apply(context: &mut ApplyContext<'_>, id: u64, write: StandbyWrite
             let index = context.buffer.log_index().0.to_be_bytes();
             Role::Demoted { token: xxh3_64_with_seed(&index, id).max(1) }
         }
-        (Role::Demoted { .. }, StandbyWrite::Resume) => Role::Promoted { token: 0 },
+        (Role::Demoted { token }, StandbyWrite::Supersede { token: expected, successor })
+            if token == expected =>
+        {
+            Role::Superseded { token, successor }
+        }
+        (Role::Demoted { .. }, StandbyWrite::Resume | StandbyWrite::ForceResume)
+        | (Role::Superseded { .. }, StandbyWrite::ForceResume) => Role::Promoted { token: 0 },
         (Role::Standby(standby), StandbyWrite::Open { index_offset }) if standby.id == id => {
             open(context, standby, index_offset)?
         }
@@ -67,7 +73,7 @@ fn is_empty(context: &ApplyContext<'_>) -> bool {
 fn may_begin(role: &Role, id: u64, replaces: u64, is_empty: bool) -> bool {
     match role {
         Role::Primary => replaces == 0 && is_empty,
-        Role::Demoted { token } => replaces == *token,
+        Role::Demoted { token } | Role::Superseded { token, .. } => replaces == *token,
         Role::Standby(old) => replaces == old.id && id != old.id && old.phase != Promoting,
         Role::Promoted { .. } => false,
     }
@@ -158,5 +164,5 @@ fn open(context: &mut ApplyContext<'_>, standby: Box<Standby>, index_offset: u64
     (state.due_from, state.timers_indexed_until) = (source.due_from, source.timers_indexed_until);
     let index_offset = index_offset.max(state.restore.index_offset);
     state.restore = RestoreState { index_offset, ..RestoreState::default() };
-    Ok(Role::Promoted { token: if let Role::Demoted { token } = source.role { token } else { 0 } })
+    Ok(Role::Promoted { token: source.role.demotion_token().unwrap_or(0) })
 }
