@@ -25,10 +25,11 @@ mod topic;
 mod user;
 
 pub use backup::{
-    BackupStore, BackupSummary, BootstrapSpec, Demotion, FlinBackup, FlinBackupSchedule,
-    FlinBackupScheduleSpec, FlinBackupScheduleStatus, FlinBackupSpec, FlinBackupStatus, LogArchive,
-    Promotion, RestoreFrom, Retention, S3Store, StandbyPhase, StandbySpec, StandbyStatus,
-    TransferPhase, TransferProgress, TransferStatus, VolumeStore,
+    AzureStore, BackupStore, BackupSummary, BootstrapSpec, Demotion, FlinBackup,
+    FlinBackupSchedule, FlinBackupScheduleSpec, FlinBackupScheduleStatus, FlinBackupSpec,
+    FlinBackupStatus, GcsStore, LogArchive, Promotion, RestoreFrom, Retention, S3Store,
+    StandbyPhase, StandbySpec, StandbyStatus, TransferPhase, TransferProgress, TransferStatus,
+    VolumeStore,
 };
 pub use cluster::{FlinCluster, FlinClusterSpec};
 pub use collection::CollectionStatus;

@@ -15,4 +15,4 @@ pub use schedule::{
 pub use single::{FlinBackup, FlinBackupSpec, FlinBackupStatus};
 pub use standby::{Demotion, Promotion, StandbyPhase, StandbySpec, StandbyStatus};
 pub use status::{BackupSummary, TransferPhase, TransferProgress, TransferStatus};
-pub use store::{BackupStore, Retention, S3Store, VolumeStore};
+pub use store::{AzureStore, BackupStore, GcsStore, Retention, S3Store, VolumeStore};

@@ -3,22 +3,35 @@
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
 
-/// Where backups are stored: in S3 or on a volume. Clusters can share a store.
+/// Where backups are stored: in S3, Google Cloud Storage or Azure Blob Storage, or on a volume.
+/// Clusters can share a store.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[x_kube(validation = Rule::new("has(self.s3) != has(self.volume)").message(
-    "a store needs either s3 or volume"
-))]
+#[x_kube(
+    validation = Rule::new(
+        "(has(self.s3) ? 1 : 0) + (has(self.gcs) ? 1 : 0) + (has(self.azure) ? 1 : 0) \
+         + (has(self.volume) ? 1 : 0) == 1"
+    )
+    .message("a store needs exactly one of s3, gcs, azure and volume")
+)]
 #[serde(rename_all = "camelCase")]
 pub struct BackupStore {
     /// A bucket in S3 or an S3-compatible service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub s3: Option<S3Store>,
 
+    /// A bucket in Google Cloud Storage. Requires nodes of version 0.5.0 or later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gcs: Option<GcsStore>,
+
+    /// A container in Azure Blob Storage. Requires nodes of version 0.5.0 or later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub azure: Option<AzureStore>,
+
     /// A persistent volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volume: Option<VolumeStore>,
 
-    /// The directory in the bucket or on the volume, for example `flin/daily`.
+    /// The directory in the bucket, container or volume, for example `flin/daily`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 512), regex(pattern = r"^\w[-.\w]*(/\w[-.\w]*)*/?$"))]
     pub path: Option<String>,
@@ -64,7 +77,80 @@ pub struct S3Store {
     #[schemars(length(min = 1, max = 253))]
     pub credentials_secret_name: Option<String>,
 
-    /// The name of a ServiceAccount whose pods get credentials from the cloud provider.
+    /// The name of a ServiceAccount whose pods get credentials from AWS, through EKS Pod Identity
+    /// or IAM roles for service accounts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub service_account_name: Option<String>,
+}
+
+/// A bucket in Google Cloud Storage.
+#[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[x_kube(
+    validation = Rule::new("has(self.credentialsSecretName) != has(self.serviceAccountName)")
+        .message("gcs needs either credentialsSecretName or serviceAccountName")
+)]
+#[serde(rename_all = "camelCase")]
+pub struct GcsStore {
+    /// The name of the bucket.
+    #[schemars(length(max = 222), regex(pattern = r"^[a-z0-9][-._a-z0-9]*$"))]
+    pub bucket: String,
+
+    /// The URL of a regional or private endpoint. Defaults to `https://storage.googleapis.com`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 512), regex(pattern = r"^https?://[^\s$?]+$"))]
+    pub endpoint: Option<String>,
+
+    /// The name of a Secret whose `GOOGLE_SERVICE_ACCOUNT_KEY` key contains the JSON key file of a
+    /// Google service account.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub credentials_secret_name: Option<String>,
+
+    /// The name of a ServiceAccount whose pods get credentials through Workload Identity Federation
+    /// for GKE.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub service_account_name: Option<String>,
+}
+
+/// A container in Azure Blob Storage.
+#[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[x_kube(
+    validation = Rule::new(
+        "(has(self.credentialsSecretName) ? 1 : 0) + (has(self.sasSecretName) ? 1 : 0) \
+         + (has(self.serviceAccountName) ? 1 : 0) == 1"
+    )
+    .message(
+        "azure needs exactly one of credentialsSecretName, sasSecretName and serviceAccountName"
+    )
+)]
+#[serde(rename_all = "camelCase")]
+pub struct AzureStore {
+    /// The name of the storage account.
+    #[schemars(length(max = 24), regex(pattern = r"^[a-z0-9]+$"))]
+    pub account: String,
+
+    /// The name of the container.
+    #[schemars(length(max = 63), regex(pattern = r"^[a-z0-9][-a-z0-9]*$"))]
+    pub container: String,
+
+    /// The URL of the account's blob service. Defaults to `https://ACCOUNT.blob.core.windows.net`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 512), regex(pattern = r"^https?://[^\s$?]+$"))]
+    pub endpoint: Option<String>,
+
+    /// The name of a Secret with the key `AZURE_STORAGE_ACCOUNT_KEY`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub credentials_secret_name: Option<String>,
+
+    /// The name of a Secret whose `AZURE_STORAGE_SAS_TOKEN` key contains a shared access signature.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub sas_secret_name: Option<String>,
+
+    /// The name of a ServiceAccount whose pods get credentials through Microsoft Entra Workload ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub service_account_name: Option<String>,

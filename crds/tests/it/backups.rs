@@ -7,10 +7,23 @@ fn store_needs_exactly_one_location_and_one_kind_of_credentials() {
     let mut schedule: FlinBackupSchedule = serde_yaml::from_str(example).unwrap();
     schedule.validate_cel().unwrap();
     let s3 = json!(schedule.spec.store.s3);
+    let gcs = json!({"bucket": "b", "serviceAccountName": "a"});
+    let azure = json!({"account": "a", "container": "c", "sasSecretName": "s"});
+    let mut azure_twice = azure.clone();
+    azure_twice["serviceAccountName"] = json!("a");
+
+    for store in [json!({"gcs": gcs}), json!({"azure": azure})] {
+        schedule.spec.store = serde_json::from_value(store).unwrap();
+        schedule.validate_cel().unwrap();
+    }
     for (store, message) in [
-        (json!({}), "either s3 or volume"),
-        (json!({"s3": s3, "volume": {"claimName": "c"}}), "either s3 or volume"),
-        (json!({"s3": {"bucket": "b"}}), "either credentialsSecretName or serviceAccountName"),
+        (json!({}), "exactly one of s3"),
+        (json!({"s3": s3, "volume": {"claimName": "c"}}), "exactly one of s3"),
+        (json!({"s3": s3, "gcs": gcs, "azure": azure}), "exactly one of s3"),
+        (json!({"s3": {"bucket": "b"}}), "s3 needs either credentialsSecretName"),
+        (json!({"gcs": {"bucket": "b"}}), "gcs needs either credentialsSecretName"),
+        (json!({"azure": {"account": "a", "container": "c"}}), "azure needs exactly one"),
+        (json!({"azure": azure_twice}), "azure needs exactly one"),
     ] {
         schedule.spec.store = serde_json::from_value(store).unwrap();
         assert!(schedule.validate_cel().unwrap_err().to_string().contains(message));

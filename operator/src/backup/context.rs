@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use flin_crds::{FlinCluster, Phase, names};
+use flin_crds::{BackupStore, FlinCluster, Phase, names};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::core::object::HasStatus;
 
@@ -41,11 +41,13 @@ impl Context {
         publish(&self.operator, object, ClusterEvent::warning(reason, message)).await;
     }
 
-    /// Returns the pod builder for a cluster, or the reason why the cluster cannot be backed up.
+    /// Returns the pod builder for a cluster, or the reason why the cluster cannot be backed up to
+    /// `store`.
     pub(super) async fn find_cluster(
         &self,
         namespace: &str,
         name: &str,
+        store: &BackupStore,
     ) -> Result<Result<PodBuilder, String>> {
         let at = (&self.operator.client, namespace);
         let cluster = read::<FlinCluster>(at, name.to_owned()).await?;
@@ -54,7 +56,8 @@ impl Context {
             check_cluster(&cluster)?;
             nodes.and_then(|nodes| PodBuilder::new(&cluster, &nodes)).ok_or("has no nodes")
         });
-        Ok(builder.map_err(|problem| format!("FlinCluster {name} {problem}")))
+        let builder = builder.map_err(|problem| format!("FlinCluster {name} {problem}"));
+        Ok(builder.and_then(|pods| Ok(pods.check_store(store).map(|()| pods)?)))
     }
 }
 

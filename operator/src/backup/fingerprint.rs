@@ -12,7 +12,8 @@ use kube::{Client, ResourceExt};
 use ring::hmac;
 use serde_json::{Value, json};
 
-use crate::backup::pod::{KEY_PASSPHRASE, KEYS_S3};
+use crate::backup::pod::KEY_PASSPHRASE;
+use crate::backup::store::StoreAccess;
 use crate::observe::{Result, Source, read};
 use crate::requests::namespace_of;
 use crate::secrets::text;
@@ -37,19 +38,34 @@ pub(super) async fn fingerprint(
         return Ok(None);
     };
 
-    let credentials = store.s3.as_ref().and_then(|s3| s3.credentials_secret_name.as_ref());
+    let credentials = match StoreAccess::new(store).secret {
+        Some(secret) => secret_values(at, Some(secret.name), secret.keys).await?,
+        None => Value::Null,
+    };
+
+    // Existing backups carry fingerprints of this array. If its form changed, an upgrade of the
+    // operator would start a new backup for every schedule.
     let parts = json!([
         cluster.status.as_ref().and_then(|status| Some(&status.bootstrap.as_ref()?.cluster_id)),
-        store.s3,
+        cloud_spec(store),
         claim_uid(at, store).await?,
         store.path.as_deref().map(|path| path.trim_end_matches('/')),
         secret_values(at, store.encryption_secret_name.as_ref(), &[KEY_PASSPHRASE]).await?,
-        secret_values(at, credentials, &KEYS_S3).await?,
+        credentials,
     ]);
 
     let key = hmac::Key::new(hmac::HMAC_SHA256, key.as_bytes());
     let tag = hmac::sign(&key, parts.to_string().as_bytes());
     Ok(Some(hex::encode(&tag.as_ref()[..FINGERPRINT_BYTES])))
+}
+
+/// Returns the part of the spec that describes the bucket or container, or null for a volume.
+fn cloud_spec(store: &BackupStore) -> Value {
+    match store {
+        BackupStore { gcs: Some(gcs), .. } => json!({"gcs": gcs}),
+        BackupStore { azure: Some(azure), .. } => json!({"azure": azure}),
+        BackupStore { s3, .. } => json!(s3),
+    }
 }
 
 /// Returns the name and UID of the store's volume claim. The UID matters because a claim that is

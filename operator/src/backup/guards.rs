@@ -3,7 +3,8 @@
 use flin_crds::PodTemplate;
 use serde_json::Value;
 
-use super::pod::{CONTAINER, DIRECTORY_SCRATCH, DIRECTORY_STORE, KEYS_S3};
+use super::pod::{CONTAINER, DIRECTORY_AZURE_TOKEN, DIRECTORY_SCRATCH, VOLUME_AZURE_TOKEN};
+use super::store::{CREDENTIAL_KEYS, DIRECTORY_STORE};
 use crate::pod_template::PodPatch;
 use crate::pod_template::guards::{check_mounts, check_unset, check_volumes, elements, name};
 
@@ -23,7 +24,7 @@ const CONTAINER_FIELDS: [(&str, &str); 4] = [
 ];
 /// The environment variables that select the cluster, store and passphrase. If they differed from
 /// the spec, the status would describe backups that a restore cannot find.
-const VARIABLES: [&str; 12] = [
+const VARIABLES: [&str; 15] = [
     "FLIN_ADDRESS",
     "FLIN_USER",
     "FLIN_PASSWORD",
@@ -36,9 +37,13 @@ const VARIABLES: [&str; 12] = [
     "AWS_ENDPOINT",
     "AWS_ENDPOINT_URL",
     "AWS_ENDPOINT_URL_S3",
+    "GOOGLE_BASE_URL",
+    "AZURE_STORAGE_ACCOUNT_NAME",
+    "AZURE_STORAGE_ENDPOINT",
 ];
-const VOLUMES: [&str; 3] = ["backups", "scratch", "credentials"];
-const DIRECTORIES: [&str; 3] = [DIRECTORY_STORE, DIRECTORY_SCRATCH, "/etc/flin/credentials"];
+const VOLUMES: [&str; 4] = ["backups", "scratch", "credentials", VOLUME_AZURE_TOKEN];
+const DIRECTORIES: [&str; 4] =
+    [DIRECTORY_STORE, DIRECTORY_SCRATCH, DIRECTORY_AZURE_TOKEN, "/etc/flin/credentials"];
 
 /// Parses and validates a patch. The error names the first field that is unknown, malformed or
 /// protected.
@@ -63,7 +68,9 @@ fn check_container(container: &Value) -> Result<(), String> {
         ));
     }
     check_unset(container, &CONTAINER_FIELDS)?;
-    let is_protected = |variable: &&str| VARIABLES.contains(variable) || KEYS_S3.contains(variable);
+    let is_protected = |variable: &&str| {
+        VARIABLES.contains(variable) || CREDENTIAL_KEYS.iter().any(|keys| keys.contains(variable))
+    };
     if let Some(variable) = elements(&container["env"]).map(name).find(is_protected) {
         return Err(format!("env[{variable}] cannot be set: it is derived from cluster and store"));
     }

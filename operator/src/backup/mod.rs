@@ -17,6 +17,7 @@ pub mod restore;
 pub mod schedule;
 pub mod single;
 pub(crate) mod standby;
+mod store;
 
 pub(crate) use closure::ClientBlock;
 pub(crate) use cluster_step::ClusterStep;

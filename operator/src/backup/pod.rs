@@ -3,27 +3,33 @@
 
 use std::collections::BTreeMap;
 
-use flin_crds::{BackupStore, FlinCluster, Quantity as Amount, S3Store, names};
+use flin_crds::{BackupStore, FlinCluster, Quantity as Amount, names};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{
     Affinity, Container, EmptyDirVolumeSource, EnvVar, EnvVarSource, PodAffinity, PodSpec,
-    PodTemplateSpec, ResourceRequirements, SecretKeySelector, Volume,
+    PodTemplateSpec, ResourceRequirements, SecretKeySelector, ServiceAccountTokenProjection,
+    Volume, VolumeProjection,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::core::ObjectMeta;
 use kube::{Resource, ResourceExt};
 use sha2::{Digest, Sha256};
 
+use super::store::{DIRECTORY_STORE, OPTIONAL_KEY, StoreAccess};
 use crate::apply;
 use crate::desired::SerializeError;
 use crate::object_parts::{
-    claim_volume, env_var_from, mount, same_host_affinity_term, string_map, variable,
+    claim_volume, env_var_from, mount, projected_volume, same_host_affinity_term, string_map,
+    variable,
 };
 use crate::pod_template::PodPatch;
 use crate::tls::connect_pod;
+use crate::version::Version;
 
 /// The minimum feature level at which a cluster can be backed up and restored.
 pub(super) const FEATURE_LEVEL_MIN: i32 = 2;
+/// The first version whose `flin backup` supports Google Cloud Storage and Azure Blob Storage.
+const GCS_AND_AZURE_VERSION_MIN: Version = Version::new(0, 5, 0);
 pub(super) const CONTAINER: &str = "flin";
 /// The pod label that holds the name of the pod's Job or Deployment.
 pub(super) const LABEL_TASK: &str = "flin.io/backup-task";
@@ -34,14 +40,14 @@ const LABEL_VOLUME: &str = "flin.io/backup-volume";
 /// archive Deployment without its owner, and the operator would never stop it.
 const LABEL_VELERO_EXCLUDE: (&str, &str) = ("velero.io/exclude-from-backup", "true");
 
-pub(super) const DIRECTORY_STORE: &str = "/backups";
+/// The label that makes Azure's webhook add the ServiceAccount's client id and tenant to a pod.
+const LABEL_AZURE_IDENTITY: (&str, &str) = ("azure.workload.identity/use", "true");
+pub(super) const VOLUME_AZURE_TOKEN: &str = "flin-azure-token";
+pub(super) const DIRECTORY_AZURE_TOKEN: &str = "/etc/flin/azure";
+
 pub(super) const DIRECTORY_SCRATCH: &str = "/scratch";
 /// The key of the passphrase in the encryption Secret.
 pub(super) const KEY_PASSPHRASE: &str = "passphrase";
-/// The keys in the S3 credentials Secret.
-pub(super) const KEYS_S3: [&str; 3] = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", OPTIONAL_KEY];
-/// The only key that may be missing from a Secret.
-const OPTIONAL_KEY: &str = "AWS_SESSION_TOKEN";
 
 const CPU_REQUEST_MILLIS: u128 = 50;
 const CPU_LIMIT_MILLIS_MAX: u128 = 1000;
@@ -84,10 +90,25 @@ impl PodBuilder {
         Some(Self { cluster: cluster.clone(), node_pod, node })
     }
 
+    /// Checks that the nodes' image, which the pod runs too, supports the store. If the image's tag
+    /// is not a version, the version that the nodes report decides.
+    pub(super) fn check_store(&self, store: &BackupStore) -> Result<(), &'static str> {
+        let tagged = self.node.image.as_deref().and_then(Version::from_image);
+        let reported = || Version::parse(self.cluster.status.as_ref()?.version.as_ref()?);
+        let is_too_old =
+            tagged.or_else(reported).is_some_and(|version| version < GCS_AND_AZURE_VERSION_MIN);
+
+        if is_too_old && (store.gcs.is_some() || store.azure.is_some()) {
+            return Err("gcs and azure stores need nodes of version 0.5.0 or later: upgrade the \
+                        cluster's image, or use an s3 or volume store");
+        }
+        Ok(())
+    }
+
     pub(super) fn build(&self, task: Task<'_>) -> apply::Result<PodTemplateSpec> {
         let nodes = self.node_pod.clone();
         let store = task.store;
-        let account = store.s3.as_ref().and_then(|s3| s3.service_account_name.clone());
+        let account = StoreAccess::new(store).service_account.cloned();
         let mut pod = PodSpec {
             containers: vec![self.container(store, task.arguments)],
             service_account_name: account.or(nodes.service_account_name),
@@ -113,6 +134,10 @@ impl PodBuilder {
         }
         if let Some(volume) = &store.volume {
             labels.extend(mount_store(&mut pod, &volume.claim_name));
+        }
+        if store.azure.as_ref().is_some_and(|azure| azure.service_account_name.is_some()) {
+            mount_azure_token(&mut pod);
+            labels.extend(string_map([LABEL_AZURE_IDENTITY]));
         }
         connect_pod(&mut pod, &self.cluster);
 
@@ -184,9 +209,8 @@ pub(super) fn short_hash(text: &str) -> String {
 }
 
 fn environment(store: &BackupStore) -> Vec<EnvVar> {
-    let root =
-        store.s3.as_ref().map_or(DIRECTORY_STORE.to_owned(), |s3| format!("s3://{}", s3.bucket));
-    let location = format!("{root}/{}", store.path.as_deref().unwrap_or_default());
+    let access = StoreAccess::new(store);
+    let location = format!("{}/{}", access.root, store.path.as_deref().unwrap_or_default());
     let mut variables = vec![
         variable("FLIN_BACKUP_STORE", location.trim_end_matches('/')),
         variable("FLIN_BACKUP_RESULT_FILE", "/dev/termination-log"),
@@ -194,17 +218,16 @@ fn environment(store: &BackupStore) -> Vec<EnvVar> {
     variables.extend(store.bytes_per_second.iter().map(|rate| variable("FLIN_BACKUP_RATE", rate)));
     let passphrase = |name: &String| secret("FLIN_BACKUP_KEY", name, KEY_PASSPHRASE);
     variables.extend(store.encryption_secret_name.iter().map(passphrase));
-    variables.extend(store.s3.iter().flat_map(s3_environment));
-    variables
-}
 
-fn s3_environment(s3: &S3Store) -> Vec<EnvVar> {
-    let credentials = |name: &String| KEYS_S3.map(|key| secret(key, name, key));
-    let mut variables: Vec<_> = s3.credentials_secret_name.iter().flat_map(credentials).collect();
-    let is_ambient = s3.service_account_name.is_some();
-    variables.extend(is_ambient.then(|| variable("FLIN_BACKUP_AMBIENT_CREDENTIALS", "true")));
-    variables.extend(s3.endpoint.iter().map(|url| variable("AWS_ENDPOINT_URL", url)));
-    variables.extend(s3.region.iter().map(|region| variable("AWS_REGION", region)));
+    if let Some(credentials) = access.secret {
+        variables.extend(credentials.keys.iter().map(|key| secret(key, credentials.name, key)));
+    }
+    if access.service_account.is_some() {
+        variables.push(variable("FLIN_BACKUP_AMBIENT_CREDENTIALS", "true"));
+    }
+    for (name, value) in access.settings {
+        variables.extend(value.map(|value| variable(name, value)));
+    }
     variables
 }
 
@@ -253,6 +276,31 @@ fn mount_store(pod: &mut PodSpec, claim: &str) -> BTreeMap<String, String> {
     });
     pod.affinity = Some(Affinity { pod_affinity, ..Affinity::default() });
     label
+}
+
+/// Mounts a ServiceAccount token that only Microsoft Entra accepts. Azure's webhook would add such
+/// a token too, but if the webhook is missing, a pod without a token would silently use the identity
+/// of its Kubernetes node.
+fn mount_azure_token(pod: &mut PodSpec) {
+    let token = ServiceAccountTokenProjection {
+        audience: Some("api://AzureADTokenExchange".to_owned()),
+        expiration_seconds: Some(3600),
+        path: "token".to_owned(),
+        ..ServiceAccountTokenProjection::default()
+    };
+    let file =
+        variable("AZURE_FEDERATED_TOKEN_FILE", format!("{DIRECTORY_AZURE_TOKEN}/{}", token.path));
+    let source = VolumeProjection { service_account_token: Some(token), ..Default::default() };
+    let volume = projected_volume(VOLUME_AZURE_TOKEN, vec![source], None);
+    pod.volumes.get_or_insert_default().push(volume);
+
+    let container = &mut pod.containers[0];
+    container.env.get_or_insert_default().push(file);
+    container.volume_mounts.get_or_insert_default().push(mount(
+        VOLUME_AZURE_TOKEN,
+        DIRECTORY_AZURE_TOKEN,
+        true,
+    ));
 }
 
 fn add_volume(pod: &mut PodSpec, directory: &str, volume: Volume) {

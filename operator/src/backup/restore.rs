@@ -86,7 +86,8 @@ async fn advance(step: ClusterStep<'_>, from: &RestoreFrom) -> Result<TransferSt
             return Ok(TransferStatus::new(Failed, message));
         }
     };
-    let pods = match pod_builder(step) {
+    let pods = match pod_builder(step).and_then(|pods| pods.check_store(&from.store).map(|()| pods))
+    {
         Ok(pods) => pods,
         Err(waiting) => return Ok(TransferStatus::new(Pending, waiting)),
     };

@@ -124,10 +124,11 @@ async fn start(
         Ok(patch) => patch,
         Err(invalid) => return Ok(TransferStatus::new(Failed, format!("spec.{invalid}"))),
     };
-    let pods = match context.find_cluster(namespace, &backup.spec.cluster).await? {
-        Ok(pods) => pods,
-        Err(problem) => return Ok(TransferStatus::new(Pending, problem)),
-    };
+    let pods =
+        match context.find_cluster(namespace, &backup.spec.cluster, &backup.spec.store).await? {
+            Ok(pods) => pods,
+            Err(problem) => return Ok(TransferStatus::new(Pending, problem)),
+        };
 
     let is_extra = backup.annotations().contains_key(history::ANNOTATION_EXTRA)
         || history::may_have_applied_retention(applier.client, backup, &pods.cluster).await?;

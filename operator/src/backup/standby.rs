@@ -113,6 +113,9 @@ async fn follow(
         Ok(pods) => pods,
         Err(waiting) => return Ok(StandbyStatus { message: waiting.to_owned(), ..status }),
     };
+    if let Err(problem) = pods.check_store(&spec.store) {
+        return Ok(with_problem(status, problem));
+    }
     let patch = match guards::parse(spec.pod_template.as_ref()) {
         Ok(patch) => patch,
         Err(invalid) => return Ok(with_problem(status, format!("spec.standby.{invalid}"))),

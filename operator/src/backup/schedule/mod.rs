@@ -174,7 +174,7 @@ async fn find_source(
 ) -> Result<Result<Source, String>> {
     let namespace = namespace_of(schedule);
     let cluster = &schedule.spec.cluster;
-    let pods = match context.find_cluster(namespace, cluster).await? {
+    let pods = match context.find_cluster(namespace, cluster, &schedule.spec.store).await? {
         Ok(pods) => pods,
         Err(problem) => return Ok(Err(problem)),
     };

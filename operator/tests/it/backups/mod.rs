@@ -1,6 +1,7 @@
 //! Tests for backups, schedules and restores. The tests simulate the Job controller and the
 //! kubelet.
 
+mod clouds;
 mod pods;
 mod recreated;
 mod restores;

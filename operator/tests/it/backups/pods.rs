@@ -81,6 +81,8 @@ async fn template_that_would_break_the_backup_is_rejected_with_its_field() {
         (flin("args", json!(["list"])), "args cannot"),
         (flin("env", json!([{"name": "FLIN_BACKUP_STORE", "value": "/tmp"}])), "env[FLIN_BACKUP"),
         (flin("env", json!([{"name": "AWS_ENDPOINT_URL_S3", "value": "x"}])), "env[AWS_ENDPOINT"),
+        (flin("env", json!([{"name": "GOOGLE_BASE_URL", "value": "x"}])), "env[GOOGLE_BASE"),
+        (flin("env", json!([{"name": "AZURE_STORAGE_SAS_TOKEN", "value": "x"}])), "env[AZURE"),
         (flin("volumeMounts", json!([{"name": "x", "mountPath": "/backups/a"}])), "[/backups/a]"),
     ] {
         create_with_template(&test, &json!({"spec": pod}));

@@ -18,6 +18,14 @@ fn bucket() -> Value {
     })
 }
 
+fn gcs_bucket() -> Value {
+    json!({"gcs": {"bucket": "b", "credentialsSecretName": "keys"}})
+}
+
+fn azure_container() -> Value {
+    json!({"azure": {"account": "a", "container": "c", "sasSecretName": "keys"}})
+}
+
 fn put_secret(test: &TestCluster, name: &str, key: &str, value: &str) {
     let secret = json!({"data": {key: BASE64_STANDARD.encode(value)}});
     test.api.put(&format!("{SECRETS}/{name}"), secret);
@@ -44,7 +52,8 @@ fn report_archived(test: &TestCluster, time: &str) {
 
 /// Returns a cluster whose schedule has a log archive and is ready at 12:02.
 async fn ready(store: Value) -> TestCluster {
-    let test = TestCluster::new().with_backups().await;
+    let spec = json!({"storage": {"size": "2Gi"}, "image": "flin-node:0.5.0"});
+    let test = TestCluster::with_spec(spec).with_backups().await;
     test.api.put(CLAIM, json!({}));
     set_passphrase(&test, "first");
     put_secret(&test, "keys", "AWS_SECRET_ACCESS_KEY", "first");
@@ -57,9 +66,21 @@ async fn ready(store: Value) -> TestCluster {
 
 #[tokio::test]
 async fn change_needs_a_new_backup_and_then_a_new_archive() {
-    let changes: [(&str, Value, Change); 8] = [
+    let changes: [(&str, Value, Change); 12] = [
         ("passphrase", bucket(), |test| set_passphrase(test, "second")),
         ("keys", bucket(), |test| put_secret(test, "keys", "AWS_SECRET_ACCESS_KEY", "second")),
+        ("gcs key", gcs_bucket(), |test| {
+            put_secret(test, "keys", "GOOGLE_SERVICE_ACCOUNT_KEY", "2")
+        }),
+        ("signature", azure_container(), |test| {
+            put_secret(test, "keys", "AZURE_STORAGE_SAS_TOKEN", "2")
+        }),
+        ("gcs bucket", gcs_bucket(), |test| {
+            test.api.change(SCHEDULE, |own| own["spec"]["store"]["gcs"]["bucket"] = json!("x"));
+        }),
+        ("account", azure_container(), |test| {
+            test.api.change(SCHEDULE, |own| own["spec"]["store"]["azure"]["account"] = json!("x"));
+        }),
         ("lost Secret", bucket(), |test| test.api.remove(&format!("{SECRETS}/phrase"))),
         ("path", bucket(), |test| set_store(test, "path", json!("other"))),
         ("encryption", store(), |test| set_store(test, "encryptionSecretName", json!("phrase"))),
@@ -87,6 +108,23 @@ async fn change_needs_a_new_backup_and_then_a_new_archive() {
         report_archived(&test, "01T12:05");
         assert_eq!(pass(&test, "01T12:05").await, "Settled", "{what}");
         assert_eq!(test.api.event_lines(), [""; 0], "{what}");
+    }
+}
+
+#[tokio::test]
+async fn fingerprints_of_s3_and_volume_stores_are_those_of_earlier_operators() {
+    for (store, expected) in [
+        (bucket(), "8121ee7a1265f389edaf0bf0a7fd7aff"),
+        (store(), "886bb4441a8e184666fc9453063fb634"),
+    ] {
+        let test = ready(store).await;
+        test.api.remove(CLAIM);
+        put_secret(&test, "demo-internal", "operator-password", "password");
+        test.api.change(DEMO, |demo| demo["status"]["bootstrap"]["clusterId"] = json!("id"));
+        pass(&test, "01T12:03").await;
+
+        let backup = test.api.all(BACKUPS).pop().unwrap();
+        assert_eq!(backup["metadata"]["annotations"]["flin.io/backup-fingerprint"], expected);
     }
 }
 
