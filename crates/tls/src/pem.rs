@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use ring::digest::{SHA256, digest};
 use rustls::pki_types::pem::PemObject as _;
@@ -45,9 +45,7 @@ impl Pem {
     /// Returns an [`Error::Invalid`] that names the offending file.
     pub fn check(&self) -> Result<(), Error> {
         let chain = self.certified_key()?.cert;
-        let Range { start, end } = inspect(&self.certificate)?.swap_remove(0).valid;
-        let time = SystemTime::now().max(start).min(end).duration_since(UNIX_EPOCH);
-        let time = UnixTime::since_unix_epoch(time.unwrap_or_default());
+        let time = self.verification_time()?;
         let verified = self.peer_verifier()?.verify_client_cert(&chain[0], &chain[1..], time);
         verified.map(drop).map_err(|error| {
             let problem = format!(
@@ -56,6 +54,37 @@ impl Pem {
             );
             Error::invalid(CERTIFICATE_FILE, problem)
         })
+    }
+
+    /// Returns when clients stop trusting the certificate because its CA or an intermediate
+    /// certificate expires. The other CAs in the bundle do not count. Returns `None` if no CA in
+    /// the bundle has issued the certificate.
+    pub fn issuer_expiry(&self) -> Option<SystemTime> {
+        install_provider();
+        let chain = certificates(CERTIFICATE_FILE, &self.certificate).ok()?;
+        let time = self.verification_time().ok()?;
+        let expiry_if_issuer = |ca: CertificateDer<'static>| {
+            let expiry = describe(&ca).ok()?.valid.end;
+            let mut roots = RootCertStore::empty();
+            roots.add(ca).ok()?;
+            let verifier = WebPkiClientVerifier::builder(Arc::new(roots)).build().ok()?;
+            verifier.verify_client_cert(&chain[0], &chain[1..], time).ok().map(|_| expiry)
+        };
+        let bundle = certificates(CA_FILE, &self.ca).ok()?;
+        let ca_expiry = bundle.into_iter().filter_map(expiry_if_issuer).max()?;
+
+        // The chain has just been verified, so any expired intermediate certificate is not needed.
+        let verified_at = UNIX_EPOCH + Duration::from_secs(time.as_secs());
+        let intermediates = chain[1..].iter().filter_map(|der| describe(der).ok());
+        let expiries = intermediates.map(|info| info.valid.end).filter(|end| *end >= verified_at);
+        Some(expiries.fold(ca_expiry, SystemTime::min))
+    }
+
+    /// Returns the time in the certificate's validity period that is closest to the present.
+    fn verification_time(&self) -> Result<UnixTime, Error> {
+        let Range { start, end } = inspect(&self.certificate)?.swap_remove(0).valid;
+        let time = SystemTime::now().max(start).min(end).duration_since(UNIX_EPOCH);
+        Ok(UnixTime::since_unix_epoch(time.unwrap_or_default()))
     }
 
     /// Writes a node's TLS directory.
@@ -116,19 +145,20 @@ pub struct CertificateInfo {
 /// # Errors
 /// Returns [`Error::Invalid`] if there are no certificates or one is malformed.
 pub fn inspect(pem: &str) -> Result<Vec<CertificateInfo>, Error> {
-    let describe = |der: &CertificateDer<'_>| {
-        let (_, certificate) = x509_parser::parse_x509_certificate(der)
-            .map_err(|error| Error::invalid("a certificate", format!("is malformed: {error}")))?;
-        let from = certificate.validity.not_before;
-        let until = certificate.validity.not_after;
-        let names = certificate.subject_alternative_name().ok().flatten();
-        let names = names.iter().flat_map(|names| &names.value.general_names);
-        Ok(CertificateInfo {
-            valid: from.to_datetime().into()..until.to_datetime().into(),
-            names: names.filter_map(host).collect(),
-        })
-    };
     certificates("the text", pem)?.iter().map(describe).collect()
+}
+
+fn describe(der: &CertificateDer<'_>) -> Result<CertificateInfo, Error> {
+    let (_, certificate) = x509_parser::parse_x509_certificate(der)
+        .map_err(|error| Error::invalid("a certificate", format!("is malformed: {error}")))?;
+    let from = certificate.validity.not_before;
+    let until = certificate.validity.not_after;
+    let names = certificate.subject_alternative_name().ok().flatten();
+    let names = names.iter().flat_map(|names| &names.value.general_names);
+    Ok(CertificateInfo {
+        valid: from.to_datetime().into()..until.to_datetime().into(),
+        names: names.filter_map(host).collect(),
+    })
 }
 
 /// Reads a file with the certificates of one or more CAs.

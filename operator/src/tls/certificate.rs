@@ -94,6 +94,6 @@ pub(super) fn lifetime_left(pem: &str, now: Timestamp) -> f64 {
     validity(pem).and_then(share).unwrap_or_default()
 }
 
-fn validity(pem: &str) -> Option<Range<SystemTime>> {
+pub(super) fn validity(pem: &str) -> Option<Range<SystemTime>> {
     Some(inspect(pem).ok()?.into_iter().next()?.valid)
 }

@@ -6,7 +6,7 @@ use flin_crds::{Tls, TlsMode, reason};
 use flin_tls::{Authority, Error, Pem};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use super::certificate::{lifetime_left, validity_period};
+use super::certificate::{lifetime_left, validity, validity_period};
 use super::state::{StoredAuthority, TlsState};
 use crate::nodes::LoadedTls;
 use crate::not_ready::NotReady;
@@ -18,8 +18,9 @@ const CA_LIFETIME: Duration = Duration::from_secs(3_650 * DAY_SECONDS);
 const RENEWAL_THRESHOLD: f64 = 1.0 / 3.0;
 /// When less than this fraction of its lifetime remains, the certificate is replaced even if some
 /// nodes or clients may not trust the new CA yet, because an expired certificate would lock all of
-/// them out.
+/// them out. The lifetime ends early if the certificate's CA expires first.
 const URGENT_RENEWAL_THRESHOLD: f64 = 0.1;
+const TIME_FORMAT: &str = "%Y-%m-%d %H:%M UTC";
 
 /// The input for planning the next TLS step.
 #[derive(Clone, Copy)]
@@ -59,7 +60,27 @@ pub fn advance(state: &mut TlsState, input: &Input<'_>) -> Result<Option<NotRead
         TlsMode::Optional => state.is_available || !state.is_loading,
         TlsMode::Required => true,
     };
-    Ok(waiting_for_upgrade.or(waiting_for_clients))
+    Ok(expired_issuer(state, input.now).or(waiting_for_upgrade).or(waiting_for_clients))
+}
+
+/// Reports a CA that has expired. The nodes still accept each other, but most clients reject them.
+fn expired_issuer(state: &TlsState, now: Timestamp) -> Option<NotReady> {
+    let expiry = state.issuer_expiry().filter(|end| *end < now && state.mode != TlsMode::Off)?;
+    let message = format!(
+        "the CA of the nodes' certificate expired at {}: renew it in the Secret that \
+         spec.tls.secretName names",
+        expiry.strftime(TIME_FORMAT)
+    );
+    Some(NotReady { reason: reason::CERTIFICATE_UNUSABLE, message })
+}
+
+/// Returns the time at which the nodes' certificate is replaced without any further waiting, or
+/// `None` if they have no certificate.
+fn replacement_deadline(state: &TlsState) -> Option<Timestamp> {
+    let valid = validity(&state.certificate)?;
+    let end = state.issuer_expiry().map_or(valid.end, |expiry| valid.end.min(expiry.into()));
+    let lifetime = end.duration_since(valid.start).unwrap_or_default();
+    (end - lifetime.mul_f64(URGENT_RENEWAL_THRESHOLD)).try_into().ok()
 }
 
 impl Input<'_> {
@@ -119,9 +140,10 @@ impl Input<'_> {
         }
 
         let grace = SignedDuration::from_secs(self.spec.ca_grace_seconds.into());
-        let use_at = state.trusted_since + grace;
+        let deadline = replacement_deadline(state).unwrap_or(self.now);
+        let use_at = deadline.min(state.trusted_since + grace);
         let is_trusted = !state.is_loading && use_at <= self.now;
-        let is_urgent = lifetime_left(&state.certificate, self.now) < URGENT_RENEWAL_THRESHOLD;
+        let is_urgent = deadline <= self.now;
         // If the CA was renewed with the same key, the old CA certificate also verifies the
         // certificates that the new one issues, so there is no need to wait.
         let is_renewed = self
@@ -136,7 +158,7 @@ impl Input<'_> {
         let message = format!(
             "a new CA has been published and will be used from {}: clients must reload ca.crt by \
              then",
-            use_at.strftime("%Y-%m-%d %H:%M UTC")
+            use_at.strftime(TIME_FORMAT)
         );
         Ok(Some(NotReady { reason: reason::NEW_CA_PUBLISHED, message }))
     }

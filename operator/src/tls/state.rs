@@ -107,6 +107,11 @@ impl TlsState {
         Pem { certificate, key, ca: self.trust_bundle.clone() }
     }
 
+    /// Returns when the CA that issued the certificate, or an intermediate certificate, expires.
+    pub(super) fn issuer_expiry(&self) -> Option<Timestamp> {
+        Pem { ca: self.issuer.clone(), ..self.pem() }.issuer_expiry()?.try_into().ok()
+    }
+
     pub(super) fn node_mode(&self) -> Mode {
         match self.mode {
             TlsMode::Off => Mode::Off,
@@ -129,7 +134,7 @@ impl TlsState {
             mode: self.mode,
             available: self.is_available,
             certificate_expires_at: expiry(&self.certificate).map(Time),
-            ca_expires_at: expiry(&self.issuer).map(Time),
+            ca_expires_at: self.issuer_expiry().map(Time),
         }
     }
 }
