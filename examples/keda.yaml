@@ -1,5 +1,9 @@
-# Scales workers based on their backlog in the cluster from flincluster.yaml. This requires KEDA and
-# the three Deployments named below. See docs/build/keda.md.
+# Scales workers based on their backlog in the cluster from flincluster.yaml. This requires KEDA
+# 2.18 or newer, the three Deployments named below, and the Secret keda-client, which the following
+# commands create. See docs/build/keda.md.
+#
+#   openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=keda -keyout keda.key -out keda.crt
+#   kubectl create secret tls keda-client -n flin --cert keda.crt --key keda.key
 apiVersion: flin.io/v1alpha1
 kind: FlinUser
 metadata:
@@ -21,6 +25,10 @@ spec:
     - {parameter: username, name: keda, key: username}
     - {parameter: password, name: keda, key: password}
     - {parameter: ca, name: keda, key: ca.crt}
+    # The metrics-api scaler uses `ca` only in the mode `tls`, which requires a client certificate.
+    # Flin never asks for that certificate, so any certificate works, even an expired one.
+    - {parameter: cert, name: keda-client, key: tls.crt}
+    - {parameter: key, name: keda-client, key: tls.key}
 ---
 apiVersion: keda.sh/v1alpha1
 kind: ScaledObject
@@ -37,7 +45,7 @@ spec:
         url: https://demo-metrics.flin.svc:6382/backlog/queues/mails
         valueLocation: backlog
         targetValue: "100"
-        authMode: basic
+        authMode: basic,tls
       authenticationRef:
         name: flin
 ---
@@ -58,7 +66,7 @@ spec:
         url: https://demo-metrics.flin.svc:6382/backlog/topics/orders/billing
         valueLocation: backlog
         targetValue: "1000"
-        authMode: basic
+        authMode: basic,tls
       authenticationRef:
         name: flin
 ---
