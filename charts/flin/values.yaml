@@ -38,8 +38,8 @@ log:
 crds:
   # Install and upgrade the CustomResourceDefinitions and their admission policies with the chart.
   install: true
-  # Keep the definitions when the release is uninstalled. Otherwise, `helm uninstall` deletes every
-  # FlinCluster.
+  # Keep the definitions when the release is uninstalled or Argo CD prunes them. Otherwise, every
+  # FlinCluster is deleted with them.
   keep: true
 
 rbac:

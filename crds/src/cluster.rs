@@ -10,7 +10,8 @@ use crate::defaults::number;
 use crate::external_access::ExternalAccess;
 use crate::node_settings::NodeSettings;
 use crate::spec::{
-    Auth, Maintenance, PodTemplate, Rebalance, Resources, Scheduling, Service, Storage, Upgrade,
+    Auth, Maintenance, PodTemplate, Rebalance, Resources, Scheduling, SecretAnnotations, Service,
+    Storage, Upgrade,
 };
 use crate::status::FlinClusterStatus;
 use crate::tls::{MetricsEndpoint, Tls};
@@ -176,6 +177,10 @@ pub struct FlinClusterSpec {
     /// not override the operator's labels. Set pod labels in `podTemplate`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
+
+    /// Annotations for the generated Secrets. Can be changed or removed at any time.
+    #[serde(default, skip_serializing_if = "SecretAnnotations::is_empty")]
+    pub secret_annotations: SecretAnnotations,
 
     /// Gives each node an address for Redis Cluster clients outside Kubernetes. Can be changed at
     /// any time.

@@ -41,7 +41,7 @@ pub use quantity::Quantity;
 pub use queue::{FlinQueue, FlinQueueSpec, FlinQueueStatus, MessagesStatus};
 pub use spec::{
     Auth, Maintenance, NodePorts, PodTemplate, Rebalance, Resources, RetainPolicy, Scheduling,
-    Service, ServiceType, Storage, TrafficPolicy, Upgrade,
+    SecretAnnotations, Service, ServiceType, Storage, TrafficPolicy, Upgrade,
 };
 pub use status::{
     Bootstrap, BootstrapMember, BootstrapPhase, FlinClusterStatus, MemberStatus, PartitionsStatus,

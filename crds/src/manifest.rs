@@ -7,19 +7,11 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 use kube::{CustomResourceExt, ResourceExt};
 use serde_json::json;
 
+use crate::names::ARGO_CD_KEEP;
 use crate::{FlinBackup, FlinBackupSchedule, FlinCluster, FlinQueue, FlinTopic, FlinUser, columns};
 
 const GENERATED_NOTICE: &str =
     "Generated from crds/src by `cargo run -p flin-crds -- --write`. Do not edit.";
-
-/// The metadata that the chart adds to each object.
-const CHART_METADATA: &str = "  labels:
-    {{- include \"flin.labels\" . | nindent 4 }}
-  {{- if .Values.crds.keep }}
-  annotations:
-    helm.sh/resource-policy: keep
-  {{- end }}
-";
 
 /// The admission policies for `spec.deletionProtection`. They are installed and kept together with
 /// the definitions.
@@ -57,7 +49,7 @@ fn with_default_status(mut definition: CustomResourceDefinition) -> CustomResour
 /// # Errors
 /// Fails if a definition cannot be serialized, which a test rules out.
 pub fn manifest() -> Result<String, serde_yaml::Error> {
-    Ok(format!("# {GENERATED_NOTICE}\n{}", documents("")?))
+    Ok(format!("# {GENERATED_NOTICE}\n{}", documents(&keep_annotations())?))
 }
 
 /// Returns the contents of `charts/flin/templates/crd.yaml`. This is a template because Helm does
@@ -68,11 +60,26 @@ pub fn manifest() -> Result<String, serde_yaml::Error> {
 /// # Errors
 /// Fails in the same cases as [`manifest`].
 pub fn chart_template() -> Result<String, serde_yaml::Error> {
-    let documents = documents(CHART_METADATA)?;
+    let metadata = [
+        "  labels:\n",
+        "    {{- include \"flin.labels\" . | nindent 4 }}\n",
+        "  {{- if .Values.crds.keep }}\n",
+        &keep_annotations(),
+        "    helm.sh/resource-policy: keep\n",
+        "  {{- end }}\n",
+    ];
+    let documents = documents(&metadata.concat())?;
     Ok(format!(
         "{{{{- /* {GENERATED_NOTICE} */ \
          -}}}}\n{{{{- if .Values.crds.install }}}}\n{documents}{{{{- end }}}}\n"
     ))
+}
+
+/// Returns the `annotations` field that stops Argo CD from deleting an object. Argo CD ignores
+/// Helm's resource policy when it prunes.
+fn keep_annotations() -> String {
+    let lines = ARGO_CD_KEEP.map(|(key, value)| format!("    {key}: {value}\n"));
+    format!("  annotations:\n{}", lines.concat())
 }
 
 /// Returns all definitions and policies as one YAML file, adding `more_metadata` to each object.

@@ -54,6 +54,13 @@ pub const ANNOTATION_NAMESPACE: &str = "flin.io/cluster-namespace";
 /// the copy's namespace, so that a copy of the copy does not inherit the consent.
 pub const ANNOTATION_INDEPENDENT: &str = "flin.io/independent";
 
+/// The annotations that stop Argo CD from deleting an object, and from reporting its application as
+/// out of sync because the object is not in Git.
+pub const ARGO_CD_KEEP: [(&str, &str); 2] = [
+    ("argocd.argoproj.io/compare-options", "IgnoreExtraneous"),
+    ("argocd.argoproj.io/sync-options", "Prune=false,Delete=false"),
+];
+
 /// The finalizer on a FlinUser, and on a FlinQueue or FlinTopic whose data is deleted with it.
 pub const FINALIZER: &str = "flin.io/delete-data";
 

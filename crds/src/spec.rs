@@ -42,6 +42,11 @@ pub struct Storage {
     /// removed it. `Retain` keeps the volume, and `Delete` deletes it.
     #[serde(default)]
     pub on_scale_down: RetainPolicy,
+
+    /// Annotations for the volume claims. They are added once a claim exists, and can be changed or
+    /// removed at any time.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub annotations: BTreeMap<String, String>,
 }
 
 /// What happens to data when its owner is deleted.
@@ -203,6 +208,33 @@ pub struct Auth {
         "auth.secretName is fixed when the cluster is created"
     ))]
     pub secret_name: String,
+}
+
+/// Annotations for each of the Secrets that the operator generates for a cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SecretAnnotations {
+    /// Annotations for `<name>-auth`, which holds the client password and the peer secret.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub auth: BTreeMap<String, String>,
+
+    /// Annotations for `<name>-ca`, which holds the CA certificates that clients trust.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub ca: BTreeMap<String, String>,
+
+    /// Annotations for `<name>-metrics`, which holds the credentials for Prometheus.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub metrics: BTreeMap<String, String>,
+
+    /// Annotations for `<name>-internal`, which holds the operator's password and the private keys.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub internal: BTreeMap<String, String>,
+}
+
+impl SecretAnnotations {
+    /// Returns whether no Secret has annotations.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// How replicas are moved between nodes.

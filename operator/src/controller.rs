@@ -52,17 +52,25 @@ impl ControllerOptions {
         &self,
         client: &Client,
     ) -> (Store<K>, BoxStream<'static, Result<K, watcher::Error>>) {
+        let (store, events) = self.watch_events(client);
+        (store, events.applied_objects().boxed())
+    }
+
+    /// Works like [`ControllerOptions::watch`], but returns all events, including deletions.
+    pub(crate) fn watch_events<K: Namespaced + Send + Sync + 'static>(
+        &self,
+        client: &Client,
+    ) -> (Store<K>, BoxStream<'static, Result<watcher::Event<K>, watcher::Error>>) {
         let config = watcher_config().labels(&match &self.class {
             Some(class) => format!("{}={class}", names::LABEL_OPERATOR_CLASS),
             None => format!("!{}", names::LABEL_OPERATOR_CLASS),
         });
         let (store, writer) = reflector::store();
-        let resources = watcher(api::<K>(client, self.namespace.as_deref()), config)
+        let events = watcher(api::<K>(client, self.namespace.as_deref()), config)
             .default_backoff()
             .modify(|resource| resource.managed_fields_mut().clear())
-            .reflect(writer)
-            .applied_objects();
-        (store, resources.boxed())
+            .reflect(writer);
+        (store, events.boxed())
     }
 
     /// Runs a controller's passes and retries failed passes with backoff. Yields the namespace and

@@ -25,6 +25,7 @@
 //! - A pass that finds the cluster in the desired state writes nothing. A pass that does write
 //!   always reads its objects from the API server, never from the [`cache`].
 
+mod annotations;
 pub mod apply;
 pub mod backup;
 pub mod cache;

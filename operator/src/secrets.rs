@@ -10,6 +10,7 @@ use kube::core::ObjectMeta;
 use kube::{Api, Client, ResourceExt};
 use tracing::info;
 
+use crate::annotations::{self, Annotations};
 use crate::metrics::Metrics;
 use crate::requests::{namespaced_api, post_params};
 
@@ -36,6 +37,8 @@ pub(crate) struct ManagedSecret {
     metadata: ObjectMeta,
     /// Extra labels to set on the Secret. They are not used to recognize it.
     more_labels: BTreeMap<String, String>,
+    /// The annotations from the spec, or `None` to leave the stored annotations unchanged.
+    annotations: Option<Annotations>,
     stored: Option<Secret>,
 }
 
@@ -77,6 +80,7 @@ impl ManagedSecret {
             api: namespaced_api(client, &metadata),
             metadata,
             more_labels: BTreeMap::new(),
+            annotations: None,
             stored,
         })
     }
@@ -84,6 +88,11 @@ impl ManagedSecret {
     /// Sets extra labels for the next write to add.
     pub(crate) fn with_labels(self, more_labels: BTreeMap<String, String>) -> Self {
         Self { more_labels, ..self }
+    }
+
+    /// Sets the annotations from the spec. The next write removes those of an earlier spec.
+    pub(crate) fn with_annotations(self, annotations: &Annotations) -> Self {
+        Self { annotations: Some(annotations.clone()), ..self }
     }
 
     /// Returns the stored Secret, or `None` if it does not exist.
@@ -95,11 +104,27 @@ impl ManagedSecret {
     pub(crate) async fn write(self, data: SecretData, metrics: &Metrics) -> Result<(), Error> {
         let new = || Secret { metadata: self.metadata.clone(), ..Secret::default() };
         let mut secret = self.stored.clone().unwrap_or_else(new);
-        secret.labels_mut().extend(self.more_labels);
-        secret.labels_mut().extend(self.metadata.labels.unwrap_or_default());
-        secret.metadata.owner_references = self.metadata.owner_references;
+        secret.labels_mut().extend(self.more_labels.clone());
+        secret.labels_mut().extend(self.metadata.labels.clone().unwrap_or_default());
+        secret.metadata.owner_references.clone_from(&self.metadata.owner_references);
         let data = data.into_iter().map(|(key, value)| (key.to_owned(), ByteString(value.into())));
         secret.data = Some(data.collect());
+        self.store(secret, metrics).await
+    }
+
+    /// Updates only the annotations of the Secret, if it exists.
+    pub(crate) async fn annotate(self, metrics: &Metrics) -> Result<(), Error> {
+        let Some(secret) = self.stored.clone() else { return Ok(()) };
+        self.store(secret, metrics).await
+    }
+
+    async fn store(self, mut secret: Secret, metrics: &Metrics) -> Result<(), Error> {
+        if let Some(desired) = &self.annotations {
+            let merged = annotations::merge(secret.annotations(), desired);
+            if merged != *secret.annotations() {
+                secret.metadata.annotations = Some(merged);
+            }
+        }
 
         let name = secret.name_any();
         let parameters = post_params();

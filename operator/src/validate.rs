@@ -14,6 +14,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::{Resource, ResourceExt};
 use serde_json::json;
 
+use crate::annotations;
 use crate::platform::Platform;
 use crate::pod_config::{PodConfig, VolumeTemplate};
 use crate::pod_template::PodPatch;
@@ -203,6 +204,8 @@ pub fn validate(
     let text_of = |key| spec.config.get(key).map(ToString::to_string);
     flin_settings::check_spec(|setting| text_of(setting.key))
         .map_err(|refused| InvalidSpec(format!("config: {refused}")))?;
+
+    annotations::check_cluster(spec).map_err(InvalidSpec)?;
 
     let passwords = PasswordSource::of(&name, spec.auth.as_ref());
     if let Some(Maintenance { node }) = &spec.maintenance

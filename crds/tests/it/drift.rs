@@ -29,6 +29,14 @@ fn committed_chart_template_matches_the_types() {
 }
 
 #[test]
+fn argo_cd_prunes_no_definition_and_no_policy() {
+    for text in [manifest(), chart_template()].map(|text| text.expect("it is YAML")) {
+        let kept = text.matches("\n    argocd.argoproj.io/sync-options: Prune=false").count();
+        assert_eq!(kept, text.matches("\nkind: ").count());
+    }
+}
+
+#[test]
 fn scale_subresource_names_a_string_selector() {
     let version = &FlinCluster::crd().spec.versions[0];
     let scale = version.subresources.as_ref().and_then(|all| all.scale.as_ref()).expect("scale");

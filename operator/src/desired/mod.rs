@@ -36,7 +36,7 @@ const PORTS: [(&str, i32); 5] = [
 ];
 
 /// A cluster's objects, in the order in which they are applied. The Secret is not included, because
-/// it is created once and never changed.
+/// its contents are written only once.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DesiredObjects {
     /// The pods' ServiceAccount.
@@ -65,16 +65,17 @@ pub struct DesiredObjects {
 /// # Errors
 /// Fails if the bootstrap file cannot be serialized, which does not happen with a valid spec.
 pub fn desired_objects(cluster: &ValidatedCluster, state: &DesiredState) -> Result<DesiredObjects> {
+    let tls = state.tls_mode;
     let leader = state.leader_selection.as_ref();
     let statefulset = state.writes_statefulset().then(|| statefulset::statefulset(cluster, state));
     Ok(DesiredObjects {
         service_account: service_account::service_account(cluster),
         bootstrap_config: bootstrap_config::bootstrap_config(cluster, state)?,
         config: config::config(cluster, state),
-        headless_service: services::headless_service(cluster),
-        client_service: services::client_service(cluster, state.pod_config.http_auth),
-        leader_service: leader.map(|selection| services::leader_service(cluster, selection)),
-        external_services: services::external_services(cluster, state.scale.replicas),
+        headless_service: services::headless_service(cluster, tls),
+        client_service: services::client_service(cluster, state.pod_config.http_auth, tls),
+        leader_service: leader.map(|selection| services::leader_service(cluster, selection, tls)),
+        external_services: services::external_services(cluster, state.scale.replicas, tls),
         disruption_budget: disruption_budget::disruption_budget(cluster, state),
         statefulset: statefulset.transpose()?,
     })

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use flin_crds::{Quantity as Amount, Resources, names};
+use flin_crds::{Quantity as Amount, Resources, TlsMode, names};
 use flin_tls::{CA_FILE, CERTIFICATE_FILE, KEY_FILE, MODE_FILE};
 use k8s_openapi::api::core::v1::{
     Affinity, Capabilities, ConfigMapVolumeSource, Container, ContainerPort, EnvVar, EnvVarSource,
@@ -66,7 +66,7 @@ pub(super) fn template(cluster: &ValidatedCluster, state: &DesiredState) -> PodT
             termination_grace_period_seconds: Some(TERMINATION_GRACE_SECONDS),
             security_context: Some(pod_security(state.sets_user_ids.then_some(USER_ID))),
             containers: vec![container(cluster, pod_config)],
-            volumes: Some(volumes(cluster, state.requires_tls)),
+            volumes: Some(volumes(cluster, state.tls_mode == TlsMode::Required)),
             affinity: Some(host_anti_affinity(cluster)),
             topology_spread_constraints: Some(vec![
                 topology_spread_constraint(cluster, names::LABEL_ZONE),

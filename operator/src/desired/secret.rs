@@ -1,5 +1,5 @@
 //! Builds the Secret with random passwords. The operator creates it once, and after that only users
-//! change it.
+//! change the passwords.
 
 use flin_crds::names;
 use k8s_openapi::ByteString;

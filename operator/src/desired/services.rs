@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use flin_crds::{ExternalAccess, NodePorts, names};
+use flin_crds::{ExternalAccess, NodePorts, TlsMode, names};
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::ResourceExt;
@@ -14,25 +14,30 @@ use crate::validate::ValidatedCluster;
 /// Builds the headless Service. It gives each pod a DNS name, and its own name resolves to all
 /// pods, which is how new nodes join. It includes pods that are not ready, because nodes become
 /// ready only after they have found each other.
-pub(super) fn headless_service(cluster: &ValidatedCluster) -> Service {
+pub(super) fn headless_service(cluster: &ValidatedCluster, tls: TlsMode) -> Service {
+    let ports = PORTS.map(|(name, number)| port(name, number, tls));
     let spec = ServiceSpec {
         cluster_ip: Some("None".to_owned()),
         publish_not_ready_addresses: Some(true),
-        ..spec_with_selector(cluster, None, PORTS.map(|(name, number)| port(name, number)).into())
+        ..spec_with_selector(cluster, None, ports.into())
     };
     service(cluster, names::headless_service(&cluster.name), spec)
 }
 
 /// Builds the Service for clients. It selects every ready node, because every node serves all keys.
-pub(super) fn client_service(cluster: &ValidatedCluster, has_metrics_service: bool) -> Service {
+pub(super) fn client_service(
+    cluster: &ValidatedCluster,
+    has_metrics_service: bool,
+    tls: TlsMode,
+) -> Service {
     let wanted = &cluster.spec.service;
     let NodePorts { resp, grpc } = wanted.node_ports.clone().unwrap_or_default();
     let mut ports = vec![
-        ServicePort { node_port: resp, ..port("resp", names::PORT_RESP) },
-        ServicePort { node_port: grpc, ..port("grpc", names::PORT_GRPC) },
+        ServicePort { node_port: resp, ..port("resp", names::PORT_RESP, tls) },
+        ServicePort { node_port: grpc, ..port("grpc", names::PORT_GRPC, tls) },
     ];
     if !has_metrics_service {
-        ports.push(port("http", names::PORT_HTTP));
+        ports.push(port("http", names::PORT_HTTP, tls));
     }
 
     let spec = ServiceSpec {
@@ -52,12 +57,16 @@ pub(super) fn client_service(cluster: &ValidatedCluster, has_metrics_service: bo
 }
 
 /// Builds the Service that routes to the node that leads the most partitions.
-pub(super) fn leader_service(cluster: &ValidatedCluster, selection: &LeaderSelection) -> Service {
+pub(super) fn leader_service(
+    cluster: &ValidatedCluster,
+    selection: &LeaderSelection,
+    tls: TlsMode,
+) -> Service {
     let pod = match selection {
         LeaderSelection::Pod(pod) => Some(pod.clone()),
         LeaderSelection::AllPods => None,
     };
-    let ports = vec![port("resp", names::PORT_RESP), port("grpc", names::PORT_GRPC)];
+    let ports = vec![port("resp", names::PORT_RESP, tls), port("grpc", names::PORT_GRPC, tls)];
     service(cluster, names::leader_service(&cluster.name), spec_with_selector(cluster, pod, ports))
 }
 
@@ -66,19 +75,27 @@ pub(super) fn leader_service(cluster: &ValidatedCluster, selection: &LeaderSelec
 pub(super) fn external_services(
     cluster: &ValidatedCluster,
     replicas: u32,
+    tls: TlsMode,
 ) -> BTreeMap<u32, Service> {
     let Some(access) = &cluster.spec.external_access else { return BTreeMap::new() };
-    (0..replicas).map(|ordinal| (ordinal, external_service(cluster, access, ordinal))).collect()
+    (0..replicas)
+        .map(|ordinal| (ordinal, external_service(cluster, access, ordinal, tls)))
+        .collect()
 }
 
-fn external_service(cluster: &ValidatedCluster, access: &ExternalAccess, ordinal: u32) -> Service {
+fn external_service(
+    cluster: &ValidatedCluster,
+    access: &ExternalAccess,
+    ordinal: u32,
+    tls: TlsMode,
+) -> Service {
     let pod = names::pod(&cluster.name, ordinal);
     let mut annotations = access.annotations.clone();
     for value in annotations.values_mut() {
         *value = value.replace(ExternalAccess::NODE_PLACEHOLDER, &pod);
     }
 
-    let ports = vec![port("cluster", access.port.unwrap_or(names::PORT_CLUSTER))];
+    let ports = vec![port("cluster", access.port.unwrap_or(names::PORT_CLUSTER), tls)];
     let spec = ServiceSpec {
         type_: Some(access.type_.as_str().to_owned()),
         // A node may lead partitions before Kubernetes knows that it is ready.
@@ -98,11 +115,11 @@ fn external_service(cluster: &ValidatedCluster, access: &ExternalAccess, ordinal
 
 /// Builds the Service that Prometheus scrapes. It is headless and exposes the HTTP port of all
 /// nodes, including those that are not ready.
-pub(crate) fn metrics_service(cluster: &ValidatedCluster) -> Service {
-    let mut service = headless_service(cluster);
+pub(crate) fn metrics_service(cluster: &ValidatedCluster, tls: TlsMode) -> Service {
+    let mut service = headless_service(cluster, tls);
     service.metadata = metadata(cluster, names::metrics(&cluster.name));
     service.labels_mut().insert(names::LABEL_METRICS.to_owned(), "true".to_owned());
-    service.spec.get_or_insert_default().ports = Some(vec![port("http", names::PORT_HTTP)]);
+    service.spec.get_or_insert_default().ports = Some(vec![port("http", names::PORT_HTTP, tls)]);
     service
 }
 
@@ -122,8 +139,15 @@ fn spec_with_selector(
 }
 
 /// Returns a Service port that targets the container port with the same name.
-fn port(name: &str, number: i32) -> ServicePort {
+///
+/// A service mesh takes a port's protocol from `appProtocol`, or else from its name, and parses
+/// `grpc` and `http` as plaintext. Every other port, and every port that accepts TLS, is therefore
+/// declared as `tcp`, which a mesh forwards unchanged. `https` would be wrong while TLS is
+/// optional, and would make some load balancers probe the port with HTTP requests.
+fn port(name: &str, number: i32, tls: TlsMode) -> ServicePort {
+    let is_plain_http = tls == TlsMode::Off && matches!(name, "grpc" | "http");
     ServicePort {
+        app_protocol: (!is_plain_http).then(|| "tcp".to_owned()),
         name: Some(name.to_owned()),
         port: number,
         protocol: Some("TCP".to_owned()),

@@ -5,6 +5,7 @@ use futures::try_join;
 use k8s_openapi::api::core::v1::Secret;
 
 use super::{Result, Source, read as read_object};
+use crate::annotations::Annotations;
 use crate::nodes::Credentials;
 use crate::secrets::text;
 use crate::tls::InternalSecret;
@@ -24,6 +25,8 @@ pub enum ObservedPasswords {
         credentials: Credentials,
         /// The Secret's resource version.
         version: Option<String>,
+        /// The Secret's annotations.
+        annotations: Annotations,
     },
 }
 
@@ -87,7 +90,11 @@ fn classify_secret(
         trust_bundle: internal.tls.trust_bundle,
         server_name,
     };
-    ObservedPasswords::Complete { credentials, version: secret.metadata.resource_version }
+    ObservedPasswords::Complete {
+        credentials,
+        version: secret.metadata.resource_version,
+        annotations: secret.metadata.annotations.unwrap_or_default(),
+    }
 }
 
 /// Checks that the Secret is usable and returns the client password.

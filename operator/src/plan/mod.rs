@@ -122,9 +122,8 @@ pub struct DesiredState {
     /// Whether to create the Secret with random passwords. This only happens if no node has ever
     /// been given other passwords.
     pub generate_passwords: bool,
-    /// Whether pods must be prevented from starting without a certificate. The pass sets this when
-    /// it writes their Secret.
-    pub requires_tls: bool,
+    /// The nodes' current TLS mode, which may still differ from the spec.
+    pub tls_mode: TlsMode,
     /// Why the nodes cannot start with the existing Secret.
     pub passwords_problem: Option<NotReady>,
     /// Which pods may be evicted.
@@ -315,7 +314,7 @@ fn desired_state(input: PlanInput<'_>, bootstrap: &Bootstrap) -> DesiredState {
         commands,
         rejections,
         generate_passwords,
-        requires_tls: false,
+        tls_mode: TlsMode::Off,
         passwords_problem,
     }
 }

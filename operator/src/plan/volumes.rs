@@ -9,6 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::core::ObjectMeta;
 
 use super::input::PlanInput;
+use crate::annotations;
 use crate::observe::{Observed, VolumeClaim};
 use crate::pod_config::VolumeTemplate;
 use crate::rejection::Rejection;
@@ -24,7 +25,7 @@ pub struct Volumes {
     pub create: Vec<u32>,
     /// The claims whose request must be changed to the size from the spec.
     pub resize: Vec<ObjectMeta>,
-    /// The claims whose metadata must change, with the owners and labels that they should have.
+    /// The claims whose metadata must change, with the metadata that they should have.
     pub update_metadata: Vec<ObjectMeta>,
     /// The claims to delete because their nodes were removed.
     pub delete: Vec<ObjectMeta>,
@@ -104,8 +105,9 @@ fn is_removed_by_scale_down(cluster: &ValidatedCluster, observed: &Observed, ord
         })
 }
 
-/// Returns a claim's new metadata if its owners or labels must change. The garbage collector
-/// deletes a claim along with its owner, and version 0.1.0 made the StatefulSet the owner.
+/// Returns a claim's new metadata if its owners, labels or annotations must change. The garbage
+/// collector deletes a claim along with its owner, and version 0.1.0 made the StatefulSet the
+/// owner.
 fn with_desired_metadata(cluster: &ValidatedCluster, claim: &ObjectMeta) -> Option<ObjectMeta> {
     let current = claim.owner_references.clone().unwrap_or_default();
     let mut desired = current.clone();
@@ -120,7 +122,16 @@ fn with_desired_metadata(cluster: &ValidatedCluster, claim: &ObjectMeta) -> Opti
     let missing: Vec<_> = wanted.filter(|(key, value)| labels.get(*key) != Some(value)).collect();
     labels.extend(missing.iter().map(|(key, value)| ((*key).clone(), (*value).clone())));
 
-    (desired != current || !missing.is_empty()).then(|| ObjectMeta {
+    // Argo CD can mistake a claim for part of an application, because of the claim's
+    // `app.kubernetes.io/instance` label. Options that someone else has set are left alone.
+    let stored = claim.annotations.clone().unwrap_or_default();
+    let mut annotations = annotations::merge(&stored, &cluster.spec.storage.annotations);
+    for (key, value) in names::ARGO_CD_KEEP {
+        annotations.entry(key.to_owned()).or_insert_with(|| value.to_owned());
+    }
+
+    (desired != current || !missing.is_empty() || annotations != stored).then(|| ObjectMeta {
+        annotations: Some(annotations),
         owner_references: Some(desired),
         labels: Some(labels),
         ..claim.clone()

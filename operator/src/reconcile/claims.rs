@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::Pass;
 use crate::apply::{Applier, Result};
@@ -11,11 +11,21 @@ use crate::plan::{Abandoned, DesiredState};
 use crate::rejection::Rejection;
 
 impl Pass<'_> {
-    /// Sets the owners and labels of the claims. Neither a pause nor a rejected object delays this,
-    /// because a user who sets `storage.retain` may delete the cluster next.
+    /// Sets the owners, labels and annotations of the claims. Neither a pause nor a rejected object
+    /// delays this, because a user who sets `storage.retain` may delete the cluster next.
     pub(super) async fn update_claim_metadata(&self, state: &DesiredState) -> Result<()> {
         for claim in &state.volumes.update_metadata {
+            // A merge patch removes only the keys that it sets to null.
+            let mut annotations = json!(claim.annotations);
+            let stored = self.observed.claims.iter().filter(|old| old.metadata.name == claim.name);
+            for (key, _) in stored.flat_map(|old| old.metadata.annotations.iter().flatten()) {
+                if annotations.get(key).is_none() {
+                    annotations[key] = Value::Null;
+                }
+            }
+
             let patch = json!({"metadata": {
+                "annotations": annotations,
                 "resourceVersion": claim.resource_version,
                 "ownerReferences": claim.owner_references,
                 "labels": claim.labels.clone().unwrap_or_default(),

@@ -12,15 +12,18 @@ use serde_json::json;
 use tracing::warn;
 
 use super::{Error, Pass, Result};
+use crate::annotations::{self, Annotations};
 use crate::desired::{metadata_without_spec_labels, metrics_service};
 use crate::error_chain::error_chain;
 use crate::not_ready::NotReady;
-use crate::observe;
+use crate::observe::{self, ObservedPasswords};
 use crate::plan::DesiredState;
-use crate::requests::patch_params;
+use crate::rejection::Rejection;
+use crate::requests::{is_owned_by, patch_params};
 use crate::secrets::{self, ManagedSecret, SecretData, random_password, text};
 use crate::status::{ConditionStatus, StatusInput};
 use crate::tls::{self, InternalSecret, TlsState};
+use crate::validate::PasswordSource;
 
 /// The first feature level at which all nodes support TLS.
 const FEATURE_LEVEL_TLS: i32 = 2;
@@ -57,10 +60,14 @@ impl Pass<'_> {
         {
             desired.passwords_problem.get_or_insert(problem);
         }
-        desired.requires_tls = progress.state.mode == TlsMode::Required;
+        desired.tls_mode = progress.state.mode;
 
-        if has_metrics {
-            self.create_metrics_service().await?;
+        // The rest of the pass does not depend on these writes, so it continues if one is rejected.
+        let service = self.sync_metrics_service(has_metrics, desired.tls_mode).await;
+        let passwords = self.annotate_passwords().await;
+        for error in [service, passwords].into_iter().filter_map(Result::err) {
+            let message = error.refusal().ok_or(error)?;
+            desired.rejections.insert(0, Rejection::ByKubernetes(message));
         }
         Ok(progress)
     }
@@ -69,9 +76,11 @@ impl Pass<'_> {
         let name = &self.cluster.name;
         let metrics = &self.context.metrics;
         let internal = metadata_without_spec_labels(self.cluster, names::internal_secret(name));
+        let annotations = &self.cluster.spec.secret_annotations;
         let stored = self.observed.internal_secret.clone();
         let secret = ManagedSecret::observed(&self.context.client, internal, stored)?
-            .with_labels(self.cluster.spec.labels.clone());
+            .with_labels(self.cluster.spec.labels.clone())
+            .with_annotations(&annotations.internal);
         let before = match secret.stored().map(InternalSecret::parse) {
             Some(Some(stored)) => stored,
             None => InternalSecret { tls: self.recorded_tls(), ..InternalSecret::default() },
@@ -94,7 +103,8 @@ impl Pass<'_> {
         // published.
         if next.tls.has_certificate() {
             let bundle = [(CA_FILE, next.tls.trust_bundle.clone())].into();
-            self.read_managed(names::ca_secret(name)).await?.write(bundle, metrics).await?;
+            let ca = self.read_managed(names::ca_secret(name), &annotations.ca).await?;
+            ca.write(bundle, metrics).await?;
         }
         if has_metrics {
             next.metrics_password = Some(self.sync_metrics_secret(&next.tls).await?);
@@ -110,7 +120,8 @@ impl Pass<'_> {
     /// Writes the Secret that Prometheus needs and returns its password. Deleting the Secret
     /// generates a new password.
     async fn sync_metrics_secret(&self, tls: &TlsState) -> Result<String> {
-        let secret = self.read_managed(names::metrics(&self.cluster.name)).await?;
+        let annotations = &self.cluster.spec.secret_annotations.metrics;
+        let secret = self.read_managed(names::metrics(&self.cluster.name), annotations).await?;
         let stored = secret.stored().and_then(|stored| text(stored, "password"));
         let password = stored.map_or_else(random_password, |stored| Ok(stored.to_owned()))?;
         let mut data = SecretData::from([
@@ -120,6 +131,23 @@ impl Pass<'_> {
         data.extend(tls.has_certificate().then(|| (CA_FILE, tls.trust_bundle.clone())));
         secret.write(data, &self.context.metrics).await?;
         Ok(password)
+    }
+
+    /// Updates the annotations of the Secret with the passwords, if the operator generated it.
+    async fn annotate_passwords(&self) -> Result<()> {
+        let desired = &self.cluster.spec.secret_annotations.auth;
+        if let PasswordSource::Generated(name) = &self.cluster.passwords
+            && let ObservedPasswords::Complete { annotations: stored, .. } =
+                &self.observed.passwords
+            && annotations::merge(stored, desired) != *stored
+        {
+            match self.read_managed(name.clone(), desired).await {
+                // A user has created the Secret under the default name.
+                Err(secrets::Error::NotOurs(_)) => {}
+                secret => secret?.annotate(&self.context.metrics).await?,
+            }
+        }
+        Ok(())
     }
 
     /// Returns the TLS state that the status records, so that losing the Secret does not turn off
@@ -135,13 +163,17 @@ impl Pass<'_> {
         TlsProgress { state: self.recorded_tls(), waiting: Some(NotReady { reason, message }) }
     }
 
-    async fn read_managed(&self, name: String) -> Result<ManagedSecret, secrets::Error> {
+    async fn read_managed(
+        &self,
+        name: String,
+        annotations: &Annotations,
+    ) -> Result<ManagedSecret, secrets::Error> {
         let secret = ManagedSecret::read(
             &self.context.client,
             metadata_without_spec_labels(self.cluster, name),
         )
         .await?;
-        Ok(secret.with_labels(self.cluster.spec.labels.clone()))
+        Ok(secret.with_labels(self.cluster.spec.labels.clone()).with_annotations(annotations))
     }
 
     async fn advance_tls(&self, state: &mut TlsState) -> Result<Option<NotReady>> {
@@ -223,12 +255,16 @@ impl Pass<'_> {
         }
     }
 
-    /// Creates the metrics Service. An existing Service is left alone, because it may be the user's
-    /// own.
-    async fn create_metrics_service(&self) -> Result<()> {
+    /// Writes the metrics Service, unless the user has created a Service with that name.
+    async fn sync_metrics_service(&self, is_needed: bool, tls: TlsMode) -> Result<()> {
+        if !is_needed {
+            return Ok(());
+        }
+
         let name = names::metrics(&self.cluster.name);
-        if observe::read::<Service>(self.source(), name).await?.is_none() {
-            self.applier().apply(&metrics_service(self.cluster), None).await?;
+        let stored = observe::read::<Service>(self.source(), name).await?;
+        if stored.as_ref().is_none_or(|service| is_owned_by(service, self.object)) {
+            self.applier().apply(&metrics_service(self.cluster, tls), stored.as_ref()).await?;
         }
         Ok(())
     }

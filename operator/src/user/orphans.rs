@@ -1,9 +1,8 @@
 //! Deletes a cluster's managed users that have no FlinUser.
 //!
-//! The finalizer misses a FlinUser that is deleted while its cluster is unreachable, or whose
-//! finalizer is removed. A restore or a recovery can also bring a user back. Each cluster's users
-//! are therefore compared with its FlinUsers as soon as it has a ready node, and periodically after
-//! that.
+//! A FlinUser without a finalizer disappears before its user is deleted. A restore or a recovery
+//! can also bring a user back. Each cluster's users are therefore compared with its FlinUsers as
+//! soon as it has a ready node, after such a FlinUser is deleted, and periodically.
 //!
 //! The users are listed first, and only then are the FlinUsers read from the API server. A FlinUser
 //! always exists before its user does, so a new user is never mistaken for an orphan.
@@ -124,6 +123,13 @@ fn should_check_for_orphans(cluster: &FlinCluster) -> bool {
         && !cluster.is_restoring()
 }
 
+/// Deletes the orphans in the cluster of a FlinUser that has just been deleted. If that fails,
+/// [`keep_deleting_orphans`] deletes them later.
+pub(super) async fn delete_orphans_after(client: &Client, users: &dyn Users, deleted: FlinUser) {
+    let namespace = deleted.namespace().unwrap_or_default();
+    try_delete_orphans(client, users, &namespace, &deleted.spec.cluster).await;
+}
+
 /// Deletes one cluster's orphans. Returns the cluster's UID and the time of its next comparison.
 async fn compare(
     client: &Client,
@@ -131,9 +137,18 @@ async fn compare(
     cluster: Arc<FlinCluster>,
 ) -> (Option<String>, Instant) {
     let namespace = cluster.namespace().unwrap_or_default();
-    let name = cluster.name_any();
-    let result =
-        timeout(COMPARISON_TIMEOUT, delete_orphans(client, users, &namespace, &name)).await;
+    let has_succeeded = try_delete_orphans(client, users, &namespace, &cluster.name_any()).await;
+    (cluster.uid(), Instant::now() + if has_succeeded { INTERVAL } else { RETRY_DELAY })
+}
+
+/// Runs [`delete_orphans`] with a timeout, and logs any error. Returns whether it succeeded.
+async fn try_delete_orphans(
+    client: &Client,
+    users: &dyn Users,
+    namespace: &str,
+    name: &str,
+) -> bool {
+    let result = timeout(COMPARISON_TIMEOUT, delete_orphans(client, users, namespace, name)).await;
     let result = result.unwrap_or(Err(OrphanError::Unavailable));
 
     match &result {
@@ -157,5 +172,5 @@ async fn compare(
         }
     }
 
-    (cluster.uid(), Instant::now() + if result.is_ok() { INTERVAL } else { RETRY_DELAY })
+    result.is_ok()
 }

@@ -16,6 +16,7 @@ use tracing::debug;
 use super::passwords::Passwords;
 use super::remote::Users;
 use super::{manager, secret};
+use crate::annotations;
 use crate::collection::{SyncError, has_finalizer, set_finalizer};
 use crate::error_chain::error_chain;
 use crate::metrics::Metrics;
@@ -45,6 +46,10 @@ pub struct Context {
     pub metrics: Arc<Metrics>,
     /// The number of consecutive failures for each user.
     pub failures: Failures,
+    /// Whether a finalizer keeps a FlinUser until its user is deleted. That requires permissions in
+    /// the whole Kubernetes cluster. An operator whose Role is deleted along with the namespace
+    /// could not remove the finalizer, and the namespace would never be deleted.
+    pub uses_finalizer: bool,
 }
 
 /// Reconciles a user within a deadline and returns when to reconcile it next.
@@ -60,7 +65,7 @@ impl Context {
         if user.metadata.deletion_timestamp.is_some() {
             return self.finalize(user).await;
         }
-        let user = set_finalizer(&self.client, user, true).await?;
+        let user = set_finalizer(&self.client, user, self.uses_finalizer).await?;
         let result = self.sync(&user).await;
         self.write_status(&user, result).await
     }
@@ -81,10 +86,19 @@ impl Context {
     }
 
     async fn apply(&self, user: &FlinUser, at: &ClusterEndpoint) -> Result<Passwords, SyncError> {
-        let secret = secret::read(&guarded_client(&self.client, user), user).await?;
+        let mut secret = secret::read(&guarded_client(&self.client, user), user).await?;
         let stored =
             secret.stored().and_then(|found| secret::passwords(user, found, Timestamp::now()));
-        let (passwords, problem) = next_passwords(user, stored, &self.client).await?;
+        let (passwords, mut problem) = next_passwords(user, stored, &self.client).await?;
+
+        // Invalid annotations must not delay a change to a user's permissions or password.
+        match annotations::check("spec.secretAnnotations", &user.spec.secret_annotations) {
+            Ok(()) => secret = secret.with_annotations(&user.spec.secret_annotations),
+            Err(message) if was_applied(user) => {
+                problem = Some(NotReady::new(reason::INVALID_SPEC, message));
+            }
+            Err(message) => return Err(NotReady::new(reason::INVALID_SPEC, message).into()),
+        }
 
         // Update the cluster first, so that a password is valid before it appears in the Secret.
         let put = self.users.put(at, put_request(user, &passwords)).await;

@@ -111,7 +111,11 @@ async fn new_cluster_requires_tls_from_its_first_start_and_then_causes_no_writes
 #[tokio::test]
 async fn running_cluster_switches_to_required_tls_step_by_step_without_a_restart() {
     let test = TestCluster::running().await;
-    let service = test.api.get(SERVICE);
+    let port_names = || {
+        let ports = test.field(SERVICE, "/spec/ports");
+        ports.as_array().unwrap().iter().map(|port| port["name"].clone()).collect::<Vec<_>>()
+    };
+    let ports_before = port_names();
     test.change_spec(|spec| spec["tls"] = json!({"mode": "Required"}));
     test.passes(3).await;
     assert!(test.condition("TLSReady").message.contains("demo-0 runs a version without TLS"));
@@ -132,7 +136,7 @@ async fn running_cluster_switches_to_required_tls_step_by_step_without_a_restart
     assert_eq!(test.node_mode(), "required");
     assert_eq!(test.condition_summary("TLSReady"), "False NodesLoading");
     assert_eq!(test.status().rollout.unwrap().updated, 3);
-    assert_eq!(test.api.get(SERVICE), service);
+    assert_eq!(port_names(), ports_before);
 }
 
 #[tokio::test]
@@ -299,4 +303,56 @@ async fn certificate_signed_by_the_old_ca_is_used_immediately_even_with_an_inval
     test.give(&Pem { ca: format!("{}{}", other.certificate_pem(), renewed.ca), ..renewed.clone() });
     test.passes(1).await;
     assert_eq!(test.node_files().certificate, renewed.certificate);
+}
+
+#[test]
+fn new_ca_is_used_before_the_old_one_expires() {
+    let spec = Tls { mode: TlsMode::Required, secret_name: Some("mine".into()), ..Tls::default() };
+    let issue = |ca_days| {
+        let ca = Authority::generate("mine", valid_for(ca_days * DAY)).unwrap();
+        ca.issue(&NAMES, valid_for(60 * DAY)).unwrap()
+    };
+    let new = issue(365);
+    let start = Timestamp::now();
+
+    // Only the CA that issued the certificate counts, wherever it is in the bundle.
+    for (issuer_days, other_days, expected_day) in [(3, 365, 2), (365, 3, 7)] {
+        let mut old = issue(issuer_days);
+        old.ca.insert_str(0, &issue(other_days).ca);
+        let mut state = TlsState::default();
+        let mut step = |given: &Pem, hour: u32| {
+            let input = Input {
+                spec: &spec,
+                cluster: "demo",
+                names: &[],
+                given: Some(given),
+                has_nodes: hour > 0,
+                is_upgrade_final: true,
+                now: start + DAY * hour / 24,
+            };
+            state.is_loading = false;
+            advance(&mut state, &input).unwrap();
+            state.certificate == given.certificate
+        };
+
+        assert!(step(&old, 0));
+        let switch_hour = (1..30 * 24).find(|hour| step(&new, *hour)).unwrap();
+        assert_eq!(switch_hour / 24, expected_day);
+    }
+}
+
+#[tokio::test]
+async fn expired_ca_is_reported_and_replaced_without_a_grace_period() {
+    let test = TestCluster::with_tls(json!({"mode": "Required", "secretName": "mine"}));
+    let yesterday = SystemTime::now() - 2 * DAY..SystemTime::now() - DAY;
+    let expired = Authority::generate("mine", yesterday).unwrap();
+    test.give(&expired.issue(&NAMES, valid_for(DAY)).unwrap());
+    let test = test.started().await;
+    test.load(&[0, 1, 2]).await;
+    assert_eq!(test.condition_summary("Ready"), "False CertificateUnusable");
+
+    let new = authority("new").issue(&NAMES, valid_for(DAY)).unwrap();
+    test.give(&new);
+    test.passes(1).await;
+    assert_eq!(test.node_files().certificate, new.certificate);
 }

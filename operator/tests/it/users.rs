@@ -64,6 +64,7 @@ impl Users for FakeUsers {
 struct TestUser {
     cluster: TestCluster,
     users: Arc<FakeUsers>,
+    uses_finalizer: bool,
 }
 
 impl TestUser {
@@ -74,7 +75,7 @@ impl TestUser {
         cluster
             .api
             .put(SHOP, json!({"apiVersion": "flin.io/v1alpha1", "kind": "FlinUser", "spec": spec}));
-        Self { cluster, users: Arc::default() }
+        Self { cluster, users: Arc::default(), uses_finalizer: true }
     }
 
     async fn ready() -> Self {
@@ -97,6 +98,7 @@ impl TestUser {
             users: self.users.clone(),
             metrics: Arc::default(),
             failures: Default::default(),
+            uses_finalizer: self.uses_finalizer,
         };
         let user = serde_json::from_value(user).expect("it fits");
         if reconcile(Arc::new(user), Arc::new(context)).await.is_err() {
@@ -397,4 +399,34 @@ async fn pass_leaves_the_secret_of_a_concurrently_deleted_resource_alone() {
 
     assert_eq!(test.pass_over(at_start_of_pass).await, "failed");
     assert_eq!(test.cluster.field(&secret, "/metadata/ownerReferences"), Value::Null);
+}
+
+#[tokio::test]
+async fn operator_with_permissions_in_the_namespace_leaves_no_finalizer() {
+    let mut test = TestUser::ready().await;
+    assert_eq!(test.cluster.field(SHOP, "/metadata/finalizers"), json!(["flin.io/delete-data"]));
+
+    test.uses_finalizer = false;
+    assert_eq!(test.pass().await, "Settled");
+    assert_eq!(test.cluster.field(SHOP, "/metadata/finalizers"), json!([]));
+}
+
+#[tokio::test]
+async fn secret_annotations_follow_the_spec_and_invalid_ones_do_not_delay_other_changes() {
+    let test = TestUser::ready().await;
+    let team = || test.cluster.field(&secret_path("shop"), "/metadata/annotations/team");
+    let annotate = async |annotations: Value| {
+        test.cluster.api.change(SHOP, |user| user["spec"]["secretAnnotations"] = annotations);
+        test.pass().await
+    };
+    assert_eq!(annotate(json!({"team": "shop"})).await, "Settled");
+    assert_eq!(team(), "shop");
+
+    test.cluster.api.change(SHOP, |user| user["spec"]["access"] = json!("read"));
+    assert_eq!(annotate(json!({"a team": "shop"})).await, "InvalidSpec");
+    assert_eq!(test.stored().role, "read");
+    assert_eq!(team(), "shop");
+
+    assert_eq!(annotate(json!({})).await, "Settled");
+    assert_eq!(team(), Value::Null);
 }

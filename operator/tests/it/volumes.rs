@@ -12,6 +12,8 @@ async fn with_claims(allows_expansion: bool) -> TestCluster {
     let class = json!({"provisioner": "test", "allowVolumeExpansion": allows_expansion});
     test.api.put("/apis/storage.k8s.io/v1/storageclasses/fast", class);
     (0..3).for_each(|ordinal| test.put_claim(ordinal));
+    test.passes(1).await;
+    test.api.writes();
     test
 }
 
@@ -108,7 +110,7 @@ async fn claims_are_deleted_with_the_flincluster_and_never_by_the_statefulset() 
     let owners = test.field(&claim_path(0), OWNERS);
     assert_eq!(owners[0]["uid"], test.field(DEMO, "/metadata/uid"));
     assert_eq!(owners[1], Value::Null);
-    assert_eq!(test.field(&claim_path(2), OWNERS), Value::Null, "it may have other data");
+    assert_eq!(test.field(&claim_path(2), OWNERS), json!([]), "it may have other data");
     test.assert_idle().await;
 
     test.change_spec(|spec| spec["paused"] = json!(true));
