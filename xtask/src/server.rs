@@ -52,7 +52,11 @@ pub(crate) struct ServerOptions {
     #[arg(long, value_name = "PATH", value_parser = |path: &str| std::path::absolute(path))]
     node: Option<PathBuf>,
     /// The lowest port to try when choosing free ports for the servers [default: 21000]
-    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..i64::from(LAST_PORT)))]
+    #[arg(
+        long,
+        value_name = "PORT",
+        value_parser = clap::value_parser!(u16).range(1..i64::from(LAST_PORT))
+    )]
     first_port: Option<u16>,
 }
 

@@ -275,7 +275,8 @@ mod tests {
             "--name=1",
             "--listen-client-urls=http://127.0.0.1:20010",
             "--listen-peer-urls=http://127.0.0.1:20011",
-            "--initial-cluster=0=http://127.0.0.1:20001,1=http://127.0.0.1:20011,2=http://127.0.0.1:20021",
+            "--initial-cluster=0=http://127.0.0.1:20001,1=http://127.0.0.1:20011,\
+             2=http://127.0.0.1:20021",
         ] {
             assert!(arguments.iter().any(|argument| argument == expected), "{arguments:?}");
         }
@@ -289,7 +290,8 @@ mod tests {
             "server_name: \"server-2\"\nlisten: \"127.0.0.1:20020\"\nhttp: \
              \"127.0.0.1:20022\"\njetstream \
              { store_dir: \"/data/2\", sync_interval: always }\ncluster \
-             { name: bench, listen: \"127.0.0.1:20021\", routes: [\"nats://127.0.0.1:20001\", \"nats://127.0.0.1:20011\", \"nats://127.0.0.1:20021\"] }\n"
+             { name: bench, listen: \"127.0.0.1:20021\", routes: [\"nats://127.0.0.1:20001\", \
+             \"nats://127.0.0.1:20011\", \"nats://127.0.0.1:20021\"] }\n"
         );
     }
 

@@ -258,7 +258,8 @@ mod tests {
                  | generator limit |",
                 "|---|---:|---:|---:|---:|---:|",
                 "| SET 1 KiB | 1 | 6000 | 4000 | 8000 | 123457 |",
-                "| workload | Flin nodes | Flin | Redis, fsync always | Redis, fsync every second |",
+                "| workload | Flin nodes | Flin | Redis, fsync always | Redis, \
+                 fsync every second |",
                 "|---|---:|---:|---:|---:|",
                 &format!("| SET 1 KiB | 1 | {latencies} | {latencies} | {latencies} |"),
             ]

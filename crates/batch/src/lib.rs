@@ -209,9 +209,13 @@ mod tests {
     proptest! {
         #[test]
         fn packed_entries_round_trip(
-            entries in prop::collection::vec((".{0,3}", prop::collection::vec(any::<u8>(), 0..40)), 1..40),
+            entries in prop::collection::vec(
+                (".{0,3}", prop::collection::vec(any::<u8>(), 0..40)),
+                1..40,
+            ),
         ) {
-            let entries: Vec<_> = entries.into_iter().map(|(key, value)| entry(&key, value)).collect();
+            let entries: Vec<_> =
+                entries.into_iter().map(|(key, value)| entry(&key, value)).collect();
             let batch = Batch::pack(entries.clone()).unwrap();
             prop_assert_eq!(batch.count().get() as usize, entries.len());
             prop_assert_eq!(batch.entries().unwrap(), entries);
@@ -219,7 +223,10 @@ mod tests {
         }
 
         #[test]
-        fn corruption_never_yields_altered_entries(at in any::<prop::sample::Index>(), bit in 0..8_u8) {
+        fn corruption_never_yields_altered_entries(
+            at in any::<prop::sample::Index>(),
+            bit in 0..8_u8,
+        ) {
             let entries: Vec<_> = (0..9).map(|number| entry("ada", vec![number; 99])).collect();
             let batch = Batch::pack(entries.clone()).unwrap();
             let mut frame = batch.frame().to_vec();

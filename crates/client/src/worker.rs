@@ -121,7 +121,9 @@ async fn run_job(
     job.spawn(work);
     let outcome = tokio::select! {
         Some(joined) = job.join_next() => joined.unwrap_or_else(|panic| Err(panic.to_string())),
-        () = renew(&message, lease) => return tracing::warn!(id = message.id, "the lease of a job is lost"),
+        () = renew(&message, lease) => {
+            return tracing::warn!(id = message.id, "the lease of a job is lost");
+        }
     };
 
     let reason =

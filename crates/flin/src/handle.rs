@@ -153,7 +153,8 @@ impl Flin {
     /// # let db = flin::Flin::open(directory.path())?;
     /// db.set("leader", "a")?;
     /// assert_eq!(db.compare_and_set("leader", Some("a"), Some("b"))?, Swap::Done);
-    /// assert_eq!(db.compare_and_set("leader", Some("a"), Some("c"))?, Swap::Found(Some("b".into())));
+    /// let swap = db.compare_and_set("leader", Some("a"), Some("c"))?;
+    /// assert_eq!(swap, Swap::Found(Some("b".into())));
     /// # Ok(())
     /// # }
     /// ```

@@ -9,7 +9,8 @@
 //! ```text
 //! boot time of a clock = what it shows - this machine's boot clock
 //! agreed time          = median of the boot times + this machine's boot clock
-//! now                  = the wall clock if it is within the tolerance of the agreed time, else the agreed time
+//! now                  = the wall clock if it is within the tolerance of the agreed time,
+//!                        else the agreed time
 //! ```
 //!
 //! Peers include their own wall clock in their reports, never the agreed time, because a wrong

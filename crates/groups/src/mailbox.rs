@@ -296,5 +296,9 @@ pub(crate) fn dropped_request_error(is_write: bool) -> RequestError {
 
 /// Returns whether `write` stages elements of a large value.
 fn is_page(write: &Write) -> bool {
-    matches!(write, Write::Transaction { write: TransactionWrite::Stage(page), .. } if !page.elements.is_empty())
+    matches!(
+        write,
+        Write::Transaction { write: TransactionWrite::Stage(page), .. }
+            if !page.elements.is_empty()
+    )
 }

@@ -284,13 +284,19 @@ mod tests {
             balance(&[0; 5], &mut sets, &vec![1; first.len()]);
 
             let loads_after = leads(5, &[0; 5], &sets);
-            prop_assert!(loads_after.iter().max().unwrap() - loads_after.iter().min().unwrap() <= 1);
+            prop_assert!(
+                loads_after.iter().max().unwrap() - loads_after.iter().min().unwrap() <= 1
+            );
 
             let mut loads_before = leads(5, &[0; 5], &before);
             loads_before.sort_unstable_by(|a, b| b.cmp(a));
             let target = |at| first.len() / 5 + usize::from(at < first.len() % 5);
             let needed: usize =
-                loads_before.iter().enumerate().map(|(at, leads)| leads.saturating_sub(target(at))).sum();
+                loads_before
+                    .iter()
+                    .enumerate()
+                    .map(|(at, leads)| leads.saturating_sub(target(at)))
+                    .sum();
             let changed = before.iter().zip(&sets).filter(|(a, b)| a[0] != b[0]).count();
             prop_assert_eq!(changed, needed);
         }

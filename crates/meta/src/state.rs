@@ -354,12 +354,13 @@ mod tests {
 
     /// A single-node cluster with two partitions, in the format of version 0.2.0.
     const RELEASED: &str = concat!(
-        r#"{"clusterId":"00000000-0000-0000-0000-000000c0ffee","partitions":2,"replicationFactor":1,"#,
+        r#"{"clusterId":"00000000-0000-0000-0000-000000c0ffee","partitions":2,"#,
+        r#""replicationFactor":1,"#,
         r#""formed":true,"revision":1,"members":{"1":{"name":"n1","peerAddress":"n1:6383","#,
         r#""clientAddress":"n1:6384","zone":"","nonce":"","state":"serving"}},"nextNodeId":2,"#,
         r#""nextReplicaId":4,"placement":[[{"replica":2,"node":1}],[{"replica":3,"node":1}]],"#,
-        r#""meta":[{"replica":1,"node":1}],"firstLaterReplica":4,"begunAnew":{},"known":{},"jobs":{},"#,
-        r#""nextJobId":1,"rebalance":{"paused":false,"maxMoves":4,"bytesPerSecond":0,"#,
+        r#""meta":[{"replica":1,"node":1}],"firstLaterReplica":4,"begunAnew":{},"known":{},"#,
+        r#""jobs":{},"nextJobId":1,"rebalance":{"paused":false,"maxMoves":4,"bytesPerSecond":0,"#,
         r#""replaceAfterSeconds":600},"moved":{"replicas":0,"bytes":0},"featureLevel":2}"#,
     );
 

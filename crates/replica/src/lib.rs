@@ -11,10 +11,12 @@
 //! ```text
 //! step / tick / propose / read_index ...        any number of times, then
 //! while let Some(ready) = replica.ready()? {
-//!     send(ready.messages)                       before the sync: a leader replicates while it writes
+//!     send(ready.messages)                       before the sync: a leader replicates
+//!                                                while it writes
 //!     install(ready.snapshot)                    if any: engine first, then the log
 //!     log.write(ready.edits); if ready.must_sync { log.sync() }
-//!     send(ready.messages_after_sync)            votes and acknowledgements, which promise durability
+//!     send(ready.messages_after_sync)            votes and acknowledgements,
+//!                                                which promise durability
 //!     let advanced = replica.advance(ready.number)?;
 //!     send(advanced.messages)
 //!     apply(ready.committed, advanced.committed)

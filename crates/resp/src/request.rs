@@ -242,7 +242,12 @@ impl RequestDecoder {
 
         // An oversized `RESTORE` payload has its own limit. In a skipped request the command is
         // unknown, so any argument could be such a payload.
-        let is_restore = |earlier: &[Bytes]| matches!(earlier, [name, _, _] if name.eq_ignore_ascii_case(b"restore"));
+        let is_restore = |earlier: &[Bytes]| {
+            matches!(
+                earlier,
+                [name, _, _] if name.eq_ignore_ascii_case(b"restore")
+            )
+        };
         let Limits { bulk_bytes_max, payload_bytes_max, .. } = self.limits;
         if len > bulk_bytes_max && len <= payload_bytes_max && earlier.is_none_or(is_restore) {
             self.payload_bytes = len;

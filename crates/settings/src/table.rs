@@ -57,7 +57,10 @@ macro_rules! is_in_spec {
 }
 
 macro_rules! settings {
-    ($($(#[doc = $line:literal])+ $key:ident: $type:ty = $default:expr, $kind:expr $(, $in_spec:ident)?;)+) => {
+    ($(
+        $(#[doc = $line:literal])+
+        $key:ident: $type:ty = $default:expr, $kind:expr $(, $in_spec:ident)?;
+    )+) => {
         /// The values of all of a node's settings.
         #[derive(Clone, Debug)]
         pub struct Settings {
@@ -130,7 +133,8 @@ settings! {
 
     /// The file that contains the client password, which is sent with `AUTH` in RESP and with
     /// `authorization: Bearer` in gRPC.
-    client_password_file: Option<PathBuf> = Some("/etc/flin/secrets/client-password"), Kind::OptionalPath;
+    client_password_file: Option<PathBuf> = Some("/etc/flin/secrets/client-password"),
+        Kind::OptionalPath;
     /// The file that contains the secret that the nodes of a cluster use to authenticate each
     /// other.
     peer_secret_file: Option<PathBuf> = Some("/etc/flin/secrets/peer-secret"), Kind::OptionalPath;
@@ -147,10 +151,12 @@ settings! {
     /// The file that contains the password of the `flin-operator` user. This user has all
     /// permissions and cannot be changed by ACL commands. The user exists only while the file
     /// exists.
-    operator_password_file: Option<PathBuf> = Some("/etc/flin/secrets/operator-password"), Kind::OptionalPath;
+    operator_password_file: Option<PathBuf> = Some("/etc/flin/secrets/operator-password"),
+        Kind::OptionalPath;
     /// The file that contains the password of the `flin-metrics` user. This user may only read
     /// `/metrics` and run `INFO`. The user exists only while the file exists.
-    metrics_password_file: Option<PathBuf> = Some("/etc/flin/secrets/metrics-password"), Kind::OptionalPath;
+    metrics_password_file: Option<PathBuf> = Some("/etc/flin/secrets/metrics-password"),
+        Kind::OptionalPath;
     /// Whether `/metrics` requires the credentials of a user who is allowed to run `INFO`.
     http_auth: bool = Some("false"), Kind::Flag;
     /// The events that the audit log writes to standard output as JSON lines. `off` records
@@ -189,7 +195,8 @@ settings! {
     /// A JSON file that maps node names to a `clientAddress` and a `zone`. The file may be created
     /// or changed while the node is running. `clientAddress` overrides `advertised_client_address`,
     /// and `zone` is used if the `zone` setting is not set.
-    advertise_file: Option<PathBuf> = Some("/etc/flin/bootstrap/advertise.json"), Kind::OptionalPath;
+    advertise_file: Option<PathBuf> = Some("/etc/flin/bootstrap/advertise.json"),
+        Kind::OptionalPath;
 
     /// The log level, or a list of per-module levels.
     log_level: String = Some("info"), Kind::LogFilter, in_spec;
@@ -224,7 +231,8 @@ settings! {
     block_cache_bytes: Option<u64> = Some(""), Kind::OptionalBytes { min: MIB, max: TIB }, in_spec;
     /// The size of one write buffer (memtable). Recent writes can use up to four times this much
     /// memory. Defaults to 1/32 of `memory_bytes`.
-    write_buffer_bytes: Option<u64> = Some(""), Kind::OptionalBytes { min: MIB, max: 64 * GIB }, in_spec;
+    write_buffer_bytes: Option<u64> = Some(""),
+        Kind::OptionalBytes { min: MIB, max: 64 * GIB }, in_spec;
 
     /// The size of one segment file of the Raft log.
     log_segment_bytes: u64 = Some("16MiB"), Kind::Bytes { min: MIB, max: GIB };
@@ -246,7 +254,8 @@ settings! {
     /// The size of the cluster's live data above which keys are evicted, for using Flin as a cache.
     /// The size covers the whole cluster and counts each key and value once. If this is not set,
     /// nothing is evicted. The value must be the same on all nodes.
-    evict_above_bytes: Option<u64> = Some(""), Kind::OptionalBytes { min: MIB, max: 1024 * TIB }, in_spec;
+    evict_above_bytes: Option<u64> = Some(""),
+        Kind::OptionalBytes { min: MIB, max: 1024 * TIB }, in_spec;
     /// Which keys are evicted when the data exceeds `evict_above_bytes`, like `maxmemory-policy` in
     /// Redis. The `volatile` policies only evict keys that have a time to live. The `allkeys`
     /// policies evict other keys too, except for queues, streams and topics. `ttl` evicts the keys

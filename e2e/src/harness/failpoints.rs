@@ -174,7 +174,10 @@ fn armed(at: &str) -> Value {
             "containers": [{
                 "name": CONTAINER,
                 "terminationMessagePolicy": "FallbackToLogsOnError",
-                "env": [{"name": FAILPOINT, "value": at}, {"name": HIT_DIR_VARIABLE, "value": mount}],
+                "env": [
+                    {"name": FAILPOINT, "value": at},
+                    {"name": HIT_DIR_VARIABLE, "value": mount},
+                ],
                 "volumeMounts": [{"name": VOLUME, "mountPath": mount}],
             }],
             "volumes": [{"name": VOLUME, "emptyDir": {}}],

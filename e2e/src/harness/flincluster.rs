@@ -338,7 +338,12 @@ mod tests {
     #[test]
     fn status_is_summarized_in_one_line() {
         let object = json!({"status": {"phase": "Forming", "conditions": [
-            {"type": "Available", "status": "False", "reason": "NodesStarting", "message": "1 of 3"},
+            {
+                "type": "Available",
+                "status": "False",
+                "reason": "NodesStarting",
+                "message": "1 of 3",
+            },
         ]}});
         let line = "phase Forming, ready -; Available=False NodesStarting (1 of 3)";
         assert_eq!(summary(&object), line);

@@ -234,7 +234,9 @@ fn manifest(options: &JobOptions, image: &str, timeout: Duration) -> Value {
     ];
     env.push(json!({"name": "E2E_CREDENTIALS", "value": CREDENTIALS}));
     if options.reconnects {
-        env.push(json!({"name": "E2E_RECONNECT_MS", "value": RECONNECT_INTERVAL.as_millis().to_string()}));
+        env.push(
+            json!({"name": "E2E_RECONNECT_MS", "value": RECONNECT_INTERVAL.as_millis().to_string()})
+        );
     }
 
     let mut pod = json!({

@@ -154,7 +154,9 @@ impl SmallDisks {
                 "accessModes": ["ReadWriteOnce"],
                 "persistentVolumeReclaimPolicy": "Retain",
                 "local": {"path": format!("{}/volume", self.path())},
-                "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [on_this_node]}]}},
+                "nodeAffinity": {
+                    "required": {"nodeSelectorTerms": [{"matchExpressions": [on_this_node]}]},
+                },
             },
         }))?;
 

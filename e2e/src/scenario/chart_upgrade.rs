@@ -52,7 +52,10 @@ async fn upgrade(namespace: &TestNamespace, from: &ReleasedVersion, chart: &str)
     let release = Release(namespace);
     release.install(chart, &[]).await?;
     let object = json!({
-        "apiVersion": "flin.io/v1alpha1", "kind": "FlinCluster", "metadata": {"name": "kept"}, "spec": small_spec(),
+        "apiVersion": "flin.io/v1alpha1",
+        "kind": "FlinCluster",
+        "metadata": {"name": "kept"},
+        "spec": small_spec(),
     });
     namespace.post("apis/flin.io/v1alpha1/{ns}/flinclusters", object).await?;
     let cluster = FlinCluster::named(namespace, "kept");

@@ -68,7 +68,12 @@ async fn create_hibernated(namespace: &TestNamespace, number: u64) -> Result<()>
     let cluster = json!({
         "apiVersion": "flin.io/v1alpha1", "kind": "FlinCluster",
         "metadata": {"name": name, "labels": {"flin.io/operator-class": "many"}},
-        "spec": {"replicas": 1, "replicationFactor": 1, "storage": {"size": "1Gi"}, "hibernated": true},
+        "spec": {
+            "replicas": 1,
+            "replicationFactor": 1,
+            "storage": {"size": "1Gi"},
+            "hibernated": true,
+        },
     });
     namespace.post("apis/flin.io/v1alpha1/{ns}/flinclusters", cluster).await?;
 

@@ -55,9 +55,12 @@ async fn restrict(namespace: &TestNamespace) -> Result<Value> {
     let namespaces = Api::<Namespace>::all(namespace.kubernetes.client.clone());
     let patched =
         namespaces.patch(&namespace.name, &PatchParams::default(), &Patch::Merge(labels)).await?;
-    Ok(
-        json!({"apiVersion": "v1", "kind": "Namespace", "name": namespace.name, "uid": patched.uid()}),
-    )
+    Ok(json!({
+        "apiVersion": "v1",
+        "kind": "Namespace",
+        "name": namespace.name,
+        "uid": patched.uid(),
+    }))
 }
 
 async fn assign_ids(namespace: &TestNamespace, owner: &Value) -> Result<()> {
@@ -73,7 +76,9 @@ async fn assign_ids(namespace: &TestNamespace, owner: &Value) -> Result<()> {
 
     let mutating = json!({
         "reinvocationPolicy": "Never",
-        "mutations": [{"patchType": "ApplyConfiguration", "applyConfiguration": {"expression": assigned}}],
+        "mutations": [
+            {"patchType": "ApplyConfiguration", "applyConfiguration": {"expression": assigned}}
+        ],
     });
     let validating =
         json!({"validations": [{"expression": allowed, "message": "ids out of range"}]});
@@ -87,7 +92,12 @@ async fn assign_ids(namespace: &TestNamespace, owner: &Value) -> Result<()> {
         policy["matchConstraints"] = json!({
             "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": name}},
             "resourceRules": [
-                {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["pods"]},
+                {
+                    "apiGroups": [""],
+                    "apiVersions": ["v1"],
+                    "operations": ["CREATE"],
+                    "resources": ["pods"],
+                },
             ],
         });
         for (plural, spec) in [("policies", policy), ("policybindings", binding)] {

@@ -127,7 +127,13 @@ async fn install_policy(namespace: &TestNamespace) -> Result<()> {
         "matchConstraints": {
             "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": name}},
             "resourceRules": [
-                {"apiGroups": ["*"], "apiVersions": ["*"], "operations": ["CREATE", "UPDATE"], "resources": ["*"], "scope": "Namespaced"},
+                {
+                    "apiGroups": ["*"],
+                    "apiVersions": ["*"],
+                    "operations": ["CREATE", "UPDATE"],
+                    "resources": ["*"],
+                    "scope": "Namespaced",
+                },
             ],
         },
         "validations": [{

@@ -58,7 +58,8 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         let moved: u64 = phases.iter().map(|phase| phase.replicas_moved).sum();
         let minimum: u64 = phases.iter().map(|phase| phase.replicas_minimum).sum();
         Ok(format!(
-            "{moved} replicas moved (minimum {minimum}), longest stall {stall} ms; {}; {idle_summary}",
+            "{moved} replicas moved (minimum {minimum}), longest stall {stall} ms; {}; \
+             {idle_summary}",
             summarize(&settled)
         ))
     })

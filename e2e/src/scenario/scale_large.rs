@@ -63,7 +63,10 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         let spec = small_spec_with(json!({
             "partitions": PARTITIONS,
             "storage": {"size": "9Gi", "onScaleDown": "Delete"},
-            "resources": {"requests": {"cpu": "50m", "memory": "96Mi"}, "limits": {"memory": "1Gi"}},
+            "resources": {
+                "requests": {"cpu": "50m", "memory": "96Mi"},
+                "limits": {"memory": "1Gi"},
+            },
         }));
         let cluster = FlinCluster::create_available(namespace, "large", spec).await?;
         bulk(&cluster, "fill").await.context("write the data")?;

@@ -96,7 +96,10 @@ async fn issue(namespace: &TestNamespace, authority: &Authority) -> Result<()> {
     let pem = authority.issue(&names, valid_for(CERTIFICATE_LIFETIME))?;
 
     let secret = json!({
-        "apiVersion": "v1", "kind": "Secret", "metadata": {"name": OWN_SECRET}, "type": "kubernetes.io/tls",
+        "apiVersion": "v1",
+        "kind": "Secret",
+        "metadata": {"name": OWN_SECRET},
+        "type": "kubernetes.io/tls",
         "stringData": {"tls.crt": pem.certificate, "tls.key": pem.key, "ca.crt": pem.ca},
     });
     let parameters = PatchParams::apply("flin-e2e").force();

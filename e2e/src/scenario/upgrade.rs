@@ -38,7 +38,10 @@ async fn upgrade(kubernetes: &Kubernetes, release: &ReleasedVersion) -> Result<S
     let released = release.version.as_str();
     with_namespace(kubernetes, &release.namespace("e2e-upgrade"), async |namespace| {
         let fields = json!({
-            "replicas": NODES, "partitions": PARTITIONS, "image": image(released), "tls": {"mode": "Off"},
+            "replicas": NODES,
+            "partitions": PARTITIONS,
+            "image": image(released),
+            "tls": {"mode": "Off"},
         });
         let cluster =
             FlinCluster::create_available(namespace, "upgraded", small_spec_with(fields)).await?;
@@ -52,7 +55,9 @@ async fn upgrade(kubernetes: &Kubernetes, release: &ReleasedVersion) -> Result<S
             roll_out(loaded, CURRENT).await.context("upgrade all nodes")?;
             if known_level(&loaded.cluster).await? > release.level {
                 finalize(loaded).await.context("finalize the upgrade")?;
-                check_downgrade_rejected(loaded, released).await.context("roll back after the upgrade is finalized")?;
+                check_downgrade_rejected(loaded, released)
+                    .await
+                    .context("roll back after the upgrade is finalized")?;
             } else {
                 return_to(loaded, release).await.context("roll back with nothing to finalize")?;
             }

@@ -33,14 +33,23 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Clone, Debug, clap::Args)]
 pub struct DevOptions {
     /// The number of nodes. With three or more nodes every key has three replicas, otherwise one
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=i64::from(NODES_MAX)))]
+    #[arg(
+        long,
+        default_value_t = 3,
+        value_parser = clap::value_parser!(u16).range(1..=i64::from(NODES_MAX))
+    )]
     pub nodes: u16,
     /// The directory for the data and logs of all nodes
     #[arg(long, value_name = "PATH", default_value = "./flin-data")]
     pub data: PathBuf,
     /// The RESP port of the first node. That node also uses the next four ports, and each further
     /// node's ports start ten higher
-    #[arg(long, value_name = "PORT", default_value_t = 6380, value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(
+        long,
+        value_name = "PORT",
+        default_value_t = 6380,
+        value_parser = clap::value_parser!(u16).range(1..)
+    )]
     pub base_port: u16,
     /// The number of partitions for a new cluster
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..=1024))]
@@ -92,7 +101,10 @@ pub enum DevError {
     #[error("{name} exited unexpectedly ({status}); {log} ends with:\n{tail}")]
     NodeEnded { name: String, status: ExitStatus, log: PathBuf, tail: String },
     /// The nodes are running but did not become ready in time.
-    #[error("not ready within {} s: {waiting_for}; the logs are in {logs}", START_TIMEOUT.as_secs())]
+    #[error(
+        "not ready within {} s: {waiting_for}; the logs are in {logs}",
+        START_TIMEOUT.as_secs()
+    )]
     NotInTime { waiting_for: String, logs: PathBuf },
 }
 

@@ -63,7 +63,11 @@ pub(crate) enum SettingsError {
     #[error("{key} = {value:?} ({place}): {reason}")]
     Invalid { key: &'static str, value: String, place: Source, reason: String },
     /// A setting without a default is not set.
-    #[error("{key} is not set: give --{}, {} or `{key}` in the file", flag_name(.key), variable_name(.key))]
+    #[error(
+        "{key} is not set: give --{}, {} or `{key}` in the file",
+        flag_name(.key),
+        variable_name(.key)
+    )]
     Missing { key: &'static str },
     /// A constraint between settings is violated.
     #[error("{0}")]

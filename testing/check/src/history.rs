@@ -206,7 +206,8 @@ mod tests {
     #[test]
     fn documented_lines_are_parsed() {
         let text = concat!(
-            "{\"write\":\"k17\",\"value\":\"17.0\",\"from\":120,\"to\":310,\"outcome\":\"acknowledged\"}\n",
+            "{\"write\":\"k17\",\"value\":\"17.0\",\"from\":120,\"to\":310,\
+             \"outcome\":\"acknowledged\"}\n",
             "\n",
             "{\"write\":\"k17\",\"value\":null,\"from\":400,\"to\":5400,\"outcome\":\"maybe\"}\n",
             "{\"read\":\"k17\",\"value\":\"17.0\",\"from\":9000,\"to\":9100}\n",

@@ -67,7 +67,16 @@ const BOOTSTRAP: &[u8] = br#"{"clusterId":"00000000-0000-0000-0000-000000c0ffee"
 
 const FLINCLUSTERS: [&[u8]; 6] = [
     b"\0{\"storage\":{\"size\":\"2Gi\"}}",
-    b"\0{\"replicas\":5,\"replicationFactor\":3,\"partitions\":8,\"image\":\"flin-node:1\",\"adopt\":true,\"storage\":{\"size\":\"1.5Gi\",\"storageClassName\":\"fast\",\"retain\":\"Delete\",\"onScaleDown\":\"Retain\"},\"resources\":{\"requests\":{\"cpu\":1,\"memory\":\"256Mi\"},\"limits\":{}},\"service\":{\"type\":\"NodePort\",\"nodePorts\":{\"resp\":30380},\"annotations\":{\"a\":\"b\"}},\"auth\":{\"secretName\":\"own\"},\"config\":{\"logLevel\":\"warn\",\"maxConnections\":7},\"scheduling\":{\"nodeSelector\":{\"a\":\"b\"},\"tolerations\":[{\"key\":\"a\",\"operator\":\"Exists\"}],\"priorityClassName\":\"high\",\"imagePullSecrets\":[\"a\"]},\"rebalance\":{\"paused\":true,\"maxMoves\":2,\"bytesPerSecond\":\"64Ki\",\"replaceAfterSeconds\":0}}",
+    b"\0{\"replicas\":5,\"replicationFactor\":3,\"partitions\":8,\"image\":\"flin-node:1\",\
+        \"adopt\":true,\"storage\":{\"size\":\"1.5Gi\",\"storageClassName\":\"fast\",\
+        \"retain\":\"Delete\",\"onScaleDown\":\"Retain\"},\"resources\":{\"requests\":{\"cpu\":1,\
+        \"memory\":\"256Mi\"},\"limits\":{}},\"service\":{\"type\":\"NodePort\",\
+        \"nodePorts\":{\"resp\":30380},\"annotations\":{\"a\":\"b\"}},\
+        \"auth\":{\"secretName\":\"own\"},\"config\":{\"logLevel\":\"warn\",\"maxConnections\":7},\
+        \"scheduling\":{\"nodeSelector\":{\"a\":\"b\"},\"tolerations\":[{\"key\":\"a\",\
+        \"operator\":\"Exists\"}],\"priorityClassName\":\"high\",\"imagePullSecrets\":[\"a\"]},\
+        \"rebalance\":{\"paused\":true,\"maxMoves\":2,\"bytesPerSecond\":\"64Ki\",\
+        \"replaceAfterSeconds\":0}}",
     b"\x011.25Gi",
     b"\x01999999999999999999999999999999Pi",
     b"\x02demo/demo-12",

@@ -68,7 +68,10 @@ pub enum Change {
 
 /// The system calls that modify files. A question mark indicates a call that does not exist on all
 /// architectures.
-const TRACED_CALLS: &str = "trace=?open,openat,?creat,write,writev,pwrite64,pwritev,pwritev2,truncate,ftruncate,fallocate,?mkdir,mkdirat,?rename,?renameat,renameat2,?link,linkat,?unlink,unlinkat,?rmdir,?symlink,symlinkat,fsync,fdatasync,sync,syncfs,copy_file_range,sendfile,splice,io_uring_enter";
+const TRACED_CALLS: &str = "trace=?open,openat,?creat,write,writev,pwrite64,pwritev,pwritev2,\
+    truncate,ftruncate,fallocate,?mkdir,mkdirat,?rename,?renameat,renameat2,?link,linkat,?unlink,\
+    unlinkat,?rmdir,?symlink,symlinkat,fsync,fdatasync,sync,syncfs,copy_file_range,sendfile,\
+    splice,io_uring_enter";
 
 /// The maximum number of bytes that are recorded for a single write.
 const WRITE_BYTES_MAX: &str = "8388608";

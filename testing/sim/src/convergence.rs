@@ -284,7 +284,10 @@ fn has_staging_key(engine: &dyn Reader, partition: PartitionId) -> bool {
     let (from, to) = space_range(partition, Space::Data);
     let mut found = false;
     let read = engine.scan(&from, &to, &mut |row, _| {
-        found |= matches!(EngineKey::parse(row), Some((_, EngineKey::Data(key))) if Database::is_staging_key(key));
+        found |= matches!(
+            EngineKey::parse(row),
+            Some((_, EngineKey::Data(key))) if Database::is_staging_key(key)
+        );
         std::ops::ControlFlow::Continue(())
     });
     read.expect("a memory engine can be read");

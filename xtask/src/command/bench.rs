@@ -48,7 +48,9 @@ const NON_SCALING_BENCHMARKS: [&str; 10] = [
 
 /// Options of `bench`.
 #[derive(Debug, Args)]
-#[command(group = clap::ArgGroup::new("place").required(true).args(NON_SCALING_BENCHMARKS).arg("scaling"))]
+#[command(
+    group = clap::ArgGroup::new("place").required(true).args(NON_SCALING_BENCHMARKS).arg("scaling")
+)]
 pub(crate) struct Options {
     /// Run the benchmarks in the kind cluster
     #[arg(long)]

@@ -36,7 +36,9 @@ pub(super) fn generate(
         "bomFormat": "CycloneDX",
         "specVersion": "1.5",
         "version": 1,
-        "metadata": {"component": {"type": "container", "name": program.name, "version": workspace.version}},
+        "metadata": {
+            "component": {"type": "container", "name": program.name, "version": workspace.version},
+        },
         "components": ([crates(&tree), debian_packages(binaries, architecture)?].concat()),
     }))
 }
@@ -83,7 +85,14 @@ fn debian_packages(binaries: &[PathBuf], architecture: Architecture) -> Result<V
         .args(packages)
         .output()?;
 
-    let component = |(name, version)| json!({"type": "library", "name": name, "version": version, "purl": package_url(&vendor, name, version)});
+    let component = |(name, version)| {
+        json!({
+            "type": "library",
+            "name": name,
+            "version": version,
+            "purl": package_url(&vendor, name, version),
+        })
+    };
     Ok(versions.lines().filter_map(|line| line.split_once(' ')).map(component).collect())
 }
 
@@ -99,7 +108,10 @@ mod tests {
     fn crates_are_listed_once_and_without_local_paths() {
         let tree = "flin v0.2.0 (/src/flin)||\n\nlz4 v1.1.0+x|MIT/ISC|\nlz4 v1.1.0+x|MIT/ISC| (*)";
         let lz4 = json!({
-            "type": "library", "name": "lz4", "version": "1.1.0+x", "purl": "pkg:cargo/lz4@1.1.0%2Bx",
+            "type": "library",
+            "name": "lz4",
+            "version": "1.1.0+x",
+            "purl": "pkg:cargo/lz4@1.1.0%2Bx",
             "licenses": [{"expression": "MIT OR ISC"}],
         });
         assert_eq!(

@@ -113,7 +113,10 @@ macro_rules! scripts {
     };
 }
 
-scripts!(bitmaps databases generic geo hashes hyperloglog lists queues scripting sets sorted_sets streams strings topics);
+scripts!(
+    bitmaps databases generic geo hashes hyperloglog lists queues scripting sets sorted_sets
+    streams strings topics
+);
 
 #[test]
 fn every_key_command_is_covered_by_a_script() {

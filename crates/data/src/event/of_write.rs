@@ -112,7 +112,12 @@ fn string_events(write: &StringWrite, reply: &Reply) -> Names {
 
 fn sorted_set_events(write: &SortedSetWrite, reply: &Reply) -> Names {
     match write {
-        SortedSetWrite::Add { .. } if matches!(reply, Reply::Array(counts) if !counts.iter().all(is_no_change)) => {
+        SortedSetWrite::Add { .. }
+            if matches!(
+                reply,
+                Reply::Array(counts) if !counts.iter().all(is_no_change)
+            ) =>
+        {
             &["zadd"]
         }
         SortedSetWrite::Remove { .. } => &["zrem"],

@@ -366,7 +366,9 @@ mod tests {
             let hash = |(h, k): &(u64, Vec<u8>)| EngineKey::Hash(*h, k).to_bytes(PartitionId(7));
             prop_assert_eq!(hash(&a).cmp(&hash(&b)), a.cmp(&b));
             let moment =
-                |(m, k): &(u64, Vec<u8>)| EngineKey::Expiry(Timestamp(*m), k).to_bytes(PartitionId(7));
+                |(m, k): &(u64, Vec<u8>)| {
+                    EngineKey::Expiry(Timestamp(*m), k).to_bytes(PartitionId(7))
+                };
             prop_assert_eq!(moment(&a).cmp(&moment(&b)), a.cmp(&b));
         }
 

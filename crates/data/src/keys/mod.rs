@@ -2,21 +2,25 @@
 //!
 //! ```text
 //! partition + 1 (2 bytes, big endian) | space (1 byte) | rest
-//!   D  data:          user key                            -> record (tag, expiry, version, namespace, value)
-//!   E  elements:      length (3 bytes, big endian) namespace element -> value; of collections and chunked strings
-//!   H  hash index:    hash (6 bytes, big endian) user key -> record without value; in the order of SCAN
+//!   D  data:          user key -> record (tag, expiry, version, namespace, value)
+//!   E  elements:      length (3 bytes, big endian) namespace element -> value; of collections and
+//!                     chunked strings
+//!   H  hash index:    hash (6 bytes, big endian) user key -> record without value; in the order of
+//!                     SCAN
 //!   I  as `H` for other databases than 0, with the number of the database (1 byte) before the hash
-//!   M  the partition's own record                         -> PartitionState
-//!   P  intents:       transaction, number of the row      -> a part of its changes, while it is prepared
+//!   M  the partition's own record -> PartitionState
+//!   P  intents:       transaction, number of the row -> a part of its changes, while it is
+//!                     prepared
 //!   R  removals:      bucket of keys (2 bytes, big endian) -> stamp of its last removal, for WATCH
-//!   S  standby:       nothing -> the cursor; offset (8 bytes, big endian) -> a piece of the staged log
+//!   S  standby:       nothing -> the cursor; offset (8 bytes, big endian) -> a piece of the
+//!                     staged log
 //!   T  expiry index:  expiry (8 bytes, big endian) user key -> nothing; for a collection as `H`
 //!   X  timer index:   earliest timer of a hash, queue or stream (as in `T`) user key -> nothing
-//! 00 00 C                                                 -> the cluster's state, JSON
-//! 00 00 M                                                 -> GroupState of the meta group
-//! 00 00 O                                                 -> keys that an embedded database has counted twice (8 bytes, big endian)
-//! 00 00 V                                                 -> an embedded database's census: seven numbers (each as `O`), live bytes first
-//! FF FF G | group (2 bytes, big endian)                   -> GroupState
+//! 00 00 C -> the cluster's state, JSON
+//! 00 00 M -> GroupState of the meta group
+//! 00 00 O -> keys that an embedded database has counted twice (8 bytes, big endian)
+//! 00 00 V -> an embedded database's census: seven numbers (each as `O`), live bytes first
+//! FF FF G | group (2 bytes, big endian) -> GroupState
 //! ```
 //!
 //! A collection's namespace is its user key, unless its record specifies another one. From feature

@@ -433,10 +433,18 @@ mod tests {
         #[test]
         fn records_round_trip(
             kind in prop::sample::select(Kind::ALL.to_vec()), expires: Option<u64>, value: Vec<u8>,
-            layout in prop::sample::select(vec![Layout::Plain, Layout::Blocks]), version: Option<u64>,
+            layout in prop::sample::select(vec![Layout::Plain, Layout::Blocks]),
+            version: Option<u64>,
             namespace in prop::option::of(any::<Vec<u8>>().prop_map(Bytes::from)),
         ) {
-            let record = Record { kind, expires: expires.map(Timestamp), layout, version, namespace, value: value.into() };
+            let record = Record {
+                kind,
+                expires: expires.map(Timestamp),
+                layout,
+                version,
+                namespace,
+                value: value.into(),
+            };
             let mut out = Vec::new();
             record.write(&mut out);
             prop_assert_eq!(out.len(), record.size_bytes());

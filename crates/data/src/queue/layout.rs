@@ -8,7 +8,8 @@
 //! R rank id            -> nothing: the message is ready, and not in the head that the record keeps
 //! S id                 -> its status
 //! T time kind ...      -> a timer, with the state of the message that waits for it
-//! U deduplication id   -> the time until which it is remembered, and the id of the message that was pushed with it
+//! U deduplication id   -> the time until which it is remembered, and
+//!                         the id of the message that was pushed with it
 //! ```
 
 use bytes::Bytes;

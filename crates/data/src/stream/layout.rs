@@ -2,10 +2,13 @@
 //!
 //! ```text
 //! C group consumer     -> a consumer: when it was last seen, how many entries it has pending
-//! E id                 -> an entry: its number, fields and values; or a batch, under the id of its last entry
-//! G name               -> a group: the last delivered id, how many consumers and pending entries it has
+//! E id                 -> an entry: its number, fields and values; or a batch,
+//!                         under the id of its last entry
+//! G name               -> a group: the last delivered id, how many consumers and
+//!                         pending entries it has
 //! I name               -> a producer: its last sequence number, and when it was sent
-//! J id                 -> the key of an entry, if it is the last one with that key in a compacted stream
+//! J id                 -> the key of an entry, if it is the last one with that key
+//!                         in a compacted stream
 //! K key                -> the id of that entry
 //! P group id           -> a pending entry: when and how often it was delivered, and to whom
 //! Q group consumer id  -> nothing: an index of the pending entries by consumer

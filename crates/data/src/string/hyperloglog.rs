@@ -4,7 +4,8 @@
 //! ```text
 //! "HYLL" | 0 (dense) or 1 (sparse) | 3 unused bytes | cached estimate (8 bytes) | registers
 //! dense:  6 bits each, least significant first
-//! sparse: runs, each number less one: 00nnnnnn and 01nnnnnn nnnnnnnn are zeros, 1vvvvvnn is a value
+//! sparse: runs, each number less one: 00nnnnnn and 01nnnnnn nnnnnnnn are zeros,
+//!         1vvvvvnn is a value
 //! ```
 
 use bytes::Bytes;

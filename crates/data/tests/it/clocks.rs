@@ -109,7 +109,8 @@ proptest! {
     fn records_match_their_rows_with_out_of_order_timestamps(
         writes in vec((0..300_u64, transaction_write()), 1..60), is_format_3: bool,
     ) {
-        let mut partition = if is_format_3 { Partition::at_level_3() } else { Partition::default() };
+        let mut partition =
+            if is_format_3 { Partition::at_level_3() } else { Partition::default() };
         for (now, write) in writes {
             write_at(&mut partition, now, write);
             prop_assert_eq!(partition.records().len() as u64, partition.state.keys);
@@ -133,10 +134,18 @@ proptest! {
                 1 => lasting += usize::from(push(&mut partition, now, None) > 0),
                 2 => _ = lease(&mut partition, now, 2, ms),
                 3 => drop(queue(&mut partition, now, QueueWrite::Acknowledge { receipts })),
-                4 => drop(queue(&mut partition, now, QueueWrite::Extend { receipts, visible_ms: ms })),
+                4 => drop(queue(
+                    &mut partition,
+                    now,
+                    QueueWrite::Extend { receipts, visible_ms: ms },
+                )),
                 _ => {
                     let reason = "again".into();
-                    queue(&mut partition, now, QueueWrite::Return { receipts, delay_ms: ms, reason });
+                    queue(
+                        &mut partition,
+                        now,
+                        QueueWrite::Return { receipts, delay_ms: ms, reason },
+                    );
                 }
             }
         }

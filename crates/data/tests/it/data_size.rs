@@ -28,7 +28,10 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(60))]
 
     #[test]
-    fn old_keys_are_counted_once_despite_concurrent_writes(old in commands(), mut new in commands()) {
+    fn old_keys_are_counted_once_despite_concurrent_writes(
+        old in commands(),
+        mut new in commands(),
+    ) {
         new.iter_mut().for_each(|command| command.writes.push(COUNT));
         let [whole, single] = [new.len().max(1), 1].map(|run| {
             let mut partition = Partition::default();

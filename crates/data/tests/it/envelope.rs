@@ -115,12 +115,18 @@ proptest! {
         let decoded = Envelope::decode(envelope.encode()).unwrap();
         prop_assert_eq!(&decoded, &envelope);
         for (section, writes) in envelope.sections.iter().zip(writes) {
-            prop_assert_eq!(decoded.section(section.partition).map(Section::writes), Some(Ok(writes)));
+            prop_assert_eq!(
+                decoded.section(section.partition).map(Section::writes),
+                Some(Ok(writes))
+            );
         }
     }
 
     #[test]
-    fn truncated_or_overlong_envelope_is_malformed((envelope, _) in envelope(), cut: prop::sample::Index) {
+    fn truncated_or_overlong_envelope_is_malformed(
+        (envelope, _) in envelope(),
+        cut: prop::sample::Index,
+    ) {
         let bytes = envelope.encode();
         prop_assert!(Envelope::decode(bytes.slice(..cut.index(bytes.len()))).is_err());
         prop_assert!(Envelope::decode([&bytes[..], b"\0"].concat().into()).is_err());

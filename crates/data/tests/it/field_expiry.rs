@@ -55,7 +55,11 @@ fn any_write() -> impl Strategy<Value = Write> {
         2 => members().prop_map(|members| write(MembersWrite::Remove { members })),
         2 => members().prop_map(|members| write(MembersWrite::Persist { members })),
         3 => (0..3_u32).prop_map(|limit| Write::ExpireDue { limit }),
-        2 => (0..20_i64).prop_map(move |ms| Write::Expire { key: KEY, at: ExpireTime::In(ms), condition }),
+        2 => (0..20_i64).prop_map(move |ms| Write::Expire {
+            key: KEY,
+            at: ExpireTime::In(ms),
+            condition,
+        }),
         1 => Just(Write::Persist { key: KEY }),
         1 => prop_oneof![Just(Write::Delete { keys: vec![KEY] }), Just(Write::Flush)],
     ]
@@ -131,7 +135,10 @@ impl Model {
 
 proptest! {
     #[test]
-    fn fields_expire_as_in_the_model_regardless_of_run_boundaries(steps in vec((0..3_u64, any_write()), 1..50), run in 2..9_usize) {
+    fn fields_expire_as_in_the_model_regardless_of_run_boundaries(
+        steps in vec((0..3_u64, any_write()), 1..50),
+        run in 2..9_usize,
+    ) {
         let mut partition = Partition::default();
         let mut model = Model::default();
         let mut now = 1;
@@ -150,7 +157,9 @@ proptest! {
         prop_assert_eq!(&other.store, &partition.store);
 
         partition.write(now + 100, Write::ExpireDue { limit: 100 });
-        prop_assert!(!has_due_work(&partition.store, PARTITION, Timestamp(0), Timestamp(u64::MAX)).unwrap());
+        prop_assert!(
+            !has_due_work(&partition.store, PARTITION, Timestamp(0), Timestamp(u64::MAX)).unwrap()
+        );
     }
 }
 

@@ -220,13 +220,17 @@ fn steps() -> impl Strategy<Value = Vec<(u64, Step)>> {
     );
     let limit = |length| vec![(QueueSetting::MaxLength, length), (QueueSetting::DropOldest, 1)];
     let step = prop_oneof![
-        8 => pushes.prop_map(|(group, delay_ms, ttl_ms)| Step::Write(push(group, delay_ms, ttl_ms))),
-        4 => (1..30_u32, prop_oneof![1 => Just(0), 4 => 1..300_u64]).prop_map(|(count, ms)| Step::Take(count, ms)),
+        8 => {
+            pushes.prop_map(|(group, delay_ms, ttl_ms)| Step::Write(push(group, delay_ms, ttl_ms)))
+        },
+        4 => (1..30_u32, prop_oneof![1 => Just(0), 4 => 1..300_u64])
+            .prop_map(|(count, ms)| Step::Take(count, ms)),
         2 => (0..4_usize).prop_map(Step::Acknowledge),
         2 => (0..4_usize, 0..50_u64).prop_map(|(which, delay_ms)| Step::Return(which, delay_ms)),
         1 => (0..9_usize).prop_map(Step::Remove),
         1 => Just(Step::Write(REDRIVE)),
-        1 => (0..40_u64).prop_map(move |length| Step::Write(QueueWrite::Configure { settings: limit(length) })),
+        1 => (0..40_u64)
+            .prop_map(move |length| Step::Write(QueueWrite::Configure { settings: limit(length) })),
         1 => (1..4_u32).prop_map(Step::Sweep),
     ];
     prop::collection::vec((prop_oneof![4 => 0..5_u64, 1 => 0..200_u64], step), 1..120)
@@ -259,7 +263,8 @@ fn check_groups(jobs: &Jobs) -> BTreeMap<Bytes, BTreeSet<u64>> {
 proptest! {
     #[test]
     fn fifo_groups_stay_ordered_and_consistent_and_never_stall(steps in steps()) {
-        let mut jobs = Jobs::new(&[(QueueSetting::MaxDeliveries, 2), (QueueSetting::RetryDelayMs, 10)]);
+        let mut jobs =
+            Jobs::new(&[(QueueSetting::MaxDeliveries, 2), (QueueSetting::RetryDelayMs, 10)]);
         let mut taken = Vec::<QueueMessage>::new();
         let mut pushed = Vec::new();
         let mut ever_dead = BTreeSet::new();
@@ -267,24 +272,41 @@ proptest! {
             jobs.now += ms;
             let recent = |which| taken.iter().nth_back(which);
             match step {
-                Step::Write(write @ QueueWrite::Push { .. }) => pushed.extend(jobs.write(write).parse::<Vec<u64>>().unwrap_or_default()),
+                Step::Write(write @ QueueWrite::Push { .. }) => {
+                    pushed.extend(jobs.write(write).parse::<Vec<u64>>().unwrap_or_default())
+                }
                 Step::Write(write) => {
                     jobs.take(0, 1);
-                    ever_dead.extend(jobs.list(MessageState::Dead).iter().map(|message| message.id));
+                    ever_dead
+                        .extend(jobs.list(MessageState::Dead).iter().map(|message| message.id));
                     jobs.write(write);
                 }
                 Step::Take(count, visible_ms) => {
                     let leased = jobs.take(count, visible_ms);
                     let groups = check_groups(&jobs);
                     for message in &leased {
-                        let mut earlier = groups.get(&message.payload).into_iter().flat_map(|ids| ids.range(..message.id));
-                        prop_assert!(earlier.all(|id| ever_dead.contains(id)), "{message:?} overtakes in {groups:?}");
+                        let mut earlier = groups
+                            .get(&message.payload)
+                            .into_iter()
+                            .flat_map(|ids| ids.range(..message.id));
+                        prop_assert!(
+                            earlier.all(|id| ever_dead.contains(id)),
+                            "{message:?} overtakes in {groups:?}"
+                        );
                     }
                     taken.extend(leased);
                 }
-                Step::Acknowledge(which) => recent(which).into_iter().for_each(|message| _ = jobs.ack(message)),
-                Step::Return(which, ms) => recent(which).into_iter().for_each(|message| _ = jobs.write(nack(message, ms))),
-                Step::Remove(which) => _ = jobs.write(QueueWrite::Remove { ids: pushed.iter().rev().skip(which).take(2).copied().collect() }),
+                Step::Acknowledge(which) => {
+                    recent(which).into_iter().for_each(|message| _ = jobs.ack(message))
+                }
+                Step::Return(which, ms) => {
+                    recent(which).into_iter().for_each(|message| _ = jobs.write(nack(message, ms)))
+                }
+                Step::Remove(which) => {
+                    _ = jobs.write(QueueWrite::Remove {
+                        ids: pushed.iter().rev().skip(which).take(2).copied().collect(),
+                    })
+                }
                 Step::Sweep(limit) => _ = jobs.apply(Write::ExpireDue { limit }),
             }
             jobs.partition.records();
@@ -302,7 +324,10 @@ proptest! {
         }
         jobs.now += 2_000;
         jobs.take(1, 0);
-        let extent = flin_data::keys::Extent::decode(jobs.partition.records()[&b"jobs"[..]].value.clone()).unwrap().0;
+        let extent =
+            flin_data::keys::Extent::decode(jobs.partition.records()[&b"jobs"[..]].value.clone())
+                .unwrap()
+                .0;
         prop_assert_eq!((extent.count, extent.bytes), (0, 0));
     }
 }

@@ -90,8 +90,12 @@ proptest! {
                 expected.insert(name.slice(..end.map_or(name.len(), |at| prefix.len() + at + 1)));
             }
         }
-        let request = Browse { database: database(number), prefix, delimiter, ..browse_all_request(count) };
-        prop_assert_eq!(browse(&mut partition, 1, request).concat(), expected.into_iter().collect::<Vec<_>>());
+        let request =
+            Browse { database: database(number), prefix, delimiter, ..browse_all_request(count) };
+        prop_assert_eq!(
+            browse(&mut partition, 1, request).concat(),
+            expected.into_iter().collect::<Vec<_>>()
+        );
     }
 }
 

@@ -186,7 +186,8 @@ proptest! {
                         Entry { key, fields }
                     };
                     let batch = Batch::pack(keys.iter().map(entry).collect()).unwrap();
-                    let write = StreamWrite::AppendBatch { batch, producer: None, if_present: true };
+                    let write =
+                        StreamWrite::AppendBatch { batch, producer: None, if_present: true };
                     let Reply::Array(names) = partition.write(1, stream(write)) else { panic!() };
                     let [Reply::Bytes(first), Reply::Bytes(last)] = &names[..] else { panic!() };
                     let mut id = EntryId::parse(first, 0).unwrap();

@@ -156,13 +156,16 @@ proptest! {
 
     #[test]
     fn rolled_back_transactions_leave_nothing_in_the_log_or_rows(entries in entries()) {
-        let is_kept = |request: &&Request| !matches!(request, Request::Transaction { is_undone: true, .. });
+        let is_kept =
+            |request: &&Request| !matches!(request, Request::Transaction { is_undone: true, .. });
         prop_assert_eq!(lead(&entries, |_| true), lead(&entries, is_kept));
     }
 
     #[test]
     fn reads_in_an_entry_see_its_writes(entries in entries(), reads in vec(read(), 40)) {
-        let reads = reads.into_iter().filter(|read| read.accesses_only_named_keys() && read.keys().len() == 1);
+        let reads = reads
+            .into_iter()
+            .filter(|read| read.accesses_only_named_keys() && read.keys().len() == 1);
         let reads = reads.into_iter().collect::<Vec<_>>();
         let mut leader = Replica::new();
         for (requests, stamp) in entries.iter().zip((100..).step_by(20)) {
@@ -176,7 +179,10 @@ proptest! {
                     Ok(())
                 });
             });
-            prop_assert_eq!(replies, reads.iter().map(|read| leader.read(read)).collect::<Vec<_>>());
+            prop_assert_eq!(
+                replies,
+                reads.iter().map(|read| leader.read(read)).collect::<Vec<_>>()
+            );
         }
     }
 }

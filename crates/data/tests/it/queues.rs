@@ -362,13 +362,17 @@ fn step() -> impl Strategy<Value = Step> {
         8 => (0..4_u32, prop::option::of(0..15_u64))
             .prop_map(|(count, visible_ms)| QueueWrite::Lease { count, visible_ms }),
         1 => (0..4_u32, 0..40_u64, prop::sample::select(vec!["", "no", "lease", "tired"]))
-            .prop_map(|(count, after, reason)| QueueWrite::Redrive { count, after, reason: reason.into() }),
+            .prop_map(
+                |(count, after, reason)| QueueWrite::Redrive { count, after, reason: reason.into() }
+            ),
         1 => prop::collection::vec(settings(), 1..3)
             .prop_map(|settings| QueueWrite::Configure { settings }),
     ];
     prop_oneof![
         20 => plain.prop_map(Step::Plain),
-        1 => prop::sample::select(vec![QueueWrite::Purge, QueueWrite::Delete]).prop_map(Step::Plain),
+        1 => {
+            prop::sample::select(vec![QueueWrite::Purge, QueueWrite::Delete]).prop_map(Step::Plain)
+        },
         2 => (0..8_usize).prop_map(Step::RedriveOne),
         2 => (0..8_usize).prop_map(Step::RemoveDead),
         6 => receipts().prop_map(Step::Acknowledge),
@@ -451,7 +455,12 @@ proptest! {
         for (step, later, look) in steps {
             now += later;
             let pick = |chosen: Vec<usize>| -> Vec<Receipt> {
-                chosen.into_iter().rev().filter_map(|back| given.iter().rev().nth(back)).copied().collect()
+                chosen
+                    .into_iter()
+                    .rev()
+                    .filter_map(|back| given.iter().rev().nth(back))
+                    .copied()
+                    .collect()
             };
             let leased_id = |back| pick(vec![back]).first().map_or(0, |receipt| receipt.id);
             let write = match step {
@@ -467,7 +476,8 @@ proptest! {
                 }
             };
 
-            let reply = partition.write(now, Write::Queue { key: key.clone(), write: write.clone() });
+            let reply =
+                partition.write(now, Write::Queue { key: key.clone(), write: write.clone() });
             model.settle(now);
             let expected = model.change(&write, ids(&reply).into_iter());
             prop_assert_eq!(&reply, &expected, "{:?} at {}", write, now);
@@ -482,7 +492,11 @@ proptest! {
             let lengths = Read::Queue { key: key.clone(), read: QueueRead::Lengths };
             prop_assert_eq!(partition.read(now + look, &lengths), model.lengths(now + look));
             let peek = Read::Queue { key: key.clone(), read: QueueRead::Peek { count: 3 } };
-            let next = model.ready().into_iter().take(3).map(|at| message_reply(&model.messages[at], None));
+            let next = model
+                .ready()
+                .into_iter()
+                .take(3)
+                .map(|at| message_reply(&model.messages[at], None));
             prop_assert_eq!(partition.read(now, &peek), Reply::Array(next.collect()));
             let dead = Read::Queue { key: key.clone(), read: QueueRead::Dead { count: 100 } };
             let letters = model.messages.iter().filter_map(|held| match held.place {
@@ -491,7 +505,12 @@ proptest! {
             });
             prop_assert_eq!(partition.read(now, &dead), Reply::Array(letters.collect()));
             for state in MessageState::ALL {
-                prop_assert_eq!(list(&mut partition, now + look, state), model.listed(state, now + look), "{:?}", state);
+                prop_assert_eq!(
+                    list(&mut partition, now + look, state),
+                    model.listed(state, now + look),
+                    "{:?}",
+                    state
+                );
             }
 
             let wait = Read::Await { key: key.clone(), what: WaitFor::Message, ms: 0 };
@@ -502,7 +521,9 @@ proptest! {
             });
             match (partition.read(now, &wait), waits.min()) {
                 (Reply::Int(0), Some(0)) | (Reply::Nil, None) | (Reply::Int(_), None) => {}
-                (Reply::Int(ms), Some(wait @ 1..)) => prop_assert!(ms.unsigned_abs() <= wait && ms > 0),
+                (Reply::Int(ms), Some(wait @ 1..)) => {
+                    prop_assert!(ms.unsigned_abs() <= wait && ms > 0)
+                }
                 other => prop_assert!(false, "{:?}", other),
             }
         }

@@ -109,7 +109,10 @@ proptest! {
     }
 
     #[test]
-    fn transactions_and_restores_do_not_depend_on_runs(steps in vec(step(), 1..40), is_format_3: bool) {
+    fn transactions_and_restores_do_not_depend_on_runs(
+        steps in vec(step(), 1..40),
+        is_format_3: bool,
+    ) {
         let mut apart = empty(is_format_3);
         let mut commands = Vec::new();
         let mut replies = Vec::new();

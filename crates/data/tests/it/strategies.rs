@@ -73,7 +73,9 @@ pub fn single_write() -> impl Strategy<Value = Write> {
         2 => (key(), prop_oneof![-3..4_i64, any::<i64>()])
             .prop_map(|(key, by)| Write::Increment { key, by }),
         1 => (key(), value()).prop_map(|(key, value)| Write::Append { key, value }),
-        3 => read().prop_filter("it asks about all keys", Read::accesses_only_named_keys).prop_map(Write::Ask),
+        3 => read()
+            .prop_filter("it asks about all keys", Read::accesses_only_named_keys)
+            .prop_map(Write::Ask),
         1 => (key(), -1..9_i64, value())
             .prop_map(|(key, offset, value)| Write::SetRange { key, offset, value }),
         3 => (key(), expire_time(), expire_condition())
@@ -236,7 +238,10 @@ fn queue_write() -> impl Strategy<Value = QueueWrite> {
 pub fn any_write() -> impl Strategy<Value = Write> {
     prop_oneof![
         3 => write(),
-        1 => (prop::collection::vec((key(), any::<u64>()), 0..3), prop::collection::vec(single_write(), 0..3))
+        1 => (
+            prop::collection::vec((key(), any::<u64>()), 0..3),
+            prop::collection::vec(single_write(), 0..3),
+        )
             .prop_map(|(marks, writes)| Write::IfUnchanged { marks, writes }),
         1 => (key(), key()).prop_map(|(key, to)| Write::Rename { key, to }),
         1 => (key(), queue_write()).prop_map(|(key, write)| Write::Queue { key, write }),
@@ -332,7 +337,12 @@ pub fn any_read() -> impl Strategy<Value = Read> {
         3 => read(),
         1 => (key(), any::<i64>(), any::<i64>())
             .prop_map(|(key, start, end)| Read::GetRange { key, start, end }),
-        1 => (any::<u64>(), any::<u32>(), prop::option::of(value()), prop::option::of(hash_or_set()))
+        1 => (
+            any::<u64>(),
+            any::<u32>(),
+            prop::option::of(value()),
+            prop::option::of(hash_or_set()),
+        )
             .prop_map(|(position, count, pattern, kind)| {
                 Read::ScanByHash { position, count, pattern, kind }
             }),

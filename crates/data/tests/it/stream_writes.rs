@@ -65,22 +65,35 @@ pub fn group_write() -> impl Strategy<Value = ConsumerGroupWrite> {
         1 => since().prop_map(|since| ConsumerGroupWrite::Set { since }),
         1 => Just(ConsumerGroupWrite::Delete),
         1 => (0..9_u64).prop_map(|count| ConsumerGroupWrite::SetEntriesRead { count }),
-        3 => (consumer(), 0..4_u32, any::<bool>(), 0..9_u64).prop_map(|(consumer, count, acknowledged, idle_ms)| {
-            ConsumerGroupWrite::ClaimAndDeliver { consumer, count, acknowledged, idle_ms }
-        }),
+        3 => (consumer(), 0..4_u32, any::<bool>(), 0..9_u64).prop_map(
+            |(consumer, count, acknowledged, idle_ms)| {
+                ConsumerGroupWrite::ClaimAndDeliver { consumer, count, acknowledged, idle_ms }
+            }
+        ),
         1 => consumer().prop_map(|consumer| ConsumerGroupWrite::CreateConsumer { consumer }),
         1 => consumer().prop_map(|consumer| ConsumerGroupWrite::DeleteConsumer { consumer }),
         8 => (consumer(), 0..4_u32, prop::bool::weighted(0.1)).prop_map(
-            |(consumer, count, acknowledged)| ConsumerGroupWrite::Deliver { consumer, count, acknowledged }
+            |(consumer, count, acknowledged)| ConsumerGroupWrite::Deliver {
+                consumer,
+                count,
+                acknowledged,
+            }
         ),
         2 => (consumer(), id(), 0..4_u32)
-            .prop_map(|(consumer, after, count)| ConsumerGroupWrite::Redeliver { consumer, after, count }),
+            .prop_map(
+                |(consumer, after, count)| ConsumerGroupWrite::Redeliver { consumer, after, count }
+            ),
         4 => ids().prop_map(|ids| ConsumerGroupWrite::Acknowledge { ids }),
         2 => (consumer(), ids(), claim(), id()).prop_map(|(consumer, ids, claim, last)| {
             ConsumerGroupWrite::Claim { consumer, ids, claim, last }
         }),
         2 => (consumer(), id(), 1..4_u32, claim()).prop_map(|(consumer, from, count, claim)| {
-            ConsumerGroupWrite::ClaimAll { consumer, from, count, claim: Claim { force: false, ..claim } }
+            ConsumerGroupWrite::ClaimAll {
+                consumer,
+                from,
+                count,
+                claim: Claim { force: false, ..claim },
+            }
         }),
     ]
 }

@@ -366,7 +366,8 @@ proptest! {
         for (write, later, cursor, other_id) in steps {
             model.now += later;
             let now = model.now;
-            let reply = partition.write(now, Write::Stream { key: key.clone(), write: write.clone() });
+            let reply =
+                partition.write(now, Write::Stream { key: key.clone(), write: write.clone() });
             prop_assert_eq!(reply, model.change(&write), "{:?} at {}", write, now);
             prop_assert_eq!(partition.records().len(), usize::from(model.is_there));
 
@@ -376,7 +377,11 @@ proptest! {
             let from = cursor.min(other_id);
             let to = cursor.max(other_id);
             let mut range: Vec<_> =
-                model.entries.range(from..=to).map(|(id, fields)| message_reply(*id, Some(fields))).collect();
+                model
+                    .entries
+                    .range(from..=to)
+                    .map(|(id, fields)| message_reply(*id, Some(fields)))
+                    .collect();
             for reversed in [false, true] {
                 let read = StreamRead::Range { from, to, count: None, reversed };
                 prop_assert_eq!(partition.read(now, &query(read)), Reply::Array(range.clone()));
@@ -389,15 +394,20 @@ proptest! {
             let behind = || model.entries.range(cursor..).filter(|(id, _)| **id > cursor);
             let expected = || behind().map(|(id, fields)| message_reply(*id, Some(fields)));
             let read = StreamRead::Batches { id: cursor, count: 0 };
-            prop_assert_eq!(unpacked(partition.read(now, &query(read))), expected().collect::<Vec<_>>());
-            let two = unpacked(partition.read(now, &query(StreamRead::Batches { id: cursor, count: 2 })));
+            prop_assert_eq!(
+                unpacked(partition.read(now, &query(read))),
+                expected().collect::<Vec<_>>()
+            );
+            let two =
+                unpacked(partition.read(now, &query(StreamRead::Batches { id: cursor, count: 2 })));
             prop_assert!(two.len() >= expected().count().min(2));
             prop_assert!(expected().zip(&two).all(|(entry, found)| entry == *found));
             let lag = Reply::Int(behind().count() as i64);
             let reported_lag = partition.read(now, &query(StreamRead::Behind { id: cursor }));
             prop_assert_eq!(reported_lag, lag, "behind {}", cursor);
 
-            let wait = Read::Await { key: key.clone(), what: WaitFor::Entry { after: cursor }, ms: 0 };
+            let wait =
+                Read::Await { key: key.clone(), what: WaitFor::Entry { after: cursor }, ms: 0 };
             let is_available = model.entries.range(cursor..).any(|(id, _)| *id > cursor);
             let expected = if is_available { Reply::Int(0) } else { Reply::Nil };
             prop_assert_eq!(partition.read(now, &wait), expected);
@@ -426,7 +436,14 @@ proptest! {
                     let own = own.map(pending).take(5).collect();
                     let group = name.clone();
                     let read =
-                        StreamRead::PendingRange { group, consumer, from, to, count: 5, idle_ms: 0 };
+                        StreamRead::PendingRange {
+                            group,
+                            consumer,
+                            from,
+                            to,
+                            count: 5,
+                            idle_ms: 0,
+                        };
                     prop_assert_eq!(partition.read(now, &query(read)), Reply::Array(own));
                 }
 

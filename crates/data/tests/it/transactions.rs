@@ -84,7 +84,8 @@ proptest! {
         }
 
         writes.retain(|write| !write.keys().is_empty());
-        let expected: Vec<Reply> = writes.iter().map(|write| plain.write(NOW, write.clone())).collect();
+        let expected: Vec<Reply> =
+            writes.iter().map(|write| plain.write(NOW, write.clone())).collect();
         let (replies, prepare) = run(&transactional, writes);
 
         prop_assert_eq!(replies, expected);

@@ -123,7 +123,8 @@ impl Pipeline {
 /// Acknowledgements and commits are examples.
 fn is_shard_neutral(request: &LocatedRequest) -> bool {
     matches!(&request.content, Content::Call(call)
-        if matches!(call.command.name, "q.ack" | "q.extend" | "q.nack") || call.command.category == CommandCategory::Topic)
+        if matches!(call.command.name, "q.ack" | "q.extend" | "q.nack")
+            || call.command.category == CommandCategory::Topic)
 }
 
 /// Returns the shard that should run `procedure`, or `None` if its key is not a topic. `counts`

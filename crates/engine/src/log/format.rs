@@ -2,8 +2,10 @@
 //! format is persisted, so keep it stable or raise [`FORMAT`].
 //!
 //! ```text
-//! header  "FLINLOG\0" | format u32 | crc u32 | sequence u64 | previous sequence u64 | previous end u32 | length u32
-//! record  frame crc u32 | payload crc u32 | payload length u32 | synced u32 | payload | zeros up to 8 bytes
+//! header  "FLINLOG\0" | format u32 | crc u32 | sequence u64 | previous sequence u64
+//!         | previous end u32 | length u32
+//! record  frame crc u32 | payload crc u32 | payload length u32 | synced u32 | payload
+//!         | zeros up to 8 bytes
 //! ```
 //! Integers are little-endian. The frame checksum also covers the segment's sequence number and the
 //! record's offset, so neither the old records in a recycled file nor bytes that a client wrote

@@ -75,7 +75,8 @@ proptest! {
         let plain = MemoryEngine::new();
         let below = MemoryEngine::new();
         let engine = if has_flusher {
-            RowCache::with_flusher(below.clone(), options_sealing_at(dirty_bytes)).expect("a thread")
+            RowCache::with_flusher(below.clone(), options_sealing_at(dirty_bytes))
+                .expect("a thread")
         } else {
             RowCache::new(below.clone(), options_sealing_at(dirty_bytes))
         };

@@ -97,7 +97,9 @@ proptest! {
         for step in steps {
             match step {
                 Step::Batch(batch) => drop(database.put(batch).unwrap()),
-                Step::Operation(write) => assert!(matches!(database.write(write), Ok(_) | Err(Error::Refused(_)))),
+                Step::Operation(write) => {
+                    assert!(matches!(database.write(write), Ok(_) | Err(Error::Refused(_))))
+                }
                 Step::Wait(ms) => drop(machine.clock_ms.fetch_add(ms, Ordering::Relaxed)),
             }
         }

@@ -35,7 +35,9 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         2 => key().prop_map(Step::Delete),
         2 => key().prop_map(Step::Take),
         3 => (key(), -2..3_i64).prop_map(|(key, by)| Step::Increment(key, by)),
-        3 => (key(), maybe(), maybe()).prop_map(|(key, old, new)| Step::CompareAndSet(key, old, new)),
+        3 => {
+            (key(), maybe(), maybe()).prop_map(|(key, old, new)| Step::CompareAndSet(key, old, new))
+        },
         3 => prop::collection::vec((key(), maybe()), 0..5).prop_map(Step::Write),
         1 => Just(Step::Clear),
         3 => (key(), key()).prop_map(|(from, to)| Step::Scan(from, to)),
@@ -142,7 +144,10 @@ proptest! {
             }
 
             prop_assert_eq!(db.count().unwrap(), model.len() as u64);
-            prop_assert_eq!(pairs(db.scan_prefix("")), model.clone().into_iter().collect::<Vec<_>>());
+            prop_assert_eq!(
+                pairs(db.scan_prefix("")),
+                model.clone().into_iter().collect::<Vec<_>>()
+            );
         }
     }
 }

@@ -2,7 +2,8 @@
 //! side and the protocol's invariant.
 //!
 //! ```text
-//! run on fetched rows -> Prepare in all partitions -> reply to the client -> Finish -> Forget, with a later step
+//! run on fetched rows -> Prepare in all partitions -> reply to the client -> Finish
+//!     -> Forget, with a later step
 //! ```
 //!
 //! After a conflict, the transaction runs again and locks its keys first. If a coordinator fails,

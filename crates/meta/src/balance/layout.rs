@@ -379,7 +379,10 @@ mod tests {
             };
             let sets = choose(&zones, &holdings, replicas, &shares);
             prop_assert!(sets.iter().all(|set| set.len() == replicas));
-            prop_assert_eq!(cost(&zones, &holdings, &sets), least(&zones, &holdings, replicas, &shares));
+            prop_assert_eq!(
+                cost(&zones, &holdings, &sets),
+                least(&zones, &holdings, replicas, &shares)
+            );
         }
     }
 }

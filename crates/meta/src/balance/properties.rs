@@ -128,10 +128,12 @@ proptest! {
         let mut simulation = Simulation::new(partitions, factor, &vec![""; nodes], seed);
         for scale in scales {
             (simulation.state.members.len()..scale).for_each(|_| simulation.join(""));
-            let surplus: Vec<_> = simulation.state.members.keys().skip(scale).map(|n| n.0).collect();
+            let surplus: Vec<_> =
+                simulation.state.members.keys().skip(scale).map(|n| n.0).collect();
             simulation.drain(surplus).expect("enough remain");
 
-            let meta = simulation.state.meta.iter().filter(|p| !simulation.state.serves(p.node)).count();
+            let meta =
+                simulation.state.meta.iter().filter(|p| !simulation.state.serves(p.node)).count();
             let needed = simulation.additions_needed();
             let planned = simulation.additions_planned();
             prop_assert_eq!(simulation.settle(), planned);
@@ -173,7 +175,8 @@ proptest! {
         seed: u64,
     ) {
         let begin = if fresh { Simulation::fresh } else { Simulation::new };
-        let mut simulation = begin(partitions, if zones.len() < 5 { factor.min(3) } else { factor }, &zones, seed);
+        let mut simulation =
+            begin(partitions, if zones.len() < 5 { factor.min(3) } else { factor }, &zones, seed);
         simulation.called_off_percent = 25;
 
         events.into_iter().for_each(|event| simulation.happen(event));
@@ -231,11 +234,16 @@ proptest! {
             let nodes = simulation.state.members.len().max(scale);
             simulation.scale(scale);
 
-            let meta = simulation.state.meta.iter().filter(|p| !simulation.state.serves(p.node)).count();
+            let meta =
+                simulation.state.meta.iter().filter(|p| !simulation.state.serves(p.node)).count();
             let needed = simulation.additions_needed();
             let moved = simulation.settle() - meta;
             prop_assert!(moved * 10 <= needed * 11 + 10, "{} of {}", moved, needed);
-            prop_assert!(simulation.sizes().len() <= groups + 2 * nodes, "{:?}", simulation.sizes());
+            prop_assert!(
+                simulation.sizes().len() <= groups + 2 * nodes,
+                "{:?}",
+                simulation.sizes()
+            );
             simulation.assert_regrouped();
             simulation.remove_empty();
         }
@@ -251,7 +259,9 @@ proptest! {
         let mut simulation = Simulation::fresh(partitions, 3, &vec![""; nodes], seed);
         simulation.called_off_percent = 25;
         for count in counts {
-            simulation.set_group_count(Some(1 + count % partitions)).expect("at most the partitions");
+            simulation
+                .set_group_count(Some(1 + count % partitions))
+                .expect("at most the partitions");
             let moved = simulation.settle();
             prop_assert!(nodes > 3 || moved == 0);
             simulation.assert_regrouped();

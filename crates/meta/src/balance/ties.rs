@@ -298,7 +298,8 @@ fn any_event() -> impl Strategy<Value = Event> {
     prop_oneof![
         2 => (3_usize..10).prop_map(Event::Scale),
         1 => (1_u64..8).prop_map(Event::Lose),
-        4 => load.prop_map(|(at, count, all, joint, mib)| Event::Load(at..at + count, all, joint, mib)),
+        4 => load
+            .prop_map(|(at, count, all, joint, mib)| Event::Load(at..at + count, all, joint, mib)),
         3 => (1_usize..12).prop_map(Event::Work),
         1 => (1_u64..30).prop_map(Event::Hours),
     ]
@@ -374,8 +375,11 @@ proptest! {
         prop_assert_eq!(cluster.run(60 * HOUR_S, 10), 0);
 
         let state = &cluster.simulation.state;
-        let groups: BTreeSet<_> = state.workload.home.iter().map(|id| state.group_of(*id)).collect();
+        let groups: BTreeSet<_> =
+            state.workload.home.iter().map(|id| state.group_of(*id)).collect();
         prop_assert!(groups.len() <= 1);
-        prop_assert!(state.workload.separation.is_some() || state.workload.home == state.workload.tied());
+        prop_assert!(
+            state.workload.separation.is_some() || state.workload.home == state.workload.tied()
+        );
     }
 }

@@ -176,14 +176,19 @@ mod tests {
         fn three_zones_of_any_size_leave_no_majority_in_one(
             partitions in 1_u16..70,
             factor in prop::sample::select(vec![3_u8, 5]),
-            more in prop::collection::vec(prop::sample::select(vec!["", "a", "a", "b", "c", "d"]), 0..7),
+            more in prop::collection::vec(
+                prop::sample::select(vec!["", "a", "a", "b", "c", "d"]),
+                0..7,
+            ),
             count in prop::option::of(0_u16..70),
             seed: u64,
         ) {
             let zones = [&["a", "b", "c", "a", "b"][..], &more].concat();
             let mut simulation = Simulation::fresh(partitions, factor, &zones, seed);
             simulation.finalize();
-            simulation.set_group_count(count.map(|count| 1 + count % partitions)).expect("at most the partitions");
+            simulation
+                .set_group_count(count.map(|count| 1 + count % partitions))
+                .expect("at most the partitions");
             simulation.settle();
             simulation.assert_no_work_left();
             prop_assert_eq!(exposed_to_zone(&simulation.state), None);

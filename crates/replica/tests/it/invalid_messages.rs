@@ -371,7 +371,9 @@ fn any_snapshot() -> impl Strategy<Value = eraftpb::Snapshot> {
             let nodes: Vec<_> = nodes.into_iter().map(|id| format!("\"{id}\":{id}")).collect();
             let nodes = nodes.join(",");
             let data = format!(
-                "{{\"voters\":{voters:?},\"learners\":{learners:?},\"voters_outgoing\":{outgoing:?},\"learners_next\":{next:?},\"auto_leave\":{leave},\"nodes\":{{{nodes}}}}}"
+                "{{\"voters\":{voters:?},\"learners\":{learners:?},\
+                 \"voters_outgoing\":{outgoing:?},\
+                 \"learners_next\":{next:?},\"auto_leave\":{leave},\"nodes\":{{{nodes}}}}}"
             );
             let metadata = Some(eraftpb::SnapshotMetadata { index, term, conf_state: None });
             eraftpb::Snapshot { data: data.into_bytes(), metadata }
@@ -420,7 +422,9 @@ fn any_message() -> impl Strategy<Value = eraftpb::Message> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, ..Default::default() })]
+    #![proptest_config(
+        ProptestConfig { cases: 300, failure_persistence: None, ..Default::default() }
+    )]
 
     #[test]
     fn no_message_makes_a_replica_panic(
@@ -447,7 +451,10 @@ proptest! {
     }
 
     #[test]
-    fn no_bytes_make_a_replica_panic(kind in 0..20_u8, tail in prop::collection::vec(any::<u8>(), 0..64)) {
+    fn no_bytes_make_a_replica_panic(
+        kind in 0..20_u8,
+        tail in prop::collection::vec(any::<u8>(), 0..64),
+    ) {
         let mut cluster = cluster_with_leader();
         let bytes = [&[1, kind][..], &tail].concat();
         let from = ReplicaId(1);

@@ -57,19 +57,32 @@ pub(crate) fn read(command: &[Json], value: Value) -> RedisResult<Json> {
         "XPENDING" if command.len() == 3 => match typed(value)? {
             StreamPendingReply::Data(all) => {
                 let consumers =
-                    all.consumers.iter().map(|consumer| json!([consumer.name, consumer.pending.to_string()]));
+                    all.consumers.iter().map(
+                        |consumer| json!([consumer.name, consumer.pending.to_string()])
+                    );
                 json!([all.count, all.start_id, all.end_id, consumers.collect::<Json>()])
             }
             _ => json!([0, null, null, null]),
         },
         "XPENDING" => {
             let all = typed::<StreamPendingCountReply>(value)?.ids.into_iter();
-            all.map(|entry| json!([entry.id, entry.consumer, entry.last_delivered_ms, entry.times_delivered]))
+            all.map(
+                |entry| json!([
+                    entry.id,
+                    entry.consumer,
+                    entry.last_delivered_ms,
+                    entry.times_delivered,
+                ])
+            )
                 .collect()
         }
         "XINFO STREAM" => {
             let all: StreamInfoStreamReply = typed(value)?;
-            json!({"length": all.length, "groups": all.groups, "last-generated-id": all.last_generated_id})
+            json!({
+                "length": all.length,
+                "groups": all.groups,
+                "last-generated-id": all.last_generated_id,
+            })
         }
         "XINFO GROUPS" => {
             let groups = typed::<StreamInfoGroupsReply>(value)?.groups.into_iter().map(|group| {
@@ -80,7 +93,9 @@ pub(crate) fn read(command: &[Json], value: Value) -> RedisResult<Json> {
         }
         "XINFO CONSUMERS" => {
             let consumers = typed::<StreamInfoConsumersReply>(value)?.consumers.into_iter();
-            consumers.map(|consumer| json!({"name": consumer.name, "pending": consumer.pending})).collect()
+            consumers.map(
+                |consumer| json!({"name": consumer.name, "pending": consumer.pending})
+            ).collect()
         }
         _ => as_it_came(value),
     })

@@ -61,7 +61,9 @@ fn spec() -> Value {
         json!({"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": labels}});
     let pod = json!({
         "securityContext": {"runAsUser": USER, "runAsGroup": 0, "fsGroup": USER},
-        "affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [apart]}},
+        "affinity": {
+            "podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [apart]},
+        },
     });
     let template = json!({"metadata": {"labels": labels}, "spec": pod});
     small_spec_with(json!({"replicas": 5, "resources": {}, "podTemplate": template}))

@@ -11,8 +11,8 @@ use super::audit::Client;
 use super::authenticator::Auth;
 use super::login::{Login, LoginError};
 
-const AUTH_HINT: &str = "send the metadata `authorization: Bearer <client password>`, or `Basic` and \
-    user:password in base64";
+const AUTH_HINT: &str = "send the metadata `authorization: Bearer <client password>`, \
+    or `Basic` and user:password in base64";
 
 /// The reason that a request could not be authenticated.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]

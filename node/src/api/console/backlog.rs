@@ -38,7 +38,13 @@ async fn queue_backlog(
 
     let lengths = call.console.reader.keyspace()?.queues().read(&queue, QueueRead::Lengths).await?;
     let QueueLengths { ready, leased, delayed, dead } = parse(lengths)?;
-    let body = json!({ "backlog": ready + leased, "ready": ready, "leased": leased, "delayed": delayed, "dead": dead });
+    let body = json!({
+        "backlog": ready + leased,
+        "ready": ready,
+        "leased": leased,
+        "delayed": delayed,
+        "dead": dead,
+    });
     call.console.respond("application/json", body.to_string().into())
 }
 

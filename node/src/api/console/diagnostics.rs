@@ -55,11 +55,12 @@ pub(super) async fn slow_log(call: &Call) -> ApiResult {
 
     slow.sort_by_key(|(_, request)| Reverse(request.unix_seconds));
     let slow = slow.into_iter().take(SLOW_REQUESTS_MAX).map(|(node, request)| {
+        let words = resp::redacted_words(user, &request.words);
         json!({
             "node": node,
             "timeMs": request.unix_seconds * 1_000,
             "durationUs": request.duration_us,
-            "words": resp::redacted_words(user, &request.words).iter().map(|word| text(word)).collect::<Vec<_>>(),
+            "words": words.iter().map(|word| text(word)).collect::<Vec<_>>(),
             "address": request.address,
             "clientName": request.client_name,
         })
@@ -75,9 +76,11 @@ pub(super) async fn slow_log(call: &Call) -> ApiResult {
         json!({ "database": database, "name": text(key), "requests": requests })
     });
 
-    Ok(
-        json!({ "slow": slow.into_iter().collect::<Vec<_>>(), "hotKeys": hot.into_iter().collect::<Vec<_>>(), "gaps": gaps }),
-    )
+    Ok(json!({
+        "slow": slow.collect::<Vec<_>>(),
+        "hotKeys": hot.collect::<Vec<_>>(),
+        "gaps": gaps,
+    }))
 }
 
 pub(super) async fn clients(call: &Call, request: ClientsRequest) -> ApiResult {
@@ -120,9 +123,10 @@ pub(super) fn users(call: &Call) -> ApiResult {
         })
     });
 
-    Ok(
-        json!({ "users": users.into_iter().collect::<Vec<_>>(), "refusals": refusals.into_iter().collect::<Vec<_>>() }),
-    )
+    Ok(json!({
+        "users": users.collect::<Vec<_>>(),
+        "refusals": refusals.collect::<Vec<_>>(),
+    }))
 }
 
 /// Queries all members. Returns their diagnostics by name, and a message that lists the members

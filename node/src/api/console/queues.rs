@@ -249,7 +249,10 @@ fn to_json(message: &MessageDescription, shard: u32, now_ms: u64) -> Value {
         "bytes": message.bytes,
         "reason": message.reason.as_deref().map(excerpt),
         "payload": message.payload.as_deref().map(excerpt),
-        "headers": message.headers.iter().take(HEADERS_MAX).map(|header| excerpt(header)).collect::<Vec<_>>(),
+        "headers": message.headers.iter()
+            .take(HEADERS_MAX)
+            .map(|header| excerpt(header))
+            .collect::<Vec<_>>(),
     })
 }
 

@@ -89,7 +89,13 @@ pub(super) async fn describe(call: &Call, topic: Target) -> ApiResult {
         .flatten()
         .take(1)
         .flat_map(|summary| STREAM_LIMITS.iter().zip(summary.limits()));
-    let shard = |summary: &StreamSummary| json!({ "entries": summary.entries, "bytes": summary.bytes, "lastId": summary.last_id.to_string() });
+    let shard = |summary: &StreamSummary| {
+        json!({
+            "entries": summary.entries,
+            "bytes": summary.bytes,
+            "lastId": summary.last_id.to_string(),
+        })
+    };
     Ok(json!({
         "type": (if is_topic { Kind::Topic } else { Kind::Stream }).as_str(),
         "limits": limits.collect::<Vec<_>>(),

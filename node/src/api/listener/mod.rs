@@ -205,7 +205,9 @@ impl Sockets {
                 (permit, mut incoming) = accept => {
                     let diversion = self.diversion.clone();
                     self.handshakes.spawn(async move {
-                        if let Some((byte, accept)) = diversion && incoming.take_prefix(byte).await? {
+                        if let Some((byte, accept)) = diversion
+                            && incoming.take_prefix(byte).await?
+                        {
                             accept(incoming);
                             return None;
                         }

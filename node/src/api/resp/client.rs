@@ -45,7 +45,9 @@ impl Client for ConnectedClient<'_> {
             tokio::select! {
                 _ = OptionFuture::from(revoked) => {}
                 _ = info.close.run_until_cancelled(closed(self.stream)) => {}
-                _ = blocking.wait_for(|state| matches!(state, Blocking::TimedOut | Blocking::Failed)) => {}
+                _ = blocking.wait_for(|state| {
+                    matches!(state, Blocking::TimedOut | Blocking::Failed)
+                }) => {}
             }
         })
     }

@@ -76,7 +76,9 @@ impl Peer for PeerService {
         let mut expected_link = None;
         loop {
             tokio::select! {
-                () = self.peers.stop.cancelled() => return Err(Status::unavailable("the node is stopping")),
+                () = self.peers.stop.cancelled() => {
+                    return Err(Status::unavailable("the node is stopping"));
+                }
                 batch = stream.message() => match batch? {
                     Some(batch) => self.take(from, batch),
                     None => return Ok(Response::new(RaftEnd {})),
@@ -197,7 +199,9 @@ async fn serve_forwarded(
     loop {
         tokio::select! {
             biased;
-            Some(result) = working.next(), if results.len() < RESULTS_MAX && bytes < RESULTS_BYTES => {
+            Some(result) = working.next(),
+                if results.len() < RESULTS_MAX && bytes < RESULTS_BYTES =>
+            {
                 bytes += ForwardResult::encoded_len(&result);
                 results.push(result);
             }

@@ -20,7 +20,9 @@ async fn monitor_sees_the_requests_to_other_nodes_until_it_is_reset() {
     let deadline = Instant::now() + TIMEOUT;
     let line = tokio::select! {
         line = monitor.reply() => shown(&line.unwrap()),
-        () = async { while Instant::now() < deadline { other.query("SET a b").await; } } => panic!("no line"),
+        () = async {
+            while Instant::now() < deadline { other.query("SET a b").await; }
+        } => panic!("no line"),
     };
     assert!(line.ends_with(r#"] "SET" "a" "b""#), "{line}");
 

@@ -121,7 +121,11 @@ impl<'a> Timeline<'a> {
             let ends = |record: &&&Record| {
                 let is_same_delivery = record.action.delivery() == Some(delivery);
                 is_same_delivery
-                    && matches!(record.action, Action::Acknowledge { accepted, .. } | Action::Return { accepted, .. } if accepted != Some(false))
+                    && matches!(
+                        record.action,
+                        Action::Acknowledge { accepted, .. } | Action::Return { accepted, .. }
+                            if accepted != Some(false)
+                    )
             };
             let ended = self.records.iter().filter(ends).map(|record| record.from).min();
             let is_allowed = |at: u64| at >= end || ended.is_some_and(|ended| ended <= at);

@@ -79,7 +79,8 @@ proptest! {
         history.extend(writes.iter().cloned().map(Into::into));
         history.push(read.clone());
         let verdict = check(&history).expect("values are unique");
-        let reported = verdict.anomalies.iter().any(|f| f.kind != flin_check::AnomalyKind::NeverRead);
+        let reported =
+            verdict.anomalies.iter().any(|f| f.kind != flin_check::AnomalyKind::NeverRead);
         prop_assert_eq!(!reported, has_linearization(&writes, &read), "{}", verdict);
     }
 }

@@ -23,7 +23,13 @@ fn step() -> impl Strategy<Value = Step> {
     let margin = || 0_u64..35;
     prop_oneof![
         6 => (key.clone(), outcome, any::<bool>(), margin(), margin()).prop_map(
-            |(key, outcome, applied, before, after)| Step::Put { key, outcome, applied, before, after }
+            |(key, outcome, applied, before, after)| Step::Put {
+                key,
+                outcome,
+                applied,
+                before,
+                after,
+            }
         ),
         1 => (key.clone(), margin(), margin())
             .prop_map(|(key, before, after)| Step::Remove { key, before, after }),

@@ -103,7 +103,10 @@ impl Race {
         let has_missed = |wanted: Role| {
             self.pipelines.iter().any(|(role, replies)| {
                 *role == wanted
-                    && matches!(&replies[..], [Ok(first), Ok(Value::Null), ..] if *first != Value::Null)
+                    && matches!(
+                        &replies[..],
+                        [Ok(first), Ok(Value::Null), ..] if *first != Value::Null
+                    )
             })
         };
         (self.has_written() && has_missed(Role::Reader))

@@ -26,16 +26,36 @@ pub(crate) struct Options {
     #[arg(long)]
     cluster: bool,
     /// The number of connections
-    #[arg(long, value_name = "NUMBER", default_value_t = 64, value_parser = value_parser!(u32).range(1..=10_000))]
+    #[arg(
+        long,
+        value_name = "NUMBER",
+        default_value_t = 64,
+        value_parser = value_parser!(u32).range(1..=10_000)
+    )]
     connections: u32,
     /// The number of requests in flight per connection
-    #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = value_parser!(u32).range(1..=1_024))]
+    #[arg(
+        long,
+        value_name = "NUMBER",
+        default_value_t = 1,
+        value_parser = value_parser!(u32).range(1..=1_024)
+    )]
     pipeline: u32,
     /// The percentage of requests that are reads (GET). The rest are writes (SET)
-    #[arg(long, value_name = "PERCENT", default_value_t = 0, value_parser = value_parser!(u32).range(0..=100))]
+    #[arg(
+        long,
+        value_name = "PERCENT",
+        default_value_t = 0,
+        value_parser = value_parser!(u32).range(0..=100)
+    )]
     reads: u32,
     /// The number of distinct keys
-    #[arg(long, value_name = "NUMBER", default_value_t = 100_000, value_parser = value_parser!(u64).range(1..=KEYS_MAX))]
+    #[arg(
+        long,
+        value_name = "NUMBER",
+        default_value_t = 100_000,
+        value_parser = value_parser!(u64).range(1..=KEYS_MAX)
+    )]
     keys: u64,
     /// The order in which keys are accessed
     #[arg(long, value_enum, default_value_t)]
@@ -51,13 +71,28 @@ pub(crate) struct Options {
     #[arg(long, value_name = "NUMBER", value_parser = value_parser!(u32).range(1..=10_000_000))]
     rate: Option<u32>,
     /// How long to measure, in seconds
-    #[arg(long, value_name = "NUMBER", default_value_t = 10, value_parser = value_parser!(u32).range(1..=86_400))]
+    #[arg(
+        long,
+        value_name = "NUMBER",
+        default_value_t = 10,
+        value_parser = value_parser!(u32).range(1..=86_400)
+    )]
     seconds: u32,
     /// Measure this many requests instead of a fixed time
-    #[arg(long, value_name = "NUMBER", conflicts_with = "seconds", value_parser = value_parser!(u64).range(1..))]
+    #[arg(
+        long,
+        value_name = "NUMBER",
+        conflicts_with = "seconds",
+        value_parser = value_parser!(u64).range(1..)
+    )]
     requests: Option<u64>,
     /// How long to send load before the measurement starts, in seconds
-    #[arg(long, value_name = "SECONDS", default_value_t = 2, value_parser = value_parser!(u32).range(0..=3_600))]
+    #[arg(
+        long,
+        value_name = "SECONDS",
+        default_value_t = 2,
+        value_parser = value_parser!(u32).range(0..=3_600)
+    )]
     warm_up: u32,
     /// Skip writing every key once before a benchmark that includes reads
     #[arg(long)]
@@ -70,10 +105,20 @@ pub(crate) struct Options {
     #[arg(long)]
     ceiling: bool,
     /// The request timeout, in seconds
-    #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = value_parser!(u32).range(1..=600))]
+    #[arg(
+        long,
+        value_name = "SECONDS",
+        default_value_t = 10,
+        value_parser = value_parser!(u32).range(1..=600)
+    )]
     timeout: u32,
     /// The number of load generator threads
-    #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = value_parser!(u32).range(1..=64))]
+    #[arg(
+        long,
+        value_name = "NUMBER",
+        default_value_t = 1,
+        value_parser = value_parser!(u32).range(1..=64)
+    )]
     threads: u32,
 }
 

@@ -18,7 +18,11 @@ fn json_output_has_the_expected_field_names() {
     let settings = answer("topic configure names --max-bytes 1GiB --retention 1h -o json");
     let empty = json!({"stream": "names[0]", "length": 0, "bytes": 0, "lastId": null});
     let topic = json!({
-        "name": "names", "maxLength": 0, "retentionMs": 3_600_000, "maxBytes": 1 << 30, "compact": false,
+        "name": "names",
+        "maxLength": 0,
+        "retentionMs": 3_600_000,
+        "maxBytes": 1 << 30,
+        "compact": false,
         "shards": [empty]
     });
     assert_eq!(read(&settings), topic);

@@ -25,10 +25,14 @@ impl Namespace {
 
         let pod = |number| {
             json!({
-                "metadata": {"name": format!("demo-{number}"), "labels": {"app.kubernetes.io/component": "node"}},
+                "metadata": {
+                    "name": format!("demo-{number}"),
+                    "labels": {"app.kubernetes.io/component": "node"},
+                },
                 "spec": {"nodeName": "worker"},
                 "status": {"containerStatuses": [
-                    {"name": "istio-proxy", "restartCount": 9}, {"name": "node", "restartCount": number},
+                    {"name": "istio-proxy", "restartCount": 9},
+                    {"name": "node", "restartCount": number},
                 ]},
             })
         };

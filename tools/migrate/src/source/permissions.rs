@@ -101,7 +101,10 @@ fn probe(command: &'static str) -> Request {
 /// Returns whether the reply denies the command itself. A denied key does not count, because the
 /// user's patterns may still match all existing keys.
 fn denies_command(reply: &Value) -> bool {
-    matches!(reply, Value::Error(reason) if reason.starts_with("NOPERM ") && reason.contains(" to run "))
+    matches!(
+        reply,
+        Value::Error(reason) if reason.starts_with("NOPERM ") && reason.contains(" to run ")
+    )
 }
 
 #[cfg(test)]

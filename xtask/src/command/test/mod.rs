@@ -48,7 +48,12 @@ pub(crate) struct Options {
     #[arg(long, requires = "long_tier", conflicts_with_all = NON_RESUMING_OPTIONS)]
     restart: bool,
     /// With --long or --part: start no more tests after this many minutes, and fail if any remain
-    #[arg(long, value_name = "MINUTES", requires = "long_tier", conflicts_with_all = NON_RESUMING_OPTIONS)]
+    #[arg(
+        long,
+        value_name = "MINUTES",
+        requires = "long_tier",
+        conflicts_with_all = NON_RESUMING_OPTIONS
+    )]
     stop_after: Option<u32>,
     /// Test a release build: fully optimized, and without conda-forge's RocksDB and Kubernetes
     #[arg(long, conflicts_with = "package")]

@@ -32,11 +32,14 @@ pub(super) const COMMANDS: &[Command] = {
             .handler(decrby)
             .key_spec(ONE_KEY, Scope::Key)
             .docs("key decrement", "Decrements a counter by the given amount."),
-        command("delex", -2, &[Write, Fast], String).handler(delex).key_spec(ONE_KEY, Scope::Key).docs(
-            "key [IFEQ value | IFNE value | IFDEQ digest | IFDNE digest]",
-            "Deletes a key, optionally only if its value or `DIGEST` matches or differs from the \
-                 given one. Returns 1 if the key was deleted, and 0 otherwise.",
-        ),
+        command("delex", -2, &[Write, Fast], String)
+            .handler(delex)
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs(
+                "key [IFEQ value | IFNE value | IFDEQ digest | IFDNE digest]",
+                "Deletes a key, optionally only if its value or `DIGEST` matches or differs from \
+                 the given one. Returns 1 if the key was deleted, and 0 otherwise.",
+            ),
         command("delifeq", 3, &[Write, Fast], String)
             .handler(delifeq)
             .key_spec(ONE_KEY, Scope::Key)
@@ -56,10 +59,13 @@ pub(super) const COMMANDS: &[Command] = {
             .handler(getdel)
             .key_spec(ONE_KEY, Scope::Key)
             .docs("key", "Returns the value of a key and deletes the key."),
-        command("getex", -2, &[Write, Fast], String).handler(getex).key_spec(ONE_KEY, Scope::Key).docs(
-            "key [EX seconds | PX ms | EXAT unix-seconds | PXAT unix-ms | PERSIST]",
-            "Returns the value of a key and changes its time to live.",
-        ),
+        command("getex", -2, &[Write, Fast], String)
+            .handler(getex)
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs(
+                "key [EX seconds | PX ms | EXAT unix-seconds | PXAT unix-ms | PERSIST]",
+                "Returns the value of a key and changes its time to live.",
+            ),
         command("getrange", 4, &[ReadOnly], String)
             .handler(getrange)
             .key_spec(ONE_KEY, Scope::Key)
@@ -131,11 +137,14 @@ pub(super) const COMMANDS: &[Command] = {
             .handler(|tx, args| setex(tx, args, TtlUnit::Milliseconds))
             .key_spec(ONE_KEY, Scope::Key)
             .docs("key ms value", "Sets a value with a time to live in milliseconds."),
-        command("set", -3, &[Write, DenyOom], String).handler(set).key_spec(ONE_KEY, Scope::Key).docs(
-            "key value [NX | XX | IFEQ value | IFNE value | IFDEQ digest | IFDNE digest] [GET] \
+        command("set", -3, &[Write, DenyOom], String)
+            .handler(set)
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs(
+                "key value [NX | XX | IFEQ value | IFNE value | IFDEQ digest | IFDNE digest] [GET] \
                  [EX seconds | PX ms | EXAT unix-seconds | PXAT unix-ms | KEEPTTL]",
-            "Sets the value of a key. The `IF` options test the old value, as in `DELEX`.",
-        ),
+                "Sets the value of a key. The `IF` options test the old value, as in `DELEX`.",
+            ),
         command("setex", 4, &[Write, DenyOom], String)
             .handler(|tx, args| setex(tx, args, TtlUnit::Seconds))
             .key_spec(ONE_KEY, Scope::Key)

@@ -162,8 +162,8 @@ impl Coverage {
                 Add Increment Remove RemoveRange Pop
             },
             Write::Queue { write, .. } => note! { self, write, QueueWrite:
-                Push Lease Acknowledge Return Extend Redrive RedriveOne RemoveDead Remove Purge Delete
-                Configure
+                Push Lease Acknowledge Return Extend Redrive RedriveOne RemoveDead Remove Purge
+                Delete Configure
             },
             Write::Stream { write, .. } => self.add_stream_write(write),
             Write::Topic { write, .. } => self.add_topic_write(write),

@@ -41,7 +41,9 @@ fn any_step() -> impl Strategy<Value = Step> {
         EngineKey::Data(&database.key(&name.into())).to_bytes(partition)
     });
     prop_oneof![
-        20 => (key, prop::option::of(any_record())).prop_map(|(key, record)| Step::Write(key, record)),
+        20 => {
+            (key, prop::option::of(any_record())).prop_map(|(key, record)| Step::Write(key, record))
+        },
         1 => partition().prop_map(Step::Flush),
         1 => partition().prop_map(Step::RemovePartition),
         1 => Just(Step::Seal),

@@ -10,8 +10,10 @@ const VERSION: &str = "0.4.0";
 
 /// A bootstrap file for the node, which exits before it uses these addresses.
 const BOOTSTRAP: &str = r#"{
-    "clusterId": "5f1c0000-0000-4000-8000-00000000f11e", "partitions": 1, "replicationFactor": 1, "phase": "Formed",
-    "members": [{"name": "a", "nodeId": 1, "peerAddress": "127.0.0.1:1", "clientAddress": "127.0.0.1:2", "zone": ""}]
+    "clusterId": "5f1c0000-0000-4000-8000-00000000f11e", "partitions": 1,
+    "replicationFactor": 1, "phase": "Formed",
+    "members": [{"name": "a", "nodeId": 1, "peerAddress": "127.0.0.1:1",
+                 "clientAddress": "127.0.0.1:2", "zone": ""}]
 }"#;
 
 /// Returns the output of the previous release's node when it rejects `directory`. That release's

@@ -27,7 +27,9 @@ impl Connection<'_> {
         loop {
             tokio::select! {
                 biased;
-                _ = self.session.info.close.run_until_cancelled(closed(self.stream.tcp())) => return Ok(false),
+                _ = self.session.info.close.run_until_cancelled(closed(self.stream.tcp())) => {
+                    return Ok(false);
+                }
                 () = self.port.options.stats.pause.ended(writes) => return Ok(true),
                 () = pubsub::messages(&self.session) => {}
             }

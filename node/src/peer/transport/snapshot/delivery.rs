@@ -62,7 +62,10 @@ pub(super) enum SendError {
     Open(#[from] OpenError),
     #[error("the snapshot was rejected: {}", .0.message())]
     Refused(Status),
-    #[error("no connection made progress for {} s; the last one ended with: {last}", .waited.as_secs())]
+    #[error(
+        "no connection made progress for {} s; the last one ended with: {last}",
+        .waited.as_secs()
+    )]
     Cut { waited: Duration, last: OpenError },
     #[error(
         "the peer received {taken} frames and then slowed to less than {least_bytes_per_second} \
@@ -220,7 +223,8 @@ impl<W: Connector + Sync> Delivery<'_, W> {
             tokio::select! {
                 biased;
                 answer = answers.next() => {
-                    let answer = answer.unwrap_or_else(|| Err(Status::unavailable("it was closed")));
+                    let answer =
+                        answer.unwrap_or_else(|| Err(Status::unavailable("it was closed")));
                     let answer = answer.map_err(OpenError::Call)?;
                     if answer.decided {
                         return Ok(());
@@ -236,7 +240,9 @@ impl<W: Connector + Sync> Delivery<'_, W> {
                     // The call has ended, and the response stream will give the reason.
                     Err(_) => is_taken = false,
                 },
-                () = self.rate_limiter.pass(next_bytes.unwrap_or(0)), if !is_due && next_bytes.is_some() => {
+                () = self.rate_limiter.pass(next_bytes.unwrap_or(0)),
+                    if !is_due && next_bytes.is_some() =>
+                {
                     is_due = true;
                 }
                 frame = transfer.frames.recv(), if transfer.outgoing.has_room() => match frame {

@@ -279,14 +279,18 @@ impl GroupReceiver {
         loop {
             let frame = tokio::select! {
                 biased;
-                () = self.context.stop.cancelled() => return Ok((Retained::Unfinished(incoming), None)),
-                Some(next_connection) = self.connections.recv() => {
-                    if let Some(status) = next_connection.sender_handle.replacement_error(sender_handle) {
-                        next_connection.sender_handle.answer(Err(status)).await;
+                () = self.context.stop.cancelled() => {
+                    return Ok((Retained::Unfinished(incoming), None));
+                }
+                Some(next) = self.connections.recv() => {
+                    if let Some(status) = next.sender_handle.replacement_error(sender_handle) {
+                        next.sender_handle.answer(Err(status)).await;
                         continue;
                     }
-                    sender_handle.answer(Err(Status::aborted("another connection replaced this one"))).await;
-                    return Ok((Retained::Unfinished(incoming), Some(next_connection)));
+                    sender_handle
+                        .answer(Err(Status::aborted("another connection replaced this one")))
+                        .await;
+                    return Ok((Retained::Unfinished(incoming), Some(next)));
                 }
                 frame = frames.next() => frame,
             };

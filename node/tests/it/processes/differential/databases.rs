@@ -28,10 +28,13 @@ async fn compare(script: &str) {
 #[ignore = "needs a Redis server"]
 async fn databases_are_separate_as_in_redis() {
     compare(
-        "MSET a 0 b 0 {a}c 0; SELECT 16; SELECT x; SELECT 15; DBSIZE; RANDOMKEY; HSET {a}h f v; GET a
+        "MSET a 0 b 0 {a}c 0; SELECT 16; SELECT x
+        SELECT 15; DBSIZE; RANDOMKEY; HSET {a}h f v; GET a
         KEYS *; KEYS {a}?; KEYS b; SCAN 0; SCAN 0 TYPE string; RANDOMKEY; DBSIZE; INFO keyspace
-        MULTI; DEL {a}h; SET {a}n 1; KEYS *; SCAN 0; RANDOMKEY; SET m 1; DBSIZE; FLUSHDB; SET {a}z 1; EXEC
-        EVAL return(redis.call('keys','*')) 0; FLUSHDB; DBSIZE; SET {a}z 2; SELECT 0; DBSIZE; KEYS *z
+        MULTI; DEL {a}h; SET {a}n 1; KEYS *; SCAN 0; RANDOMKEY
+        SET m 1; DBSIZE; FLUSHDB; SET {a}z 1; EXEC
+        EVAL return(redis.call('keys','*')) 0; FLUSHDB
+        DBSIZE; SET {a}z 2; SELECT 0; DBSIZE; KEYS *z
         FLUSHDB; DBSIZE; SELECT 15; GET {a}z; FUNCTION LIST; FLUSHALL; KEYS *; INFO keyspace
         SET a 1; MULTI; SELECT 2; SET b 2; FLUSHALL; EXEC; INFO keyspace",
     )
@@ -42,14 +45,20 @@ async fn databases_are_separate_as_in_redis() {
 #[ignore = "needs a Redis server"]
 async fn keys_are_renamed_copied_and_sorted_as_in_redis() {
     compare(
-        "SELECT 1; RENAME a b; RPUSH a 3 10 2; EXPIREAT a 99999999999; RENAME a a; RENAMENX a a; SET b x
-        RENAMENX a b; RENAME a b; EXISTS a; EXPIRETIME b; COPY b b; COPY b l; COPY b l; COPY b l REPLACE
-        COPY b b DB 2; COPY b b DB 16; MOVE b 1; MOVE b 2; MOVE b 0; MOVE b 3; SELECT 0; LRANGE b 0 -1
+        "SELECT 1; RENAME a b; RPUSH a 3 10 2
+        EXPIREAT a 99999999999; RENAME a a; RENAMENX a a; SET b x
+        RENAMENX a b; RENAME a b; EXISTS a; EXPIRETIME b
+        COPY b b; COPY b l; COPY b l; COPY b l REPLACE
+        COPY b b DB 2; COPY b b DB 16; MOVE b 1; MOVE b 2
+        MOVE b 0; MOVE b 3; SELECT 0; LRANGE b 0 -1
         XADD x 1-1 f v; XGROUP CREATE x g 0; RENAME x y; XREADGROUP GROUP g c STREAMS y >; SORT y
-        OBJECT ENCODING y; OBJECT REFCOUNT y; OBJECT ENCODING x; OBJECT NOPE y; MEMORY USAGE x; WAIT 0 -1
-        SELECT 1; SORT l; SORT l ALPHA DESC; SORT l LIMIT 1 -1; SORT l BY none DESC LIMIT 0 2; SORT l LIMIT 1
+        OBJECT ENCODING y; OBJECT REFCOUNT y; OBJECT ENCODING x
+        OBJECT NOPE y; MEMORY USAGE x; WAIT 0 -1
+        SELECT 1; SORT l; SORT l ALPHA DESC; SORT l LIMIT 1 -1
+        SORT l BY none DESC LIMIT 0 2; SORT l LIMIT 1
         MSET w3 -1 w2 7.5; HSET h3 f three; SORT l BY w* GET # GET h*->f GET h*; SORT l BY h*->f
-        SORT l GET w* STORE out; LRANGE out 0 -1; SORT none STORE out; EXISTS out; SORT_RO l STORE out
+        SORT l GET w* STORE out; LRANGE out 0 -1
+        SORT none STORE out; EXISTS out; SORT_RO l STORE out
         SADD s b a; SORT s; SORT_RO s ALPHA; ZADD z 1 9 2 8; RENAME z y; SORT y; SORT y BY none",
     )
     .await;

@@ -55,10 +55,12 @@ async fn values_are_popped_and_moved_between_partitions_as_in_redis() {
         BLMPOP 1 2 none a RIGHT COUNT 2 | BLMPOP 0.01 1 none LEFT | LMPOP 2 text a LEFT
         LMPOP 0 a LEFT | LMPOP x a LEFT | LMPOP 2 a LEFT | LMPOP 9223372036854775807 a LEFT
         LMPOP 1 a UP | LMPOP 1 a LEFT COUNT 0 | LMPOP 1 a LEFT COUNT 1 COUNT 1 | BLMPOP -1 1 a LEFT
-        MULTI | BRPOPLPUSH a b 0 | BRPOPLPUSH none b 0 | BRPOPLPUSH a text 0 | BLMPOP 0 2 none c LEFT | EXEC
+        MULTI | BRPOPLPUSH a b 0 | BRPOPLPUSH none b 0
+        BRPOPLPUSH a text 0 | BLMPOP 0 2 none c LEFT | EXEC
         MULTI | BRPOPLPUSH none none 0 | BLMPOP 0 1 none LEFT | EXEC
         LRANGE a 0 -1 | LRANGE b 0 -1 | LRANGE c 0 -1
-        SELECT 1 | RPUSH a 1 2 3 | BLPOP a 1 | LMPOP 2 none a LEFT | XADD s 1 f v | XREAD STREAMS s 0",
+        SELECT 1 | RPUSH a 1 2 3 | BLPOP a 1 | LMPOP 2 none a LEFT
+        XADD s 1 f v | XREAD STREAMS s 0",
     )
     .await;
 }

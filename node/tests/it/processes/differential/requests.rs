@@ -290,7 +290,8 @@ impl Requests {
 
     fn keyless_request(&mut self) -> Request {
         /// A word that is longer than the part of a request that an error message echoes.
-        const LONG: &str = "nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense";
+        const LONG: &str = "nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-\
+            nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense";
         const FIXED: &[&[&str]] = &[
             &["PING"],
             &["PING", ""],

@@ -185,7 +185,11 @@ pub fn consumer_creation(request: &[Bytes]) -> Option<Request> {
 
 /// Returns whether a field of `XINFO STREAM` relates to `XADD IDMP`, which Flin does not support.
 pub fn is_producer_field(name: &Value) -> bool {
-    matches!(name, Value::Bulk(name) if [b"idmp-", b"pids-", b"iids-"].iter().any(|prefix| name.starts_with(*prefix)))
+    matches!(
+        name,
+        Value::Bulk(name)
+            if [b"idmp-", b"pids-", b"iids-"].iter().any(|prefix| name.starts_with(*prefix))
+    )
 }
 
 /// The fields in which the two servers cannot agree: elapsed times, Redis's internal data
@@ -195,7 +199,12 @@ const MASKED_FIELDS: &[&str] =
 
 /// Returns a stream reply with the fields that cannot be compared masked out.
 pub fn masked(value: &Value) -> Value {
-    let is_blurred = |name: Option<&Value>| matches!(name, Some(Value::Bulk(name)) if MASKED_FIELDS.iter().any(|word| name == word));
+    let is_blurred = |name: Option<&Value>| {
+        matches!(
+            name,
+            Some(Value::Bulk(name)) if MASKED_FIELDS.iter().any(|word| name == word)
+        )
+    };
     let pair = |(name, value): &(Value, Value)| match is_blurred(Some(name)) {
         true => (name.clone(), Value::Null),
         false => (name.clone(), masked(value)),

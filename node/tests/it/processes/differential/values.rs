@@ -99,8 +99,10 @@ async fn compare(templates: &str) {
 #[ignore = "needs a Redis server"]
 async fn floats_are_added_as_in_redis() {
     compare(
-        "INCRBYFLOAT %key %float; INCRBYFLOAT a 0.1|0.2|inf; SET a|b %float; GET %key; DEL a|b|c|d|h;
-         INCRBYFLOAT huge 1e4932|-1e4932|1e300; HINCRBYFLOAT h|list f|g %float; HSET h f %float; HGET h f|g",
+        "INCRBYFLOAT %key %float; INCRBYFLOAT a 0.1|0.2|inf;
+         SET a|b %float; GET %key; DEL a|b|c|d|h;
+         INCRBYFLOAT huge 1e4932|-1e4932|1e300;
+         HINCRBYFLOAT h|list f|g %float; HSET h f %float; HGET h f|g",
     )
     .await;
 }
@@ -109,7 +111,8 @@ async fn floats_are_added_as_in_redis() {
 #[ignore = "needs a Redis server"]
 async fn strings_are_compared_and_set_together_as_in_redis() {
     compare(
-        "MSETNX %key %text %key %text; MSETNX a 1 b; SET a|b %text; DEL a|b c|d; MGET a b c d; SUBSTR %key %index %index;
+        "MSETNX %key %text %key %text; MSETNX a 1 b; SET a|b %text;
+         DEL a|b c|d; MGET a b c d; SUBSTR %key %index %index;
          LCS %key %key; LCS a b LEN|IDX|x LEN|IDX; LCS a b IDX MINMATCHLEN -1|0|2|x WITHMATCHLEN",
     )
     .await;
@@ -119,10 +122,13 @@ async fn strings_are_compared_and_set_together_as_in_redis() {
 #[ignore = "needs a Redis server"]
 async fn conditional_string_writes_work_as_in_redis() {
     compare(
-        "SET %key hello|x IFEQ|IFNE hello|x; SET %key hello|x IFEQ|ifne hello|x GET|KEEPTTL; DIGEST %key; DELEX a|b;
-         SET %key hello|x IFDEQ|IFDNE 9555e8555c62dcfd|9555E8555C62DCFD|12 EXAT 1|4102444800; DELEX a IFEQ;
+        "SET %key hello|x IFEQ|IFNE hello|x;
+         SET %key hello|x IFEQ|ifne hello|x GET|KEEPTTL; DIGEST %key; DELEX a|b;
+         SET %key hello|x IFDEQ|IFDNE 9555e8555c62dcfd|9555E8555C62DCFD|12 EXAT 1|4102444800;
+         DELEX a IFEQ;
          DELEX %key IFEQ|IFNE|IFDEQ|IFDNE hello|9555e8555c62dcfd; MGET a b c d; EXPIRETIME %key;
-         MSETEX 2|2|2|0|1|3|x a|b hello c|d x NX|XX|KEEPTTL; MSETEX 2 a|b x b|c hello EXAT 0|1|4102444801 NX|XX",
+         MSETEX 2|2|2|0|1|3|x a|b hello c|d x NX|XX|KEEPTTL;
+         MSETEX 2 a|b x b|c hello EXAT 0|1|4102444801 NX|XX",
     )
     .await;
 }
@@ -131,8 +137,10 @@ async fn conditional_string_writes_work_as_in_redis() {
 #[ignore = "needs a Redis server"]
 async fn counters_keep_their_bounds_as_in_redis() {
     compare(
-        "INCREX %key; INCREX %key BYINT %number LBOUND|UBOUND %number; INCREX %key BYINT %number SATURATE|PERSIST|ENX;
-         INCREX %key BYINT %number LBOUND %index UBOUND %index SATURATE; DEL a|b|c|d|f; MGET a b c d f; EXPIRETIME %key;
+        "INCREX %key; INCREX %key BYINT %number LBOUND|UBOUND %number;
+         INCREX %key BYINT %number SATURATE|PERSIST|ENX;
+         INCREX %key BYINT %number LBOUND %index UBOUND %index SATURATE;
+         DEL a|b|c|d|f; MGET a b c d f; EXPIRETIME %key;
          INCREX %key UBOUND %index EXAT 0|1|4102444800|4102444801 ENX|SATURATE;
          INCREX f BYFLOAT 0.25|-1.5|3|inf|x LBOUND -2.5|-inf UBOUND 1.75|inf|-3 SATURATE|PERSIST",
     )
@@ -187,12 +195,16 @@ async fn entry_removal_respects_consumer_groups_as_in_redis() {
 #[ignore = "needs a Redis server"]
 async fn bitmaps_work_as_in_redis() {
     compare(
-        "SETBIT %key %index 0|1|1|2; GETBIT %key %offset; GET %key; SET a|b %text; DEL a|b|c|d; SETBIT a 4294967296 1;
-         BITCOUNT %key; BITCOUNT %key %index %index BIT|byte; BITPOS %key 0|1|2; BITPOS %key 0|1 %index;
-         BITPOS %key 0|1 %index %index bit|BYTE; BITOP AND|or|XOR|NOT|x a|b %key %key; BITOP NOT c %key;
+        "SETBIT %key %index 0|1|1|2; GETBIT %key %offset; GET %key;
+         SET a|b %text; DEL a|b|c|d; SETBIT a 4294967296 1;
+         BITCOUNT %key; BITCOUNT %key %index %index BIT|byte;
+         BITPOS %key 0|1|2; BITPOS %key 0|1 %index;
+         BITPOS %key 0|1 %index %index bit|BYTE;
+         BITOP AND|or|XOR|NOT|x a|b %key %key; BITOP NOT c %key;
          BITOP DIFF|diff1|ANDOR|ONE a|b %key %key %key; BITOP DIFF|ONE c %key;
          BITFIELD %key OVERFLOW WRAP|sat|FAIL SET|INCRBY %type %offset %number GET i8|u63 0|300;
-         BITFIELD c INCRBY %type 0 %number OVERFLOW SAT|FAIL|x INCRBY i8|u8 0 %number; BITFIELD d SET i8 0 -1;
+         BITFIELD c INCRBY %type 0 %number OVERFLOW SAT|FAIL|x INCRBY i8|u8 0 %number;
+         BITFIELD d SET i8 0 -1;
          BITFIELD_RO %key GET %type %offset; BITFIELD_RO a SET u8 0 1; BITFIELD %key",
     )
     .await;
@@ -202,9 +214,11 @@ async fn bitmaps_work_as_in_redis() {
 #[ignore = "needs a Redis server"]
 async fn sets_are_combined_as_in_redis() {
     compare(
-        "SADD %key %member %member %member; SADD d 1 2 e f g h i j k l m n o p q r s t u v; SMEMBERS %key; EXISTS %key;
+        "SADD %key %member %member %member;
+         SADD d 1 2 e f g h i j k l m n o p q r s t u v; SMEMBERS %key; EXISTS %key;
          SMOVE %key %key %member; SINTER|SUNION|SDIFF %key %key; SINTER|SUNION|SDIFF %key %key %key;
-         SINTERSTORE|SUNIONSTORE|SDIFFSTORE a|b|c %key %key; SINTERCARD 0|1|2|2|9 %key %key LIMIT 0|1|2|-1",
+         SINTERSTORE|SUNIONSTORE|SDIFFSTORE a|b|c %key %key;
+         SINTERCARD 0|1|2|2|9 %key %key LIMIT 0|1|2|-1",
     )
     .await;
 }
@@ -213,8 +227,10 @@ async fn sets_are_combined_as_in_redis() {
 #[ignore = "needs a Redis server"]
 async fn last_ids_of_streams_are_set_as_in_redis() {
     compare(
-        "XADD s %id f v; XADD s %id f v; XSETID s|list %id; XSETID s %id ENTRIESADDED 0|1|9|-1; DEL s|t|u;
-         XSETID s %id MAXDELETEDID|x 0|10|x; XTRIM s MAXLEN 0|1; XRANGE s - +; XINFO STREAM s; XINFO STREAM s FULL COUNT 0|1|-1",
+        "XADD s %id f v; XADD s %id f v; XSETID s|list %id;
+         XSETID s %id ENTRIESADDED 0|1|9|-1; DEL s|t|u;
+         XSETID s %id MAXDELETEDID|x 0|10|x; XTRIM s MAXLEN 0|1;
+         XRANGE s - +; XINFO STREAM s; XINFO STREAM s FULL COUNT 0|1|-1",
     )
     .await;
 }
@@ -223,7 +239,8 @@ async fn last_ids_of_streams_are_set_as_in_redis() {
 #[ignore = "needs a Redis server"]
 async fn small_hyperloglogs_work_as_in_redis() {
     compare(
-        "PFADD %key %member %text; PFADD %key; PFCOUNT %key; PFCOUNT %key %key; PFMERGE %key %key %key; PFMERGE %key;
+        "PFADD %key %member %text; PFADD %key; PFCOUNT %key;
+         PFCOUNT %key %key; PFMERGE %key %key %key; PFMERGE %key;
          DEL a|b|c|d; SET d %text; GETRANGE %key 16 -1",
     )
     .await;
@@ -252,8 +269,10 @@ async fn growing_hyperloglogs_have_the_bytes_and_estimates_of_redis() {
 #[tokio::test]
 #[ignore = "needs a Redis server"]
 async fn members_and_fields_may_be_longer_than_keys() {
-    let requests = "HSET h @a 1; HGET h @b; HGET h @; HINCRBY h @a 2; HINCRBYFLOAT h @a 0.5; HSETNX h @a x; HGETALL h; HSTRLEN h @a;
-        HSCAN h 0 MATCH *a; HRANDFIELD h -2 WITHVALUES; HDEL h @a; EXISTS h; SADD s @ @a @bb; SMEMBERS s; SMOVE s t @bb; SPOP t";
+    let requests = "HSET h @a 1; HGET h @b; HGET h @; HINCRBY h @a 2;
+        HINCRBYFLOAT h @a 0.5; HSETNX h @a x; HGETALL h; HSTRLEN h @a;
+        HSCAN h 0 MATCH *a; HRANDFIELD h -2 WITHVALUES; HDEL h @a;
+        EXISTS h; SADD s @ @a @bb; SMEMBERS s; SMOVE s t @bb; SPOP t";
     with_servers(async |servers| {
         let head = "x".repeat(64 << 10);
         for request in requests.split(';').chain(["SADD t @a @b"]) {

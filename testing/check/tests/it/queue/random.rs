@@ -230,7 +230,9 @@ impl Message {
 fn step() -> impl Strategy<Value = Step> {
     let fate = || {
         prop_oneof![
-            6 => Just(NetworkOutcome::Delivered), 1 => Just(NetworkOutcome::ResponseLost), 1 => Just(NetworkOutcome::RequestLost)
+            6 => Just(NetworkOutcome::Delivered),
+            1 => Just(NetworkOutcome::ResponseLost),
+            1 => Just(NetworkOutcome::RequestLost)
         ]
     };
     prop_oneof![

@@ -28,7 +28,8 @@ fn collections(name: &str, strings: &[String]) -> String {
     let scored = each(&|string| format!("1.5 {string}"));
     format!(
         "RPUSH list-{name} {all} | SADD set-{name} {all} | HSET hash-{name} {pairs}
-         ZADD zset-{name} {scored} | XADD stream-{name} 1-1 {pairs} | XADD stream-{name} 2-1 {pairs}"
+         ZADD zset-{name} {scored} | XADD stream-{name} 1-1 {pairs}
+         XADD stream-{name} 2-1 {pairs}"
     )
 }
 

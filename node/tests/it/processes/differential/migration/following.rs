@@ -12,7 +12,8 @@ async fn writes_until_the_cut_over_arrive_once_despite_lost_connections() {
 
     let writes = "MULTI | INCR number | LMOVE list other LEFT LEFT | EXEC | SPOP set
         XREADGROUP GROUP group ada STREAMS stream > | XACK stream group 3-0
-        MOVE small 3 | COPY hash hash DB 4 | SORT integers STORE sorted | RPUSH sorted a | RENAME sorted renamed
+        MOVE small 3 | COPY hash hash DB 4 | SORT integers STORE sorted
+        RPUSH sorted a | RENAME sorted renamed
         EVAL redis.call('incr','counter') 0";
     redis.run(writes).await;
     flin.wait_for("GET counter", "1").await;

@@ -35,7 +35,8 @@ const DATA: &str = "
     RPUSH list a 5 -9000000000 x200 x20000 | PEXPIREAT list 4102444800456
     SADD integers 1 -70000 | SADD set a x200 | HSET small f 1 | HSET hash f x200 g x0
     ZADD scores -inf a 0.1 b 1e300 c | ZADD ranks 0.30000000000000004 x200 inf b
-    XADD stream 1-5 f 1 | XADD stream 2-0 f 2 | XADD stream 3-0 g x100 h 4 | XADD stream 99999-0 f x17000
+    XADD stream 1-5 f 1 | XADD stream 2-0 f 2
+    XADD stream 3-0 g x100 h 4 | XADD stream 99999-0 f x17000
     XDEL stream 2-0 | XGROUP CREATE stream group 3-0 | XGROUP CREATECONSUMER stream group idle
     XCLAIM stream group ada 0 1-5 RETRYCOUNT 3 FORCE | XCLAIM stream group bob 0 3-0 FORCE
     XGROUP CREATE unused group 0 MKSTREAM | XADD trimmed MAXLEN 0 7-7 f v
