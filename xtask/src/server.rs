@@ -125,10 +125,10 @@ impl Server {
         let leader = self.cluster - 4;
         wait_until(self.cluster, &["cluster", "nodes"], leads_partitions, &self.log)?;
 
-        let info = ask(leader, &["info", "server"])?;
+        let info = query(leader, &["info", "server"])?;
         let process = info.lines().find_map(|line| line.strip_prefix("process_id:")?.parse().ok());
         kill_tree(process.context("INFO lacks `process_id`")?);
-        ensure!(ask(leader, &["ping"]).is_err(), "the killed node still replies");
+        ensure!(query(leader, &["ping"]).is_err(), "the killed node still replies");
 
         // `DBSIZE` only succeeds once every partition has a leader.
         wait_for(self.port, &["--no-raw", "dbsize"], "(integer)", &self.log)
@@ -177,7 +177,7 @@ impl Server {
 
     /// Removes every key.
     pub(crate) fn flush_all(&self) -> Result<()> {
-        self.flush_ports.iter().try_for_each(|port| match ask(*port, &["flushall"])?.as_str() {
+        self.flush_ports.iter().try_for_each(|port| match query(*port, &["flushall"])?.as_str() {
             "OK" => Ok(()),
             reply => bail!("remove all keys: {reply}"),
         })
@@ -266,7 +266,7 @@ fn flin(program: &Path, options: &ServerOptions, data: &Path) -> Result<Server> 
 }
 
 /// Runs `command` with `redis-cli` and returns the output.
-pub(crate) fn ask(port: u16, command: &[&str]) -> Result<String> {
+pub(crate) fn query(port: u16, command: &[&str]) -> Result<String> {
     run("redis-cli").args(["-p", &port.to_string()]).args(command).output()
 }
 
@@ -288,7 +288,7 @@ fn wait_until(
 ) -> Result<()> {
     let mut reply = String::new();
     let ready = poll(START_TIMEOUT, || {
-        let result = ask(port, command);
+        let result = query(port, command);
         let ready = result.as_deref().is_ok_and(&is_ready);
         reply = result.unwrap_or_else(|error| error.to_string());
         ready.then_some(())

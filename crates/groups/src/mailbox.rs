@@ -55,7 +55,7 @@ pub enum Input {
     Staged { message: Message, content: SnapshotContent, done: oneshot::Sender<()> },
     /// The snapshot in this message fits on the disk only if the replica discards its own data.
     /// `done` is dropped if the replica must keep the data.
-    MakeRoom { message: Message, done: oneshot::Sender<()> },
+    DiscardForSnapshot { message: Message, done: oneshot::Sender<()> },
     /// A snapshot transfer has reached its follower, or has failed with a human-readable reason.
     SnapshotSent { group: GroupId, transfer: TransferId, result: Result<(), String> },
     /// See [`Groups::prove_quorum`]. `proven` is dropped if the proof fails.

@@ -52,7 +52,8 @@ fn delete_if_due(directory: &DataDir, view: &ClusterView, reserve_bytes: Option<
     let before = load_cached(&directory.set_aside_dir().join(CLUSTER_STATE_FILE));
     let is_spare = before.is_some_and(|before| is_replaced(&state, &before, view.node()));
 
-    let reason = if directory.has_space_for_set_aside(extra_bytes).is_ok_and(|has_room| !has_room) {
+    let reason = if directory.has_space_for_set_aside(extra_bytes).is_ok_and(|has_space| !has_space)
+    {
         "the disk has no space for it"
     } else if view.ready().is_ok() && is_spare {
         "all its replicas have been replaced"

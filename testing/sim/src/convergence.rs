@@ -63,7 +63,7 @@ impl Simulator {
                 .flat_map(|handover| [handover.source, handover.target])
                 .map(|group| self.replica_views(group));
             return Some(format!(
-                "{} hand-overs are left: {:?}\n{}",
+                "{} handovers are left: {:?}\n{}",
                 plan.handovers_left,
                 state.handovers,
                 views.into_iter().collect::<Vec<_>>().join("\n")

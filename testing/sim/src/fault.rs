@@ -69,7 +69,7 @@ pub enum Fault {
     /// Interrupts and corrupts snapshot transfers.
     SnapshotFaults(u16),
     /// Repeatedly transfers all of a node's leaderships away and back again.
-    TransferStorm(u16),
+    LeaderTransfers(u16),
     /// Replaces a disk with an empty one, and its node with a new one.
     DiskLoss,
     /// Corrupts the log while the node is down. If the node detects the corruption, it repairs
@@ -183,7 +183,7 @@ impl Fault {
             20 => Fault::Reorder(ms(prng)),
             21 => Fault::Delay(ms(prng)),
             22 => Fault::SnapshotFaults(ms(prng)),
-            23 => Fault::TransferStorm(ms(prng)),
+            23 => Fault::LeaderTransfers(ms(prng)),
             24 => Fault::DiskLoss,
             25 => Fault::BitRot,
             26 => Fault::Join,
@@ -251,7 +251,7 @@ impl Fault {
             Fault::Reorder(_) => "packet reordering",
             Fault::Delay(_) => "packet delay",
             Fault::SnapshotFaults(_) => "snapshot faults",
-            Fault::TransferStorm(_) => "leader transfers",
+            Fault::LeaderTransfers(_) => "leader transfers",
             Fault::DiskLoss => "disk loss",
             Fault::BitRot => "bit rot",
             Fault::Clone => "clone",

@@ -301,7 +301,7 @@ impl Invariants {
                 None => self.counts.handovers_called_off += 1,
                 Some(known) if known == is_taken => {}
                 Some(_) => {
-                    self.report_violation(format!("hand-over {id} is both taken and called off"))
+                    self.report_violation(format!("handover {id} is both taken and called off"))
                 }
             }
         }

@@ -24,8 +24,8 @@ const TARGET_WAIT_US: u64 = 3_000_000;
 const RETRY_US: u64 = 50_000;
 /// How long a disk stays slow.
 const SLOW_DISK_DURATION_US: u64 = 2_000_000;
-/// The time between two leadership transfers of a [`Fault::TransferStorm`].
-const STORM_STEP_US: u64 = 250_000;
+/// The time between two leadership transfers of a [`Fault::LeaderTransfers`].
+const TRANSFER_INTERVAL_US: u64 = 250_000;
 /// How long a corrupted disk stays in place if its node does not repair itself.
 const DISK_REPLACEMENT_DELAY_US: u64 = 4_000_000;
 /// The maximum delay between a handover step and the fault that follows it.
@@ -86,7 +86,7 @@ impl Simulator {
             Fault::Pause(ms),
             Fault::Isolate(ms),
             Fault::BlockInbound(ms),
-            Fault::TransferStorm(ms),
+            Fault::LeaderTransfers(ms),
         ];
         let fault = *self.prng.pick(&faults).unwrap_or(&Fault::PowerLoss);
 
@@ -94,7 +94,7 @@ impl Simulator {
             && self.process_on(machine_id).is_some()
             && self.start_fault(fault, machine_id, 0)
         {
-            self.log(format!("machine {} (in a hand-over): {fault:?}", machine_id.0));
+            self.log(format!("machine {} (in a handover): {fault:?}", machine_id.0));
         }
     }
 
@@ -185,8 +185,8 @@ impl Simulator {
             | Fault::BlockOutbound(ms)
             | Fault::Bridge(ms)
             | Fault::Ring(ms) => self.partition(ms, machine_id, fault),
-            Fault::TransferStorm(ms) => {
-                let steps = 1 + u64::from(ms) * 1_000 / STORM_STEP_US;
+            Fault::LeaderTransfers(ms) => {
+                let steps = 1 + u64::from(ms) * 1_000 / TRANSFER_INTERVAL_US;
                 self.end_fault(FaultEnd::NextTransfer { machine_id, steps, away: true });
             }
             Fault::DiskLoss => return self.replace_lost_disk(machine_id),
@@ -234,7 +234,7 @@ impl Simulator {
                 }
                 if steps > 0 && !self.healed {
                     let next = FaultEnd::NextTransfer { machine_id, steps: steps - 1, away: !away };
-                    self.schedule(STORM_STEP_US, Event::EndFault(next));
+                    self.schedule(TRANSFER_INTERVAL_US, Event::EndFault(next));
                 }
             }
             FaultEnd::ReplaceDisk { machine_id, disk_id } => {

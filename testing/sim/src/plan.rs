@@ -67,7 +67,7 @@ pub struct Plan {
     /// is on the order of seconds, a snapshot transfer outlasts its leader's term.
     pub snapshot_step_us: u64,
     /// The percentage of snapshots for which the receiver has no free space alongside its old data.
-    pub no_room_percent: u64,
+    pub no_space_percent: u64,
     /// The disaster that hits the cluster after it has recovered from the faults.
     pub disaster: Option<Disaster>,
     /// The faults, ordered by time.
@@ -131,7 +131,7 @@ impl Plan {
             regroups: !seed.is_multiple_of(3),
             handover_fault_percent: 8,
             snapshot_step_us: if seed % 4 == 2 { 2_000_000 } else { 2_000 },
-            no_room_percent: if seed % 5 < 2 { 60 } else { 0 },
+            no_space_percent: if seed % 5 < 2 { 60 } else { 0 },
             disaster: None,
             faults: Vec::new(),
         };

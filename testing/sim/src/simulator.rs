@@ -51,7 +51,7 @@ pub struct Simulator {
     /// The maximum duration of a snapshot frame or an installer job.
     pub(crate) snapshot_step_us: u64,
     /// The percentage of snapshots for which there is not enough free space next to the old data.
-    pub(crate) no_room_percent: u64,
+    pub(crate) no_space_percent: u64,
     /// The plan's faults.
     pub(crate) faults: Vec<PlannedFault>,
     /// The machine whose clock jumps far ahead. It is set by the first jump.
@@ -92,7 +92,7 @@ impl Simulator {
             transfers: 0,
             snapshot_faults: 0,
             snapshot_step_us: 1,
-            no_room_percent: 0,
+            no_space_percent: 0,
             faults: Vec::new(),
             jumping_machine: None,
             coverage: Coverage::new(),

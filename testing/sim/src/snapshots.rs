@@ -137,7 +137,7 @@ impl Simulator {
         group: GroupId,
         frame: SnapshotFrame,
     ) -> Result<Option<(TransferIdentity, SnapshotContent)>, StageError> {
-        let has_no_room = self.prng.percent(self.no_room_percent);
+        let has_no_space = self.prng.percent(self.no_space_percent);
         let machine = self.machines.get_mut(&machine_id).expect("the machine received a frame");
         let process = machine.process.as_mut().expect("the process received a frame");
 
@@ -151,10 +151,10 @@ impl Simulator {
             }
 
             let identity = read_handshake(from, Some(frame))?.identity;
-            if has_no_room {
+            if has_no_space {
                 let message = identity.message.clone();
                 let done = oneshot::channel().0;
-                process.groups.send(Input::MakeRoom { message, done });
+                process.groups.send(Input::DiscardForSnapshot { message, done });
             }
             let staging = Some(Incoming::begin(&*process.engine, identity)?);
             process.incoming_snapshots.insert(group, IncomingSnapshot { transfer, staging });

@@ -65,7 +65,7 @@ fn plan(bug: Bug, seed: u64) -> Plan {
             plan.faults.sort_by_key(|planned| planned.at_us);
             Plan {
                 snapshot_step_us: 2_000_000,
-                no_room_percent: 100,
+                no_space_percent: 100,
                 mixes_versions: false,
                 ..plan
             }

@@ -21,7 +21,7 @@ use flin_kit::log::read;
 use flin_kit::{Process, Signal, poll};
 
 use super::packages::{Installed, Language};
-use crate::server::{Server, ask};
+use crate::server::{Server, query};
 use crate::shell::{Run, run};
 
 /// The number of messages that a producer sends.
@@ -47,9 +47,9 @@ impl Test<'_> {
     /// Checks that the manual's examples print the messages that they receive, and exit on SIGTERM.
     pub(super) fn examples(&self, package: &Installed) -> Result<()> {
         let name = package.language.name();
-        ask(self.server.port, &["T.CREATE", "orders", "2"])?;
-        ask(self.server.port, &["T.PUBLISH", "orders", "ada", "total", name])?;
-        ask(self.server.port, &["Q.PUSH", "mails", name])?;
+        query(self.server.port, &["T.CREATE", "orders", "2"])?;
+        query(self.server.port, &["T.PUBLISH", "orders", "ada", "total", name])?;
+        query(self.server.port, &["Q.PUSH", "mails", name])?;
 
         for (example, verb) in package.language.examples().iter().zip(["sending", "billing"]) {
             let output = self.dir.join(format!("{name}-{example}"));
@@ -103,7 +103,7 @@ impl Test<'_> {
             until("the slow job", || {
                 let push =
                     ["Q.PUSH", &queue, "ID", "slow", "HEADER", "ms", "10000", "VALUES", &slow];
-                Ok(ask(self.server.port, &push)?.parse::<u64>().is_ok())
+                Ok(query(self.server.port, &push)?.parse::<u64>().is_ok())
             })?;
         }
         Ok(all.into_iter().map(|programs| self.finish(programs)).collect())
@@ -114,8 +114,8 @@ impl Test<'_> {
         let port = self.server.port;
         let settings =
             ["Q.CONFIG", &format!("{name}-jobs"), "shards", "3", "retry-delay-ms", "100"];
-        ensure!(ask(port, &settings)? == "OK", "the queue was not configured");
-        ask(port, &["T.CREATE", &format!("{name}-events"), "4"])?;
+        ensure!(query(port, &settings)? == "OK", "the queue was not configured");
+        query(port, &["T.CREATE", &format!("{name}-events"), "4"])?;
 
         let output = self.dir.join(name);
         let mut processes = BTreeMap::new();
@@ -137,7 +137,7 @@ impl Test<'_> {
         }
         let queue = format!("{}-jobs", programs.name);
         until("an empty queue", || {
-            let counts = ask(self.server.port, &["Q.LEN", &queue])?;
+            let counts = query(self.server.port, &["Q.LEN", &queue])?;
             Ok(counts.lines().filter(|line| *line == "0").count() == 4)
         })?;
         programs.until("all entries", |lines| lines.matches("entry ").count() >= COUNT)?;

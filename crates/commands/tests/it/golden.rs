@@ -17,11 +17,11 @@ use flin_resp::{Limits, RequestDecoder, Value};
 use flin_storage::ids::FeatureLevel;
 use goldenscript::{Context, Runner};
 
-use crate::rows::{Alone, Empty, NOW, PARTITIONS};
+use crate::rows::{Empty, NOW, PARTITIONS, Standalone};
 
 struct ScriptRunner {
     txns: [OptimisticTxn; 2],
-    environments: [Alone; 2],
+    environments: [Standalone; 2],
 }
 
 impl ScriptRunner {

@@ -57,18 +57,21 @@ impl Source for Empty {
 }
 
 /// The environment of a node that has no other clients.
-pub struct Alone {
+pub struct Standalone {
     scripting: Arc<Scripting>,
     messages: Arc<dyn Messages>,
 }
 
-impl Default for Alone {
+impl Default for Standalone {
     fn default() -> Self {
-        Alone { scripting: Arc::new(Scripting::new(Box::new(|| 0))), messages: Arc::new(Empty) }
+        Standalone {
+            scripting: Arc::new(Scripting::new(Box::new(|| 0))),
+            messages: Arc::new(Empty),
+        }
     }
 }
 
-impl Environment for Alone {
+impl Environment for Standalone {
     fn scheduling(&self) -> Scheduling {
         Scheduling::DedicatedThread
     }

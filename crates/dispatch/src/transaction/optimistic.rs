@@ -209,8 +209,8 @@ impl<R: Requests> Runner<R> {
 
             let runner = self.clone();
             let running = self.tasks.spawn_blocking(move || {
-                let run_alone = |txn| runner.run_on_dedicated_thread(txn);
-                pollster::block_on(runner.run(queued, Scheduling::SharedCommit, run_alone));
+                let run_dedicated = |txn| runner.run_on_dedicated_thread(txn);
+                pollster::block_on(runner.run(queued, Scheduling::SharedCommit, run_dedicated));
                 drop(permit);
             });
 
@@ -233,12 +233,12 @@ impl<R: Requests> Runner<R> {
     }
 
     /// Runs `txns` and commits them together. A transaction that cannot share the commit is passed
-    /// to `run_alone`.
+    /// to `run_dedicated`.
     async fn run(
         &self,
         mut txns: Vec<QueuedTxn>,
         scheduling: Scheduling,
-        mut run_alone: impl FnMut(QueuedTxn),
+        mut run_dedicated: impl FnMut(QueuedTxn),
     ) {
         let keys = txns.iter().flat_map(|txn| &txn.keys).cloned().collect();
         let body = |transaction: &mut Transaction<'_>| {
@@ -251,7 +251,7 @@ impl<R: Requests> Runner<R> {
                     Err(Interrupt::NeedsDedicatedThread) => {
                         // Move the slow transaction out of the shared commit, and restart to
                         // discard its writes.
-                        run_alone(txns.remove(position));
+                        run_dedicated(txns.remove(position));
                         return Err(Abort::Restart);
                     }
                 }
@@ -268,7 +268,7 @@ impl<R: Requests> Runner<R> {
                 txns.into_iter().for_each(|txn| txn.reply(Err(error.clone())));
             }
             // Nothing was committed, and only one transaction may be at fault, so retry each alone.
-            Err(_) => txns.into_iter().for_each(run_alone),
+            Err(_) => txns.into_iter().for_each(run_dedicated),
         }
     }
 }

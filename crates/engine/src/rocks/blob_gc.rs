@@ -137,8 +137,8 @@ impl BlobGc {
     pub(super) fn should_run_pass(&self, db: &DB) -> bool {
         let mut state = self.state.lock().expect(POISONED);
         // Postpone collection while there is not enough space to copy even one file.
-        let has_room = state.free_bytes / 2 >= file_bytes(db) / file_count(db).max(1);
-        let can_collect = has_room && state.pauses == 0;
+        let has_space = state.free_bytes / 2 >= file_bytes(db) / file_count(db).max(1);
+        let can_collect = has_space && state.pauses == 0;
         let Some(garbage) = state.uncounted.take_if(|_| can_collect) else { return false };
 
         let files = file_numbers(db).filter(|number| *number <= garbage.newest_file).count();

@@ -36,7 +36,7 @@ pub(super) struct TombstoneCompactor {
     db: Arc<DB>,
     /// The number of tombstones that scans may still skip before the next compaction.
     allowance: Arc<AtomicI64>,
-    has_room: AtomicBool,
+    has_space: AtomicBool,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
@@ -61,15 +61,15 @@ impl TombstoneCount {
 impl TombstoneCompactor {
     pub(super) fn new(db: Arc<DB>) -> Self {
         let allowance = Arc::new(AtomicI64::new(WASTED_MS_MIN * TOMBSTONES_PER_MS));
-        TombstoneCompactor { db, allowance, has_room: true.into(), thread: Mutex::default() }
+        TombstoneCompactor { db, allowance, has_space: true.into(), thread: Mutex::default() }
     }
 
     pub(super) fn set_free_space(&self, bytes: u64) {
         // A compaction writes at most the total size of all tables, plus blobs that fit in half of
         // the free space.
         let table_bytes = || property(&self.db, "rocksdb.live-sst-files-size");
-        let has_room = bytes >= FREE_BYTES_MIN || bytes / 4 > table_bytes();
-        self.has_room.store(has_room, Ordering::Relaxed);
+        let has_space = bytes >= FREE_BYTES_MIN || bytes / 4 > table_bytes();
+        self.has_space.store(has_space, Ordering::Relaxed);
     }
 
     /// Records a scan that has visited `rows` rows in `range` since `count` was started, and starts
@@ -87,7 +87,7 @@ impl TombstoneCompactor {
 
         let mut thread = lock(&self.thread);
         let is_running = thread.as_ref().is_some_and(|thread| !thread.is_finished());
-        if is_running || !self.has_room.load(Ordering::Relaxed) {
+        if is_running || !self.has_space.load(Ordering::Relaxed) {
             return;
         }
 

@@ -37,7 +37,7 @@ const PAUSE: Duration = Duration::from_millis(256);
 /// A handle to the truncation thread, which stops when the handle is dropped.
 #[derive(Debug)]
 pub(super) struct Truncator {
-    has_room: Arc<AtomicBool>,
+    has_space: Arc<AtomicBool>,
     thread: Option<(SyncSender<()>, JoinHandle<()>)>,
 }
 
@@ -54,15 +54,15 @@ impl Truncator {
     /// Starts a thread that watches the tables of the database in `dir`.
     pub(super) fn start(dir: PathBuf) -> io::Result<Self> {
         let (stop, stopped) = mpsc::sync_channel(0);
-        let has_room = Arc::new(AtomicBool::new(true));
-        let shared = has_room.clone();
+        let has_space = Arc::new(AtomicBool::new(true));
+        let shared = has_space.clone();
         let thread = thread::Builder::new().name("flin-truncate".to_owned());
         let thread = thread.spawn(move || run(&dir, &shared, &stopped))?;
-        Ok(Truncator { has_room, thread: Some((stop, thread)) })
+        Ok(Truncator { has_space, thread: Some((stop, thread)) })
     }
 
     pub(super) fn set_free_space(&self, bytes: u64) {
-        self.has_room.store(bytes >= FREE_BYTES_MIN, Ordering::Relaxed);
+        self.has_space.store(bytes >= FREE_BYTES_MIN, Ordering::Relaxed);
     }
 }
 
@@ -75,14 +75,14 @@ impl Drop for Truncator {
     }
 }
 
-fn run(dir: &Path, has_room: &AtomicBool, stopped: &Receiver<()>) {
+fn run(dir: &Path, has_space: &AtomicBool, stopped: &Receiver<()>) {
     let mut tables = OpenTables::default();
     let mut next_scan = Instant::now();
     loop {
         if Instant::now() >= next_scan {
             // It is safe to close all files, because a table that is not open here is freed when
             // RocksDB deletes it.
-            if !has_room.load(Ordering::Relaxed) || tables.scan(dir).is_err() {
+            if !has_space.load(Ordering::Relaxed) || tables.scan(dir).is_err() {
                 tables = OpenTables::default();
             }
             next_scan = Instant::now() + SCAN_INTERVAL;

@@ -92,9 +92,9 @@ impl Slot {
         Slot { hash, version, position, was_read: false, is_released: false }
     }
 
-    fn is_retained_when_clean(&self, room_bytes: usize) -> bool {
+    fn is_retained_when_clean(&self, available_bytes: usize) -> bool {
         let Slot { version: Version { row, .. }, was_read, is_released, .. } = self;
-        is_cacheable(row) && (*was_read || !is_released || row.size_bytes() <= room_bytes)
+        is_cacheable(row) && (*was_read || !is_released || row.size_bytes() <= available_bytes)
     }
 
     fn matches_key(&self, hash: KeyHash, key: &[u8]) -> bool {
@@ -270,9 +270,9 @@ impl Index {
             let Shard { slots, clean_bytes, .. } = &mut *self.shard(hash);
             // The sequence number identifies the version, because no two edits share one.
             let is_flushed = |slot: &Slot| slot.position.is_some() && slot.version.since == since;
-            let room_bytes = own_bytes.saturating_sub(*clean_bytes);
+            let available_bytes = own_bytes.saturating_sub(*clean_bytes);
             match slots.find_entry(hash.0, is_flushed) {
-                Ok(entry) if entry.get().is_retained_when_clean(room_bytes) => {
+                Ok(entry) if entry.get().is_retained_when_clean(available_bytes) => {
                     let slot = entry.into_mut();
                     (slot.position, slot.is_released) = (None, false);
                     *clean_bytes += slot.clean_bytes();

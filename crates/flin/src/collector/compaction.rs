@@ -79,7 +79,7 @@ impl Compactor {
             && Instant::now() < self.retry_at;
 
         let is_wanted = is_mostly_dead(disk_bytes, census.engine_bytes, ENGINE_MARGIN_BYTES)
-            || disk_bytes > ENGINE_MARGIN_BYTES && database.lacks_room();
+            || disk_bytes > ENGINE_MARGIN_BYTES && database.needs_space();
         is_wanted && !is_futile
     }
 }

@@ -111,8 +111,8 @@ impl Collector {
         is_closing: &dyn Fn() -> bool,
     ) -> Result<()> {
         let last_index = database.last_index();
-        let lacks_room = database.lacks_room();
-        if is_closing() || !self.is_due(database, last_index, lacks_room) {
+        let needs_space = database.needs_space();
+        if is_closing() || !self.is_due(database, last_index, needs_space) {
             return Ok(());
         }
 
@@ -125,10 +125,10 @@ impl Collector {
             if has_freed { Duration::ZERO } else { begun.elapsed() * FUTILE_PAUSE_MULTIPLE };
         self.has_failed = result.is_err();
         // On a full disk, the space that was freed may let the next collection free more.
-        let is_finished = result.is_ok() && !(lacks_room && has_freed);
-        self.seen = is_finished.then_some((last_index, lacks_room));
+        let is_finished = result.is_ok() && !(needs_space && has_freed);
+        self.seen = is_finished.then_some((last_index, needs_space));
 
-        let is_exhausted = lacks_room && !has_freed && database.lacks_room();
+        let is_exhausted = needs_space && !has_freed && database.needs_space();
         database.space.end_collection(is_exhausted.then_some(last_index));
         if is_closing() { Ok(()) } else { result.map(drop) }
     }
@@ -137,7 +137,7 @@ impl Collector {
         &self,
         database: &Database<D>,
         last_index: LogIndex,
-        lacks_room: bool,
+        needs_space: bool,
     ) -> bool {
         let elapsed = self.ended.elapsed();
         if database.space.has_waiting_writer() {
@@ -150,10 +150,10 @@ impl Collector {
             return true;
         }
 
-        let interval = if lacks_room || is_overdue { self.interval / 10 } else { self.interval };
+        let interval = if needs_space || is_overdue { self.interval / 10 } else { self.interval };
         elapsed >= interval.max(self.rest)
-            && self.seen != Some((last_index, lacks_room))
-            && (lacks_room || file_bytes > 0 || database.engine_bytes() > ENGINE_MARGIN_BYTES)
+            && self.seen != Some((last_index, needs_space))
+            && (needs_space || file_bytes > 0 || database.engine_bytes() > ENGINE_MARGIN_BYTES)
     }
 
     /// Runs one collection. Returns whether it freed any space.
@@ -164,7 +164,7 @@ impl Collector {
         is_cancelled: &dyn Fn() -> bool,
     ) -> Result<bool> {
         // Truncating the log is the cheapest way to free space, and it is often enough.
-        if database.lacks_room() {
+        if database.needs_space() {
             database.checkpoint()?;
             database.space.wake_writers();
         }
@@ -236,7 +236,7 @@ fn is_worth_waiting_for<D: ValueDisk>(database: &Database<D>) -> Result<bool> {
     let census = Census::load(&database.engine)?.scaled_down_to(keys);
     let segments = database.active_segment()?.saturating_sub(census.segment) + 1;
     let is_affordable = census.recount_cost(keys) <= segments.saturating_mul(CENSUS_BUDGET_BYTES);
-    Ok(is_affordable || has_garbage(census) || database.lacks_room())
+    Ok(is_affordable || has_garbage(census) || database.needs_space())
 }
 
 /// Pauses after a file has been removed, because a file system that discards freed blocks delays

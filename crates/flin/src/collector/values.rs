@@ -50,7 +50,7 @@ struct Goal {
     movable_bytes: u64,
     /// Whether the disk is low on space, in which case even files with little garbage are worth
     /// emptying.
-    lacks_room: bool,
+    needs_space: bool,
 }
 
 /// The amount of live data in a value file.
@@ -66,8 +66,8 @@ impl FileUsage {
     /// Returns whether a new file with the same values would hardly be any fuller. Some waste is
     /// unavoidable, because headers count as garbage and the end of a file stays unused if the next
     /// entry does not fit.
-    fn is_full(&self, lacks_room: bool) -> bool {
-        let slack = match lacks_room {
+    fn is_full(&self, needs_space: bool) -> bool {
+        let slack = match needs_space {
             true => self.bytes / 16 + self.longest_value_bytes + u64::from(REWRITTEN_BYTES),
             false => self.longest_value_bytes.max(self.bytes / 4),
         };
@@ -139,7 +139,7 @@ fn release<D: ValueDisk>(
     let are_names_durable = !emptied.is_empty() && values.log.sync_kept_names().is_ok();
     let is_urgent = || {
         space.exceeds(values.files().bytes, COLLECT_THRESHOLD)
-            || database.lacks_room()
+            || database.needs_space()
             || is_hurried()
     };
 
@@ -159,7 +159,7 @@ fn release<D: ValueDisk>(
 /// Chooses all files without live values, and then the emptiest remaining files until `goal` is
 /// reached.
 fn choose(mut usages: Vec<FileUsage>, goal: Goal) -> Vec<FileUsage> {
-    usages.retain(|usage| usage.live_bytes == 0 || !usage.is_full(goal.lacks_room));
+    usages.retain(|usage| usage.live_bytes == 0 || !usage.is_full(goal.needs_space));
     usages.sort_by_key(|usage| (usage.live_bytes << 20).div_ceil(usage.bytes.max(1)));
 
     let mut freed = 0;
@@ -204,16 +204,16 @@ impl<D: ValueDisk> Collection<'_, D> {
             Trigger::Background => IDLE,
             Trigger::OpeningOrClosing => OPEN_CLOSE_THRESHOLD,
         };
-        let lacks_room = self.database.lacks_room();
+        let needs_space = self.database.needs_space();
         let excess_bytes = match self.files.bytes {
-            bytes if lacks_room => bytes,
+            bytes if needs_space => bytes,
             bytes if bytes <= tolerated.bytes(live_bytes) => 0,
             bytes => bytes - live_bytes * COLLECTION_TARGET_PERCENT / 100,
         };
 
         let free_bytes = self.database.values.free_bytes();
         let movable_bytes = MOVED_BYTES.max(live_bytes / 16).min(free_bytes / 3);
-        Goal { excess_bytes, movable_bytes, lacks_room }
+        Goal { excess_bytes, movable_bytes, needs_space }
     }
 
     /// Moves the values out of the `chosen` files, and returns the segments that have no live
@@ -318,17 +318,17 @@ mod tests {
             live_bytes,
             longest_value_bytes: live_bytes,
         });
-        let goal = Goal { excess_bytes, movable_bytes, lacks_room: false };
+        let goal = Goal { excess_bytes, movable_bytes, needs_space: false };
         choose(usages.into(), goal).iter().map(|usage| usage.live_bytes).collect()
     }
 
     #[test]
     fn full_disk_makes_files_with_little_garbage_worth_moving() {
-        let is_full = |live_percent: u64, lacks_room| {
+        let is_full = |live_percent: u64, needs_space| {
             let bytes = 16 << 20;
             let live_bytes = bytes * live_percent / 100;
             let usage = FileUsage { segment: 1, bytes, live_bytes, longest_value_bytes: 1_000 };
-            usage.is_full(lacks_room)
+            usage.is_full(needs_space)
         };
         assert_eq!([74, 90, 93].map(|percent| is_full(percent, false)), [false, true, true]);
         assert_eq!([74, 90, 93].map(|percent| is_full(percent, true)), [false, false, true]);

@@ -204,7 +204,7 @@ impl<D: ValueDisk> Database<D> {
     }
 
     /// Returns whether the disk is short of space, or has too little space for a waiting write.
-    pub fn lacks_room(&self) -> bool {
+    pub fn needs_space(&self) -> bool {
         let wanted_bytes = lock(&self.space.demand).bytes;
         self.measure_spare_bytes() <= wanted_bytes.unwrap_or(0)
     }

@@ -52,7 +52,7 @@ struct Execution<'a> {
     executed: Vec<ExecutedRequest>,
     step: TransactionStep,
     /// Whether an older large write in this executor is waiting for memory.
-    is_out_of_room: &'a Cell<bool>,
+    is_out_of_memory: &'a Cell<bool>,
 }
 
 impl Executor {
@@ -85,7 +85,7 @@ impl Executor {
         // The group with the oldest request runs first. If a large write has to wait for memory,
         // later large writes wait behind it.
         let mut busy: Vec<_> = mem::take(&mut self.busy).into_iter().collect();
-        let is_out_of_room = Cell::new(false);
+        let is_out_of_memory = Cell::new(false);
         busy.sort_by_cached_key(|group| {
             Some(self.groups.get(group)?.leader.waiting.front()?.since_ms)
         });
@@ -102,7 +102,7 @@ impl Executor {
                 && leader.has_work()
                 && !leader.uncommitted.is_full()
             {
-                let execute = || self.execute_entry(group, &mut leader, permit, &is_out_of_room);
+                let execute = || self.execute_entry(group, &mut leader, permit, &is_out_of_memory);
                 has_more |= self.queue.while_executing(execute)?;
             }
 
@@ -137,7 +137,7 @@ impl Executor {
         group: GroupId,
         leader: &mut Leader,
         permit: Permit,
-        is_out_of_room: &Cell<bool>,
+        is_out_of_memory: &Cell<bool>,
     ) -> Result<bool> {
         let machine = &self.groups[&group];
         let Leader { waiting, parked, expiring, eviction, uncommitted, .. } = leader;
@@ -167,7 +167,7 @@ impl Executor {
             eviction,
             executed: Vec::new(),
             step: TransactionStep::None,
-            is_out_of_room,
+            is_out_of_memory,
         };
         let has_more = execution.fill()?;
         let Execution { entry, executed, step, .. } = execution;
@@ -235,7 +235,7 @@ impl Execution<'_> {
             let WaitingRequest { request, since_ms } = self.waiting.pop_front().expect("not empty");
             prefetched -= 1;
 
-            let had_room = match request {
+            let had_memory = match request {
                 // A handover has moved the partition since the request was routed.
                 _ if !self.entry.has(request.partition()) => {
                     request.fail(&RequestError::NotLeader { leader: None });
@@ -246,7 +246,7 @@ impl Execution<'_> {
                 }
                 Request::Batch(submitted) => self.run_batch(submitted, since_ms)?,
             };
-            if !had_room {
+            if !had_memory {
                 return Ok(false);
             }
         }
@@ -394,7 +394,7 @@ impl Execution<'_> {
         match ran {
             None => self.park(Request::Batch(submitted), since_ms),
             Some(ran) if ran.outcome.progress.done == 0 => submitted.end(Ok(ran.outcome)),
-            Some(RanRequests { outcome, events, reply_bytes }) => {
+            Some(ExecutedBatch { outcome, events, reply_bytes }) => {
                 // A read-only batch needs proof that no other leader has written in the meantime.
                 // Without a lease, committing an entry provides that proof.
                 if !self.entry.is_required()
@@ -414,7 +414,7 @@ impl Execution<'_> {
         &mut self,
         batch: &mut dyn RequestBatch,
         submitted: &SubmittedBatch,
-    ) -> Result<Option<RanRequests>> {
+    ) -> Result<Option<ExecutedBatch>> {
         if self.uses_locked_key(batch) {
             return Ok(None);
         }
@@ -480,7 +480,7 @@ impl Execution<'_> {
         let awaited = admission.into_keys_with_waiters();
         let outcome =
             BatchOutcome { progress: BatchProgress { done, is_declined }, needed, awaited };
-        Ok(Some(RanRequests { outcome, events, reply_bytes }))
+        Ok(Some(ExecutedBatch { outcome, events, reply_bytes }))
     }
 
     /// Returns whether the first request of `batch` names a locked key and would have to be rolled
@@ -496,9 +496,9 @@ impl Execution<'_> {
 
     /// Reserves `bytes` of memory for requests. Large requests get their memory in arrival order.
     fn reserve(&self, bytes: usize) -> Option<InFlightGuard> {
-        let may_reserve = bytes < LARGE_BYTES || !self.is_out_of_room.get();
+        let may_reserve = bytes < LARGE_BYTES || !self.is_out_of_memory.get();
         let memory = may_reserve.then(|| self.executor.uncommitted_writes.reserve(bytes)).flatten();
-        self.is_out_of_room.set(self.is_out_of_room.get() || memory.is_none());
+        self.is_out_of_memory.set(self.is_out_of_memory.get() || memory.is_none());
         memory
     }
 
@@ -515,7 +515,7 @@ impl Execution<'_> {
 }
 
 /// The result of running a batch's requests in an entry.
-struct RanRequests {
+struct ExecutedBatch {
     outcome: BatchOutcome,
     events: Vec<KeyEvent>,
     reply_bytes: usize,

@@ -217,7 +217,9 @@ impl Worker {
             Input::Staged { message, content, done } => {
                 self.step_snapshot(message, &content, done)?
             }
-            Input::MakeRoom { message, done } => self.discard_data_for_snapshot(&message, done)?,
+            Input::DiscardForSnapshot { message, done } => {
+                self.discard_data_for_snapshot(&message, done)?
+            }
             Input::SnapshotSent { group, transfer, result } => {
                 self.end_transfer(group, transfer, result)
             }

@@ -102,7 +102,7 @@ fn cluster_needing_snapshot(level: FeatureLevel) -> (HandoverTest, usize, usize)
 /// whether the node discarded its data.
 fn request_discard(test: &mut HandoverTest, node: usize, message: Message) -> bool {
     let (done, mut discarded) = oneshot::channel();
-    test.cluster.nodes[node].send(Input::MakeRoom { message, done });
+    test.cluster.nodes[node].send(Input::DiscardForSnapshot { message, done });
     test.cluster.settle();
     discarded.try_recv().is_ok()
 }

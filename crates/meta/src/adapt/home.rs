@@ -63,7 +63,7 @@ pub(super) fn update(workload: &mut Workload, state: &ClusterState, usage: &Usag
     let outside = &tied - &home;
     let obstacle = match outside.is_empty() {
         true => None,
-        false if lacks_space(state, usage, group, &tied) => Some(Separation::Space),
+        false if needs_space(state, usage, group, &tied) => Some(Separation::Space),
         false => is_too_busy(workload, state, usage, &tied).then_some(Separation::Load),
     };
 
@@ -80,7 +80,7 @@ pub(super) fn update(workload: &mut Workload, state: &ClusterState, usage: &Usag
 }
 
 /// Returns whether the disks of `group` would be too full if they stored all `tied` partitions.
-fn lacks_space(
+fn needs_space(
     state: &ClusterState,
     usage: &Usage,
     group: GroupId,

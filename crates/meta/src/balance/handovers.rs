@@ -22,7 +22,7 @@ pub(super) fn next(
     let moving = work.iter().filter(|work| work.is_under_way());
     let moving: BTreeSet<_> = moving.map(|work| work.group).collect();
     let limit = usize::try_from(state.rebalance.max_moves).unwrap_or(usize::MAX);
-    let mut moves_room = limit.saturating_sub(moving.len());
+    let mut moves_left = limit.saturating_sub(moving.len());
     let mut ids_left = state.group_ids_left();
 
     let ready = |group: GroupId| {
@@ -35,8 +35,8 @@ pub(super) fn next(
     for wanted in outline.handovers.iter().filter(|wanted| wanted.groups().all(ready)) {
         let moves = usize::from(outline.parts[&wanted.source].len() > 1);
         let ids = usize::from(wanted.target.is_none());
-        if moves <= moves_room && ids <= ids_left {
-            moves_room -= moves;
+        if moves <= moves_left && ids <= ids_left {
+            moves_left -= moves;
             ids_left -= ids;
             next.push(wanted.clone());
         }

@@ -166,7 +166,7 @@ impl Simulation {
         if !plan.handovers.is_empty() {
             let based_on = self.state.revision;
             let handovers = plan.handovers.clone();
-            self.change(Change::StartHandovers { based_on, handovers }).expect("good hand-overs");
+            self.change(Change::StartHandovers { based_on, handovers }).expect("good handovers");
         }
 
         for (group, job) in plan.undo.clone() {

@@ -143,10 +143,10 @@ struct Connection<'a> {
 /// How a connection proceeds after a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Flow {
-    Go,
+    Continue,
     /// The request may have to wait, so it is processed on its own after the preceding requests
     /// have been answered.
-    Alone,
+    Barrier,
     /// The pending replies are sent, and then the connection is closed.
     Close,
     /// The connection is closed without sending anything else.
@@ -285,11 +285,11 @@ impl Connection<'_> {
                     bytes += arguments.iter().map(Bytes::len).sum::<usize>();
                     let is_client_command = arguments[0].eq_ignore_ascii_case(b"client");
                     match self.take(&mut pipeline, &mut arguments) {
-                        Flow::Go if self.end_request(is_client_command) => {
+                        Flow::Continue if self.end_request(is_client_command) => {
                             self.muted.push(pipeline.len() - 1)
                         }
-                        Flow::Go => {}
-                        Flow::Alone => {
+                        Flow::Continue => {}
+                        Flow::Barrier => {
                             self.postponed = Some(arguments);
                             break;
                         }
@@ -308,7 +308,7 @@ impl Connection<'_> {
                 }
             }
         }
-        (pipeline, Flow::Go)
+        (pipeline, Flow::Continue)
     }
 
     /// Runs a pipeline and encodes its replies. The output is flushed whenever the buffer fills up,

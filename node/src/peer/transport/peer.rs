@@ -23,7 +23,7 @@ pub(crate) struct Peer {
     /// The queue of Raft messages that could not be sent over a link.
     pub(super) outbox: mpsc::Sender<Round>,
     /// The remaining capacity of the Raft message queue, in bytes.
-    pub(super) room: Arc<Semaphore>,
+    pub(super) permits: Arc<Semaphore>,
     pub(super) forward: mpsc::Sender<Forwarded>,
     /// Whether the stream for forwarded requests is open.
     pub(super) is_forwarding: AtomicBool,
@@ -34,7 +34,7 @@ pub(crate) struct Peer {
 /// One round of Raft messages for a peer, with the queue capacity that they occupy.
 pub(crate) struct Round {
     pub(crate) messages: Vec<Message>,
-    pub(crate) _room: OwnedSemaphorePermit,
+    pub(crate) _permit: OwnedSemaphorePermit,
 }
 
 /// The context for a task that sends to one peer.

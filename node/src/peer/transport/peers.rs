@@ -100,10 +100,18 @@ impl Peers {
             let (forward, requests) = mpsc::channel(forward::WAITING_MAX);
             let stop = self.stop.child_token();
             let address = PeerAddress::new(address, self.credentials.dialer.clone());
-            let room = Arc::new(Semaphore::new(self.outbox_bytes_max));
+            let permits = Arc::new(Semaphore::new(self.outbox_bytes_max));
             let (link, is_forwarding) = Default::default();
-            let peer =
-                Arc::new(Peer { node, address, link, outbox, room, forward, is_forwarding, stop });
+            let peer = Arc::new(Peer {
+                node,
+                address,
+                link,
+                outbox,
+                permits,
+                forward,
+                is_forwarding,
+                stop,
+            });
             known.insert(node, peer.clone());
 
             let context = PeerContext {
@@ -183,8 +191,10 @@ impl Peers {
         // There is no link, so queue the messages for the gRPC stream.
         let bytes = messages.iter().map(|message| message.bytes.len()).sum::<usize>();
         let bytes = bytes.min(self.outbox_bytes_max / 2) as u32;
-        let Ok(room) = peer.room.clone().try_acquire_many_owned(bytes) else { return false };
-        peer.outbox.try_send(Round { messages, _room: room }).is_ok()
+        let Ok(permit) = peer.permits.clone().try_acquire_many_owned(bytes) else {
+            return false;
+        };
+        peer.outbox.try_send(Round { messages, _permit: permit }).is_ok()
     }
 }
 

@@ -121,7 +121,7 @@ impl<'a> Run<'a> {
         simulator.mixes_versions = plan.mixes_versions;
         simulator.handover_fault_percent = plan.handover_fault_percent;
         simulator.snapshot_step_us = plan.snapshot_step_us;
-        simulator.no_room_percent = plan.no_room_percent;
+        simulator.no_space_percent = plan.no_space_percent;
         for machine_id in (0..plan.machines).map(MachineId) {
             simulator.add_machine(machine_id, plan.sync_us);
         }

@@ -18,7 +18,7 @@ use crate::api::resp::transaction::QueuedRequests;
 
 impl Connection<'_> {
     /// Adds one request to the pipeline, or answers it immediately. `arguments` is left unchanged
-    /// if the request has to be processed [alone](Flow::Alone).
+    /// if the request has to be processed [alone](Flow::Barrier).
     pub(super) fn take(&mut self, pipeline: &mut Pipeline, arguments: &mut Vec<Bytes>) -> Flow {
         let name = &arguments[0];
         // Drop HTTP requests. Otherwise a browser that is tricked into posting to this port would
@@ -37,7 +37,7 @@ impl Connection<'_> {
             && command.is_some_and(|known| self.is_delayed_by_pause(known, arguments))
         {
             self.is_paused = true;
-            return Flow::Alone;
+            return Flow::Barrier;
         }
 
         let flags = command.map_or(&[][..], |command| command.flags);
@@ -48,21 +48,21 @@ impl Connection<'_> {
         // requests.
         if flags.contains(&Flag::Blocking) && !is_queued {
             if !pipeline.is_empty() {
-                return Flow::Alone;
+                return Flow::Barrier;
             }
             self.may_block = true;
             self.session.info.blocking.send_replace(Blocking::Waiting);
         }
 
         if !is_queued && command.is_some_and(|known| pipeline.would_overtake(known)) {
-            return Flow::Alone;
+            return Flow::Barrier;
         }
 
         // Earlier requests must run with the permissions of the user who sent them.
         if !pipeline.is_empty()
             && command.is_some_and(|known| matches!(known.name, "auth" | "hello" | "reset"))
         {
-            return Flow::Alone;
+            return Flow::Barrier;
         }
 
         self.session.info.requested(position);
@@ -73,7 +73,7 @@ impl Connection<'_> {
                 self.port.options.stats.unknown_commands.inc();
                 self.session.transaction.abort();
                 pipeline.push_reply(None, protocol, errors::unknown_command(arguments));
-                return Flow::Go;
+                return Flow::Continue;
             }
             Some(command) if !command.accepts(arguments.len()) => {
                 Some(errors::wrong_arity(command, None))
@@ -92,7 +92,7 @@ impl Connection<'_> {
         {
             self.session.transaction.abort();
             pipeline.push_reply(position, protocol, rejection);
-            return Flow::Go;
+            return Flow::Continue;
         }
 
         let command = command.expect("unknown commands were rejected above");
@@ -102,11 +102,11 @@ impl Connection<'_> {
             let reply = self.session.transaction.queue(arguments);
             self.session.update_labels();
             pipeline.push_reply(position, protocol, reply);
-            return Flow::Go;
+            return Flow::Continue;
         }
 
         let flow = self.handle_if_local(pipeline, position, command, arguments);
-        if flow != Some(Flow::Alone) {
+        if flow != Some(Flow::Barrier) {
             self.feed_monitors(command, arguments);
         }
         if let Some(flow) = flow {
@@ -116,7 +116,7 @@ impl Connection<'_> {
         let stale_reads = self.note_request(command, arguments, pipeline.topology());
         let call = Call::new(command, self.session.database, mem::take(arguments));
         pipeline.push_call(position, protocol, call, stale_reads);
-        Flow::Go
+        Flow::Continue
     }
 
     /// Processes an authorized request if this node handles it locally, such as `PING` or `EXEC`.
@@ -136,7 +136,7 @@ impl Connection<'_> {
 
         if command.name == "monitor" {
             self.start_monitor(pipeline, position);
-            return Some(Flow::Go);
+            return Some(Flow::Continue);
         }
 
         if command.name == "exec" {
@@ -145,7 +145,7 @@ impl Connection<'_> {
                 Ok(queued) => self.execute(pipeline, position, queued),
             }
             self.session.update_labels();
-            return Some(Flow::Go);
+            return Some(Flow::Continue);
         }
 
         let topology = pipeline.topology();
@@ -163,7 +163,7 @@ impl Connection<'_> {
             Reply::Later(reply) => pipeline.push_future(position, protocol, reply),
             Reply::FromLeaders => return None,
         }
-        Some(if command.name == "quit" { Flow::Close } else { Flow::Go })
+        Some(if command.name == "quit" { Flow::Close } else { Flow::Continue })
     }
 
     /// Appends the requests queued since MULTI to the pipeline.

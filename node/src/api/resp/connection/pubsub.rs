@@ -33,7 +33,7 @@ impl Connection<'_> {
             && let Some(reply) = resp2_subscriber_reply(command, rest)
         {
             pipeline.push_reply(position, protocol, reply);
-            return Some(Flow::Go);
+            return Some(Flow::Continue);
         }
 
         match (command.category, command.name) {
@@ -42,16 +42,16 @@ impl Connection<'_> {
             (CommandCategory::Scripting | CommandCategory::Transactions, _)
                 if !self.publications.is_empty() =>
             {
-                Some(Flow::Alone)
+                Some(Flow::Barrier)
             }
             (CommandCategory::PubSub, "pubsub") => None,
             (CommandCategory::PubSub, "publish" | "spublish") => {
                 let queued = publication(rest, command.name == "spublish")
                     .map(|message| self.publications.push((pipeline.len(), message)));
                 pipeline.push_reply(position, protocol, queued.err().unwrap_or(Value::Null));
-                Some(Flow::Go)
+                Some(Flow::Continue)
             }
-            (CommandCategory::PubSub, _) if !pipeline.is_empty() => Some(Flow::Alone),
+            (CommandCategory::PubSub, _) if !pipeline.is_empty() => Some(Flow::Barrier),
             (CommandCategory::PubSub, _) => {
                 Some(self.change_subscriptions(pipeline, position, command, rest))
             }
@@ -89,7 +89,7 @@ impl Connection<'_> {
 
         session.info.labels().subscriptions = subscriber.counts();
         session.subscriber.take_if(|subscriber| subscriber.counts() == [0; 3]);
-        Flow::Go
+        Flow::Continue
     }
 
     /// Publishes the messages of a pipeline that has run. Returns each message's reply index and

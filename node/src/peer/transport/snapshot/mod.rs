@@ -12,13 +12,13 @@
 //!   a slow or dead receiver from holding on to a slot and an engine view.
 //! - [`receive`] stages snapshots, and keeps the received data for a while after a connection
 //!   breaks.
-//! - [`room`] keeps staged data out of the disk reserve.
+//! - [`space`] keeps staged data out of the disk reserve.
 
 mod delivery;
 mod receive;
-mod room;
 mod send;
 mod slots;
+mod space;
 #[cfg(test)]
 mod tests;
 

@@ -30,7 +30,7 @@ use tokio_util::task::TaskTracker;
 use tonic::Status;
 use tracing::{info, warn};
 
-use super::room::{FreeBytes, Room, SendInput};
+use super::space::{FreeBytes, SendInput, SpaceGuard};
 use super::{Limits, spawn_low_priority};
 
 /// The maximum number of connections queued for a group's receiver. Each one replaces its
@@ -270,10 +270,10 @@ impl GroupReceiver {
         frames: &mut Frames,
         mut incoming: Incoming,
     ) -> Result<Served, Status> {
-        let mut room = self.space_guard();
+        let mut space = self.space_guard();
         let message = &sender_handle.identity.message;
         let expected_bytes = if incoming.taken() == 0 { sender_handle.disk_bytes } else { 0 };
-        room.admit(message, expected_bytes).await?;
+        space.admit(message, expected_bytes).await?;
         sender_handle.answer(Ok(taken(incoming.taken()))).await;
 
         loop {
@@ -309,7 +309,7 @@ impl GroupReceiver {
             match step {
                 TransferProgress::More(more) => {
                     incoming = more;
-                    room.continue_after_frame(message, bytes, free).await?;
+                    space.continue_after_frame(message, bytes, free).await?;
                 }
                 TransferProgress::Complete(identity, content) => {
                     return self.await_decision(sender_handle, identity, content, sequence).await;
@@ -318,13 +318,20 @@ impl GroupReceiver {
         }
     }
 
-    fn space_guard(&self) -> Room {
+    fn space_guard(&self) -> SpaceGuard {
         let SnapshotReceiver { engine, send_input, free_bytes, limits, .. } = &*self.context;
         let engine = engine.clone();
         let send_input = send_input.clone();
         let free_bytes = free_bytes.clone();
         let freeing_time = limits.freeing_time;
-        Room { engine, send_input, free_bytes, freeing_time, has_discarded: false, staged_bytes: 0 }
+        SpaceGuard {
+            engine,
+            send_input,
+            free_bytes,
+            freeing_time,
+            has_discarded: false,
+            staged_bytes: 0,
+        }
     }
 
     /// Waits for Raft to decide on a complete snapshot that consists of `frames` frames. Other

@@ -1,6 +1,6 @@
 //! Tests transfers between a sender and a receiver over connections with scripted faults.
 
-mod room;
+mod space;
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -59,7 +59,7 @@ struct Network {
     faults: Mutex<VecDeque<Fault>>,
     opened: AtomicUsize,
     /// The free space on the receiver's disk, in frames. Each measurement uses up one frame.
-    room: Arc<AtomicU64>,
+    space: Arc<AtomicU64>,
     /// Whether the receiver has discarded its own data.
     has_discarded: Arc<AtomicBool>,
     /// The size that senders announce, in frames.
@@ -82,11 +82,11 @@ impl Network {
         let engine = MemoryEngine::new();
         let tasks = TaskTracker::new();
         let stop = CancellationToken::new();
-        let room = Arc::new(AtomicU64::new(1 << 20));
+        let space = Arc::new(AtomicU64::new(1 << 20));
         let has_discarded = Arc::<AtomicBool>::default();
 
-        let left = room.clone();
-        let freed = room.clone();
+        let left = space.clone();
+        let freed = space.clone();
         let discarded = has_discarded.clone();
         let installer = engine.clone();
         let send_input = move |input| {
@@ -96,7 +96,7 @@ impl Network {
                     installer.install(&format!("group-{group}"), &[range]).unwrap();
                     raft(done);
                 }
-                Input::MakeRoom { done, .. } => {
+                Input::DiscardForSnapshot { done, .. } => {
                     freed.fetch_add(OWN_FRAMES, Ordering::Relaxed);
                     discarded.store(true, Ordering::Relaxed);
                     done.send(()).unwrap();
@@ -128,18 +128,18 @@ impl Network {
             stop,
             limits,
             faults,
-            room,
+            space,
             has_discarded,
             announced,
             opened,
         }
     }
 
-    /// Creates a receiver with space for `room` frames, whose replica of the first group has
+    /// Creates a receiver that can stage `space` frames, whose replica of the first group has
     /// outdated data.
-    fn with_old_data(room: u64, announced: u64) -> Self {
+    fn with_old_data(space: u64, announced: u64) -> Self {
         let network = Network { announced, ..Network::new(Limits::default(), []) };
-        network.room.store(room, Ordering::Relaxed);
+        network.space.store(space, Ordering::Relaxed);
         let partition = PartitionId(0);
         let bytes = OWN_FRAMES * FRAME_BYTES;
         let owner = Owner::FirstGroup(Configuration::from_voters([(ReplicaId(2), NodeId(2))]));

@@ -32,7 +32,7 @@ pub(crate) type SendInput = dyn Fn(Input) -> bool + Send + Sync;
 pub(crate) type FreeBytes = dyn Fn() -> u64 + Send + Sync;
 
 /// The disk space accounting for one transfer.
-pub(super) struct Room {
+pub(super) struct SpaceGuard {
     pub(super) engine: Arc<dyn Engine>,
     pub(super) send_input: Arc<SendInput>,
     pub(super) free_bytes: Arc<FreeBytes>,
@@ -43,7 +43,7 @@ pub(super) struct Room {
     pub(super) staged_bytes: u64,
 }
 
-impl Room {
+impl SpaceGuard {
     /// Waits until there is space to start receiving the snapshot of `message`. `bytes` is the
     /// sender's size estimate.
     pub(super) async fn admit(&mut self, message: &Message, bytes: u64) -> Result<(), Status> {
@@ -103,7 +103,7 @@ impl Room {
             } else if discardable_bytes(&*engine, message.group)
                 .is_ok_and(|own| own > lacking_bytes)
             {
-                send_input(Input::MakeRoom { message, done });
+                send_input(Input::DiscardForSnapshot { message, done });
             }
         };
         spawn_blocking(ask).await.is_ok() && discarded.await.is_ok()
