@@ -9,7 +9,7 @@
 //! that this collection is pending, so that it resumes after a restart. Collection is paused during
 //! the install, because values that are about to be dropped would be copied as if they were live.
 
-use std::fs;
+use std::fs::{self, DirEntry};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
@@ -56,14 +56,15 @@ struct UncountedGarbage {
 
 impl BlobGc {
     /// Creates the collector, which keeps its marker file in `dir`, and sets the initial cutoff
-    /// in `options` for the database in `db_dir`.
+    /// in `options` for a database that has the given `blob_files`.
     pub(super) fn configure(
         options: &mut Options,
         dir: &Path,
-        db_dir: &Path,
+        blob_files: &[DirEntry],
         free_bytes: u64,
     ) -> Self {
-        let cutoff = cutoff_within_free_space(AGE_CUTOFF, free_bytes, blob_bytes_in_dir(db_dir));
+        let sizes = blob_files.iter().flat_map(DirEntry::metadata).map(|file| file.len());
+        let cutoff = cutoff_within_free_space(AGE_CUTOFF, free_bytes, sizes.sum());
         options.set_blob_gc_age_cutoff(cutoff);
 
         let state = State { free_bytes, cutoff, pauses: 0, uncounted: None };
@@ -163,14 +164,6 @@ fn cutoff_within_free_space(wanted: f64, free_bytes: u64, file_bytes: u64) -> f6
     wanted.min(fitting.log2().floor().exp2())
 }
 
-/// Returns the total size of the blob files of a database that is not open.
-fn blob_bytes_in_dir(dir: &Path) -> u64 {
-    let files = fs::read_dir(dir).into_iter().flatten().flatten();
-    let blobs =
-        files.filter(|file| file.path().extension().is_some_and(|extension| extension == "blob"));
-    blobs.filter_map(|file| file.metadata().ok()).map(|metadata| metadata.len()).sum()
-}
-
 fn file_numbers(db: &DB) -> impl Iterator<Item = u64> {
     let files = live_files(db).unwrap_or_default().into_iter();
     files.filter_map(|file| file.name.strip_suffix(".blob")?.parse().ok())
@@ -193,12 +186,14 @@ const POISONED: &str = "nothing panics while it holds the age cutoff";
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::rocks::files::blob_files;
 
     #[test]
     fn first_compactions_copy_no_more_than_the_free_disk_space_allows() {
         let dir = tempfile::tempdir().expect("a directory");
         let first_cutoff = |free| {
-            let gc = BlobGc::configure(&mut Options::default(), dir.path(), dir.path(), free);
+            let files = blob_files(dir.path());
+            let gc = BlobGc::configure(&mut Options::default(), dir.path(), &files, free);
             gc.state.into_inner().expect(POISONED).cutoff
         };
         for name in ["1.blob", "2.blob", "3.sst"] {

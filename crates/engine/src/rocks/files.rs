@@ -5,10 +5,11 @@
 //! directly.
 
 use std::ffi::{CStr, CString, c_char};
+use std::fs::{self, DirEntry};
 use std::io::{self, ErrorKind};
 use std::os::unix::ffi::OsStrExt;
-use std::path::PathBuf;
-use std::{fs, ptr};
+use std::path::{Path, PathBuf};
+use std::ptr;
 
 use librocksdb_sys as ffi;
 use rocksdb::{AsRawPtr, DB, Options};
@@ -91,6 +92,13 @@ pub(super) fn check_all(db: &DB) -> io::Result<()> {
     db.disable_file_deletions().map_err(io::Error::other)?;
     let checked = live_files(db).and_then(|files| files.into_iter().try_for_each(check));
     checked.and(db.enable_file_deletions().map_err(io::Error::other))
+}
+
+/// Lists the blob files in `dir`, whether or not the MANIFEST lists them. Entries that cannot be
+/// read are omitted.
+pub(super) fn blob_files(dir: &Path) -> Vec<DirEntry> {
+    let files = fs::read_dir(dir).into_iter().flatten().flatten();
+    files.filter(|file| file.file_name().as_bytes().ends_with(b".blob")).collect()
 }
 
 /// Lists the database's tables and blob files.

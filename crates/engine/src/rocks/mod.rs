@@ -27,6 +27,7 @@ mod throttle;
 mod tombstones;
 mod truncation;
 
+use std::error::Error;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -182,36 +183,43 @@ impl RocksEngine {
     /// fails.
     pub fn open(path: impl AsRef<Path>, options: RocksOptions) -> Result<Self> {
         let path = path.as_ref();
-        let action = || format!("open the engine {}", path.display());
+        let engine = Self::open_files(path, options)
+            .map_err(|e| EngineError::new(format!("open the engine {}", path.display()), e))?;
+        engine.recover_stages()?;
+        Ok(engine)
+    }
+
+    fn open_files(
+        path: &Path,
+        options: RocksOptions,
+    ) -> Result<Self, Box<dyn Error + Send + Sync>> {
         let stages = path.join("stages");
-        fs::create_dir_all(&stages).map_err(|e| EngineError::new(action(), e))?;
+        fs::create_dir_all(&stages)?;
 
         let RocksOptions { write_buffer_bytes, free_bytes, .. } = options;
         let db = path.join("db");
         let truncator = options.background_bytes_per_second.map(|_| Truncator::start(db.clone()));
-        let truncator = truncator.transpose().map_err(|e| EngineError::new(action(), e))?;
-        let large_values = LargeValues::open(path, options.blob_bytes_min)
-            .map_err(|e| EngineError::new(action(), e))?;
+        let truncator = truncator.transpose()?;
+        let large_values = LargeValues::open(path, options.blob_bytes_min)?;
 
         let block_cache = BlockCache::new(options.block_cache_bytes);
-        let mut options =
-            db_options(&options, &block_cache.cache).map_err(|e| EngineError::new(action(), e))?;
+        let mut options = db_options(&options, &block_cache.cache)?;
         files::split_files_at_partitions(&mut options);
-        let blob_gc = BlobGc::configure(&mut options, path, &db, free_bytes);
+        let blob_files = files::blob_files(&db);
+        let blob_gc = BlobGc::configure(&mut options, path, &blob_files, free_bytes);
 
-        manifest::truncate_torn_end(&db).map_err(|e| EngineError::new(action(), e))?;
-        let partial_blobs = partial_blobs::PartialBlobs::find(&db);
-        let db = Arc::new(DB::open(&options, db).map_err(|e| EngineError::new(action(), e))?);
-        files::check_all(&db).map_err(|e| EngineError::new(action(), e))?;
-        partial_blobs.remove(&db).map_err(|e| EngineError::new(action(), e))?;
+        manifest::truncate_torn_end(&db)?;
+        let db = Arc::new(DB::open(&options, db)?);
+        files::check_all(&db)?;
+        partial_blobs::remove(&db, &blob_files)?;
 
         // RocksDB syncs its own directory, but not the parent directories.
         for dir in [path.to_owned(), path.join("..")] {
-            sync_dir(&dir).map_err(|e| EngineError::new(action(), e))?;
+            sync_dir(&dir)?;
         }
 
         blob_gc.resume(&db);
-        let engine = RocksEngine {
+        Ok(RocksEngine {
             compactor: TombstoneCompactor::new(db.clone()),
             blob_gc,
             large_values: Arc::new(large_values),
@@ -222,9 +230,7 @@ impl RocksEngine {
             replacements: Replacements::default(),
             throttle: Throttle::default(),
             truncator,
-        };
-        engine.recover_stages()?;
-        Ok(engine)
+        })
     }
 
     /// Reads a row with `read`, but reports the row as absent while an install is replacing its

@@ -7,10 +7,12 @@
 //! Invariant: **a file is removed only if it existed before the database was opened, the MANIFEST
 //! does not list it, and it has no footer.**
 
-use std::fs::{self, File};
+use std::collections::HashSet;
+use std::ffi::OsString;
+use std::fs::{self, DirEntry, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use rocksdb::DB;
 
@@ -20,41 +22,23 @@ const FOOTER_BYTES: u64 = 32;
 /// The first bytes of a footer.
 const FOOTER_MAGIC: [u8; 4] = 0x0024_8f37_u32.to_le_bytes();
 
-/// The blob files that had no footer before the database was opened.
-pub(super) struct PartialBlobs {
-    paths: Vec<PathBuf>,
-}
+/// Removes the partial files among `old_files`, which must have been listed before `db` was opened.
+/// A newer file without a footer is still being written. RocksDB numbers its new files above all
+/// the files that it finds, so a new file never has the name of an old one.
+pub(super) fn remove(db: &DB, old_files: &[DirEntry]) -> io::Result<()> {
+    // A live file without a footer is corrupted, and its values may still be readable.
+    let live: HashSet<OsString> =
+        live_files(db)?.into_iter().map(|file| file.name.into()).collect();
+    let unlisted = old_files.iter().filter(|file| !live.contains(&file.file_name()));
 
-impl PartialBlobs {
-    /// Finds the files in `dir`, whose database must not be open. Unreadable files are ignored.
-    pub(super) fn find(dir: &Path) -> Self {
-        let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-        let paths = entries
-            .map(|entry| entry.path())
-            .filter(|path| path.extension().is_some_and(|extension| extension == "blob"))
-            .filter(|path| matches!(has_footer(path), Ok(false)))
-            .collect();
-        PartialBlobs { paths }
-    }
-
-    /// Removes the files that the opened database does not use.
-    pub(super) fn remove(self, db: &DB) -> io::Result<()> {
-        if self.paths.is_empty() {
-            return Ok(());
+    // A file that cannot be read is kept.
+    for path in unlisted.map(DirEntry::path).filter(|path| matches!(has_footer(path), Ok(false))) {
+        match fs::remove_file(path) {
+            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+            _ => {}
         }
-
-        // A live file without a footer is corrupted, and its values may still be readable.
-        let live = live_files(db)?;
-        let is_live = |path: &Path| live.iter().any(|file| path.ends_with(&file.name));
-
-        for path in self.paths.iter().filter(|path| !is_live(path)) {
-            match fs::remove_file(path) {
-                Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-                _ => {}
-            }
-        }
-        Ok(())
     }
+    Ok(())
 }
 
 fn has_footer(path: &Path) -> io::Result<bool> {
@@ -70,9 +54,12 @@ fn has_footer(path: &Path) -> io::Result<bool> {
 
 #[cfg(test)]
 mod tests {
+    use std::path::PathBuf;
+
     use flin_storage::engine::{Edit, Engine as _, Reader as _, WriteBatch};
 
     use super::*;
+    use crate::rocks::files::blob_files;
     use crate::rocks::{RocksEngine, RocksOptions};
 
     const KEY: &[u8] = b"\0\x01key";
@@ -103,6 +90,33 @@ mod tests {
         let engine = RocksEngine::open(dir.path(), RocksOptions::default()).expect("open");
         assert!(!partial.exists() && !empty.exists());
         assert_eq!(engine.get(KEY).expect("read"), Some(vec![7; 100_000].into()));
+    }
+
+    #[test]
+    fn blob_file_that_is_created_after_opening_is_kept() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let live = create_blob(dir.path());
+        let old_files = blob_files(&dir.path().join("db"));
+        let engine = RocksEngine::open(dir.path(), RocksOptions::default()).expect("open");
+
+        let unfinished = live.with_file_name("000900.blob");
+        fs::write(&unfinished, [7; 100]).expect("write");
+        remove(&engine.db, &old_files).expect("remove");
+        assert!(unfinished.exists());
+    }
+
+    #[test]
+    fn unlisted_blob_file_with_a_footer_is_left_to_rocksdb() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let live = create_blob(dir.path());
+        let engine = RocksEngine::open(dir.path(), RocksOptions::default()).expect("open");
+
+        let complete = live.with_file_name("000900.blob");
+        let partial = live.with_file_name("000901.blob");
+        fs::copy(&live, &complete).expect("copy");
+        fs::write(&partial, [7; 100]).expect("write");
+        remove(&engine.db, &blob_files(engine.db.path())).expect("remove");
+        assert!(complete.exists() && !partial.exists());
     }
 
     #[test]
