@@ -68,9 +68,6 @@ const FAIL_FAST_PERIOD: Duration = Duration::from_secs(30);
 const THROTTLED_BYTES_PER_MS: usize = 2 << 10;
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// A permit that must be held for the duration of a write.
-pub(crate) type Admission<'a> = Option<MutexGuard<'a, ()>>;
-
 /// A threshold for the total size of the value files, relative to the live data.
 #[derive(Clone, Copy)]
 pub(crate) struct Threshold {
@@ -145,9 +142,12 @@ impl Space {
 }
 
 impl<D: ValueDisk> Database<D> {
-    /// Delays or rejects a write that adds `bytes` if the collector needs time or free space. The
-    /// caller must hold the returned permit until the write completes.
-    pub fn admit(&self, bytes: usize) -> Result<Admission<'_>> {
+    /// Delays or rejects a write if the collector needs time or free space. `added_bytes` is `None`
+    /// if the write adds no data. The caller must hold the returned guard until the write
+    /// completes.
+    pub fn admit(&self, added_bytes: Option<usize>) -> Result<Option<MutexGuard<'_, ()>>> {
+        let Some(bytes) = added_bytes else { return self.admit_deletion().map(|()| None) };
+
         let space = &self.space;
         let is_long = bytes >= MEASURE_INTERVAL_BYTES;
         let admission =
@@ -174,7 +174,7 @@ impl<D: ValueDisk> Database<D> {
     /// Admits a write that adds no data. Such writes are never rejected, but their log entries
     /// could fill the reserve before the collector truncates the log, so this truncates the log
     /// first if necessary.
-    pub fn admit_deletion(&self) -> Result<Admission<'_>> {
+    pub fn admit_deletion(&self) -> Result<()> {
         let needs_truncation = &self.space.needs_truncation;
         if needs_truncation.load(Relaxed) && needs_truncation.swap(false, Relaxed) {
             match self.checkpoint() {
@@ -182,7 +182,7 @@ impl<D: ValueDisk> Database<D> {
                 Err(error) => return Err(error),
             }
         }
-        Ok(None)
+        Ok(())
     }
 
     /// Measures the free space after [`MEASURE_INTERVAL_BYTES`] have been logged.
@@ -224,14 +224,18 @@ impl<D: ValueDisk> Database<D> {
 
     /// Returns the size of RocksDB's files and memtables.
     pub fn engine_bytes(&self) -> u64 {
-        let DiskBytes { rows, shared } = self.engine.disk_bytes(&partition_range(PARTITION));
+        let DiskBytes { rows, shared } = self.engine_usage();
         rows + shared
+    }
+
+    fn engine_usage(&self) -> DiskBytes {
+        self.engine.disk_bytes(&partition_range(PARTITION))
     }
 
     /// Returns the size of the reserve. It grows with the database, so that a small database can
     /// still use a nearly full disk.
     fn reserve(&self) -> u64 {
-        let DiskBytes { rows, shared } = self.engine.disk_bytes(&partition_range(PARTITION));
+        let DiskBytes { rows, shared } = self.engine_usage();
         let stored_bytes = rows + shared + self.values.files().bytes;
         let collection_bytes =
             stored_bytes.min(MOVE_RESERVE_BYTES_MAX).max(rows.min(COMPACTION_RESERVE_BYTES_MAX));

@@ -23,7 +23,7 @@ impl<D: ValueDisk> Database<D> {
             return Ok(false);
         }
 
-        let _admission = self.admit_deletion()?;
+        self.admit_deletion()?;
         self.with_writer(|writer| self.expire_some(writer))
     }
 

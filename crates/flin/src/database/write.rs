@@ -84,10 +84,8 @@ impl<D: ValueDisk> Database<D> {
         batch.seal()?;
 
         let mut values = batch.writes.iter().filter_map(|write| write.value.as_ref());
-        let _admission = match values.clone().next() {
-            Some(_) => self.admit(batch.command.size_bytes())?,
-            None => self.admit_deletion()?,
-        };
+        let has_values = values.clone().next().is_some();
+        let _admission = self.admit(has_values.then(|| batch.command.size_bytes()))?;
         if values.any(|value| value.expiry != Expiry::None) {
             self.follow_system_clock()?;
         }
@@ -109,8 +107,7 @@ impl<D: ValueDisk> Database<D> {
     /// need the value of a long string.
     pub fn write(&self, write: Write) -> Result<Reply> {
         write.check()?;
-        let _admission =
-            if write.grows() { self.admit(write.size_bytes())? } else { self.admit_deletion()? };
+        let _admission = self.admit(write.grows().then(|| write.size_bytes()))?;
         self.follow_system_clock()?;
         Ok(self.submit(Request::Operation(write))?.accepted()?)
     }
