@@ -10,6 +10,9 @@ impl RequestBatch {
     /// Reports each `SADD` that is immediately followed by a push as joint work. Sidekiq and Resque
     /// enqueue jobs this way. If the two keys are in different Raft groups, the push has to wait
     /// for a second commit.
+    ///
+    /// A cluster with one group needs these reports too: its ties must already be known when it
+    /// grows or is restored into a larger cluster. Other requests cost one comparison of names.
     pub(super) fn report_enqueues(&self) {
         if self.submission.mode != Mode::Proxy {
             return;
