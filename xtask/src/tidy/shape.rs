@@ -1,9 +1,9 @@
 //! Checks the lengths and names of files.
 
 use super::SourceFile;
-use super::source::lines_of_code;
+use super::source::lines_without_tests;
 
-/// A longer file should be split. Tests, comments and blank lines do not count.
+/// The maximum number of lines in a file, excluding its test module. Longer files should be split.
 const LINES_MAX: usize = 500;
 
 /// The files that may exceed the limit, each with the reason.
@@ -14,10 +14,10 @@ const VAGUE_NAMES: [&str; 5] = ["utils", "util", "common", "helpers", "misc"];
 
 pub(super) fn check(file: &SourceFile) -> Vec<String> {
     let mut problems = Vec::new();
-    let lines = lines_of_code(&file.text);
+    let lines = lines_without_tests(&file.text);
     if lines > LINES_MAX && !LONG_FILES.iter().any(|(path, _)| *path == file.path) {
         problems.push(format!(
-            "{}: {lines} lines of code, more than {LINES_MAX}: split it, or say why not in \
+            "{}: {lines} lines without tests, more than {LINES_MAX}: split it, or say why not in \
              LONG_FILES in xtask/src/tidy/shape.rs",
             file.path
         ));
@@ -47,8 +47,8 @@ mod tests {
     }
 
     #[test]
-    fn comments_and_blank_lines_do_not_count() {
-        assert!(problems("node/src/a.rs", "    /// x\n    x\n\n".repeat(500)).is_empty());
+    fn comments_and_blank_lines_count() {
+        assert_eq!(problems("node/src/a.rs", "/// x\nx\n\n".repeat(167)).len(), 1);
     }
 
     #[test]

@@ -25,10 +25,9 @@ pub(super) fn code_with_tests(text: &str) -> String {
     out
 }
 
-/// Counts the lines before a file's module of tests, except for blank lines and comments.
-pub(super) fn lines_of_code(text: &str) -> usize {
-    let lines = without_tests(text).lines().map(str::trim_start);
-    lines.filter(|line| !line.is_empty() && !line.starts_with("//")).count()
+/// Returns the number of lines before a file's test module.
+pub(super) fn lines_without_tests(text: &str) -> usize {
+    without_tests(text).lines().count()
 }
 
 fn without_tests(text: &str) -> &str {
@@ -140,7 +139,7 @@ mod tests {
     fn test_module_is_ignored() {
         let text = "fn a() {}\n\n#[cfg(test)]\nmod tests {\n    use std::fs;\n}\n";
         assert_eq!(line_with(&code(text), "std::fs"), None);
-        assert_eq!(lines_of_code(text), 1);
+        assert_eq!(lines_without_tests(text), 2);
     }
 
     #[test]

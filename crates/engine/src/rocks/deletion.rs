@@ -38,7 +38,7 @@ mod tests {
     use rocksdb::DB;
 
     use super::*;
-    use crate::rocks::without_wal;
+    use crate::rocks::options::without_wal;
 
     fn trash(dir: &Path) -> usize {
         let files = dir.read_dir().expect("a directory").map(|file| file.expect("a file").path());

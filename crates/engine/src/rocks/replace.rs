@@ -33,13 +33,14 @@ use flin_data::keys::{partition_of_row, partition_range};
 use flin_storage::engine::{Engine, KeyRange, Reader};
 use rocksdb::WriteBatch;
 
+use super::RocksEngine;
 use super::blob_gc::{file_bytes, property};
 use super::files::{Level, ingest};
 use super::flush::flush_despite_backlog;
+use super::options::{compact_options, without_wal};
 #[cfg(doc)]
 use super::replacements::Replacements;
 use super::stage::FIRST_FILE_BYTES;
-use super::{RocksEngine, compact_options, without_wal};
 
 /// How long a replacement waits for running compactions to finish. If it gives up, its files may
 /// have to be rewritten once.

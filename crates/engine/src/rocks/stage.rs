@@ -22,9 +22,10 @@ use flin_data::keys::partition_of_row;
 use flin_storage::engine::{EngineError, KeyRange, Result, Stage};
 use rocksdb::{Options, SstFileWriter};
 
+use super::RocksEngine;
 use super::flush::flush_despite_backlog;
 use super::large_values::LargeValues;
-use super::{RocksEngine, RocksOptions, TABLE_FILE_BYTES, db_options};
+use super::options::{RocksOptions, TABLE_FILE_BYTES, db_options};
 use crate::disk::{if_exists, sync_dir, write_durably};
 
 /// The options for writing staged files. The file format does not depend on any [`RocksOptions`].

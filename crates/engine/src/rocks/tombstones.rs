@@ -18,7 +18,7 @@ use rocksdb::DB;
 use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
 
 use super::blob_gc::property;
-use super::compact_options;
+use super::options::compact_options;
 
 /// The number of tombstones that a scan may skip for free, plus one more for each row that it
 /// visits.

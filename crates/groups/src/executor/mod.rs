@@ -84,6 +84,7 @@ pub(crate) mod event_loop;
 pub(crate) mod event_sink;
 mod eviction;
 mod execute;
+mod execution;
 mod follower;
 mod leader;
 mod ownership;

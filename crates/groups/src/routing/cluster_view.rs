@@ -8,21 +8,18 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, RwLock};
+use std::sync::{Arc, Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use flin_data::handover::Outcome;
 use flin_data::partitioner::Partitioner;
-use flin_meta::{ClusterState, History, MemberState, Position};
-use flin_proto::peer::{
-    Defects, GroupMember, HandoverOutcome, LeaderReport, NodeLoad, PartitionLoad, WorkReport,
-};
+use flin_meta::{ClusterState, History, MemberState};
+use flin_proto::peer::{Defects, GroupMember, LeaderReport, NodeLoad, PartitionLoad, WorkReport};
 use flin_storage::feature_level::FeatureLevel;
-use flin_storage::ids::{GroupId, HandoverId, LogIndex, NodeId, PartitionId, ReplicaId, Term};
+use flin_storage::ids::{GroupId, HandoverId, NodeId, PartitionId, ReplicaId, Term};
 use tokio::sync::{Notify, watch};
 
 use super::defects::{OwnDefects, is_unfit_to_lead};
 pub use super::observed::{DiskSpace, LIVENESS_TIMEOUT_MS, Leadership};
-use super::observed::{Observed, ReportedTransfers};
+use super::observed::{Observed, ReportedTransfers, set_member};
 use crate::membership::build::Build;
 use crate::routing::requests::Topology;
 
@@ -120,7 +117,7 @@ impl ClusterView {
         });
 
         if is_new {
-            let mut observed = self.observed.write().expect(POISON);
+            let mut observed = self.observed_mut();
             observed.groups.retain(|group, _| !state.is_dissolved(*group));
             observed.members.retain(|group, _| !state.is_dissolved(*group));
             observed.transfers.retain(|group, _| !state.is_dissolved(*group));
@@ -132,7 +129,7 @@ impl ClusterView {
 
     /// Updates a group's leader based on what the local replica knows.
     pub fn update_leader(&self, group: GroupId, term: Term, leader: Option<NodeId>) {
-        let mut observed = self.observed.write().expect(POISON);
+        let mut observed = self.observed_mut();
         let known = observed.groups.entry(group).or_default();
         if term < known.term || (known.term, known.leader) == (term, leader) {
             return;
@@ -152,7 +149,7 @@ impl ClusterView {
     /// campaigned in terms that its group will never reach, and those terms would mask the leader's
     /// reports.
     pub(crate) fn forget_leaderless_term(&self, group: GroupId) {
-        let mut observed = self.observed.write().expect(POISON);
+        let mut observed = self.observed_mut();
         if let Some(known) = observed.groups.get_mut(&group).filter(|entry| entry.leader.is_none())
         {
             known.term = known.as_of.term;
@@ -162,78 +159,7 @@ impl ClusterView {
     /// Applies a node's report, which says which groups it leads, how much disk space it has, and
     /// whether it is shutting down.
     pub fn apply_report(&self, report: &LeaderReport, now_ms: u64) {
-        let node = NodeId(report.node_id);
-        let mut changed = false;
-        let mut observed = self.observed.write().expect(POISON);
-
-        observed.reported_ms.insert(node, now_ms);
-        observed.defects.insert(node, report.defects.clone().unwrap_or_default());
-        if report.disk_total_bytes > 0 {
-            let disk = DiskSpace {
-                total: report.disk_total_bytes,
-                free: report.disk_free_bytes,
-                is_short: report.disk_is_short,
-                reserve: report.disk_reserve_bytes,
-            };
-            changed |= observed.set_disk(node, disk);
-        }
-
-        // The first release reports neither its feature level nor its version.
-        let feature_level = FeatureLevel(report.feature_level).max(FeatureLevel::FIRST);
-        let version = match report.version.as_str() {
-            "" => feature_level.version().unwrap_or_default(),
-            version => version,
-        };
-        observed.builds.insert(node, Build { version: version.to_owned(), feature_level });
-
-        observed.loads.extend(report.load.map(|load| (node, load)));
-        observed.work.insert(node, Arc::new(report.work.clone().unwrap_or_default()));
-        if node != self.node {
-            observed.stored_revisions.insert(node, report.stored_revision);
-        }
-        observed.confirmations.insert(node, report.confirmations.clone());
-        if report.lease_us > 0 {
-            observed.lease_us.insert(node, report.lease_us);
-        }
-        set_member(&mut observed.leaving, node, report.leaving);
-        set_member(&mut observed.behind, node, report.is_behind);
-
-        for led in &report.groups {
-            let Ok(group) = u16::try_from(led.group).map(GroupId) else { continue };
-            let as_of = Position { term: Term(led.term), index: LogIndex(led.applied) };
-            let latest = observed.update_members(group, as_of, &led.members, now_ms);
-            let known = observed.groups.entry(group).or_default();
-            if !latest || as_of.term < known.term {
-                continue;
-            }
-
-            let resolved = outcome(led.resolved);
-            let decided = outcome(led.decided);
-            changed |=
-                (known.leader, known.resolved, known.decided) != (Some(node), resolved, decided);
-            *known = Leadership {
-                term: as_of.term,
-                leader: Some(node),
-                healthy: led.healthy,
-                reported_ms: Some(now_ms),
-                replicas: led.replicas,
-                bytes: led.bytes,
-                job: led.job,
-                as_of,
-                reads_per_second: led.reads_per_second,
-                writes_per_second: led.writes_per_second,
-                resolved,
-                decided,
-                cannot_evict: led.cannot_evict,
-            };
-            observed.set_loads(group, led);
-            observed.set_transfers(group, node, led);
-            if node != self.node {
-                observed.forget_sizes(led);
-            }
-        }
-
-        drop(observed);
+        let changed = self.observed_mut().apply_report(self.node, report, now_ms);
         if changed {
             self.refresh_topology();
         }
@@ -241,33 +167,33 @@ impl ClusterView {
 
     /// Returns `Ok` if this node is ready, or otherwise the reason why it is not.
     pub fn ready(&self) -> Result<(), String> {
-        self.observed.read().expect(POISON).not_ready.clone().map_or(Ok(()), Err)
+        self.observed().not_ready.clone().map_or(Ok(()), Err)
     }
 
     /// Publishes the reason why this node is not ready. `None` means that it is ready.
     pub(crate) fn set_ready(&self, not_ready: Option<String>) {
-        self.observed.write().expect(POISON).not_ready = not_ready;
+        self.observed_mut().not_ready = not_ready;
     }
 
     /// Returns the number of partitions on this node, plus one if it has a replica of the meta
     /// group.
     pub fn replicas(&self) -> usize {
-        self.observed.read().expect(POISON).replicas
+        self.observed().replicas
     }
 
     pub(crate) fn set_replicas(&self, replicas: usize) {
-        self.observed.write().expect(POISON).replicas = replicas;
+        self.observed_mut().replicas = replicas;
     }
 
     /// Returns a group's leader and the contents of its last report.
     pub fn leadership(&self, group: GroupId) -> Leadership {
-        self.observed.read().expect(POISON).groups.get(&group).copied().unwrap_or_default()
+        self.observed().groups.get(&group).copied().unwrap_or_default()
     }
 
     /// Returns the transfers in the last report about a group, regardless of the report's age.
     /// Returns `None` if it listed no transfers.
     pub(crate) fn transfers(&self, group: GroupId) -> Option<ReportedTransfers> {
-        self.observed.read().expect(POISON).transfers.get(&group).cloned()
+        self.observed().transfers.get(&group).cloned()
     }
 
     /// Returns whether the leader of `group` has reported that `node` is still missing part of its
@@ -283,7 +209,7 @@ impl ClusterView {
     /// only.
     pub fn partition_leadership(&self, partition: PartitionId) -> Leadership {
         let known = self.topology().group_of(partition).map(|group| self.leadership(group));
-        let load = self.observed.read().expect(POISON).partitions.get(&partition).copied();
+        let load = self.observed().partitions.get(&partition).copied();
         let PartitionLoad { bytes, reads_per_second, writes_per_second, .. } =
             load.unwrap_or_default();
         Leadership { bytes, reads_per_second, writes_per_second, ..known.unwrap_or_default() }
@@ -298,7 +224,7 @@ impl ClusterView {
 
     /// Returns the replicas whose nodes have confirmed the freeze for a handover.
     pub(crate) fn confirmed(&self, id: HandoverId) -> BTreeSet<ReplicaId> {
-        let observed = self.observed.read().expect(POISON);
+        let observed = self.observed();
         let confirmations =
             observed.confirmations.values().flatten().filter(|freeze| freeze.handover == id.0);
         confirmations
@@ -310,7 +236,7 @@ impl ClusterView {
     /// Returns whether another node is up and not shutting down, and could therefore take over
     /// leaderships.
     pub fn has_available_peers(&self, now_ms: u64) -> bool {
-        let observed = self.observed.read().expect(POISON);
+        let observed = self.observed();
         observed.reported_ms.iter().any(|(node, at)| {
             *node != self.node
                 && !observed.leaving.contains(node)
@@ -322,17 +248,17 @@ impl ClusterView {
     /// According to their last reports, they have a defect or still have old entries to apply.
     pub(crate) fn avoided_leaders(&self) -> BTreeSet<NodeId> {
         let unfit = self.unfit_to_lead();
-        &unfit | &self.observed.read().expect(POISON).behind
+        &unfit | &self.observed().behind
     }
 
     /// Returns the defects in the last report from `node`.
     pub fn defects_of(&self, node: NodeId) -> Defects {
-        self.observed.read().expect(POISON).defects.get(&node).cloned().unwrap_or_default()
+        self.observed().defects.get(&node).cloned().unwrap_or_default()
     }
 
     /// Returns the nodes that should not lead any group, according to their last reports.
     pub(crate) fn unfit_to_lead(&self) -> BTreeSet<NodeId> {
-        let observed = self.observed.read().expect(POISON);
+        let observed = self.observed();
         let unfit = observed.defects.iter().filter(|(_, defects)| is_unfit_to_lead(defects));
         unfit.map(|(node, _)| *node).collect()
     }
@@ -344,7 +270,7 @@ impl ClusterView {
 
     /// Returns a group's members if its current leader has recently reported them as settled.
     pub fn members(&self, group: GroupId, now_ms: u64) -> Option<Arc<[GroupMember]>> {
-        let observed = self.observed.read().expect(POISON);
+        let observed = self.observed();
         let reported = observed.members.get(&group)?;
         let known = observed.groups.get(&group)?;
         (known.term == reported.as_of.term).then(|| reported.settled(now_ms))?
@@ -359,7 +285,7 @@ impl ClusterView {
         term: Term,
         now_ms: u64,
     ) -> Option<Arc<[GroupMember]>> {
-        let observed = self.observed.read().expect(POISON);
+        let observed = self.observed();
         observed.members.get(&group).filter(|reported| reported.as_of.term >= term)?.settled(now_ms)
     }
 
@@ -369,56 +295,56 @@ impl ClusterView {
         if node == self.node {
             return Some(0);
         }
-        let observed = self.observed.read().expect(POISON);
+        let observed = self.observed();
         observed.reported_ms.get(&node).map(|at| now_ms.saturating_sub(*at))
     }
 
     /// Returns the shortest lease length that any node allows, according to the nodes' last
     /// reports.
     pub(crate) fn shortest_lease_us(&self) -> Option<u64> {
-        self.observed.read().expect(POISON).lease_us.values().copied().min()
+        self.observed().lease_us.values().copied().min()
     }
 
     /// Returns the build that a node last reported, or `None` if it has not reported since this
     /// node started.
     pub fn build(&self, node: NodeId) -> Option<Build> {
-        self.observed.read().expect(POISON).builds.get(&node).cloned()
+        self.observed().builds.get(&node).cloned()
     }
 
     /// Returns the client load that a node last reported.
     pub fn load(&self, node: NodeId) -> Option<NodeLoad> {
-        self.observed.read().expect(POISON).loads.get(&node).copied()
+        self.observed().loads.get(&node).copied()
     }
 
     /// Sets the client load to include in this node's next report.
     pub fn set_own_load(&self, load: NodeLoad) {
-        self.observed.write().expect(POISON).loads.insert(self.node, load);
+        self.observed_mut().loads.insert(self.node, load);
     }
 
     /// Returns the cross-partition work and the dominant key names that a node last reported.
     pub(crate) fn work(&self, node: NodeId) -> Option<Arc<WorkReport>> {
-        self.observed.read().expect(POISON).work.get(&node).cloned()
+        self.observed().work.get(&node).cloned()
     }
 
     /// Returns the revision of the cluster state that `node` has stored durably, or 0 if it is
     /// unknown.
     pub fn stored_revision(&self, node: NodeId) -> u64 {
-        self.observed.read().expect(POISON).stored_revisions.get(&node).copied().unwrap_or(0)
+        self.observed().stored_revisions.get(&node).copied().unwrap_or(0)
     }
 
     /// Records that this node has stored the cluster state of `revision` durably.
     pub fn set_stored_revision(&self, revision: u64) {
-        self.observed.write().expect(POISON).stored_revisions.insert(self.node, revision);
+        self.observed_mut().stored_revisions.insert(self.node, revision);
     }
 
     /// Returns the data volume space that a node last reported.
     pub fn disk(&self, node: NodeId) -> DiskSpace {
-        self.observed.read().expect(POISON).disks.get(&node).copied().unwrap_or_default()
+        self.observed().disks.get(&node).copied().unwrap_or_default()
     }
 
     /// Publishes the space on this node's data volume.
     pub fn set_own_disk(&self, disk: DiskSpace) {
-        if self.observed.write().expect(POISON).set_disk(self.node, disk) {
+        if self.observed_mut().set_disk(self.node, disk) {
             self.refresh_topology();
         }
     }
@@ -440,7 +366,7 @@ impl ClusterView {
     /// Returns the estimated size of a partition's live data. Uses the local replica's estimate if
     /// there is one, and the leader's report otherwise.
     pub(crate) fn estimated_bytes(&self, partition: PartitionId) -> u64 {
-        let observed = self.observed.read().expect(POISON);
+        let observed = self.observed();
         let reported = || observed.partitions.get(&partition).map(|load| load.bytes);
         observed.bytes.get(&partition).copied().or_else(reported).unwrap_or_default()
     }
@@ -453,15 +379,23 @@ impl ClusterView {
     /// Returns whether `group`, which this node leads, has no key to evict. The value is included
     /// in this node's next report.
     pub(crate) fn cannot_evict(&self, group: GroupId) -> bool {
-        self.observed.read().expect(POISON).cannot_evict.contains(&group)
+        self.observed().cannot_evict.contains(&group)
     }
 
     pub(crate) fn set_cannot_evict(&self, group: GroupId, cannot: bool) {
-        set_member(&mut self.observed.write().expect(POISON).cannot_evict, group, cannot);
+        set_member(&mut self.observed_mut().cannot_evict, group, cannot);
     }
 
     pub(crate) fn set_estimated_bytes(&self, partition: PartitionId, bytes: u64) {
-        self.observed.write().expect(POISON).bytes.insert(partition, bytes);
+        self.observed_mut().bytes.insert(partition, bytes);
+    }
+
+    fn observed(&self) -> RwLockReadGuard<'_, Observed> {
+        self.observed.read().expect(POISON)
+    }
+
+    fn observed_mut(&self) -> RwLockWriteGuard<'_, Observed> {
+        self.observed.write().expect(POISON)
     }
 
     fn refresh_topology(&self) {
@@ -471,7 +405,7 @@ impl ClusterView {
         // Read the observations while holding the topology lock, so that the later of two
         // concurrent refreshes never publishes older data.
         let mut topology = self.topology.write().expect(POISON);
-        let observed = self.observed.read().expect(POISON);
+        let observed = self.observed();
 
         let groups = cluster.as_ref().map_or_else(Vec::new, |state| observed.owners(state));
         let leaders = groups.iter().map(|group| observed.groups.get(group)?.leader).collect();
@@ -504,18 +438,6 @@ fn serving(state: Option<&ClusterState>) -> Result<(), String> {
 fn has_left(state: &ClusterState, node: NodeId) -> bool {
     let member = state.members.get(&node);
     member.map_or(node < state.next_node_id, |member| member.state == MemberState::Replaced)
-}
-
-fn set_member<T: Ord>(set: &mut BTreeSet<T>, item: T, is_member: bool) {
-    match is_member {
-        true => set.insert(item),
-        false => set.remove(&item),
-    };
-}
-
-fn outcome(reported: Option<HandoverOutcome>) -> Outcome {
-    let HandoverOutcome { handover, is_taken } = reported.unwrap_or_default();
-    Outcome { id: HandoverId(handover), is_taken }
 }
 
 const FORMING: &str = "the cluster is still forming; try again in a moment";

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use flin_data::handover::Outcome;
 use flin_meta::{ClusterState, Position};
 use flin_proto::peer::{
-    Defects, FreezeConfirmation, GroupMember, JobReport, LedGroup, NodeLoad, PartitionLoad,
-    TransferReport, WorkReport,
+    Defects, FreezeConfirmation, GroupMember, HandoverOutcome, JobReport, LeaderReport, LedGroup,
+    NodeLoad, PartitionLoad, TransferReport, WorkReport,
 };
-use flin_storage::ids::{GroupId, NodeId, PartitionId, Term};
+use flin_storage::ids::{FeatureLevel, GroupId, HandoverId, LogIndex, NodeId, PartitionId, Term};
 
 use crate::membership::build::Build;
 
@@ -130,9 +130,84 @@ impl ReportedMembers {
 }
 
 impl Observed {
+    /// Records a report on the node `own`. Returns whether the topology must be refreshed.
+    pub(super) fn apply_report(&mut self, own: NodeId, report: &LeaderReport, now_ms: u64) -> bool {
+        let node = NodeId(report.node_id);
+        let mut changed = false;
+
+        self.reported_ms.insert(node, now_ms);
+        self.defects.insert(node, report.defects.clone().unwrap_or_default());
+        if report.disk_total_bytes > 0 {
+            let disk = DiskSpace {
+                total: report.disk_total_bytes,
+                free: report.disk_free_bytes,
+                is_short: report.disk_is_short,
+                reserve: report.disk_reserve_bytes,
+            };
+            changed |= self.set_disk(node, disk);
+        }
+
+        // The first release reports neither its feature level nor its version.
+        let feature_level = FeatureLevel(report.feature_level).max(FeatureLevel::FIRST);
+        let version = match report.version.as_str() {
+            "" => feature_level.version().unwrap_or_default(),
+            version => version,
+        };
+        self.builds.insert(node, Build { version: version.to_owned(), feature_level });
+
+        self.loads.extend(report.load.map(|load| (node, load)));
+        self.work.insert(node, Arc::new(report.work.clone().unwrap_or_default()));
+        if node != own {
+            self.stored_revisions.insert(node, report.stored_revision);
+        }
+        self.confirmations.insert(node, report.confirmations.clone());
+        if report.lease_us > 0 {
+            self.lease_us.insert(node, report.lease_us);
+        }
+        set_member(&mut self.leaving, node, report.leaving);
+        set_member(&mut self.behind, node, report.is_behind);
+
+        for led in &report.groups {
+            let Ok(group) = u16::try_from(led.group).map(GroupId) else { continue };
+            let as_of = Position { term: Term(led.term), index: LogIndex(led.applied) };
+            let latest = self.update_members(group, as_of, &led.members, now_ms);
+            let known = self.groups.entry(group).or_default();
+            if !latest || as_of.term < known.term {
+                continue;
+            }
+
+            let resolved = outcome(led.resolved);
+            let decided = outcome(led.decided);
+            changed |=
+                (known.leader, known.resolved, known.decided) != (Some(node), resolved, decided);
+            *known = Leadership {
+                term: as_of.term,
+                leader: Some(node),
+                healthy: led.healthy,
+                reported_ms: Some(now_ms),
+                replicas: led.replicas,
+                bytes: led.bytes,
+                job: led.job,
+                as_of,
+                reads_per_second: led.reads_per_second,
+                writes_per_second: led.writes_per_second,
+                resolved,
+                decided,
+                cannot_evict: led.cannot_evict,
+            };
+            self.set_loads(group, led);
+            self.set_transfers(group, node, led);
+            if node != own {
+                self.forget_sizes(led);
+            }
+        }
+
+        changed
+    }
+
     /// Sets the load of each partition in a group. Older versions report only the load of the
     /// group, which is then attributed to its first partition.
-    pub(super) fn set_loads(&mut self, group: GroupId, led: &LedGroup) {
+    fn set_loads(&mut self, group: GroupId, led: &LedGroup) {
         let LedGroup { bytes, reads_per_second, writes_per_second, .. } = *led;
         if let Some(first) =
             group.first_partition().filter(|_| led.partitions.is_empty() && led.resolved.is_none())
@@ -148,7 +223,7 @@ impl Observed {
     }
 
     /// Replaces a group's transfers with the ones that `leader` reports.
-    pub(super) fn set_transfers(&mut self, group: GroupId, leader: NodeId, led: &LedGroup) {
+    fn set_transfers(&mut self, group: GroupId, leader: NodeId, led: &LedGroup) {
         if led.transfers.is_empty() {
             self.transfers.remove(&group);
         } else {
@@ -161,7 +236,7 @@ impl Observed {
     /// Discards this node's size estimates for partitions that another node leads. Otherwise, if
     /// this node regained the leadership, it would report the outdated estimates until the next
     /// sweep.
-    pub(super) fn forget_sizes(&mut self, led: &LedGroup) {
+    fn forget_sizes(&mut self, led: &LedGroup) {
         let partitions = led.partitions.iter().filter_map(|load| load.partition.try_into().ok());
         for partition in partitions {
             self.bytes.remove(&PartitionId(partition));
@@ -193,7 +268,7 @@ impl Observed {
     }
 
     /// Sets the members of a group. Returns false if a later report is already known.
-    pub(super) fn update_members(
+    fn update_members(
         &mut self,
         group: GroupId,
         as_of: Position,
@@ -211,4 +286,16 @@ impl Observed {
         self.members.insert(group, ReportedMembers { as_of, reported_ms, members });
         true
     }
+}
+
+pub(super) fn set_member<T: Ord>(set: &mut BTreeSet<T>, item: T, is_member: bool) {
+    match is_member {
+        true => set.insert(item),
+        false => set.remove(&item),
+    };
+}
+
+fn outcome(reported: Option<HandoverOutcome>) -> Outcome {
+    let HandoverOutcome { handover, is_taken } = reported.unwrap_or_default();
+    Outcome { id: HandoverId(handover), is_taken }
 }

@@ -7,6 +7,7 @@ mod invalid_messages;
 mod membership;
 mod memory_log;
 mod moves;
+mod notation;
 mod random;
 mod restore;
 mod rng;
