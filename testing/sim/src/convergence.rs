@@ -45,7 +45,9 @@ impl Simulator {
         // The balancer must have nothing left to do.
         let leader =
             self.leader_of(GroupId::META).and_then(|machine_id| self.machines.get(&machine_id));
-        let process = leader.and_then(|machine| machine.process.as_ref())?;
+        let Some(process) = leader.and_then(|machine| machine.process.as_ref()) else {
+            return Some("the meta group's leader does not run".into());
+        };
         let plan = plan_moves(
             &state,
             &BalancerInput {
@@ -197,7 +199,15 @@ impl Simulator {
                 ));
             }
 
-            let stored = GroupState::load(&*process.engine, group).ok().flatten()?;
+            let stored = match GroupState::load(&*process.engine, group) {
+                Ok(Some(stored)) => stored,
+                found => {
+                    return Some(format!(
+                        "the state of group {group} on machine {} is {found:?}",
+                        machine_id.0
+                    ));
+                }
+            };
             if stored.ownership.partitions != *state.partitions_of(group)
                 || stored.ownership.frozen.is_some()
             {

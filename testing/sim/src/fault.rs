@@ -107,8 +107,8 @@ pub(crate) enum FaultEnd {
     RestoreClock(MachineId),
     /// Frees space on a full disk.
     FreeDisk(MachineId),
-    /// Restores a slow disk's sync latency to the given number of microseconds.
-    RestoreSync(MachineId, u64),
+    /// Ends a machine's oldest slow-disk fault. All of these faults last equally long.
+    RestoreSync(MachineId),
     /// Lets snapshot transfers succeed again.
     RestoreSnapshots,
     /// Transfers a node's leaderships `away` or back, and then schedules `steps` more transfers.

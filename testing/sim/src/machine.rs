@@ -1,6 +1,6 @@
 //! Simulated machines, each with a disk, clocks and the node that runs on it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -81,8 +81,11 @@ pub struct Machine {
     pub disk_faulty: bool,
     /// Whether the disk is full.
     pub disk_full: bool,
-    /// How long the disk takes to sync.
+    /// How long the disk usually takes to sync.
     pub sync_us: u64,
+    /// The sync latency of each slow-disk fault that has not ended yet, oldest first. The newest
+    /// one applies.
+    pub slow_syncs_us: VecDeque<u64>,
     /// The number of processes started on this machine so far.
     pub incarnations: u32,
     /// The feature level that the disk is marked with. Versions that do not support this level
@@ -206,11 +209,17 @@ impl Machine {
             disk_faulty: false,
             disk_full: false,
             sync_us,
+            slow_syncs_us: VecDeque::new(),
             incarnations: 0,
             format: FeatureLevel::FIRST,
             feature_level: FeatureLevel::NEWEST,
             process: None,
         }
+    }
+
+    /// Returns how long the disk takes to sync at the moment.
+    pub fn current_sync_us(&self) -> u64 {
+        self.slow_syncs_us.back().copied().unwrap_or(self.sync_us)
     }
 
     /// Replaces the disk with an empty one.

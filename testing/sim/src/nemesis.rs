@@ -139,13 +139,9 @@ impl Simulator {
                 self.end_after(ms, FaultEnd::RestoreReads(machine_id));
             }
             Fault::SlowDisk(ms) => {
-                let machine = self.machine(machine_id);
-                let usual_us = machine.sync_us;
-                machine.sync_us = u64::from(ms) * 1_000;
-                self.schedule(
-                    SLOW_DISK_DURATION_US,
-                    Event::EndFault(FaultEnd::RestoreSync(machine_id, usual_us)),
-                );
+                self.machine(machine_id).slow_syncs_us.push_back(u64::from(ms) * 1_000);
+                let end = FaultEnd::RestoreSync(machine_id);
+                self.schedule(SLOW_DISK_DURATION_US, Event::EndFault(end));
             }
             Fault::Pause(ms) => {
                 self.pause(machine_id);
@@ -220,8 +216,8 @@ impl Simulator {
                 machine.disk_full = false;
                 machine.disk.set_full(false);
             }
-            FaultEnd::RestoreSync(machine_id, usual_us) => {
-                self.machine(machine_id).sync_us = usual_us
+            FaultEnd::RestoreSync(machine_id) => {
+                self.machine(machine_id).slow_syncs_us.pop_front();
             }
             FaultEnd::RestoreSnapshots => {
                 self.snapshot_faults = self.snapshot_faults.saturating_sub(1)
@@ -428,5 +424,29 @@ impl Simulator {
 
     fn replication_factor(&self) -> u8 {
         self.newest_state().map_or(self.genesis.replication_factor, |s| s.replication_factor)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plan::{Plan, PlanSize};
+    use crate::prng::Prng;
+    use crate::trace::Trace;
+
+    #[test]
+    fn disk_is_slow_until_the_last_of_its_overlapping_faults_ends() {
+        let plan = Plan::from_seed(1, PlanSize::default());
+        let mut simulator =
+            Simulator::new(Prng::new(1), plan.genesis(), plan.log_size(), Trace::new(false));
+        let machine_id = MachineId(0);
+        simulator.add_machine(machine_id, 500);
+
+        simulator.start_fault(Fault::SlowDisk(10), machine_id, 0);
+        simulator.start_fault(Fault::SlowDisk(20), machine_id, 0);
+        for expected_us in [20_000, 500] {
+            simulator.end_fault(FaultEnd::RestoreSync(machine_id));
+            assert_eq!(simulator.machine(machine_id).current_sync_us(), expected_us);
+        }
     }
 }

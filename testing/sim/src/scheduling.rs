@@ -135,7 +135,7 @@ impl Simulator {
     fn collect_outgoing(&mut self, machine_id: MachineId) {
         let now_us = self.time.now_us();
         let Some(machine) = self.machines.get_mut(&machine_id) else { return };
-        let sync_us = machine.sync_us;
+        let sync_us = machine.current_sync_us();
         let Some(process) = &mut machine.process else { return };
 
         let mut outgoing = process.outgoing.lock().expect(ONE_THREAD);
