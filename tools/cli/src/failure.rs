@@ -133,10 +133,8 @@ pub(crate) enum Failure {
     #[error("refused: nothing was changed\n{0}")]
     Unconfirmed(String),
     /// A recovery did not complete.
-    #[error(
-        "{source}\nthe recovery is not complete; run the same command again once that is fixed"
-    )]
-    NotRecovered { source: Box<Failure> },
+    #[error("{0}\nthe recovery is not complete; run the same command again once that is fixed")]
+    NotRecovered(String),
     /// Another command cancelled the drain.
     #[error(
         "draining {node} was undone by another command\nrun `flin cluster drain` again if you \
@@ -267,7 +265,7 @@ impl Failure {
             | Failure::Unclear { .. }
             | Failure::Unexpected { .. }
             | Failure::DrainUnobserved { .. }
-            | Failure::NotRecovered { .. }
+            | Failure::NotRecovered(_)
             | Failure::NotFormed(_)
             | Failure::Unanswered
             | Failure::Interrupted
@@ -367,7 +365,7 @@ mod tests {
 
     #[test]
     fn every_code_is_in_the_help() {
-        for code in [0, 1, 2, 10, 11, 12] {
+        for code in [0, 1, 2, 10, 11, 12, 13, 14, 65] {
             let line = |line: &str| line.trim_start().starts_with(&format!("{code} "));
             assert!(EXIT_CODES.lines().any(line), "{code}");
         }

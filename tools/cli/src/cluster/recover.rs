@@ -74,7 +74,9 @@ pub(crate) async fn run(connection: &Connection, format: Format, options: &Optio
     let mut report = RecoveryReport::of(&cluster, &request.lost_node_ids, left);
 
     if options.accept_data_loss {
-        recover_stepwise(connection, RecoverRequest { accept_data_loss: true, ..request }).await?;
+        let request = RecoverRequest { accept_data_loss: true, ..request };
+        let step = async || connection.answer(connection.admin().recover(request.clone()).await);
+        recover_stepwise(step, RECOVERY_TIMEOUT).await?;
         report.recovered = true;
         return print(&report, format);
     }
@@ -86,24 +88,25 @@ pub(crate) async fn run(connection: &Connection, format: Format, options: &Optio
 
 /// Drives the recovery one step at a time. Errors are retried, because a restarting node is briefly
 /// unresponsive and looks as if it were lost.
-async fn recover_stepwise(connection: &Connection, request: RecoverRequest) -> Result<()> {
+async fn recover_stepwise(
+    step: impl AsyncFn() -> Result<RecoverResponse>,
+    timeout: Duration,
+) -> Result<()> {
     let started = Instant::now();
     let mut line = ProgressLine::new();
     loop {
-        match connection.answer(connection.admin().recover(request.clone()).await) {
+        let reason = match step().await {
             Ok(answer) if answer.done => return Ok(()),
-            Ok(_) => line.show("nodes restart"),
-            Err(failure) if started.elapsed() > RECOVERY_TIMEOUT => {
-                return Err(Failure::NotRecovered { source: Box::new(failure) });
-            }
-            Err(failure) => line.show(&format!("waiting: {}", first_line(&failure))),
+            Ok(_) => "nodes are still restarting or electing leaders".to_owned(),
+            Err(failure) => failure.to_string(),
+        };
+        if started.elapsed() >= timeout {
+            return Err(Failure::NotRecovered(reason));
         }
+
+        line.show(&format!("waiting: {}", reason.lines().next().unwrap_or_default()));
         sleep(INTERVAL).await;
     }
-}
-
-fn first_line(failure: &Failure) -> String {
-    failure.to_string().lines().next().unwrap_or_default().to_owned()
 }
 
 impl RecoveryReport {
@@ -161,10 +164,24 @@ fn partition_list(numbers: &[u32]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
+
     use flin_proto::admin::recover_response::Meta;
 
     use super::*;
     use crate::cluster::tests::healthy;
+
+    #[tokio::test]
+    async fn recovery_that_never_finishes_times_out_even_without_errors() {
+        let has_run = Cell::new(false);
+        let step = async || {
+            assert!(!has_run.replace(true), "a step ran after the timeout");
+            Ok(RecoverResponse::default())
+        };
+
+        let failure = recover_stepwise(step, Duration::ZERO).await.expect_err("a timeout");
+        assert!(failure.to_string().contains("still restarting"), "{failure}");
+    }
 
     #[test]
     fn report_shows_partition_counts_before_and_after_recovery() {
