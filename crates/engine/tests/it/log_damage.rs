@@ -49,9 +49,6 @@ fn corruption_fails_synced_records_and_truncates_unsynced_records() {
         if byte < ends[2] {
             match opened {
                 Err(LogError::Corrupt { place, .. }) => assert!(place.contains(".log:"), "{place}"),
-                // These header bytes store the format, and a newer format is not reported as
-                // corruption.
-                Err(LogError::Disk { .. }) if (8..12).contains(&byte) => {}
                 // The content of the padding between records is irrelevant.
                 Ok(log) if is_padding(&pristine, byte) => {
                     assert_eq!(all_entries(&log, 1).expect("read").len(), 3);
