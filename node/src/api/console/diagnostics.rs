@@ -66,11 +66,8 @@ pub(super) async fn slow_log(call: &Call) -> ApiResult {
         })
     });
 
-    let mut hot = if call.allows(&[b"flin.hotkeys"]) {
-        hot.into_iter().collect::<Vec<_>>()
-    } else {
-        Vec::new()
-    };
+    let mut hot =
+        if call.allows(&[b"flin.hotkeys"]) { hot.into_iter().collect() } else { Vec::new() };
     hot.sort_by_key(|(_, requests)| Reverse(*requests));
     let hot = hot.into_iter().take(HOT_KEYS_MAX).map(|((database, key), requests)| {
         json!({ "database": database, "name": text(key), "requests": requests })
@@ -94,7 +91,7 @@ pub(super) async fn clients(call: &Call, request: ClientsRequest) -> ApiResult {
     let rows = nodes.iter().flat_map(|(node, diagnostics)| {
         diagnostics.clients.iter().map(move |line| json!({ "node": node, "line": line }))
     });
-    Ok(json!({ "rows": rows.into_iter().collect::<Vec<_>>(), "total": total, "gaps": gaps }))
+    Ok(json!({ "rows": rows.collect::<Vec<_>>(), "total": total, "gaps": gaps }))
 }
 
 /// Returns the users, without their password hashes, and this node's recent denials.
@@ -155,7 +152,7 @@ async fn ask_all(
         }
     }
     let gap = (!silent.is_empty()).then(|| format!("No response from {}.", silent.join(", ")));
-    (answered, gap.into_iter().collect::<Vec<_>>())
+    (answered, gap.into_iter().collect())
 }
 
 async fn ask(own: &Dependencies, node: NodeId, request: &DiagnoseRequest) -> Option<Diagnostics> {

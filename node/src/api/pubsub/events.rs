@@ -76,5 +76,5 @@ pub(crate) fn command_events(command: &'static str, mut steps: Vec<KeyEvent>) ->
 
     let last =
         steps.pop().map(|last| if last.name == "del" { last } else { KeyEvent { name, ..last } });
-    last.into_iter().collect::<Vec<_>>()
+    last.into_iter().collect()
 }
