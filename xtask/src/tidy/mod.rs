@@ -41,6 +41,7 @@ pub(crate) fn check(root: &Path) -> Result<()> {
         problems.extend(shape::check(file));
         problems.extend(style::check(file));
     }
+    problems.extend(module_order::check_cycles(&files));
     if files.is_empty() {
         bail!("{} holds no Rust to look at", root.display());
     }

@@ -1,16 +1,17 @@
-//! The order of a crate's top-level modules, which rules out import cycles between them.
+//! The order of a crate's top-level modules, which rules out import cycles between layers, and a
+//! search for cycles within a layer.
 //!
-//! The check reads the paths that start at the crate's root. It does not follow re-exports, and it
-//! ignores tests, which may import anything.
+//! The checks read the paths that start at the crate's root. They do not follow re-exports, and
+//! they ignore tests, which may import anything.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::SourceFile;
 use super::source::{code, is_name_char};
 
 /// The top-level modules of each part, from the lowest layer to the highest. A module must not
 /// import a module of a later layer. Commas separate the layers, and `+` joins the modules of one
-/// layer, which may import each other.
+/// layer, which may import each other as long as they form no new cycle.
 ///
 /// A part may have further orders that constrain some of the modules within a layer.
 const ORDERS: &[(&str, &str)] = &[
@@ -57,16 +58,43 @@ const ORDERS: &[(&str, &str)] = &[
     ),
 ];
 
+/// The imports that close the cycles that exist today, as `(part, module, what it imports)`.
+/// Without them, the modules of each part form no cycle. The list is meant to shrink.
+const CYCLIC_IMPORTS: &[(&str, &str, &[&str])] = &[
+    ("data", "apply", &["operation", "queue", "read", "standby", "string", "transaction"]),
+    ("data", "command", &["operation"]),
+    ("data", "envelope", &["operation"]),
+    ("data", "event", &["operation"]),
+    ("data", "keys", &["database", "restore", "standby", "transaction"]),
+    ("data", "legacy", &["list", "members"]),
+    ("data", "operation", &["transaction"]),
+    ("data", "read", &["operation", "queue", "stream"]),
+    ("data", "restore", &["apply", "operation", "standby"]),
+    ("data", "string", &["operation", "read"]),
+    ("data", "timers", &["queue", "stream"]),
+    ("groups", "batch", &["routing"]),
+    ("groups", "dependencies", &["membership"]),
+    ("groups", "executor", &["raft"]),
+    ("groups", "handover", &["raft"]),
+    ("groups", "mailbox", &["executor", "wait"]),
+    ("groups", "raft", &["membership"]),
+    ("groups", "read", &["executor", "raft"]),
+    ("groups", "routing", &["executor", "mailbox", "membership", "read"]),
+    ("groups", "snapshot", &["raft"]),
+    ("node", "api", &["metrics", "peer"]),
+    ("node", "peer", &["self_repair"]),
+    ("operator", "controller", &["user"]),
+    ("operator", "reconcile", &["backup"]),
+];
+
+/// The modules that each top-level module of a part imports.
+type ImportGraph<'a> = BTreeMap<&'a str, BTreeSet<String>>;
+
+/// Checks that a file imports no module of a later layer.
 pub(super) fn check(file: &SourceFile) -> Vec<String> {
+    let Some((module, imports)) = module_imports(file) else { return Vec::new() };
     let orders = ORDERS.iter().filter(|(part, _)| *part == file.part);
     let orders: Vec<&str> = orders.map(|(_, order)| *order).collect();
-    let Some((_, path)) = file.path.split_once("/src/") else { return Vec::new() };
-    let path: Vec<&str> =
-        path.trim_end_matches(".rs").trim_end_matches("/mod").split('/').collect();
-    let module = path[0];
-    if orders.is_empty() || ["lib", "main"].contains(&module) || path.contains(&"tests") {
-        return Vec::new();
-    }
     if orders.iter().all(|order| layer(order, module).is_none()) {
         return vec![format!(
             "{}: add `{module}` to ORDERS in xtask/src/tidy/module_order.rs",
@@ -74,16 +102,87 @@ pub(super) fn check(file: &SourceFile) -> Vec<String> {
         )];
     }
 
-    let code = code(&file.text).replace(&"super::".repeat(path.len()), "crate::");
-    let is_later = |import: &&str| {
+    let is_later = |import: &String| {
         let mut layers = orders.iter().map(|order| layer(order, module).zip(layer(order, import)));
         layers.any(|layers| layers.is_some_and(|(own, imported)| imported > own))
     };
-    imports(&code)
+    imports
         .into_iter()
         .filter(is_later)
         .map(|import| format!("{}: `{module}` must not import the later `{import}`", file.path))
         .collect()
+}
+
+/// Checks that the modules of each part form no cycles other than the known ones.
+pub(super) fn check_cycles(files: &[SourceFile]) -> Vec<String> {
+    find_cycles(files, CYCLIC_IMPORTS)
+}
+
+fn find_cycles(files: &[SourceFile], known: &[(&str, &str, &[&str])]) -> Vec<String> {
+    let mut graphs = BTreeMap::<&str, ImportGraph<'_>>::new();
+    for file in files {
+        if let Some((module, imports)) = module_imports(file) {
+            graphs.entry(&file.part).or_default().entry(module).or_default().extend(imports);
+        }
+    }
+
+    let mut problems = Vec::new();
+    for (part, module, imports) in known {
+        let actual = graphs.entry(part).or_default().entry(module).or_default();
+        for import in imports.iter().filter(|import| !actual.remove(**import)) {
+            problems.push(format!(
+                "{part}: `{module}` no longer imports `{import}`: remove it from CYCLIC_IMPORTS in \
+                 xtask/src/tidy/module_order.rs"
+            ));
+        }
+    }
+
+    for (part, graph) in &graphs {
+        let mut visited = BTreeSet::new();
+        let cycle =
+            graph.keys().find_map(|start| cycle_from(graph, start, &mut Vec::new(), &mut visited));
+        problems.extend(cycle.map(|cycle| format!("{part}: import cycle {cycle}")));
+    }
+    problems
+}
+
+/// Searches depth first from `module`, which was reached along `path`. Returns the first cycle that
+/// it finds, such as `a -> b -> a`.
+fn cycle_from<'a>(
+    graph: &'a ImportGraph<'_>,
+    module: &'a str,
+    path: &mut Vec<&'a str>,
+    visited: &mut BTreeSet<&'a str>,
+) -> Option<String> {
+    if let Some(start) = path.iter().position(|earlier| *earlier == module) {
+        return Some(format!("{} -> {module}", path[start..].join(" -> ")));
+    }
+    if !visited.insert(module) {
+        return None;
+    }
+
+    path.push(module);
+    let mut imports = graph.get(module).into_iter().flatten();
+    let cycle = imports.find_map(|import| cycle_from(graph, import, path, visited));
+    path.pop();
+    cycle
+}
+
+/// Returns the top-level module that contains `file`, and the other modules that the file imports.
+/// Returns `None` for a test, a crate's root, or a file of a part that has no order.
+fn module_imports(file: &SourceFile) -> Option<(&str, BTreeSet<String>)> {
+    let (_, path) = file.path.split_once("/src/")?;
+    let path: Vec<&str> =
+        path.trim_end_matches(".rs").trim_end_matches("/mod").split('/').collect();
+    let module = path[0];
+    let has_order = ORDERS.iter().any(|(part, _)| *part == file.part);
+    if !has_order || ["lib", "main"].contains(&module) || path.contains(&"tests") {
+        return None;
+    }
+
+    let code = code(&file.text).replace(&"super::".repeat(path.len()), "crate::");
+    let others = imports(&code).into_iter().filter(|import| *import != module);
+    Some((module, others.map(str::to_owned).collect()))
 }
 
 /// Returns the position of the layer that contains `module`.
@@ -164,6 +263,38 @@ mod tests {
         let path = "crates/data/src/standby/role.rs".into();
         let file = SourceFile { path, part: "data".into(), text: "use crate::apply;".into() };
         assert_eq!(check(&file).len(), 1);
+    }
+
+    /// Returns files of the operator in which each module imports one other module.
+    fn importing(imports: &[(&str, &str)]) -> Vec<SourceFile> {
+        let file = |(module, import): &(&str, &str)| SourceFile {
+            path: format!("operator/src/{module}/mod.rs"),
+            part: "operator".into(),
+            text: format!("use crate::{module}::A;\nuse crate::{import}::B;"),
+        };
+        imports.iter().map(file).collect()
+    }
+
+    #[test]
+    fn cycle_within_a_layer_is_found() {
+        let chain = [("backup", "user"), ("user", "reconcile"), ("backup", "reconcile")];
+        let mut files = importing(&chain);
+        assert!(find_cycles(&files, &[]).is_empty());
+
+        files.extend(importing(&[("reconcile", "collection"), ("collection", "user")]));
+        assert!(files.iter().all(|file| check(file).is_empty()));
+        assert_eq!(
+            find_cycles(&files, &[]),
+            ["operator: import cycle reconcile -> collection -> user -> reconcile"]
+        );
+    }
+
+    #[test]
+    fn known_cycle_is_accepted_only_while_it_exists() {
+        let known = [("operator", "reconcile", &["backup"][..])];
+        let files = importing(&[("backup", "reconcile"), ("reconcile", "backup")]);
+        assert!(find_cycles(&files, &known).is_empty());
+        assert!(find_cycles(&files[..1], &known)[0].contains("no longer imports `backup`"));
     }
 
     #[test]
