@@ -66,8 +66,8 @@ pub(super) async fn slow_log(call: &Call) -> ApiResult {
         })
     });
 
-    let mut hot =
-        if call.allows(&[b"flin.hotkeys"]) { hot.into_iter().collect() } else { Vec::new() };
+    let is_allowed = call.allows(&[b"flin.hotkeys"]);
+    let mut hot: Vec<_> = hot.into_iter().filter(|_| is_allowed).collect();
     hot.sort_by_key(|(_, requests)| Reverse(*requests));
     let hot = hot.into_iter().take(HOT_KEYS_MAX).map(|((database, key), requests)| {
         json!({ "database": database, "name": text(key), "requests": requests })
