@@ -76,7 +76,7 @@ pub enum TlsMode {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct MetricsEndpoint {
-    /// Whether port 6382 requires credentials (except for `/healthz` and `/readyz`) and is omitted
+    /// Whether port 6382 requires credentials (except for the health checks) and is omitted
     /// from the client Service. The credentials are in the Secret `<name>-metrics`.
     pub authentication: bool,
 }

@@ -170,7 +170,7 @@ settings! {
     /// The listen address for gRPC, which serves keys, administration, reflection and health
     /// checks.
     grpc_address: SocketAddr = Some("0.0.0.0:6381"), Kind::Address;
-    /// The listen address for HTTP, which serves the console, `/healthz`, `/readyz` and `/metrics`.
+    /// The listen address for HTTP, which serves the console, the health checks and `/metrics`.
     http_address: SocketAddr = Some("0.0.0.0:6382"), Kind::Address;
     /// The listen address for other nodes, which connect to it through `advertised_peer_address`.
     peer_address: SocketAddr = Some("0.0.0.0:6383"), Kind::Address;

@@ -1,4 +1,4 @@
-//! Serves `/healthz`, `/readyz` and `/metrics` on the HTTP port. The console adds its own routes.
+//! Serves the health checks and `/metrics` on the HTTP port. The console adds its own routes.
 
 use std::io;
 use std::sync::Arc;
@@ -25,6 +25,10 @@ const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset
 /// How long in-flight responses may take to finish once the node is told to stop.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The paths of the health checks. They need neither TLS nor authentication, because the kubelet
+/// and load balancers have no credentials.
+pub(crate) const HEALTH_PATHS: [&str; 3] = ["/healthz", "/readyz", "/primaryz"];
+
 /// Reports whether a node is ready to receive client traffic.
 pub trait Health: Send + Sync + 'static {
     /// Checks that every replica on this node has caught up and that the node can serve clients.
@@ -37,13 +41,19 @@ pub trait Health: Send + Sync + 'static {
     fn warning(&self) -> Option<String> {
         None
     }
+
+    /// Returns the name of the cluster's role if the cluster is not a primary.
+    fn closed_role(&self) -> Option<&'static str> {
+        None
+    }
 }
 
-/// Returns the `/healthz`, `/readyz` and `/metrics` routes.
+/// Returns the routes of the health checks and `/metrics`.
 pub fn routes(health: Arc<dyn Health>, registry: Arc<Registry>) -> Router {
     Router::new()
         .route("/healthz", get(async || "ok\n"))
-        .route("/readyz", get(readyz).with_state(health))
+        .route("/readyz", get(readyz).with_state(health.clone()))
+        .route("/primaryz", get(primaryz).with_state(health))
         .route("/metrics", get(metrics).with_state(registry))
 }
 
@@ -97,7 +107,7 @@ impl Connected<IncomingStream<'_, Sockets>> for Origin {
 /// Rejects plaintext requests when TLS is required. Health checks are exempt, so that a pod's
 /// probes are the same in every TLS mode.
 async fn refuse_plain(origin: ConnectInfo<Origin>, request: Request, next: Next) -> Response {
-    if !matches!(request.uri().path(), "/healthz" | "/readyz")
+    if !HEALTH_PATHS.contains(&request.uri().path())
         && let Err(refusal) = origin.check()
     {
         return (StatusCode::BAD_REQUEST, format!("{refusal}\n")).into_response();
@@ -112,6 +122,18 @@ async fn readyz(State(health): State<Arc<dyn Health>>) -> Response {
             None => "ready\n".into_response(),
         },
         Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response(),
+    }
+}
+
+/// Works like `/readyz`, but also fails in a cluster that rejects clients. `/readyz` must succeed
+/// there, because the follower process and the archiver connect through the same Service.
+async fn primaryz(State(health): State<Arc<dyn Health>>) -> Response {
+    match health.closed_role().filter(|_| health.ready().is_ok()) {
+        Some(role) => {
+            let reason = format!("the cluster is not a primary: its role is {role}\n");
+            (StatusCode::SERVICE_UNAVAILABLE, reason).into_response()
+        }
+        None => readyz(State(health)).await,
     }
 }
 

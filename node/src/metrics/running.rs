@@ -1,10 +1,12 @@
-//! Metrics for the components that exist only after a node has opened its data: its volume and
-//! pub/sub.
+//! Metrics for the components that exist only after a node has opened its data: its volume, its
+//! cluster's role and pub/sub.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
+use std::time::{Duration, SystemTime};
 
 use flin_groups::routing::cluster_view::{ClusterView, DiskSpace};
+use flin_groups::routing::roles::RoleStatus;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
@@ -25,6 +27,26 @@ impl RunningCollector {
 
     fn disk(&self) -> Option<DiskSpace> {
         self.0.get().map(|(view, _)| view.disk(view.node())).filter(|disk| disk.total > 0)
+    }
+
+    fn encode_role(&self, encoder: &mut DescriptorEncoder) -> fmt::Result {
+        let status = self.0.get().map(|(view, _)| view.role());
+
+        let help = "The cluster's role, as far as this node knows";
+        let mut family =
+            encoder.encode_descriptor("cluster_role", help, None, MetricType::Gauge)?;
+        if let Some(RoleStatus { role, .. }) = status {
+            ConstGauge::new(1_i64).encode(family.encode_family(&[("role", role.name())])?)?;
+        }
+
+        let help = "Age of the last point in time that a standby has received";
+        let family =
+            encoder.encode_descriptor("standby_lag_seconds", help, None, MetricType::Gauge)?;
+        let Some(time_ms) = status.and_then(|status| status.followed_until_ms) else {
+            return Ok(());
+        };
+        let followed_until = SystemTime::UNIX_EPOCH + Duration::from_millis(time_ms);
+        ConstGauge::new(followed_until.elapsed().unwrap_or_default().as_secs_f64()).encode(family)
     }
 }
 
@@ -63,6 +85,6 @@ impl Collector for RunningCollector {
             let family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
             counter.map_or(Ok(()), |counter| counter.encode(family))?;
         }
-        Ok(())
+        self.encode_role(&mut encoder)
     }
 }

@@ -30,7 +30,7 @@ use crate::api::listener::{CONNECTIONS_MAX, Listener, Origin, PortKind};
 use crate::api::resp::{self, RespOptions};
 use crate::metrics;
 use crate::peer::administration::AdminHandler;
-use crate::peer::backup::{BackupService, LocalReplicas};
+use crate::peer::backup::{BackupService, LocalReplicas, report_standby_progress};
 use crate::peer::transport::inbox::Inbox;
 use crate::peer::transport::link::LINK_BYTE;
 use crate::peer::transport::server::PeerService;
@@ -112,6 +112,7 @@ pub(super) fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports, Serv
 
     node.tasks.spawn(serve_peers(node, peer, replicas.clone(), services.clone()));
     follow_users(node);
+    node.spawn(report_standby_progress(node.cluster_view.clone(), node.data.engine.clone()));
     let broker = node.peers.broker.clone();
     let followed = services.clone();
     node.spawn(async move { broker.event_setting.follow(followed).await });
@@ -132,7 +133,6 @@ pub(super) fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports, Serv
         groups: node.groups.clone(),
         router: node.router.clone(),
         clock: node.clock.clone(),
-        engine: node.data.engine.clone(),
         log: node.data.log.clone(),
         rebalance: node.metrics.rebalance.clone(),
         recovery: node.recovery.clone(),

@@ -91,6 +91,13 @@ impl Health for Readiness {
     fn warning(&self) -> Option<String> {
         self.leaderless.lock().expect(POISON).warning()
     }
+
+    fn closed_role(&self) -> Option<&'static str> {
+        let stage = self.stage.read().expect(POISON);
+        let Stage::Running(cluster_view, _) = &*stage else { return None };
+        let status = cluster_view.role();
+        (!status.appears_primary).then(|| status.role.name())
+    }
 }
 
 impl Leaderless {

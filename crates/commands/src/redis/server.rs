@@ -42,7 +42,7 @@ pub(super) const COMMANDS: &[Command] = &[
     command("lastsave", 1, &[Fast, Loading], Server)
         .docs("", "Returns the current time, because every acknowledged write is already on disk."),
     command("role", 1, &[Fast, Loading], Server)
-        .docs("", "Returns `master`, because every node accepts writes."),
+        .docs("", "Returns `master` on every node, or `slave` in a standby or demoted cluster."),
     command("save", 1, &[Admin], Server).docs(
         "",
         "Returns OK without writing a file. Every acknowledged write is already on disk.",

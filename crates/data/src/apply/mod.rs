@@ -63,7 +63,7 @@ pub use meter::MeteredReader;
 pub use open_entry::{ExecutedEntry, ExecutedSection, OpenEntry, PartitionStates};
 pub use replace::replace_record;
 pub use standby::replay::finishing_writes;
-pub use standby::staged::append_staged_entry;
+pub use standby::staged::{append_staged_entry, cursor_key};
 
 /// The memory usage above which a run is full. The caller must then finish it and begin a new run.
 pub const RUN_BYTES_MAX: usize = 64 * 1024 * 1024;

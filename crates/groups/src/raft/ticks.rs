@@ -21,6 +21,7 @@ use crate::raft::worker::Worker;
 use crate::read::lease;
 use crate::routing::cluster_view::UPGRADING;
 use crate::routing::requests::RequestError;
+use crate::routing::roles::ClusterRole;
 
 /// The number of ticks between reports to the peers, and between checks of the placement and the
 /// preferred leaders.
@@ -278,6 +279,10 @@ impl Worker {
         metrics.replicas.set(hosted().map(RaftGroup::weight).sum::<usize>() as i64);
         metrics.log_bytes.set(i64::try_from(self.deps.log.size_bytes()).unwrap_or(i64::MAX));
 
+        let owned = hosted().flat_map(|group| &group.ownership.partitions);
+        let roles = owned.map(|id| (*id, self.shared.partitions.of(*id).cluster_role()));
+        cluster_view.roles.set_local(roles.collect());
+
         let disk = cluster_view.disk(cluster_view.node());
         let report = LeaderReport {
             node_id: cluster_view.node().0,
@@ -297,6 +302,7 @@ impl Worker {
             confirmations: self.confirmations.clone(),
             is_behind: self.is_behind,
             defects: Some(cluster_view.defects.own()),
+            followed_until_ms: cluster_view.roles.own_followed_until(),
         };
         cluster_view.report(report, self.deps.clock.monotonic_ms());
     }
@@ -335,7 +341,18 @@ impl Worker {
             resolved: outcome(hosted.ownership.resolved),
             decided: outcome(hosted.ownership.decided),
             cannot_evict: view.cannot_evict(group),
+            role: Some(self.led_role(group, hosted).to_report()),
         }
+    }
+
+    /// Returns the role of a group that this node leads. It is unknown until the leader has applied
+    /// an entry of its own term, because an earlier entry may still change it.
+    fn led_role(&self, group: GroupId, hosted: &RaftGroup) -> ClusterRole {
+        if self.deps.log.term(group, hosted.applied).ok() != Some(hosted.replica.term()) {
+            return ClusterRole::Unknown;
+        }
+        let owned = hosted.ownership.partitions.iter();
+        ClusterRole::of_all(owned.map(|id| self.shared.partitions.of(*id).cluster_role()))
     }
 
     /// Returns the traffic counters of every partition in the cluster, in partition order.

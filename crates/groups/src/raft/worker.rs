@@ -170,6 +170,10 @@ impl Worker {
         if self.has_handovers() {
             self.drive_handovers();
         }
+        // Whoever has demoted or promoted the cluster may ask for its role right away.
+        if self.shared.partitions.take_role_change() {
+            self.report();
+        }
         self.wake_executors();
         Ok(())
     }

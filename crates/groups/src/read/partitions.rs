@@ -17,12 +17,15 @@ use crate::read::lease::Lease;
 use crate::read::local::LocalReader;
 use crate::read::position::Position;
 use crate::routing::requests::RequestError;
+use crate::routing::roles::ClusterRole;
 
 /// The local state of every partition that a cluster can have.
 pub(crate) struct Partitions {
     partitions: Vec<LocalPartition>,
     /// The dependencies of reads, which are set when the groups are opened.
     reader: OnceLock<LocalReader>,
+    /// Whether the cluster role of any partition has changed since the worker last checked.
+    has_new_role: Arc<AtomicBool>,
 }
 
 /// The state of one partition that is visible to threads other than its executor.
@@ -42,6 +45,10 @@ pub(crate) struct LocalPartition {
     invalidations: AtomicU64,
     /// Whether the transaction table has any entries.
     has_transactions: AtomicBool,
+    /// Whether the partition is a primary, a standby or demoted.
+    cluster_role: Mutex<ClusterRole>,
+    /// See [`Partitions::has_new_role`].
+    has_new_role: Arc<AtomicBool>,
     /// The traffic that the partition serves while this node is its leader.
     pub(crate) traffic: Traffic,
 }
@@ -67,6 +74,16 @@ impl LocalPartition {
         self.has_locks.store(readers_need_record(state), Ordering::Release);
         self.has_transactions.store(!state.transactions.entries.is_empty(), Ordering::Release);
         *lock(&self.position) = Some(Position::of(state));
+
+        let role = ClusterRole::of_partition(&state.role);
+        if std::mem::replace(&mut *lock(&self.cluster_role), role) != role {
+            self.has_new_role.store(true, Ordering::Release);
+        }
+    }
+
+    /// Returns the role in the last published state.
+    pub(crate) fn cluster_role(&self) -> ClusterRole {
+        *lock(&self.cluster_role)
     }
 
     /// Announces a state that is about to be written to the engine. Locks that the new state
@@ -101,8 +118,15 @@ impl LocalPartition {
 impl Partitions {
     /// Creates the partitions without any replicas or an engine to read from.
     pub(crate) fn new() -> Self {
-        let partitions = (0..PARTITIONS_MAX).map(|_| LocalPartition::default()).collect();
-        Partitions { partitions, reader: OnceLock::new() }
+        let has_new_role = Arc::<AtomicBool>::default();
+        let new = |_| LocalPartition { has_new_role: has_new_role.clone(), ..Default::default() };
+        let partitions = (0..PARTITIONS_MAX).map(new).collect();
+        Partitions { partitions, reader: OnceLock::new(), has_new_role }
+    }
+
+    /// Returns whether the cluster role of any partition has changed since the last call.
+    pub(crate) fn take_role_change(&self) -> bool {
+        self.has_new_role.swap(false, Ordering::AcqRel)
     }
 
     /// Sets the engine and the other dependencies of reads.

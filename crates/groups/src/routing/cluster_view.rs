@@ -20,6 +20,7 @@ use tokio::sync::{Notify, watch};
 use super::defects::{OwnDefects, is_unfit_to_lead};
 pub use super::observed::{DiskSpace, LIVENESS_TIMEOUT_MS, Leadership};
 use super::observed::{Observed, ReportedTransfers, set_member};
+use super::roles::{RoleStatus, Roles};
 use crate::membership::build::Build;
 use crate::routing::requests::Topology;
 
@@ -27,6 +28,8 @@ use crate::routing::requests::Topology;
 pub struct ClusterView {
     /// The defects of this node.
     pub defects: OwnDefects,
+    /// The roles of the partitions. [`ClusterView::role`] combines them.
+    pub roles: Roles,
     /// The cluster's load over the last minute.
     pub(crate) history: Mutex<History>,
     node: NodeId,
@@ -54,6 +57,7 @@ impl ClusterView {
         let observed = Observed { not_ready: Some("starting".into()), ..Observed::default() };
         Arc::new(ClusterView {
             defects: OwnDefects::default(),
+            roles: Roles::default(),
             history: Mutex::default(),
             node,
             observed: RwLock::new(observed),
@@ -159,10 +163,15 @@ impl ClusterView {
     /// Applies a node's report, which says which groups it leads, how much disk space it has, and
     /// whether it is shutting down.
     pub fn apply_report(&self, report: &LeaderReport, now_ms: u64) {
-        let changed = self.observed_mut().apply_report(self.node, report, now_ms);
+        let changed = self.observed_mut().apply_report(self.node, report, &self.roles, now_ms);
         if changed {
             self.refresh_topology();
         }
+    }
+
+    /// Returns whether the cluster is a primary, a standby or demoted.
+    pub fn role(&self) -> RoleStatus {
+        self.roles.status(self.topology().partitions(), self.ready().is_ok())
     }
 
     /// Returns `Ok` if this node is ready, or otherwise the reason why it is not.

@@ -8,4 +8,5 @@ pub mod forward;
 pub mod in_flight;
 mod observed;
 pub mod requests;
+pub mod roles;
 pub mod router;

@@ -12,6 +12,7 @@ use flin_proto::peer::{
 };
 use flin_storage::ids::{FeatureLevel, GroupId, HandoverId, LogIndex, NodeId, PartitionId, Term};
 
+use super::roles::Roles;
 use crate::membership::build::Build;
 
 /// The time without a report after which a node counts as down in reports and health checks. This
@@ -131,7 +132,13 @@ impl ReportedMembers {
 
 impl Observed {
     /// Records a report on the node `own`. Returns whether the topology must be refreshed.
-    pub(super) fn apply_report(&mut self, own: NodeId, report: &LeaderReport, now_ms: u64) -> bool {
+    pub(super) fn apply_report(
+        &mut self,
+        own: NodeId,
+        report: &LeaderReport,
+        roles: &Roles,
+        now_ms: u64,
+    ) -> bool {
         let node = NodeId(report.node_id);
         let mut changed = false;
 
@@ -166,6 +173,9 @@ impl Observed {
         }
         set_member(&mut self.leaving, node, report.leaving);
         set_member(&mut self.behind, node, report.is_behind);
+        if let Some(time_ms) = report.followed_until_ms {
+            roles.set_followed_until(time_ms);
+        }
 
         for led in &report.groups {
             let Ok(group) = u16::try_from(led.group).map(GroupId) else { continue };
@@ -195,6 +205,7 @@ impl Observed {
                 decided,
                 cannot_evict: led.cannot_evict,
             };
+            roles.apply_report(led);
             self.set_loads(group, led);
             self.set_transfers(group, node, led);
             if node != own {

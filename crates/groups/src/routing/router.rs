@@ -27,6 +27,7 @@ use crate::mailbox::Groups;
 use crate::routing::cluster_view::ClusterView;
 use crate::routing::forward::{self, Forward, Forwarded, Lost, Run};
 use crate::routing::requests::{BatchResult, Operations, RequestError, Requests, Route, Topology};
+use crate::routing::roles::RoleStatus;
 
 /// The timeout for a request once a leader has accepted it.
 const OUTCOME_TIMEOUT: Duration = Duration::from_secs(10);
@@ -152,6 +153,11 @@ impl Router {
         clock: Arc<dyn Clock>,
     ) -> Self {
         Router { groups, cluster_view, peers, clock, follower_reads: Arc::default() }
+    }
+
+    /// Returns whether the cluster is a primary, a standby or demoted.
+    pub fn role(&self) -> RoleStatus {
+        self.cluster_view.role()
     }
 
     /// Sends a meta state change to the meta group's leader.

@@ -13,10 +13,8 @@ use super::authenticator::Auth;
 use super::header::HeaderError;
 use super::login::{Login, LoginError};
 use super::refusals::RequestContext;
+use crate::api::http::HEALTH_PATHS;
 use crate::api::listener::Origin;
-
-/// The paths that need no authentication, because the kubelet has no credentials.
-const OPEN_PATHS: [&str; 2] = ["/healthz", "/readyz"];
 
 /// Requires a user who may run `INFO` for all `routes` except the health checks.
 pub(crate) fn guard(routes: Router, auth: Arc<Auth>) -> Router {
@@ -29,7 +27,7 @@ async fn authorize(
     request: Request,
     next: Next,
 ) -> Response {
-    if OPEN_PATHS.contains(&request.uri().path()) {
+    if HEALTH_PATHS.contains(&request.uri().path()) {
         return next.run(request).await;
     }
 

@@ -193,7 +193,12 @@ impl Session {
     }
 
     /// Executes `HELLO [protover [AUTH username password] [SETNAME name]]`.
-    pub(super) fn hello(&mut self, arguments: &[Bytes], options: &RespOptions) -> Value {
+    pub(super) fn hello(
+        &mut self,
+        arguments: &[Bytes],
+        options: &RespOptions,
+        is_master: bool,
+    ) -> Value {
         let protocol = match arguments.first().map(|version| &version[..]) {
             None => self.protocol,
             Some(b"2") => Protocol::Resp2,
@@ -251,7 +256,7 @@ impl Session {
             self.info.labels().name = name;
         }
         self.set_protocol(protocol);
-        hello_reply(self.info.id, protocol, options)
+        hello_reply(self.info.id, protocol, options, is_master)
     }
 
     /// Executes `RESET`.
@@ -278,7 +283,7 @@ impl Session {
     }
 }
 
-fn hello_reply(id: u64, protocol: Protocol, options: &RespOptions) -> Value {
+fn hello_reply(id: u64, protocol: Protocol, options: &RespOptions, is_master: bool) -> Value {
     let version = if protocol == Protocol::Resp3 { 3 } else { 2 };
     Value::map([
         ("server", Value::text(options.server_name)),
@@ -286,7 +291,7 @@ fn hello_reply(id: u64, protocol: Protocol, options: &RespOptions) -> Value {
         ("proto", Value::Integer(version)),
         ("id", Value::Integer(i64::try_from(id).unwrap_or(i64::MAX))),
         ("mode", Value::text(options.redis_mode())),
-        ("role", Value::text("master")),
+        ("role", Value::text(if is_master { "master" } else { "replica" })),
         ("modules", Value::Array(Vec::new())),
     ])
 }

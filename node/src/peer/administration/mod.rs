@@ -8,9 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use flin_data::keys::PartitionState;
 use flin_data::operation::{DatabaseWrite, Reply, Write};
-use flin_data::standby::Role;
 use flin_groups::agreed_clock::PARTITION_TOLERANCE_MS;
 use flin_groups::clock::Clock;
 use flin_groups::membership::rebalance::RebalanceMetrics;
@@ -23,12 +21,10 @@ use flin_proto::admin::{
     Cluster, ListPartitionsResponse, Node, RecoverResponse, ResetTimeResponse,
 };
 use flin_settings::KeyFamilies;
-use flin_storage::engine::Engine;
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{ClusterId, NodeId, PartitionId};
 use flin_storage::log::Log;
 use futures::future::join_all;
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use crate::api::grpc::admin::{AdminError, AdminResult, Administration};
@@ -49,7 +45,6 @@ pub(crate) struct AdminHandler {
     pub(crate) groups: Groups,
     pub(crate) router: Router,
     pub(crate) clock: Arc<dyn Clock>,
-    pub(crate) engine: Arc<dyn Engine>,
     pub(crate) log: Arc<dyn Log>,
     pub(crate) rebalance: RebalanceMetrics,
     pub(crate) recovery: Arc<RecoveryCoordinator>,
@@ -63,8 +58,7 @@ pub(crate) struct AdminHandler {
 impl Administration for AdminHandler {
     async fn get_cluster(&self) -> AdminResult<Cluster> {
         let state = self.state()?;
-        let role = self.role(&state).await;
-        Ok(self.overview(&state).cluster(&self.rebalance, role))
+        Ok(self.overview(&state).cluster(&self.rebalance, self.clock.now()))
     }
 
     async fn list_partitions(&self) -> AdminResult<ListPartitionsResponse> {
@@ -177,25 +171,6 @@ impl Administration for AdminHandler {
 }
 
 impl AdminHandler {
-    /// Returns whether the cluster is a standby or demoted, using the values of [`Cluster::role`].
-    /// Only the partitions know the role, so this reads the stored state of a partition hosted on
-    /// this node. Returns an empty string if no partition's state is readable.
-    async fn role(&self, state: &ClusterState) -> &'static str {
-        let groups = state.groups_on(self.cluster_view.node());
-        let hosted = groups.filter_map(|(group, _)| state.partitions_of(group).first().copied());
-        let hosted: Vec<_> = hosted.into_iter().collect();
-        let engine = Arc::clone(&self.engine);
-
-        // A replica that is still waiting for its snapshot has no stored state yet.
-        let load = move |partition| PartitionState::load(&*engine, partition).ok()?;
-        let record = spawn_blocking(|| hosted.into_iter().find_map(load)).await;
-        match record.ok().flatten().map(|record| record.role) {
-            Some(Role::Standby(_)) => "standby",
-            Some(Role::Demoted { .. } | Role::Superseded { .. }) => "demoted",
-            _ => "",
-        }
-    }
-
     fn state(&self) -> AdminResult<Arc<ClusterState>> {
         self.cluster_view.topology().cluster.clone().ok_or_else(|| {
             AdminError::TryLater("this node does not know the cluster's state yet".into())

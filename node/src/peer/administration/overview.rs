@@ -6,6 +6,7 @@ use flin_groups::membership::rebalance::{
     RebalanceMetrics, balancer_input, describe_stalls, usage,
 };
 use flin_groups::routing::cluster_view::{ClusterView, Leadership};
+use flin_groups::routing::roles::{ClusterRole, RoleStatus};
 use flin_meta::{
     ClusterState, MemberState, Plan, advice, describe_scale_up, exposed_to_zone, plan_moves,
     uneven_zones,
@@ -14,7 +15,7 @@ use flin_proto::admin::member::State;
 use flin_proto::admin::{
     Cluster, Handover, Member, Partition, RaftGroup, Rebalance, RebalanceSettings,
 };
-use flin_storage::ids::{GroupId, HandoverId, NodeId, PartitionId};
+use flin_storage::ids::{GroupId, HandoverId, NodeId, PartitionId, Timestamp};
 
 use super::defects::describe;
 use crate::peer::cluster::has_leader;
@@ -29,7 +30,7 @@ pub(super) struct Overview<'a> {
 
 impl Overview<'_> {
     /// Returns a report on the cluster and all of its members.
-    pub(super) fn cluster(&self, metrics: &RebalanceMetrics, role: &str) -> Cluster {
+    pub(super) fn cluster(&self, metrics: &RebalanceMetrics, now: Timestamp) -> Cluster {
         let state = self.state;
         let meta = self.cluster_view.leadership(GroupId::META);
         let plan = plan_moves(state, &balancer_input(self.cluster_view, state, self.now_ms));
@@ -37,6 +38,7 @@ impl Overview<'_> {
             state.members.keys().filter(|node| self.cluster_view.is_alive(**node, self.now_ms));
         let loads: Vec<_> = alive.filter_map(|node| self.cluster_view.load(*node)).collect();
         let usage = usage(self.cluster_view, state, self.now_ms);
+        let RoleStatus { role, followed_until_ms, .. } = self.cluster_view.role();
 
         Cluster {
             cluster_id: state.cluster_id.to_string(),
@@ -72,8 +74,9 @@ impl Overview<'_> {
             exposed_to_zone: exposed_to_zone(state).unwrap_or_default(),
             spanning_per_second: loads.iter().map(|load| load.spanning_per_second).sum(),
             transactions_per_second: loads.iter().map(|load| load.transactions_per_second).sum(),
-            role: role.to_owned(),
-            successor: String::new(),
+            role: if role == ClusterRole::Primary { "" } else { role.name() }.to_owned(),
+            successor: role.successor().map(|id| id.to_string()).unwrap_or_default(),
+            standby_lag_ms: followed_until_ms.map(|time_ms| now.0.saturating_sub(time_ms)),
         }
     }
 
@@ -284,7 +287,7 @@ mod tests {
     }
 
     fn cluster(cluster_view: &ClusterView, state: &ClusterState, now_ms: u64) -> Cluster {
-        Overview { cluster_view, state, now_ms }.cluster(&Metrics::new(0).rebalance, "")
+        Overview { cluster_view, state, now_ms }.cluster(&Metrics::new(0).rebalance, Timestamp(now_ms))
     }
 
     fn only_for_group(group: GroupId, change: impl Fn(&mut LedGroup)) -> impl Fn(&mut LedGroup) {

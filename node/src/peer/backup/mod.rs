@@ -6,10 +6,12 @@
 
 mod cursors;
 mod layout;
+mod progress;
 mod relay;
 mod replica;
 mod sections;
 mod service;
 
+pub(crate) use progress::report_standby_progress;
 pub(crate) use replica::LocalReplicas;
 pub(crate) use service::BackupService;

@@ -31,6 +31,7 @@ mod readiness;
 mod recovery;
 mod rejoin;
 mod renames;
+mod roles;
 mod scale;
 mod scheduling;
 mod snapshots;

@@ -12,6 +12,7 @@ use super::{node_label, nonzero_node_id, problems};
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::{Format, NONE, Printable, key_value_table, non_empty, print};
+use crate::units::seconds;
 
 /// A short summary of the cluster.
 #[derive(Debug, Serialize)]
@@ -22,8 +23,11 @@ struct Status {
     /// The reasons that the cluster is not healthy.
     problems: Vec<String>,
     formed: bool,
-    /// The cluster's role, if it is `standby` or `demoted`. Such a cluster still counts as healthy.
+    /// The cluster's role, unless it is a primary. The role does not affect the cluster's health.
     role: Option<String>,
+    /// The id of the cluster that a demoted cluster has handed over to.
+    successor: Option<String>,
+    standby_lag_ms: Option<u64>,
     revision: u64,
     members: usize,
     members_alive: usize,
@@ -71,6 +75,8 @@ impl Status {
             problems,
             formed: cluster.formed,
             role: non_empty(cluster.role.clone()),
+            successor: non_empty(cluster.successor.clone()),
+            standby_lag_ms: cluster.standby_lag_ms,
             revision: cluster.revision,
             members: cluster.members.len(),
             members_alive: cluster.members.iter().filter(|member| member.alive).count(),
@@ -121,10 +127,7 @@ impl Printable for Status {
             ("Balance", self.rebalance.summary()),
         ];
 
-        lines.splice(
-            2..2,
-            self.role.iter().map(|role| ("Role", format!("{role}, refuses clients"))),
-        );
+        lines.splice(2..2, self.role_lines());
         if !self.key_families.is_empty() {
             lines.push(("Families", self.key_families.join(", ")));
         }
@@ -135,6 +138,18 @@ impl Printable for Status {
 }
 
 impl Status {
+    fn role_lines(&self) -> Vec<(&'static str, String)> {
+        let role = self.role.as_deref().map(|role| match role {
+            "unknown" => "unknown, because this node has not heard from all leaders".to_owned(),
+            "changing" => "changing, because a demotion or promotion is incomplete".to_owned(),
+            role => format!("{role}, refuses clients"),
+        });
+        let lag = self.standby_lag_ms.map(|lag_ms| seconds(lag_ms.div_ceil(1_000)));
+
+        let lines = [("Role", role), ("Successor", self.successor.clone()), ("Lag", lag)];
+        lines.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
+    }
+
     /// Returns the version that all nodes run, or each node's version if they differ.
     fn version(&self) -> String {
         let mut versions = self.versions.iter();
@@ -190,6 +205,17 @@ mod tests {
              Balance      balanced\n\
              Raft groups  64\n"
         );
+    }
+
+    #[test]
+    fn role_is_shown_with_the_successor_or_the_lag() {
+        let demoted = Cluster { role: "demoted".into(), successor: "other".into(), ..healthy() };
+        let table = Status::of(&demoted).table();
+        assert!(table.contains("demoted, refuses clients\nSuccessor    other\n"), "{table}");
+
+        let standby = Cluster { role: "standby".into(), standby_lag_ms: Some(2_500), ..healthy() };
+        let table = Status::of(&standby).table();
+        assert!(table.contains(&format!("\nLag          {}\n", seconds(3))), "{table}");
     }
 
     #[test]

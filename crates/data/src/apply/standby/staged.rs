@@ -89,7 +89,7 @@ fn entry_bytes(log: &[u8]) -> Option<usize> {
 }
 
 /// Returns the key of the row that stores the last round's cursor. It sorts before the log's rows.
-pub(super) fn cursor_key(partition: PartitionId) -> Bytes {
+pub fn cursor_key(partition: PartitionId) -> Bytes {
     EngineKey::Standby(&[]).to_bytes(partition)
 }
 

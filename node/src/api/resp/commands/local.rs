@@ -78,7 +78,7 @@ pub(in crate::api::resp) fn reply(
             let request = [format!("kill-{}", command.name).into()];
             return Ok(Reply::Later(all_nodes::reply(port.clone(), 0, &request)));
         }
-        "hello" => session.hello(rest, options),
+        "hello" => session.hello(rest, options, server::is_master(port)),
         "info" => server::info(port, topology, rest),
         "lastsave" => server::last_save(options),
         "latency" => diagnostics::latency(options, subcommand()?, &rest[1..]),
@@ -103,7 +103,7 @@ pub(in crate::api::resp) fn reply(
             Value::OK
         }
         "reset" => session.reset(options),
-        "role" => server::role(),
+        "role" => server::role(port),
         "select" => databases::select(&mut session.database, &rest[0], options.mode),
         "slowlog" => {
             let name = subcommand()?;

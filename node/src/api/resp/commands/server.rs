@@ -30,9 +30,28 @@ pub(super) fn wait(topology: &Topology, arguments: &[Bytes]) -> Value {
     }
 }
 
+/// The address that a standby or a demoted cluster gives for its master. It has no connection to
+/// one, but clients expect the fields.
+const NO_MASTER_HOST: &str = "0.0.0.0";
+
+/// Returns whether the node presents itself as a master. A cluster that rejects clients appears as
+/// a replica whose link is down, so that clients send it neither writes nor reads.
+pub(super) fn is_master(port: &Port) -> bool {
+    port.services.router().role().appears_primary
+}
+
 /// Executes `ROLE`.
-pub(super) fn role() -> Value {
-    Value::Array(vec![Value::text("master"), Value::Integer(0), Value::Array(Vec::new())])
+pub(super) fn role(port: &Port) -> Value {
+    Value::Array(match is_master(port) {
+        true => vec![Value::text("master"), Value::Integer(0), Value::Array(Vec::new())],
+        false => vec![
+            Value::text("slave"),
+            Value::text(NO_MASTER_HOST),
+            Value::Integer(0),
+            Value::text("connect"),
+            Value::Integer(-1),
+        ],
+    })
 }
 
 /// Executes `LASTSAVE`.
@@ -74,11 +93,11 @@ pub(super) fn info(port: &Port, topology: &Topology, sections: &[Bytes]) -> Valu
         ("Memory", &|| lines(memory(port))),
         ("Persistence", &|| lines(persistence(options, topology))),
         ("Stats", &|| lines(stats(port))),
-        ("Replication", &|| lines(replication(options))),
+        ("Replication", &|| lines(replication(port))),
         ("CPU", &|| lines(cpu().unwrap_or_default())),
         ("Errorstats", &|| lines(options.stats.error_codes().into_iter().map(error_stat))),
         ("Cluster", &|| lines([("cluster_enabled", cluster_enabled.to_string())])),
-        ("Flin", &|| lines(flin(options, topology))),
+        ("Flin", &|| lines(flin(port, topology))),
         ("Commandstats", &|| lines(called().map(command_stat))),
         ("Latencystats", &|| lines(called().map(latency_stat))),
     ];
@@ -184,12 +203,23 @@ fn persistence(options: &RespOptions, topology: &Topology) -> Fields {
     ]
 }
 
-fn replication(options: &RespOptions) -> Fields {
-    vec![
-        ("role", "master".into()),
+fn replication(port: &Port) -> Fields {
+    let mut fields = match is_master(port) {
+        true => vec![("role", "master".into())],
+        false => vec![
+            ("role", "slave".into()),
+            ("master_host", NO_MASTER_HOST.into()),
+            ("master_port", "0".into()),
+            ("master_link_status", "down".into()),
+            ("slave_read_only", "1".into()),
+        ],
+    };
+
+    fields.extend([
         ("connected_slaves", "0".into()),
-        ("master_repl_offset", options.raft_metrics.entries_applied.get().to_string()),
-    ]
+        ("master_repl_offset", port.options.raft_metrics.entries_applied.get().to_string()),
+    ]);
+    fields
 }
 
 /// Returns the CPU time of the process, or `None` if `/proc` is unavailable.
@@ -235,7 +265,8 @@ fn stats(port: &Port) -> Fields {
     ]
 }
 
-fn flin(options: &RespOptions, topology: &Topology) -> Fields {
+fn flin(port: &Port, topology: &Topology) -> Fields {
+    let options = &port.options;
     let missing =
         options.broker.unresponsive_nodes().into_iter().map(|node| name_of(topology, node));
     let led = topology.leaders.iter().filter(|leader| **leader == Some(topology.node)).count();
@@ -248,6 +279,7 @@ fn flin(options: &RespOptions, topology: &Topology) -> Fields {
     if let Some(cluster) = &topology.cluster {
         fields.extend([
             ("cluster_id", cluster.cluster_id.to_string()),
+            ("cluster_role", port.services.router().role().role.name().into()),
             ("members", cluster.members.len().to_string()),
             ("partitions", cluster.partitions.to_string()),
             ("replication_factor", cluster.replication_factor.to_string()),

@@ -1,0 +1,69 @@
+//! Tests that every node tells clients and load balancers whether its cluster is a primary.
+
+use std::collections::HashMap;
+
+use flin_backup::{DirectoryStore, Follower, Repository};
+use redis::{Value, from_redis_value_ref};
+use tokio::task::block_in_place;
+
+use super::backup::{send, start};
+use super::cli::answer;
+use super::cluster::Cluster;
+use super::standby::{PARTITIONS, demote, follow_until, start_standby_with};
+
+/// Waits until `node` knows that its cluster has `role`, and checks every way of asking for it.
+async fn assert_role(cluster: &Cluster, node: usize, role: &str) {
+    let is_primary = role == "primary";
+    let admin_role = if is_primary { "" } else { role };
+    cluster.poll_status(node, |status| status.role == admin_role).await;
+    cluster.ready().await;
+
+    let redis = cluster.redis(node).await;
+    let (old_name, new_name) = if is_primary { ("master", "master") } else { ("slave", "replica") };
+    let text = |value: &Value| from_redis_value_ref::<String>(value).unwrap();
+    let info: String = send(&redis, "INFO").await;
+    assert!(info.contains(&format!("\nrole:{old_name}\r")), "{info}");
+    assert!(info.contains(&format!("\ncluster_role:{role}\r")), "{info}");
+    assert_eq!(text(&send::<Vec<Value>>(&redis, "ROLE").await[0]), old_name);
+    assert_eq!(text(&send::<HashMap<String, Value>>(&redis, "HELLO").await["role"]), new_name);
+
+    let check = cluster.http(node, "/primaryz").await;
+    let status_line = if is_primary { "HTTP/1.1 200" } else { "HTTP/1.1 503" };
+    assert!(check.starts_with(status_line), "{check}");
+    let metrics = cluster.http(node, "/metrics").await;
+    assert!(metrics.contains(&format!("flin_cluster_role{{role=\"{role}\"}} 1\n")), "{metrics}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn role_and_lag_are_known_even_to_a_node_without_replicas() {
+    let (source, remote, _) = start(1, PARTITIONS).await;
+    let (mut standby, standby_remote, _) = start_standby_with(1, &[]).await;
+    let directory = tempfile::tempdir().unwrap();
+    let repository = Repository::new(DirectoryStore::new(directory.path()));
+    let mut follower = Follower::new(&repository, None, (&standby_remote, None), directory.path());
+    assert_role(&source, 0, "primary").await;
+
+    demote(&source).await;
+    assert_role(&source, 0, "demoted").await;
+
+    follow_until((&repository, &remote), &mut follower, |progress| {
+        progress.has_demotion(0).unwrap()
+    });
+    standby.pause(0, true).await;
+    let empty = standby.add();
+    assert_eq!(standby.member(0, empty).await.holds, 0);
+    for node in [0, empty] {
+        assert_role(&standby, node, "standby").await;
+        let status = standby.poll_status(node, |status| status.standby_lag_ms.is_some()).await;
+        assert!(status.standby_lag_ms < Some(3_600_000), "{status:?}");
+        assert!(standby.metric(node, "flin_standby_lag_seconds").await > 0.0);
+    }
+    assert!(answer(&standby, "cluster status").await.contains("\nLag "));
+
+    block_in_place(|| follower.promote()).unwrap();
+    for node in [0, empty] {
+        assert_role(&standby, node, "primary").await;
+        assert_eq!(standby.poll_status(node, |_| true).await.standby_lag_ms, None);
+    }
+}
