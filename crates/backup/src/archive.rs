@@ -2,6 +2,7 @@
 //! time.
 
 use std::mem;
+use std::time::{Duration, Instant};
 
 use crate::catalog::Selection;
 use crate::cluster::{Positions, Source};
@@ -9,12 +10,17 @@ use crate::create::default_name;
 use crate::error::{Error, Result};
 use crate::format::manifest::Manifest;
 use crate::format::payload::Chunk;
-use crate::log_writer::LogWriter;
+use crate::log_writer::{HOLD_DURATION, LogWriter};
 use crate::objects::Objects;
 use crate::repository::Repository;
 
 /// The name prefix of the backups that an archiver creates on its own.
 pub(crate) const NAME_PREFIX: &str = "gap-";
+
+/// How often an archiver renews its hold on the log between rounds.
+const HOLD_INTERVAL: Duration = Duration::from_secs(1);
+/// The longest pause after a round that did not extend a log.
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// Archives the log of one cluster. All of its state is kept in the store, so a new archiver
 /// continues where the previous one stopped.
@@ -32,6 +38,8 @@ pub struct Archiver<'a> {
     /// The ids of the backups that existed in the first round or that use this archiver's key.
     accepted: Vec<String>,
     is_first_round: bool,
+    /// Whether the last round extended the log of `current`.
+    is_up_to_date: bool,
 }
 
 /// The log of one backup.
@@ -51,6 +59,7 @@ impl<'a> Archiver<'a> {
             known: Vec::new(),
             accepted: Vec::new(),
             is_first_round: true,
+            is_up_to_date: false,
         }
     }
 
@@ -63,19 +72,44 @@ impl<'a> Archiver<'a> {
     /// process with different secrets.
     pub fn round(&mut self, on_gap: impl FnOnce(&Error)) -> Result<u64> {
         let is_first_round = mem::take(&mut self.is_first_round);
-        match self.continue_newest(is_first_round) {
+        let continued = self.continue_newest(is_first_round);
+        self.is_up_to_date = continued.is_ok();
+        match continued {
             Err(error @ Error::KeyChanged(_)) => Err(error),
             Err(reason)
-                if matches!(reason, Error::Gap(_) | Error::LevelRaised(_))
+                if matches!(reason, Error::Gap(..) | Error::LevelRaised(_))
                     || !reason.is_transient() =>
             {
                 on_gap(&reason);
-                self.current = None;
+                self.replace_current(None);
                 let name =
                     format!("{NAME_PREFIX}{}", default_name(self.source.positions()?.time_ms));
                 Ok(self.repository.create(self.source, Some(&name))?.backup.time_ms)
             }
             done => done,
+        }
+    }
+
+    /// Waits until the next round is due. That is after `pause`, or as soon as replicas have moved,
+    /// because their old nodes are then waiting for the archiver.
+    ///
+    /// An archiver whose rounds fail does not renew its hold, so that a store that is down delays
+    /// scaling no longer than an archiver that is down.
+    ///
+    /// # Errors
+    /// Returns [`Error::Cancelled`] as soon as the operation is cancelled.
+    pub fn wait(&self, pause: Duration) -> Result<()> {
+        let progress = &self.repository.progress;
+        let Some(current) = self.current.as_ref().filter(|_| self.is_up_to_date) else {
+            return progress.pause(pause.min(RETRY_PAUSE_MAX));
+        };
+
+        let started = Instant::now();
+        loop {
+            progress.pause(pause.saturating_sub(started.elapsed()).min(HOLD_INTERVAL))?;
+            if started.elapsed() >= pause || current.writer.hold(self.source, HOLD_DURATION) {
+                return Ok(());
+            }
         }
     }
 
@@ -134,13 +168,23 @@ impl<'a> Archiver<'a> {
             }
             if backups.contains(&current.backup) {
                 match current.writer.checkpoint(self.source, &current.objects) {
-                    Ok(_) | Err(Error::Gap(_) | Error::LevelRaised(_)) => {}
+                    Ok(_) | Err(Error::Gap(..) | Error::LevelRaised(_)) => {}
                     Err(error) => return Err(error),
                 }
             }
         }
-        self.current = newest.map(|backup| self.resume(backup)).transpose()?;
+        let next = newest.map(|backup| self.resume(backup)).transpose()?;
+        self.replace_current(next);
         Ok(())
+    }
+
+    /// Makes `next` the current log, and moves this archiver's hold to it.
+    fn replace_current(&mut self, next: Option<Archive<'a>>) {
+        let Some(previous) = mem::replace(&mut self.current, next) else { return };
+        if let Some(current) = &self.current {
+            current.writer.hold(self.source, HOLD_DURATION);
+        }
+        previous.writer.hold(self.source, Duration::ZERO);
     }
 
     fn resume(&self, backup: Manifest) -> Result<Archive<'a>> {

@@ -1,5 +1,7 @@
 //! The interfaces to the source of a backup and the target of a restore.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use flin_data::operation::{Reply, Write};
 use flin_data::partitioner::KeyFamilies;
@@ -28,6 +30,13 @@ pub trait Source: Sync {
     fn log(&self, partition: PartitionId, after: Position, until: u64)
     -> Result<(Vec<Bytes>, u64)>;
 
+    /// Asks the nodes to keep the logs of the replicas that they remove after `revision`, for
+    /// `duration`. Returns whether the nodes may be waiting for a backup. Failures are ignored,
+    /// because the next call repeats the request.
+    fn hold_log(&self, _backup_id: &str, _revision: u64, _duration: Duration) -> bool {
+        false
+    }
+
     /// Returns the current users, or `None` if the source cannot report them.
     fn users(&self) -> Result<Option<Vec<User>>> {
         Ok(None)
@@ -44,6 +53,8 @@ pub struct Positions {
     /// The cluster's time just before the first position was read, in milliseconds since the Unix
     /// epoch.
     pub time_ms: u64,
+    /// The revision of the cluster state at that time. See [`Source::hold_log`].
+    pub revision: u64,
     /// The last entry of each partition.
     pub ends: Vec<Position>,
     /// How the cluster divides its keys among partitions.

@@ -21,13 +21,16 @@ use crate::error::{Error, Result};
 use crate::format::key::random;
 use crate::format::manifest::{EMBEDDED, Manifest, Snapshot};
 use crate::format::payload::{PAYLOAD_BYTES, Position, SnapshotPart};
-use crate::log_writer::LogWriter;
+use crate::log_writer::{HOLD_DURATION, LogWriter};
 use crate::objects::{Objects, part_path};
 use crate::parallel;
 use crate::repository::Repository;
 
 /// The interval at which the log is copied while snapshots are being taken.
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a finished backup holds the log, so that an archiver can continue it. It is short,
+/// because a drain waits this long if there is no archiver.
+const HANDOVER_DURATION: Duration = Duration::from_secs(30);
 /// The maximum number of attempts to copy a snapshot. An attempt fails if the node that serves it
 /// stops.
 const SNAPSHOT_ATTEMPTS: usize = 4;
@@ -59,10 +62,23 @@ impl Repository {
     pub fn create(&self, source: &dyn Source, name: Option<&str>) -> Result<Created> {
         let start = source.positions()?;
         self.write_backup(&start, name, |objects, log| {
-            let snapshots = self.copy_snapshots(source, start.ends.len(), objects, log)?;
-            let floors = source.positions()?.indexes();
-            Ok(Content { snapshots, floors, time_ms: log.checkpoint(source, objects)? })
+            log.hold(source, HOLD_DURATION);
+            let content = self.copy_cluster(source, start.ends.len(), objects, log);
+            log.hold(source, if content.is_ok() { HANDOVER_DURATION } else { Duration::ZERO });
+            content
         })
+    }
+
+    fn copy_cluster(
+        &self,
+        source: &dyn Source,
+        partitions: usize,
+        objects: &Objects<'_>,
+        log: &mut LogWriter,
+    ) -> Result<Content> {
+        let snapshots = self.copy_snapshots(source, partitions, objects, log)?;
+        let floors = source.positions()?.indexes();
+        Ok(Content { snapshots, floors, time_ms: log.checkpoint(source, objects)? })
     }
 
     /// Backs up an embedded database. `view` is a snapshot of the database at `time_ms`, and none
@@ -88,6 +104,7 @@ impl Repository {
             cluster_id: EMBEDDED.into(),
             feature_level: format.max(FeatureLevel::THIRD),
             time_ms,
+            revision: 0,
             ends,
             layout: Layout::default(),
         };
@@ -128,7 +145,7 @@ impl Repository {
         let objects = Objects::new(&*self.store, &cluster_id, &id, key);
 
         self.progress.begin(start.ends.len());
-        let mut log = LogWriter::begin(start);
+        let mut log = LogWriter::begin(&id, start);
         let written = write(&objects, &mut log);
         // Clean up after a failure. Any objects that cannot be deleted here are deleted later by
         // `prune`.

@@ -32,11 +32,8 @@ pub enum Error {
     Denied(String),
     /// The nodes have discarded log entries that were not copied yet, or their history has diverged
     /// from the copy.
-    #[error(
-        "the nodes no longer have the log of partition {0}: the store was too slow for their log \
-         budget, or the partition was recovered or rolled back"
-    )]
-    Gap(PartitionId),
+    #[error("the log of partition {0} cannot be continued: {1}")]
+    Gap(PartitionId, String),
     /// A backup's log cannot be continued, because some versions that can read its manifest would
     /// not be able to read the new entries.
     #[error("the cluster's feature level has risen to {0} since its last backup")]

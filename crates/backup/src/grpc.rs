@@ -10,8 +10,8 @@ use flin_proto::admin::backup_client::BackupClient;
 use flin_proto::admin::users_client::UsersClient;
 use flin_proto::admin::{
     AdoptKeyFamiliesRequest, AdoptTiesRequest, DeleteUserRequest, GetPositionsRequest,
-    ListUsersRequest, LogPosition, PutUserRequest, ReadLogRequest, ReadSnapshotRequest,
-    ReadUsersRequest, RestoreRequest, StoredUser,
+    HoldLogRequest, ListUsersRequest, LogPosition, PutUserRequest, ReadLogRequest,
+    ReadSnapshotRequest, ReadUsersRequest, RestoreRequest, StoredUser,
 };
 use flin_storage::ids::{ClusterId, FeatureLevel, PartitionId};
 use flin_storage::mutex::lock;
@@ -110,6 +110,7 @@ impl<I: Interceptor + Clone + Send> Source for GrpcCluster<I> {
             cluster_id: response.cluster_id,
             feature_level: FeatureLevel(response.feature_level),
             time_ms: response.time_ms,
+            revision: response.revision,
             ends: response
                 .positions
                 .iter()
@@ -155,9 +156,18 @@ impl<I: Interceptor + Clone + Send> Source for GrpcCluster<I> {
         };
         match self.call(RETRY_TIMEOUT, async |channel| client(channel).read_log(request).await) {
             Ok(response) => Ok((response.commands, response.term)),
-            Err(status) if status.code() == Code::OutOfRange => Err(Error::Gap(partition)),
+            Err(status) if status.code() == Code::OutOfRange => {
+                Err(Error::Gap(partition, status.message().to_owned()))
+            }
             Err(status) => Err(status.into()),
         }
+    }
+
+    fn hold_log(&self, backup_id: &str, revision: u64, duration: Duration) -> bool {
+        let seconds = duration.as_secs().try_into().unwrap_or(u32::MAX);
+        let request = HoldLogRequest { backup_id: backup_id.to_owned(), revision, seconds };
+        let hold = async |channel| client(channel).hold_log(request.clone()).await;
+        self.call(Duration::ZERO, hold).is_ok_and(|response| response.is_awaited)
     }
 
     fn users(&self) -> Result<Option<Vec<User>>> {

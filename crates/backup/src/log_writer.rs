@@ -1,6 +1,7 @@
 //! Copies the log of all partitions to a backup.
 
 use std::mem;
+use std::time::Duration;
 
 use flin_data::envelope::Envelope;
 use flin_data::standby::ArchivedEntry;
@@ -14,10 +15,17 @@ use crate::format::payload::{Checkpoint, Chunk, PAYLOAD_BYTES, Position, Run, Us
 use crate::objects::{ChunkName, Objects, USERS_DIR};
 use crate::parallel::{self, WORKERS};
 
+/// How long the nodes keep the logs of removed replicas after a writer's last sign of life. This
+/// covers a restart of the archiver, and is the longest that the nodes accept.
+pub(crate) const HOLD_DURATION: Duration = Duration::from_secs(300);
+
 /// Appends to a backup's log. After an error, it resumes with the first entries that have not been
 /// stored.
 pub(crate) struct LogWriter {
     cluster_id: String,
+    backup_id: String,
+    /// The revision of the cluster state as of which the log is known to be stored.
+    revision: u64,
     /// The last stored entry of each partition.
     stored: Vec<Position>,
     next: ChunkName,
@@ -30,9 +38,11 @@ pub(crate) struct LogWriter {
 
 impl LogWriter {
     /// Starts the log of a new backup.
-    pub fn begin(start: &Positions) -> LogWriter {
+    pub fn begin(backup_id: &str, start: &Positions) -> LogWriter {
         LogWriter {
             cluster_id: start.cluster_id.clone(),
+            backup_id: backup_id.to_owned(),
+            revision: start.revision,
             stored: start.ends.clone(),
             next: first_chunk(0),
             users: None,
@@ -46,6 +56,8 @@ impl LogWriter {
     pub fn resume(backup: &Manifest, stored: Vec<Position>, sequence: u64) -> LogWriter {
         LogWriter {
             cluster_id: backup.cluster_id.clone(),
+            backup_id: backup.id.clone(),
+            revision: 0,
             stored,
             next: first_chunk(sequence),
             users: None,
@@ -59,11 +71,23 @@ impl LogWriter {
         self.feature_level
     }
 
+    /// Asks the nodes to keep the entries that this writer has not stored for `duration`, even if
+    /// their replicas move. Returns whether the nodes may be waiting for a backup.
+    pub fn hold(&self, source: &dyn Source, duration: Duration) -> bool {
+        source.hold_log(&self.backup_id, self.revision, duration)
+    }
+
     /// Copies all entries that are currently committed.
     pub fn catch_up(&mut self, source: &dyn Source, objects: &Objects<'_>) -> Result<()> {
-        let ends = self.positions(source)?.ends;
+        let Positions { ends, revision, .. } = self.positions(source)?;
         let runs = self.copy(source, objects, &ends)?;
-        if runs.is_empty() { Ok(()) } else { self.put(objects, runs, None, &ends) }
+        if !runs.is_empty() {
+            self.put(objects, runs, None, &ends)?;
+        }
+
+        self.revision = revision;
+        self.hold(source, HOLD_DURATION);
+        Ok(())
     }
 
     /// Writes a checkpoint so that the current time can be restored, and returns that time.
@@ -72,9 +96,12 @@ impl LogWriter {
         // Read the users between two reads of the positions, which verify that the same cluster is
         // still responding.
         self.copy_users(source, objects)?;
-        let ends = self.positions(source)?.ends;
+        let Positions { ends, revision, .. } = self.positions(source)?;
         let runs = self.copy(source, objects, &ends)?;
         self.put(objects, runs, Some(&ceilings), &ends)?;
+
+        self.revision = revision;
+        self.hold(source, HOLD_DURATION);
         Ok(ceilings.time_ms)
     }
 
@@ -156,7 +183,7 @@ impl LogWriter {
                 || (end.index == stored.index && end.term != stored.term)
         };
         if let Some(partition) = self.stored.iter().zip(ends).position(|both| has_forked(&both)) {
-            return Err(Error::Gap(PartitionId(partition as u16)));
+            return Err(forked_error(partition));
         }
 
         let mut reached = self.stored.clone();
@@ -177,7 +204,7 @@ impl LogWriter {
                 for (run, last) in parallel::map(partitions, read)? {
                     let end = ends[run.partition as usize];
                     if last.index == end.index && (last.term != end.term || last.excludes(&end)) {
-                        return Err(Error::Gap(PartitionId(run.partition as u16)));
+                        return Err(forked_error(run.partition as usize));
                     }
 
                     // A leader may learn of a new feature level before the node that reports the
@@ -196,6 +223,11 @@ impl LogWriter {
             }
         }
     }
+}
+
+fn forked_error(partition: usize) -> Error {
+    let cause = "the partition was recovered, rolled back or reloaded, which replaced its log";
+    Error::Gap(PartitionId(partition as u16), cause.into())
 }
 
 /// Returns the name of a new writer's first chunk.

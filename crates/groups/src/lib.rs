@@ -20,6 +20,7 @@
 //! | a reply, event or read depends on an uncommitted write | [`executor`] holds them back until the commit |
 //! | a write that may have taken effect is reported as not done | [`raft::pending`] decides the outcome from the entry's index and term |
 //! | a removed replica comes back | [`membership::removal`] writes a tombstone before it deletes the state |
+//! | a move discards entries that a backup has not stored | [`membership::log_holds`] keeps the removed replica's log |
 //! | a deposed leader serves a stale read | the lease ([`read::lease`]) expires before another leader can be elected |
 //! | a follower serves a read that is too stale | [`read::freshness`] measures staleness from before the leader was queried |
 //! | a partition has two owners | [`handover`] lets a single log decide, after every replica has stopped serving the partition |

@@ -99,8 +99,14 @@ pub(super) fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports, Serv
 
     let engine = node.data.engine.clone();
     let log = node.data.log.clone();
-    let replicas =
-        LocalReplicas::new(node.router.clone(), engine, log, node.tasks.clone(), node.stop.clone());
+    let replicas = LocalReplicas::new(
+        node.router.clone(),
+        engine,
+        log,
+        settings.log_budget_bytes,
+        node.tasks.clone(),
+        node.stop.clone(),
+    );
     let services = Services::new(Dependencies {
         router: node.router.clone(),
         clock: node.clock.clone(),

@@ -52,7 +52,7 @@ fn full_backup_heals_a_gap_and_uncovered_times_are_rejected() {
     source.at(20).write(Write::set("a", "1"));
     source.lock().compacted = 1;
     Archiver::new(&repository, source.at(30))
-        .round(|reason| assert!(matches!(reason, Error::Gap(_))))
+        .round(|reason| assert!(matches!(reason, Error::Gap(..))))
         .unwrap();
     assert_eq!(keys_at(&repository, 30), "a");
     for time in [9, 25, 31] {

@@ -241,6 +241,7 @@ impl Source for Cluster {
             cluster_id: ClusterId(state.id).to_string(),
             feature_level: state.feature_level,
             time_ms: state.now_ms,
+            revision: 0,
             layout: state.layout.clone(),
             ends: state
                 .partitions
@@ -268,7 +269,7 @@ impl Source for Cluster {
     fn log(&self, partition: PartitionId, after: Position, _: u64) -> Result<(Vec<Bytes>, u64)> {
         let state = self.lock();
         if after.index < state.compacted {
-            return Err(Error::Gap(partition));
+            return Err(Error::Gap(partition, "the entries were dropped".into()));
         }
         Ok((
             vec![state.partitions[usize::from(partition.0)].1[after.index as usize].clone()],

@@ -120,7 +120,7 @@ use crate::error::Result;
 use crate::eviction_policy::EvictionPolicy;
 use crate::mailbox::{Groups, Input};
 use crate::metrics::RaftMetrics;
-use crate::raft::pending::UNKNOWN_AFTER_SNAPSHOT;
+use crate::raft::pending::{UNKNOWN_AFTER_REMOVAL, UNKNOWN_AFTER_SNAPSHOT};
 use crate::read::lease::Lease;
 use crate::routing::cluster_view::ClusterView;
 use crate::routing::in_flight::InFlightBytes;
@@ -223,6 +223,10 @@ impl Executor {
                     }
                 }
                 Task::Resume { group } => _ = commits.entry(group).or_default(),
+                Task::RetireGroup { group } => {
+                    self.apply_and_read(mem::take(&mut commits))?;
+                    self.release_group(group, UNKNOWN_AFTER_REMOVAL);
+                }
                 Task::RemoveGroup { group, done } => {
                     self.apply_and_read(mem::take(&mut commits))?;
                     self.remove_group(group)?;

@@ -36,6 +36,8 @@ pub(crate) enum Task {
     /// Start applying the entries of a group whose replica was just created on this node, or whose
     /// state was replaced.
     AddGroup { group: GroupId, state: Box<GroupState>, lease: Arc<Lease> },
+    /// Stop applying the entries of a group whose replica has left it, and serving its partitions.
+    RetireGroup { group: GroupId },
     /// Delete the state of a group whose replica was removed from this node.
     RemoveGroup { group: GroupId, done: SyncSender<()> },
     /// Look for expired keys in groups that this node leads, plan their evictions, and estimate
@@ -54,6 +56,7 @@ impl Task {
             | Task::Revoke { group, .. }
             | Task::Replace(Replacement { group, .. })
             | Task::AddGroup { group, .. }
+            | Task::RetireGroup { group }
             | Task::RemoveGroup { group, .. } => Some(*group),
             Task::Sweep { .. } => None,
         }

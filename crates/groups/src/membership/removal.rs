@@ -12,7 +12,9 @@
 //!   voter. A dissolved group needs no replicas.
 //!
 //! The replica's handovers must also be durable in the engine, because the group that received its
-//! partitions may still need to find them frozen.
+//! partitions may still need to find them frozen. Finally, no backup may [hold](super::log_holds)
+//! the replica's log. A replica that waits for either of these is *retired*: it takes no part in
+//! Raft and serves no clients.
 //!
 //! A tombstone is made durable in the log before the state is deleted, and prevents the replica
 //! from ever coming back. Otherwise, a replica that had forgotten its vote could vote twice. If the
@@ -20,20 +22,38 @@
 //! tombstone and deletes the remaining state.
 
 use flin_data::keys::GroupState;
+use flin_meta::ClusterState;
 use flin_storage::ids::{GroupId, ReplicaId};
 use flin_storage::log::LogEdit;
 use flin_storage::mutant::{Bug, is_active};
 use tracing::info;
 
 use crate::error::Result;
+use crate::executor::task::Task;
 use crate::raft::group::RaftGroup;
 use crate::raft::log_compaction::is_ownership_durable;
 use crate::raft::worker::Worker;
 use crate::routing::requests::RequestError;
 
-/// How long a group's log is kept after a merge. Two minutes gives the log archive time to read the
-/// final entries.
-const RETIRED_TICKS: u64 = 1_200;
+/// How long a group's log is kept after a merge even without a hold. The archiver of version 0.4.0
+/// relies on this.
+const MERGED_TICKS: u64 = 1_200;
+/// How long a node that has just started waits for a report that could tell it about holds.
+const FIRST_REPORT_TICKS: u64 = 30;
+/// How long a replica is kept at most, even if a backup that makes no progress renews its hold.
+const HELD_TICKS_MAX: u64 = 6_000;
+
+/// A replica that has left its group, but whose log and state are still on disk.
+pub(crate) struct RetiredReplica {
+    id: ReplicaId,
+    /// The tick at which the replica was retired.
+    since: u64,
+    /// Whether the group was merged into another group.
+    is_merged: bool,
+    /// A revision of the meta state that does not list the replica, or `None` if the replica's log
+    /// has nothing that a backup could need.
+    revision: Option<u64>,
+}
 
 impl Worker {
     /// Removes the replicas that the meta state no longer lists, provided that their groups do not
@@ -68,34 +88,61 @@ impl Worker {
         for group in
             self.groups.iter().filter(is_stale).map(|(group, _)| *group).collect::<Vec<_>>()
         {
-            self.retire(group, state.is_dissolved(group))?;
+            self.retire(group, &state)?;
         }
 
-        // Remove retired replicas once their delay has passed and their handovers are durable.
         let mut removed = Vec::new();
-        for (group, (replica, _)) in self.retired.iter().filter(|(_, (_, tick))| *tick <= self.tick)
-        {
-            removed.extend(self.is_durable(*group)?.then_some((*group, *replica)));
+        for (group, retired) in &self.retired {
+            let is_delayed = retired.is_merged && self.tick < retired.since + MERGED_TICKS;
+            if !is_delayed && !self.is_held(retired) && self.is_durable(*group)? {
+                removed.push((*group, retired.id));
+            }
         }
         self.remove_replicas(&removed)
     }
 
-    /// Stops Raft for a replica that is about to be removed.
-    fn retire(&mut self, group: GroupId, is_dissolved: bool) -> Result<()> {
+    /// Returns whether this node may have log entries that a backup has yet to store. Replicas that
+    /// are not retired count too, so that the value stays true from before a move until the backup
+    /// has caught up, however late the reports arrive.
+    pub(crate) fn has_held_log(&self) -> bool {
+        let has_data = self.replicas().any(|(_, hosted)| hosted.replica.group() != GroupId::META);
+        (has_data && self.deps.cluster_view.log_holds.is_held(self.deps.clock.now()))
+            || self.retired.values().any(|retired| self.is_held(retired))
+    }
+
+    /// Returns whether a retired replica must be kept for a backup.
+    fn is_held(&self, retired: &RetiredReplica) -> bool {
+        let view = &self.deps.cluster_view;
+        let Some(revision) = retired.revision else { return false };
+        if view.disk(view.node()).is_short || self.tick >= retired.since + HELD_TICKS_MAX {
+            return false;
+        }
+
+        let may_be_unaware = self.tick < FIRST_REPORT_TICKS
+            && !view.has_available_peers(self.deps.clock.monotonic_ms());
+        may_be_unaware || view.log_holds.awaited(revision, self.deps.clock.now()).is_some()
+    }
+
+    /// Stops Raft for a replica that `state` does not list.
+    fn retire(&mut self, group: GroupId, state: &ClusterState) -> Result<()> {
         let Some(mut hosted) = self.groups.remove(&group) else { return Ok(()) };
         self.dirty.remove(&group);
         self.deps.cluster_view.forget_leaderless_term(group);
 
-        let is_merged =
-            is_dissolved && hosted.ownership.partitions.is_empty() && hosted.ownership_index.0 > 0;
-        self.retired
-            .insert(group, (hosted.id, self.tick + if is_merged { RETIRED_TICKS } else { 0 }));
+        let is_merged = state.is_dissolved(group)
+            && hosted.ownership.partitions.is_empty()
+            && hosted.ownership_index.0 > 0;
+        let has_writes = state.formed && group != GroupId::META && !hosted.is_uninitialized();
+        let revision = has_writes.then_some(state.revision);
+        let retired = RetiredReplica { id: hosted.id, since: self.tick, is_merged, revision };
+        self.retired.insert(group, retired);
         info!(%group, replica = %hosted.id, "this node's replica was removed");
 
         let revoked = hosted.revoke_permit();
         hosted.fail_requests(&RequestError::NotLeader { leader: None });
         self.report_due = true;
-        revoked.map_or(Ok(()), |task| self.shared.executors.push(group, task))
+        revoked.map_or(Ok(()), |task| self.shared.executors.push(group, task))?;
+        self.shared.executors.push(group, Task::RetireGroup { group })
     }
 
     fn is_durable(&self, group: GroupId) -> Result<bool> {

@@ -101,6 +101,7 @@ impl Worker {
         // A handover starts only once the leaders of both groups have reported their groups as
         // healthy.
         self.report_due |= self.has_handovers();
+        self.report_due |= self.deps.cluster_view.log_holds.take_report_due();
         let is_short = self.deps.cluster_view.disk(self.deps.cluster_view.node()).is_short;
         self.report_due |= is_short != std::mem::replace(&mut self.reported_short, is_short);
         let was_behind = self.is_behind;
@@ -302,6 +303,8 @@ impl Worker {
             confirmations: self.confirmations.clone(),
             is_behind: self.is_behind,
             defects: Some(cluster_view.defects.own()),
+            log_holds: cluster_view.log_holds.to_report(self.deps.clock.now()),
+            has_held_log: self.has_held_log(),
             followed_until_ms: cluster_view.roles.own_followed_until(),
         };
         cluster_view.report(report, self.deps.clock.monotonic_ms());

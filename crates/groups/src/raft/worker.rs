@@ -34,6 +34,7 @@ use crate::error::{Fatal, Result};
 use crate::executor::progress::{ExecutorProgress, GroupProgress};
 use crate::executor::task::Reads;
 use crate::mailbox::{Groups, Input};
+use crate::membership::removal::RetiredReplica;
 use crate::raft::flow_control::{ApplyBacklog, DeferredAppends};
 use crate::raft::group::{RaftGroup, ReadBatch, Suspended};
 use crate::raft::pace::{CatchUpThrottle, CommitTimes, SnapshotThrottle};
@@ -52,9 +53,8 @@ pub(crate) struct Worker {
     /// Groups that are waiting for the installer or the executor. They are removed from `groups` in
     /// the meantime.
     pub(crate) suspended: BTreeMap<GroupId, Suspended>,
-    /// Replicas of dissolved groups, each with the tick at which it will be removed. Until then,
-    /// backups can still read the replica's log.
-    pub(crate) retired: BTreeMap<GroupId, (ReplicaId, u64)>,
+    /// Replicas that have left their groups. Backups can read their logs until they are removed.
+    pub(crate) retired: BTreeMap<GroupId, RetiredReplica>,
     /// The partitions in each staged snapshot that Raft may accept.
     pub(crate) staged: BTreeMap<GroupId, BTreeSet<PartitionId>>,
     /// New groups whose replicas cannot be created yet, each with its partition count.

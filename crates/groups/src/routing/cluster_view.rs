@@ -22,6 +22,7 @@ pub use super::observed::{DiskSpace, LIVENESS_TIMEOUT_MS, Leadership};
 use super::observed::{Observed, ReportedTransfers, set_member};
 use super::roles::{RoleStatus, Roles};
 use crate::membership::build::Build;
+use crate::membership::log_holds::{DOWNTIME_MS_MAX, LogHolds};
 use crate::routing::requests::Topology;
 
 /// A node's view of the cluster. Each node has one view for its entire lifetime.
@@ -30,6 +31,8 @@ pub struct ClusterView {
     pub defects: OwnDefects,
     /// The roles of the partitions. [`ClusterView::role`] combines them.
     pub roles: Roles,
+    /// The backups that need the logs of removed replicas.
+    pub log_holds: LogHolds,
     /// The cluster's load over the last minute.
     pub(crate) history: Mutex<History>,
     node: NodeId,
@@ -58,6 +61,7 @@ impl ClusterView {
         Arc::new(ClusterView {
             defects: OwnDefects::default(),
             roles: Roles::default(),
+            log_holds: LogHolds::default(),
             history: Mutex::default(),
             node,
             observed: RwLock::new(observed),
@@ -163,10 +167,18 @@ impl ClusterView {
     /// Applies a node's report, which says which groups it leads, how much disk space it has, and
     /// whether it is shutting down.
     pub fn apply_report(&self, report: &LeaderReport, now_ms: u64) {
+        self.log_holds.apply_report(&report.log_holds);
         let changed = self.observed_mut().apply_report(self.node, report, &self.roles, now_ms);
         if changed {
             self.refresh_topology();
         }
+    }
+
+    /// Returns whether `node` may have log entries that a backup has yet to store, and has not been
+    /// down for longer than a restart takes.
+    pub fn has_held_log(&self, node: NodeId, now_ms: u64) -> bool {
+        let is_reported = self.observed().with_held_log.contains(&node);
+        is_reported && self.unresponsive_ms(node, now_ms).is_some_and(|ms| ms <= DOWNTIME_MS_MAX)
     }
 
     /// Returns whether the cluster is a primary, a standby or demoted.

@@ -11,6 +11,7 @@ mod follower_reads;
 mod handovers;
 mod large_removals;
 mod log_entries;
+mod log_holds;
 mod processes;
 mod rare_faults;
 mod request_batches;

@@ -115,6 +115,15 @@ impl Administration for AdminHandler {
         let state = self.state_of(cluster_id)?;
         for change in changes {
             check_feature_level(&state, &change)?;
+            if let Change::RemoveMember { node } = change
+                && self.overview(&state).waits_for_backup(node)
+            {
+                return Err(AdminError::TryLater(format!(
+                    "{} has log entries that the archiver has not stored yet: try again in a \
+                     moment",
+                    self.cluster_view.name_of(node)
+                )));
+            }
             self.change(change).await?;
         }
         Ok(())

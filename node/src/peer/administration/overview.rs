@@ -3,7 +3,7 @@
 
 use flin_data::slot::slots_of;
 use flin_groups::membership::rebalance::{
-    RebalanceMetrics, balancer_input, describe_stalls, usage,
+    Progress, RebalanceMetrics, balancer_input, describe_stalls, usage,
 };
 use flin_groups::routing::cluster_view::{ClusterView, Leadership};
 use flin_groups::routing::roles::{ClusterRole, RoleStatus};
@@ -19,6 +19,10 @@ use flin_storage::ids::{GroupId, HandoverId, NodeId, PartitionId, Timestamp};
 
 use super::defects::describe;
 use crate::peer::cluster::has_leader;
+
+/// How long a backup may go without renewing its hold before a wait for it is reported. A drain
+/// after a finished backup waits for less than this.
+const BACKUP_OVERDUE_MS: u64 = 35_000;
 
 /// The inputs for a report on the cluster at one point in time.
 #[derive(Clone, Copy)]
@@ -50,7 +54,7 @@ impl Overview<'_> {
             leaderless: self.leaderless(),
             members: state.members.iter().map(|(node, known)| self.member(*node, known)).collect(),
             meta_leader: meta.leader.map_or(0, |node| node.0),
-            rebalance: Some(self.rebalance(metrics, &plan)),
+            rebalance: Some(self.rebalance(metrics, &plan, now)),
             meta_led: self.has_live_leader(&meta),
             feature_level: state.feature_level.0,
             oldest_version: state.feature_level.version().unwrap_or_default().to_owned(),
@@ -118,7 +122,7 @@ impl Overview<'_> {
                 MemberState::Replaced => State::Replaced,
             }),
             zone: member.zone.clone(),
-            holds: self.state.holds(node),
+            holds: self.state.holds(node).max(self.waits_for_backup(node).into()),
             disk_total_bytes: disk.total,
             disk_free_bytes: disk.free,
             disk_is_short: disk.is_short,
@@ -185,10 +189,13 @@ impl Overview<'_> {
         }
     }
 
-    fn rebalance(&self, metrics: &RebalanceMetrics, plan: &Plan) -> Rebalance {
+    fn rebalance(&self, metrics: &RebalanceMetrics, plan: &Plan, now: Timestamp) -> Rebalance {
         let state = self.state;
         let settings = state.rebalance;
         let progress = metrics.progress(self.cluster_view, state, plan, self.now_ms);
+        let planned = plan.blocked.iter().map(|reason| state.with_node_names(reason));
+        let blocked: Vec<_> = planned.chain(self.overdue_backup(&progress, now)).collect();
+
         Rebalance {
             settings: Some(RebalanceSettings {
                 paused: settings.paused,
@@ -202,15 +209,34 @@ impl Overview<'_> {
             replicas_moved: state.moved.replicas,
             bytes_moved: state.moved.bytes,
             seconds_left: progress.seconds_left,
-            blocked: plan
-                .blocked
-                .as_ref()
-                .map_or(String::new(), |reason| state.with_node_names(reason)),
+            blocked: blocked.join("; "),
             handovers_left: plan.handovers_left,
             balanced: plan.balanced,
             stalled: describe_stalls(&progress.stalls),
             transfers: progress.transfers,
         }
+    }
+
+    /// Returns whether a draining node has no replicas left, but keeps their logs for a backup.
+    pub(super) fn waits_for_backup(&self, node: NodeId) -> bool {
+        let member = self.state.members.get(&node);
+        member.is_some_and(|member| member.state == MemberState::Draining)
+            && self.state.holds(node) == 0
+            && self.cluster_view.has_held_log(node, self.now_ms)
+    }
+
+    /// Explains that a drain or a stalled move may be waiting for a backup that has gone quiet.
+    fn overdue_backup(&self, progress: &Progress, now: Timestamp) -> Option<String> {
+        let hold = self.cluster_view.log_holds.awaited(self.state.revision, now)?;
+        let is_overdue = now.0.saturating_sub(hold.renewed_ms) > BACKUP_OVERDUE_MS;
+        let is_waiting = !progress.stalls.is_empty()
+            || self.state.members.keys().any(|node| self.waits_for_backup(*node));
+
+        (is_overdue && is_waiting).then(|| {
+            "nodes keep their removed replicas for up to 5 minutes, until a backup has stored \
+             their logs: check the archiver and its store"
+                .to_owned()
+        })
     }
 
     /// Returns the total number of partitions in the Raft groups that satisfy `counts`.
@@ -287,7 +313,8 @@ mod tests {
     }
 
     fn cluster(cluster_view: &ClusterView, state: &ClusterState, now_ms: u64) -> Cluster {
-        Overview { cluster_view, state, now_ms }.cluster(&Metrics::new(0).rebalance, Timestamp(now_ms))
+        Overview { cluster_view, state, now_ms }
+            .cluster(&Metrics::new(0).rebalance, Timestamp(now_ms))
     }
 
     fn only_for_group(group: GroupId, change: impl Fn(&mut LedGroup)) -> impl Fn(&mut LedGroup) {

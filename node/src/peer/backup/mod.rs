@@ -6,6 +6,7 @@
 
 mod cursors;
 mod layout;
+mod log_search;
 mod progress;
 mod relay;
 mod replica;

@@ -17,7 +17,7 @@ use tokio::sync::OnceCell;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 
-use super::replica::{LocalReplicas, unavailable};
+use super::replica::{LocalReplicas, lacks_entries, unavailable};
 use crate::answer::GrpcResult;
 use crate::peer::transport::MESSAGE_BYTES_MAX;
 use crate::peer::transport::peers::Peers;
@@ -88,7 +88,7 @@ impl Relay {
         .await
     }
 
-    /// Calls `node`. After an error, the next call reconnects, because the node's address may have
+    /// Calls `node`. After a failure, the next call reconnects, because the node's address may have
     /// changed.
     async fn call<Q, T, F: Future<Output = GrpcResult<T>>>(
         &self,
@@ -103,7 +103,10 @@ impl Relay {
         };
         let answer =
             tokio::time::timeout(CALL_TIMEOUT, calling).await.map_err(unavailable).flatten();
-        answer.inspect_err(|_| drop(lock(&self.connections).remove(&node)))
+        if answer.as_ref().is_err_and(|status| !lacks_entries(status)) {
+            lock(&self.connections).remove(&node);
+        }
+        answer
     }
 
     async fn connect(&self, node: NodeId) -> Result<Client, Status> {

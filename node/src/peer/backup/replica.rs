@@ -26,7 +26,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
-use tonic::{Request, Response, Status};
+use tonic::{Code, Request, Response, Status};
 
 use super::cursors::{Cursors, snapshot_closed_error};
 use super::sections::SectionIndex;
@@ -36,11 +36,18 @@ use crate::peer::transport::handshake::Credentials;
 /// The target size of a response that contains entries from before feature level 3.
 const ENTRIES_BYTES: u64 = 1 << 20;
 
+/// The messages of the errors that other nodes recognize. Released versions send the first two.
+const REPLICA_MOVED: &str = "the replica has moved";
+const REPLICA_BEHIND: &str = "the replica is behind";
+pub(super) const LOG_REPLACED: &str =
+    "the partition was recovered, rolled back or reloaded, which replaced its log";
+
 /// The replicas hosted on this node.
 pub(crate) struct LocalReplicas {
     pub(super) router: Router,
     engine: Arc<dyn Engine>,
     log: Arc<dyn Log>,
+    log_budget_bytes: u64,
     cursors: Cursors,
     sections: Mutex<SectionIndex>,
     /// The most recently requested position of each partition, cached so that idle partitions are
@@ -55,6 +62,7 @@ impl LocalReplicas {
         router: Router,
         engine: Arc<dyn Engine>,
         log: Arc<dyn Log>,
+        log_budget_bytes: u64,
         tasks: TaskTracker,
         stop: CancellationToken,
     ) -> Arc<Self> {
@@ -62,6 +70,7 @@ impl LocalReplicas {
             router,
             engine,
             log,
+            log_budget_bytes,
             cursors: Cursors::new(tasks.clone(), stop.clone()),
             sections: Mutex::default(),
             positions: Mutex::default(),
@@ -99,7 +108,7 @@ impl LocalReplicas {
 
     fn state(&self, partition: PartitionId) -> Result<PartitionState, Status> {
         let state = PartitionState::load(&*self.engine, partition).map_err(unavailable)?;
-        state.ok_or_else(|| Status::unavailable("the replica has moved"))
+        state.ok_or_else(|| Status::unavailable(REPLICA_MOVED))
     }
 
     fn entries(
@@ -108,34 +117,35 @@ impl LocalReplicas {
         after: LogPosition,
         until: u64,
     ) -> Result<ReadLogResponse, Status> {
+        // A node may keep the log of a merged group after the partition has moved on.
+        let Some(state) = PartitionState::load(&*self.engine, partition).map_err(unavailable)?
+        else {
+            let found = self.sections_after(partition, after, LogIndex(until))?;
+            return found.ok_or_else(|| Status::unavailable(REPLICA_MOVED));
+        };
+
         // Read only applied entries, because unapplied entries may still be replaced.
-        let state = self.state(partition)?;
         let applied = state.applied;
         let applied_term = state.applied_term;
         let index = LogIndex(after.index);
         let until = LogIndex(until).min(applied);
 
         if state.is_separate() && until > index {
-            self.check_history(partition, after)?;
-            let commands = if applied_term.0 == after.term {
-                self.sections(partition, index.next()..=until)?
-            } else {
-                Vec::new()
-            };
-            return match commands.is_empty() {
-                true => Err(Status::out_of_range("the log does not have that entry any more")),
-                false => Ok(ReadLogResponse { commands, term: after.term }),
-            };
+            if applied_term.0 != after.term {
+                return Err(Status::out_of_range(LOG_REPLACED));
+            }
+            let found = self.sections_after(partition, after, until)?;
+            return found.ok_or_else(|| Status::out_of_range(self.why_dropped(partition)));
         }
 
         let group = partition.first_group();
         // While a snapshot is being installed, the log may end with entries that were never
         // committed.
         if until <= index || self.log.term(group, applied).ok() != Some(applied_term) {
-            return Err(Status::unavailable("the replica is behind"));
+            return Err(Status::unavailable(REPLICA_BEHIND));
         }
         if self.log.term(group, index).map_err(log_failure)?.0 != after.term {
-            return Err(Status::out_of_range("the log was replaced"));
+            return Err(Status::out_of_range(LOG_REPLACED));
         }
 
         let entries = self
@@ -146,6 +156,40 @@ impl LocalReplicas {
         let command =
             |entry: Entry| if entry.kind == EntryKind::Command { entry.data } else { Bytes::new() };
         Ok(ReadLogResponse { commands: entries.into_iter().map(command).collect(), term })
+    }
+
+    /// Returns some of a partition's sections after `after` and up to `until`, or `None` if no log
+    /// on this node contains the first of them.
+    fn sections_after(
+        &self,
+        partition: PartitionId,
+        after: LogPosition,
+        until: LogIndex,
+    ) -> Result<Option<ReadLogResponse>, Status> {
+        self.check_history(partition, after)?;
+        let commands = self.sections(partition, LogIndex(after.index).next()..=until)?;
+        Ok((!commands.is_empty()).then_some(ReadLogResponse { commands, term: after.term }))
+    }
+
+    /// Explains why this node lacks entries that its replica of `partition` has applied. Compaction
+    /// keeps more than half of the budget, so it cannot have shortened a group's log that starts
+    /// within the newest half. Such a log began with a snapshot or a handover instead.
+    fn why_dropped(&self, partition: PartitionId) -> &'static str {
+        let half = self.log_budget_bytes / 2;
+        let is_compacted = |group| match self.log.first_index(group) > self.log.last_index(group) {
+            true => self.log.size_bytes() > half,
+            false => self.log.older_than(half).iter().any(|(old, _)| *old == group),
+        };
+
+        if self.router.topology().group_of(partition).is_some_and(is_compacted) {
+            "the nodes have dropped the entries to stay within log_budget_bytes, because the backup \
+             fell too far behind"
+        } else {
+            "the partition has moved to other nodes or to another Raft group, and its earlier log \
+             is gone. Nodes keep such a log only for an archiver of version 0.5.0 or later that \
+             has been active in the last 5 minutes, and only within log_budget_bytes and while \
+             their disks have free space"
+        }
     }
 
     /// Returns the position of a partition's last applied entry.
@@ -170,7 +214,7 @@ impl LocalReplicas {
     fn check_history(&self, partition: PartitionId, position: LogPosition) -> Result<(), Status> {
         let own = self.fingerprint(partition, position)?;
         if own != 0 && position.fingerprint != 0 && own != position.fingerprint {
-            return Err(Status::out_of_range("the log was replaced"));
+            return Err(Status::out_of_range(LOG_REPLACED));
         }
         Ok(())
     }
@@ -240,6 +284,11 @@ impl BackupReplica for LocalReplicas {
 pub(super) fn partition_id(number: u32) -> Result<PartitionId, Status> {
     let id = u16::try_from(number).ok().filter(|number| *number < PARTITIONS_MAX).map(PartitionId);
     id.ok_or_else(|| Status::invalid_argument(format!("there is no partition {number}")))
+}
+
+/// Returns whether a node has answered that it does not have the requested entries.
+pub(super) fn lacks_entries(status: &Status) -> bool {
+    status.code() == Code::OutOfRange || [REPLICA_MOVED, REPLICA_BEHIND].contains(&status.message())
 }
 
 pub(super) fn unavailable(error: impl Display) -> Status {

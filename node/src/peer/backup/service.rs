@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use flin_data::operation::{Refusal, Reply, Write};
 use flin_data::partitioner::{KeyFamilies, Partitioner};
@@ -9,6 +10,7 @@ use flin_data::restore::{RestoreWrite, Row};
 use flin_data::standby::{Role, StandbyPhase, StandbyStatus, StandbyWrite};
 use flin_dispatch::keyspace::OperationError;
 use flin_groups::clock::Clock;
+use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::routing::requests::{Batch, Operations, Requests, Route};
 use flin_groups::routing::router::Router;
 use flin_membership::copy::AddressBook;
@@ -16,9 +18,10 @@ use flin_meta::ClusterState;
 use flin_proto::admin::backup_server::{Backup, BackupServer};
 use flin_proto::admin::{
     AdoptKeyFamiliesRequest, AdoptKeyFamiliesResponse, AdoptTiesRequest, AdoptTiesResponse,
-    GetPositionRequest, GetPositionsRequest, GetPositionsResponse, ReadLogRequest, ReadLogResponse,
-    ReadSnapshotRequest, ReadSnapshotResponse, ReadUsersRequest, ReadUsersResponse, RestoreRequest,
-    RestoreResponse, SetDemotedRequest, SetDemotedResponse, StoredUser,
+    GetPositionRequest, GetPositionsRequest, GetPositionsResponse, HoldLogRequest, HoldLogResponse,
+    ReadLogRequest, ReadLogResponse, ReadSnapshotRequest, ReadSnapshotResponse, ReadUsersRequest,
+    ReadUsersResponse, RestoreRequest, RestoreResponse, SetDemotedRequest, SetDemotedResponse,
+    StoredUser,
 };
 use flin_storage::ids::{ClusterId, FeatureLevel, NodeId, PartitionId};
 use futures::{StreamExt, TryStreamExt, stream};
@@ -26,8 +29,9 @@ use tonic::service::Routes;
 use tonic::{Code, Request, Response, Status};
 
 use super::layout::Layout;
+use super::log_search::LogSearch;
 use super::relay::Relay;
-use super::replica::{LocalReplicas, partition_id, unavailable};
+use super::replica::{LOG_REPLACED, LocalReplicas, partition_id, unavailable};
 use crate::answer::GrpcResult;
 use crate::api::auth::Auth;
 use crate::peer::transport::peers::Peers;
@@ -37,10 +41,13 @@ const POSITION_CONCURRENCY: usize = 64;
 /// The maximum request size. It leaves space for a page that ends with a field and a value of the
 /// maximum length.
 const REQUEST_BYTES_MAX: usize = 64 << 20;
+/// The maximum length of the id in a hold, which every node repeats in its reports.
+const BACKUP_ID_BYTES_MAX: usize = 128;
 
 /// The service that backs up and restores the whole cluster.
 pub(crate) struct BackupService {
     router: Router,
+    cluster_view: Arc<ClusterView>,
     relay: Relay,
     layout: Layout,
     address_book: Arc<AddressBook>,
@@ -63,6 +70,7 @@ impl BackupService {
             Layout { router, cluster_view: peers.cluster_view.clone(), has_fixed_families };
         let service = BackupService {
             router: local.router.clone(),
+            cluster_view: peers.cluster_view.clone(),
             layout,
             address_book: peers.address_book.clone(),
             relay: Relay::new(local, peers),
@@ -172,6 +180,7 @@ impl Backup for BackupService {
             may_adopt_key_families: self.layout.may_adopt_families(&cluster),
             tied_partitions: cluster.workload.tied().iter().map(|id| id.0.into()).collect(),
             time_ms,
+            revision: cluster.revision,
             positions: positions.try_collect().await?,
         }))
     }
@@ -192,21 +201,36 @@ impl Backup for BackupService {
         let request = request.into_inner();
         let leader = self.leader(request.partition)?;
         let gone = match self.relay.read_log(leader, request).await {
-            Err(status) if status.code() == Code::OutOfRange => status,
+            Err(status)
+                if status.code() == Code::OutOfRange && status.message() != LOG_REPLACED =>
+            {
+                status
+            }
             answer => return answer,
         };
 
-        // The leader's log may start after a snapshot, so try the other replicas.
-        let cluster = self.cluster()?;
-        let partition = partition_id(request.partition)?;
-        for replica in cluster.replicas_of(cluster.group_of(partition)) {
-            if replica.node != leader
-                && let Ok(answer) = self.relay.read_log(replica.node, request).await
-            {
-                return Ok(answer);
-            }
+        let search = LogSearch {
+            relay: &self.relay,
+            cluster_view: &self.cluster_view,
+            cluster: &*self.cluster()?,
+            clock: &*self.clock,
+        };
+        search.run(leader, request).await?.map(Response::new).ok_or(gone)
+    }
+
+    async fn hold_log(&self, request: Request<HoldLogRequest>) -> GrpcResult<HoldLogResponse> {
+        let HoldLogRequest { backup_id, revision, seconds } = request.into_inner();
+        if !(1..=BACKUP_ID_BYTES_MAX).contains(&backup_id.len()) {
+            return Err(Status::invalid_argument(format!(
+                "the backup id must have 1 to {BACKUP_ID_BYTES_MAX} bytes"
+            )));
         }
-        Err(gone)
+
+        let holds = &self.cluster_view.log_holds;
+        let now = self.clock.now();
+        holds.renew(&backup_id, revision, Duration::from_secs(seconds.into()), now);
+        let is_awaited = holds.awaited(self.cluster()?.revision, now).is_some();
+        Ok(Response::new(HoldLogResponse { is_awaited }))
     }
 
     async fn read_users(&self, _: Request<ReadUsersRequest>) -> GrpcResult<ReadUsersResponse> {

@@ -234,9 +234,9 @@ async fn stalled_backup_blocks_neither_writes_nor_the_log_and_the_archive_heals(
             runtime.block_on(send::<()>(&redis, &write));
             remote.log(PartitionId(0), end, end.index + 1)?;
         };
-        assert!(matches!(remote.snapshot(PartitionId(0), &mut stall), Err(Error::Gap(_))));
+        assert!(matches!(remote.snapshot(PartitionId(0), &mut stall), Err(Error::Gap(..))));
         Archiver::new(&repository, &remote)
-            .round(|reason| assert!(matches!(reason, Error::Gap(_))))
+            .round(|reason| assert!(reason.to_string().contains("fell too far behind"), "{reason}"))
             .unwrap();
     });
 

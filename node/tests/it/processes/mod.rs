@@ -2,6 +2,7 @@
 
 mod administration;
 mod all_nodes;
+mod archive_moves;
 mod backup;
 mod cache;
 mod chaos;

@@ -163,7 +163,7 @@ impl BackupJob {
 
             let pause_ms = every_ms.saturating_sub(started.elapsed().as_millis() as u64);
             let pause = Duration::from_millis(pause_ms.max(PAUSE_MS_MIN));
-            if self.repository.progress.pause(pause).is_err() {
+            if archiver.wait(pause).is_err() {
                 return Ok(Report::Archived { archived_until });
             }
         }

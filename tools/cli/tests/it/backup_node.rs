@@ -130,6 +130,10 @@ impl Backup for EmptyNode {
         Err(Status::unimplemented("adopt_key_families"))
     }
 
+    async fn hold_log(&self, _: Request<HoldLogRequest>) -> RpcResult<HoldLogResponse> {
+        Err(Status::unimplemented("hold_log"))
+    }
+
     async fn adopt_ties(&self, _: Request<AdoptTiesRequest>) -> RpcResult<AdoptTiesResponse> {
         Err(Status::unimplemented("adopt_ties"))
     }

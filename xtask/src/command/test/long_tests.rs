@@ -29,6 +29,7 @@ pub(super) const PARTS: [(&str, &[&str]); 3] = [
             "new_cluster_of_100_nodes_serves_without_elections",
             "new_seeds_are_answered_as_redis_does",
             "trim_beyond_the_limit_of_flin_is_complete",
+            "twenty_changes_between_three_and_six_nodes_leave_no_gap_in_the_archive",
             "upgraded_cluster_of_100_nodes_serves_without_elections",
         ],
     ),
