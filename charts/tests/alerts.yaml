@@ -54,6 +54,7 @@ tests:
     input_series:
       - {series: 'flin_operator_cluster_condition{flin_cluster="typo", condition="Stalled", reason="InvalidSpec"}', values: 1x40}
       - {series: 'flin_operator_cluster_condition{flin_cluster="rollout", condition="Stalled", reason="RolloutBlocked"}', values: 1x40}
+      - {series: 'flin_operator_cluster_condition{flin_cluster="webhook", condition="Progressing", reason="RefusedByKubernetes"}', values: 0x40}
       - {series: 'flin_operator_cluster_condition{flin_cluster="exposed", condition="DeletionProtected", reason="PolicyMissing"}', values: 0x40}
       - {series: 'flin_operator_cluster_condition{flin_cluster="tenant", condition="DeletionProtected", reason="PolicyNotReadable"}', values: 0x40}
     promql_expr_test:
@@ -61,6 +62,7 @@ tests:
         eval_time: 40m
         exp_samples:
           - {labels: '{flin_cluster="typo"}', value: 1}
+          - {labels: '{flin_cluster="webhook"}', value: 1}
           - {labels: '{flin_cluster="exposed"}', value: 1}
   - name: FlinZonesShared
     interval: 1m
@@ -269,7 +271,9 @@ tests:
       - {series: 'flin_operator_backup_schedule_ready{schedule="never-started", reason="ArchiveBehind"}', values: 0x60}
       - {series: 'flin_operator_backup_schedule_ready{schedule="restarting", reason="ArchiveBehind"}', values: _x55 0x5}
       - {series: 'flin_operator_backup_archive_timestamp_seconds{schedule="suspended"}', values: 0x60}
-      - {series: 'flin_operator_backup_schedule_ready{schedule="suspended", reason="Suspended"}', values: 0x60}
+      - {series: 'flin_operator_backup_schedule_ready{schedule="suspended", reason="Suspended"}', values: 1x60}
+      - {series: 'flin_operator_backup_archive_timestamp_seconds{schedule="old-source"}', values: 0x60}
+      - {series: 'flin_operator_backup_schedule_ready{schedule="old-source", reason="Standby"}', values: 1x60}
       - {series: 'flin_operator_backup_archive_timestamp_seconds{schedule="hibernated"}', values: 0x60}
       - {series: 'flin_operator_backup_schedule_ready{schedule="hibernated", reason="ClusterNotAvailable"}', values: 0x60}
     promql_expr_test:

@@ -11,7 +11,7 @@ pub mod condition {
     pub const DEGRADED: &str = "Degraded";
     /// Replicas or leaderships still need to move, or Raft groups need to be split or merged.
     pub const REBALANCING: &str = "Rebalancing";
-    /// The resource matches its spec and is healthy. Deployment tools wait for this condition.
+    /// The resource does what its spec asks. Deployment tools wait for this condition.
     pub const READY: &str = "Ready";
     /// All nodes use the TLS mode from the spec and the current certificate.
     pub const TLS_READY: &str = "TLSReady";
@@ -178,8 +178,8 @@ pub mod reason {
     pub const RESTORING: &str = "Restoring";
     /// The restore has failed, and no clients are served.
     pub const RESTORE_FAILED: &str = "RestoreFailed";
-    /// A standby does not have a complete point-in-time copy of its source yet, so it cannot be
-    /// promoted.
+    /// A standby does not have a complete point-in-time copy of its source yet, or its follower is
+    /// starting.
     pub const STANDBY_LOADING: &str = "StandbyLoading";
     /// A standby has hit a problem and is retrying.
     pub const STANDBY_STALLED: &str = "StandbyStalled";
@@ -189,8 +189,24 @@ pub mod reason {
     pub const PROMOTING: &str = "Promoting";
     /// A standby was promoted.
     pub const PROMOTED: &str = "Promoted";
-    /// `spec.demoted` is set, and no clients are served.
+    /// A promotion has failed with an error that a user must correct.
+    pub const PROMOTION_FAILED: &str = "PromotionFailed";
+    /// `spec.standby.promote` was removed after the promotion, which cannot be undone.
+    pub const ALREADY_PROMOTED: &str = "AlreadyPromoted";
+    /// `spec.standby` was removed before a promotion, so the cluster neither follows nor serves.
+    pub const STANDBY_REMOVED: &str = "StandbyRemoved";
+    /// `spec.standby` is set in a cluster that serves clients and has data of its own.
+    pub const CLUSTER_IN_USE: &str = "ClusterInUse";
+    /// The resource's cluster is a standby, so there is nothing to do until it is promoted.
+    pub const STANDBY: &str = "Standby";
+    /// The cluster is demoted, and no clients are served.
     pub const DEMOTED: &str = "Demoted";
+    /// The cluster is being demoted, or its demotion is being reverted.
+    pub const DEMOTING: &str = "Demoting";
+    /// The cluster is demoted, although its spec never asked for that.
+    pub const DEMOTED_MANUALLY: &str = "DemotedManually";
+    /// The spec asks the cluster to serve clients, but a standby has taken over from it.
+    pub const SUPERSEDED: &str = "Superseded";
     /// The schedule is suspended.
     pub const SUSPENDED: &str = "Suspended";
     /// No backup has completed with the current settings, or a backup is still running when the
@@ -198,6 +214,8 @@ pub mod reason {
     pub const WAITING_FOR_BACKUP: &str = "WaitingForBackup";
     /// A FlinBackup has failed.
     pub const FAILED: &str = "Failed";
+    /// A FlinBackup will never run, because it is a copy of one that a schedule created.
+    pub const SKIPPED: &str = "Skipped";
     /// The last backup has failed.
     pub const BACKUP_FAILED: &str = "BackupFailed";
     /// A backup has hit a problem and is retrying.

@@ -138,7 +138,7 @@ pub enum Phase {
     /// The cluster follows another cluster and serves no clients. See `status.standby` for
     /// progress.
     Standby,
-    /// The cluster serves no clients because of `spec.demoted`.
+    /// The cluster is demoted and serves no clients.
     Demoted,
     /// Every partition has a leader and all its replicas.
     Running,

@@ -60,6 +60,12 @@ pub(crate) fn refusal(error: &kube::Error) -> Option<String> {
     is_refused.then(|| status.message.clone())
 }
 
+/// Returns whether a message quotes a [`refusal`] that ends on its own, because admission could not
+/// reach a webhook or has not computed a new quota's usage yet.
+pub(crate) fn is_temporary_refusal(message: &str) -> bool {
+    ["failed calling webhook", "status unknown for quota"].iter().any(|text| message.contains(text))
+}
+
 /// Returns the parameters for the operator's create and update requests.
 pub(crate) fn post_params() -> PostParams {
     PostParams { field_manager: Some(OPERATOR.to_owned()), dry_run: false }

@@ -198,6 +198,8 @@ pub fn validate(
         return Err(InvalidSpec(message));
     }
 
+    check_initial_data(cluster)?;
+
     let finalize_after = spec.upgrade.finalize_after_seconds;
     in_range("upgrade.finalizeAfterSeconds", finalize_after, 0, 31_536_000)?;
 
@@ -257,6 +259,22 @@ pub fn validate(
         spec_json: json!(spec).to_string(),
         rejection: None,
     })
+}
+
+/// Rejects a spec that would both restore a backup and load a standby. `restoreFrom` has no effect
+/// on a cluster that was restored or formed earlier, so such a cluster can become a standby.
+fn check_initial_data(cluster: &FlinCluster) -> Result<(), InvalidSpec> {
+    let existed_before = cluster.status.as_ref().is_some_and(|status| {
+        let phase = status.bootstrap.as_ref().map(|bootstrap| bootstrap.phase);
+        phase == Some(BootstrapPhase::Formed) && status.restore.is_none()
+    });
+    if cluster.spec.standby.is_none() || !cluster.is_restoring() || existed_before {
+        return Ok(());
+    }
+
+    let message = "standby excludes bootstrap.restoreFrom, because a standby loads its source's \
+        newest backup itself: remove one of the two";
+    Err(InvalidSpec(message.to_owned()))
 }
 
 /// Parses `spec.keyFamilies` and checks that it matches the cluster's actual key families, because

@@ -31,8 +31,10 @@
   annotations:
     summary: "Kubernetes is failing to create or start a node of {{ $labels.namespace }}/{{ $labels.flin_cluster }}."
 - alert: FlinSpecNotApplied
+  # A webhook that is down makes Kubernetes reject a change without the cluster being stalled.
   expr: |
     max by (namespace, flin_cluster) (flin_operator_cluster_condition{condition="Stalled", reason!="RolloutBlocked"}) == 1
+    or max by (namespace, flin_cluster) (flin_operator_cluster_condition{condition="Progressing", reason="RefusedByKubernetes"}) == 0
     or max by (namespace, flin_cluster) (flin_operator_cluster_condition{condition="DeletionProtected", reason="PolicyMissing"}) == 0
   for: 15m
   labels: {severity: warning}
@@ -147,7 +149,8 @@
   annotations:
     summary: "The last backup of {{ $labels.namespace }}/{{ $labels.flin_cluster }} failed or is over BACKUP_AGE_HOURS hours old."
 - alert: FlinBackupStalled
-  # Covers schedules that have never completed a backup, and so have no timestamp to compare.
+  # Covers schedules that have never completed a backup, and so have no timestamp to compare. A
+  # schedule that is suspended or belongs to a standby has no next timestamp.
   expr: |
     max by (namespace, flin_cluster, schedule) (
       (flin_operator_backup_next_timestamp_seconds unless on (namespace, flin_cluster, schedule) flin_operator_backup_last_success_timestamp_seconds)
@@ -165,7 +168,7 @@
       time() - flin_operator_backup_archive_timestamp_seconds > 20 * 60
       or flin_operator_backup_schedule_ready{reason="ArchiveBehind"}
     )
-    unless on (namespace, flin_cluster, schedule) flin_operator_backup_schedule_ready{reason=~"Suspended|ClusterNotAvailable"}
+    unless on (namespace, flin_cluster, schedule) flin_operator_backup_schedule_ready{reason=~"Suspended|Standby|ClusterNotAvailable"}
   for: 10m
   labels: {severity: warning}
   annotations:

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 /// Where backups are stored: in S3, Google Cloud Storage or Azure Blob Storage, or on a volume.
 /// Clusters can share a store.
-#[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[x_kube(
     validation = Rule::new(
         "(has(self.s3) ? 1 : 0) + (has(self.gcs) ? 1 : 0) + (has(self.azure) ? 1 : 0) \

@@ -73,6 +73,20 @@ fn raft_groups_can_be_set_up_to_the_number_of_partitions() {
 }
 
 #[test]
+fn store_can_be_skipped_only_in_a_forced_promotion() {
+    let error = |promote: Option<&str>| {
+        let store = json!({"volume": {"claimName": "backups"}});
+        let standby = json!({"store": store, "promote": promote, "skipStore": true});
+        validation_error(&cluster(json!({"storage": {"size": "2Gi"}, "standby": standby})), None)
+    };
+
+    assert_eq!(error(Some("Forced")), None);
+    for promote in [None, Some("Planned")] {
+        assert!(error(promote).expect("refused").contains("skipStore needs promote: Forced"));
+    }
+}
+
+#[test]
 fn malformed_key_family_is_rejected() {
     let with = |family| cluster(json!({"storage": {"size": "2Gi"}, "keyFamilies": [family]}));
     assert_eq!(validation_error(&with("jobs/*/"), None), None);

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use flin_crds::{BackupStore, FlinCluster, Phase, names};
+use flin_crds::{BackupStore, FlinCluster, Phase, names, reason};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::core::object::HasStatus;
 
 use super::pod::{FEATURE_LEVEL_MIN, PodBuilder};
 use crate::apply::Applier;
+use crate::not_ready::NotReady;
 use crate::observe::read;
 use crate::reconcile::{self, Failures, Result, publish, replace_status};
 use crate::requests::Namespaced;
@@ -48,16 +49,23 @@ impl Context {
         namespace: &str,
         name: &str,
         store: &BackupStore,
-    ) -> Result<Result<PodBuilder, String>> {
+    ) -> Result<Result<PodBuilder, NotReady>> {
         let at = (&self.operator.client, namespace);
         let cluster = read::<FlinCluster>(at, name.to_owned()).await?;
+        if cluster.as_ref().and_then(FlinCluster::passive_reason) == Some(reason::STANDBY) {
+            let message =
+                format!("FlinCluster {name} is a standby: backups start once it is promoted");
+            return Ok(Err(NotReady::new(reason::STANDBY, message)));
+        }
+
         let nodes = read::<StatefulSet>(at, names::statefulset(name)).await?;
         let builder = cluster.ok_or("does not exist in this namespace").and_then(|cluster| {
             check_cluster(&cluster)?;
             nodes.and_then(|nodes| PodBuilder::new(&cluster, &nodes)).ok_or("has no nodes")
         });
         let builder = builder.map_err(|problem| format!("FlinCluster {name} {problem}"));
-        Ok(builder.and_then(|pods| Ok(pods.check_store(store).map(|()| pods)?)))
+        let builder = builder.and_then(|pods| Ok(pods.check_store(store).map(|()| pods)?));
+        Ok(builder.map_err(|message| NotReady::new(reason::CLUSTER_NOT_AVAILABLE, message)))
     }
 }
 

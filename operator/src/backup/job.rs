@@ -21,7 +21,7 @@ use crate::requests::{is_owned_by, namespace_of};
 /// minutes.
 const RETRIES: i32 = 6;
 /// The exit codes that indicate a failure that a retry cannot fix.
-const PERMANENT_FAILURES: [i32; 2] = [2, 65];
+pub(super) const PERMANENT_FAILURES: [i32; 2] = [2, 65];
 /// How long a finished Job is kept so that its log can be read.
 const TTL_AFTER_FINISHED_SECONDS: i32 = 86_400;
 /// The default for `deadlineSeconds`.

@@ -90,14 +90,17 @@ impl PodBuilder {
         Some(Self { cluster: cluster.clone(), node_pod, node })
     }
 
-    /// Checks that the nodes' image, which the pod runs too, supports the store. If the image's tag
-    /// is not a version, the version that the nodes report decides.
-    pub(super) fn check_store(&self, store: &BackupStore) -> Result<(), &'static str> {
+    /// Returns whether the nodes' image, which the pod runs too, is known to be older than
+    /// `version`. If the image's tag is not a version, the version that the nodes report decides.
+    pub(super) fn is_older_than(&self, version: Version) -> bool {
         let tagged = self.node.image.as_deref().and_then(Version::from_image);
         let reported = || Version::parse(self.cluster.status.as_ref()?.version.as_ref()?);
-        let is_too_old =
-            tagged.or_else(reported).is_some_and(|version| version < GCS_AND_AZURE_VERSION_MIN);
+        tagged.or_else(reported).is_some_and(|own| own < version)
+    }
 
+    /// Checks that the pod's image supports the store.
+    pub(super) fn check_store(&self, store: &BackupStore) -> Result<(), &'static str> {
+        let is_too_old = self.is_older_than(GCS_AND_AZURE_VERSION_MIN);
         if is_too_old && (store.gcs.is_some() || store.azure.is_some()) {
             return Err("gcs and azure stores need nodes of version 0.5.0 or later: upgrade the \
                         cluster's image, or use an s3 or volume store");

@@ -54,7 +54,7 @@ pub async fn reconcile(
         Failed => (ConditionStatus::False, reason::FAILED),
         Running => (ConditionStatus::False, "Running"),
         Pending => (ConditionStatus::False, "Pending"),
-        Skipped => (ConditionStatus::False, "Skipped"),
+        Skipped => (ConditionStatus::False, reason::SKIPPED),
     };
     let ready = ready.because(reason, &transfer.message);
     let conditions = ready.as_ready(&prior.conditions, observed_generation, now);
@@ -127,7 +127,7 @@ async fn start(
     let pods =
         match context.find_cluster(namespace, &backup.spec.cluster, &backup.spec.store).await? {
             Ok(pods) => pods,
-            Err(problem) => return Ok(TransferStatus::new(Pending, problem)),
+            Err(problem) => return Ok(TransferStatus::new(Pending, problem.message)),
         };
 
     let is_extra = backup.annotations().contains_key(history::ANNOTATION_EXTRA)

@@ -57,7 +57,16 @@ impl NotReady {
         };
         match status.code() {
             Code::FailedPrecondition => Self::key_in_use(reference, "something else"),
-            Code::InvalidArgument | Code::Unimplemented | Code::Unauthenticated => {
+            // The nodes accept a new password only once the kubelet has updated their Secret.
+            Code::Unauthenticated => {
+                let message = format!(
+                    "FlinCluster {} does not accept the operator's password: {}",
+                    reference.cluster,
+                    status.message()
+                );
+                Self { reason: reason::CLUSTER_NOT_AVAILABLE, message }
+            }
+            Code::InvalidArgument | Code::Unimplemented => {
                 let message =
                     format!("FlinCluster {} refused: {}", reference.cluster, status.message());
                 Self { reason: reason::REFUSED_BY_NODES, message }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use flin_crds::{RetainPolicy, reason};
+use flin_crds::{FlinCluster, RetainPolicy, reason};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use kube::runtime::controller::Action;
@@ -14,7 +14,7 @@ use super::context::{Context, SyncError};
 use super::reference::{creation_order_key, with_same_key};
 use super::{Collection, CollectionRef, Plan, finalizer};
 use crate::not_ready::NotReady;
-use crate::observe::{ClusterAccess, find_cluster};
+use crate::observe::{ClusterAccess, read_cluster};
 use crate::reconcile::{Result, replace_status, run_with_deadline};
 use crate::requests::{kind_of, namespace_of};
 use crate::status::ConditionStatus;
@@ -22,7 +22,7 @@ use crate::status::ConditionStatus;
 /// The delay before the next pass over a ready resource. That pass refreshes the counts and reverts
 /// manual changes.
 const REQUEUE_READY: Duration = Duration::from_secs(30);
-/// The delay before the next attempt if the resource is not ready.
+/// The delay before the next attempt if the spec has not been applied.
 const REQUEUE_NOT_READY: Duration = Duration::from_secs(5);
 
 /// Reconciles a resource within a deadline and returns when to reconcile it next.
@@ -75,7 +75,13 @@ async fn delete_collection<K: Collection>(
         return Ok(());
     }
 
-    let cluster = find_cluster(&context.client, namespace_of(resource), reference.cluster).await?;
+    let cluster = read_cluster(&context.client, namespace_of(resource), reference.cluster).await?;
+    if cluster.as_ref().is_some_and(FlinCluster::is_standby) {
+        // The cluster now holds its source's data, which this resource did not create.
+        return Ok(());
+    }
+
+    let cluster = ClusterAccess::of(&context.client, cluster.as_ref()).await?;
     if cluster.cluster_id() != created_in.as_deref() {
         // The original cluster was deleted, and a different cluster may have taken its name.
         return Ok(());
@@ -112,8 +118,12 @@ async fn sync<K: Collection>(
         return Err(NotReady::claimed_twice(&reference, kind_of::<K>(), &oldest.name_any()).into());
     }
 
-    let cluster = find_cluster(&context.client, namespace_of(resource), reference.cluster).await?;
-    let endpoint = match cluster {
+    let cluster = read_cluster(&context.client, namespace_of(resource), reference.cluster).await?;
+    if let Some(reason) = cluster.as_ref().and_then(FlinCluster::passive_reason) {
+        return Ok(SyncOutcome::Deferred { reason });
+    }
+
+    let endpoint = match ClusterAccess::of(&context.client, cluster.as_ref()).await? {
         ClusterAccess::Available(endpoint) => endpoint,
         ClusterAccess::Unavailable { .. } => {
             return Err(NotReady::cluster_not_available(&reference).into());
@@ -134,7 +144,7 @@ async fn sync<K: Collection>(
             observed
         }
     };
-    Ok(SyncOutcome { cluster_id: endpoint.cluster_id, observed })
+    Ok(SyncOutcome::Applied { cluster_id: endpoint.cluster_id, observed })
 }
 
 /// Writes the status if it has changed. After a failure, the previous counts are kept. The same
@@ -145,12 +155,21 @@ async fn write_status<K: Collection>(
     context: &Context<K>,
 ) -> Result<Action> {
     let mut status = resource.status().cloned().unwrap_or_default();
-    let delay = if result.is_ok() { REQUEUE_READY } else { REQUEUE_NOT_READY };
+    let is_applied = matches!(result, Ok(SyncOutcome::Applied { .. }));
+    let delay = if is_applied { REQUEUE_READY } else { REQUEUE_NOT_READY };
     let state = match result {
-        Ok(settled) => {
-            K::set_counts(&mut status, &settled.observed);
-            K::common_status(&mut status).cluster_id = Some(settled.cluster_id);
+        Ok(SyncOutcome::Applied { cluster_id, observed }) => {
+            K::set_counts(&mut status, &observed);
+            K::common_status(&mut status).cluster_id = Some(cluster_id);
             ConditionStatus::True.because(reason::SETTLED, "it matches its spec")
+        }
+        Ok(SyncOutcome::Deferred { reason }) => {
+            let role = if reason == reason::STANDBY { "a standby" } else { "demoted" };
+            let cluster = resource.reference().cluster;
+            let message = format!(
+                "FlinCluster {cluster} is {role}: the spec is applied once it serves clients"
+            );
+            ConditionStatus::True.because(reason, message)
         }
         Err(SyncError::NotReady(not_ready)) => not_ready.into(),
         Err(SyncError::Failed(error)) => return Err(error),
@@ -167,9 +186,14 @@ async fn write_status<K: Collection>(
     Ok(Action::requeue(delay))
 }
 
-/// The result of a successful pass, after which the collection matches its spec.
-struct SyncOutcome<K: Collection> {
-    /// The id of the collection's cluster.
-    cluster_id: String,
-    observed: K::Observed,
+/// The result of a successful pass.
+enum SyncOutcome<K: Collection> {
+    /// The collection matches its spec.
+    Applied {
+        /// The id of the collection's cluster.
+        cluster_id: String,
+        observed: K::Observed,
+    },
+    /// The cluster rejects clients because its own spec says so, which leaves nothing to do.
+    Deferred { reason: &'static str },
 }

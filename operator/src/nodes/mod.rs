@@ -58,6 +58,21 @@ pub struct Report {
     /// Why spreading replicas across zones gives the nodes unequal shares of the data, and how to
     /// fix that.
     pub uneven_zones: Option<String>,
+    /// The cluster's role, or `None` if the node does not know it.
+    pub role: Option<Role>,
+    /// The id of the cluster that this demoted cluster has handed over to.
+    pub successor: Option<String>,
+}
+
+/// Whether a cluster serves clients. If its partitions differ, it has the greatest of their roles.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Role {
+    /// The cluster serves clients.
+    Primary,
+    /// The cluster has its own data, and rejects clients.
+    Demoted,
+    /// The cluster has another cluster's data, and rejects clients.
+    Standby,
 }
 
 /// The feature level from which spreading replicas across zones takes priority over balancing them

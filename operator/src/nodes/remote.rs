@@ -9,6 +9,7 @@ use flin_proto::admin::backup_client::BackupClient;
 use super::loaded_tls::{self, LoadedTls};
 use super::{
     AdminCommand, ClusterEndpoint, Credentials, NodeConnection, Nodes, RaftGroups, Report, Result,
+    Role,
 };
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
@@ -134,6 +135,17 @@ fn report(address: &str, cluster: admin::Cluster, version: String) -> Report {
         feature_level: cluster.feature_level,
         uneven_zones: Some(cluster.uneven_zones).filter(|text| !text.is_empty()),
         oldest_version: cluster.oldest_version,
+        role: role(&cluster.role),
+        successor: Some(cluster.successor).filter(|id| !id.is_empty()),
+    }
+}
+
+fn role(name: &str) -> Option<Role> {
+    match name {
+        "" => Some(Role::Primary),
+        "demoted" => Some(Role::Demoted),
+        "standby" => Some(Role::Standby),
+        _ => None,
     }
 }
 

@@ -19,7 +19,7 @@ pub use bootstrap_config::{
     Advertised, published_advertisements, published_bootstrap, published_phase,
 };
 pub use claims::VolumeClaim;
-pub use endpoint::{ClusterAccess, find_cluster};
+pub use endpoint::{ClusterAccess, find_cluster, read_cluster};
 pub use machines::Machine;
 pub use obstacle::Obstacle;
 pub(crate) use obstacle::last_warning;
@@ -42,7 +42,7 @@ use kube::api::ListParams;
 use kube::{Api, Client, Resource};
 use serde::de::DeserializeOwned;
 
-use crate::nodes::{ClusterEndpoint, Nodes, Report};
+use crate::nodes::{ClusterEndpoint, Nodes, Report, Role};
 use crate::requests::{Namespaced, kind_of};
 use crate::validate::ValidatedCluster;
 
@@ -215,6 +215,16 @@ impl Observed {
     /// Returns whether the named pod is ready.
     pub fn is_ready(&self, name: &str) -> bool {
         self.pods.iter().any(|pod| pod.name == name && pod.ready)
+    }
+
+    /// Returns the cluster's role, or `None` if no node has reported it.
+    pub fn role(&self) -> Option<Role> {
+        self.report.as_ref()?.role
+    }
+
+    /// Returns the id of the cluster that this demoted cluster has handed over to.
+    pub fn successor(&self) -> Option<&str> {
+        self.report.as_ref()?.successor.as_deref().filter(|_| self.role() == Some(Role::Demoted))
     }
 
     /// Returns the endpoint of the node that sent the report, for sending commands to the cluster

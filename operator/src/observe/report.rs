@@ -9,11 +9,13 @@ use tracing::debug;
 
 use super::Pod;
 use crate::error_chain::error_chain;
-use crate::nodes::{Credentials, Nodes, Report};
+use crate::nodes::{Credentials, Nodes, Report, Role};
 use crate::version::Version;
 
 /// The maximum number of nodes to query in one pass.
 const NODES_QUERIED_MAX: usize = 5;
+/// The first version in which a node without replicas knows the cluster's role.
+const ROLE_VERSION_MIN: Version = Version::new(0, 5, 0);
 
 /// Queries the nodes and returns the report with the newest metadata, or `None` if none of this
 /// cluster's nodes responds.
@@ -26,15 +28,16 @@ pub(super) async fn query(
     credentials: &Credentials,
     pods: &[Pod],
 ) -> Option<Report> {
-    let mut candidates: Vec<_> = pods.iter().filter(|pod| pod.ip.is_some()).collect();
-    candidates.sort_by_key(|pod| (!pod.ready, pod.ordinal));
-    let ips = candidates.into_iter().filter_map(|pod| pod.ip.as_deref());
-    let addresses: Vec<_> = ips.take(NODES_QUERIED_MAX).map(address).collect();
+    let mut candidates: Vec<_> =
+        pods.iter().filter_map(|pod| Some((pod, address(pod.ip.as_deref()?)))).collect();
+    candidates.sort_by_key(|(pod, _)| (!pod.ready, pod.ordinal));
+    candidates.truncate(NODES_QUERIED_MAX);
+    let responses = join_all(candidates.iter().map(|(_, to)| nodes.report(to, credentials))).await;
 
     let mut reports = Vec::new();
-    for response in join_all(addresses.iter().map(|to| nodes.report(to, credentials))).await {
+    for ((pod, _), response) in candidates.iter().zip(responses) {
         match response {
-            Ok(report) => reports.push(report),
+            Ok(report) => reports.push(Report { role: known_role(&report, &pod.name), ..report }),
             Err(error) => debug!(error = %error_chain(&error), "node did not report"),
         }
     }
@@ -55,11 +58,27 @@ pub(super) async fn query(
     Some(best)
 }
 
+/// Returns the role in the report of a pod's node. An older node without replicas always reports a
+/// primary, which means nothing.
+fn known_role(report: &Report, pod: &str) -> Option<Role> {
+    let is_older = Version::parse(&report.version) < Some(ROLE_VERSION_MIN);
+    let has_replicas =
+        report.members.iter().any(|member| member.name == pod && member.replicas > 0);
+    report.role.filter(|role| *role != Role::Primary || !is_older || has_replicas)
+}
+
 /// Returns the first report. Nodes running the first release report neither the feature level nor
 /// versions, so those fields are filled in from the next report that has them.
+///
+/// The nodes learn of a new role at different times. The cluster counts as a primary only once all
+/// nodes agree, ignoring nodes that are cut off from the leaders.
 fn merge_reports(reports: Vec<Report>) -> Option<Report> {
     let informed = reports.iter().find(|report| report.feature_level > 0).cloned();
-    let mut best = reports.into_iter().next()?;
+    let mut best = reports.first()?.clone();
+
+    let connected = reports.iter().filter(|report| report.leaderless <= best.leaderless);
+    best.role = connected.clone().filter_map(|report| report.role).max();
+    best.successor = connected.filter_map(|report| report.successor.clone()).next();
 
     if let Some(informed) = informed.filter(|_| best.feature_level == 0) {
         best.feature_level = informed.feature_level;
@@ -90,6 +109,33 @@ mod tests {
     use flin_proto::admin::Member;
 
     use super::*;
+
+    #[test]
+    fn older_node_without_replicas_does_not_know_the_role() {
+        let role = |version: &str, replicas| {
+            let members = vec![Member { name: "demo-0".to_owned(), replicas, ..Member::default() }];
+            let version = version.to_owned();
+            let report =
+                Report { role: Some(Role::Primary), version, members, ..Report::default() };
+            known_role(&report, "demo-0")
+        };
+
+        assert_eq!(role("0.4.0", 0), None);
+        assert_eq!(role("0.4.0", 1), Some(Role::Primary));
+        assert_eq!(role("0.5.0", 0), Some(Role::Primary));
+    }
+
+    #[test]
+    fn cluster_is_a_primary_once_all_connected_nodes_agree() {
+        let merged = |leaderless| {
+            let primary = Report { role: Some(Role::Primary), ..Report::default() };
+            let demoted = Report { role: Some(Role::Demoted), leaderless, ..Report::default() };
+            merge_reports(vec![Report::default(), primary, demoted]).expect("there are three").role
+        };
+
+        assert_eq!(merged(0), Some(Role::Demoted));
+        assert_eq!(merged(64), Some(Role::Primary));
+    }
 
     #[test]
     fn versions_are_taken_from_a_node_that_knows_them() {

@@ -14,6 +14,7 @@ mod ownership;
 mod raft_groups;
 pub mod rollout;
 pub mod scale;
+mod standby;
 pub mod upgrade;
 mod versions;
 mod volumes;
@@ -28,13 +29,13 @@ pub use mode::Mode;
 pub use raft_groups::RaftGroupsPlan;
 pub use rollout::{PodAction, PodRef, Rollout};
 pub use scale::Scale;
+pub use standby::{FollowerState, Standby};
 pub use upgrade::Upgrade;
 pub use volumes::Volumes;
 pub use zones::SharedZones;
 
 use flin_crds::{
-    Bootstrap, BootstrapPhase, Demotion, Phase, StandbyStatus, TlsMode, TransferStatus, names,
-    reason,
+    Bootstrap, BootstrapPhase, Demotion, Phase, TlsMode, TransferStatus, names, reason,
 };
 use flin_proto::admin::member::State;
 use k8s_openapi::jiff::Timestamp;
@@ -108,7 +109,7 @@ pub struct DesiredState {
     /// The state of the restore, which [`crate::backup::restore`] fills in.
     pub restore: Option<Restore>,
     /// The state of `spec.standby`, which the pass fills in.
-    pub standby: Option<StandbyStatus>,
+    pub standby: Option<Standby>,
     /// The state of `spec.demoted`, which the pass fills in.
     pub demotion: Option<Demotion>,
     /// The commands to send to the nodes, in order. The pass plans again once they have taken

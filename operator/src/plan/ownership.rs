@@ -10,7 +10,8 @@ use crate::validate::ValidatedCluster;
 /// Blocks the plan if an object with one of this cluster's names belongs to another owner.
 pub(super) fn conflicting_object(input: PlanInput<'_>) -> Option<Plan> {
     let PlanInput { cluster, observed, .. } = input;
-    let adopts_orphans = bootstrap::published(observed).is_some_and(|file| {
+    let published = bootstrap::published(observed);
+    let adopts_orphans = published.as_ref().is_some_and(|file| {
         cluster.may_adopt(Some(&file.cluster_id))
             && file.partitions.unsigned_abs() == cluster.partitions
     });
@@ -38,10 +39,19 @@ pub(super) fn conflicting_object(input: PlanInput<'_>) -> Option<Plan> {
         return Some(Plan::blocked(Phase::Pending, reason::WAITING_FOR_DELETION, message));
     }
 
-    let message = format!(
-        "{kind} {name} exists and does not belong to this FlinCluster: delete it, or give the \
-         FlinCluster another name"
-    );
+    // Orphans may be a running database, so never advise deleting them if they can be adopted.
+    let message = match published.filter(|_| is_orphan(cluster, meta)) {
+        Some(file) => format!(
+            "{kind} {name} was created for an earlier FlinCluster with this name, and has no \
+             owner: to take over that cluster with its data, set spec.adopt=true in a FlinCluster \
+             with {} partitions",
+            file.partitions
+        ),
+        None => format!(
+            "{kind} {name} exists and does not belong to this FlinCluster: delete it, or give the \
+             FlinCluster another name"
+        ),
+    };
     Some(Plan::blocked(Phase::Pending, reason::OBJECT_NOT_OURS, message))
 }
 

@@ -26,6 +26,9 @@ use crate::units::{join_names, saturating_i32};
 
 /// How long a restarted pod's container may fail to run before the pod blocks the rollout.
 const STUCK_SECONDS_MAX: i64 = 20;
+/// The reasons for which a pod waits for another controller, such as a cluster autoscaler or one
+/// that creates Secrets. Such a pod gets the full [`STARTING_SECONDS_MAX`].
+const PATIENT_REASONS: [&str; 2] = ["Unschedulable", "CreateContainerConfigError"];
 /// How long a restarted pod may stay unready before it blocks the rollout. This matches the time
 /// that the startup probe allows.
 const STARTING_SECONDS_MAX: i64 = 600;
@@ -168,6 +171,12 @@ pub(super) fn block(input: &Input<'_>, refusal: &str) -> Rollout {
     rollout
 }
 
+/// Returns whether a container of the pod is not running, for a reason that waiting rarely fixes.
+fn fails_to_start(pod: &Pod) -> bool {
+    let mut problems = pod.waiting_reason.iter().chain(&pod.sidecar_problem);
+    problems.any(|problem| !PATIENT_REASONS.iter().any(|reason| problem.ends_with(reason)))
+}
+
 impl Input<'_> {
     fn is_outdated(&self, pod: &Pod) -> bool {
         pod.ordinal < self.replicas && pod.revision.as_deref() != Some(self.revision)
@@ -230,8 +239,7 @@ impl Input<'_> {
             .filter(|pod| pod.ordinal < self.replicas && !self.is_catching_up(pod))
             .find(|pod| {
                 let seconds = self.unready_seconds(pod);
-                let waits = pod.waiting_reason.is_some() || pod.sidecar_problem.is_some();
-                let cannot_run = waits && seconds >= STUCK_SECONDS_MAX;
+                let cannot_run = fails_to_start(pod) && seconds >= STUCK_SECONDS_MAX;
                 self.was_stuck(pod) || cannot_run || seconds >= STARTING_SECONDS_MAX
             })
     }

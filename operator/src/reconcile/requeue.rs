@@ -3,7 +3,9 @@
 
 use std::time::Duration;
 
-use flin_crds::{Demotion, FlinClusterStatus, Phase, RolloutPhase, StandbyPhase, condition};
+use flin_crds::{
+    Demotion, FlinClusterStatus, Phase, RolloutPhase, StandbyPhase, condition, reason,
+};
 use k8s_openapi::jiff::Timestamp;
 
 pub(super) const REQUEUE_CHANGING: Duration = Duration::from_secs(1);
@@ -29,6 +31,10 @@ pub(super) fn requeue_delay(
     let is_blocked = blocked_since.is_some()
         || status.rollout.as_ref().is_some_and(|rollout| rollout.phase == RolloutPhase::Blocked);
     let is_rebalancing = true_since(condition::REBALANCING).is_some();
+    let standby_phase = status.standby.as_ref().map(|standby| standby.phase);
+    let is_changing_role = status.demotion == Some(Demotion::Partial)
+        || standby_phase == Some(StandbyPhase::Promoting)
+        || status.conditions.iter().any(|entry| entry.reason == reason::PROMOTING);
 
     match status.phase {
         _ if is_changing => REQUEUE_CHANGING,
@@ -37,14 +43,7 @@ pub(super) fn requeue_delay(
             blocked_since.map_or(REQUEUE_WITHOUT_PODS, |since| back_off(since, now))
         }
         _ if is_blocked => REQUEUE_UNHEALTHY,
-        _ if status.demotion == Some(Demotion::Partial) => REQUEUE_CHANGING,
-        _ if status
-            .standby
-            .as_ref()
-            .is_some_and(|standby| standby.phase == StandbyPhase::Promoting) =>
-        {
-            REQUEUE_CHANGING
-        }
+        _ if is_changing_role => REQUEUE_CHANGING,
         Some(Phase::Forming | Phase::Scaling | Phase::RollingOut) => REQUEUE_CHANGING,
         Some(Phase::Running | Phase::Hibernated) if !is_rebalancing => REQUEUE_HEALTHY,
         _ => REQUEUE_UNHEALTHY,

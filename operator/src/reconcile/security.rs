@@ -21,7 +21,7 @@ use crate::plan::DesiredState;
 use crate::rejection::Rejection;
 use crate::requests::{is_owned_by, patch_params};
 use crate::secrets::{self, ManagedSecret, SecretData, random_password, text};
-use crate::status::{ConditionStatus, StatusInput};
+use crate::status::{ConditionStatus, StatusInput, with_stalled};
 use crate::tls::{self, InternalSecret, TlsState};
 use crate::validate::PasswordSource;
 
@@ -297,6 +297,7 @@ impl TlsProgress {
             && let Some(summary) = true_conditions.find(|entry| entry.type_ == condition::READY)
         {
             *summary = input.condition(condition::READY, &state);
+            status.conditions = with_stalled(std::mem::take(&mut status.conditions));
         }
 
         status.conditions.push(ready);

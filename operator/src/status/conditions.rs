@@ -7,6 +7,7 @@ use k8s_openapi::jiff::Timestamp;
 use super::StatusInput;
 use crate::not_ready::NotReady;
 use crate::observe::{Observed, Obstacle, Protection};
+use crate::requests::is_temporary_refusal;
 use ConditionStatus::{False, True, Unknown};
 
 /// The maximum length of a condition's message.
@@ -14,26 +15,37 @@ const MESSAGE_CHARS_MAX: usize = 4096;
 
 /// The reasons that require action from a user. A missing Secret or cluster is not included,
 /// because a deployment tool may be about to create it.
-const STALLED_REASONS: [&str; 18] = [
+const STALLED_REASONS: [&str; 25] = [
     reason::ADOPTION_REFUSED,
+    reason::ALREADY_PROMOTED,
+    reason::CLUSTER_IN_USE,
     reason::COPIED_CLUSTER,
     reason::CLAIMED_TWICE,
     reason::DATA_LOST,
+    reason::DEMOTED_MANUALLY,
     reason::FAILED,
     reason::FOUND_EXISTING_DATA,
     reason::INSUFFICIENT_CAPACITY,
     reason::INVALID_SPEC,
     reason::KEY_IN_USE,
     reason::OBJECT_NOT_OURS,
+    reason::PROMOTION_FAILED,
     reason::REFUSED_BY_KUBERNETES,
     reason::REFUSED_BY_NODES,
     reason::RESTORE_FAILED,
     reason::ROLLOUT_BLOCKED,
     reason::SHARDS_FIXED,
+    reason::SKIPPED,
+    reason::STANDBY_REMOVED,
     reason::STORAGE_RESIZE_NOT_SUPPORTED,
+    reason::SUPERSEDED,
     reason::VERSION_TOO_NEW,
     reason::VERSION_TOO_OLD,
 ];
+
+/// The reasons whose message can quote a rejection by the API server.
+const ADMISSION_REASONS: [&str; 3] =
+    [reason::REFUSED_BY_KUBERNETES, reason::ROLLOUT_BLOCKED, reason::STORAGE_RESIZE_NOT_SUPPORTED];
 
 /// The contents of a condition, without its type and timestamps.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -114,16 +126,21 @@ pub(super) struct ConditionStates {
 
 impl ConditionStates {
     /// Returns the Ready condition, which is the summary for deployment tools. It is true if
-    /// clients are served, the spec is applied and nothing that the spec asks for is missing.
-    /// Otherwise, it repeats the first condition that explains why not.
+    /// the spec is applied and nothing that the spec asks for is missing. Otherwise, it repeats the
+    /// first condition that explains why not.
     fn ready(&self) -> ConditionState {
         let Self { available, progressing, degraded, .. } = self;
-        let (status, cause) = if available.status != True {
+
+        // Progressing tells whether a demotion is what the spec asks for.
+        let is_demoted = available.reason == reason::DEMOTED;
+        let (status, cause) = if available.status != True && !is_demoted {
             (False, available)
         } else if progressing.reason != reason::SETTLED {
             (False, progressing)
         } else if degraded.status != False && degraded.reason != reason::NODE_IN_MAINTENANCE {
             (False, degraded)
+        } else if is_demoted {
+            (True, available)
         } else {
             (True, progressing)
         };
@@ -221,11 +238,13 @@ fn deletion_protected(protection: Protection) -> ConditionState {
 }
 
 /// Adds the Stalled condition if one of `conditions` has a reason that will not resolve on its own.
-fn with_stalled(mut conditions: Vec<Condition>) -> Vec<Condition> {
+pub(crate) fn with_stalled(mut conditions: Vec<Condition>) -> Vec<Condition> {
     let is_stalling = |entry: &&Condition| {
+        let reason = entry.reason.as_str();
         [condition::PROGRESSING, condition::READY].contains(&entry.type_.as_str())
             && entry.status == "False"
-            && STALLED_REASONS.contains(&entry.reason.as_str())
+            && STALLED_REASONS.contains(&reason)
+            && !(ADMISSION_REASONS.contains(&reason) && is_temporary_refusal(&entry.message))
     };
     let stalled = conditions.iter().find(is_stalling).map(|cause| Condition {
         type_: condition::STALLED.to_owned(),

@@ -20,8 +20,9 @@ const SILENT_REASONS: [&str; 7] = [
 ];
 
 /// The condition reasons for states that a user asked for. Their events are not warnings.
-const USER_REQUESTED_REASONS: [&str; 7] = [
+const USER_REQUESTED_REASONS: [&str; 8] = [
     reason::RESTORING,
+    reason::PROMOTING,
     reason::STANDBY_LOADING,
     reason::DEMOTED,
     reason::PAUSED,

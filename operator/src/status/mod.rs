@@ -14,7 +14,7 @@ mod rebalancing;
 mod restore;
 mod standby;
 
-pub(crate) use conditions::{ConditionState, ConditionStatus};
+pub(crate) use conditions::{ConditionState, ConditionStatus, with_stalled};
 pub use event::ClusterEvent;
 pub use events::events;
 
@@ -29,6 +29,7 @@ use crate::rejection::Rejection;
 use crate::units::saturating_i32;
 use crate::validate::ValidatedCluster;
 use health::Health;
+use standby::Roles;
 
 /// The period after a new cluster becomes available during which nodes that have never been ready
 /// count as starting. After that, they count as missing.
@@ -81,6 +82,7 @@ pub fn applied(
     observed: &Observed,
 ) -> FlinClusterStatus {
     let health = Health::assess(ServiceHistory::of(&input), state, observed);
+    let roles = Roles::assess(&cluster.spec, state, observed);
     let replicas = state.scale.replicas;
     let mut phase = health.phase();
     let mut conditions = health.conditions();
@@ -91,12 +93,12 @@ pub fn applied(
         operations::amend_while_waking(&mut conditions);
     }
     restore::amend(&mut conditions, state);
-    standby::amend(&mut conditions, state);
+    roles.amend(&mut conditions);
     operations::amend(&mut conditions, state, observed);
 
     FlinClusterStatus {
         observed_generation: input.generation,
-        phase: Some(standby::phase(restore::phase(phase, state), state)),
+        phase: Some(roles.phase(restore::phase(phase, state))),
         ready: Some(format!("{}/{replicas}", observed.ready().min(replicas as usize))),
         replicas: saturating_i32(replicas),
         ready_replicas: saturating_i32(observed.ready()),
@@ -109,7 +111,7 @@ pub fn applied(
         raft_groups: raft_groups::status(input.prior, observed.report.as_ref()),
         key_families: raft_groups::key_families(input.prior, observed.report.as_ref()),
         restore: state.restore.as_ref().map(|restore| restore.status.clone()),
-        standby: state.standby.clone(),
+        standby: state.standby.as_ref().map(|standby| standby.status.clone()),
         demotion: state.demotion,
         scale: Some(state.scale.status.clone()),
         tls: None,

@@ -45,7 +45,10 @@ pub(super) fn amend(conditions: &mut ConditionStates, state: &DesiredState, obse
         }
         Mode::Active => {
             let is_settled = conditions.progressing.reason == reason::SETTLED;
-            if let Some(pending) = pending_change(state).filter(|_| is_settled) {
+            // Data that does not fit yet may fit once the volumes have grown.
+            let awaits_space = conditions.progressing.reason == reason::INSUFFICIENT_CAPACITY
+                && state.volumes.progress.is_some();
+            if let Some(pending) = pending_change(state).filter(|_| is_settled || awaits_space) {
                 conditions.progressing = pending;
             }
         }

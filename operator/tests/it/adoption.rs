@@ -198,6 +198,26 @@ fn owned_objects(test: &TestCluster) -> Vec<String> {
 }
 
 #[tokio::test]
+async fn running_cluster_without_an_owner_is_reported_with_the_advice_to_adopt_it() {
+    let test = TestCluster::running().await;
+    for path in owned_objects(&test) {
+        test.api.change(&path, |object| object["metadata"]["ownerReferences"] = Value::Null);
+    }
+    test.api.change(DEMO, |demo| {
+        demo["metadata"]["annotations"] = json!({});
+        demo["status"] = Value::Null;
+    });
+
+    test.passes(1).await;
+    let message = test.condition("Stalled").message;
+    assert!(message.contains("spec.adopt=true") && !message.contains("delete"), "{message}");
+
+    adopt(&test);
+    test.passes(3).await;
+    assert_eq!(test.condition_summary("Ready"), "True Settled");
+}
+
+#[tokio::test]
 async fn pass_does_not_readopt_orphans_if_the_cluster_was_deleted_concurrently() {
     let is_deleted = |test: &TestCluster| {
         let since = json!("2026-01-01T00:00:00Z");

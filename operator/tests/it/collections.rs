@@ -117,6 +117,52 @@ async fn unavailable_cluster_is_reported_once_and_counts_stay() {
     assert!(!test.resource("mails").expect("it is there")["status"]["messages"].is_null());
 }
 
+/// Makes `demo` a standby whose nodes reject every request.
+fn make_standby(test: &CollectionTest<FlinQueue>) {
+    test.refuse(Some(Status::unavailable("the cluster is a standby")));
+    test.api().change(DEMO, |demo| {
+        demo["spec"]["standby"] = json!({"store": {"volume": {"claimName": "backups"}}});
+        demo["status"]["standby"] = json!({"phase": "Following"});
+    });
+}
+
+#[tokio::test]
+async fn resource_is_ready_while_its_cluster_rejects_clients_as_its_spec_asks() {
+    let test = mails(json!({})).await;
+    test.api().change(DEMO, |demo| {
+        demo["spec"]["demoted"] = json!(true);
+        demo["status"]["demotion"] = json!("Complete");
+    });
+    test.pass("mails").await;
+    assert_eq!(test.condition_summary("mails"), "True Demoted");
+
+    test.api().change(DEMO, |demo| demo["spec"]["demoted"] = json!(false));
+    make_standby(&test);
+    assert_eq!(test.pass("mails").await, requeued(5));
+    assert_eq!(test.condition_summary("mails"), "True Standby");
+
+    test.api().change(DEMO, |demo| demo["spec"]["standby"] = Value::Null);
+    test.pass("mails").await;
+    assert_eq!(test.condition_summary("mails"), "False ClusterNotAvailable");
+}
+
+#[tokio::test]
+async fn resource_of_a_standby_is_deleted_without_the_data() {
+    let test = mails_to_delete().await;
+    make_standby(&test);
+    test.delete("mails");
+    test.pass("mails").await;
+    assert_eq!((test.resource("mails"), test.done()), (None, vec![]));
+}
+
+#[tokio::test]
+async fn password_that_the_nodes_do_not_accept_yet_is_not_a_rejected_spec() {
+    let test = mails(json!({})).await;
+    test.refuse(Some(Status::unauthenticated("wrong password")));
+    test.pass("mails").await;
+    assert_eq!(test.condition_summary("mails"), "False ClusterNotAvailable");
+}
+
 #[tokio::test]
 async fn key_with_another_type_is_never_changed_or_deleted() {
     let test = queues().await;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use flin_operator::nodes::{
-    AdminCommand, ClusterEndpoint, Credentials, LoadedTls, NodeError, Nodes, Report,
+    AdminCommand, ClusterEndpoint, Credentials, LoadedTls, NodeError, Nodes, Report, Role,
 };
 use flin_proto::admin::member::State;
 
@@ -120,7 +120,11 @@ fn take_effect(report: &mut Report, command: &AdminCommand) {
             assert_eq!(member.map(|member| member.holds), Some(0), "only empty nodes are removed");
             report.members.retain(|member| member.node_id != *node);
         }
-        AdminCommand::SetDemoted(_) => {}
+        AdminCommand::SetDemoted(true) => report.role = Some(Role::Demoted),
+        AdminCommand::SetDemoted(false) => {
+            assert_eq!(report.successor, None, "a cluster that has handed over stays demoted");
+            report.role = Some(Role::Primary);
+        }
         AdminCommand::FinalizeUpgrade => {
             let levels = report.members.iter().map(|member| member.feature_level);
             report.feature_level = levels.min().expect("the status lists no members");

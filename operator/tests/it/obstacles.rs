@@ -27,6 +27,29 @@ async fn pod_that_would_be_rejected_never_reaches_the_statefulset() {
 }
 
 #[tokio::test]
+async fn change_waits_for_a_webhook_that_is_down_without_being_stalled() {
+    let outage = "Internal error occurred: failed calling webhook \"pods.example.com\"";
+
+    // The outage begins either before the dry run of the spec or during the rollout.
+    for passes_before in [0, 1] {
+        let test = TestCluster::running().await;
+        test.change_spec(|spec| spec["restartedAt"] = json!("now"));
+        test.passes(passes_before).await;
+        test.api.refuse(Some(("POST /api/v1/namespaces/flin/pods", outage)));
+
+        for _ in 0..3 {
+            test.passes(1).await;
+            assert!(test.condition("Ready").message.contains(outage));
+            assert!(!test.has_condition("Stalled"));
+        }
+
+        test.api.refuse(None);
+        test.passes(4).await;
+        assert_eq!(test.pods(), [0, 1]);
+    }
+}
+
+#[tokio::test]
 async fn rollout_deletes_no_pod_that_could_not_be_created_again() {
     let test = TestCluster::running().await;
     test.change_spec(|spec| spec["image"] = json!("other"));

@@ -220,6 +220,18 @@ fn pod_that_does_not_become_ready_blocks_the_rollout_with_its_reason() {
     stuck(700, None).expect_plan(Blocked, Some(2), "");
 }
 
+#[test]
+fn pod_that_waits_for_another_controller_has_ten_minutes() {
+    for reason in ["Unschedulable", "CreateContainerConfigError"] {
+        let waiting = |seconds| {
+            let case = running(["old", "old", "new"]).restarting(2, Restarting);
+            case.unready(2, seconds, Some(reason))
+        };
+        waiting(599).expect_plan(Rolling, Some(2), "");
+        waiting(600).expect_plan(Blocked, Some(2), "");
+    }
+}
+
 fn advancing() -> Transfer {
     Transfer { bytes_done: 1 << 30, ..Transfer::default() }
 }

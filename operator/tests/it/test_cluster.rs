@@ -7,7 +7,7 @@ use std::time::Duration;
 use flin_crds::{FlinCluster, FlinClusterStatus};
 use flin_operator::failpoint::Failpoints;
 use flin_operator::metrics::Metrics;
-use flin_operator::nodes::{AdminCommand, Nodes, RaftGroups, Report};
+use flin_operator::nodes::{AdminCommand, Nodes, RaftGroups, Report, Role};
 use flin_operator::platform::Platform;
 use flin_operator::reconcile::{Context, Error, reconcile};
 use flin_operator::validate::Defaults;
@@ -365,6 +365,7 @@ pub fn healthy(cluster_id: &str) -> Report {
         raft_groups: RaftGroups { count: 64, ..RaftGroups::default() },
         members: (1..=3).map(member).collect(),
         version: "0.1.0".to_owned(),
+        role: Some(Role::Primary),
         ..Report::default()
     }
 }

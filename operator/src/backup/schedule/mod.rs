@@ -1,9 +1,9 @@
 //! Reconciles a FlinBackupSchedule by creating FlinBackups when they are due and running the log
 //! archive.
 //!
-//! A schedule is ready only if a restore with its current settings would work. Each backup and each
-//! log archive pod therefore carries a fingerprint of its settings, and counts only as long as that
-//! fingerprint matches the current one.
+//! A schedule that should take backups is ready only if a restore with its current settings would
+//! work. Each backup and each log archive pod therefore carries a fingerprint of its settings, and
+//! counts only as long as that fingerprint matches the current one.
 
 mod archive;
 mod cron;
@@ -91,10 +91,7 @@ pub async fn reconcile(
     let Plan { start, obsolete, mut status, mut not_ready } = plan(&PlanInput {
         schedule: &schedule,
         backups: &backups,
-        fingerprint: source
-            .as_ref()
-            .map(|found| found.fingerprint.as_str())
-            .map_err(String::as_str),
+        fingerprint: source.as_ref().map(|found| found.fingerprint.as_str()),
         invalid_template: patch.as_ref().err(),
         now,
     });
@@ -171,7 +168,7 @@ async fn backups(
 async fn find_source(
     context: &Context,
     schedule: &FlinBackupSchedule,
-) -> Result<Result<Source, String>> {
+) -> Result<Result<Source, NotReady>> {
     let namespace = namespace_of(schedule);
     let cluster = &schedule.spec.cluster;
     let pods = match context.find_cluster(namespace, cluster, &schedule.spec.store).await? {
@@ -179,7 +176,10 @@ async fn find_source(
         Err(problem) => return Ok(Err(problem)),
     };
     let found = fingerprint(&context.operator.client, &pods.cluster, &schedule.spec.store).await?;
-    let missing = || format!("Secret {} has no password yet", names::internal_secret(cluster));
+    let missing = || {
+        let message = format!("Secret {} has no password yet", names::internal_secret(cluster));
+        NotReady::new(reason::CLUSTER_NOT_AVAILABLE, message)
+    };
     Ok(found.map(|fingerprint| Source { pods, fingerprint }).ok_or_else(missing))
 }
 
@@ -231,6 +231,10 @@ fn new_backup(
 fn readiness(not_ready: Option<NotReady>, archive: ArchiveHealth) -> (ConditionState, bool) {
     let behind = |message: String| False.because(reason::ARCHIVE_BEHIND, message);
     match (not_ready, archive) {
+        // The specs ask for no backups, so deployment tools have nothing to wait for.
+        (Some(NotReady { reason: reason @ (reason::SUSPENDED | reason::STANDBY), message }), _) => {
+            (True.because(reason, message), false)
+        }
         (Some(NotReady { reason, message }), _) => {
             let is_warning = [reason::BACKUP_FAILED, reason::INVALID_SPEC].contains(&reason);
             (False.because(reason, message), is_warning)

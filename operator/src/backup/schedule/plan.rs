@@ -22,7 +22,7 @@ pub(super) struct PlanInput<'a> {
     /// The schedule's backups, newest first.
     pub(super) backups: &'a [FlinBackup],
     /// The fingerprint of the current settings, or the reason why the cluster is unavailable.
-    pub(super) fingerprint: Result<&'a str, &'a str>,
+    pub(super) fingerprint: Result<&'a str, &'a NotReady>,
     /// The validation error for `spec.podTemplate`, if any.
     pub(super) invalid_template: Option<&'a String>,
     pub(super) now: Timestamp,
@@ -59,7 +59,10 @@ pub(super) fn plan<'a>(input: &PlanInput<'a>) -> Plan<'a> {
         None => cron::next_after(&spec.schedule, now)
             .map(|_| schedule.creation_timestamp().map_or(now, |time| time.0)),
     };
-    status.next_schedule_time = due.as_ref().ok().filter(|_| !spec.suspend).copied().map(Time);
+
+    // No backup is due on a standby. The alerts rely on this to ignore its schedule.
+    let is_active = !spec.suspend && !input.is_standby();
+    status.next_schedule_time = due.as_ref().ok().filter(|_| is_active).copied().map(Time);
     let is_due = status.next_schedule_time.as_ref().is_some_and(|due| due.0 <= now);
 
     let obstacle = match (due, input.invalid_template, input.fingerprint) {
@@ -69,7 +72,7 @@ pub(super) fn plan<'a>(input: &PlanInput<'a>) -> Plan<'a> {
         )),
         (_, Some(invalid), _) => Some((reason::INVALID_SPEC, format!("spec.{invalid}"))),
         _ if spec.suspend => Some((reason::SUSPENDED, "spec.suspend is set".to_owned())),
-        (.., Err(problem)) => Some((reason::CLUSTER_NOT_AVAILABLE, problem.to_owned())),
+        (.., Err(problem)) => Some((problem.reason, problem.message.clone())),
         _ => None,
     };
 
@@ -82,6 +85,12 @@ pub(super) fn plan<'a>(input: &PlanInput<'a>) -> Plan<'a> {
 }
 
 impl<'a> PlanInput<'a> {
+    /// Returns whether the cluster is a standby. Backups from its time as a primary describe data
+    /// that it no longer has, so the schedule forgets them and takes a new one after a promotion.
+    fn is_standby(&self) -> bool {
+        self.fingerprint.is_err_and(|problem| problem.reason == reason::STANDBY)
+    }
+
     fn status_with_results(&self) -> FlinBackupScheduleStatus {
         let mut status = self.schedule.status.clone().unwrap_or_default();
         status.observed_generation = self.schedule.metadata.generation;
@@ -96,6 +105,10 @@ impl<'a> PlanInput<'a> {
         status.last_backup = results.chain(known.clone()).max_by_key(|backup| backup.time.0);
         status.last_backup_missing &= status.last_backup == known;
 
+        if self.is_standby() {
+            status.fingerprint = None;
+            status.archived_until = None;
+        }
         if let Ok(fingerprint) = self.fingerprint {
             if status.fingerprint.as_deref() != Some(fingerprint) {
                 (status.fingerprint, status.archived_until) = (None, None);
@@ -159,6 +172,10 @@ impl<'a> PlanInput<'a> {
     }
 
     fn obsolete(&self) -> Vec<&'a FlinBackup> {
+        if self.is_standby() {
+            return self.backups.iter().collect();
+        }
+
         let retention = self.schedule.spec.retention;
         let count = retention.and_then(|retention| usize::try_from(retention.count?).ok());
         let history = count.unwrap_or(HISTORY_MAX).clamp(1, HISTORY_MAX);

@@ -2,6 +2,7 @@
 //! kubelet.
 
 mod clouds;
+mod demotions;
 mod pods;
 mod recreated;
 mod restores;

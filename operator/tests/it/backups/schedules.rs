@@ -107,6 +107,7 @@ async fn archive_is_watched_until_the_schedule_is_suspended() {
     assert_eq!(pass(&test, "01T13:10").await, "ArchiveBehind");
     set(&test, "suspend", json!(true));
     assert_eq!(pass(&test, "02T03:00").await, "Suspended");
+    assert_eq!(test.field(SCHEDULE, "/status/conditions/0/status"), "True");
     assert_eq!((test.api.all(DEPLOYMENTS).len(), backups(&test).len()), (0, 1));
 }
 
