@@ -116,7 +116,7 @@ pub fn categories_of(command: &Command, container: Option<&Command>) -> Vec<&'st
         ("info", _) => vec!["dangerous"],
         ("lastsave" | "role", _) => vec!["admin", "dangerous"],
         ("sort" | "sort_ro", _) => vec!["set", "sortedset", "list", "dangerous"],
-        _ => category_for_group(command.category).into_iter().collect::<Vec<_>>(),
+        _ => category_for_group(command.category).into_iter().collect(),
     };
 
     // A script's reads and writes are checked individually as the script performs them.

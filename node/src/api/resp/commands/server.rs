@@ -285,7 +285,7 @@ fn flin(port: &Port, topology: &Topology) -> Fields {
             ("replication_factor", cluster.replication_factor.to_string()),
             ("partitions_led_here", led.to_string()),
             ("partitions_without_known_leader", leaderless.to_string()),
-            ("missing_nodes", missing.into_iter().collect::<Vec<_>>().join(",")),
+            ("missing_nodes", missing.collect::<Vec<_>>().join(",")),
         ]);
     }
     fields
