@@ -12,4 +12,6 @@ spec:
   logArchive: {}
   store:
     s3: {bucket: my-backups, region: eu-central-1, credentialsSecretName: s3-keys}
+    # Or: gcs: {bucket: my-backups, serviceAccountName: flin-backup}
+    # Or: azure: {account: mycompany, container: backups, serviceAccountName: flin-backup}
     path: demo

@@ -21,9 +21,10 @@ const SERVERS_VARIABLE: &str = "TEST_SERVERS";
 /// The advice shown to the user when the tools are missing.
 pub(crate) const INSTALL_HINT: &str = "install micromamba, which `cargo xtask` uses to fetch it";
 
-/// The newest Redis version whose files Flin can read, an S3 server, and two linters.
-const TEST_TOOLS: [&str; 4] =
-    ["redis-server=8.8", "rclone>=1.65", "cargo-deny=0.19", "actionlint=1.7"];
+/// The newest Redis version whose files Flin can read, an S3 server, a generator of RSA keys, and
+/// two linters.
+const TEST_TOOLS: [&str; 5] =
+    ["redis-server=8.8", "rclone>=1.65", "openssl>=3", "cargo-deny=0.19", "actionlint=1.7"];
 
 /// Valkey has its own environment in a subdirectory, because it also installs a `redis-server`.
 const VALKEY: [&str; 1] = ["valkey-server=9.1"];

@@ -2,6 +2,7 @@
 
 mod architecture;
 mod archive;
+mod azurite;
 mod cargo;
 mod chart;
 mod clients;

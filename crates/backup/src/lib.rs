@@ -8,8 +8,8 @@
 //! the target's partitions. Users are not part of any log, so each checkpoint in the log refers to
 //! a copy of them. A [`Follower`] keeps a standby cluster up to date from an archive.
 //!
-//! All operations are blocking methods of [`Repository`]. The `remote` feature adds support for S3
-//! and for clusters that are accessed over gRPC.
+//! All operations are blocking methods of [`Repository`]. The `remote` feature adds support for
+//! cloud stores and for clusters that are accessed over gRPC.
 
 mod archive;
 mod catalog;
@@ -47,6 +47,6 @@ pub use restore::{Restored, RestoredUsers};
 pub use retention::Retention;
 pub use standby::{Follower, Moment, Round};
 pub use store::Store;
-pub use store::directory::DirectoryStore;
 #[cfg(feature = "remote")]
-pub use store::s3::S3;
+pub use store::cloud::{Cloud, CloudStore};
+pub use store::directory::DirectoryStore;

@@ -282,8 +282,8 @@ fn mount_store(pod: &mut PodSpec, claim: &str) -> BTreeMap<String, String> {
 }
 
 /// Mounts a ServiceAccount token that only Microsoft Entra accepts. Azure's webhook would add such
-/// a token too, but if the webhook is missing, a pod without a token would silently use the identity
-/// of its Kubernetes node.
+/// a token too, but if the webhook is missing, a pod without a token would silently use the
+/// identity of its Kubernetes node.
 fn mount_azure_token(pod: &mut PodSpec) {
     let token = ServiceAccountTokenProjection {
         audience: Some("api://AzureADTokenExchange".to_owned()),

@@ -8,6 +8,7 @@
 //! other Flin crate. Its waits therefore block the thread. An async test whose other tasks must
 //! keep running polls [`Process::try_wait`] instead.
 
+pub mod http;
 pub mod log;
 pub mod node;
 mod ports;

@@ -30,7 +30,7 @@ struct Flin {
 enum Task {
     #[command(flatten)]
     Command(Command),
-    /// Back up a cluster to S3 or a directory, and restore it to any point in time
+    /// Back up a cluster to object storage or a directory, and restore it to any point in time
     #[command(after_help = EXIT_CODES)]
     Backup(backup::Options),
     /// Run flin and Redis commands interactively over one connection

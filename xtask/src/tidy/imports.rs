@@ -109,6 +109,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "resp-client",
             "settings",
             "tls",
+            "kit",
         ],
     ),
     ("client", &["resp", "batch", "tls", "kit"]),

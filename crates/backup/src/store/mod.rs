@@ -1,8 +1,8 @@
 //! The stores in which backups are kept.
 
-pub(crate) mod directory;
 #[cfg(feature = "remote")]
-pub(crate) mod s3;
+pub(crate) mod cloud;
+pub(crate) mod directory;
 
 use bytes::Bytes;
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use clap::{Args, Subcommand};
 use flin_backup::{
-    DirectoryStore, Passphrase, Progress, Repository, Retention, S3, Selection, Store, Until,
-    check_name,
+    Cloud, CloudStore, DirectoryStore, Passphrase, Progress, Repository, Retention, Selection,
+    Store, Until, check_name,
 };
 use jiff::Timestamp;
 use tokio::runtime::Handle;
@@ -26,12 +26,14 @@ const HEADING: &str = "Options for all backup commands";
 /// A backup command and the store that it operates on.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// The backup store: a directory, or s3://BUCKET/PREFIX. S3 is configured with
-    /// AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL
+    /// The backup store: a directory, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or
+    /// az://CONTAINER/PREFIX. S3 is configured with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY,
+    /// AWS_REGION and AWS_ENDPOINT_URL, Google Cloud Storage with GOOGLE_APPLICATION_CREDENTIALS,
+    /// and Azure Blob Storage with AZURE_STORAGE_ACCOUNT_NAME and AZURE_STORAGE_ACCOUNT_KEY
     #[arg(long, global = true, help_heading = HEADING, env = "FLIN_BACKUP_STORE")]
     store: Option<String>,
-    /// If no S3 credentials are set, get them from the platform, using a web identity or the
-    /// instance metadata service
+    /// If no credentials are set for the store, get them from the platform, using a workload
+    /// identity or the instance metadata service
     #[arg(long, global = true, help_heading = HEADING, env = "FLIN_BACKUP_AMBIENT_CREDENTIALS")]
     ambient_credentials: bool,
     /// A file that contains the passphrase for encrypted backups. By default, the passphrase is
@@ -189,18 +191,19 @@ impl Options {
         let store = self.store.as_deref().unwrap_or_default();
         let variables = std::env::vars_os()
             .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
-        match store.split_once("://") {
-            Some(("s3", location)) => Ok(Arc::new(S3::new(
-                location,
-                variables,
-                self.ambient_credentials,
-                runtime.clone(),
-            )?)),
-            None if !store.is_empty() && !store.starts_with("s3:") => {
+        let (scheme, rest) = store.split_once(':').unwrap_or_default();
+
+        match (Cloud::from_scheme(scheme), rest.strip_prefix("//")) {
+            (Some(cloud), Some(location)) => {
+                let ambient = self.ambient_credentials;
+                Ok(Arc::new(CloudStore::new(cloud, location, variables, ambient, runtime.clone())?))
+            }
+            (None, _) if !store.is_empty() && !store.contains("://") => {
                 Ok(Arc::new(DirectoryStore::new(store)))
             }
             _ => Err(Failure::Invalid(
-                "specify a directory or s3://BUCKET/PREFIX with --store or FLIN_BACKUP_STORE"
+                "specify a directory, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or \
+                 az://CONTAINER/PREFIX with --store or FLIN_BACKUP_STORE"
                     .into(),
             )),
         }

@@ -42,7 +42,8 @@ fn verify_needs_the_key_and_writes_its_error_to_the_result_file() {
 fn wrong_arguments_say_what_is_expected() {
     for (line, expected) in [
         ("backup list", "--store"),
-        ("backup list --store gs://bucket", "s3://BUCKET"),
+        ("backup list --store gcs://bucket", "gs://BUCKET"),
+        ("backup list --store az:container", "az://CONTAINER"),
         ("backup prune --store nowhere", "--keep"),
         ("backup create --name ../up", "lower-case"),
         ("backup restore --time 2026-03-01T12:00", "its zone"),

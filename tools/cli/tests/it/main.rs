@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod backup;
+mod backup_identity;
 mod backup_node;
 mod defects;
 mod json;

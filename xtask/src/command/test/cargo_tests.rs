@@ -15,7 +15,7 @@ use crate::progress::Step;
 use crate::record::Units;
 use crate::shell::Run;
 use crate::workspace::Workspace;
-use crate::{conda, parallel, released};
+use crate::{azurite, conda, parallel, released};
 
 /// The name of the module that contains tests that start servers or other slow processes.
 const PROCESSES: &str = "processes::";
@@ -88,7 +88,7 @@ pub(super) fn package_test_command(
     package: &str,
     arguments: &[String],
 ) -> Result<Run> {
-    let tests = with_programs(workspace, cargo_in_any_profile(workspace)?);
+    let tests = with_programs(workspace, cargo_in_any_profile(workspace)?)?;
     Ok(tests.args(["test", "--package", package]).args(with_ignored_tests(arguments)))
 }
 
@@ -114,12 +114,13 @@ fn all_but_long_tests<'a>() -> impl Iterator<Item = &'a str> {
 }
 
 /// Sets the environment variables that tests use to find external binaries.
-fn with_programs(workspace: &Workspace, tests: Run) -> Run {
-    conda::with_servers(workspace, tests.env(released::VARIABLE, released::dir(workspace)))
+fn with_programs(workspace: &Workspace, tests: Run) -> Result<Run> {
+    let tests = tests.env(released::VARIABLE, released::dir(workspace));
+    azurite::with_server(workspace, conda::with_servers(workspace, tests))
 }
 
 fn workspace_test_command(workspace: &Workspace) -> Result<Run> {
-    Ok(with_programs(workspace, cargo(workspace, "test")?).args(PACKAGES))
+    Ok(with_programs(workspace, cargo(workspace, "test")?)?.args(PACKAGES))
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ use crate::progress::Progress;
 use crate::record::{Record, Units, stage_of};
 use crate::stages::Stages;
 use crate::workspace::{BuildMode, Workspace};
-use crate::{cargo, cluster, conda, gotools, parallel, released, rocksdb};
+use crate::{azurite, cargo, cluster, conda, gotools, parallel, released, rocksdb};
 
 /// The options that turn off resuming. A run with any of these options never skips tests that
 /// passed earlier.
@@ -144,6 +144,9 @@ fn test_package(
 ) -> Result<ExitCode> {
     progress.step("packages", |step| packages::ensure(step, Purpose::Build))?;
     progress.step("conda packages", |step| conda::ensure(workspace, step))?;
+    if package == "flin-backup" {
+        progress.step("Azurite", |step| azurite::ensure(workspace, step))?;
+    }
     progress.step("RocksDB library", |step| rocksdb::ensure(workspace, step))?;
 
     // Don't build the releases here, because that would make testing a single package too slow. A
@@ -291,6 +294,7 @@ impl TestRun<'_> {
             progress.step("compile Flin", |step| cargo::build_targets(workspace, step, targets))?;
 
             if self.chosen.iter().any(|stage| stage.name == "process-tests") {
+                progress.step("Azurite", |step| azurite::ensure(workspace, step))?;
                 progress.step("compile the last release", |step| {
                     released::ensure_last(workspace, step)
                 })?;

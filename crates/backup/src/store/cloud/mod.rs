@@ -1,69 +1,145 @@
-//! A store that is backed by a bucket in S3 or an S3-compatible server.
+//! A store in S3, Google Cloud Storage or Azure Blob Storage. The clouds differ only in how their
+//! clients are configured. Azure calls a bucket a container.
 
-use std::error::Error as _;
-use std::time::Duration;
+mod azure;
+mod failure;
+mod gcs;
+mod s3;
+mod settings;
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, future};
-use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Setting, Checksum};
 use object_store::path::Path;
-use object_store::{
-    BackoffConfig, ClientConfigKey, ClientOptions, ObjectStore, ObjectStoreExt, RetryConfig,
-};
+use object_store::{ObjectStore, ObjectStoreExt};
 use tokio::runtime::Handle;
-use url::Url;
 
+use self::failure::{Cause, describe};
+use self::settings::{Variables, check_name};
 use crate::error::{Error, Result};
 use crate::format::object::check_size;
 use crate::store::Store;
 
-/// The minimum delay before each of a request's ten retries.
-const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// The timeout for one request. Retries stop after three minutes.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// The error code that Amazon returns for a stalled upload. It comes with status 400, which the
 /// client does not retry.
 const STALLED_UPLOAD_CODE: &str = "<Code>RequestTimeout<";
 /// The maximum number of attempts for a stalled upload. There is no delay between attempts, because
 /// the server has already waited each time.
 const UPLOAD_ATTEMPTS: usize = 5;
-/// Substrings that identify errors caused by rejected credentials. The text has to be matched
-/// because the client only reports a failed listing's status in its message, and because Amazon
-/// returns status 400 for an expired session token.
-const AUTH_ERROR_MARKERS: [&str; 4] =
-    ["status code: 401", "status code: 403", "<Code>ExpiredToken<", "<Code>InvalidToken<"];
+
+/// An object storage service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cloud {
+    /// Amazon S3, or a server that is compatible with it.
+    S3,
+    /// Google Cloud Storage.
+    Gcs,
+    /// Azure Blob Storage.
+    Azure,
+}
+
+impl Cloud {
+    /// Returns the cloud whose store URLs start with `scheme://`.
+    pub fn from_scheme(scheme: &str) -> Option<Cloud> {
+        [Cloud::S3, Cloud::Gcs, Cloud::Azure].into_iter().find(|cloud| cloud.scheme() == scheme)
+    }
+
+    fn scheme(self) -> &'static str {
+        match self {
+            Cloud::S3 => "s3",
+            Cloud::Gcs => "gs",
+            Cloud::Azure => "az",
+        }
+    }
+
+    /// Returns the cloud's own word for a bucket.
+    fn bucket_term(self) -> &'static str {
+        match self {
+            Cloud::S3 | Cloud::Gcs => "bucket",
+            Cloud::Azure => "container",
+        }
+    }
+
+    /// Returns the names of the variables that hold keys, as a phrase for error messages.
+    fn key_variables(self) -> &'static str {
+        match self {
+            Cloud::S3 => s3::KEYS,
+            Cloud::Gcs => gcs::KEYS,
+            Cloud::Azure => azure::KEYS,
+        }
+    }
+
+    fn client(
+        self,
+        bucket: &str,
+        variables: &Variables,
+        ambient_credentials: bool,
+    ) -> std::result::Result<Box<dyn ObjectStore>, String> {
+        fn boxed(client: impl ObjectStore) -> Box<dyn ObjectStore> {
+            Box::new(client)
+        }
+
+        check_name(self.bucket_term(), bucket)?;
+        flin_tls::install_provider();
+        let client = match self {
+            Cloud::S3 => {
+                let builder = s3::configure(variables, ambient_credentials)?;
+                builder.with_bucket_name(bucket).build().map(boxed)
+            }
+            Cloud::Gcs => {
+                let builder = gcs::configure(variables, ambient_credentials)?;
+                builder.with_bucket_name(bucket).build().map(boxed)
+            }
+            Cloud::Azure => {
+                let builder = azure::configure(variables, ambient_credentials)?;
+                builder.with_container_name(bucket).build().map(boxed)
+            }
+        };
+        client.map_err(|error| describe(&error))
+    }
+}
 
 /// A store for the objects under a prefix in a bucket. Its methods block, so they must not be
 /// called on the threads of an async runtime.
-#[derive(Debug)]
-pub struct S3 {
-    client: AmazonS3,
+pub struct CloudStore {
+    cloud: Cloud,
+    client: Box<dyn ObjectStore>,
+    bucket: String,
     prefix: Path,
+    ambient_credentials: bool,
     runtime: Handle,
 }
 
-impl S3 {
+/// Omits the client, which holds the credentials.
+impl std::fmt::Debug for CloudStore {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(formatter, "{}://{}/{}", self.cloud.scheme(), self.bucket, self.prefix)
+    }
+}
+
+impl CloudStore {
     /// Creates a store at `location`, which is `BUCKET` or `BUCKET/PREFIX`. The settings are taken
-    /// from the `AWS_*` entries in `variables`. The store only asks the platform for credentials if
-    /// `ambient_credentials` is set. This does not send any requests.
+    /// from the cloud's environment variables in `variables`. The store only asks the platform for
+    /// credentials if `ambient_credentials` is set. This does not send any requests.
     ///
     /// # Errors
     /// Returns [`Error::Refused`] if credentials are missing or a setting is malformed.
     pub fn new(
+        cloud: Cloud,
         location: &str,
         variables: impl IntoIterator<Item = (String, String)>,
         ambient_credentials: bool,
         runtime: Handle,
-    ) -> Result<S3> {
-        let refused =
-            |reason: String| Error::Refused(format!("cannot use s3://{location}: {reason}"));
+    ) -> Result<CloudStore> {
+        let refused = |reason: String| {
+            Error::Refused(format!("cannot use {}://{location}: {reason}", cloud.scheme()))
+        };
         let (bucket, prefix) = location.split_once('/').unwrap_or((location, ""));
         let prefix = Path::parse(prefix).map_err(|error| refused(error.to_string()))?;
-        let builder = configure(variables).map_err(refused)?.with_bucket_name(bucket);
-        check(&builder, ambient_credentials).map_err(refused)?;
-        flin_tls::install_provider();
-        let client = builder.build().map_err(|error| refused(format_error(&error)))?;
-        Ok(S3 { client, prefix, runtime })
+        let variables = Variables::new(variables);
+        let client = cloud.client(bucket, &variables, ambient_credentials).map_err(refused)?;
+
+        let bucket = bucket.to_owned();
+        Ok(CloudStore { cloud, client, bucket, prefix, ambient_credentials, runtime })
     }
 
     fn path(&self, name: &str) -> Path {
@@ -82,21 +158,39 @@ impl S3 {
         path: &Path,
         request: impl Future<Output = object_store::Result<T>>,
     ) -> Result<T> {
-        let done = self.runtime.block_on(request);
-        done.map_err(|error| {
-            let reason = format_error(&error);
-            if !AUTH_ERROR_MARKERS.iter().any(|denial| reason.contains(denial)) {
-                return Error::storage(format!("{verb} /{path}"), reason);
+        self.runtime.block_on(request).map_err(|error| self.explain(verb, path, &error))
+    }
+
+    /// Converts the client's error into one that says what to do.
+    fn explain(&self, verb: &str, path: &Path, error: &object_store::Error) -> Error {
+        let act = format!("{verb} /{path}");
+        let reason = describe(error);
+        let bucket = format!("the {} {}", self.cloud.bucket_term(), self.bucket);
+
+        match Cause::of(error) {
+            Cause::Denied => {
+                let keys = self.cloud.key_variables();
+                let identity =
+                    if self.ambient_credentials { "the workload identity, or " } else { "" };
+                Error::Denied(format!(
+                    "the store refuses to {act}: {reason}\ncheck {identity}{keys}, and that \
+                     {bucket} allows these credentials to {verb}; then start again"
+                ))
             }
-            Error::Denied(format!(
-                "the store refuses to {verb} /{path}: {reason}\ncheck AWS_ACCESS_KEY_ID and \
-                 AWS_SECRET_ACCESS_KEY, and that the bucket allows them to {verb}; then start again"
-            ))
-        })
+            Cause::MissingBucket => Error::storage(
+                act,
+                format!("{bucket} does not exist, so create it or correct its name: {reason}"),
+            ),
+            Cause::Outage => Error::storage(
+                act,
+                format!("{reason}; check the store's endpoint and the network, or try again later"),
+            ),
+            Cause::Other => Error::storage(act, reason),
+        }
     }
 }
 
-impl Store for S3 {
+impl Store for CloudStore {
     fn put(&self, name: &str, content: Bytes) -> Result<()> {
         let path = self.path(name);
         let upload = || self.run("write", &path, self.client.put(&path, content.clone().into()));
@@ -156,126 +250,73 @@ impl Store for S3 {
     }
 }
 
-fn configure(
-    variables: impl IntoIterator<Item = (String, String)>,
-) -> std::result::Result<AmazonS3Builder, String> {
-    let options = ClientOptions::new().with_timeout(REQUEST_TIMEOUT);
-    let backoff = BackoffConfig { init_backoff: RETRY_DELAY, ..BackoffConfig::default() };
-    let retry = RetryConfig { backoff, ..RetryConfig::default() };
-
-    // Not every store can delete several objects in one request.
-    let mut builder = AmazonS3Builder::new()
-        .with_client_options(options)
-        .with_retry(retry)
-        .with_disable_bulk_delete(true);
-
-    let mut has_default_checksum = true;
-    for (name, value) in variables.into_iter().filter(|(name, _)| name.starts_with("AWS_")) {
-        // Values from Kubernetes Secrets often end with a newline.
-        let value = value.trim();
-        let Ok(setting) = name.to_ascii_lowercase().parse::<Setting>() else { continue };
-        if value.is_empty() {
-            continue;
-        }
-        if !value.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err(format!("{name} has a character that is not visible ASCII"));
-        }
-
-        if matches!(setting, Setting::Checksum) {
-            has_default_checksum = false;
-            if value.eq_ignore_ascii_case("none") {
-                continue;
-            }
-        }
-
-        if matches!(setting, Setting::Endpoint | Setting::S3Endpoint) {
-            builder = match Url::parse(value).as_ref().map(Url::scheme) {
-                Ok("https") => builder,
-                // The client fails to start without system certificates, unless it is told not to
-                // load them.
-                Ok("http") => builder
-                    .with_allow_http(true)
-                    .with_config(Setting::Client(ClientConfigKey::NoSystemCertificates), "true"),
-                _ => {
-                    return Err(format!(
-                        "{name} is not of the form https://HOST or http://HOST:PORT"
-                    ));
-                }
-            };
-        }
-        builder = builder.with_config(setting, value);
-    }
-
-    // A bucket with Object Lock rejects uploads that have no checksum.
-    Ok(if has_default_checksum {
-        builder.with_checksum_algorithm(Checksum::SHA256)
-    } else {
-        builder
-    })
-}
-
-fn check(builder: &AmazonS3Builder, ambient_credentials: bool) -> std::result::Result<(), String> {
-    let value = |setting| builder.get_config_value(&setting);
-    let is_name = |name: String| {
-        !name.is_empty()
-            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte))
-    };
-    if ![Setting::Bucket, Setting::Region].into_iter().filter_map(value).all(is_name) {
-        return Err(
-            "names of buckets and regions consist of letters, digits, dots and dashes".into()
-        );
-    }
-
-    if !ambient_credentials
-        && value(Setting::AccessKeyId).and(value(Setting::SecretAccessKey)).is_none()
-    {
-        return Err(
-            "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or allow --ambient-credentials"
-                .into(),
-        );
-    }
-    Ok(())
-}
-
+/// Returns `None` if the object does not exist. A missing bucket has the same status, but remains
+/// an error, because it says nothing about the object.
 async fn none_if_not_found<T>(
     request: impl Future<Output = object_store::Result<T>>,
 ) -> object_store::Result<Option<T>> {
     match request.await {
-        Err(object_store::Error::NotFound { .. }) => Ok(None),
+        Err(error @ object_store::Error::NotFound { .. })
+            if Cause::of(&error) != Cause::MissingBucket =>
+        {
+            Ok(None)
+        }
         done => done.map(Some),
     }
 }
 
-/// Formats the error and its innermost cause as a single line.
-fn format_error(error: &object_store::Error) -> String {
-    let mut text = error.to_string();
-    let cause = std::iter::successors(error.source(), |cause| (*cause).source()).last();
-    if let Some(cause) = cause.map(ToString::to_string).filter(|cause| !text.contains(cause)) {
-        text = format!("{text}: {cause}");
-    }
-    text.replace('\n', " ")
-}
-
 #[cfg(test)]
 mod tests {
+    use super::Cloud::{Azure, Gcs, S3};
     use super::*;
 
+    /// Creates a client from `NAME=VALUE` pairs, and returns the error message or an empty string.
+    /// No request is sent.
+    fn problem(cloud: Cloud, bucket: &str, pairs: &str, ambient_credentials: bool) -> String {
+        let defaults = "AWS_ENDPOINT_URL=http://127.0.0.1:1 GOOGLE_BASE_URL=http://127.0.0.1:1 \
+                        AZURE_STORAGE_ENDPOINT=http://127.0.0.1:1 AZURE_STORAGE_ACCOUNT_NAME=a";
+        let pairs = defaults.split(' ').chain(pairs.split(' '));
+        let pairs = pairs.filter_map(|pair| pair.split_once('='));
+        let variables = Variables::new(pairs.map(|(name, value)| (name.into(), value.into())));
+        cloud.client(bucket, &variables, ambient_credentials).err().unwrap_or_default()
+    }
+
     #[test]
-    fn settings_are_validated_before_the_client_is_created() {
-        let checked = |bucket: &str, endpoint: &str, secret: &str| {
-            let variables = [
-                ("AWS_ENDPOINT_URL", endpoint),
-                ("AWS_ACCESS_KEY_ID", "id"),
-                ("AWS_SECRET_ACCESS_KEY", secret),
-            ];
-            let builder = configure(variables.map(|(name, value)| (name.into(), value.into())))?;
-            check(&builder.with_bucket_name(bucket), false)
-        };
-        let endpoint = "http://127.0.0.1:1";
-        assert_eq!(checked("bucket", endpoint, "secret\r\n"), Ok(()));
-        assert!(checked("bucket", endpoint, "").unwrap_err().contains("set AWS_ACCESS_KEY_ID"));
-        assert!(checked("bucket", endpoint, "\u{feff}secret").unwrap_err().contains("ASCII"));
-        assert!(checked("bucket", "localhost:1", "secret").unwrap_err().contains("https://HOST"));
-        assert!(checked("a bucket", endpoint, "secret").unwrap_err().contains("names of buckets"));
+    fn bad_setting_is_named_but_not_shown() {
+        for (cloud, pairs, expected) in [
+            (S3, "AWS_ACCESS_KEY_ID=id AWS_SECRET_ACCESS_KEY=", "set AWS_ACCESS_KEY_ID"),
+            (S3, "AWS_PROFILE=work", "export-credentials"),
+            (S3, "AWS_SECRET_ACCESS_KEY=\u{feff}hunter2", "ASCII"),
+            (S3, "AWS_ENDPOINT_URL=localhost:1", "https://HOST"),
+            (S3, "AWS_REGION=a/b", "name of the region"),
+            (Gcs, "", "set GOOGLE_APPLICATION_CREDENTIALS"),
+            (Gcs, r#"GOOGLE_SERVICE_ACCOUNT_KEY="hunter2""#, "JSON key"),
+            (Gcs, r#"GOOGLE_SERVICE_ACCOUNT_KEY={"type":"external_account"}"#, "not supported"),
+            (Gcs, "GOOGLE_APPLICATION_CREDENTIALS=/absent/hunter2", "cannot read the file"),
+            (Azure, "AZURE_STORAGE_ACCOUNT_NAME=", "set AZURE_STORAGE_ACCOUNT_NAME"),
+            (Azure, "AZURE_STORAGE_ACCOUNT_NAME=a/b", "name of the storage account"),
+            (Azure, "AZURE_STORAGE_ENDPOINT=http://127.0.0.1:1/?sig=hunter2", "https://HOST"),
+            (Azure, "AZURE_STORAGE_ACCOUNT_KEY=hunter2!", "Invalid Access Key"),
+            (Azure, "AZURE_CLIENT_SECRET=hunter2", "set AZURE_CLIENT_ID and AZURE_TENANT_ID"),
+            (Azure, "AZURE_FEDERATED_TOKEN_FILE=/token", "--ambient-credentials"),
+            (Azure, "AZURE_CREDENTIAL_TYPE=managed_identity", "--ambient-credentials"),
+        ] {
+            let problem = problem(cloud, "bucket", pairs, false);
+            assert!(problem.contains(expected), "{pairs}: {problem}");
+            assert!(!problem.contains("hunter2"), "{problem}");
+        }
+        assert!(problem(Azure, "a container", "", false).contains("name of the container"));
+    }
+
+    #[test]
+    fn key_may_end_with_a_newline() {
+        let pairs = "AWS_ACCESS_KEY_ID=id AWS_SECRET_ACCESS_KEY=secret\r\n";
+        assert_eq!(problem(S3, "bucket", pairs, false), "");
+    }
+
+    #[test]
+    fn incomplete_workload_identity_does_not_fall_back_to_the_machine() {
+        let pairs = "AZURE_FEDERATED_TOKEN_FILE=/token IDENTITY_ENDPOINT=http://127.0.0.1:1";
+        assert!(problem(Azure, "container", pairs, true).contains("annotate the ServiceAccount"));
     }
 }

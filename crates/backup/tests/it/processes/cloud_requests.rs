@@ -1,49 +1,69 @@
-//! Tests the requests that are sent to S3 and how its rejections are interpreted. The tests use a
-//! mock server on loopback, because they cover rules that rclone does not implement.
+//! Tests the requests that are sent to the clouds and how their rejections are interpreted. The
+//! tests use a mock server on loopback, because they cover rules that the emulators do not have.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpListener;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use flin_backup::{Error, S3, Store};
+use flin_backup::{Cloud, CloudStore, Error, Store};
+use flin_kit::http;
 use tokio::runtime::Runtime;
 
 const LISTING: &str = "<ListBucketResult><Contents><Key>folder/a</Key><Size>1</Size>\
     <LastModified>2026-01-01T00:00:00Z</LastModified></Contents></ListBucketResult>";
 
-/// Returns a store backed by a mock server. The server calls `answer` with the head of each request
-/// to get the response status and body.
-fn store(
+/// A key for which Google's client signs no tokens.
+const GOOGLE_KEY: &str = r#"{
+    "type": "service_account", "disable_oauth": true,
+    "client_email": "", "private_key_id": "", "private_key": ""
+}"#;
+
+/// Returns a store backed by a mock server. The server calls `answer` with each request to get the
+/// response status and body.
+fn cloud_store(
+    cloud: Cloud,
     runtime: &Runtime,
     checksum: &str,
     answer: impl Fn(&str) -> (u16, &'static str) + Send + 'static,
-) -> S3 {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let endpoint = format!("http://{}", listener.local_addr().unwrap());
-    std::thread::spawn(move || {
-        for stream in listener.incoming() {
-            let mut stream = BufReader::new(stream.unwrap());
-            let mut head = String::new();
-            while stream.read_line(&mut head).unwrap() > "\r\n".len() {}
-            let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
-            stream
-                .read_exact(&mut vec![0; length.map_or(0, |text| text.parse().unwrap())])
-                .unwrap();
-
-            let (status, body) = answer(&head);
-            let headers = format!("connection: close\r\netag: 1\r\ncontent-length: {}", body.len());
-            write!(stream.get_mut(), "HTTP/1.1 {status} X\r\n{headers}\r\n\r\n{body}").unwrap();
-        }
-    });
-
+) -> CloudStore {
+    let endpoint = format!("http://{}", http::serve(answer).unwrap());
     let variables = [
         ("AWS_ENDPOINT_URL", &*endpoint),
         ("AWS_ACCESS_KEY_ID", "id"),
         ("AWS_SECRET_ACCESS_KEY", "secret"),
         ("AWS_CHECKSUM_ALGORITHM", checksum),
+        ("GOOGLE_BASE_URL", &endpoint),
+        ("GOOGLE_SERVICE_ACCOUNT_KEY", GOOGLE_KEY),
+        ("AZURE_STORAGE_ENDPOINT", &endpoint),
+        ("AZURE_STORAGE_ACCOUNT_NAME", "account"),
+        ("AZURE_STORAGE_ACCOUNT_KEY", "c2VjcmV0"),
     ];
     let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
-    S3::new("bucket", variables, false, runtime.handle().clone()).unwrap()
+    CloudStore::new(cloud, "bucket", variables, false, runtime.handle().clone()).unwrap()
+}
+
+/// Works like [`cloud_store`] for S3.
+fn store(
+    runtime: &Runtime,
+    checksum: &str,
+    answer: impl Fn(&str) -> (u16, &'static str) + Send + 'static,
+) -> CloudStore {
+    cloud_store(Cloud::S3, runtime, checksum, answer)
+}
+
+/// Makes every kind of call to every cloud, and returns the errors that the response causes.
+fn errors_of_every_call(status: u16, body: &'static str) -> Vec<Error> {
+    let runtime = Runtime::new().unwrap();
+    let results = [Cloud::S3, Cloud::Gcs, Cloud::Azure].into_iter().flat_map(|cloud| {
+        let store = cloud_store(cloud, &runtime, "", move |_| (status, body));
+        [
+            store.put("a", "1".into()),
+            store.get("a").map(drop),
+            store.list("").map(drop),
+            store.list_after("folder", "a").map(drop),
+            store.delete("a"),
+            store.delete_dir("folder"),
+        ]
+    });
+    results.map(Result::unwrap_err).collect()
 }
 
 #[test]
@@ -70,23 +90,23 @@ fn store_without_bulk_delete_can_delete_even_missing_objects() {
 
 #[test]
 fn every_call_distinguishes_rejected_credentials_from_other_failures() {
-    let runtime = Runtime::new().unwrap();
     for (status, body, is_denied) in [
         (401, "", true),
         (403, "", true),
         (400, "<Error><Code>ExpiredToken</Code></Error>", true),
         (400, "<Error><Code>InvalidRequest</Code></Error>", false),
     ] {
-        let store = store(&runtime, "", move |_| (status, body));
-        for result in [
-            store.put("a", "1".into()),
-            store.get("a").map(drop),
-            store.list("").map(drop),
-            store.delete("a"),
-            store.delete_dir("folder"),
-        ] {
-            let error = result.unwrap_err();
+        for error in errors_of_every_call(status, body) {
             assert_eq!(matches!(error, Error::Denied(_)), is_denied, "{error}");
+        }
+    }
+}
+
+#[test]
+fn every_call_reports_a_missing_bucket() {
+    for body in ["<Code>NoSuchBucket</Code>", "<Code>ContainerNotFound</Code>"] {
+        for error in errors_of_every_call(404, body) {
+            assert!(error.to_string().contains("bucket does not exist, so create it"), "{error}");
         }
     }
 }

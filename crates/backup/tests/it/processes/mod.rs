@@ -1,6 +1,8 @@
 //! Tests that start a server.
 
 #[cfg(feature = "remote")]
-mod s3;
+mod cloud_requests;
 #[cfg(feature = "remote")]
-mod s3_requests;
+mod cloud_servers;
+#[cfg(feature = "remote")]
+mod clouds;
