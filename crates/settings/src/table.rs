@@ -148,6 +148,16 @@ settings! {
     /// may change while the node is running. TLS is off if the default directory is used and
     /// contains none of these files.
     tls_dir: Option<PathBuf> = Some("/etc/flin/tls"), Kind::OptionalPath;
+    /// The file that contains a second certificate, typically from a public CA, followed by its
+    /// intermediate certificates. Clients receive it if they connect by a name that it covers.
+    /// Other nodes never do. The file may change while the node is running, and the default file
+    /// does not have to exist.
+    public_certificate_file: Option<PathBuf> = Some("/etc/flin/tls/public.crt"), Kind::OptionalPath;
+    /// The file that contains the private key of `public_certificate_file`.
+    public_certificate_key_file: PathBuf = Some("/etc/flin/tls/public.key"), Kind::Path;
+    /// Whether clients that send no server name (SNI) receive the public certificate instead of the
+    /// node's own. Connections to `127.0.0.1` and `::1` are exempt. Requires version 0.5.0.
+    public_certificate_without_sni: bool = Some("false"), Kind::Flag, in_spec;
     /// The file that contains the password of the `flin-operator` user. This user has all
     /// permissions and cannot be changed by ACL commands. The user exists only while the file
     /// exists.

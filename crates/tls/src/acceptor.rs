@@ -56,6 +56,7 @@ impl Acceptor {
 
     async fn handshake(&self, tcp: TcpStream) -> Result<Stream, Refusal> {
         let _in_progress = self.in_progress.acquire().await;
+        let local = tcp.local_addr().map_err(|error| Refusal::of(&error))?.ip();
         let hello = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), Socket(tcp)).await;
         let hello = hello.map_err(|error| Refusal::of(&error))?;
 
@@ -66,7 +67,8 @@ impl Acceptor {
             tokio::task::yield_now().await;
             let current = self.tls.current();
             let certificates = current.certificates.as_ref().ok_or(Refusal::Off)?;
-            hello.into_stream(certificates.server(self.protocol))
+            let public = self.tls.public_for(hello.client_hello().server_name(), local);
+            hello.into_stream(certificates.server(self.protocol, public.as_deref()))
         };
 
         match rest.into_fallible().await {

@@ -10,7 +10,7 @@ use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, ServerConfig};
 
 use crate::pem::roots;
-use crate::{CA_FILE, Error, Mode, Pem, inspect};
+use crate::{CA_FILE, Error, Mode, Pem, PublicCertificate, inspect};
 
 /// The ALPN protocol name for HTTP/2, which gRPC clients require.
 pub(crate) const HTTP2: &[u8] = b"h2";
@@ -46,8 +46,7 @@ pub struct Certificates {
     pub(crate) pem: Pem,
     /// The client configuration for connections to other nodes.
     pub(crate) client: ClientConfig,
-    text: Arc<ServerConfig>,
-    grpc: Arc<ServerConfig>,
+    ports: ClientPorts,
     peer: Arc<ServerConfig>,
 }
 
@@ -55,11 +54,7 @@ impl Certificates {
     pub(crate) fn new(pem: Pem) -> Result<Certificates, Error> {
         pem.check()?;
         let identity = Arc::new(SingleCertAndKey::from(pem.certified_key()?));
-
-        let text =
-            ServerConfig::builder().with_no_client_auth().with_cert_resolver(identity.clone());
-        let mut grpc = text.clone();
-        grpc.alpn_protocols = vec![HTTP2.to_vec()];
+        let ports = ClientPorts::new(identity.clone());
 
         let mut peer = ServerConfig::builder()
             .with_client_cert_verifier(pem.peer_verifier()?)
@@ -82,8 +77,7 @@ impl Certificates {
             ca_expiry: ca_expiries.fold(SystemTime::UNIX_EPOCH, SystemTime::max),
             pem,
             client,
-            text: Arc::new(text),
-            grpc: Arc::new(grpc),
+            ports,
             peer: Arc::new(peer),
         })
     }
@@ -93,11 +87,34 @@ impl Certificates {
         self.valid.contains(&SystemTime::now())
     }
 
-    pub(crate) fn server(&self, protocol: Protocol) -> Arc<ServerConfig> {
+    /// Returns the configuration for a handshake. The `public` certificate replaces the node's own
+    /// certificate on all ports except the peer port.
+    pub(crate) fn server(
+        &self,
+        protocol: Protocol,
+        public: Option<&PublicCertificate>,
+    ) -> Arc<ServerConfig> {
+        let ports = public.map_or(&self.ports, |public| &public.ports);
         match protocol {
-            Protocol::Text => self.text.clone(),
-            Protocol::Grpc => self.grpc.clone(),
+            Protocol::Text => ports.text.clone(),
+            Protocol::Grpc => ports.grpc.clone(),
             Protocol::Peer => self.peer.clone(),
         }
+    }
+}
+
+/// The configurations that present one certificate on the client ports. They never ask for a client
+/// certificate.
+pub(crate) struct ClientPorts {
+    text: Arc<ServerConfig>,
+    grpc: Arc<ServerConfig>,
+}
+
+impl ClientPorts {
+    pub(crate) fn new(identity: Arc<SingleCertAndKey>) -> ClientPorts {
+        let text = ServerConfig::builder().with_no_client_auth().with_cert_resolver(identity);
+        let mut grpc = text.clone();
+        grpc.alpn_protocols = vec![HTTP2.to_vec()];
+        ClientPorts { text: Arc::new(text), grpc: Arc::new(grpc) }
     }
 }

@@ -16,6 +16,10 @@ pub const KEY_FILE: &str = "tls.key";
 pub const CA_FILE: &str = "ca.crt";
 /// The file with the TLS mode: `off`, `optional` or `required`.
 pub const MODE_FILE: &str = "mode";
+/// The default file name of the public certificate.
+pub const PUBLIC_CERTIFICATE_FILE: &str = "public.crt";
+/// The default file name of the public certificate's private key.
+pub const PUBLIC_KEY_FILE: &str = "public.key";
 
 /// The maximum file size. It equals the size limit of a Kubernetes Secret, and is several times the
 /// size of a bundle of all public CAs.

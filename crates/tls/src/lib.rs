@@ -4,6 +4,7 @@
 //! A node has a [`NodeTls`], which tracks the files in a directory, and an [`Acceptor`] for each
 //! port. Clients and nodes connect with a [`Connector`]. Acceptors and connectors pick up the
 //! current certificates on every handshake, so renewing a certificate does not require a restart.
+//! Clients that connect by a public name can receive a separate [`PublicCertificate`].
 //! An [`Authority`] issues certificates. Every gRPC connection, with or without TLS, is created
 //! from [`grpc_endpoint`].
 
@@ -18,6 +19,7 @@ mod identity;
 mod mode;
 mod node;
 mod pem;
+mod public;
 mod refusal;
 mod socket;
 mod stream;
@@ -27,11 +29,14 @@ pub use authority::{Authority, valid_for};
 pub use configuration::{Certificates, Configuration, Protocol};
 pub use connector::{Connector, host_of};
 pub use error::Error;
-pub use files::{CA_FILE, CERTIFICATE_FILE, KEY_FILE, MODE_FILE};
+pub use files::{
+    CA_FILE, CERTIFICATE_FILE, KEY_FILE, MODE_FILE, PUBLIC_CERTIFICATE_FILE, PUBLIC_KEY_FILE,
+};
 pub use grpc::{FRAME_BYTES_MAX, grpc_endpoint};
 pub use identity::Identity;
 pub use mode::Mode;
 pub use node::NodeTls;
 pub use pem::{CertificateInfo, Pem, inspect, install_provider, read_ca_file};
+pub use public::{PublicCertificate, PublicSettings};
 pub use refusal::{Refusal, explain};
 pub use stream::Stream;

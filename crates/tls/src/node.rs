@@ -1,12 +1,16 @@
 //! A node's TLS configuration, which tracks the files in a directory.
 
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use tokio::sync::watch;
 
-use crate::{CERTIFICATE_FILE, Certificates, Configuration, Error, KEY_FILE, MODE_FILE, Mode, Pem};
+use crate::{
+    CERTIFICATE_FILE, Certificates, Configuration, Error, KEY_FILE, MODE_FILE, Mode, Pem,
+    PublicCertificate, PublicSettings,
+};
 
 /// A node's TLS configuration, which is shared between clones. In the default value, TLS is
 /// permanently off.
@@ -19,6 +23,8 @@ struct Shared {
     directory: Option<PathBuf>,
     current: ArcSwap<Configuration>,
     modes: watch::Sender<Mode>,
+    public_settings: OnceLock<PublicSettings>,
+    public: ArcSwapOption<PublicCertificate>,
 }
 
 impl NodeTls {
@@ -82,6 +88,59 @@ impl NodeTls {
         self.0.current.store(Arc::new(Configuration { mode, certificates }));
         self.0.modes.send_replace(mode);
         Ok(true)
+    }
+
+    /// Loads the public certificate.
+    ///
+    /// # Errors
+    /// Fails if a file is missing or not usable.
+    ///
+    /// # Panics
+    /// Panics if it is called twice.
+    pub fn with_public(self, settings: PublicSettings) -> Result<NodeTls, Error> {
+        self.0.public_settings.set(settings).expect("a node has only one public certificate");
+        self.reload_public()?;
+        Ok(self)
+    }
+
+    /// Reads the public certificate again and returns whether it changed. This is separate from
+    /// [`NodeTls::reload`], so that a problem with one certificate never delays the renewal of the
+    /// other.
+    ///
+    /// # Errors
+    /// Fails if a file is missing or not usable. The certificate is left unchanged in that case.
+    pub fn reload_public(&self) -> Result<bool, Error> {
+        let Some(settings) = self.0.public_settings.get() else { return Ok(false) };
+        let old = self.public();
+        let new = settings.read(old.as_ref())?;
+        if new.as_ref().map(Arc::as_ptr) == old.as_ref().map(Arc::as_ptr) {
+            return Ok(false);
+        }
+
+        // Never replace a valid certificate with one that is not currently valid.
+        if let (Some(old), Some(new)) = (&old, &new)
+            && old.check_validity().is_ok()
+        {
+            new.check_validity()?;
+        }
+        self.0.public.store(new);
+        Ok(true)
+    }
+
+    /// Returns the current public certificate, if there is one.
+    pub fn public(&self) -> Option<Arc<PublicCertificate>> {
+        self.0.public.load_full()
+    }
+
+    /// Returns the public certificate if it is meant for a client that sent `server_name` and
+    /// connected to the address `local`.
+    pub(crate) fn public_for(
+        &self,
+        server_name: Option<&str>,
+        local: IpAddr,
+    ) -> Option<Arc<PublicCertificate>> {
+        let settings = self.0.public_settings.get()?;
+        self.public().filter(|public| settings.selects(public, server_name, local))
     }
 
     /// Returns the current configuration.

@@ -34,8 +34,7 @@ impl Pem {
     /// Returns a fingerprint of the certificate and the trust bundle, which is the SHA-256 of their
     /// text in hexadecimal.
     pub fn fingerprint(&self) -> String {
-        let text = format!("{}{}", self.certificate, self.ca).replace('\u{feff}', "");
-        hex::encode(digest(&SHA256, text.as_bytes()))
+        fingerprint(&format!("{}{}", self.certificate, self.ca))
     }
 
     /// Checks that the key belongs to the certificate, and that a node which trusts these CAs would
@@ -117,8 +116,7 @@ impl Pem {
     pub(crate) fn certified_key(&self) -> Result<CertifiedKey, Error> {
         let chain = certificates(CERTIFICATE_FILE, &self.certificate)?;
         let key = private_key(KEY_FILE, &self.key)?;
-        let provider = rustls::crypto::ring::default_provider();
-        CertifiedKey::from_der(chain, key, &provider).map_err(|error| {
+        certified_key(chain, key).map_err(|error| {
             let problem = format!("must be the key of the first certificate in {CERTIFICATE_FILE}");
             Error::invalid(KEY_FILE, format!("{problem} ({error})"))
         })
@@ -191,6 +189,19 @@ pub(crate) fn roots(name: &str, pem: &str) -> Result<Arc<RootCertStore>, Error> 
         roots.add(certificate).map_err(malformed)?;
     }
     Ok(Arc::new(roots))
+}
+
+/// Returns the SHA-256 of `text` without any byte order marks, in hexadecimal.
+pub(crate) fn fingerprint(text: &str) -> String {
+    hex::encode(digest(&SHA256, text.replace('\u{feff}', "").as_bytes()))
+}
+
+/// Combines a chain with a key, which must belong to the first certificate.
+pub(crate) fn certified_key(
+    chain: Vec<CertificateDer<'static>>,
+    key: PrivateKeyDer<'static>,
+) -> Result<CertifiedKey, rustls::Error> {
+    CertifiedKey::from_der(chain, key, &rustls::crypto::ring::default_provider())
 }
 
 pub(crate) fn private_key(name: &str, pem: &str) -> Result<PrivateKeyDer<'static>, Error> {

@@ -64,9 +64,11 @@ pub(crate) fn with_tls_status(routes: Router, tls: NodeTls, metrics: &TlsMetrics
     routes.layer(map_response(move |response: Response| {
         let current = tls.current();
         let fingerprint = current.certificates.as_ref().map(|own| own.fingerprint.clone());
+        let public_fingerprint = tls.public().map(|public| public.fingerprint.clone());
         let headers = [
             ("flin-tls-mode", current.mode.to_string()),
             ("flin-tls-fingerprint", fingerprint.unwrap_or_default()),
+            ("flin-tls-public-fingerprint", public_fingerprint.unwrap_or_default()),
             ("flin-plain-peer-connections", plain_peers.get().to_string()),
         ];
         std::future::ready((headers, response))

@@ -9,6 +9,7 @@ use std::{fs, io};
 
 use flin_engine::data_dir::ROTATIONS_FILE;
 use flin_engine::disk::{if_exists, replace_file_with_mode, sync_dir};
+use flin_tls::Mode;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
@@ -79,8 +80,10 @@ impl Reloader {
 
     fn poll(mut self) -> Reloader {
         let tls = self.reload_tls();
+        let public = self.reload_public_certificate();
         let secrets = self.reload_secrets();
         self.report("tls", tls.err());
+        self.report("public_certificate", public.err());
         self.report("secrets", secrets.err());
         self
     }
@@ -95,11 +98,28 @@ impl Reloader {
         }
     }
 
+    fn reload_public_certificate(&self) -> Result<(), String> {
+        let tls = &self.settings.tls;
+        if tls.reload_public().map_err(|error| error.to_string())? {
+            self.publish_tls();
+        }
+        match tls.public() {
+            None => Ok(()),
+            Some(_) if tls.mode() == Mode::Off => {
+                Err("TLS is off: the public certificate also needs the files in tls_dir".to_owned())
+            }
+            Some(public) => public.check_validity().map_err(|error| error.to_string()),
+        }
+    }
+
     fn publish_tls(&self) {
         let current = self.settings.tls.current();
-        self.metrics.set_configuration(&current);
+        let public = self.settings.tls.public();
+        self.metrics.set_configuration(&current, public.as_deref());
+
+        let public_names = public.map(|public| public.names.join(","));
         let fingerprint = current.certificates.as_ref().map(|own| own.fingerprint.as_str());
-        info!(mode = %current.mode, fingerprint, "TLS configuration loaded");
+        info!(mode = %current.mode, fingerprint, public_names, "TLS configuration loaded");
     }
 
     fn reload_secrets(&mut self) -> Result<(), String> {

@@ -15,7 +15,7 @@ use std::ops::{Deref, DerefMut};
 use std::path::PathBuf;
 
 use flin_settings::{flag_name, variable_name};
-use flin_tls::NodeTls;
+use flin_tls::{NodeTls, PublicSettings};
 
 pub(crate) use document::effective;
 pub(crate) use flin_settings::markdown;
@@ -32,7 +32,7 @@ pub(crate) struct Settings {
     values: flin_settings::Settings,
     /// The contents of the secret files.
     pub secrets: Secrets,
-    /// The contents of `tls_dir`.
+    /// The contents of `tls_dir`, and the public certificate.
     pub tls: NodeTls,
 }
 
@@ -81,6 +81,9 @@ pub(crate) enum SettingsError {
     /// The TLS directory cannot be used.
     #[error("tls_dir")]
     Tls(#[from] flin_tls::Error),
+    /// The public certificate cannot be used.
+    #[error("public_certificate_file")]
+    PublicCertificate(#[source] flin_tls::Error),
     /// A secret file does not exist, and `allow_no_auth` is not set.
     #[error(
         "{key}: {path} does not exist; mount the secret there, or set allow_no_auth = true if \
@@ -108,8 +111,24 @@ impl Settings {
             (Some(directory), Source::Default) => NodeTls::load_if_present(directory)?,
             (Some(directory), _) => NodeTls::load(directory)?,
         };
+        let tls = match public_settings(&values, given) {
+            Some(public) => tls.with_public(public).map_err(SettingsError::PublicCertificate)?,
+            None => tls,
+        };
         Ok(Settings { values, secrets, tls })
     }
+}
+
+/// Returns the settings of the public certificate. Its files must exist unless both have their
+/// default paths.
+fn public_settings(values: &flin_settings::Settings, given: &Given) -> Option<PublicSettings> {
+    let keys = ["public_certificate_file", "public_certificate_key_file"];
+    Some(PublicSettings {
+        certificate_file: values.public_certificate_file.clone()?,
+        key_file: values.public_certificate_key_file.clone(),
+        is_optional: keys.into_iter().all(|key| given.source(key) == Source::Default),
+        serves_without_sni: values.public_certificate_without_sni,
+    })
 }
 
 #[cfg(test)]
@@ -190,6 +209,14 @@ mod tests {
     fn named_secret_file_must_exist_even_with_allow_no_auth() {
         let error = load(&[("client_password_file", "/nowhere/password")]).unwrap_err();
         assert!(matches!(error, SettingsError::Secret { key: "client_password_file", .. }));
+    }
+
+    #[test]
+    fn named_public_certificate_must_exist() {
+        for key in ["public_certificate_file", "public_certificate_key_file"] {
+            let error = load(&[(key, "/nowhere/public")]).unwrap_err();
+            assert!(matches!(error, SettingsError::PublicCertificate(_)), "{key}");
+        }
     }
 
     #[test]

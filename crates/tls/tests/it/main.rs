@@ -1,6 +1,8 @@
 //! Tests TLS directories and handshake limits. The tests in `node/tests/it/processes/tls` cover
 //! whole nodes.
 
+mod public;
+
 use std::fs;
 use std::ops::Range;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

@@ -2,7 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use flin_tls::{Configuration, Mode, Refusal};
+use flin_tls::{Configuration, Mode, PublicCertificate, Refusal};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -39,7 +39,7 @@ impl TlsMetrics {
 
         // Create initial series, because a family without any series is not listed. The node sets
         // the real values before it serves metrics.
-        metrics.set_configuration(&Configuration::default());
+        metrics.set_configuration(&Configuration::default(), None);
         metrics.set_expiry("node", UNIX_EPOCH);
         metrics.set_reload_failed("tls", false);
         metrics.port("resp");
@@ -47,7 +47,11 @@ impl TlsMetrics {
     }
 
     /// Updates the metrics to reflect the configuration in effect.
-    pub(crate) fn set_configuration(&self, configuration: &Configuration) {
+    pub(crate) fn set_configuration(
+        &self,
+        configuration: &Configuration,
+        public: Option<&PublicCertificate>,
+    ) {
         for mode in Mode::ALL {
             self.mode
                 .get_or_create(&[("mode", mode.name())])
@@ -56,6 +60,10 @@ impl TlsMetrics {
         let Some(certificates) = &configuration.certificates else { return self.expiry.clear() };
         self.set_expiry("node", certificates.valid.end);
         self.set_expiry("ca", certificates.ca_expiry);
+        match public {
+            Some(public) => self.set_expiry("public", public.valid.end),
+            None => _ = self.expiry.remove(&[("certificate", "public")]),
+        }
     }
 
     fn set_expiry(&self, certificate: &'static str, time: SystemTime) {

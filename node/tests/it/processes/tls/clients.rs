@@ -17,7 +17,7 @@ use tonic::transport::Channel;
 use super::{Cluster, DAY, TIMEOUT, assert_has, authority, certificate, exchange, start};
 use crate::processes::soak;
 
-const PING: &str = "PING\r\nQUIT\r\n";
+pub(super) const PING: &str = "PING\r\nQUIT\r\n";
 
 async fn node_requiring_tls() -> (Cluster, Pem) {
     let cluster = start(1).await;
@@ -26,7 +26,7 @@ async fn node_requiring_tls() -> (Cluster, Pem) {
     (cluster, pem)
 }
 
-fn channel(connector: &Connector, address: &str) -> Channel {
+pub(super) fn channel(connector: &Connector, address: &str) -> Channel {
     connector.lazy_channel(&grpc_endpoint(address, TIMEOUT).expect("an address"))
 }
 
