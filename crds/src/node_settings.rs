@@ -49,6 +49,11 @@ impl NodeSettings {
         self.0.get(key)
     }
 
+    /// Resets a setting to the node's default.
+    pub fn remove(&mut self, key: &str) {
+        self.0.remove(key);
+    }
+
     /// Returns the keys and values of the settings that are set, in table order.
     pub fn iter(&self) -> impl Iterator<Item = (&'static str, &SettingValue)> {
         in_spec().filter_map(|setting| Some((setting.key, self.0.get(setting.key)?)))

@@ -26,6 +26,13 @@ pub struct Tls {
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: Option<String>,
 
+    /// The name of a Secret with `tls.crt` and `tls.key` for public names, such as one from an ACME
+    /// issuer. Clients that connect by one of those names receive this certificate, and all other
+    /// connections are unaffected. Requires version 0.5.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 253), regex(pattern = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$"))]
+    pub public_secret_name: Option<String>,
+
     /// Additional DNS names and IP addresses for the operator-issued certificate, such as a load
     /// balancer's.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -51,6 +58,7 @@ impl Default for Tls {
         Self {
             mode: TlsMode::Off,
             secret_name: None,
+            public_secret_name: None,
             extra_names: Vec::new(),
             ca_generation: 0,
             ca_grace_seconds: DEFAULT_CA_GRACE_SECONDS,
@@ -99,4 +107,12 @@ pub struct TlsStatus {
     /// When the CA expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_expires_at: Option<Time>,
+
+    /// When the certificate from `spec.tls.publicSecretName` expires.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub public_certificate_expires_at: Option<Time>,
+
+    /// The names that the certificate from `spec.tls.publicSecretName` covers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub public_names: Vec<String>,
 }

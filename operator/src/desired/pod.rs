@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use flin_crds::{Quantity as Amount, Resources, TlsMode, names};
-use flin_tls::{CA_FILE, CERTIFICATE_FILE, KEY_FILE, MODE_FILE};
+use flin_tls::{
+    CA_FILE, CERTIFICATE_FILE, KEY_FILE, MODE_FILE, PUBLIC_CERTIFICATE_FILE, PUBLIC_KEY_FILE,
+};
 use k8s_openapi::api::core::v1::{
     Affinity, Capabilities, ConfigMapVolumeSource, Container, ContainerPort, EnvVar, EnvVarSource,
     HTTPGetAction, LocalObjectReference, ObjectFieldSelector, PodAntiAffinity, PodSecurityContext,
@@ -225,14 +227,16 @@ fn volumes(cluster: &ValidatedCluster, requires_tls: bool) -> Vec<Volume> {
     // them.
     let tls =
         projection(&internal, &[CERTIFICATE_FILE, KEY_FILE, CA_FILE, MODE_FILE], !requires_tls);
+    let public = projection(&internal, &[PUBLIC_CERTIFICATE_FILE, PUBLIC_KEY_FILE], true);
 
     vec![
         config_map(VOLUME_BOOTSTRAP, names::bootstrap_config_map(&cluster.name)),
         config_map(VOLUME_CONFIG, names::config_map(&cluster.name)),
         // Every pod mounts the password and certificate volumes, so that TLS can be enabled without
-        // a restart. Nodes find the files at their default paths, and 0.1.0 nodes ignore them.
+        // a restart. Nodes find the files at their default paths, and older nodes ignore the files
+        // that they do not know.
         projected_volume(VOLUME_SECRETS, passwords, Some(SECRET_FILE_MODE)),
-        projected_volume(VOLUME_TLS, vec![tls], Some(SECRET_FILE_MODE)),
+        projected_volume(VOLUME_TLS, vec![tls, public], Some(SECRET_FILE_MODE)),
     ]
 }
 

@@ -368,6 +368,12 @@ fn plan_pod_config(input: PlanInput<'_>, default_image: &str) -> (PodConfig, Opt
             current.clone_into(&mut pod_config.image);
         }
     }
+
+    // Older nodes do not start with this setting, and all nodes share the configuration file.
+    let in_use = [Version::from_image(&pod_config.image), versions.oldest_running];
+    if in_use.into_iter().flatten().any(|version| version < Version::new(0, 5, 0)) {
+        pod_config.config.remove("public_certificate_without_sni");
+    }
     (pod_config, image_rejection)
 }
 

@@ -22,7 +22,7 @@ use crate::rejection::Rejection;
 use crate::requests::{is_owned_by, patch_params};
 use crate::secrets::{self, ManagedSecret, SecretData, random_password, text};
 use crate::status::{ConditionStatus, StatusInput, with_stalled};
-use crate::tls::{self, InternalSecret, TlsState};
+use crate::tls::{self, InternalSecret, StoredPublicCertificate, TlsState};
 use crate::validate::PasswordSource;
 
 /// The first feature level at which all nodes support TLS.
@@ -199,7 +199,39 @@ impl Pass<'_> {
             reason: reason::NODES_LOADING,
             message: lagging.unwrap_or_else(|| "the nodes are loading new files".to_owned()),
         });
-        Ok(given.and_then(Result::err).or(loading).or(waiting))
+        let public = self.advance_public_certificate(state).await?;
+        Ok(given.and_then(Result::err).or(loading).or(public).or(waiting))
+    }
+
+    /// Copies the certificate from `spec.tls.publicSecretName` into `state`, if it is usable.
+    /// Returns why it is not in use yet.
+    async fn advance_public_certificate(&self, state: &mut TlsState) -> Result<Option<NotReady>> {
+        let name = self.cluster.tls.public_secret_name.as_ref();
+        let Some(name) = name.filter(|_| state.mode != TlsMode::Off) else {
+            state.public = None;
+            return Ok(None);
+        };
+
+        let read = |secret: &Secret| StoredPublicCertificate::from_secret(secret, self.cluster);
+        let public = match self.read_certificate("publicSecretName", name, read).await? {
+            Ok(public) => &*state.public.insert(public),
+            Err(problem) => return Ok(Some(problem)),
+        };
+
+        // Ask in every pass, because a node can be rolled back to a version that ignores the
+        // certificate. Other conditions report the nodes that do not respond.
+        let lags = self.observed.pods.iter().map(|pod| self.describe_public_lag(pod, public));
+        let lag = join_all(lags).await.into_iter().flatten().next();
+        Ok(lag.map(|message| NotReady::new(reason::NODES_LOADING, message)))
+    }
+
+    async fn describe_public_lag(
+        &self,
+        pod: &observe::Pod,
+        public: &StoredPublicCertificate,
+    ) -> Option<String> {
+        let loaded = self.context.nodes.loaded_tls(pod.ip.as_ref()?).await.ok()?;
+        Some(format!("{} {}", pod.name, public.lagging_node(loaded.as_ref())?))
     }
 
     /// Describes the first node that the next step must wait for. A pod that does not exist yet
@@ -229,14 +261,25 @@ impl Pass<'_> {
             return Ok(None);
         };
 
-        let given = match observe::read::<Secret>(self.source(), name.clone()).await? {
-            Some(secret) => tls::given_certificate(&secret, self.cluster, Timestamp::now()),
+        let read = |secret: &Secret| tls::given_certificate(secret, self.cluster, Timestamp::now());
+        self.read_certificate("secretName", name, read).await.map(Some)
+    }
+
+    /// Reads a certificate from the Secret `name`, which this `field` of `spec.tls` refers to.
+    async fn read_certificate<T>(
+        &self,
+        field: &str,
+        name: &str,
+        read: impl FnOnce(&Secret) -> Result<T, String>,
+    ) -> Result<Result<T, NotReady>> {
+        let given = match observe::read::<Secret>(self.source(), name.to_owned()).await? {
+            Some(secret) => read(&secret),
             None => Err("it does not exist: create it".to_owned()),
         };
-        Ok(Some(given.map_err(|problem| NotReady {
+        Ok(given.map_err(|problem| NotReady {
             reason: reason::CERTIFICATE_UNUSABLE,
-            message: format!("Secret {name}, named by spec.tls.secretName, is not used: {problem}"),
-        })))
+            message: format!("Secret {name}, named by spec.tls.{field}, is not used: {problem}"),
+        }))
     }
 
     /// Makes the kubelets update the mounted Secrets immediately. If that fails, they still do so
@@ -274,7 +317,8 @@ impl TlsProgress {
     /// Returns whether the next step is waiting for the nodes to load new files, which takes a few
     /// seconds.
     pub(super) fn is_loading(&self) -> bool {
-        self.state.is_loading
+        let reason = self.waiting.as_ref().map(|waiting| waiting.reason);
+        self.state.is_loading || reason == Some(reason::NODES_LOADING)
     }
 
     /// Adds `tls` and the TLSReady condition to the status, unless the cluster has never had TLS.

@@ -52,10 +52,7 @@ pub fn given_certificate(
     cluster: &ValidatedCluster,
     now: Timestamp,
 ) -> Result<Pem, String> {
-    let file = |key| match text(secret, key) {
-        Some(text) => Ok(format!("{}\n", text.trim_start_matches('\u{feff}'))),
-        None => Err(format!("the key {key} is missing, or is not PEM in UTF-8: add it")),
-    };
+    let file = |key| pem_file(secret, key);
     let pem =
         Pem { certificate: file(CERTIFICATE_FILE)?, key: file(KEY_FILE)?, ca: file(CA_FILE)? };
 
@@ -71,6 +68,14 @@ pub fn given_certificate(
         return Err(format!("add these DNS names to the certificate: {}", missing.join(", ")));
     }
     Ok(pem)
+}
+
+/// Returns the PEM text under `key` in a Secret that the user provides.
+pub(super) fn pem_file(secret: &Secret, key: &str) -> Result<String, String> {
+    match text(secret, key) {
+        Some(text) => Ok(format!("{}\n", text.trim_start_matches('\u{feff}'))),
+        None => Err(format!("the key {key} is missing, or is not PEM in UTF-8: add it")),
+    }
 }
 
 /// Returns the validity period for a certificate that is issued at `now`.

@@ -13,9 +13,11 @@
 mod certificate;
 mod client_pod;
 mod plan;
+mod public;
 mod state;
 
 pub use certificate::{given_certificate, host_names};
 pub use client_pod::connect_pod;
 pub use plan::{Input, advance, lagging_node};
+pub use public::StoredPublicCertificate;
 pub use state::{InternalSecret, TlsState};

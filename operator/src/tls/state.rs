@@ -2,13 +2,17 @@
 //! stored in the same object, so that a single write both takes a step and records it.
 
 use flin_crds::{TlsMode, TlsStatus, names};
-use flin_tls::{CA_FILE, CERTIFICATE_FILE, KEY_FILE, MODE_FILE, Mode, Pem};
+use flin_tls::{
+    CA_FILE, CERTIFICATE_FILE, KEY_FILE, MODE_FILE, Mode, PUBLIC_CERTIFICATE_FILE, PUBLIC_KEY_FILE,
+    Pem,
+};
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::certificate::expiry;
+use super::public::StoredPublicCertificate;
 use crate::secrets::{SecretData, text};
 
 /// The key that holds the complete state as JSON. Pods mount the other keys, which are derived from
@@ -56,6 +60,9 @@ pub struct TlsState {
     pub is_available: bool,
     /// The operator's newest CA.
     pub authority: Option<StoredAuthority>,
+    /// The certificate for clients that connect by a public name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub public: Option<StoredPublicCertificate>,
 }
 
 /// A CA that the operator generated.
@@ -126,15 +133,29 @@ impl TlsState {
         }
         let Pem { certificate, key, ca } = self.pem();
         let mode = self.node_mode().to_string();
-        [(CERTIFICATE_FILE, certificate), (KEY_FILE, key), (CA_FILE, ca), (MODE_FILE, mode)].into()
+        let mut files = SecretData::from([
+            (CERTIFICATE_FILE, certificate),
+            (KEY_FILE, key),
+            (CA_FILE, ca),
+            (MODE_FILE, mode),
+        ]);
+        if let Some(public) = &self.public {
+            files.insert(PUBLIC_CERTIFICATE_FILE, public.certificate.clone());
+            files.insert(PUBLIC_KEY_FILE, public.key.clone());
+        }
+        files
     }
 
     pub(crate) fn status(&self) -> TlsStatus {
+        let public = self.public.as_ref();
+        let public_expiry = public.and_then(|public| expiry(&public.certificate));
         TlsStatus {
             mode: self.mode,
             available: self.is_available,
             certificate_expires_at: expiry(&self.certificate).map(Time),
             ca_expires_at: self.issuer_expiry().map(Time),
+            public_certificate_expires_at: public_expiry.map(Time),
+            public_names: public.map(|public| public.names.clone()).unwrap_or_default(),
         }
     }
 }

@@ -25,6 +25,7 @@ mod older_nodes;
 mod operations;
 mod pod_monitor;
 mod pods;
+mod public_certificate;
 mod raft_groups;
 mod refusal;
 mod rolling;

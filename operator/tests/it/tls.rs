@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use crate::fake_api_server::Fault;
 use crate::test_cluster::{SECRET, SERVICE, STATEFULSET, TestCluster, pod_path};
 
-const DAY: Duration = Duration::from_secs(86_400);
+pub const DAY: Duration = Duration::from_secs(86_400);
 const NAMES: [&str; 4] = [
     "demo.flin.svc",
     "demo-nodes.flin.svc",
@@ -27,7 +27,7 @@ pub fn secret_path(name: &str) -> String {
 }
 
 impl TestCluster {
-    fn with_tls(tls: Value) -> Self {
+    pub fn with_tls(tls: Value) -> Self {
         Self::with_spec(json!({"storage": {"size": "2Gi"}, "tls": tls}))
     }
 
@@ -46,7 +46,7 @@ impl TestCluster {
         String::from_utf8(bytes.0).expect("it is text")
     }
 
-    fn node_files(&self) -> Pem {
+    pub fn node_files(&self) -> Pem {
         let [certificate, key, ca] =
             ["tls.crt", "tls.key", "ca.crt"].map(|key| self.secret_text("demo-internal", key));
         Pem { certificate, key, ca }
@@ -58,7 +58,7 @@ impl TestCluster {
 
     /// Makes these nodes load the Secret, then reconciles until the operator can make no more
     /// progress.
-    async fn load(&self, ordinals: &[usize]) {
+    pub async fn load(&self, ordinals: &[usize]) {
         ordinals.iter().for_each(|ordinal| self.load_node(*ordinal, 0));
         self.passes(3).await;
     }
@@ -66,7 +66,8 @@ impl TestCluster {
     fn load_node(&self, ordinal: usize, plain_peer_connections: u64) {
         let mode = self.node_mode().parse().expect("it is a mode");
         let fingerprint = self.node_files().fingerprint();
-        let loaded = LoadedTls { mode, fingerprint, plain_peer_connections };
+        let loaded =
+            LoadedTls { mode, fingerprint, public_fingerprint: None, plain_peer_connections };
         self.nodes
             .tls
             .lock()
@@ -74,7 +75,7 @@ impl TestCluster {
             .insert(format!("10.0.0.{}", ordinal + 1), loaded);
     }
 
-    fn give(&self, Pem { certificate, key, ca }: &Pem) {
+    pub fn give(&self, Pem { certificate, key, ca }: &Pem) {
         let [certificate, key, ca] =
             [certificate, key, ca].map(|pem| ByteString(pem.clone().into()));
         let data = json!({"tls.crt": certificate, "tls.key": key, "ca.crt": ca});
@@ -86,7 +87,7 @@ fn trusts(node: &Pem, peer: &Pem) -> bool {
     Pem { ca: node.ca.clone(), ..peer.clone() }.check().is_ok()
 }
 
-fn authority(name: &str) -> Authority {
+pub fn authority(name: &str) -> Authority {
     Authority::generate(name, valid_for(DAY)).expect("the name is valid")
 }
 
