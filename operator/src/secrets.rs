@@ -90,7 +90,7 @@ impl ManagedSecret {
         Self { more_labels, ..self }
     }
 
-    /// Sets the annotations from the spec. The next write removes those of an earlier spec.
+    /// Sets the annotations from the spec. The next write also removes outdated annotations.
     pub(crate) fn with_annotations(self, annotations: &Annotations) -> Self {
         Self { annotations: Some(annotations.clone()), ..self }
     }
