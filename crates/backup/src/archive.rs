@@ -113,6 +113,11 @@ impl<'a> Archiver<'a> {
         }
     }
 
+    /// Returns the id of the cluster whose log is being archived, once a round has found a backup.
+    pub fn cluster_id(&self) -> Option<&str> {
+        self.current.as_ref().map(|archive| archive.backup.cluster_id.as_str())
+    }
+
     fn continue_newest(&mut self, is_first_round: bool) -> Result<u64> {
         let Positions { cluster_id, time_ms, .. } = self.source.positions()?;
         let names = self.repository.names(&Selection::for_cluster(&cluster_id))?;

@@ -11,7 +11,7 @@ pub type Result<T> = std::result::Result<T, Error>;
 /// The reason why a backup could not be written, read or restored.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The store or a disk failed.
+    /// The store failed.
     #[error("cannot {act}: {reason}")]
     Storage {
         /// The action that was attempted.
@@ -19,7 +19,10 @@ pub enum Error {
         /// The reason why the action failed.
         reason: String,
     },
-    /// The engine that is being backed up failed.
+    /// The scratch directory cannot be used.
+    #[error("cannot create a scratch folder: {0}")]
+    Scratch(std::io::Error),
+    /// The engine that is being backed up, or the engine in the scratch directory, failed.
     #[error("cannot {}: {}", .0.act, .0.source)]
     Engine(EngineError),
     /// The cluster cannot serve the request at the moment.
@@ -72,6 +75,9 @@ pub enum Error {
          earlier time into another cluster"
     )]
     StandbyDiverged(PartitionId),
+    /// The archive is intact, but has no log that continues from a standby's data.
+    #[error("{0}")]
+    Discontinued(String),
     /// The key is wrong or missing, or was given for an unencrypted backup.
     #[error("{0}")]
     Key(String),
@@ -95,10 +101,17 @@ impl Error {
             Error::Damaged { .. }
                 | Error::ReplayDiffers { .. }
                 | Error::StandbyDiverged(_)
+                | Error::Discontinued(_)
                 | Error::Key(_)
                 | Error::KeyChanged(_)
                 | Error::Refused(_)
         )
+    }
+
+    /// Returns whether the error means that the archive cannot bring a standby any further,
+    /// whatever the user corrects.
+    pub fn ends_archive(&self) -> bool {
+        matches!(self, Error::Damaged { .. } | Error::Discontinued(_))
     }
 
     pub(crate) fn storage(act: impl Display, reason: impl Display) -> Error {

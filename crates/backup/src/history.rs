@@ -76,7 +76,7 @@ impl Fork {
 
 /// Returns the error for a standby whose source has a different history.
 pub(crate) fn rolled_back() -> Error {
-    Error::Refused(
+    Error::Discontinued(
         "the source was rolled back, and its log does not continue what the standby has".into(),
     )
 }

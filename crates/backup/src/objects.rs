@@ -63,6 +63,14 @@ pub(crate) struct LogSpan {
     pub chunks: Vec<ChunkName>,
 }
 
+impl LogSpan {
+    /// Returns whether the span starts with the log's first chunk and skips no sequence number.
+    fn has_every_chunk(&self) -> bool {
+        self.chunks.first().is_some_and(|first| first.sequence == 0)
+            && self.chunks.windows(2).all(|pair| pair[1].sequence <= pair[0].sequence + 1)
+    }
+}
+
 /// Returns the position and time of each checkpoint in `chunks`. Checkpoints that a wrong clock
 /// dated in the future are excluded, because they lack writes from before their claimed time. Such
 /// checkpoints can be recognized because the time jumps forward before them and back again after
@@ -203,6 +211,15 @@ impl<'a> Objects<'a> {
             [ceilings.len(), ends.len()] == [reached.len(); 2]
                 && ends.iter().zip(&reached).all(|(end, reached)| end.index <= *reached)
         };
-        checkpoint.filter(is_reached).ok_or_else(incomplete)
+        checkpoint.filter(is_reached).ok_or_else(|| {
+            if span.known.is_empty() || !span.has_every_chunk() {
+                return incomplete();
+            }
+            Error::Discontinued(
+                "the archive has no log between the standby's data and the next backup, because \
+                 retention deleted it, the archiver was stopped, or the source was rolled back"
+                    .into(),
+            )
+        })
     }
 }

@@ -10,6 +10,7 @@ use crate::progress::Progress;
 use crate::store::Store;
 
 /// The backups in a store.
+#[derive(Clone)]
 pub struct Repository {
     /// The store that holds the backups.
     pub store: Arc<dyn Store>,

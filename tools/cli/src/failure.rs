@@ -168,6 +168,18 @@ pub(crate) enum Failure {
     /// A backup could not be written, read or restored.
     #[error(transparent)]
     Backup(#[from] flin_backup::Error),
+    /// A forced promotion could not apply the archive, for a reason that the user can correct.
+    #[error(
+        "{0}\nthe standby was not promoted: correct this and run the command again, or add \
+         --skip-store to give up the archived writes that the standby lacks"
+    )]
+    NotPromoted(flin_backup::Error),
+    /// A promotion has reached its time limit.
+    #[error(
+        "the promotion timed out while waiting for {waiting}\nrun the command again, with a longer \
+         --timeout if necessary"
+    )]
+    PromotionTimeout { waiting: String },
     /// A benchmark ran, but none of its requests got a reply.
     #[error("no request was answered\nthe errors above say why")]
     Unanswered,
@@ -278,8 +290,9 @@ impl Failure {
             | Failure::WrongPort { .. }
             | Failure::Password { .. }
             | Failure::Invalid(_) => 2,
-            Failure::Backup(error) if error.is_transient() => 1,
-            Failure::Backup(_) => 65,
+            Failure::Backup(error) | Failure::NotPromoted(error) if error.is_transient() => 1,
+            Failure::Backup(_) | Failure::NotPromoted(_) => 65,
+            Failure::PromotionTimeout { .. } => 1,
             Failure::Unhealthy(_) => 10,
             Failure::Refused(_)
             | Failure::NotFinalized(_)

@@ -28,9 +28,7 @@ pub(crate) struct Scratch<'a> {
 
 impl<'a> Scratch<'a> {
     pub fn create(parent: &Path, progress: &'a Progress) -> Result<Self> {
-        let directory = TempDir::with_prefix_in("flin-restore-", parent);
-        let directory =
-            directory.map_err(|error| Error::storage("create a scratch folder", error))?;
+        let directory = TempDir::with_prefix_in("flin-restore-", parent).map_err(Error::Scratch)?;
         let options = RocksOptions {
             block_cache_bytes: 32 << 20,
             write_buffer_bytes: 16 << 20,

@@ -1,5 +1,7 @@
 //! Loads a backup's snapshots into a standby.
 
+use std::time::Instant;
+
 use flin_data::restore::Row;
 use flin_data::standby::{Role, StandbyPhase, StandbyStatus, StandbyWrite};
 use flin_storage::ids::FeatureLevel;
@@ -13,12 +15,26 @@ use crate::format::manifest::{Manifest, Snapshot};
 use crate::format::payload::SnapshotPart;
 use crate::objects::{Objects, part_path};
 use crate::progress::Progress;
+use crate::restore::{Log, Scratch};
+
+/// The pause before a backup that failed its verification is read again, as a multiple of the time
+/// that the verification took. A missing object may still arrive in a replicated bucket.
+const VERIFY_PAUSE_FACTOR: u32 = 4;
+
+/// A backup that could not be read in full.
+pub(super) struct UnreadableBackup {
+    id: String,
+    reason: String,
+    retry_at: Instant,
+}
 
 impl<'a> Follower<'a> {
-    /// Loads the newest backup, or resumes loading it, and then runs the first round.
-    pub(super) fn load_newest(&mut self) -> Result<()> {
+    /// Loads the newest backup, or resumes loading it, and then runs the first round. `role` is the
+    /// role of the standby's first partition.
+    pub(super) fn load_newest(&mut self, role: &Role) -> Result<()> {
         let own_id = Partitions::of(self.target)?.cluster_id;
-        let backup = &self.backups.newest(self.cluster_id.as_deref(), &own_id)?;
+        let source = self.source_to_load(role)?;
+        let backup = &self.backups.newest(source.as_deref(), &own_id)?;
         let (partitions, phases) = self.begin(backup)?;
         self.target.adopt_key_families(&backup.key_families)?;
 
@@ -40,13 +56,29 @@ impl<'a> Follower<'a> {
         self.follow_log(&partitions, &cursor, backup, span).map(drop)
     }
 
+    /// Returns the id of the cluster whose backup the standby should load, if that is known. The
+    /// store may also contain backups of other clusters.
+    fn source_to_load(&mut self, role: &Role) -> Result<Option<String>> {
+        if self.cluster_id.is_some() {
+            return Ok(self.cluster_id.clone());
+        }
+        let Role::Standby(standby) = role else {
+            return Ok(role.successor().map(|id| id.to_string()));
+        };
+
+        // Starting a load erases the cursor, but the standby's id identifies the backup.
+        let backups = self.backups.of_all_clusters()?;
+        let begun = backups.iter().find(|backup| standby_id(backup) == standby.id);
+        Ok(begun.map(|backup| backup.cluster_id.clone()).or(self.loading_from.clone()))
+    }
+
     /// Empties the partitions that have not started loading `backup`, and returns the phases of all
     /// partitions.
     pub(super) fn begin(
         &mut self,
         backup: &Manifest,
     ) -> Result<(Partitions<'a>, Vec<StandbyPhase>)> {
-        let partitions = Partitions::of(self.target)?.with_id(xxh3_64(backup.id.as_bytes()).max(1));
+        let partitions = Partitions::of(self.target)?.with_id(standby_id(backup));
         check_compatible(backup, &partitions)?;
         let objects = self.backups.open(backup)?;
         let statuses = partitions.inquire()?;
@@ -60,7 +92,9 @@ impl<'a> Follower<'a> {
             self.verify(backup, &objects)?;
         }
 
-        (self.current, self.moment) = (None, None);
+        self.current = None;
+        self.moment = None;
+        self.loading_from = Some(backup.cluster_id.clone());
         partitions.step(FIRST_PARTITION, StandbyWrite::Begin { replaces: replaced[0] })?;
         let phases = partitions.map(|partition| {
             let replaces = replaced[usize::from(partition.0)];
@@ -69,22 +103,42 @@ impl<'a> Follower<'a> {
         Ok((partitions, phases))
     }
 
-    /// Reads `backup` in full, so that the standby never discards its data for a backup that turns
-    /// out to be unreadable.
+    /// Checks that `backup` can be loaded, so that the standby never discards its data in vain.
     fn verify(&mut self, backup: &Manifest, objects: &Objects<'_>) -> Result<()> {
-        if let Some((_, reason)) = self.unreadable.as_ref().filter(|(id, _)| *id == backup.id) {
-            return Err(Error::Refused(reason.clone()));
+        let started = Instant::now();
+        let is_recent = |last: &&UnreadableBackup| last.id == backup.id && started < last.retry_at;
+        if let Some(unreadable) = self.unreadable.as_ref().filter(is_recent) {
+            return Err(Error::Discontinued(unreadable.reason.clone()));
         }
 
-        // Do not report progress. It would look like a load, during which a promotion is not
-        // possible.
-        let verified =
-            self.repository.decode_all(backup, objects, &self.repository.progress.detached());
+        let verified = self.rehearse_load(backup, objects);
         if let Some(error) = verified.as_ref().err().filter(|error| !error.is_transient()) {
-            self.unreadable = Some((backup.id.clone(), error.to_string()));
+            self.unreadable = Some(UnreadableBackup {
+                id: backup.id.clone(),
+                reason: error.to_string(),
+                retry_at: Instant::now() + started.elapsed() * VERIFY_PAUSE_FACTOR,
+            });
         }
         verified
     }
+
+    /// Decodes all objects of `backup`, and checks that the log of its first round fits in the
+    /// scratch directory.
+    fn rehearse_load(&self, backup: &Manifest, objects: &Objects<'_>) -> Result<()> {
+        // Do not report progress. It would look like a load, during which a promotion is not
+        // possible.
+        self.repository.decode_all(backup, objects, &self.repository.progress.detached())?;
+
+        let span = logs::next_span(&Cursor::at_snapshots(backup), backup, objects.chunks()?);
+        let span = span.ok_or_else(|| objects.incomplete())?;
+        let scratch = Scratch::create(self.scratch, &self.repository.progress)?;
+        Log::download(&scratch, (objects, backup), &span, backup.time_ms, |_, _| {}).map(drop)
+    }
+}
+
+/// Returns the id of a standby that starts from `backup`.
+fn standby_id(backup: &Manifest) -> u64 {
+    xxh3_64(backup.id.as_bytes()).max(1)
 }
 
 fn check_compatible(backup: &Manifest, standby: &Partitions<'_>) -> Result<()> {

@@ -20,24 +20,60 @@ const ROUND_CHUNKS: usize = 32;
 const OVERLAP_CHUNKS: u64 = 100;
 /// How far the standby must fall behind before an unreadable manifest is reported. The manifest may
 /// belong to an old backup, in which case it is harmless.
-const STALLED_MS: u64 = 60_000;
+pub(super) const STALLED_MS: u64 = 60_000;
+/// How far a backup must be ahead of the standby before the standby stops waiting for an archiver
+/// to reach it. This is twice the longest interval that a FlinBackupSchedule allows.
+const ARCHIVER_SILENCE_MS_MAX: u64 = 600_000;
 
 /// A cache of the information about the source's backups that every round needs.
 pub(super) struct Backups<'a> {
     repository: &'a Repository,
-    names: Vec<(String, String)>,
-    /// The manifests of the backups in `names`, provided that they can all be read.
-    catalog: Catalog,
+    of_source: CachedCatalog,
+    of_all_clusters: CachedCatalog,
     /// The most recently opened backup, which is cached because deriving its key is slow.
     open: Option<(String, Arc<Objects<'a>>)>,
     /// The newest backup whose log contains new data.
     newest_with_news: Option<Manifest>,
 }
 
+/// The manifests of a list of backups, which are read again only when the list changes.
+#[derive(Default)]
+struct CachedCatalog {
+    names: Vec<(String, String)>,
+    catalog: Catalog,
+}
+
+impl CachedCatalog {
+    fn update(&mut self, repository: &Repository, names: Vec<(String, String)>) -> Result<()> {
+        if names != self.names {
+            self.catalog = repository.read_catalog(&names)?;
+            self.names = names;
+        }
+        Ok(())
+    }
+}
+
 impl<'a> Backups<'a> {
     pub fn new(repository: &'a Repository) -> Self {
-        let (names, catalog, open, newest_with_news) = Default::default();
-        Backups { repository, names, catalog, open, newest_with_news }
+        Backups {
+            repository,
+            of_source: CachedCatalog::default(),
+            of_all_clusters: CachedCatalog::default(),
+            open: None,
+            newest_with_news: None,
+        }
+    }
+
+    /// Returns the readable backups of all clusters in the store, oldest first.
+    pub fn of_all_clusters(&mut self) -> Result<&[Manifest]> {
+        let names = self.repository.names(&Selection::default())?;
+        self.of_all_clusters.update(self.repository, names)?;
+        Ok(&self.of_all_clusters.catalog.backups)
+    }
+
+    /// Returns the source's newest backup as of the last round, without accessing the store.
+    pub fn newest_known(&self) -> Option<&Manifest> {
+        self.of_source.catalog.backups.iter().rfind(|backup| !backup.is_from_future(now_ms()))
     }
 
     /// Returns the newest backup of the cluster with the `wanted` id. If no id is given, uses the
@@ -64,7 +100,7 @@ impl<'a> Backups<'a> {
         // List the newest backup first, because once its log is being extended, the older logs are
         // complete.
         let mut news = Vec::new();
-        for backup in self.catalog.backups.iter().rev() {
+        for backup in self.of_source.catalog.backups.iter().rev() {
             let is_current = backup.id == cursor.backup_id;
             if backup.time_ms < cursor.backup_time_ms || backup.is_from_future(now_ms()) {
                 continue;
@@ -73,8 +109,12 @@ impl<'a> Backups<'a> {
             let from = if is_current { cursor.resume_sequence } else { 0 };
             let objects = self.repository.open_without_key(&backup.cluster_id, &backup.id);
             let chunks = objects.chunks_from(from.saturating_sub(OVERLAP_CHUNKS))?;
+
+            // Leave a new backup alone while an archiver may still extend the older log up to it.
             let is_extended = chunks.iter().any(|chunk| chunk.time_ms > Some(backup.time_ms));
-            let span = next_span(cursor, backup, chunks).filter(|_| is_current || is_extended);
+            let is_far_ahead = backup.time_ms > cursor.time_ms + ARCHIVER_SILENCE_MS_MAX;
+            let is_due = is_current || is_extended || is_far_ahead;
+            let span = next_span(cursor, backup, chunks).filter(|_| is_due);
             news.extend(span.map(|span| (backup.clone(), span)));
         }
 
@@ -91,6 +131,11 @@ impl<'a> Backups<'a> {
         self.newest_with_news.clone().filter(|backup| backup.time_ms > cursor.time_ms)
     }
 
+    /// Returns whether the last call to [`Backups::new_log_spans`] found none.
+    pub fn has_no_news(&self) -> bool {
+        self.newest_with_news.is_none()
+    }
+
     pub fn open(&mut self, backup: &Manifest) -> Result<Arc<Objects<'a>>> {
         let open = match self.open.take().filter(|(id, _)| *id == backup.id) {
             Some(open) => open,
@@ -102,7 +147,7 @@ impl<'a> Backups<'a> {
     /// Makes the next round reread the manifests, in case a backup was deleted and recreated under
     /// the same name.
     pub fn forget(&mut self) {
-        self.names.clear();
+        self.of_source.names.clear();
     }
 
     fn refresh(&mut self, cluster_id: &str) -> Result<()> {
@@ -114,15 +159,12 @@ impl<'a> Backups<'a> {
                  check the store and its path"
             )));
         }
-        if names != self.names {
-            (self.catalog, self.names) = (self.repository.read_catalog(&names)?, names);
-        }
-        Ok(())
+        self.of_source.update(self.repository, names)
     }
 
     fn check_readable(&mut self) -> Result<()> {
         self.forget();
-        self.catalog.unreadable.pop().map_or(Ok(()), Err)
+        self.of_source.catalog.unreadable.pop().map_or(Ok(()), Err)
     }
 }
 

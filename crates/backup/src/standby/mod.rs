@@ -13,7 +13,8 @@
 //! The invariant is that **the standby can always reach its cursor's cut on its own.** The next
 //! follower or promotion completes that round first. [`load`] initializes the standby from a
 //! backup's snapshots, [`logs`] finds the next piece of the log, and [`promote`] turns the standby
-//! into a regular cluster.
+//! into a regular cluster. In a planned [`switchover`], the standby first asks the source for its
+//! consent to the [`takeover`].
 
 mod cursor;
 mod load;
@@ -21,6 +22,8 @@ mod logs;
 mod partitions;
 mod promote;
 mod round;
+mod switchover;
+mod takeover;
 mod users;
 
 use std::path::Path;
@@ -33,8 +36,12 @@ use crate::error::{Error, Result};
 use crate::format::manifest::Manifest;
 use crate::repository::Repository;
 use cursor::Cursor;
-use logs::Backups;
-use partitions::{FIRST_PARTITION, Partitions};
+use load::UnreadableBackup;
+use logs::{Backups, STALLED_MS};
+use partitions::{FIRST_PARTITION, Partitions, source_role};
+use switchover::SentRequest;
+pub use switchover::Switchover;
+pub use takeover::{Arbiter, force_resume, name_successor};
 use users::UserMirror;
 
 /// The interval at which a standby's ties are renewed from its source.
@@ -54,8 +61,14 @@ pub struct Follower<'a> {
     /// The moment of the last complete round. Unlike `current`, it is kept if the next round fails.
     moment: Option<Moment>,
     reloaded_because: Option<String>,
-    /// The id of the last backup that could not be read in full, and the reason.
-    unreadable: Option<(String, String)>,
+    /// The cluster whose backup this follower last started to load.
+    loading_from: Option<String>,
+    unreadable: Option<UnreadableBackup>,
+    /// Whether the source's first partition was demoted when the standby was last queried.
+    is_source_demoted: bool,
+    /// The cluster that has taken over from the source, if it is not this standby.
+    successor: Option<String>,
+    sent_request: Option<SentRequest>,
     /// The time at which the standby last received its source's ties.
     tied_ms: u64,
 }
@@ -76,15 +89,16 @@ pub enum Round {
     Advanced,
     /// The archive contains nothing new.
     Idle,
-    /// A promotion has started or finished. [`Follower::promote`] completes it.
+    /// A promotion has started or finished, or the source has granted this standby's request to
+    /// take over. [`Follower::promote`] completes the promotion.
     Promoted,
 }
 
 /// The cluster's state, as reported by its first partition.
 enum ClusterState<'a> {
-    NoStandby,
+    NoStandby(Role),
     /// The standby has no round to continue from yet.
-    Loading,
+    Loading(Role),
     Following(Partitions<'a>, Cursor),
     Promoting(Partitions<'a>, Cursor),
     Promoted(Cursor),
@@ -117,7 +131,11 @@ impl<'a> Follower<'a> {
             current: None,
             moment: None,
             reloaded_because: None,
+            loading_from: None,
             unreadable: None,
+            is_source_demoted: false,
+            successor: None,
+            sent_request: None,
             tied_ms: 0,
         }
     }
@@ -132,6 +150,26 @@ impl<'a> Follower<'a> {
     /// backup.
     pub fn reloaded_because(&self) -> Option<&str> {
         self.reloaded_because.as_deref()
+    }
+
+    /// Returns the id of the cluster that has taken over from the source, if it is known to be
+    /// another cluster than this standby.
+    pub fn successor(&self) -> Option<&str> {
+        self.successor.as_deref()
+    }
+
+    /// Returns the source's newest backup, if the last round found one that is ahead of the
+    /// standby.
+    pub fn newer_backup(&self) -> Option<&Manifest> {
+        let moment = self.moment.as_ref()?;
+        let newest = self.backups.newest_known()?;
+        (newest.cluster_id == moment.cluster_id && newest.time_ms > moment.time_ms)
+            .then_some(newest)
+    }
+
+    /// Returns whether the last round found no new log in the archive.
+    pub fn is_idle(&self) -> bool {
+        self.backups.has_no_news()
     }
 
     /// Returns the source's users that the standby rejected, each with the reason.
@@ -163,8 +201,7 @@ impl<'a> Follower<'a> {
     }
 
     /// Completes the round of `cursor`, unless it is already known to be complete. This also clears
-    /// `current`, which makes the next round query the standby. That is necessary because a later
-    /// step may fail after its round has already been decided.
+    /// `current`, because a later step may fail after its round has already been decided.
     fn reach(&mut self, partitions: &Partitions<'a>, cursor: &Cursor) -> Result<()> {
         let complete =
             self.current.take().map(|(partitions, cursor)| (partitions.id, cursor.round));
@@ -175,13 +212,9 @@ impl<'a> Follower<'a> {
     }
 
     fn next_round(&mut self, on_gap: OnGap) -> Result<Round> {
-        let found = match self.current.clone() {
-            Some((partitions, cursor)) => ClusterState::Following(partitions, cursor),
-            None => self.inquire()?,
-        };
-        let (partitions, cursor) = match found {
-            ClusterState::NoStandby | ClusterState::Loading => {
-                return self.load_newest().map(|()| Round::Advanced);
+        let (partitions, cursor) = match self.inquire()? {
+            ClusterState::NoStandby(role) | ClusterState::Loading(role) => {
+                return self.load_newest(&role).map(|()| Round::Advanced);
             }
             ClusterState::Following(partitions, cursor) => (partitions, cursor),
             ClusterState::Promoting(_, cursor) | ClusterState::Promoted(cursor) => {
@@ -191,17 +224,27 @@ impl<'a> Follower<'a> {
         };
 
         let completed = self.reach(&partitions, &cursor);
-        let result = self.advance(partitions, &cursor, completed);
-
-        let may_reload = |error: &Error| on_gap == OnGap::Reload && !error.is_transient();
-        match (result, self.backups.replacement(&cursor)) {
-            (Err(reason), Some(backup)) if may_reload(&reason) => {
-                self.begin(&backup)?;
-                self.reloaded_because = Some(reason.to_string());
-                Ok(Round::Advanced)
-            }
-            (result, _) => result,
+        let result = self.advance(partitions.clone(), &cursor, completed);
+        if on_gap == OnGap::Stop || result.as_ref().is_err_and(Error::is_transient) {
+            return result;
         }
+
+        if let (Err(reason), Some(backup)) = (&result, self.backups.replacement(&cursor)) {
+            self.begin(&backup)?;
+            self.reloaded_because = Some(reason.to_string());
+            return Ok(Round::Advanced);
+        }
+
+        // A demotion in the middle of the archive may have been undone later.
+        let is_behind =
+            matches!(result, Ok(Round::Advanced)) && cursor.time_ms + STALLED_MS < now_ms();
+        if self.is_source_demoted
+            && !is_behind
+            && let Some(round) = self.follow_successor(&partitions, &cursor)?
+        {
+            return Ok(round);
+        }
+        result
     }
 
     /// Periodically renews the standby's ties. A standby runs no cross-partition transactions of
@@ -215,8 +258,15 @@ impl<'a> Follower<'a> {
     }
 
     fn inquire(&mut self) -> Result<ClusterState<'a>> {
-        let partitions = Partitions::of(self.target)?;
+        let known = self.current.as_ref().map(|(partitions, _)| partitions.clone());
+        let partitions = known.map_or_else(|| Partitions::of(self.target), Ok)?;
         let status = partitions.send(FIRST_PARTITION, StandbyWrite::Inquire)?;
+
+        let source_role = source_role(&status)?;
+        let successor = source_role.successor().map(|id| id.to_string());
+        self.successor = successor.filter(|id| *id != partitions.cluster_id);
+        self.is_source_demoted = source_role.demotion_token().is_some();
+
         Ok(match (status.role, status.cursor.map(Cursor::parse).transpose()?) {
             (Role::Standby(standby), Some(cursor)) => match standby.phase {
                 StandbyPhase::Promoting => {
@@ -226,11 +276,12 @@ impl<'a> Follower<'a> {
             },
             (Role::Promoted { .. }, Some(cursor)) => ClusterState::Promoted(cursor),
             (role, _) => {
-                (self.current, self.moment) = (None, None);
+                self.current = None;
+                self.moment = None;
                 if matches!(role, Role::Standby(_)) {
-                    ClusterState::Loading
+                    ClusterState::Loading(role)
                 } else {
-                    ClusterState::NoStandby
+                    ClusterState::NoStandby(role)
                 }
             }
         })

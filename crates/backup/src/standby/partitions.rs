@@ -1,7 +1,7 @@
 //! Sends protocol steps to a standby's partitions.
 
 use flin_data::keys::PartitionState;
-use flin_data::operation::{Refusal, Write};
+use flin_data::operation::{Refusal, Reply, Write};
 use flin_data::restore::RestoreWrite;
 use flin_data::standby::{Role, Standby, StandbyPhase, StandbyStatus, StandbyWrite};
 use flin_storage::ids::{FeatureLevel, PartitionId};
@@ -14,7 +14,8 @@ use crate::parallel;
 /// The partition that decides each round. It is the first to start loading, and the last to open.
 pub(super) const FIRST_PARTITION: PartitionId = PartitionId(0);
 
-/// The partitions of a standby that was initialized from a particular backup.
+/// The partitions of a standby that was initialized from a particular backup, or of a source that
+/// is handing over to its standby.
 #[derive(Clone)]
 pub(super) struct Partitions<'a> {
     target: &'a dyn StandbyTarget,
@@ -61,11 +62,19 @@ impl<'a> Partitions<'a> {
     }
 
     pub fn send(&self, partition: PartitionId, step: StandbyWrite) -> Result<StandbyStatus> {
+        let level = step.feature_level();
         let write = Write::Restore { id: self.id, write: RestoreWrite::Standby(step) };
-        let reply = self.target.restore_in(partition, write)?;
-        if reply == Refusal::NeedsUpgrade.into() {
-            return Err(Error::Refused(Refusal::NeedsUpgrade.to_string()));
-        }
+        let reply = match self.target.restore_in(partition, write)? {
+            Reply::Refused(Refusal::NeedsUpgrade) => {
+                let version = level.version().expect("this version knows its own steps");
+                return Err(Error::Refused(format!(
+                    "this needs version {version} on all nodes: finish the upgrade, and finalize it"
+                )));
+            }
+            Reply::Refused(refusal) => return Err(Error::Unavailable(refusal.to_string())),
+            reply => reply,
+        };
+
         let unknown = || Error::Unavailable(format!("partition {partition} has sent no status"));
         StandbyStatus::from_reply(reply).ok_or_else(unknown)
     }
@@ -92,6 +101,15 @@ impl<'a> Partitions<'a> {
 pub(super) fn source_state(standby: &Standby) -> Result<PartitionState> {
     PartitionState::decode(standby.source.clone())
         .map_err(|error| Error::Refused(format!("use a newer version of this tool: {error}")))
+}
+
+/// Returns the role that the source's partition had at the point that a standby's partition has
+/// reached. A partition that is not a standby counts as following a primary.
+pub(super) fn source_role(status: &StandbyStatus) -> Result<Role> {
+    match &status.role {
+        Role::Standby(standby) => Ok(source_state(standby)?.role),
+        _ => Ok(Role::Primary),
+    }
 }
 
 pub(super) fn standby_changed_error() -> Error {

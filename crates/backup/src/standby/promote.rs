@@ -28,36 +28,22 @@ impl Follower<'_> {
     /// the cluster.
     pub fn has_begun_promotion(&mut self) -> Result<bool> {
         match self.inquire()? {
-            ClusterState::NoStandby => Err(Error::Refused("the cluster is not a standby".into())),
+            ClusterState::NoStandby(_) => {
+                Err(Error::Refused("the cluster is not a standby".into()))
+            }
             found => Ok(matches!(found, ClusterState::Promoting(..) | ClusterState::Promoted(_))),
         }
     }
 
-    /// Returns whether the source had been demoted at the point in time that the standby has
-    /// reached, in which case the standby has all of the source's writes. A point in time before
-    /// `since_ms` does not count, because that demotion may have been rolled back.
-    ///
-    /// # Errors
-    /// Returns any error from the cluster.
-    pub fn has_demotion(&self, since_ms: u64) -> Result<bool> {
-        let recent = self.current.as_ref().filter(|(_, cursor)| cursor.time_ms >= since_ms);
-        let Some((partitions, _)) = recent else { return Ok(false) };
-        let sources = sources(&partitions.inquire()?)?;
-        Ok(sources.iter().all(|source| matches!(source.role, Role::Demoted { .. })))
-    }
-
-    /// Applies the archive up to `time_ms`, as far as it is available. This never discards the
-    /// standby's data.
+    /// Runs one round towards `time_ms`, and returns whether the standby has now applied the
+    /// archive up to that time or to its end. This never discards the standby's data.
     ///
     /// # Errors
     /// Returns the same errors as [`Follower::round`].
-    pub fn catch_up(&mut self, time_ms: u64) -> Result<()> {
-        self.recover()?;
-        while self.current.is_some()
-            && self.next_round(OnGap::Stop)? == Round::Advanced
-            && self.moment.as_ref().is_some_and(|moment| moment.time_ms < time_ms)
-        {}
-        Ok(())
+    pub fn catch_up_once(&mut self, time_ms: u64) -> Result<bool> {
+        let round = self.next_round(OnGap::Stop)?;
+        let has_reached = self.moment.as_ref().is_none_or(|moment| moment.time_ms >= time_ms);
+        Ok(round != Round::Advanced || has_reached)
     }
 
     /// Promotes the standby with the data that it currently has, and returns the moment of that
@@ -78,7 +64,7 @@ impl Follower<'_> {
                 }
                 ClusterState::Promoting(partitions, cursor) => break (partitions, cursor),
                 ClusterState::Promoted(cursor) => return Ok(cursor.moment()),
-                ClusterState::NoStandby | ClusterState::Loading => {
+                ClusterState::NoStandby(_) | ClusterState::Loading(_) => {
                     return Err(Error::Refused(
                         "the cluster is not a standby, or has not loaded a complete backup yet"
                             .into(),

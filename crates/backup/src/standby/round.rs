@@ -43,13 +43,19 @@ impl<'a> Follower<'a> {
         let news = self.backups.new_log_spans(cursor);
         completed?;
 
-        let mut problem = None;
+        let mut problem: Option<Error> = None;
         for (backup, span) in news? {
             match self.follow_log(&partitions, cursor, &backup, span) {
                 Ok(Round::Idle) => {}
                 Err(error) if !error.is_transient() && self.moment.is_some() => {
                     self.backups.forget();
-                    problem = Some(error);
+
+                    // A problem in one log also leaves a gap before the next, so report the first
+                    // problem, unless a later one is something that the user can correct.
+                    problem = match problem {
+                        Some(first) if !first.ends_archive() || error.ends_archive() => Some(first),
+                        _ => Some(error),
+                    };
                 }
                 result => return result,
             }
@@ -167,7 +173,7 @@ fn next_cursor(
     let (name, Checkpoint { ends, users, .. }) = checkpoints.last().expect("a span ends in one");
     let mut both = ends.iter().zip(&last.ends);
     if log.has_restore || both.clone().any(|(new, old)| new.term != old.term) {
-        return Err(Error::Refused(
+        return Err(Error::Discontinued(
             "the source was restored or recovered, so its log does not continue from the standby's \
              data: take a full backup"
                 .into(),
@@ -219,6 +225,7 @@ fn next_cursor(
         forgotten: forgotten.iter().flat_map(|id| [id.started.0, id.nonce]).collect(),
         index_max: log.index_max.max(last.index_max),
         users_path: users.clone(),
+        feature_level: backup.feature_level.0,
         ..last.clone()
     }))
 }

@@ -47,7 +47,13 @@ impl DirectoryStore {
     }
 
     fn storage_error(&self, verb: &str, name: &str, error: &io::Error) -> Error {
-        Error::storage(format!("{verb} {}", self.0.join(name).display()), error)
+        let act = format!("{verb} {}", self.0.join(name).display());
+        match error.kind() {
+            ErrorKind::PermissionDenied => Error::Denied(format!(
+                "cannot {act}: {error}\nrun the command as a user who has access to the store"
+            )),
+            _ => Error::storage(act, error),
+        }
     }
 }
 

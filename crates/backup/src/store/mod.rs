@@ -1,7 +1,9 @@
 //! The stores in which backups are kept.
 
+pub(crate) mod absent;
 #[cfg(feature = "remote")]
 pub(crate) mod cloud;
+pub(crate) mod deadline;
 pub(crate) mod directory;
 
 use bytes::Bytes;

@@ -32,6 +32,13 @@ pub async fn answer(cluster: &Cluster, line: &str) -> String {
     String::from_utf8(output.stdout).expect("text")
 }
 
+/// Runs a `flin` command that must fail and returns its error message.
+pub async fn failure(cluster: &Cluster, line: &str) -> String {
+    let output = run(cluster, line).await;
+    assert!(!output.status.success(), "flin {line}: {output:?}");
+    String::from_utf8(output.stderr).expect("text")
+}
+
 /// Returns the member names, which are the second column of `flin cluster members`.
 async fn member_names(cluster: &Cluster) -> Vec<String> {
     let table = answer(cluster, "cluster members").await;

@@ -113,7 +113,7 @@ async fn standby_inherits_the_families_of_its_source_unless_it_sets_its_own() {
     add_jobs(&redis, "bull:followed:").await;
     demote(&source).await;
     follow_until((&repository, &remote), &mut follower, |follower| {
-        follower.has_demotion(0).unwrap()
+        follower.has_demotion().unwrap()
     });
     block_in_place(|| follower.promote()).unwrap();
 

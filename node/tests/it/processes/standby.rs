@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
-use flin_backup::{Archiver, DirectoryStore, Follower, Repository, Round};
+use flin_backup::{Arbiter, Archiver, DirectoryStore, Follower, Repository, Round};
 use redis::Value;
 use redis::aio::MultiplexedConnection;
 use tokio::task::block_in_place;
 
 use super::backup::{Remote, TRANSFER, connect, send, send_all, start};
-use super::cli::answer;
+use super::cli::{answer, failure};
 use super::cluster::{Cluster, TIMEOUT};
 use super::place::Place;
 use super::version::Version;
@@ -123,7 +123,7 @@ async fn planned_switch_under_load_loses_nothing_and_the_old_source_takes_over_a
     demote(&old).await;
     load.await.unwrap();
     assert_rejects(&old_redis, "is demoted").await;
-    follow_until(archive, &mut follower, |progress| progress.has_demotion(0).unwrap());
+    follow_until(archive, &mut follower, |progress| progress.has_demotion().unwrap());
     block_in_place(|| follower.promote()).unwrap();
     new.launch(2);
 
@@ -137,7 +137,7 @@ async fn planned_switch_under_load_loses_nothing_and_the_old_source_takes_over_a
     follow_until(archive, &mut follower, |_| true);
     send::<()>(&new_redis, &format!("{TRANSFER} {done}")).await;
     demote(&new).await;
-    follow_until(archive, &mut follower, |progress| progress.has_demotion(0).unwrap());
+    follow_until(archive, &mut follower, |progress| progress.has_demotion().unwrap());
     block_in_place(|| follower.promote()).unwrap();
 
     // Every message has a higher ID than all the IDs that the other cluster assigned earlier.
@@ -174,11 +174,10 @@ async fn planned_promotion_does_not_accept_a_reverted_demotion() {
 
     demote(&source).await;
     follow_until((&repository, &remote), &mut follower, |progress| {
-        progress.has_demotion(0).unwrap()
+        progress.has_demotion().unwrap()
     });
     assert!(answer(&source, "cluster status").await.contains("demoted, refuses clients"));
     assert!(answer(&standby, "cluster status").await.contains("standby, refuses clients"));
-    assert!(!follower.has_demotion(u64::MAX).unwrap());
     answer(&source, "cluster demote --undo").await;
     assert!(!answer(&source, "cluster status").await.contains("Role"));
     send::<()>(&redis, "SET late 1").await;
@@ -189,11 +188,47 @@ async fn planned_promotion_does_not_accept_a_reverted_demotion() {
     assert!(!ends_within(Duration::from_secs(1)).await, "it is promoted without the last write");
     demote(&source).await;
     while !ends_within(Duration::from_millis(200)).await {
-        block_in_place(|| Archiver::new(&repository, &remote).round(|gap| panic!("{gap}")))
-            .unwrap();
+        block_in_place(|| {
+            Arbiter::new(&repository, &remote).round(source.id).unwrap();
+            Archiver::new(&repository, &remote).round(|gap| panic!("{gap}")).unwrap();
+        });
     }
     assert_eq!(send::<u8>(&standby_redis, "GET late").await, 1);
 
+    let undo = failure(&source, "cluster demote --undo").await;
+    assert!(undo.contains(&format!("cluster {} has taken over", standby.id)), "{undo}");
+    assert_rejects(&redis, "is demoted").await;
+    answer(&source, "cluster demote --undo --force").await;
+    send::<()>(&redis, "SET forced 1").await;
+
     let again = answer(&standby, "backup promote --force --store absent").await;
     assert!(again.starts_with("promoted with the data as of"), "{again}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn promotion_fails_on_what_the_user_can_correct_and_states_what_it_left_behind() {
+    let (_source, remote, redis) = start(1, PARTITIONS).await;
+    let directory = tempfile::tempdir().unwrap();
+    let (standby, standby_remote, standby_redis) = start_standby(1).await;
+    let repository = encrypted(directory.path());
+    let mut follower = Follower::new(&repository, None, (&standby_remote, None), directory.path());
+    follow_until((&repository, &remote), &mut follower, |_| true);
+
+    let store = directory.path().display();
+    let line = format!("backup promote --timeout 2s --store {store}");
+    assert!(failure(&standby, &line).await.contains("timed out while waiting for the source"));
+
+    send::<()>(&redis, "SET archived 1").await;
+    block_in_place(|| Archiver::new(&repository, &remote).round(|gap| panic!("{gap}"))).unwrap();
+    for store in [store.to_string(), format!("{store}/typo")] {
+        let error = failure(&standby, &format!("backup promote --force --store {store}")).await;
+        assert!(error.contains("the standby was not promoted"), "{error}");
+    }
+    assert_rejects(&standby_redis, "is a standby").await;
+
+    let result = answer(&standby, "backup promote --force --skip-store").await;
+    assert!(result.contains("left behind: any writes") && result.contains("skipped"), "{result}");
+    assert_eq!(send::<u8>(&standby_redis, "EXISTS archived").await, 0);
+    assert_eq!(block_in_place(|| follower.round()).unwrap(), Round::Promoted);
 }

@@ -2,11 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use flin_backup::{Archiver, Error, GrpcCluster, Repository};
+use flin_backup::{Arbiter, Archiver, Error, GrpcCluster, Repository};
 use tokio::runtime::Handle;
+use tokio::sync::watch;
 
 use super::options::{Keep, Options, Task};
-use super::report::{Backup, Report, describe_users, rfc_3339};
+use super::report::{Backup, Report, Standby, describe_users, excerpt, rfc_3339};
 use crate::connection::{AuthInterceptor, AuthenticatedChannel, Connection, Target};
 use crate::failure::{Failure, Result};
 use crate::output::{Format, print_item};
@@ -15,9 +16,9 @@ use crate::output::{Format, print_item};
 const PAUSE_MS_MIN: u64 = 100;
 /// The combined timeout for connecting and making the first call.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
-/// The maximum length of a prune error. The result must fit in a pod's termination message, which
-/// is limited to 4 KiB.
-const PRUNE_ERROR_CHARS_MAX: usize = 600;
+/// The longest interval between two archive rounds while a standby is waiting to take over, because
+/// clients have no service until the standby has read two more rounds.
+const SWITCHOVER_INTERVAL_MS: u64 = 1_000;
 
 /// A backup command and everything that it needs to run.
 pub(super) struct BackupJob {
@@ -25,6 +26,8 @@ pub(super) struct BackupJob {
     pub repository: Repository,
     pub target: Target,
     pub output: Format,
+    /// The last state that a follower or a promotion has printed.
+    pub standby: watch::Sender<Option<Standby>>,
 }
 
 impl BackupJob {
@@ -40,7 +43,7 @@ impl BackupJob {
                 None,
             )),
             Task::Restore { follow: true, scratch, .. } => self.follow(&scratch.dir())?,
-            Task::Promote { force, scratch } => self.promote(*force, &scratch.dir())?,
+            Task::Promote(promotion) => self.promote(promotion)?,
             Task::Restore { name, time, scratch, .. } => {
                 let selection = options.selection(name.as_ref());
                 let scratch = scratch.dir();
@@ -128,7 +131,7 @@ impl BackupJob {
             }
             Err(error) => {
                 eprintln!("flin: the backup is complete, but old ones were not deleted: {error}");
-                Some(error.to_string().chars().take(PRUNE_ERROR_CHARS_MAX).collect())
+                Some(excerpt(&error))
             }
         };
 
@@ -139,9 +142,21 @@ impl BackupJob {
     fn archive(&self, every_ms: u64) -> Result<Report> {
         let cluster = self.connect()?;
         let mut archiver = Archiver::new(&self.repository, &cluster);
+        let mut arbiter = Arbiter::new(&self.repository, &cluster);
         let mut archived_until = None;
         loop {
             let started = Instant::now();
+
+            // Grant a takeover first, so that this round archives the source's consent.
+            let every_ms = match archiver.cluster_id().map(|id| arbiter.round(id)) {
+                Some(Ok(true)) => every_ms.min(SWITCHOVER_INTERVAL_MS),
+                Some(Ok(false)) | None => every_ms,
+                Some(Err(error)) => {
+                    eprintln!("flin: cannot check whether a standby wants to take over: {error}");
+                    every_ms
+                }
+            };
+
             match archiver.round(|reason| eprintln!("making a full backup: {reason}")) {
                 Ok(time_ms) => {
                     archived_until = Some(rfc_3339(time_ms));

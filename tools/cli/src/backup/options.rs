@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use clap::{Args, Subcommand};
 use flin_backup::{
-    Cloud, CloudStore, DirectoryStore, Passphrase, Progress, Repository, Retention, Selection,
-    Store, Until, check_name,
+    AbsentStore, Cloud, CloudStore, DirectoryStore, Passphrase, Progress, Repository, Retention,
+    Selection, Store, Until, check_name,
 };
 use jiff::Timestamp;
 use tokio::runtime::Handle;
@@ -117,14 +117,7 @@ pub(crate) enum Task {
     },
     /// Open a standby to clients once it has all writes from its source. Stop writes on the source
     /// with `flin cluster demote`
-    Promote {
-        /// Do not wait for the source. Writes that are not in the archive are lost. If the store is
-        /// unreachable, all writes that the standby has not received are lost
-        #[arg(long)]
-        force: bool,
-        #[command(flatten)]
-        scratch: Scratch,
-    },
+    Promote(Promotion),
     /// Delete old backups and their logs. The newest backup and the last restorable backup are
     /// always kept
     Prune(Keep),
@@ -133,6 +126,23 @@ pub(crate) enum Task {
         /// The backup
         name: String,
     },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Promotion {
+    /// Do not wait for the source. Writes that are not in the archive are lost. If the store does
+    /// not answer for 15 seconds, all writes that the standby has not received are lost
+    #[arg(long)]
+    pub force: bool,
+    /// With --force: do not read the store. All writes that the standby has not received are lost
+    #[arg(long, requires = "force")]
+    pub skip_store: bool,
+    /// Fail if the standby has not been promoted after this time. You can then run the command
+    /// again
+    #[arg(long = "timeout", default_value = "1h", value_name = "TIME", value_parser = parse_ms)]
+    pub timeout_ms: u64,
+    #[command(flatten)]
+    pub scratch: Scratch,
 }
 
 #[derive(Debug, Args)]
@@ -176,6 +186,10 @@ impl Keep {
 impl Options {
     pub(super) fn repository(&self, runtime: &Handle) -> Result<Repository> {
         let progress = Arc::new(Progress::with_rate(self.rate));
+        if matches!(self.task, Task::Promote(Promotion { skip_store: true, .. })) {
+            return Ok(Repository { progress, ..Repository::new(AbsentStore) });
+        }
+
         Ok(Repository {
             store: self.open_store(runtime)?,
             passphrase: self.passphrase()?,

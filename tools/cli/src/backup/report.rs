@@ -46,7 +46,7 @@ pub(super) enum Report {
 }
 
 /// The state of a standby after a round, or after its promotion.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub(super) struct Standby {
     pub promoted: bool,
     /// The source's cluster id. Like `data_time`, which is the point in time that a promotion would
@@ -57,6 +57,27 @@ pub(super) struct Standby {
     pub problem: Option<String>,
     /// The reason that the standby last started over from a full backup.
     pub reloaded_because: Option<String>,
+    /// The id of another cluster that has taken over from the source.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub successor: Option<String>,
+    /// What a promotion is waiting for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub waiting: Option<&'static str>,
+    /// How long a promotion has been running. Only its periodic reports include this.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub waited_seconds: Option<u64>,
+    /// The source's writes that a promoted cluster may lack.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub left_behind: Option<String>,
+}
+
+/// The maximum length of an error in a result. The result must fit in a pod's termination message,
+/// which is limited to 4 KiB.
+const ERROR_CHARS_MAX: usize = 600;
+
+/// Returns as much of an error's message as fits in a result.
+pub(super) fn excerpt(error: &flin_backup::Error) -> String {
+    error.to_string().chars().take(ERROR_CHARS_MAX).collect()
 }
 
 impl Standby {
@@ -69,6 +90,9 @@ impl Standby {
         text.extend(
             self.reloaded_because.iter().map(|why| format!("; it started over after: {why}")),
         );
+        text.extend(self.waiting.iter().map(|event| format!("; waiting for {event}")));
+        text.extend(self.waited_seconds.iter().map(|seconds| format!(" ({seconds} s so far)")));
+        text.extend(self.left_behind.iter().map(|writes| format!("; left behind: {writes}")));
         text.extend(self.problem.iter().map(|problem| format!("; {problem}")));
         text + "\n"
     }

@@ -2,9 +2,12 @@
 //! standby can take over.
 
 use clap::Args;
+use flin_backup::{ClusterId, GrpcCluster, force_resume, name_successor};
 use flin_proto::admin::SetDemotedRequest;
 use flin_proto::admin::backup_client::BackupClient;
 use serde::Serialize;
+use tokio::runtime::Handle;
+use tokio::task::block_in_place;
 
 use crate::connection::Connection;
 use crate::failure::Result;
@@ -13,9 +16,17 @@ use crate::output::{Format, Printable, print};
 /// The options for `flin cluster demote`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Serve clients again. Use this only if the standby has not been promoted
+    /// Serve clients again. This fails once the cluster has handed over to a standby
     #[arg(long)]
     undo: bool,
+    /// With --undo: serve clients even though the cluster has handed over. Delete the standby
+    /// first, or both clusters may accept writes
+    #[arg(long, requires = "undo")]
+    force: bool,
+    /// Hand over to the standby with this cluster id, without waiting for its request. Use this if
+    /// the standby cannot write to the store
+    #[arg(long, value_name = "ID", conflicts_with = "undo")]
+    to: Option<ClusterId>,
 }
 
 #[derive(Debug, Serialize)]
@@ -26,12 +37,22 @@ struct Demotion {
 /// Makes all partitions reject clients, or serve them again.
 ///
 /// # Errors
-/// Fails on a connection error, or if the cluster rejects the request because it is a standby or is
-/// too old.
+/// Fails on a connection error, or if the cluster rejects the request because it is a standby, has
+/// handed over to a standby, or is too old.
 pub(crate) async fn run(connection: &Connection, format: Format, options: &Options) -> Result<()> {
-    let mut node = BackupClient::new(connection.channel());
+    let cluster = GrpcCluster::new(connection.channel(), Handle::current());
     let demoted = !options.undo;
-    connection.answer(node.set_demoted(SetDemotedRequest { demoted }).await)?;
+
+    if options.force {
+        block_in_place(|| force_resume(&cluster))?;
+    } else {
+        let mut node = BackupClient::new(connection.channel());
+        connection.answer(node.set_demoted(SetDemotedRequest { demoted }).await)?;
+    }
+
+    if let Some(standby) = options.to {
+        block_in_place(|| name_successor(&cluster, standby))?;
+    }
     print(&Demotion { demoted }, format)
 }
 

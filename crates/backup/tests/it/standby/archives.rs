@@ -1,10 +1,12 @@
 //! Tests standbys with archives that continue in another log, have gaps, or are the wrong archive
 //! altogether.
 
-use flin_backup::{Archiver, Error, Round, Selection, Until};
+use std::path::Path;
+
+use flin_backup::{Archiver, Error, Follower, Round, Selection, Until};
 use flin_data::operation::Write;
 
-use super::{Regions, follow, follower};
+use super::{Regions, catch_up, follow, follower};
 use crate::cluster::Cluster;
 use crate::store::MemoryStore;
 use crate::transactions::steps;
@@ -64,7 +66,7 @@ fn standby_applies_the_checkpoints_before_a_gap() {
     let regions = following();
     regions.set_and_archive("d", 15);
     lose_the_chunk_with_b(&regions);
-    regions.follower().catch_up(u64::MAX).unwrap_err();
+    catch_up(&mut regions.follower()).unwrap_err();
     assert_eq!(regions.promote_and_compare("before the gap"), 15);
 }
 
@@ -98,7 +100,7 @@ fn standby_does_not_reload_from_a_corrupted_backup_or_for_a_forced_promotion() {
             regions.store.lock().objects.retain(|name, _| !name.contains("/rows/0001"));
             regions.follower().round().unwrap_err()
         } else {
-            regions.follower().catch_up(u64::MAX).unwrap_err()
+            catch_up(&mut regions.follower()).unwrap_err()
         };
         assert_standby_time_unchanged(&regions, &error, "is missing");
     }
@@ -121,9 +123,89 @@ fn standby_reloads_if_retention_or_a_recovery_removed_its_log() {
 
         let mut follower = regions.follower();
         follow(&mut follower);
-        assert!(follower.reloaded_because().is_some());
+        let cause = if is_recovered { "recovered" } else { "retention deleted it" };
+        let reason = follower.reloaded_because().unwrap();
+        assert!(reason.contains(cause) && !reason.contains("damaged"), "{reason}");
         assert_eq!(regions.promote_and_compare("without its log"), 30);
     }
+}
+
+#[test]
+fn reload_continues_with_the_same_source_if_the_store_has_other_clusters() {
+    let regions = following();
+    regions.repository.create(Cluster::new(2).with_id(9).at(50), None).unwrap();
+    lose_the_chunk_with_b(&regions);
+    regions.repository.create(regions.source.at(35), None).unwrap();
+    regions.archive_at(36);
+
+    // The follower that discards the data is not the one that loads the backup.
+    assert_eq!(regions.follower().round().unwrap(), Round::Advanced);
+    regions.follow();
+    assert_eq!((regions.promote(), regions.standby.existing("abc")), (36, "abc".into()));
+}
+
+#[test]
+fn standby_keeps_its_data_until_a_late_object_of_the_new_backup_arrives() {
+    let regions = following();
+    lose_the_chunk_with_b(&regions);
+    let old = regions.store.lock().objects.clone();
+    regions.repository.create(regions.source.at(35), None).unwrap();
+    regions.archive_at(36);
+
+    let mut store = regions.store.lock();
+    let is_late = |name: &&String| name.contains("/rows/") && !old.contains_key(*name);
+    let name = store.objects.keys().find(is_late).unwrap().clone();
+    let object = store.objects.remove(&name).unwrap();
+    drop(store);
+
+    let mut follower = regions.follower();
+    assert!(follower.round().unwrap_err().to_string().contains("it is missing"));
+    assert_eq!(follower.moment().unwrap().time_ms, 10);
+
+    regions.store.lock().objects.insert(name, object);
+    assert!((0..10_000).any(|_| follower.round().is_ok()), "the backup is never read again");
+    follow(&mut follower);
+    assert_eq!(regions.promote_and_compare("late object"), 36);
+}
+
+#[test]
+fn standby_keeps_its_data_if_the_scratch_directory_is_unusable() {
+    let regions = following();
+    lose_the_chunk_with_b(&regions);
+    regions.repository.create(regions.source.at(35), None).unwrap();
+    regions.archive_at(36);
+
+    let scratch = Path::new("/dev/null");
+    let mut follower = Follower::new(&regions.repository, None, (&regions.standby, None), scratch);
+    assert_standby_time_unchanged(&regions, &follower.round().unwrap_err(), "scratch");
+}
+
+#[test]
+fn backup_that_no_archiver_reaches_is_named_and_loaded_once_it_is_far_ahead() {
+    let regions = following();
+    let mut follower = regions.follower();
+    regions.source.at(20).write(Write::set("b", "1"));
+    regions.repository.create(regions.source.at(60_000), Some("soon")).unwrap();
+    follow(&mut follower);
+    assert_eq!(follower.moment().unwrap().time_ms, 10);
+    assert_eq!(follower.newer_backup().unwrap().name, "soon");
+
+    regions.repository.create(regions.source.at(3_600_000), None).unwrap();
+    follow(&mut follower);
+    assert_eq!(follower.newer_backup(), None);
+    assert_eq!((regions.promote(), regions.standby.existing("ab")), (3_600_000, "ab".into()));
+}
+
+#[test]
+fn wrong_passphrase_for_the_older_log_is_reported_instead_of_the_gap_that_it_leaves() {
+    let regions = following();
+    regions.set_and_archive("b", 20);
+    let encrypted = regions.store.open(Some("the new passphrase"));
+    encrypted.create(regions.source.at(25), None).unwrap();
+    Archiver::new(&encrypted, regions.source.at(30)).round(|gap| panic!("{gap}")).unwrap();
+
+    let error = catch_up(&mut follower(&encrypted, &regions.standby)).unwrap_err();
+    assert!(matches!(error, Error::Key(_)), "{error}");
 }
 
 /// Rolls the source back to its state before `a` existed, then writes that key `count` times.

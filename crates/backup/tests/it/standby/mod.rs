@@ -3,12 +3,16 @@
 
 mod archives;
 mod promotions;
+mod switchovers;
 
 use std::path::Path;
 
-use flin_backup::{Archiver, Follower, Repository, Round, Until};
+use flin_backup::{Archiver, Follower, Repository, Round, StandbyTarget, Until};
 use flin_data::keys::Space;
 use flin_data::operation::Write;
+use flin_data::restore::RestoreWrite;
+use flin_data::standby::StandbyWrite;
+use flin_storage::ids::PartitionId;
 
 use crate::cluster::Cluster;
 use crate::store::MemoryStore;
@@ -33,6 +37,19 @@ fn follower<'a>(repository: &'a Repository, standby: &'a Cluster) -> Follower<'a
 
 fn follow(follower: &mut Follower<'_>) {
     while follower.round().unwrap() == Round::Advanced {}
+}
+
+/// Applies as much of the archive as a forced promotion would.
+fn catch_up(follower: &mut Follower<'_>) -> flin_backup::Result<()> {
+    while !follower.catch_up_once(u64::MAX)? {}
+    Ok(())
+}
+
+fn apply(cluster: &Cluster, partitions: &[u16], step: &StandbyWrite) {
+    for partition in partitions {
+        let write = Write::Restore { id: 5, write: RestoreWrite::Standby(step.clone()) };
+        cluster.restore_in(PartitionId(*partition), write).unwrap();
+    }
 }
 
 impl Regions {

@@ -1,24 +1,16 @@
 //! Tests standby promotion with transactions in flight, with killed followers, and in a planned
 //! switchover.
 
-use flin_backup::{Error, Round, StandbyTarget, Until};
+use flin_backup::{Error, Round, Until};
 use flin_data::operation::{Read, Refusal, Reply, Write};
-use flin_data::restore::RestoreWrite;
 use flin_data::standby::StandbyWrite;
 use flin_storage::ids::PartitionId;
 
-use super::{Regions, follow, follower};
+use super::{Regions, apply, follow, follower};
 use crate::cluster::{Cluster, put_field, user};
 use crate::transactions::{
     alternating_steps, cluster_to_flush, flush_steps, rename_steps, run_step, steps,
 };
-
-fn apply(cluster: &Cluster, partitions: &[u16], step: &StandbyWrite) {
-    for partition in partitions {
-        let write = Write::Restore { id: 5, write: RestoreWrite::Standby(step.clone()) };
-        cluster.restore_in(PartitionId(*partition), write).unwrap();
-    }
-}
 
 #[test]
 fn transaction_is_atomic_at_any_cut_even_if_clock_skew_delays_it_for_rounds() {
@@ -143,7 +135,6 @@ fn stale_follower_changes_nothing_after_another_follower_or_a_promotion() {
     assert_eq!(regions.promote_and_compare("two followers"), 30);
 
     regions.set_and_archive("e", 40);
-    assert!(last.round().unwrap_err().is_transient());
     assert_eq!(last.round().unwrap(), Round::Promoted);
     assert_eq!(regions.standby.existing("de"), "d");
 }
@@ -178,13 +169,13 @@ fn planned_switch_keeps_prepared_transactions_and_old_source_follows_the_new_one
     source.write(Write::Delete { keys: vec!["c".into()] });
     steps(source, 1, ["a", "b"])[..2].iter().for_each(|step| run_step(source, step));
     for (partition, time_ms) in [(0, 10), (1, 20)] {
-        assert!(!new.has_demotion(0).unwrap());
+        assert!(!new.has_demotion().unwrap());
         apply(source, &[partition], &StandbyWrite::Demote);
         regions.archive_at(time_ms);
         follow(&mut new);
     }
     assert_eq!(source.write(Write::set("d", "1")), Refusal::Demoted.into());
-    assert!(new.has_demotion(0).unwrap());
+    assert!(new.has_demotion().unwrap());
     regions.promote_and_compare("planned");
 
     // Both clusters use the same store, each under its own cluster id.

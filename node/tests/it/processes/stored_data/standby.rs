@@ -174,7 +174,7 @@ fn follow(cluster: &DevCluster, archive: &Path) -> bool {
     block_in_place(|| {
         while follower.round().expect("a round") == Round::Advanced {}
         assert_eq!(follower.reloaded_because(), None);
-        follower.has_demotion(0).expect("the standby replies")
+        follower.has_demotion().expect("the standby replies")
     })
 }
 
