@@ -19,6 +19,9 @@ pub enum Error {
         /// The reason why the action failed.
         reason: String,
     },
+    /// The store's bucket does not exist, although it may still be created.
+    #[error("{0}")]
+    MissingBucket(String),
     /// The scratch directory cannot be used.
     #[error("cannot create a scratch folder: {0}")]
     Scratch(std::io::Error),

@@ -86,7 +86,12 @@ impl Goal for Loaded {
 fn needs_correction(error: &Error) -> bool {
     matches!(
         error,
-        Error::Denied(_) | Error::Key(_) | Error::Refused(_) | Error::Engine(_) | Error::Scratch(_)
+        Error::Denied(_)
+            | Error::Key(_)
+            | Error::Refused(_)
+            | Error::MissingBucket(_)
+            | Error::Engine(_)
+            | Error::Scratch(_)
     )
 }
 

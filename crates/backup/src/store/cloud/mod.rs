@@ -177,10 +177,9 @@ impl CloudStore {
                      {bucket} allows these credentials to {verb}; then start again"
                 ))
             }
-            Cause::MissingBucket => Error::storage(
-                act,
-                format!("{bucket} does not exist, so create it or correct its name: {reason}"),
-            ),
+            Cause::MissingBucket => Error::MissingBucket(format!(
+                "cannot {act}: {bucket} does not exist, so create it or correct its name: {reason}"
+            )),
             Cause::Outage => Error::storage(
                 act,
                 format!("{reason}; check the store's endpoint and the network, or try again later"),

@@ -84,7 +84,7 @@ fn check_missing_bucket_is_not_mistaken_for_an_empty_one(server: &Server) {
     let store = server.store("absent");
     for result in [store.put("a", "1".into()), store.get("a").map(drop), store.list("").map(drop)] {
         let error = result.unwrap_err();
-        assert!(matches!(error, Error::Storage { .. }), "{error}");
+        assert!(matches!(error, Error::MissingBucket(_)), "{error}");
         assert!(error.to_string().contains("absent does not exist, so create it"), "{error}");
     }
 }
