@@ -40,6 +40,8 @@ use crate::routing::requests::RequestError;
 const MERGED_TICKS: u64 = 1_200;
 /// How long a node that has just started waits for a report that could tell it about holds.
 const FIRST_REPORT_TICKS: u64 = 30;
+/// How long after startup a replica may take to reapply its log before it is retired.
+const REPLAY_TICKS: u64 = 600;
 /// How long a replica is kept at most, even if a backup that makes no progress renews its hold.
 const HELD_TICKS_MAX: u64 = 6_000;
 
@@ -84,6 +86,7 @@ impl Worker {
             hosted.id < state.next_replica_id
                 && !state.contains_replica(**group, hosted.id)
                 && is_unneeded(**group, hosted)
+                && !self.must_replay(hosted)
         };
         for group in
             self.groups.iter().filter(is_stale).map(|(group, _)| *group).collect::<Vec<_>>()
@@ -110,14 +113,26 @@ impl Worker {
             || self.retired.values().any(|retired| self.is_held(retired))
     }
 
+    /// Returns whether a replica must first reapply the entries whose effects a crash has lost,
+    /// because backups can read only applied entries.
+    fn must_replay(&self, hosted: &RaftGroup) -> bool {
+        self.tick < REPLAY_TICKS
+            && hosted.applied < hosted.replica.commit_index()
+            && self.may_be_awaited(u64::MAX)
+    }
+
     /// Returns whether a retired replica must be kept for a backup.
     fn is_held(&self, retired: &RetiredReplica) -> bool {
         let view = &self.deps.cluster_view;
         let Some(revision) = retired.revision else { return false };
-        if view.disk(view.node()).is_short || self.tick >= retired.since + HELD_TICKS_MAX {
-            return false;
-        }
+        !view.disk(view.node()).is_short
+            && self.tick < retired.since + HELD_TICKS_MAX
+            && self.may_be_awaited(revision)
+    }
 
+    /// Returns whether a backup may not have stored the log as of `revision` yet.
+    fn may_be_awaited(&self, revision: u64) -> bool {
+        let view = &self.deps.cluster_view;
         let may_be_unaware = self.tick < FIRST_REPORT_TICKS
             && !view.has_available_peers(self.deps.clock.monotonic_ms());
         may_be_unaware || view.log_holds.awaited(revision, self.deps.clock.now()).is_some()

@@ -160,6 +160,11 @@ impl Router {
         self.cluster_view.role()
     }
 
+    /// Returns whether this node's replicas have caught up since it started.
+    pub fn is_ready(&self) -> bool {
+        self.cluster_view.ready().is_ok()
+    }
+
     /// Sends a meta state change to the meta group's leader.
     ///
     /// # Errors

@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use flin_data::keys::PartitionState;
 use flin_data::operation::Write;
 use flin_data::slot::PARTITIONS_MAX;
 use flin_data::standby::ArchivedEntry;
+use flin_groups::membership::log_holds::DOWNTIME_MS_MAX;
 use flin_groups::routing::requests::{Operations, Requests, Route, read_barrier};
 use flin_groups::routing::router::Router;
 use flin_proto::admin::backup_replica_server::{BackupReplica, BackupReplicaServer};
@@ -48,6 +50,7 @@ pub(crate) struct LocalReplicas {
     engine: Arc<dyn Engine>,
     log: Arc<dyn Log>,
     log_budget_bytes: u64,
+    started: Instant,
     cursors: Cursors,
     sections: Mutex<SectionIndex>,
     /// The most recently requested position of each partition, cached so that idle partitions are
@@ -71,6 +74,7 @@ impl LocalReplicas {
             engine,
             log,
             log_budget_bytes,
+            started: Instant::now(),
             cursors: Cursors::new(tasks.clone(), stop.clone()),
             sections: Mutex::default(),
             positions: Mutex::default(),
@@ -142,7 +146,7 @@ impl LocalReplicas {
         // While a snapshot is being installed, the log may end with entries that were never
         // committed.
         if until <= index || self.log.term(group, applied).ok() != Some(applied_term) {
-            return Err(Status::unavailable(REPLICA_BEHIND));
+            return Err(self.behind_error());
         }
         if self.log.term(group, index).map_err(log_failure)?.0 != after.term {
             return Err(Status::out_of_range(LOG_REPLACED));
@@ -156,6 +160,16 @@ impl LocalReplicas {
         let command =
             |entry: Entry| if entry.kind == EntryKind::Command { entry.data } else { Bytes::new() };
         Ok(ReadLogResponse { commands: entries.into_iter().map(command).collect(), term })
+    }
+
+    /// Returns the error for entries that the replica has not applied. Just after a restart, they
+    /// may well be in its log, so the caller must not conclude that this node lacks them.
+    fn behind_error(&self) -> Status {
+        let is_starting = self.started.elapsed() < Duration::from_millis(DOWNTIME_MS_MAX);
+        match is_starting && !self.router.is_ready() {
+            true => Status::unavailable("the node is still applying its log"),
+            false => Status::unavailable(REPLICA_BEHIND),
+        }
     }
 
     /// Returns some of a partition's sections after `after` and up to `until`, or `None` if no log
@@ -182,8 +196,8 @@ impl LocalReplicas {
         };
 
         if self.router.topology().group_of(partition).is_some_and(is_compacted) {
-            "the nodes have dropped the entries to stay within log_budget_bytes, because the backup \
-             fell too far behind"
+            "the nodes have dropped the entries to stay within log_budget_bytes, because the \
+             backup fell too far behind"
         } else {
             "the partition has moved to other nodes or to another Raft group, and its earlier log \
              is gone. Nodes keep such a log only for an archiver of version 0.5.0 or later that \
