@@ -36,7 +36,7 @@ impl Cluster {
     pub async fn set_rebalance(&self, at: usize, rebalance: RebalanceSettings) {
         let mut admin = self.wait_for(at, |_| true).await;
         let request = ConfigureRequest {
-            cluster_id: CLUSTER_ID.into(),
+            cluster_id: self.id.into(),
             rebalance: Some(rebalance),
             ..Default::default()
         };
