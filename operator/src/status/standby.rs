@@ -2,12 +2,15 @@
 //!
 //! The cluster is ready if the role that its nodes report is the role that its spec asks for:
 //!
-//! | The spec asks for | Nodes are a primary | Nodes are demoted | Nodes are a standby |
-//! |---|---|---|---|
-//! | a primary | ready | `Demoting`, `Superseded`, `DemotedManually` | `StandbyRemoved` |
-//! | `demoted` | `Demoting` | ready | ready |
-//! | `standby` | `StandbyLoading`, `ClusterInUse`, `AlreadyPromoted` | `StandbyLoading` | ready while it follows |
-//! | `standby.promote` | ready | as for a primary | `Promoting`, `PromotionFailed` |
+//! | The spec asks for | The role that is ready |
+//! |---|---|
+//! | a primary | a primary |
+//! | `demoted` | a demoted cluster or a standby, since both reject clients |
+//! | `standby` | a standby whose follower reports no problem |
+//! | `standby.promote` | a primary that has been promoted |
+//!
+//! Every other combination has a reason in the Progressing condition, which is true if the role is
+//! changing and false if a user must act.
 
 use flin_crds::StandbyPhase::{Following, Loading, Pending, Promoted, Promoting};
 use flin_crds::{Demotion, FlinClusterSpec, FlinClusterStatus, Phase, StandbyPhase, reason};

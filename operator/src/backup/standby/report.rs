@@ -8,7 +8,7 @@ use serde::Deserialize;
 
 /// What a promotion left behind, if the pod runs version 0.4.0 and so does not report it.
 const LEFT_BEHIND_UNKNOWN: &str =
-    "any later writes of the source are not included, and version 0.4.0 does not report them";
+    "any later writes of the source (version 0.4.0 does not report the details)";
 
 /// The report that the pod prints after each change and leaves as its result.
 #[derive(Deserialize)]
@@ -48,9 +48,10 @@ impl Report {
 
         let left_behind = (phase == Promoted)
             .then(|| self.left_behind.unwrap_or_else(|| LEFT_BEHIND_UNKNOWN.to_owned()));
-        let details = [&left_behind, &self.waiting, &self.problem];
         let mut message = summary.to_owned();
-        message.extend(details.into_iter().flatten().map(|detail| format!("; {detail}")));
+        message.extend(left_behind.iter().map(|writes| format!("; left behind: {writes}")));
+        message.extend(self.waiting.iter().map(|event| format!("; waiting for {event}")));
+        message.extend(self.problem.iter().map(|problem| format!("; {problem}")));
 
         StandbyStatus {
             phase,

@@ -294,7 +294,7 @@ async fn promotion_always_states_what_it_left_behind() {
 async fn status_shows_what_the_follower_waits_for_and_who_succeeded_its_source() {
     let test = following().await;
     let report = json!({
-        "promoted": false, "data_time": TIME, "waiting": "waiting for a backup", "successor": "s",
+        "promoted": false, "data_time": TIME, "waiting": "a backup", "successor": "s",
     });
     test.follower_prints(report).await;
 
