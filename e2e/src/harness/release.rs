@@ -15,6 +15,16 @@ use super::namespace::TestNamespace;
 /// The path of this checkout's chart, relative to the repository root.
 pub(crate) const CHART: &str = "charts/flin";
 
+impl TestNamespace {
+    /// Returns a command that runs Helm in this namespace.
+    pub(crate) fn helm(&self) -> Command {
+        let mut helm = Command::new(std::env::var_os("HELM").unwrap_or_else(|| "helm".into()));
+        helm.args(["--kube-context", &self.kubernetes.context, "--namespace", &self.name]);
+        helm.kill_on_drop(true);
+        helm
+    }
+}
+
 /// A Helm release without CustomResourceDefinitions. All of its objects are deleted along with the
 /// namespaces that it watches.
 pub(crate) struct Release<'a>(pub(crate) &'a TestNamespace);
@@ -23,22 +33,13 @@ impl Release<'_> {
     /// Installs or upgrades the release, applying `values` on top of the previous values, and waits
     /// until the operator is ready.
     pub(crate) async fn install(&self, chart: &str, values: &[&str]) -> Result<()> {
-        let TestNamespace { kubernetes, name } = self.0;
-        let mut helm = Command::new(std::env::var_os("HELM").unwrap_or_else(|| "helm".into()));
-        helm.args([
-            "upgrade",
-            "--install",
-            "own",
-            chart,
-            "--reuse-values",
-            "--wait",
-            "--timeout=3m",
-        ])
-        .args(["--kube-context", &kubernetes.context, "--namespace", name])
-        .arg(format!("--set=crds.install=false,watchNamespace={name}"))
-        .args(values.iter().map(|value| format!("--set={value}")));
+        let mut helm = self.0.helm();
+        helm.args(["upgrade", "--install", "own", chart, "--reuse-values"])
+            .args(["--wait", "--timeout=3m"])
+            .arg(format!("--set=crds.install=false,watchNamespace={}", self.0.name))
+            .args(values.iter().map(|value| format!("--set={value}")));
 
-        let output = helm.kill_on_drop(true).output().await.context("run $HELM or helm")?;
+        let output = helm.output().await.context("run $HELM or helm")?;
         ensure!(output.status.success(), "helm: {}", String::from_utf8_lossy(&output.stderr));
         Ok(())
     }

@@ -126,6 +126,14 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         run: |kubernetes| backup::standby::run(kubernetes).boxed_local(),
     },
     Scenario {
+        name: "switchover",
+        tier: Tier::Long,
+        time_max: backup::switchover::TIME_MAX,
+        about: "switchovers through Helm, with a rollback at each step, lose no write and never \
+                leave two primaries",
+        run: |kubernetes| backup::switchover::run(kubernetes).boxed_local(),
+    },
+    Scenario {
         name: "overload",
         tier: Tier::Long,
         time_max: TIME_MAX,

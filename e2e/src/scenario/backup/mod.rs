@@ -4,6 +4,7 @@
 mod data;
 pub(super) mod settings;
 pub(super) mod standby;
+pub(super) mod switchover;
 
 use std::time::Duration;
 

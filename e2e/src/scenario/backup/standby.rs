@@ -81,8 +81,7 @@ async fn switch(bank: &mut Bank, source: &FlinCluster, standby: &FlinCluster) ->
 
         standby.change(json!({"standby": {"promote": "Planned"}})).await?;
         source.change(json!({"demoted": true})).await?;
-        let is_demoted = |object: &Value| object["status"]["demotion"] == "Complete";
-        source.await_status("it is demoted", TIMEOUT, is_demoted).await.map(drop)
+        source.await_reason("Ready", "True", "Demoted").await.map(drop)
     };
     bank.transfer_during(&mut session, steps).await?;
 
@@ -98,6 +97,9 @@ async fn switch(bank: &mut Bank, source: &FlinCluster, standby: &FlinCluster) ->
 
     let standby = await_standby(standby, "Promoted").await?;
     ensure!(standby["reloadedBecause"].is_null(), "the standby reloaded from scratch: {standby}");
+
+    source.change(json!({"demoted": false})).await?;
+    source.await_reason("Stalled", "True", "Superseded").await?;
     Ok(pause)
 }
 
@@ -110,7 +112,7 @@ async fn destroy_source_and_promote(
     store: &Value,
 ) -> Result<(usize, Duration)> {
     let steps = async {
-        standby.change(json!({"demoted": false, "standby": {"store": store}})).await?;
+        standby.change(json!({"standby": {"store": store}})).await?;
         await_standby(standby, "Following").await?;
         sleep(SERVICE_TIME).await;
         Ok(())
@@ -125,7 +127,8 @@ async fn destroy_source_and_promote(
         .await?;
     source.delete().await?;
     standby.change(json!({"standby": {"promote": "Forced"}})).await?;
-    await_standby(standby, "Promoted").await?;
+    let status = await_standby(standby, "Promoted").await?;
+    ensure!(status["leftBehind"].is_string(), "the status does not say what was lost: {status}");
 
     let lost = &bank.0[audit(&mut Session::open(standby).await?).await?..];
     let loss = lost.first().zip(lost.last()).map_or(Duration::ZERO, |(first, last)| *last - *first);

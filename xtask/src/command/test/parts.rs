@@ -24,7 +24,7 @@ const STAGE_PARTS: [(&str, &[&str]); 5] = [
 ];
 
 /// The parts of the `scenarios` stage, each with the names of its scenarios.
-const SCENARIO_PARTS: [(&str, &[&str]); 8] = [
+const SCENARIO_PARTS: [(&str, &[&str]); 9] = [
     (
         "kind-basics",
         &[
@@ -54,7 +54,6 @@ const SCENARIO_PARTS: [(&str, &[&str]); 8] = [
             "durability",
             "backup",
             "backup-settings",
-            "standby",
             "volume-lost",
             "recreate",
             "copied-cluster",
@@ -63,6 +62,7 @@ const SCENARIO_PARTS: [(&str, &[&str]); 8] = [
             "full-volumes",
         ],
     ),
+    ("kind-regions", &["standby", "switchover"]),
     (
         "kind-operator",
         &[

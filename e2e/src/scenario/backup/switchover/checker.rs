@@ -46,11 +46,11 @@ impl Checker {
             let reply = session.0.call(&[b"INCR".as_slice(), key.as_bytes()], TIMEOUT).await;
             let reply = reply.with_context(|| format!("increment {key} in {name}"))?;
 
-            let is_expected =
-                |error: &str| EXPECTED_ERRORS.iter().any(|code| error.starts_with(code));
+            let error = reply.error().unwrap_or_default();
+            let is_expected = EXPECTED_ERRORS.iter().any(|code| error.starts_with(code));
             match reply {
                 Value::Int(value) => self.record(name, counter, highest, value)?,
-                _ if reply.error().is_some_and(is_expected) => {}
+                _ if is_expected => {}
                 _ => bail!("{name} answered the increment of {key} with {reply:?}"),
             }
         }
