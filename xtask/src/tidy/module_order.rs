@@ -51,10 +51,10 @@ const ORDERS: &[(&str, &str)] = &[
     ),
     (
         "operator",
-        "cache, concurrency, error_chain, failpoint, not_ready, object_parts, platform, \
-         pod_template, requests, units, version, metrics, nodes, capacity, rejection, pod_config, \
-         http, secrets, leadership, validate, tls, observe, plan, desired, apply, status, backup + \
-         collection + controller + reconcile + user, settings, run",
+        "annotations, cache, concurrency, error_chain, failpoint, not_ready, object_parts, \
+         platform, pod_template, requests, units, version, metrics, nodes, capacity, rejection, \
+         pod_config, http, secrets, leadership, validate, tls, observe, plan, desired, apply, \
+         status, backup + collection + controller + reconcile + user, settings, run",
     ),
 ];
 

@@ -28,7 +28,7 @@ fn value<'a>(job: &'a Value, name: &str) -> Option<&'a str> {
 
 /// Returns the references of all variables that come from a Secret.
 fn secret_references(job: &Value) -> Vec<Value> {
-    let variables = container(job)["env"].as_array().unwrap().iter();
+    let variables = container(job)["env"].as_array().expect("a list of variables").iter();
     variables.filter_map(|entry| entry.pointer("/valueFrom/secretKeyRef")).cloned().collect()
 }
 
