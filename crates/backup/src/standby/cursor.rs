@@ -28,7 +28,8 @@ pub(super) struct Cursor {
     pub backup_id: String,
     #[prost(uint64, tag = "4")]
     pub backup_time_ms: u64,
-    /// The time and sequence number of the round's checkpoint.
+    /// The time and sequence number of the round's checkpoint. Nodes read the time to report the
+    /// standby's lag.
     #[prost(uint64, tag = "5")]
     pub time_ms: u64,
     #[prost(uint64, tag = "6")]

@@ -48,7 +48,7 @@ async fn role_and_lag_are_known_even_to_a_node_without_replicas() {
     assert_role(&source, 0, "demoted").await;
 
     follow_until((&repository, &remote), &mut follower, |progress| {
-        progress.has_demotion(0).unwrap()
+        progress.has_demotion().unwrap()
     });
     standby.pause(0, true).await;
     let empty = standby.add();
