@@ -3,6 +3,9 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   name: flinclusters.flin.io
+  annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
   group: flin.io
   names:
@@ -151,6 +154,51 @@ spec:
                       store:
                         description: Where the backup is stored.
                         properties:
+                          azure:
+                            description: A container in Azure Blob Storage. Requires nodes of version 0.5.0 or later.
+                            nullable: true
+                            properties:
+                              account:
+                                description: The name of the storage account.
+                                maxLength: 24
+                                pattern: ^[a-z0-9]+$
+                                type: string
+                              container:
+                                description: The name of the container.
+                                maxLength: 63
+                                pattern: ^[a-z0-9][-a-z0-9]*$
+                                type: string
+                              credentialsSecretName:
+                                description: The name of a Secret with the key `AZURE_STORAGE_ACCOUNT_KEY`.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              endpoint:
+                                description: The URL of the account's blob service. Defaults to `https://ACCOUNT.blob.core.windows.net`.
+                                maxLength: 512
+                                nullable: true
+                                pattern: ^https?://[^\s$?]+$
+                                type: string
+                              sasSecretName:
+                                description: The name of a Secret whose `AZURE_STORAGE_SAS_TOKEN` key contains a shared access signature.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              serviceAccountName:
+                                description: The name of a ServiceAccount whose pods get credentials through Microsoft Entra Workload ID.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                            required:
+                            - account
+                            - container
+                            type: object
+                            x-kubernetes-validations:
+                            - message: azure needs exactly one of credentialsSecretName, sasSecretName and serviceAccountName
+                              rule: '(has(self.credentialsSecretName) ? 1 : 0) + (has(self.sasSecretName) ? 1 : 0) + (has(self.serviceAccountName) ? 1 : 0) == 1'
                           bytesPerSecond:
                             description: |-
                               The maximum transfer rate in bytes per second, for example `50Mi`. There is no limit by
@@ -167,8 +215,45 @@ spec:
                             minLength: 1
                             nullable: true
                             type: string
+                          gcs:
+                            description: A bucket in Google Cloud Storage. Requires nodes of version 0.5.0 or later.
+                            nullable: true
+                            properties:
+                              bucket:
+                                description: The name of the bucket.
+                                maxLength: 222
+                                pattern: ^[a-z0-9][-._a-z0-9]*$
+                                type: string
+                              credentialsSecretName:
+                                description: |-
+                                  The name of a Secret whose `GOOGLE_SERVICE_ACCOUNT_KEY` key contains the JSON key file of a
+                                  Google service account.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              endpoint:
+                                description: The URL of a regional or private endpoint. Defaults to `https://storage.googleapis.com`.
+                                maxLength: 512
+                                nullable: true
+                                pattern: ^https?://[^\s$?]+$
+                                type: string
+                              serviceAccountName:
+                                description: |-
+                                  The name of a ServiceAccount whose pods get credentials through Workload Identity Federation
+                                  for GKE.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                            required:
+                            - bucket
+                            type: object
+                            x-kubernetes-validations:
+                            - message: gcs needs either credentialsSecretName or serviceAccountName
+                              rule: has(self.credentialsSecretName) != has(self.serviceAccountName)
                           path:
-                            description: The directory in the bucket or on the volume, for example `flin/daily`.
+                            description: The directory in the bucket, container or volume, for example `flin/daily`.
                             maxLength: 512
                             nullable: true
                             pattern: ^\w[-.\w]*(/\w[-.\w]*)*/?$
@@ -203,7 +288,9 @@ spec:
                                 pattern: ^[-\w]+$
                                 type: string
                               serviceAccountName:
-                                description: The name of a ServiceAccount whose pods get credentials from the cloud provider.
+                                description: |-
+                                  The name of a ServiceAccount whose pods get credentials from AWS, through EKS Pod Identity
+                                  or IAM roles for service accounts.
                                 maxLength: 253
                                 minLength: 1
                                 nullable: true
@@ -228,8 +315,8 @@ spec:
                             type: object
                         type: object
                         x-kubernetes-validations:
-                        - message: a store needs either s3 or volume
-                          rule: has(self.s3) != has(self.volume)
+                        - message: a store needs exactly one of s3, gcs, azure and volume
+                          rule: '(has(self.s3) ? 1 : 0) + (has(self.gcs) ? 1 : 0) + (has(self.azure) ? 1 : 0) + (has(self.volume) ? 1 : 0) == 1'
                       time:
                         description: |-
                           Replays the log archive up to this time, such as `2026-03-01T14:30:00.250Z`, or to the end
@@ -322,6 +409,10 @@ spec:
                     minimum: 65536.0
                     nullable: true
                     type: integer
+                  publicCertificateWithoutSni:
+                    description: Whether clients that send no server name (SNI) receive the public certificate instead of the node's own. Connections to `127.0.0.1` and `::1` are exempt. Requires version 0.5.0.
+                    nullable: true
+                    type: boolean
                   slowlogThresholdMs:
                     description: Requests that take at least this many milliseconds are listed by `SLOWLOG GET`.
                     format: int32
@@ -474,7 +565,7 @@ spec:
                 properties:
                   authentication:
                     description: |-
-                      Whether port 6382 requires credentials (except for `/healthz` and `/readyz`) and is omitted
+                      Whether port 6382 requires credentials (except for the health checks) and is omitted
                       from the client Service. The credentials are in the Secret `<name>-metrics`.
                     type: boolean
                 required:
@@ -657,6 +748,30 @@ spec:
                     maxItems: 32
                     type: array
                 type: object
+              secretAnnotations:
+                description: Annotations for the generated Secrets. Can be changed or removed at any time.
+                properties:
+                  auth:
+                    additionalProperties:
+                      type: string
+                    description: Annotations for `<name>-auth`, which holds the client password and the peer secret.
+                    type: object
+                  ca:
+                    additionalProperties:
+                      type: string
+                    description: Annotations for `<name>-ca`, which holds the CA certificates that clients trust.
+                    type: object
+                  internal:
+                    additionalProperties:
+                      type: string
+                    description: Annotations for `<name>-internal`, which holds the operator's password and the private keys.
+                    type: object
+                  metrics:
+                    additionalProperties:
+                      type: string
+                    description: Annotations for `<name>-metrics`, which holds the credentials for Prometheus.
+                    type: object
+                type: object
               service:
                 default:
                   leader: false
@@ -771,11 +886,62 @@ spec:
                     nullable: true
                     pattern: ^[0-9]+(\.[0-9]+)?(m|Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
                     x-kubernetes-int-or-string: true
+                  skipStore:
+                    description: |-
+                      Makes a `Forced` promotion use only the data that the standby already has, so that it needs
+                      neither the store nor its Secrets. Archived writes that the standby has not applied are
+                      lost.
+                    type: boolean
                   store:
                     description: |-
                       The `store` of the source cluster's FlinBackupSchedule, which must have `logArchive`
-                      enabled. The standby only reads from the store.
+                      enabled. The standby writes to the store only during a planned promotion.
                     properties:
+                      azure:
+                        description: A container in Azure Blob Storage. Requires nodes of version 0.5.0 or later.
+                        nullable: true
+                        properties:
+                          account:
+                            description: The name of the storage account.
+                            maxLength: 24
+                            pattern: ^[a-z0-9]+$
+                            type: string
+                          container:
+                            description: The name of the container.
+                            maxLength: 63
+                            pattern: ^[a-z0-9][-a-z0-9]*$
+                            type: string
+                          credentialsSecretName:
+                            description: The name of a Secret with the key `AZURE_STORAGE_ACCOUNT_KEY`.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          endpoint:
+                            description: The URL of the account's blob service. Defaults to `https://ACCOUNT.blob.core.windows.net`.
+                            maxLength: 512
+                            nullable: true
+                            pattern: ^https?://[^\s$?]+$
+                            type: string
+                          sasSecretName:
+                            description: The name of a Secret whose `AZURE_STORAGE_SAS_TOKEN` key contains a shared access signature.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          serviceAccountName:
+                            description: The name of a ServiceAccount whose pods get credentials through Microsoft Entra Workload ID.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                        required:
+                        - account
+                        - container
+                        type: object
+                        x-kubernetes-validations:
+                        - message: azure needs exactly one of credentialsSecretName, sasSecretName and serviceAccountName
+                          rule: '(has(self.credentialsSecretName) ? 1 : 0) + (has(self.sasSecretName) ? 1 : 0) + (has(self.serviceAccountName) ? 1 : 0) == 1'
                       bytesPerSecond:
                         description: |-
                           The maximum transfer rate in bytes per second, for example `50Mi`. There is no limit by
@@ -792,8 +958,45 @@ spec:
                         minLength: 1
                         nullable: true
                         type: string
+                      gcs:
+                        description: A bucket in Google Cloud Storage. Requires nodes of version 0.5.0 or later.
+                        nullable: true
+                        properties:
+                          bucket:
+                            description: The name of the bucket.
+                            maxLength: 222
+                            pattern: ^[a-z0-9][-._a-z0-9]*$
+                            type: string
+                          credentialsSecretName:
+                            description: |-
+                              The name of a Secret whose `GOOGLE_SERVICE_ACCOUNT_KEY` key contains the JSON key file of a
+                              Google service account.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          endpoint:
+                            description: The URL of a regional or private endpoint. Defaults to `https://storage.googleapis.com`.
+                            maxLength: 512
+                            nullable: true
+                            pattern: ^https?://[^\s$?]+$
+                            type: string
+                          serviceAccountName:
+                            description: |-
+                              The name of a ServiceAccount whose pods get credentials through Workload Identity Federation
+                              for GKE.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                        required:
+                        - bucket
+                        type: object
+                        x-kubernetes-validations:
+                        - message: gcs needs either credentialsSecretName or serviceAccountName
+                          rule: has(self.credentialsSecretName) != has(self.serviceAccountName)
                       path:
-                        description: The directory in the bucket or on the volume, for example `flin/daily`.
+                        description: The directory in the bucket, container or volume, for example `flin/daily`.
                         maxLength: 512
                         nullable: true
                         pattern: ^\w[-.\w]*(/\w[-.\w]*)*/?$
@@ -828,7 +1031,9 @@ spec:
                             pattern: ^[-\w]+$
                             type: string
                           serviceAccountName:
-                            description: The name of a ServiceAccount whose pods get credentials from the cloud provider.
+                            description: |-
+                              The name of a ServiceAccount whose pods get credentials from AWS, through EKS Pod Identity
+                              or IAM roles for service accounts.
                             maxLength: 253
                             minLength: 1
                             nullable: true
@@ -853,14 +1058,24 @@ spec:
                         type: object
                     type: object
                     x-kubernetes-validations:
-                    - message: a store needs either s3 or volume
-                      rule: has(self.s3) != has(self.volume)
+                    - message: a store needs exactly one of s3, gcs, azure and volume
+                      rule: '(has(self.s3) ? 1 : 0) + (has(self.gcs) ? 1 : 0) + (has(self.azure) ? 1 : 0) + (has(self.volume) ? 1 : 0) == 1'
                 required:
                 - store
                 type: object
+                x-kubernetes-validations:
+                - message: 'skipStore needs promote: Forced, because a standby cannot follow its source without the store'
+                  rule: '!has(self.skipStore) || !self.skipStore || (has(self.promote) && self.promote == ''Forced'')'
               storage:
                 description: The volume of each node.
                 properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: |-
+                      Annotations for the volume claims. They are added once a claim exists, and can be changed or
+                      removed at any time.
+                    type: object
                   onScaleDown:
                     default: Retain
                     description: |-
@@ -935,6 +1150,15 @@ spec:
                     - 'Off'
                     - Optional
                     - Required
+                    type: string
+                  publicSecretName:
+                    description: |-
+                      The name of a Secret with `tls.crt` and `tls.key` for public names, such as one from an ACME
+                      issuer. Clients that connect by one of those names receive this certificate, and all other
+                      connections are unaffected. Requires version 0.5.0.
+                    maxLength: 253
+                    nullable: true
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                     type: string
                   secretName:
                     description: |-
@@ -1435,6 +1659,10 @@ spec:
                     format: date-time
                     nullable: true
                     type: string
+                  leftBehind:
+                    description: What the promotion did not include, or that it lost nothing.
+                    nullable: true
+                    type: string
                   message:
                     default: ''
                     description: What the standby is doing or waiting for.
@@ -1466,6 +1694,10 @@ spec:
                     type: string
                   source:
                     description: The cluster id of the source.
+                    nullable: true
+                    type: string
+                  successor:
+                    description: The id of another cluster that has taken over from the source.
                     nullable: true
                     type: string
                 type: object
@@ -1505,6 +1737,16 @@ spec:
                     - Optional
                     - Required
                     type: string
+                  publicCertificateExpiresAt:
+                    description: When the certificate from `spec.tls.publicSecretName` expires.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  publicNames:
+                    description: The names that the certificate from `spec.tls.publicSecretName` covers.
+                    items:
+                      type: string
+                    type: array
                 required:
                 - mode
                 type: object
@@ -1586,6 +1828,9 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   name: flinqueues.flin.io
+  annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
   group: flin.io
   names:
@@ -1828,6 +2073,9 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   name: flintopics.flin.io
+  annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
   group: flin.io
   names:
@@ -2048,6 +2296,9 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   name: flinusers.flin.io
+  annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
   group: flin.io
   names:
@@ -2179,6 +2430,11 @@ spec:
                   type: string
                 maxItems: 64
                 type: array
+              secretAnnotations:
+                additionalProperties:
+                  type: string
+                description: Annotations for the user's Secret. Can be changed or removed at any time.
+                type: object
               secretName:
                 description: |-
                   The Secret that the operator creates, containing `host`, `port`, `username`, `password`,
@@ -2276,6 +2532,9 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   name: flinbackups.flin.io
+  annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
   group: flin.io
   names:
@@ -2363,6 +2622,51 @@ spec:
               store:
                 description: Where the backup is stored.
                 properties:
+                  azure:
+                    description: A container in Azure Blob Storage. Requires nodes of version 0.5.0 or later.
+                    nullable: true
+                    properties:
+                      account:
+                        description: The name of the storage account.
+                        maxLength: 24
+                        pattern: ^[a-z0-9]+$
+                        type: string
+                      container:
+                        description: The name of the container.
+                        maxLength: 63
+                        pattern: ^[a-z0-9][-a-z0-9]*$
+                        type: string
+                      credentialsSecretName:
+                        description: The name of a Secret with the key `AZURE_STORAGE_ACCOUNT_KEY`.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      endpoint:
+                        description: The URL of the account's blob service. Defaults to `https://ACCOUNT.blob.core.windows.net`.
+                        maxLength: 512
+                        nullable: true
+                        pattern: ^https?://[^\s$?]+$
+                        type: string
+                      sasSecretName:
+                        description: The name of a Secret whose `AZURE_STORAGE_SAS_TOKEN` key contains a shared access signature.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      serviceAccountName:
+                        description: The name of a ServiceAccount whose pods get credentials through Microsoft Entra Workload ID.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    required:
+                    - account
+                    - container
+                    type: object
+                    x-kubernetes-validations:
+                    - message: azure needs exactly one of credentialsSecretName, sasSecretName and serviceAccountName
+                      rule: '(has(self.credentialsSecretName) ? 1 : 0) + (has(self.sasSecretName) ? 1 : 0) + (has(self.serviceAccountName) ? 1 : 0) == 1'
                   bytesPerSecond:
                     description: |-
                       The maximum transfer rate in bytes per second, for example `50Mi`. There is no limit by
@@ -2379,8 +2683,45 @@ spec:
                     minLength: 1
                     nullable: true
                     type: string
+                  gcs:
+                    description: A bucket in Google Cloud Storage. Requires nodes of version 0.5.0 or later.
+                    nullable: true
+                    properties:
+                      bucket:
+                        description: The name of the bucket.
+                        maxLength: 222
+                        pattern: ^[a-z0-9][-._a-z0-9]*$
+                        type: string
+                      credentialsSecretName:
+                        description: |-
+                          The name of a Secret whose `GOOGLE_SERVICE_ACCOUNT_KEY` key contains the JSON key file of a
+                          Google service account.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      endpoint:
+                        description: The URL of a regional or private endpoint. Defaults to `https://storage.googleapis.com`.
+                        maxLength: 512
+                        nullable: true
+                        pattern: ^https?://[^\s$?]+$
+                        type: string
+                      serviceAccountName:
+                        description: |-
+                          The name of a ServiceAccount whose pods get credentials through Workload Identity Federation
+                          for GKE.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    required:
+                    - bucket
+                    type: object
+                    x-kubernetes-validations:
+                    - message: gcs needs either credentialsSecretName or serviceAccountName
+                      rule: has(self.credentialsSecretName) != has(self.serviceAccountName)
                   path:
-                    description: The directory in the bucket or on the volume, for example `flin/daily`.
+                    description: The directory in the bucket, container or volume, for example `flin/daily`.
                     maxLength: 512
                     nullable: true
                     pattern: ^\w[-.\w]*(/\w[-.\w]*)*/?$
@@ -2415,7 +2756,9 @@ spec:
                         pattern: ^[-\w]+$
                         type: string
                       serviceAccountName:
-                        description: The name of a ServiceAccount whose pods get credentials from the cloud provider.
+                        description: |-
+                          The name of a ServiceAccount whose pods get credentials from AWS, through EKS Pod Identity
+                          or IAM roles for service accounts.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -2440,8 +2783,8 @@ spec:
                     type: object
                 type: object
                 x-kubernetes-validations:
-                - message: a store needs either s3 or volume
-                  rule: has(self.s3) != has(self.volume)
+                - message: a store needs exactly one of s3, gcs, azure and volume
+                  rule: '(has(self.s3) ? 1 : 0) + (has(self.gcs) ? 1 : 0) + (has(self.azure) ? 1 : 0) + (has(self.volume) ? 1 : 0) == 1'
             required:
             - cluster
             - store
@@ -2583,6 +2926,9 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   name: flinbackupschedules.flin.io
+  annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
   group: flin.io
   names:
@@ -2694,6 +3040,51 @@ spec:
               store:
                 description: Where the backups are stored.
                 properties:
+                  azure:
+                    description: A container in Azure Blob Storage. Requires nodes of version 0.5.0 or later.
+                    nullable: true
+                    properties:
+                      account:
+                        description: The name of the storage account.
+                        maxLength: 24
+                        pattern: ^[a-z0-9]+$
+                        type: string
+                      container:
+                        description: The name of the container.
+                        maxLength: 63
+                        pattern: ^[a-z0-9][-a-z0-9]*$
+                        type: string
+                      credentialsSecretName:
+                        description: The name of a Secret with the key `AZURE_STORAGE_ACCOUNT_KEY`.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      endpoint:
+                        description: The URL of the account's blob service. Defaults to `https://ACCOUNT.blob.core.windows.net`.
+                        maxLength: 512
+                        nullable: true
+                        pattern: ^https?://[^\s$?]+$
+                        type: string
+                      sasSecretName:
+                        description: The name of a Secret whose `AZURE_STORAGE_SAS_TOKEN` key contains a shared access signature.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      serviceAccountName:
+                        description: The name of a ServiceAccount whose pods get credentials through Microsoft Entra Workload ID.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    required:
+                    - account
+                    - container
+                    type: object
+                    x-kubernetes-validations:
+                    - message: azure needs exactly one of credentialsSecretName, sasSecretName and serviceAccountName
+                      rule: '(has(self.credentialsSecretName) ? 1 : 0) + (has(self.sasSecretName) ? 1 : 0) + (has(self.serviceAccountName) ? 1 : 0) == 1'
                   bytesPerSecond:
                     description: |-
                       The maximum transfer rate in bytes per second, for example `50Mi`. There is no limit by
@@ -2710,8 +3101,45 @@ spec:
                     minLength: 1
                     nullable: true
                     type: string
+                  gcs:
+                    description: A bucket in Google Cloud Storage. Requires nodes of version 0.5.0 or later.
+                    nullable: true
+                    properties:
+                      bucket:
+                        description: The name of the bucket.
+                        maxLength: 222
+                        pattern: ^[a-z0-9][-._a-z0-9]*$
+                        type: string
+                      credentialsSecretName:
+                        description: |-
+                          The name of a Secret whose `GOOGLE_SERVICE_ACCOUNT_KEY` key contains the JSON key file of a
+                          Google service account.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      endpoint:
+                        description: The URL of a regional or private endpoint. Defaults to `https://storage.googleapis.com`.
+                        maxLength: 512
+                        nullable: true
+                        pattern: ^https?://[^\s$?]+$
+                        type: string
+                      serviceAccountName:
+                        description: |-
+                          The name of a ServiceAccount whose pods get credentials through Workload Identity Federation
+                          for GKE.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    required:
+                    - bucket
+                    type: object
+                    x-kubernetes-validations:
+                    - message: gcs needs either credentialsSecretName or serviceAccountName
+                      rule: has(self.credentialsSecretName) != has(self.serviceAccountName)
                   path:
-                    description: The directory in the bucket or on the volume, for example `flin/daily`.
+                    description: The directory in the bucket, container or volume, for example `flin/daily`.
                     maxLength: 512
                     nullable: true
                     pattern: ^\w[-.\w]*(/\w[-.\w]*)*/?$
@@ -2746,7 +3174,9 @@ spec:
                         pattern: ^[-\w]+$
                         type: string
                       serviceAccountName:
-                        description: The name of a ServiceAccount whose pods get credentials from the cloud provider.
+                        description: |-
+                          The name of a ServiceAccount whose pods get credentials from AWS, through EKS Pod Identity
+                          or IAM roles for service accounts.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -2771,8 +3201,8 @@ spec:
                     type: object
                 type: object
                 x-kubernetes-validations:
-                - message: a store needs either s3 or volume
-                  rule: has(self.s3) != has(self.volume)
+                - message: a store needs exactly one of s3, gcs, azure and volume
+                  rule: '(has(self.s3) ? 1 : 0) + (has(self.gcs) ? 1 : 0) + (has(self.azure) ? 1 : 0) + (has(self.volume) ? 1 : 0) == 1'
               suspend:
                 default: false
                 description: |-
@@ -2905,6 +3335,9 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
   name: protect-clusters.flin.io
+  annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
   matchConstraints:
     resourceRules:
@@ -2918,6 +3351,9 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: protect-clusters.flin.io
+  annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
   policyName: protect-clusters.flin.io
   validationActions: [Deny]
@@ -2927,6 +3363,9 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
   name: protect-namespaces.flin.io
+  annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
   # Namespaces can be deleted also if the kind FlinCluster does not exist.
   failurePolicy: Ignore
@@ -2943,6 +3382,9 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: protect-namespaces.flin.io
+  annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
   policyName: protect-namespaces.flin.io
   validationActions: [Deny]

@@ -28,6 +28,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: "flin-0.5.0"
   annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
     helm.sh/resource-policy: keep
 spec:
   group: flin.io
@@ -177,6 +179,51 @@ spec:
                       store:
                         description: Where the backup is stored.
                         properties:
+                          azure:
+                            description: A container in Azure Blob Storage. Requires nodes of version 0.5.0 or later.
+                            nullable: true
+                            properties:
+                              account:
+                                description: The name of the storage account.
+                                maxLength: 24
+                                pattern: ^[a-z0-9]+$
+                                type: string
+                              container:
+                                description: The name of the container.
+                                maxLength: 63
+                                pattern: ^[a-z0-9][-a-z0-9]*$
+                                type: string
+                              credentialsSecretName:
+                                description: The name of a Secret with the key `AZURE_STORAGE_ACCOUNT_KEY`.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              endpoint:
+                                description: The URL of the account's blob service. Defaults to `https://ACCOUNT.blob.core.windows.net`.
+                                maxLength: 512
+                                nullable: true
+                                pattern: ^https?://[^\s$?]+$
+                                type: string
+                              sasSecretName:
+                                description: The name of a Secret whose `AZURE_STORAGE_SAS_TOKEN` key contains a shared access signature.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              serviceAccountName:
+                                description: The name of a ServiceAccount whose pods get credentials through Microsoft Entra Workload ID.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                            required:
+                            - account
+                            - container
+                            type: object
+                            x-kubernetes-validations:
+                            - message: azure needs exactly one of credentialsSecretName, sasSecretName and serviceAccountName
+                              rule: '(has(self.credentialsSecretName) ? 1 : 0) + (has(self.sasSecretName) ? 1 : 0) + (has(self.serviceAccountName) ? 1 : 0) == 1'
                           bytesPerSecond:
                             description: |-
                               The maximum transfer rate in bytes per second, for example `50Mi`. There is no limit by
@@ -193,8 +240,45 @@ spec:
                             minLength: 1
                             nullable: true
                             type: string
+                          gcs:
+                            description: A bucket in Google Cloud Storage. Requires nodes of version 0.5.0 or later.
+                            nullable: true
+                            properties:
+                              bucket:
+                                description: The name of the bucket.
+                                maxLength: 222
+                                pattern: ^[a-z0-9][-._a-z0-9]*$
+                                type: string
+                              credentialsSecretName:
+                                description: |-
+                                  The name of a Secret whose `GOOGLE_SERVICE_ACCOUNT_KEY` key contains the JSON key file of a
+                                  Google service account.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              endpoint:
+                                description: The URL of a regional or private endpoint. Defaults to `https://storage.googleapis.com`.
+                                maxLength: 512
+                                nullable: true
+                                pattern: ^https?://[^\s$?]+$
+                                type: string
+                              serviceAccountName:
+                                description: |-
+                                  The name of a ServiceAccount whose pods get credentials through Workload Identity Federation
+                                  for GKE.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                            required:
+                            - bucket
+                            type: object
+                            x-kubernetes-validations:
+                            - message: gcs needs either credentialsSecretName or serviceAccountName
+                              rule: has(self.credentialsSecretName) != has(self.serviceAccountName)
                           path:
-                            description: The directory in the bucket or on the volume, for example `flin/daily`.
+                            description: The directory in the bucket, container or volume, for example `flin/daily`.
                             maxLength: 512
                             nullable: true
                             pattern: ^\w[-.\w]*(/\w[-.\w]*)*/?$
@@ -229,7 +313,9 @@ spec:
                                 pattern: ^[-\w]+$
                                 type: string
                               serviceAccountName:
-                                description: The name of a ServiceAccount whose pods get credentials from the cloud provider.
+                                description: |-
+                                  The name of a ServiceAccount whose pods get credentials from AWS, through EKS Pod Identity
+                                  or IAM roles for service accounts.
                                 maxLength: 253
                                 minLength: 1
                                 nullable: true
@@ -254,8 +340,8 @@ spec:
                             type: object
                         type: object
                         x-kubernetes-validations:
-                        - message: a store needs either s3 or volume
-                          rule: has(self.s3) != has(self.volume)
+                        - message: a store needs exactly one of s3, gcs, azure and volume
+                          rule: '(has(self.s3) ? 1 : 0) + (has(self.gcs) ? 1 : 0) + (has(self.azure) ? 1 : 0) + (has(self.volume) ? 1 : 0) == 1'
                       time:
                         description: |-
                           Replays the log archive up to this time, such as `2026-03-01T14:30:00.250Z`, or to the end
@@ -348,6 +434,10 @@ spec:
                     minimum: 65536.0
                     nullable: true
                     type: integer
+                  publicCertificateWithoutSni:
+                    description: Whether clients that send no server name (SNI) receive the public certificate instead of the node's own. Connections to `127.0.0.1` and `::1` are exempt. Requires version 0.5.0.
+                    nullable: true
+                    type: boolean
                   slowlogThresholdMs:
                     description: Requests that take at least this many milliseconds are listed by `SLOWLOG GET`.
                     format: int32
@@ -500,7 +590,7 @@ spec:
                 properties:
                   authentication:
                     description: |-
-                      Whether port 6382 requires credentials (except for `/healthz` and `/readyz`) and is omitted
+                      Whether port 6382 requires credentials (except for the health checks) and is omitted
                       from the client Service. The credentials are in the Secret `<name>-metrics`.
                     type: boolean
                 required:
@@ -683,6 +773,30 @@ spec:
                     maxItems: 32
                     type: array
                 type: object
+              secretAnnotations:
+                description: Annotations for the generated Secrets. Can be changed or removed at any time.
+                properties:
+                  auth:
+                    additionalProperties:
+                      type: string
+                    description: Annotations for `<name>-auth`, which holds the client password and the peer secret.
+                    type: object
+                  ca:
+                    additionalProperties:
+                      type: string
+                    description: Annotations for `<name>-ca`, which holds the CA certificates that clients trust.
+                    type: object
+                  internal:
+                    additionalProperties:
+                      type: string
+                    description: Annotations for `<name>-internal`, which holds the operator's password and the private keys.
+                    type: object
+                  metrics:
+                    additionalProperties:
+                      type: string
+                    description: Annotations for `<name>-metrics`, which holds the credentials for Prometheus.
+                    type: object
+                type: object
               service:
                 default:
                   leader: false
@@ -797,11 +911,62 @@ spec:
                     nullable: true
                     pattern: ^[0-9]+(\.[0-9]+)?(m|Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
                     x-kubernetes-int-or-string: true
+                  skipStore:
+                    description: |-
+                      Makes a `Forced` promotion use only the data that the standby already has, so that it needs
+                      neither the store nor its Secrets. Archived writes that the standby has not applied are
+                      lost.
+                    type: boolean
                   store:
                     description: |-
                       The `store` of the source cluster's FlinBackupSchedule, which must have `logArchive`
-                      enabled. The standby only reads from the store.
+                      enabled. The standby writes to the store only during a planned promotion.
                     properties:
+                      azure:
+                        description: A container in Azure Blob Storage. Requires nodes of version 0.5.0 or later.
+                        nullable: true
+                        properties:
+                          account:
+                            description: The name of the storage account.
+                            maxLength: 24
+                            pattern: ^[a-z0-9]+$
+                            type: string
+                          container:
+                            description: The name of the container.
+                            maxLength: 63
+                            pattern: ^[a-z0-9][-a-z0-9]*$
+                            type: string
+                          credentialsSecretName:
+                            description: The name of a Secret with the key `AZURE_STORAGE_ACCOUNT_KEY`.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          endpoint:
+                            description: The URL of the account's blob service. Defaults to `https://ACCOUNT.blob.core.windows.net`.
+                            maxLength: 512
+                            nullable: true
+                            pattern: ^https?://[^\s$?]+$
+                            type: string
+                          sasSecretName:
+                            description: The name of a Secret whose `AZURE_STORAGE_SAS_TOKEN` key contains a shared access signature.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          serviceAccountName:
+                            description: The name of a ServiceAccount whose pods get credentials through Microsoft Entra Workload ID.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                        required:
+                        - account
+                        - container
+                        type: object
+                        x-kubernetes-validations:
+                        - message: azure needs exactly one of credentialsSecretName, sasSecretName and serviceAccountName
+                          rule: '(has(self.credentialsSecretName) ? 1 : 0) + (has(self.sasSecretName) ? 1 : 0) + (has(self.serviceAccountName) ? 1 : 0) == 1'
                       bytesPerSecond:
                         description: |-
                           The maximum transfer rate in bytes per second, for example `50Mi`. There is no limit by
@@ -818,8 +983,45 @@ spec:
                         minLength: 1
                         nullable: true
                         type: string
+                      gcs:
+                        description: A bucket in Google Cloud Storage. Requires nodes of version 0.5.0 or later.
+                        nullable: true
+                        properties:
+                          bucket:
+                            description: The name of the bucket.
+                            maxLength: 222
+                            pattern: ^[a-z0-9][-._a-z0-9]*$
+                            type: string
+                          credentialsSecretName:
+                            description: |-
+                              The name of a Secret whose `GOOGLE_SERVICE_ACCOUNT_KEY` key contains the JSON key file of a
+                              Google service account.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          endpoint:
+                            description: The URL of a regional or private endpoint. Defaults to `https://storage.googleapis.com`.
+                            maxLength: 512
+                            nullable: true
+                            pattern: ^https?://[^\s$?]+$
+                            type: string
+                          serviceAccountName:
+                            description: |-
+                              The name of a ServiceAccount whose pods get credentials through Workload Identity Federation
+                              for GKE.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                        required:
+                        - bucket
+                        type: object
+                        x-kubernetes-validations:
+                        - message: gcs needs either credentialsSecretName or serviceAccountName
+                          rule: has(self.credentialsSecretName) != has(self.serviceAccountName)
                       path:
-                        description: The directory in the bucket or on the volume, for example `flin/daily`.
+                        description: The directory in the bucket, container or volume, for example `flin/daily`.
                         maxLength: 512
                         nullable: true
                         pattern: ^\w[-.\w]*(/\w[-.\w]*)*/?$
@@ -854,7 +1056,9 @@ spec:
                             pattern: ^[-\w]+$
                             type: string
                           serviceAccountName:
-                            description: The name of a ServiceAccount whose pods get credentials from the cloud provider.
+                            description: |-
+                              The name of a ServiceAccount whose pods get credentials from AWS, through EKS Pod Identity
+                              or IAM roles for service accounts.
                             maxLength: 253
                             minLength: 1
                             nullable: true
@@ -879,14 +1083,24 @@ spec:
                         type: object
                     type: object
                     x-kubernetes-validations:
-                    - message: a store needs either s3 or volume
-                      rule: has(self.s3) != has(self.volume)
+                    - message: a store needs exactly one of s3, gcs, azure and volume
+                      rule: '(has(self.s3) ? 1 : 0) + (has(self.gcs) ? 1 : 0) + (has(self.azure) ? 1 : 0) + (has(self.volume) ? 1 : 0) == 1'
                 required:
                 - store
                 type: object
+                x-kubernetes-validations:
+                - message: 'skipStore needs promote: Forced, because a standby cannot follow its source without the store'
+                  rule: '!has(self.skipStore) || !self.skipStore || (has(self.promote) && self.promote == ''Forced'')'
               storage:
                 description: The volume of each node.
                 properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: |-
+                      Annotations for the volume claims. They are added once a claim exists, and can be changed or
+                      removed at any time.
+                    type: object
                   onScaleDown:
                     default: Retain
                     description: |-
@@ -961,6 +1175,15 @@ spec:
                     - 'Off'
                     - Optional
                     - Required
+                    type: string
+                  publicSecretName:
+                    description: |-
+                      The name of a Secret with `tls.crt` and `tls.key` for public names, such as one from an ACME
+                      issuer. Clients that connect by one of those names receive this certificate, and all other
+                      connections are unaffected. Requires version 0.5.0.
+                    maxLength: 253
+                    nullable: true
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                     type: string
                   secretName:
                     description: |-
@@ -1461,6 +1684,10 @@ spec:
                     format: date-time
                     nullable: true
                     type: string
+                  leftBehind:
+                    description: What the promotion did not include, or that it lost nothing.
+                    nullable: true
+                    type: string
                   message:
                     default: ''
                     description: What the standby is doing or waiting for.
@@ -1492,6 +1719,10 @@ spec:
                     type: string
                   source:
                     description: The cluster id of the source.
+                    nullable: true
+                    type: string
+                  successor:
+                    description: The id of another cluster that has taken over from the source.
                     nullable: true
                     type: string
                 type: object
@@ -1531,6 +1762,16 @@ spec:
                     - Optional
                     - Required
                     type: string
+                  publicCertificateExpiresAt:
+                    description: When the certificate from `spec.tls.publicSecretName` expires.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  publicNames:
+                    description: The names that the certificate from `spec.tls.publicSecretName` covers.
+                    items:
+                      type: string
+                    type: array
                 required:
                 - mode
                 type: object
@@ -1621,6 +1862,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: "flin-0.5.0"
   annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
     helm.sh/resource-policy: keep
 spec:
   group: flin.io
@@ -1873,6 +2116,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: "flin-0.5.0"
   annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
     helm.sh/resource-policy: keep
 spec:
   group: flin.io
@@ -2103,6 +2348,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: "flin-0.5.0"
   annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
     helm.sh/resource-policy: keep
 spec:
   group: flin.io
@@ -2235,6 +2482,11 @@ spec:
                   type: string
                 maxItems: 64
                 type: array
+              secretAnnotations:
+                additionalProperties:
+                  type: string
+                description: Annotations for the user's Secret. Can be changed or removed at any time.
+                type: object
               secretName:
                 description: |-
                   The Secret that the operator creates, containing `host`, `port`, `username`, `password`,
@@ -2341,6 +2593,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: "flin-0.5.0"
   annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
     helm.sh/resource-policy: keep
 spec:
   group: flin.io
@@ -2429,6 +2683,51 @@ spec:
               store:
                 description: Where the backup is stored.
                 properties:
+                  azure:
+                    description: A container in Azure Blob Storage. Requires nodes of version 0.5.0 or later.
+                    nullable: true
+                    properties:
+                      account:
+                        description: The name of the storage account.
+                        maxLength: 24
+                        pattern: ^[a-z0-9]+$
+                        type: string
+                      container:
+                        description: The name of the container.
+                        maxLength: 63
+                        pattern: ^[a-z0-9][-a-z0-9]*$
+                        type: string
+                      credentialsSecretName:
+                        description: The name of a Secret with the key `AZURE_STORAGE_ACCOUNT_KEY`.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      endpoint:
+                        description: The URL of the account's blob service. Defaults to `https://ACCOUNT.blob.core.windows.net`.
+                        maxLength: 512
+                        nullable: true
+                        pattern: ^https?://[^\s$?]+$
+                        type: string
+                      sasSecretName:
+                        description: The name of a Secret whose `AZURE_STORAGE_SAS_TOKEN` key contains a shared access signature.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      serviceAccountName:
+                        description: The name of a ServiceAccount whose pods get credentials through Microsoft Entra Workload ID.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    required:
+                    - account
+                    - container
+                    type: object
+                    x-kubernetes-validations:
+                    - message: azure needs exactly one of credentialsSecretName, sasSecretName and serviceAccountName
+                      rule: '(has(self.credentialsSecretName) ? 1 : 0) + (has(self.sasSecretName) ? 1 : 0) + (has(self.serviceAccountName) ? 1 : 0) == 1'
                   bytesPerSecond:
                     description: |-
                       The maximum transfer rate in bytes per second, for example `50Mi`. There is no limit by
@@ -2445,8 +2744,45 @@ spec:
                     minLength: 1
                     nullable: true
                     type: string
+                  gcs:
+                    description: A bucket in Google Cloud Storage. Requires nodes of version 0.5.0 or later.
+                    nullable: true
+                    properties:
+                      bucket:
+                        description: The name of the bucket.
+                        maxLength: 222
+                        pattern: ^[a-z0-9][-._a-z0-9]*$
+                        type: string
+                      credentialsSecretName:
+                        description: |-
+                          The name of a Secret whose `GOOGLE_SERVICE_ACCOUNT_KEY` key contains the JSON key file of a
+                          Google service account.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      endpoint:
+                        description: The URL of a regional or private endpoint. Defaults to `https://storage.googleapis.com`.
+                        maxLength: 512
+                        nullable: true
+                        pattern: ^https?://[^\s$?]+$
+                        type: string
+                      serviceAccountName:
+                        description: |-
+                          The name of a ServiceAccount whose pods get credentials through Workload Identity Federation
+                          for GKE.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    required:
+                    - bucket
+                    type: object
+                    x-kubernetes-validations:
+                    - message: gcs needs either credentialsSecretName or serviceAccountName
+                      rule: has(self.credentialsSecretName) != has(self.serviceAccountName)
                   path:
-                    description: The directory in the bucket or on the volume, for example `flin/daily`.
+                    description: The directory in the bucket, container or volume, for example `flin/daily`.
                     maxLength: 512
                     nullable: true
                     pattern: ^\w[-.\w]*(/\w[-.\w]*)*/?$
@@ -2481,7 +2817,9 @@ spec:
                         pattern: ^[-\w]+$
                         type: string
                       serviceAccountName:
-                        description: The name of a ServiceAccount whose pods get credentials from the cloud provider.
+                        description: |-
+                          The name of a ServiceAccount whose pods get credentials from AWS, through EKS Pod Identity
+                          or IAM roles for service accounts.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -2506,8 +2844,8 @@ spec:
                     type: object
                 type: object
                 x-kubernetes-validations:
-                - message: a store needs either s3 or volume
-                  rule: has(self.s3) != has(self.volume)
+                - message: a store needs exactly one of s3, gcs, azure and volume
+                  rule: '(has(self.s3) ? 1 : 0) + (has(self.gcs) ? 1 : 0) + (has(self.azure) ? 1 : 0) + (has(self.volume) ? 1 : 0) == 1'
             required:
             - cluster
             - store
@@ -2658,6 +2996,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: "flin-0.5.0"
   annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
     helm.sh/resource-policy: keep
 spec:
   group: flin.io
@@ -2770,6 +3110,51 @@ spec:
               store:
                 description: Where the backups are stored.
                 properties:
+                  azure:
+                    description: A container in Azure Blob Storage. Requires nodes of version 0.5.0 or later.
+                    nullable: true
+                    properties:
+                      account:
+                        description: The name of the storage account.
+                        maxLength: 24
+                        pattern: ^[a-z0-9]+$
+                        type: string
+                      container:
+                        description: The name of the container.
+                        maxLength: 63
+                        pattern: ^[a-z0-9][-a-z0-9]*$
+                        type: string
+                      credentialsSecretName:
+                        description: The name of a Secret with the key `AZURE_STORAGE_ACCOUNT_KEY`.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      endpoint:
+                        description: The URL of the account's blob service. Defaults to `https://ACCOUNT.blob.core.windows.net`.
+                        maxLength: 512
+                        nullable: true
+                        pattern: ^https?://[^\s$?]+$
+                        type: string
+                      sasSecretName:
+                        description: The name of a Secret whose `AZURE_STORAGE_SAS_TOKEN` key contains a shared access signature.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      serviceAccountName:
+                        description: The name of a ServiceAccount whose pods get credentials through Microsoft Entra Workload ID.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    required:
+                    - account
+                    - container
+                    type: object
+                    x-kubernetes-validations:
+                    - message: azure needs exactly one of credentialsSecretName, sasSecretName and serviceAccountName
+                      rule: '(has(self.credentialsSecretName) ? 1 : 0) + (has(self.sasSecretName) ? 1 : 0) + (has(self.serviceAccountName) ? 1 : 0) == 1'
                   bytesPerSecond:
                     description: |-
                       The maximum transfer rate in bytes per second, for example `50Mi`. There is no limit by
@@ -2786,8 +3171,45 @@ spec:
                     minLength: 1
                     nullable: true
                     type: string
+                  gcs:
+                    description: A bucket in Google Cloud Storage. Requires nodes of version 0.5.0 or later.
+                    nullable: true
+                    properties:
+                      bucket:
+                        description: The name of the bucket.
+                        maxLength: 222
+                        pattern: ^[a-z0-9][-._a-z0-9]*$
+                        type: string
+                      credentialsSecretName:
+                        description: |-
+                          The name of a Secret whose `GOOGLE_SERVICE_ACCOUNT_KEY` key contains the JSON key file of a
+                          Google service account.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      endpoint:
+                        description: The URL of a regional or private endpoint. Defaults to `https://storage.googleapis.com`.
+                        maxLength: 512
+                        nullable: true
+                        pattern: ^https?://[^\s$?]+$
+                        type: string
+                      serviceAccountName:
+                        description: |-
+                          The name of a ServiceAccount whose pods get credentials through Workload Identity Federation
+                          for GKE.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    required:
+                    - bucket
+                    type: object
+                    x-kubernetes-validations:
+                    - message: gcs needs either credentialsSecretName or serviceAccountName
+                      rule: has(self.credentialsSecretName) != has(self.serviceAccountName)
                   path:
-                    description: The directory in the bucket or on the volume, for example `flin/daily`.
+                    description: The directory in the bucket, container or volume, for example `flin/daily`.
                     maxLength: 512
                     nullable: true
                     pattern: ^\w[-.\w]*(/\w[-.\w]*)*/?$
@@ -2822,7 +3244,9 @@ spec:
                         pattern: ^[-\w]+$
                         type: string
                       serviceAccountName:
-                        description: The name of a ServiceAccount whose pods get credentials from the cloud provider.
+                        description: |-
+                          The name of a ServiceAccount whose pods get credentials from AWS, through EKS Pod Identity
+                          or IAM roles for service accounts.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -2847,8 +3271,8 @@ spec:
                     type: object
                 type: object
                 x-kubernetes-validations:
-                - message: a store needs either s3 or volume
-                  rule: has(self.s3) != has(self.volume)
+                - message: a store needs exactly one of s3, gcs, azure and volume
+                  rule: '(has(self.s3) ? 1 : 0) + (has(self.gcs) ? 1 : 0) + (has(self.azure) ? 1 : 0) + (has(self.volume) ? 1 : 0) == 1'
               suspend:
                 default: false
                 description: |-
@@ -3325,6 +3749,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: "flin-0.5.0"
   annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
     helm.sh/resource-policy: keep
 spec:
   matchConstraints:
@@ -3349,6 +3775,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: "flin-0.5.0"
   annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
     helm.sh/resource-policy: keep
 spec:
   # Namespaces can be deleted also if the kind FlinCluster does not exist.
@@ -3375,6 +3803,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: "flin-0.5.0"
   annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
     helm.sh/resource-policy: keep
 spec:
   policyName: protect-clusters.flin.io
@@ -3393,6 +3823,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: "flin-0.5.0"
   annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
     helm.sh/resource-policy: keep
 spec:
   policyName: protect-namespaces.flin.io

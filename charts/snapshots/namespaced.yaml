@@ -613,6 +613,7 @@ spec:
               has not been applied.
           expr: |
             max by (namespace, flin_cluster) (flin_operator_cluster_condition{condition="Stalled", reason!="RolloutBlocked"}) == 1
+            or max by (namespace, flin_cluster) (flin_operator_cluster_condition{condition="Progressing", reason="RefusedByKubernetes"}) == 0
             or max by (namespace, flin_cluster) (flin_operator_cluster_condition{condition="DeletionProtected", reason="PolicyMissing"}) == 0
           for: 15m
           labels:
@@ -789,7 +790,7 @@ spec:
               time() - flin_operator_backup_archive_timestamp_seconds > 20 * 60
               or flin_operator_backup_schedule_ready{reason="ArchiveBehind"}
             )
-            unless on (namespace, flin_cluster, schedule) flin_operator_backup_schedule_ready{reason=~"Suspended|ClusterNotAvailable"}
+            unless on (namespace, flin_cluster, schedule) flin_operator_backup_schedule_ready{reason=~"Suspended|Standby|ClusterNotAvailable"}
           for: 10m
           labels:
             severity: warning
