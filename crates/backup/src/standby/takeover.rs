@@ -32,7 +32,7 @@ use crate::repository::Repository;
 use crate::store::Store;
 
 /// How long a request stays valid. A waiting standby renews its request, so an older one was left
-/// behind by a promotion that nobody expects to finish any more.
+/// behind by a promotion that was abandoned.
 const REQUEST_LIFETIME_MS: u64 = 2 * CLOCK_SKEW_MS_MAX;
 
 /// A standby's request to take over from its source. It is stored as JSON.

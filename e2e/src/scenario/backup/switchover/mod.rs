@@ -118,7 +118,7 @@ impl Switchover<'_> {
         checker.await_writes(&standby.cluster).await?;
         self.check_standby_never_reloaded().await?;
 
-        // Whoever won the race, the source must now stay closed if its demotion is reverted.
+        // However the race ended, the source must now stay closed if its demotion is reverted.
         let was_ready = source.interrupt(Primary, DEMOTION_TIMEOUT).await?;
         ensure!(!was_ready, "{} was ready as a second primary", source.cluster.name);
 
