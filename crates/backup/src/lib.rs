@@ -46,7 +46,9 @@ pub use progress::{Counts, Progress};
 pub use repository::Repository;
 pub use restore::{Restored, RestoredUsers};
 pub use retention::Retention;
-pub use standby::{Arbiter, Follower, Moment, Round, Switchover, force_resume, name_successor};
+pub use standby::{
+    Arbiter, Follower, Moment, Round, Switchover, check_successor, force_resume, name_successor,
+};
 pub use store::Store;
 pub use store::absent::AbsentStore;
 #[cfg(feature = "remote")]

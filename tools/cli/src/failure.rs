@@ -177,7 +177,8 @@ pub(crate) enum Failure {
     /// A promotion has reached its time limit.
     #[error(
         "the promotion timed out while waiting for {waiting}\nrun the command again, with a longer \
-         --timeout if necessary"
+         --timeout if necessary. A demoted source can still hand over to this standby, unless you \
+         run `flin cluster demote --undo` there"
     )]
     PromotionTimeout { waiting: String },
     /// A benchmark ran, but none of its requests got a reply.

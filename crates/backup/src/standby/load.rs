@@ -180,7 +180,8 @@ fn replaced(status: &StandbyStatus, snapshot: &Snapshot) -> Result<u64> {
         }
         Role::Demoted { .. } | Role::Superseded { .. } => Err(Error::Refused(
             "the newest backup is not from a standby that has taken over from this cluster, so \
-             this cluster keeps its data: back up that standby after its planned promotion"
+             this cluster keeps its data: back up that standby after a planned promotion, or \
+             recreate this cluster after a forced one"
                 .into(),
         )),
         Role::Primary | Role::Promoted { .. } => Err(Error::Refused(

@@ -41,7 +41,7 @@ use logs::{Backups, STALLED_MS};
 use partitions::{FIRST_PARTITION, Partitions, source_role};
 use switchover::SentRequest;
 pub use switchover::Switchover;
-pub use takeover::{Arbiter, force_resume, name_successor};
+pub use takeover::{Arbiter, check_successor, force_resume, name_successor};
 use users::UserMirror;
 
 /// The interval at which a standby's ties are renewed from its source.

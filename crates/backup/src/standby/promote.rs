@@ -35,6 +35,15 @@ impl Follower<'_> {
         }
     }
 
+    /// Returns whether the cluster was promoted with all the data of a demoted source.
+    ///
+    /// # Errors
+    /// Returns any error from the cluster.
+    pub fn has_succeeded_demotion(&self) -> Result<bool> {
+        let statuses = Partitions::of(self.target)?.inquire()?;
+        Ok(statuses.iter().all(|status| matches!(status.role, Role::Promoted { token: 1.. })))
+    }
+
     /// Runs one round towards `time_ms`, and returns whether the standby has now applied the
     /// archive up to that time or to its end. This never discards the standby's data.
     ///

@@ -99,6 +99,33 @@ impl<'a> Follower<'a> {
         Ok(roles.is_some_and(|roles| roles.iter().all(|role| names_standby(role, partitions))))
     }
 
+    /// Prepares a forced promotion of a standby whose source is demoted. Asks the source to hand
+    /// over, without waiting for it, so that the source cannot be reopened by mistake.
+    ///
+    /// # Errors
+    /// Returns [`Error::Refused`] if the source's successor has a backup, which has later data than
+    /// this standby, or any error from the store or the cluster.
+    pub fn prepare_forced_takeover(&mut self) -> Result<()> {
+        let Some((partitions, cursor)) = self.current.clone() else { return Ok(()) };
+        let Some(roles) = demoted_roles(&partitions)? else { return Ok(()) };
+
+        let Some(successor) = roles[0].successor().map(|id| id.to_string()) else {
+            if cursor.feature_level >= FeatureLevel::FIFTH.0 {
+                self.send_request(&partitions, &cursor, roles[0].demotion_token());
+            }
+            return Ok(());
+        };
+
+        match self.heirs(&cursor, &roles[0])?.iter().rfind(|heir| heir.cluster_id == successor) {
+            Some(backup) => Err(Error::Refused(format!(
+                "cluster {successor} has taken over from the source, and its backup {} has later \
+                 data: let this standby follow that cluster before you promote it",
+                backup.name
+            ))),
+            None => Ok(()),
+        }
+    }
+
     /// Reacts to a source that is demoted at the end of its archive. Returns the outcome of the
     /// round if the standby has started to load a successor's backup, or is the successor itself.
     pub(super) fn follow_successor(

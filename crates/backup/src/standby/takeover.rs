@@ -20,7 +20,7 @@
 use std::collections::BTreeSet;
 
 use flin_data::standby::{Role, StandbyWrite};
-use flin_storage::ids::ClusterId;
+use flin_storage::ids::{ClusterId, FeatureLevel};
 use serde::{Deserialize, Serialize};
 
 use super::partitions::{FIRST_PARTITION, Partitions};
@@ -137,6 +137,22 @@ fn supersede(partitions: &Partitions<'_>, token: u64, standby: ClusterId) -> Res
     Ok(if is_complete { Outcome::Superseded(successor) } else { Outcome::Incomplete })
 }
 
+/// Checks that `source` could hand over to `standby`, without changing anything.
+///
+/// # Errors
+/// Returns [`Error::Refused`] if `standby` is the source itself or the source's feature level is
+/// too low, or any error from the cluster.
+pub fn check_successor(source: &dyn StandbyTarget, standby: ClusterId) -> Result<()> {
+    let positions = source.positions()?;
+    if positions.cluster_id == standby.to_string() {
+        return Err(Error::Refused("that is this cluster's own id: give the standby's id".into()));
+    }
+    if positions.feature_level < FeatureLevel::FIFTH {
+        return Err(Error::Refused("a handover needs a finalized upgrade to 0.5.0".into()));
+    }
+    Ok(())
+}
+
 /// Allows `standby` to take over from the demoted cluster `source`, without a request. This is for
 /// a standby that cannot write to the store. The call is safe to retry.
 ///
@@ -145,10 +161,6 @@ fn supersede(partitions: &Partitions<'_>, token: u64, standby: ClusterId) -> Res
 /// from the cluster.
 pub fn name_successor(source: &dyn StandbyTarget, standby: ClusterId) -> Result<()> {
     let partitions = Partitions::of(source)?;
-    if partitions.cluster_id == standby.to_string() {
-        return Err(Error::Refused("that is this cluster's own id: give the standby's id".into()));
-    }
-
     let role = partitions.send(FIRST_PARTITION, StandbyWrite::Inquire)?.role;
     let outcome = role.demotion_token().map(|token| supersede(&partitions, token, standby));
     match outcome.transpose()? {

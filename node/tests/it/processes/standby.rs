@@ -208,12 +208,15 @@ async fn planned_promotion_does_not_accept_a_reverted_demotion() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
 async fn promotion_fails_on_what_the_user_can_correct_and_states_what_it_left_behind() {
-    let (_source, remote, redis) = start(1, PARTITIONS).await;
+    let (source, remote, redis) = start(1, PARTITIONS).await;
     let directory = tempfile::tempdir().unwrap();
     let (standby, standby_remote, standby_redis) = start_standby(1).await;
     let repository = encrypted(directory.path());
     let mut follower = Follower::new(&repository, None, (&standby_remote, None), directory.path());
     follow_until((&repository, &remote), &mut follower, |_| true);
+
+    let own_id = failure(&source, &format!("cluster demote --to {}", source.id)).await;
+    assert!(own_id.contains("own id"), "{own_id}");
 
     let store = directory.path().display();
     let line = format!("backup promote --timeout 2s --store {store}");

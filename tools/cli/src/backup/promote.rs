@@ -26,6 +26,8 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 pub(super) enum Shortfall {
     /// The source has handed over, so the standby has every write.
     Nothing,
+    /// The standby has every write up to the source's demotion, which may have been undone.
+    NothingSinceDemotion,
     /// The standby has applied the whole archive.
     Unarchived,
     /// The user has told the promotion to skip the store.
@@ -51,7 +53,7 @@ impl Goal for &mut Handover {
     fn waiting(&self) -> Option<&'static str> {
         Some(match self.progress {
             Switchover::AwaitsDemotion => "the source's demotion to appear in the archive",
-            _ => "the demoted source to hand over, which its archiver does",
+            _ => "the source to hand over, through its archiver or `flin cluster demote --to`",
         })
     }
 
@@ -138,7 +140,12 @@ impl BackupJob {
         loop {
             self.show(state(follower, None), Some("the rest of the archive"))?;
             let before = follower.moment().cloned();
-            let result = follower.catch_up_once(until_ms);
+            let result = follower.catch_up_once(until_ms).and_then(|is_done| {
+                if is_done {
+                    follower.prepare_forced_takeover()?;
+                }
+                Ok(is_done)
+            });
             if follower.moment() != before.as_ref() {
                 stalled_since = Instant::now();
             }
@@ -167,12 +174,14 @@ pub(super) fn promoted(follower: &mut Follower<'_>, shortfall: Shortfall) -> Res
     // Read the state first, because a promoted cluster no longer knows the source's successor.
     follower.recover()?;
     let before = state(follower, None);
-    let shortfall = match shortfall {
-        Shortfall::Unknown if follower.has_consent()? => Shortfall::Nothing,
-        shortfall => shortfall,
-    };
+    let has_consent = follower.has_consent()?;
     let moment = follower.promote()?;
 
+    let shortfall = match shortfall {
+        Shortfall::Unknown if has_consent => Shortfall::Nothing,
+        Shortfall::Unknown if follower.has_succeeded_demotion()? => Shortfall::NothingSinceDemotion,
+        shortfall => shortfall,
+    };
     let left_behind = describe(&shortfall, &moment, follower, before.successor.as_deref());
     let problem = match &shortfall {
         Shortfall::Unread(error) => Some(excerpt(error)),
@@ -197,6 +206,9 @@ fn describe(
 ) -> String {
     let detail = match shortfall {
         Shortfall::Nothing => return "nothing".into(),
+        Shortfall::NothingSinceDemotion => {
+            return "nothing, unless the demoted source was reopened".into();
+        }
         Shortfall::Unarchived => ", where its archive ends",
         Shortfall::Skipped => ", including those in the archive, which was skipped",
         Shortfall::Unread(_) => ", including those in the archive, which could not be read",
@@ -210,7 +222,7 @@ fn describe(
         text += &format!("; the backup {} has the data as of {backup_time}", backup.name);
     }
     if let Some(successor) = successor {
-        text += &format!("; cluster {successor} had already taken over, and may accept writes too");
+        text += &format!("; all writes of cluster {successor}, which had already taken over");
     }
     text
 }

@@ -2,7 +2,7 @@
 //! standby can take over.
 
 use clap::Args;
-use flin_backup::{ClusterId, GrpcCluster, force_resume, name_successor};
+use flin_backup::{ClusterId, GrpcCluster, check_successor, force_resume, name_successor};
 use flin_proto::admin::SetDemotedRequest;
 use flin_proto::admin::backup_client::BackupClient;
 use serde::Serialize;
@@ -32,6 +32,8 @@ pub(crate) struct Options {
 #[derive(Debug, Serialize)]
 struct Demotion {
     demoted: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    successor: Option<ClusterId>,
 }
 
 /// Makes all partitions reject clients, or serve them again.
@@ -42,6 +44,9 @@ struct Demotion {
 pub(crate) async fn run(connection: &Connection, format: Format, options: &Options) -> Result<()> {
     let cluster = GrpcCluster::new(connection.channel(), Handle::current());
     let demoted = !options.undo;
+    if let Some(standby) = options.to {
+        block_in_place(|| check_successor(&cluster, standby))?;
+    }
 
     if options.force {
         block_in_place(|| force_resume(&cluster))?;
@@ -53,14 +58,16 @@ pub(crate) async fn run(connection: &Connection, format: Format, options: &Optio
     if let Some(standby) = options.to {
         block_in_place(|| name_successor(&cluster, standby))?;
     }
-    print(&Demotion { demoted }, format)
+    print(&Demotion { demoted, successor: options.to }, format)
 }
 
 impl Printable for Demotion {
     fn table(&self) -> String {
-        if !self.demoted {
-            return "the cluster serves clients\n".into();
-        }
-        "the cluster rejects clients; keep its archive running, and promote the standby\n".into()
+        let state = match (self.demoted, self.successor) {
+            (false, _) => return "the cluster serves clients\n".into(),
+            (true, None) => "rejects clients".into(),
+            (true, Some(successor)) => format!("has handed over to cluster {successor}"),
+        };
+        format!("the cluster {state}; keep its archive running, and promote the standby\n")
     }
 }

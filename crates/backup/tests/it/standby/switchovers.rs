@@ -7,7 +7,7 @@ use flin_data::operation::{Reply, Write};
 use flin_data::standby::StandbyWrite::{Demote, Resume};
 use flin_storage::ids::{ClusterId, PartitionId};
 
-use super::{Regions, apply, follow, follower};
+use super::{Regions, apply, catch_up, follow, follower};
 use crate::cluster::Cluster;
 
 const BOTH: &[u16] = &[0, 1];
@@ -185,6 +185,34 @@ fn second_standby_names_the_successor_and_follows_it_once_it_has_a_backup() {
     assert!(follower.reloaded_because().unwrap().contains("has taken over"));
     follower.promote().unwrap();
     assert_eq!(second.existing("ab"), "ab");
+}
+
+#[test]
+fn forced_promotion_is_rejected_once_the_successor_has_a_backup() {
+    let (regions, second) = switched();
+    let mut follower = follower(&regions.repository, &second);
+    catch_up(&mut follower).unwrap();
+    follower.prepare_forced_takeover().unwrap();
+
+    regions.repository.create(regions.standby.at(100), Some("later")).unwrap();
+    let error = follower.prepare_forced_takeover().unwrap_err();
+    assert!(error.to_string().contains("its backup later has later data"), "{error}");
+}
+
+#[test]
+fn forced_promotion_makes_a_demoted_source_hand_over() {
+    let regions = Regions::new();
+    apply(&regions.source, BOTH, &Demote);
+    archive(&regions.repository, &regions.source);
+    let mut follower = regions.follower();
+    follow(&mut follower);
+    follower.prepare_forced_takeover().unwrap();
+    follower.promote().unwrap();
+    assert!(follower.has_succeeded_demotion().unwrap());
+
+    archive(&regions.repository, &regions.source);
+    apply(&regions.source, BOTH, &Resume);
+    assert!(!accepts_writes(&regions.source));
 }
 
 #[test]
