@@ -26,7 +26,9 @@ struct Status {
     /// The cluster's role, unless it is a primary. The role does not affect the cluster's health.
     role: Option<String>,
     /// The id of the cluster that a demoted cluster has handed over to.
+    #[serde(skip_serializing_if = "Option::is_none")]
     successor: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     standby_lag_ms: Option<u64>,
     revision: u64,
     members: usize,
