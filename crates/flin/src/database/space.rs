@@ -7,6 +7,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Condvar, Mutex, MutexGuard};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use flin_data::keys::partition_range;
@@ -62,6 +63,8 @@ const SEGMENT_DIVISOR: u64 = 8;
 const SPACE_WAIT_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long writes are rejected without waiting after a collection fails to free any space.
 const FAIL_FAST_PERIOD: Duration = Duration::from_secs(30);
+/// The pause before a log write is retried on a full disk.
+const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
 /// A throttled writer pauses for one millisecond per this many bytes, unless the collector catches
 /// up.
@@ -98,6 +101,8 @@ pub(crate) struct Space {
     /// Held during a large write when space is limited, so that two such writes cannot count on the
     /// same free space.
     long_write: Mutex<()>,
+    /// The last time that retrying a log write did not help.
+    retries_failed_at: Mutex<Option<Instant>>,
     demand: Mutex<Demand>,
     /// Signals that the collector has freed space or finished a collection.
     collected: Condvar,
@@ -183,6 +188,33 @@ impl<D: ValueDisk> Database<D> {
             }
         }
         Ok(())
+    }
+
+    /// Runs `append`, and retries it briefly if the reserve is used up. A compaction can use the
+    /// whole reserve until it removes its input files, and a deletion should outlast that.
+    pub fn retry_while_full(&self, append: impl Fn() -> Result<()>) -> Result<()> {
+        let mut first_failure = None;
+        loop {
+            let error = match append() {
+                Err(error @ Error::TryLater(_)) if self.space.is_short.load(Relaxed) => error,
+                result => return result,
+            };
+            self.space.needs_truncation.store(true, Relaxed);
+
+            let mut failed_at = lock(&self.space.retries_failed_at);
+            if failed_at.is_some_and(|at| at.elapsed() < FAIL_FAST_PERIOD) {
+                return Err(error);
+            }
+            if first_failure.get_or_insert_with(Instant::now).elapsed() >= SPACE_WAIT_TIMEOUT {
+                *failed_at = Some(Instant::now());
+                return Err(error);
+            }
+            drop(failed_at);
+
+            // Measuring also shrinks the next log segment to fit the free space.
+            thread::sleep(RETRY_PAUSE);
+            self.measure_spare_bytes();
+        }
     }
 
     /// Measures the free space after [`MEASURE_INTERVAL_BYTES`] have been logged.

@@ -255,7 +255,8 @@ impl<D: ValueDisk> Database<D> {
 
         let index = LogIndex(writer.state.applied.next().0 + unapplied as u64);
         let entries = vec![Entry { index, term: INITIAL_TERM, kind: EntryKind::Command, data }];
-        self.check_log(self.values.log.write(&[LogEdit::Append { group: GROUP, entries }]))?;
+        let append = [LogEdit::Append { group: GROUP, entries }];
+        self.retry_while_full(|| self.check_log(self.values.log.write(&append)))?;
         Ok((Some(logged), reply))
     }
 

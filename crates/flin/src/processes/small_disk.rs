@@ -130,6 +130,25 @@ fn deleting_many_small_keys_does_not_use_up_the_reserve() {
 
 #[test]
 #[ignore = "needs root"]
+fn deletions_outlast_a_brief_use_of_the_whole_reserve() {
+    let disk = SmallDisk::mount(16);
+    let db = Options::new().durability(Relaxed).open(disk.path().join("db")).unwrap();
+    let key = |number: u32| [&number.to_be_bytes()[..], &[0; 1_000]].concat();
+    let count = (0..).take_while(|number| db.set(key(*number), "").is_ok()).count() as u32;
+
+    // The other file stands in for the output of a compaction.
+    let other = disk.fill_up_to(0);
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            std::thread::sleep(Duration::from_millis(500));
+            fs::remove_file(other).unwrap();
+        });
+        (0..count).for_each(|number| assert!(db.delete(key(number)).unwrap()));
+    });
+}
+
+#[test]
+#[ignore = "needs root"]
 fn database_opens_on_a_disk_that_another_application_has_filled() {
     let disk = SmallDisk::mount(64);
     let path = disk.path().join("db");
