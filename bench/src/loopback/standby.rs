@@ -145,7 +145,7 @@ fn promotion_ms(regions: &Regions, mib: u32) -> Result<u64> {
     await_idle_disk(&regions.folder)?;
 
     let began = Instant::now();
-    output(&mut regions.flin("backup promote --force", &regions.standby)?)?;
+    output(&mut regions.flin("backup promote --force --skip-store", &regions.standby)?)?;
     let time = began.elapsed();
     ensure!(count_keys(&regions.standby)? == mib * 256, "the standby has the wrong number of keys");
     Ok(time.as_millis() as u64)
