@@ -151,7 +151,7 @@ test("bad requests and those of other sites are refused with the reason", async 
     ["nothing", {}, {}, /^404 .*reload/],
     ["queue", "{", {}, /^400 .*invalid request/],
     ["queue", { name: "shop:open" }, {}, /^400 .*kind of value/],
-    ["queue", { name: "q", database: 16 }, {}, /^400 .*0 to 15/],
+    ["queue", { name: "q", database: 16 }, {}, /^400 .*between 0 and 15/],
     ["queue", { name: `${hidden}q` }, {}, /^400/],
     ["queue/messages", { name: "q", state: "dead", from: "x" }, {}, /^400 .*next/],
     ["message", { name: "shop:jobs", shard: 3, id: "1" }, {}, /^404 .*no such shard/],

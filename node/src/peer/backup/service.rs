@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use flin_data::operation::{Refusal, Reply, Write};
 use flin_data::partitioner::{KeyFamilies, Partitioner};
@@ -12,6 +12,7 @@ use flin_dispatch::keyspace::OperationError;
 use flin_groups::clock::Clock;
 use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::routing::requests::{Batch, Operations, Requests, Route};
+use flin_groups::routing::roles::ClusterRole;
 use flin_groups::routing::router::Router;
 use flin_membership::copy::AddressBook;
 use flin_meta::ClusterState;
@@ -43,6 +44,9 @@ const POSITION_CONCURRENCY: usize = 64;
 const REQUEST_BYTES_MAX: usize = 64 << 20;
 /// The maximum length of the id in a hold, which every node repeats in its reports.
 const BACKUP_ID_BYTES_MAX: usize = 128;
+/// How long a demotion waits for the new role to be reported. Nodes report at least once a second.
+const ROLE_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+const ROLE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The service that backs up and restores the whole cluster.
 pub(crate) struct BackupService {
@@ -96,6 +100,22 @@ impl BackupService {
     fn leader(&self, partition: u32) -> Result<NodeId, Status> {
         let leader = self.router.topology().leaders.get(partition as usize).copied().flatten();
         leader.ok_or_else(|| unavailable(format!("partition {partition} has no leader")))
+    }
+
+    /// Waits briefly for the leaders to report a demotion or its undo, so that a status request
+    /// that follows the change shows the new role.
+    async fn await_reported_role(&self, is_demoted: bool) {
+        let is_reported = || match self.router.role().role {
+            ClusterRole::Demoted { .. } => is_demoted,
+            ClusterRole::Primary => !is_demoted,
+            ClusterRole::Unknown => true,
+            ClusterRole::Standby | ClusterRole::Changing => false,
+        };
+
+        let deadline = Instant::now() + ROLE_REPORT_TIMEOUT;
+        while !is_reported() && Instant::now() < deadline {
+            tokio::time::sleep(ROLE_POLL_INTERVAL).await;
+        }
     }
 
     /// Returns whether every partition is an emptied standby that is waiting for its snapshot.
@@ -282,6 +302,8 @@ impl Backup for BackupService {
                 check_demotion(reply, is_demoted).map_err(Status::failed_precondition)?;
             }
         }
+
+        self.await_reported_role(is_demoted).await;
         Ok(Response::new(SetDemotedResponse {}))
     }
 
