@@ -1,6 +1,7 @@
 //! The reasons for rejecting an operation, and the checks that all data types share.
 
 use bytes::Bytes;
+use flin_storage::ids::FeatureLevel;
 
 use crate::codec::wire;
 use crate::limits::{
@@ -229,6 +230,9 @@ pub enum Refusal {
     /// The cluster is handing its clients over to its standby.
     #[error("this cluster is demoted, and serves no clients: use the one that replaces it")]
     Demoted = 90,
+    /// The request requires feature level 5, which the cluster has not reached.
+    #[error("this needs version 0.5.0 on all nodes: finish the upgrade, and finalize it")]
+    NeedsLevel5 = 91,
 }
 
 impl Refusal {
@@ -246,6 +250,15 @@ impl Refusal {
             Refusal::GroupExists => format!("BUSYGROUP {self}"),
             _ => format!("ERR {self}"),
         }
+    }
+}
+
+/// Rejects a request that requires a higher feature level than the `current` one.
+pub fn check_level(current: FeatureLevel, required: FeatureLevel) -> Result<(), Refusal> {
+    match required {
+        _ if current >= required => Ok(()),
+        FeatureLevel::FIFTH => Err(Refusal::NeedsLevel5),
+        _ => Err(Refusal::NeedsUpgrade),
     }
 }
 

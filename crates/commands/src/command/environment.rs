@@ -8,7 +8,7 @@ use flin_data::database::Database;
 use flin_data::event::KeyEvent;
 use flin_proto::peer::Publication;
 use flin_resp::Value;
-use flin_storage::ids::Timestamp;
+use flin_storage::ids::{FeatureLevel, Timestamp};
 use futures::future::BoxFuture;
 
 use super::Command;
@@ -42,6 +42,9 @@ pub trait Environment {
 
     /// Returns the current wall-clock time.
     fn now(&self) -> Timestamp;
+
+    /// Returns the cluster's feature level, as far as this node knows it.
+    fn feature_level(&self) -> FeatureLevel;
 
     /// Returns this node's scripts and functions.
     fn scripting(&self) -> &Arc<Scripting>;

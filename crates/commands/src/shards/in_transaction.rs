@@ -4,7 +4,7 @@ use std::cell::RefCell;
 
 use bytes::Bytes;
 use flin_data::operation::{Read, Refusal, Reply, Write};
-use flin_storage::ids::Timestamp;
+use flin_storage::ids::{FeatureLevel, Timestamp};
 
 use super::Store;
 use super::queues::Queues;
@@ -15,6 +15,7 @@ use crate::command::tx::{HandlerStop, Result, Tx};
 struct InTransaction<'r, 'a, 't> {
     tx: RefCell<&'r mut Tx<'a, 't>>,
     now: Timestamp,
+    feature_level: FeatureLevel,
 }
 
 /// Runs `action` on the queue at `key`. Inside a transaction, the action never waits for messages.
@@ -37,7 +38,9 @@ pub(crate) fn on_topic(tx: &mut Tx, key: Bytes, action: TopicAction) -> Result {
 
 impl<'r, 'a, 't> InTransaction<'r, 'a, 't> {
     fn new(tx: &'r mut Tx<'a, 't>) -> Result<Self> {
-        Ok(InTransaction { now: tx.transaction()?.now(), tx: tx.into() })
+        let now = tx.transaction()?.now();
+        let feature_level = tx.environment()?.feature_level();
+        Ok(InTransaction { tx: tx.into(), now, feature_level })
     }
 }
 
@@ -71,6 +74,10 @@ impl Store for InTransaction<'_, '_, '_> {
 
     fn now(&self) -> Timestamp {
         self.now
+    }
+
+    fn feature_level(&self) -> FeatureLevel {
+        self.feature_level
     }
 
     async fn write(&self, write: Write) -> Result<Reply> {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use flin_data::UnexpectedReply;
 use flin_data::operation::{QueueRead, QueueSettings, Read, Refusal, Reply, Write};
-use flin_storage::ids::Timestamp;
+use flin_storage::ids::{FeatureLevel, Timestamp};
 
 /// Executes operations on keys. A rejected operation returns an error.
 #[expect(async_fn_in_trait, reason = "only some of its futures are sent to other threads")]
@@ -26,6 +26,10 @@ pub trait Store {
 
     /// Returns the wall-clock time.
     fn now(&self) -> Timestamp;
+
+    /// Returns the cluster's feature level, as far as this node knows it. A node that runs an older
+    /// version cannot decode an operation of a higher level.
+    fn feature_level(&self) -> FeatureLevel;
 
     /// Executes a write.
     async fn write(&self, write: Write) -> Result<Reply, Self::Error>;

@@ -15,7 +15,7 @@ use flin_data::transaction::{Abort, Fetch, Rows, Source, TransactionRead};
 use flin_proto::peer::Publication;
 use flin_resp::Value;
 use flin_storage::engine::{self, Reader, Visit};
-use flin_storage::ids::{PartitionId, Timestamp};
+use flin_storage::ids::{FeatureLevel, PartitionId, Timestamp};
 use futures::future::BoxFuture;
 
 pub const PARTITIONS: u16 = 4;
@@ -102,6 +102,10 @@ impl Environment for Standalone {
 
     fn now(&self) -> Timestamp {
         NOW
+    }
+
+    fn feature_level(&self) -> FeatureLevel {
+        FeatureLevel::NEWEST
     }
 
     fn scripting(&self) -> &Arc<Scripting> {

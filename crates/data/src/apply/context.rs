@@ -160,6 +160,11 @@ impl ApplyContext<'_> {
         self.buffer.ledger.level >= FeatureLevel::FOURTH
     }
 
+    /// Returns whether the command's feature level is 5 or later.
+    pub fn allows_format_5(&self) -> bool {
+        self.buffer.ledger.level >= FeatureLevel::FIFTH
+    }
+
     /// Returns the digest of the last command.
     pub fn digest(&self) -> Digest {
         let changed = self.buffer.changed_by_entry();

@@ -12,7 +12,7 @@ use crate::apply::context::ApplyContext;
 use crate::apply::is_locked;
 use crate::keys::{Kind, Record};
 use crate::operation::{MembersWrite, StreamWrite, StringWrite, Trim, TrimStrategy, Write};
-use crate::refusal::Refusal;
+use crate::refusal::check_level;
 use crate::reply::Reply;
 use crate::{stream, string};
 use flin_storage::engine::Result;
@@ -23,8 +23,8 @@ impl ApplyContext<'_> {
     /// change a version or because it needs a higher feature level than the command has. This check
     /// changes no rows or counts, so followers do not need to know about it.
     pub(crate) fn skip_if_unchanged(&mut self, write: &mut Write) -> Result<Option<Reply>> {
-        if !self.allows_format_4() && write.requires_level_4() {
-            return Ok(Some(Refusal::NeedsUpgrade.into()));
+        if let Err(refusal) = check_level(self.buffer.ledger.level, write.required_level()) {
+            return Ok(Some(refusal.into()));
         }
 
         // Set members have no values, so `if_absent` gives the same result and needs no check for

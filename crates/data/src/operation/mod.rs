@@ -32,7 +32,7 @@ pub use crate::queue::results::{
     MessageDescription, MessagePage, QueueLengths, QueueMessage, Redriven,
 };
 pub use crate::queue::settings::{QUEUE_MS_MAX, QUEUE_SHARDS_MAX, QueueSetting, QueueSettings};
-pub use crate::refusal::{Refusal, check_key, check_pair};
+pub use crate::refusal::{Refusal, check_key, check_level, check_pair};
 pub use crate::reply::{KeyPage, PairPage, Reply};
 pub use crate::sorted_set::operation::{
     AddCondition, Boundary, SortedRange, SortedSetRead, SortedSetWrite,

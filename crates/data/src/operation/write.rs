@@ -1,6 +1,7 @@
 //! The write operations that a partition applies.
 
 use bytes::Bytes;
+use flin_storage::ids::FeatureLevel;
 
 use crate::codec::{self, Malformed, Nested, Nesting, Wire, wire};
 use crate::database::operation::DatabaseWrite;
@@ -278,16 +279,17 @@ impl Write {
         }
     }
 
-    /// Returns whether this write is only allowed in log entries of feature level 4 or higher.
-    pub fn requires_level_4(&self) -> bool {
+    /// Returns the lowest feature level of a log entry that may contain this write. Levels below 4
+    /// are not told apart, because no client is served below level 3.
+    pub fn required_level(&self) -> FeatureLevel {
         match self {
-            Write::Queue { write, .. } => write.requires_level_4(),
+            Write::Queue { write, .. } => write.required_level(),
             Write::IndexTimers
             | Write::Restore {
                 write: RestoreWrite::InquireFormat4 | RestoreWrite::Standby(_),
                 ..
-            } => true,
-            _ => false,
+            } => FeatureLevel::FOURTH,
+            _ => FeatureLevel::FIRST,
         }
     }
 

@@ -9,6 +9,7 @@
 use std::str::FromStr;
 
 use bytes::Bytes;
+use flin_storage::ids::FeatureLevel;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::codec::{Decoder, Encoder, Malformed, Wire, wire};
@@ -212,16 +213,21 @@ fn check_ms(ms: u64) -> Result<(), Refusal> {
 }
 
 impl QueueWrite {
-    pub(crate) fn requires_level_4(&self) -> bool {
+    /// Returns the lowest feature level of a log entry that may contain this write.
+    pub fn required_level(&self) -> FeatureLevel {
         match self {
-            QueueWrite::Push { messages, .. } => {
-                messages.iter().any(|message| message.group.is_some())
+            QueueWrite::Push { messages, .. }
+                if messages.iter().any(|message| message.group.is_some()) =>
+            {
+                FeatureLevel::FOURTH
             }
-            QueueWrite::Configure { settings } => {
-                settings.iter().any(|pair| pair.0.requires_level_4())
+            QueueWrite::Configure { settings }
+                if settings.iter().any(|pair| pair.0.requires_level_4()) =>
+            {
+                FeatureLevel::FOURTH
             }
-            QueueWrite::Remove { .. } => true,
-            _ => false,
+            QueueWrite::Remove { .. } => FeatureLevel::FOURTH,
+            _ => FeatureLevel::FIRST,
         }
     }
 

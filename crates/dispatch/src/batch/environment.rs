@@ -7,7 +7,7 @@ use flin_commands::errors::NOAUTH;
 use flin_commands::redis::scripting::Scripting;
 use flin_commands::{Command, Environment, Flag, Messages, Mode, Scheduling};
 use flin_resp::Value;
-use flin_storage::ids::Timestamp;
+use flin_storage::ids::{FeatureLevel, Timestamp};
 
 use crate::transaction::submission::{Origin, Submission};
 use crate::usage::Bucket;
@@ -60,6 +60,10 @@ impl Environment for RunEnvironment<'_> {
 
     fn now(&self) -> Timestamp {
         self.submission.services.clock.now()
+    }
+
+    fn feature_level(&self) -> FeatureLevel {
+        self.submission.services.router.topology().entry_feature_level()
     }
 
     fn scripting(&self) -> &Arc<Scripting> {

@@ -18,6 +18,7 @@ pub fn refusal(refusal: Refusal) -> Status {
         | Refusal::GroupFull
         | Refusal::TooManyGroups
         | Refusal::NeedsUpgrade
+        | Refusal::NeedsLevel5
         | Refusal::GroupsFixShards
         | Refusal::SequenceTooSmall => Code::FailedPrecondition,
         Refusal::Locked | Refusal::Restoring | Refusal::Standby | Refusal::Demoted => {

@@ -7,7 +7,7 @@ use flin_commands::shards::queues::Queues;
 use flin_commands::shards::topics::Topics;
 use flin_data::operation::{QueueRead, QueueSettings, Read, Refusal, Reply, Write};
 use flin_groups::routing::requests::Operations;
-use flin_storage::ids::Timestamp;
+use flin_storage::ids::{FeatureLevel, Timestamp};
 use tokio::time::timeout;
 
 use super::take::LAST_GRACE;
@@ -50,6 +50,10 @@ impl Store for Keyspace<'_> {
 
     fn now(&self) -> Timestamp {
         self.services.clock.now()
+    }
+
+    fn feature_level(&self) -> FeatureLevel {
+        self.services.router.topology().entry_feature_level()
     }
 
     async fn write(&self, write: Write) -> Result<Reply> {
