@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use flin_client::{Client, Condition, EntryId, Result, Set, Take};
+use flin_client::{Client, Condition, EntryId, NewMessage, Outcome, Result, Set, Take};
 use futures::TryStreamExt;
 
 #[tokio::main]
@@ -22,6 +22,12 @@ pub async fn run(url: &str) -> Result<()> {
         println!("sending {:?}", mail.payload);
         mail.ack().await?; // otherwise the mail is redelivered after 30 seconds
     }
+
+    let reminders = client.queue("reminders");
+    let reminder = NewMessage::new("call ada").unique("ada").delay(Duration::from_secs(3600));
+    assert_eq!(reminders.add(reminder.clone()).await?.outcome, Outcome::Added);
+    assert_eq!(reminders.add(reminder).await?.outcome, Outcome::Duplicate);
+    assert!(reminders.cancel("ada").await?);
 
     // A lock that is released automatically if its owner dies.
     let lock = Set { ttl: Some(Duration::from_secs(30)), condition: Condition::IfAbsent };

@@ -4,13 +4,14 @@ use std::borrow::Borrow;
 use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use redis::{FromRedisValue, Value, from_redis_value};
 
 use crate::address::Address;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Timeouts};
 use crate::error::{Error, Result};
-use crate::request::{Effect, Request};
+use crate::request::{DURATION_MAX, Effect, Request};
 
 /// A client for one cluster. Clones share the same connections, so you can clone it for as many
 /// tasks as you like.
@@ -18,6 +19,7 @@ use crate::request::{Effect, Request};
 #[debug("Client {{ .. }}")]
 pub struct Client {
     cluster: Arc<Cluster>,
+    timeouts: Timeouts,
 }
 
 impl Client {
@@ -60,8 +62,30 @@ impl Client {
         Client::connect(url.to_string_lossy().trim()).await
     }
 
+    /// Returns a client that shares this client's connections, but retries each request for
+    /// `timeout` and then gives up. The time that a blocking request is asked to wait does not
+    /// count. By default, a request is retried for ten seconds and takes at most 30.
+    #[must_use]
+    pub fn with_timeout(&self, timeout: Duration) -> Client {
+        let timeout = timeout.min(DURATION_MAX);
+        Client { timeouts: Timeouts { retry: timeout, total: timeout }, ..self.clone() }
+    }
+
+    /// Returns a client with its own connections and the default timeouts. A connection is driven
+    /// by the runtime that opened it, so a runtime that must not depend on others needs its own.
+    pub(crate) fn with_own_connections(&self) -> Client {
+        let cluster = Arc::new(self.cluster.with_own_connections());
+        Client { cluster, timeouts: Timeouts::default() }
+    }
+
+    /// Fetches the slot map, so that requests go directly to the leaders.
+    pub(crate) async fn find_leaders(&self) {
+        self.cluster.refresh_slots().await;
+    }
+
     async fn open(addresses: Vec<Address>) -> Result<Client> {
-        let client = Client { cluster: Arc::new(Cluster::new(addresses)) };
+        let client =
+            Client { cluster: Arc::new(Cluster::new(addresses)), timeouts: Timeouts::default() };
         let greeting: HashMap<String, Value> =
             client.ask(Request::new("HELLO", Effect::ReadOnly)).await?;
         if greeting.get("mode") == Some(&Value::BulkString(b"cluster".into())) {
@@ -69,13 +93,13 @@ impl Client {
                 "this port answers only for the keys of its node; port 6380 answers for all keys";
             return Err(Error::Address(message.into()));
         }
-        client.cluster.refresh_slots().await;
+        client.find_leaders().await;
         Ok(client)
     }
 
     pub(crate) async fn ask<T: FromRedisValue>(&self, request: impl Borrow<Request>) -> Result<T> {
         let request = request.borrow();
-        let answer = self.cluster.ask(request).await?;
+        let answer = self.cluster.ask(request, self.timeouts).await?;
         from_redis_value(answer).map_err(|error| {
             Error::Unknown(format!("{} was answered in other words: {error}", request.name))
         })

@@ -5,7 +5,6 @@
 //! single-node connections.
 
 use std::collections::HashMap;
-use std::io::{self, ErrorKind};
 use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, RwLock};
@@ -13,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use redis::cluster_routing::Slot;
 use redis::{Value, from_redis_value};
-use tokio::time::timeout;
+use tokio::time::{timeout, timeout_at};
 use tracing::field::{self, Empty};
 use tracing::{Span, debug, instrument};
 
@@ -23,8 +22,6 @@ use crate::error::{Error, Result};
 use crate::node::{Failure, Node};
 use crate::request::{Effect, Request};
 
-/// How long to keep retrying a request after its first failure.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The initial backoff before a retry. It doubles with each retry, up to `BACKOFF_MAX`.
 const BACKOFF_MIN: Duration = Duration::from_millis(5);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
@@ -32,8 +29,25 @@ const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// How long to wait for a reply before looking for a new leader. The cluster replaces a dead leader
 /// in less time than this.
 const SLOW_REPLY_THRESHOLD: Duration = Duration::from_secs(2);
+/// The slowest transfer rate that does not make a reply count as slow.
+const SLOW_BYTES_PER_SECOND: f64 = 1024.0 * 1024.0;
 /// The timeout for `CLUSTER SLOTS`. Without an up-to-date slot map, requests take one extra hop.
 const SLOTS_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The time limits of a request.
+#[derive(Clone, Copy)]
+pub(crate) struct Timeouts {
+    /// How long to keep retrying after the first failure.
+    pub(crate) retry: Duration,
+    /// The limit for all attempts together, on top of the wait time of a blocking request.
+    pub(crate) total: Duration,
+}
+
+impl Default for Timeouts {
+    fn default() -> Timeouts {
+        Timeouts { retry: Duration::from_secs(10), total: Duration::from_secs(30) }
+    }
+}
 
 pub(crate) struct Cluster {
     /// The nodes at the addresses that the application supplied. These ports serve every key.
@@ -67,6 +81,13 @@ impl Cluster {
         }
     }
 
+    /// Returns a handle to the same cluster that shares no connections with this one.
+    pub(crate) fn with_own_connections(&self) -> Cluster {
+        let addresses = self.seeds.iter().map(|seed| seed.address.clone()).collect();
+        let seed = AtomicUsize::new(self.seed.load(Ordering::Relaxed));
+        Cluster { seed, ..Cluster::new(addresses) }
+    }
+
     /// Sends a request, retrying for as long as that is safe. The span's fields follow
     /// OpenTelemetry's naming conventions for database calls.
     #[instrument(name = "flin", level = "debug", skip_all, fields(
@@ -77,8 +98,8 @@ impl Cluster {
         db.system.name = "flin",
         db.operation.name = request.name,
     ))]
-    pub(crate) async fn ask(&self, request: &Request) -> Result<Value> {
-        let answer = self.send_with_retries(request).await;
+    pub(crate) async fn ask(&self, request: &Request, timeouts: Timeouts) -> Result<Value> {
+        let answer = self.send_with_retries(request, timeouts).await;
         if let Err(error) = &answer {
             let span = Span::current();
             span.record("otel.status_code", "ERROR");
@@ -87,7 +108,8 @@ impl Cluster {
         answer
     }
 
-    async fn send_with_retries(&self, request: &Request) -> Result<Value> {
+    async fn send_with_retries(&self, request: &Request, timeouts: Timeouts) -> Result<Value> {
+        let limit = Instant::now() + timeouts.total + request.wait;
         let mut node = self.leader(request.slot).unwrap_or_else(|| self.seed());
         let mut deadline = None;
         // Once an attempt may have been executed, the request must fail with that unknown outcome.
@@ -96,7 +118,9 @@ impl Cluster {
         let mut pause = BACKOFF_MIN;
 
         loop {
-            let error = match self.send(&node, request).await {
+            let sent = timeout_at(limit.into(), self.send(&node, request)).await;
+            let error = match sent.unwrap_or_else(|_| Err(Failure::timed_out())) {
+                Ok(answer @ Value::Array(_)) if request.has_partial_errors => return Ok(answer),
                 Ok(answer) => match answer.extract_error() {
                     Ok(answer) => return Ok(answer),
                     Err(error) => Error::from_reply(&error),
@@ -116,13 +140,14 @@ impl Cluster {
             let may_repeat = match error {
                 Error::TryLater(_) => true,
                 Error::Unknown(_) => {
+                    request.mark_unanswered();
                     maybe_done.get_or_insert_with(|| error.clone());
                     request.effect != Effect::NotIdempotent
                 }
                 _ => false,
             };
-            let deadline = *deadline.get_or_insert_with(|| Instant::now() + RETRY_TIMEOUT);
-            if !may_repeat || Instant::now() + pause > deadline {
+            let deadline = *deadline.get_or_insert_with(|| Instant::now() + timeouts.retry);
+            if !may_repeat || Instant::now() + pause > deadline.min(limit) {
                 return Err(maybe_done.unwrap_or(error));
             }
 
@@ -130,7 +155,9 @@ impl Cluster {
             self.switch_seed_from(&node);
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(BACKOFF_MAX);
-            self.refresh_slots().await;
+            if timeout_at(limit.into(), self.refresh_slots()).await.is_err() {
+                return Err(maybe_done.unwrap_or(error));
+            }
             // Retry through a seed, which forwards the request to the current leader. A stale slot
             // map would not know that leader.
             node = self.seed();
@@ -142,13 +169,13 @@ impl Cluster {
     /// can be retried. Any other request refreshes the slot map and keeps waiting.
     async fn send(&self, node: &Node, request: &Request) -> std::result::Result<Value, Failure> {
         let mut answer = pin!(node.send(request));
-        if let Ok(answer) = timeout(SLOW_REPLY_THRESHOLD + request.wait, &mut answer).await {
+        let transfer = Duration::from_secs_f64(request.size() as f64 / SLOW_BYTES_PER_SECOND);
+        let threshold = SLOW_REPLY_THRESHOLD + request.wait + transfer;
+        if let Ok(answer) = timeout(threshold, &mut answer).await {
             return answer;
         }
         match request.effect {
-            Effect::ReadOnly | Effect::Idempotent => {
-                Err(Failure::NoAnswer(io::Error::from(ErrorKind::TimedOut).into()))
-            }
+            Effect::ReadOnly | Effect::Idempotent => Err(Failure::timed_out()),
             Effect::Repeatable | Effect::NotIdempotent => {
                 self.refresh_slots().await;
                 answer.await

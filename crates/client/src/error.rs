@@ -49,6 +49,11 @@ pub enum Error {
 }
 
 impl Error {
+    /// Returns whether the same request may succeed if it is sent again shortly.
+    pub(crate) fn is_transient(&self) -> bool {
+        matches!(self, Error::TryLater(_) | Error::Unknown(_))
+    }
+
     /// Converts an error reply into an `Error`. `docs/reference/commands.md` lists the error codes.
     pub(crate) fn from_reply(error: &RedisError) -> Error {
         let code = error.code().unwrap_or_default();

@@ -26,7 +26,8 @@
 //! The client retries a request for up to ten seconds, but only if the request was not executed or
 //! is safe to repeat. [`Error::TryLater`] therefore means that nothing has changed.
 //! [`Error::Unknown`] means that a write was sent but its reply was lost, so read the data before
-//! you write again.
+//! you write again. A request ends after 30 seconds at the latest, in addition to any time that it
+//! was asked to wait. [`Client::with_timeout`] changes both limits.
 //!
 //! # Traces
 //!
@@ -59,11 +60,14 @@ pub use client::Client;
 pub use consumer::{Consumer, Delivery, Membership, Start};
 pub use error::{Error, Result};
 pub use keys::{Condition, Set};
-pub use queue::{Lengths, Message, Push, Queue, QueueSettings, Take};
+pub use queue::{
+    Added, BatchError, ExtendedSettings, Found, Lengths, Message, MessageState, NewMessage,
+    Outcome, Push, Queue, QueueSettings, Take,
+};
 pub use stream::{Entry, EntryId, Stream};
 pub use topic::{Once, Place, Retention, Topic};
 pub use transaction::Transaction;
-pub use worker::Worker;
+pub use worker::{Cancellation, JobError, Worker};
 
 /// The `expect` message that explains why no lock in this crate can be poisoned.
 const POISON: &str = "nothing panics while it holds this lock";

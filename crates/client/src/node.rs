@@ -1,5 +1,6 @@
 //! Manages the connections to a single node.
 
+use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -42,6 +43,12 @@ pub(crate) enum Failure {
     NotSent(RedisError),
     /// The request was sent, or may have been sent.
     NoAnswer(RedisError),
+}
+
+impl Failure {
+    pub(crate) fn timed_out() -> Failure {
+        Failure::NoAnswer(io::Error::from(io::ErrorKind::TimedOut).into())
+    }
 }
 
 #[derive(Default)]

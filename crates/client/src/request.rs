@@ -1,5 +1,6 @@
 //! Describes requests, including whether they can be retried when a reply is lost.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use redis::cluster_routing::Slot;
@@ -8,6 +9,9 @@ use redis::{Arg, Cmd, ToRedisArgs};
 /// The maximum time that a single blocking request waits. Longer waits are split into several
 /// requests, so that the client notices a dead node.
 pub(crate) const WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// The longest duration that the client adds to a point in time. Longer ones could overflow.
+pub(crate) const DURATION_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
 
 /// A command together with its routing information and retry policy.
 pub(crate) struct Request {
@@ -18,6 +22,10 @@ pub(crate) struct Request {
     pub(crate) effect: Effect,
     /// How long the node may block before it replies.
     pub(crate) wait: Duration,
+    /// Whether the reply is an array in which an error only concerns one element.
+    pub(crate) has_partial_errors: bool,
+    /// Whether an attempt has ended with an unknown outcome.
+    was_unanswered: AtomicBool,
 }
 
 /// A command's effect on the data, which determines whether it can be retried.
@@ -36,7 +44,15 @@ pub(crate) enum Effect {
 impl Request {
     /// Creates a request that any node can serve.
     pub(crate) fn new(name: &'static str, effect: Effect) -> Request {
-        Request { name, command: redis::cmd(name), slot: None, effect, wait: Duration::ZERO }
+        Request {
+            name,
+            command: redis::cmd(name),
+            slot: None,
+            effect,
+            wait: Duration::ZERO,
+            has_partial_errors: false,
+            was_unanswered: AtomicBool::new(false),
+        }
     }
 
     /// Creates a request for a single key.
@@ -71,6 +87,28 @@ impl Request {
     /// Turns this into a blocking request, passing `wait` as the option `name`.
     pub(crate) fn waiting(self, name: &str, wait: Duration) -> Request {
         Request { wait, ..self.arg(name).arg(ms(wait)) }
+    }
+
+    /// Leaves errors that are nested in the reply to the caller, instead of failing the request.
+    pub(crate) fn with_partial_errors(self) -> Request {
+        Request { has_partial_errors: true, ..self }
+    }
+
+    /// Returns the total size of the arguments in bytes.
+    pub(crate) fn size(&self) -> usize {
+        let size =
+            |argument| if let Arg::Simple(bytes) = argument { <[u8]>::len(bytes) } else { 0 };
+        self.command.args_iter().map(size).sum()
+    }
+
+    pub(crate) fn mark_unanswered(&self) {
+        self.was_unanswered.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether an earlier attempt may have been executed. If so, the reply may only
+    /// describe what that attempt left to do.
+    pub(crate) fn was_unanswered(&self) -> bool {
+        self.was_unanswered.load(Ordering::Relaxed)
     }
 }
 

@@ -7,3 +7,4 @@ mod groups;
 mod outcomes;
 mod processes;
 mod server;
+mod worker;

@@ -1,9 +1,11 @@
 //! Tests how the client behaves when a node rejects a request or does not reply.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
-use flin_client::{Client, Error, Push};
+use flin_client::{Client, Error, NewMessage, Outcome, Push};
 use flin_resp::Value;
 
 use crate::server::{Action, Server, greeting, slots_reply};
@@ -73,6 +75,47 @@ async fn unknown_outcome_stays_unknown_regardless_of_later_replies() {
     let outcome = client_of(&server).await.queue("a").push_with("b", push).await;
     assert!(matches!(outcome, Err(Error::Unknown(_))), "{outcome:?}");
     assert_eq!(server.count("Q.PUSH"), 2);
+}
+
+#[tokio::test]
+async fn add_with_a_lost_reply_is_retried_with_the_same_token() {
+    let first = OnceLock::new();
+    let server = Server::start(move |request| match &request[0][..] {
+        b"HELLO" | b"CLUSTER" => Action::Reply(Value::Null),
+        _ if first.set(request.to_vec()).is_ok() => Action::HangUp,
+        _ if first.get().unwrap() != request => says("ERR another request")(),
+        _ => {
+            let added = Value::Array(vec![Value::Integer(7), Value::text("added")]);
+            Action::Reply(Value::Array(vec![added]))
+        }
+    });
+    let added = client_of(&server).await.queue("a").add(NewMessage::new("b")).await.unwrap();
+    assert_eq!((added.id, added.outcome), (7, Outcome::Added));
+    assert_eq!(server.count("Q.ADD a TOKEN"), 2);
+}
+
+#[tokio::test]
+async fn batch_with_an_invalid_message_is_not_sent() {
+    let server = server_with_first_action(|| Action::HangUp);
+    let queue = client_of(&server).await.queue("a");
+    let valid = || NewMessage::new("b");
+    for invalid in [valid().id(""), valid().unique(""), valid().group(""), valid().priority(10)] {
+        let results = queue.push_many([valid(), invalid]).await.unwrap_err().results;
+        assert!(matches!(results[..], [Err(Error::TryLater(_)), Err(Error::Refused(_))]));
+    }
+    assert!(matches!(queue.group("").push("b").await, Err(Error::Refused(_))));
+    assert_eq!(server.count("Q."), 0);
+}
+
+#[tokio::test]
+async fn write_to_a_slow_node_ends_at_the_clients_timeout() {
+    let server = server_with_first_action(|| {
+        std::thread::sleep(Duration::from_secs(10));
+        Action::Reply(Value::Array(vec![Value::Integer(7)]))
+    });
+    let client = client_of(&server).await.with_timeout(Duration::from_millis(100));
+    let outcome = client.queue("a").push("b").await;
+    assert!(matches!(outcome, Err(Error::Unknown(_))), "{outcome:?}");
 }
 
 #[tokio::test]

@@ -6,3 +6,4 @@ mod keys;
 mod queues;
 mod topics;
 mod traces;
+mod worker;

@@ -1,19 +1,34 @@
 //! Queues, whose messages are leased to consumers and redelivered unless they are acknowledged in
 //! time.
 
+mod add;
+mod find;
+mod message;
+mod settings;
+
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use redis::{FromRedisValue, Value, from_redis_value};
 
+pub use self::add::{Added, BatchError, NewMessage, Outcome};
+pub use self::find::{Found, MessageState};
+pub use self::message::Message;
+pub(crate) use self::message::{MessageFields, Settlement};
+pub use self::settings::{ExtendedSettings, QueueSettings};
 use crate::client::Client;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::request::{Effect, Request, WAIT_MAX, ms};
+
+/// The maximum number of messages that one command handles.
+pub(crate) const MESSAGES_MAX: usize = 1_000;
 
 /// A handle to a queue in the cluster. The queue is created when its first message is pushed.
 #[derive(Clone, Debug)]
 pub struct Queue {
-    client: Client,
+    pub(crate) client: Client,
     key: Bytes,
     group: Option<Bytes>,
 }
@@ -45,22 +60,6 @@ pub struct Take {
     pub wait: Duration,
 }
 
-/// A leased message. It is redelivered when the lease expires, unless [`Message::ack`] has removed
-/// it.
-#[derive(Clone, Debug)]
-pub struct Message {
-    /// The message's id within the queue.
-    pub id: u64,
-    /// The message body.
-    pub payload: Bytes,
-    /// The name-value pairs that were sent alongside the payload.
-    pub headers: Vec<(Bytes, Bytes)>,
-    /// The number of times that the message has been delivered.
-    pub deliveries: u32,
-    receipt: String,
-    queue: Queue,
-}
-
 /// The number of messages in a queue, by state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Lengths {
@@ -72,28 +71,6 @@ pub struct Lengths {
     pub delayed: u64,
     /// The number of dead letters, which are messages that were delivered too many times.
     pub dead: u64,
-}
-
-/// The settings of a queue.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct QueueSettings {
-    /// The number of deliveries after which a message becomes a dead letter. 0 means no limit.
-    pub max_deliveries: u64,
-    /// The default lease duration.
-    pub lease: Duration,
-    /// The retention time for messages that have no TTL of their own. Zero keeps them forever.
-    pub retention: Duration,
-    /// The maximum number of messages, excluding dead letters. 0 means no limit.
-    pub max_length: u64,
-    /// Whether a full queue drops its oldest message to make space. If false, it rejects the new
-    /// message.
-    pub drop_oldest: bool,
-    /// How long the queue remembers [`Push::deduplication`] ids.
-    pub deduplication: Duration,
-    /// The number of partitions that the queue is spread over, for when a single partition cannot
-    /// handle the load. Messages are ordered only within each shard. The number can be increased
-    /// later, but not decreased.
-    pub shards: u64,
 }
 
 impl Client {
@@ -108,6 +85,11 @@ impl Queue {
         Request::for_key(name, &self.key, effect)
     }
 
+    /// Returns a handle to the same queue that has its own connections.
+    pub(crate) fn with_own_connections(&self) -> Queue {
+        Queue { client: self.client.with_own_connections(), ..self.clone() }
+    }
+
     /// Returns a handle to the same queue that pushes to the FIFO group `name`. The messages of a
     /// FIFO group are leased one at a time, in order.
     #[must_use]
@@ -116,12 +98,18 @@ impl Queue {
     }
 
     /// Adds a message and returns its id.
+    ///
+    /// # Errors
+    /// Returns [`Error::Unknown`] if the reply is lost. [`Queue::add`] retries safely in that case.
     pub async fn push(&self, payload: impl AsRef<[u8]>) -> Result<u64> {
         self.push_with(payload, Push::default()).await
     }
 
     /// Adds a message with options such as a priority or a delay, and returns its id.
     pub async fn push_with(&self, payload: impl AsRef<[u8]>, push: Push) -> Result<u64> {
+        check_not_empty("id", push.deduplication.as_deref())?;
+        check_not_empty("group", self.group.as_deref())?;
+
         let is_deduplicated = push.deduplication.is_some();
         let effect = if is_deduplicated { Effect::Idempotent } else { Effect::NotIdempotent };
         let mut request = self.request("Q.PUSH", effect).arg("PRIORITY").arg(push.priority);
@@ -144,47 +132,27 @@ impl Queue {
         loop {
             let wait = remaining.min(WAIT_MAX);
             remaining -= wait;
-            let taken = self.take_some(1, Take { wait, ..take }).await?.pop();
+            let request = self.take_request(1, Take { wait, ..take }, Effect::Repeatable);
+            let taken = self.client.ask::<Vec<_>>(request).await?.pop();
             if taken.is_some() || remaining.is_zero() {
-                return Ok(taken);
+                return Ok(taken.map(|fields| Message::new(self.clone(), fields, Arc::default())));
             }
         }
     }
 
-    /// Leases up to `count` messages in a single request.
-    pub(crate) async fn take_some(&self, count: usize, take: Take) -> Result<Vec<Message>> {
-        type Taken = (u64, String, Bytes, u32, Vec<(Bytes, Bytes)>);
-
-        let mut request = self.request("Q.TAKE", Effect::Repeatable);
-        request = request.option("COUNT", (count > 1).then_some(count));
-        request = request.option("VISIBLE", take.lease.map(ms));
-        if !take.wait.is_zero() {
-            request = request.waiting("WAIT", take.wait);
-        }
-
-        let message = |(id, receipt, payload, deliveries, headers): Taken| Message {
-            id,
-            payload,
-            headers,
-            deliveries,
-            receipt,
-            queue: self.clone(),
-        };
-        Ok(self.client.ask::<Vec<Taken>>(request).await?.into_iter().map(message).collect())
+    /// Builds a request that leases up to `count` messages.
+    pub(crate) fn take_request(&self, count: usize, take: Take, effect: Effect) -> Request {
+        let request = self
+            .request("Q.TAKE", effect)
+            .option("COUNT", (count > 1).then_some(count))
+            .option("VISIBLE", take.lease.map(ms));
+        if take.wait.is_zero() { request } else { request.waiting("WAIT", take.wait) }
     }
 
     /// Removes a ready, delayed or dead-lettered message. Returns false if no message has this id,
     /// or if the message is leased.
     pub async fn remove(&self, id: u64) -> Result<bool> {
         self.client.ask(self.request("Q.REMOVE", Effect::NotIdempotent).arg(id)).await
-    }
-
-    /// Configures the backoff for failed deliveries. A message is delayed by `first` after its
-    /// first failure, and the delay doubles with each further failure, up to `longest`.
-    pub async fn set_retry_delay(&self, first: Duration, longest: Duration) -> Result<()> {
-        let request =
-            self.request("Q.CONFIG", Effect::Idempotent).arg(("retry-delay-ms", ms(first)));
-        self.client.ask(request.arg(("retry-delay-max-ms", ms(longest)))).await
     }
 
     /// Returns the number of messages in each state.
@@ -198,38 +166,6 @@ impl Queue {
             delayed: count("delayed"),
             dead: count("dead"),
         })
-    }
-
-    /// Returns the queue's settings.
-    pub async fn settings(&self) -> Result<QueueSettings> {
-        let found: HashMap<String, u64> =
-            self.client.ask(self.request("Q.CONFIG", Effect::ReadOnly)).await?;
-        let number = |name| found.get(name).copied().unwrap_or_default();
-        let time = |name| Duration::from_millis(number(name));
-        Ok(QueueSettings {
-            max_deliveries: number("max-deliveries"),
-            lease: time("visibility-ms"),
-            retention: time("retention-ms"),
-            max_length: number("max-length"),
-            drop_oldest: number("drop-oldest") == 1,
-            deduplication: time("deduplication-ms"),
-            shards: number("shards"),
-        })
-    }
-
-    /// Replaces all of the queue's settings in a single request.
-    pub async fn configure(&self, settings: QueueSettings) -> Result<()> {
-        let values = [
-            ("max-deliveries", settings.max_deliveries),
-            ("visibility-ms", ms(settings.lease)),
-            ("retention-ms", ms(settings.retention)),
-            ("max-length", settings.max_length),
-            ("drop-oldest", settings.drop_oldest.into()),
-            ("deduplication-ms", ms(settings.deduplication)),
-            ("shards", settings.shards),
-        ];
-        let request = self.request("Q.CONFIG", Effect::NotIdempotent);
-        self.client.ask(request.arg(&values[..])).await
     }
 
     /// Makes up to 1,000 dead letters ready again, and returns how many were redriven.
@@ -256,28 +192,28 @@ impl Queue {
     }
 }
 
-/// Each of these methods returns false if the lease has already ended. In that case, another
-/// consumer has received the message or will receive it.
-impl Message {
-    /// Acknowledges that the message has been processed, which removes it from the queue.
-    pub async fn ack(&self) -> Result<bool> {
-        let request = self.queue.request("Q.ACK", Effect::NotIdempotent).arg(&self.receipt);
-        self.queue.client.ask(request).await
+/// Rejects an empty id or group. Such a value is usually an unset variable, and would make
+/// unrelated messages count as duplicates or wait for each other.
+fn check_not_empty(option: &str, value: Option<&[u8]>) -> Result<()> {
+    match value {
+        Some([]) => Err(Error::Refused(format!("the {option} of a message must not be empty"))),
+        _ => Ok(()),
+    }
+}
+
+/// The fields of a reply that maps names to values of different types.
+struct Fields(HashMap<String, Value>);
+
+impl Fields {
+    /// Removes and parses a field. A missing field has its type's default value.
+    fn take<T: FromRedisValue + Default>(&mut self, name: &str) -> Result<T> {
+        let Some(value) = self.0.remove(name) else { return Ok(T::default()) };
+        from_redis_value(value)
+            .map_err(|error| Error::Unknown(format!("cannot parse `{name}` in a reply: {error}")))
     }
 
-    /// Returns the message to the queue, to be redelivered after `delay`. If `delay` is zero, the
-    /// queue's retry delay applies. A message that has been delivered too many times becomes a dead
-    /// letter with the given `reason`.
-    pub async fn nack(&self, delay: Duration, reason: &str) -> Result<bool> {
-        let request =
-            self.queue.request("Q.NACK", Effect::NotIdempotent).arg("DELAY").arg(ms(delay));
-        let request = request.arg("REASON").arg(reason).arg("RECEIPTS").arg(&self.receipt);
-        self.queue.client.ask(request).await
-    }
-
-    /// Extends the lease to `lease` from now.
-    pub async fn extend(&self, lease: Duration) -> Result<bool> {
-        let request = self.queue.request("Q.EXTEND", Effect::Idempotent).arg(ms(lease));
-        self.queue.client.ask(request.arg(&self.receipt)).await
+    /// Removes and parses a field that holds milliseconds.
+    fn take_duration(&mut self, name: &str) -> Result<Duration> {
+        self.take(name).map(Duration::from_millis)
     }
 }
