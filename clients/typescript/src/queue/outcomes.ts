@@ -1,0 +1,117 @@
+/** Sends the outcomes of a worker's jobs in batches. */
+
+import type { Cluster } from "../cluster.js";
+import type { Connection } from "../connection.js";
+import { type Argument, BATCH_LENGTH_MAX } from "../encoding.js";
+import { describeError, isReply, Notice } from "../errors.js";
+import type { Lease } from "./job.js";
+
+const REASON_CHARS_MAX = 1000;
+/** The number of jobs that a log line names. */
+const NAMED_JOBS_MAX = 10;
+/**
+ * Outcomes normally wait for the end of the event loop's turn. If the last batch is older than
+ * this, handlers may be blocking the loop, so an outcome is sent immediately.
+ */
+const BATCH_WINDOW_MS = 10;
+
+export type Outcome =
+  | { kind: "done" }
+  | { kind: "failed" | "lost" | "dead"; reason: string }
+  | { kind: "postponed"; reason: string; delayMs: number };
+
+export const DONE: Outcome = { kind: "done" };
+
+export class Outcomes {
+  readonly #cluster: Cluster;
+  readonly #connection: Connection;
+  readonly #queue: string;
+  readonly #onSettled: () => void;
+  /** Jobs with identical outcomes share a command. */
+  readonly #batches = new Map<string, { outcome: Outcome; leases: Lease[] }>();
+  #pending = 0;
+  #flushedAt = 0;
+
+  /** `onSettled` is called whenever `pending` falls. */
+  constructor(cluster: Cluster, connection: Connection, queue: string, onSettled: () => void) {
+    this.#cluster = cluster;
+    this.#connection = connection;
+    this.#queue = queue;
+    this.#onSettled = onSettled;
+  }
+
+  /** The number of outcomes that the node has not confirmed yet. */
+  get pending(): number {
+    return this.#pending;
+  }
+
+  add(lease: Lease, outcome: Outcome, now: number): void {
+    lease.isHeld = false;
+    this.#pending++;
+    if (this.#batches.size === 0) setImmediate(() => this.flush());
+
+    const key = outcome === DONE ? "" : JSON.stringify(outcome);
+    const batch = this.#batches.get(key) ?? { outcome, leases: [] };
+    this.#batches.set(key, batch);
+    batch.leases.push(lease);
+
+    if (batch.leases.length === BATCH_LENGTH_MAX || now - this.#flushedAt > BATCH_WINDOW_MS) this.flush();
+  }
+
+  flush(): void {
+    this.#flushedAt = performance.now();
+    for (const { outcome, leases } of this.#batches.values()) {
+      void this.#send(outcome, leases).then(() => {
+        this.#pending -= leases.length;
+        this.#onSettled();
+      });
+    }
+    this.#batches.clear();
+  }
+
+  async #send(outcome: Outcome, leases: Lease[]): Promise<void> {
+    const command = outcome.kind === "done" ? "Q.ACK" : "Q.NACK";
+    const args = [this.#queue, ...toArguments(outcome), ...leases.map((lease) => lease.receipt)];
+    const deadline = performance.now() + this.#cluster.callTimeoutMs;
+    try {
+      const { value, wasRetried } = await this.#connection.send<string>(command, args, { deadline });
+
+      // An earlier attempt may have used the receipts, and a lost job's receipt is usually void.
+      const missed = leases.length - Number(value);
+      if (missed > 0 && !wasRetried && outcome.kind !== "lost") {
+        const problem = `${command} came too late for ${missed} of ${this.#describe(leases)}`;
+        this.#cluster.report(new Notice(`${problem}: a job whose lease has expired will run again`));
+      }
+    } catch (cause) {
+      await this.#recover(command, outcome, leases, cause);
+    }
+  }
+
+  async #recover(command: string, outcome: Outcome, leases: Lease[], cause: unknown): Promise<void> {
+    const problem = `${command} failed for ${this.#describe(leases)} (${describeError(cause)})`;
+    if (!isReply(cause) || (outcome.kind !== "postponed" && outcome.kind !== "dead")) {
+      this.#cluster.report(new Notice(`${problem}; they may run again when their leases expire`, { cause }));
+    } else if (outcome.kind === "postponed" && outcome.delayMs > 0 && leases.length > 1) {
+      // The delay may exceed the time to live of only some of the messages.
+      await Promise.all(leases.map((lease) => this.#send(outcome, [lease])));
+    } else {
+      this.#cluster.report(new Notice(`${problem}; returning them as ordinary failures`, { cause }));
+      await this.#send({ kind: "failed", reason: outcome.reason }, leases);
+    }
+  }
+
+  #describe(leases: Lease[]): string {
+    const numbers = leases.slice(0, NAMED_JOBS_MAX).map((lease) => lease.number);
+    if (leases.length > NAMED_JOBS_MAX) numbers.push("...");
+    return `the jobs [${numbers.join(", ")}] of ${this.#queue}`;
+  }
+}
+
+/** Returns the arguments between the queue's name and the receipts. */
+function toArguments(outcome: Outcome): Argument[] {
+  if (outcome.kind === "done") return [];
+  if (outcome.kind === "postponed") return ["POSTPONE", outcome.delayMs, "RECEIPTS"];
+
+  const args = ["REASON", outcome.reason.slice(0, REASON_CHARS_MAX), "RECEIPTS"];
+  return outcome.kind === "dead" ? ["DEAD", ...args] : args;
+}
