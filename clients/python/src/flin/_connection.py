@@ -1,92 +1,184 @@
-"""Sends commands, and retries them while the cluster elects a leader."""
+"""Sends commands, and retries them within a time limit while the cluster elects a leader."""
 
 import logging
-import signal
+import math
+import random
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
-from threading import Event
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from typing import Any
 
-from redis import Redis, RedisCluster, exceptions
+from redis import exceptions
 
-Argument = bytes | str | int
+from ._arguments import Duration, Encoder, Word, Words, seconds, size
+from ._errors import is_transient, log
+from ._nodes import Node, Router, is_cluster, seeds_of
+from ._runtime import Limiter, Local, Runtime
 
-log = logging.getLogger("flin")
+TIMEOUT_SECONDS = 30.0
+"""The default time limit of a call, including its retries."""
+ATTEMPT_SECONDS = 3.0
+"""How long one attempt waits for a reply, beyond the time that the command blocks."""
+SLOW_BYTES_PER_SECOND = 2 << 20
+"""The rate at which a large request is given additional time."""
+PAUSE_SECONDS_MAX = 0.4
+WARNING_INTERVAL_SECONDS = 5.0
+CONCURRENT_CALLS_MAX = 32
 
-PATIENCE = 30.0
-"""How long to keep retrying a command, in seconds."""
-PAUSE = 0.2
-WAIT_MS = 1000
-"""How long one blocking command waits for work. A stopping worker waits for the command's reply, so
-that it does not leave a leased message behind.
-"""
+
+@dataclass(frozen=True)
+class Reply:
+    value: Any
+    sent_at: float
+    """A time on the monotonic clock before the successful attempt was executed."""
+    retried: bool
+    """Whether an earlier attempt may have been executed."""
 
 
-def is_transient(error: Exception) -> bool:
-    """Returns whether retrying the command may succeed."""
-    if isinstance(error, exceptions.AuthenticationError):
-        return False
-    # redis-py maps most error codes to classes, and leaves unknown codes in the message.
-    return isinstance(
-        error,
-        exceptions.ConnectionError
-        | exceptions.TimeoutError
-        | exceptions.TryAgainError
-        | exceptions.ClusterError
-        | exceptions.RedisClusterException,
-    ) or (
-        isinstance(error, exceptions.ResponseError)
-        and str(error).startswith(("TRYAGAIN ", "CLUSTERDOWN ", "UNKNOWNOUTCOME "))
-    )
+@dataclass
+class Command:
+    """A command that is safe to retry. Its first argument is its key."""
+
+    name: str
+    key: bytes
+    arguments: Sequence[Word] = ()
+    blocks: float = 0
+    """The number of seconds for which the server may hold the command."""
+    retry_arguments: Sequence[Word] = ()
+    """Appended once an attempt has ended with an unknown outcome."""
+    retried: bool = False
+
+    def words(self) -> Words:
+        return [self.name, self.key, *self.arguments, *(self.retry_arguments if self.retried else ())]
 
 
 class Connection:
-    """A client's connection pool. A blocking command gets its own connection."""
+    """A client's access to the cluster. Each command in flight has a socket to itself."""
 
-    def __init__(self, redis: Redis | RedisCluster) -> None:
-        self._redis = redis
+    def __init__(self, runtime: Runtime, client: Any, timeout: Duration) -> None:
+        encoder = client.get_encoder()
+        if encoder.decode_responses:
+            raise ValueError("payloads are bytes: use a client without decode_responses")
 
-    def send(self, *words: Argument, until: Event | None = None) -> Any:
-        """Sends a command that is safe to retry.
+        self.runtime = runtime
+        self.encoder = Encoder(encoder.encoding, encoder.encoding_errors)
+        self.set_timeout(timeout)
+        self.closed = False
 
-        Retries stop after `PATIENCE` seconds. If `until` is given, they continue until that event
-        is set instead, and the method then returns None.
+        cluster = client if is_cluster(client) else None
+        calls_max = CONCURRENT_CALLS_MAX
+        if cluster is None:
+            calls_max = min(calls_max, client.connection_pool.max_connections)
+
+        self._seeds = seeds_of(client)
+        self._router = Local(runtime, lambda: Router(self._seeds, cluster))
+        self._calls = Local(runtime, lambda: Limiter(runtime, calls_max))
+        self._warned_at = -math.inf
+
+    def set_timeout(self, timeout: Duration) -> None:
+        self._timeout = seconds("timeout", timeout, minimum=0.001)
+
+    def add_seeds(self, clients: Sequence[Any]) -> None:
+        """Adds nodes to fall back on. This has no effect after the first command."""
+        self._seeds = self._seeds + [seed for client in clients for seed in seeds_of(client)]
+
+    def check_open(self) -> None:
+        if self.closed:
+            raise RuntimeError("the Flin client is closed")
+
+    async def close(self) -> None:
+        """Closes the idle sockets. Each of the others is closed when its command ends."""
+        self.closed = True
+        for socket in self._router.get().take_idle():
+            await self.runtime.disconnect(socket)
+
+    def deadline(self) -> float:
+        """Returns the time by which a call that starts now has to end."""
+        return time.monotonic() + self._timeout
+
+    async def call(self, command: Command, deadline: float | None = None) -> Any:
+        """Sends a command for the application, which may make any number of calls at once."""
+        self.check_open()
+        deadline = deadline or self.deadline()
+        async with self._calls.get().turn(deadline):
+            return (await self.send(command, deadline)).value
+
+    async def send(
+        self, command: Command, deadline: float, give_up: Callable[[], bool] = lambda: False
+    ) -> Reply:
+        """Retries `command` until `deadline`, or until `give_up` returns True.
+
+        Raises the error of the last attempt.
         """
-        deadline = time.monotonic() + PATIENCE
-        level = logging.WARNING
+        router = self._router.get()
+        patience = ATTEMPT_SECONDS + size(command.arguments) / SLOW_BYTES_PER_SECOND
+        pause = 0.0
+        timeouts = 0
         while True:
+            node = router.route(command.key)
+            sent_at = time.monotonic()
+            # Repeated timeouts may be caused by a slow link, which a fixed limit would never overcome.
+            attempt_ends = min(sent_at + command.blocks + patience * min(1 + timeouts // 3, 4), deadline)
             try:
-                return self._redis.execute_command(*words)  # type: ignore[no-untyped-call]
-            except (exceptions.RedisError, exceptions.RedisClusterException) as error:
-                if not is_transient(error) or (until is None and time.monotonic() > deadline):
+                if router.needs_discovery:
+                    slots = await self._attempt(router, node, ["CLUSTER", "SLOTS"], attempt_ends)
+                    router.discover(slots, node)
+                value = await self._attempt(router, node, command.words(), attempt_ends)
+                return Reply(value, sent_at, command.retried)
+            except exceptions.RedisError as error:
+                if not is_transient(error):
                     raise
-                log.log(level, "repeating %s: %s", words[0], error)
-                level = logging.DEBUG
-            if (until or Event()).wait(PAUSE):
-                return None
+                if not router.follow(command.key, error, node):
+                    command.retried = True
+                    timeouts += isinstance(error, exceptions.TimeoutError)
+                    await self._avoid(router, node, command, error)
 
+                if give_up() or time.monotonic() + pause >= deadline:
+                    raise
 
-def milliseconds(seconds: float) -> int:
-    return max(round(seconds * 1000), 1)
+            await self.sleep(pause * random.uniform(0.5, 1))
+            pause = min(2 * pause + 0.025, PAUSE_SECONDS_MAX)
+
+    async def sleep(self, duration: float) -> None:
+        await self.runtime.wait(self.runtime.event(), duration)
+
+    async def _attempt(self, router: Router, node: Node, words: Words, deadline: float) -> Any:
+        socket = router.borrow(node)
+        is_new = socket is None
+        if socket is None:
+            socket = node.open()
+
+        reusable = False
+        try:
+            value = await self.runtime.exchange(socket, words, max(deadline - time.monotonic(), 0.001))
+            reusable = True
+            return value
+        except exceptions.ResponseError:
+            # On a new connection, the error may have interrupted the handshake.
+            reusable = not is_new
+            raise
+        except OSError as error:
+            raise exceptions.ConnectionError(f"the connection to {node} failed: {error}") from error
+        finally:
+            if reusable and not self.closed:
+                router.give_back(node, socket)
+            else:
+                await self.runtime.disconnect(socket)
+
+    async def _avoid(self, router: Router, node: Node, command: Command, error: Exception) -> None:
+        # An outage fails every command in flight, and one warning is enough for all of them.
+        level = logging.DEBUG
+        if time.monotonic() - self._warned_at > WARNING_INTERVAL_SECONDS:
+            self._warned_at = time.monotonic()
+            level = logging.WARNING
+        log.log(level, "retrying %s, which failed on %s: %s", command.name, node, error)
+
+        router.avoid(node)
+        if not isinstance(error, exceptions.ResponseError):
+            for socket in router.take_idle(node):
+                await self.runtime.disconnect(socket)
 
 
 def as_dict(reply: Any) -> dict[bytes, Any]:
     """Converts a RESP3 map, or a list of alternating names and values, to a dict."""
     return reply if isinstance(reply, dict) else dict(zip(reply[::2], reply[1::2], strict=True))
-
-
-@contextmanager
-def stop_event(stop: Event | None) -> Iterator[Event]:
-    """Yields `stop`, or if it is None, an event that SIGTERM and SIGINT set within the block."""
-    if stop is not None:
-        yield stop
-        return
-
-    event = Event()
-    before = {it: signal.signal(it, lambda *_: event.set()) for it in (signal.SIGTERM, signal.SIGINT)}
-    try:
-        yield event
-    finally:
-        for number, handler in before.items():
-            signal.signal(number, handler)

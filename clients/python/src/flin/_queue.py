@@ -1,163 +1,98 @@
-"""Queues: the producer and the worker."""
+"""The queue commands behind both interfaces."""
 
-import uuid
-from collections.abc import Callable, Mapping
-from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
-from dataclasses import dataclass, field
-from threading import Event, Thread
-from typing import Any
+import time
+from collections.abc import Mapping
 
 from redis import RedisError
 
-from ._connection import WAIT_MS, Argument, Connection, as_dict, log, milliseconds, stop_event
-
-REASON_CHARS_MAX = 1000
-
-
-@dataclass(frozen=True, eq=False)
-class Job:
-    """A message that is leased to a worker."""
-
-    id: int
-    payload: bytes
-    headers: Mapping[bytes, bytes]
-    deliveries: int
-    """The number of times the message has been delivered, including this time."""
-    receipt: bytes
-    """Lets you call `Q.ACK` in your own transaction or script."""
-    lost: Event = field(default_factory=Event, repr=False)
-    """Set when the lease has expired. Another worker may then have received the message."""
+from ._arguments import Words, batches, integer, items
+from ._connection import PAUSE_SECONDS_MAX, Command, Connection
+from ._errors import batch_error, is_transient
+from ._messages import (
+    Lengths,
+    Message,
+    MessageInfo,
+    PushResult,
+    add_words,
+    needs_add,
+    parse_info,
+    parse_lengths,
+    parse_result,
+    push_words,
+)
+from ._settings import Settings, parse_settings, setting_words
 
 
-class Queue:
-    """A handle to a queue, returned by `Client.queue`."""
+class QueueCommands:
+    """Implements the methods that `flin.Queue` documents."""
 
     def __init__(self, connection: Connection, name: str) -> None:
-        self._connection = connection
+        self.connection = connection
         self.name = name
+        self.key = connection.encoder.name("the queue's name", name)
+        self._encoder = connection.encoder
 
-    def push(
-        self,
-        payload: bytes | str,
-        *,
-        id: str | None = None,
-        group: str | None = None,
-        priority: int = 0,
-        delay: float | None = None,
-        ttl: float | None = None,
-        headers: Mapping[str, bytes | str] | None = None,
-    ) -> int:
-        """Adds a message and returns its number.
+    async def push(self, message: Message) -> int:
+        if needs_add(message):
+            return (await self.add(message)).number
 
-        The message is only added once, even if a failover forces a retry. It is not added if the
-        queue has recently seen the same `id`. Messages in the same `group` run one at a time, in
-        order. Times are in seconds.
-        """
-        words: list[Argument] = ["ID", uuid.uuid4().hex if id is None else id, "PRIORITY", priority]
-        if group is not None:
-            words += ["GROUP", group]
-        if delay:
-            words += ["DELAY", round(delay * 1000)]
-        if ttl:
-            words += ["TTL", milliseconds(ttl)]
-        for name, value in (headers or {}).items():
-            words += ["HEADER", name, value]
-        return int(self._connection.send("Q.PUSH", self.name, *words, "VALUES", payload)[0])
+        command = Command("Q.PUSH", self.key, push_words(self._encoder, message))
+        return int((await self.connection.call(command))[0])
 
-    def remove(self, number: int) -> bool:
-        """Removes a ready, delayed or dead message.
+    async def add(self, message: Message) -> PushResult:
+        [result] = await self._add([add_words(self._encoder, message)])
+        if isinstance(result, Exception):
+            raise result
+        return result
 
-        After a failover, this may return False even though it removed the message.
-        """
-        return bool(self._connection.send("Q.REMOVE", self.name, number))
+    async def push_many(self, messages: object) -> list[PushResult]:
+        encoded = []
+        for item in items("messages", messages):
+            message = item if isinstance(item, Message) else Message(self._encoder.data("payload", item))
+            encoded.append(add_words(self._encoder, message))
 
-    def work(
-        self,
-        handle: Callable[[Job], object],
-        *,
-        concurrency: int = 1,
-        lease: float = 30,
-        stop: Event | None = None,
-    ) -> None:
-        """Calls `handle` for each message on up to `concurrency` threads, even across failovers.
+        results: list[PushResult | Exception] = []
+        for batch in batches(encoded):
+            latest = await self._add(batch)
+            results += latest
+            # Later messages could overtake a failed one in its group, so they are not sent.
+            if any(isinstance(result, Exception) for result in latest):
+                raise batch_error(results, len(encoded))
+        return [result for result in results if isinstance(result, PushResult)]
 
-        If `handle` returns, the message is acknowledged. If it raises, the message returns to the
-        queue and is redelivered after the queue's retry delay. Leases are renewed, so `lease` only
-        sets how many seconds a crashed worker's jobs wait before they are redelivered.
-
-        On SIGTERM or SIGINT, or when `stop` is set, the method finishes the running jobs and
-        returns.
-        """
-        if concurrency < 1 or lease < 1:
-            raise ValueError("concurrency must be at least 1, and the lease at least a second")
-        with stop_event(stop) as event:
-            Worker(self._connection, self.name, handle, lease).run(concurrency, event)
-
-
-class Worker:
-    def __init__(
-        self, connection: Connection, queue: str, handle: Callable[[Job], object], lease: float
-    ) -> None:
-        self._connection = connection
-        self._queue = queue
-        self._handle = handle
-        self._lease = lease
-        self._leased: set[Job] = set()
-
-    def run(self, concurrency: int, stop: Event) -> None:
-        ended = Event()
-        Thread(target=self._renew, args=[ended], name="flin-leases", daemon=True).start()
-        try:
-            with ThreadPoolExecutor(concurrency, "flin-job") as pool:
-                running: set[Future[None]] = set()
-                while not stop.is_set():
-                    timeout = WAIT_MS / 1000 if len(running) == concurrency else 0
-                    running = wait(running, timeout, FIRST_COMPLETED).not_done
-                    if len(running) < concurrency and not stop.is_set():
-                        jobs = self._take(concurrency - len(running), stop)
-                        running |= {pool.submit(self._run, job) for job in jobs}
-        finally:
-            ended.set()
-
-    def _take(self, count: int, stop: Event) -> list[Job]:
-        options: list[Argument] = ["COUNT", count, "VISIBLE", milliseconds(self._lease), "WAIT", WAIT_MS]
-        taken: list[Any] = self._connection.send("Q.TAKE", self._queue, *options, until=stop) or []
-        jobs = [
-            Job(id, payload, as_dict(headers), deliveries, receipt)
-            for id, receipt, payload, deliveries, headers in taken
-        ]
-        self._leased.update(jobs)
-        return jobs
-
-    def _run(self, job: Job) -> None:
-        outcome: list[Argument] = ["Q.ACK", self._queue]
-        try:
-            self._handle(job)
-        except BaseException as error:
-            log.exception("job %d of %s has failed", job.id, self._queue)
-            reason = repr(error)[:REASON_CHARS_MAX].encode(errors="replace")
-            outcome = ["Q.NACK", self._queue, "REASON", reason, "RECEIPTS"]
-
-        try:
-            self._connection.send(*outcome, job.receipt)
-        except RedisError as error:
-            log.warning("job %d of %s could not be settled, and runs again: %s", job.id, self._queue, error)
-        finally:
-            self._leased.discard(job)
-
-    def _renew(self, ended: Event) -> None:
-        while not ended.wait(self._lease / 3):
-            jobs = [job for job in self._leased.copy() if not job.lost.is_set()]
+    async def _add(self, batch: list[Words]) -> list[PushResult | Exception]:
+        """Sends one Q.ADD, and retries the messages whose shards were unavailable."""
+        deadline = self.connection.deadline()
+        results: dict[int, PushResult | Exception] = {}
+        pending = list(range(len(batch)))
+        while True:
+            command = Command("Q.ADD", self.key, [word for index in pending for word in batch[index]])
             try:
-                # The reply is only a count. If a lease is missing, extend each job separately to
-                # find out which.
-                if jobs and self._extend(jobs, ended) < len(jobs):
-                    for job in jobs:
-                        if not self._extend([job], ended) and job in self._leased:
-                            job.lost.set()
+                replies = await self.connection.call(command, deadline)
             except RedisError as error:
-                log.warning("the leases of %s were not renewed: %s", self._queue, error)
+                replies = [error] * len(pending)
 
-    def _extend(self, jobs: list[Job], ended: Event) -> int:
-        words: list[Argument] = [milliseconds(self._lease), *(job.receipt for job in jobs)]
-        return int(self._connection.send("Q.EXTEND", self._queue, *words, until=ended) or 0)
+            results.update(zip(pending, map(parse_result, replies), strict=True))
+            pending = [index for index in pending if is_transient(results[index])]
+            if not pending or time.monotonic() + 2 * PAUSE_SECONDS_MAX >= deadline:
+                return list(results.values())
+            await self.connection.sleep(PAUSE_SECONDS_MAX)
+
+    async def remove(self, number: int) -> bool:
+        return bool(await self.connection.call(Command("Q.REMOVE", self.key, [integer("number", number)])))
+
+    async def find(self, id: object) -> MessageInfo | None:
+        reply = await self.connection.call(Command("Q.FIND", self.key, [self._encoder.name("id", id)]))
+        return None if reply is None else parse_info(reply)
+
+    async def cancel(self, id: object) -> bool:
+        return bool(await self.connection.call(Command("Q.CANCEL", self.key, [self._encoder.name("id", id)])))
+
+    async def configure(self, changes: Mapping[str, object]) -> None:
+        await self.connection.call(Command("Q.CONFIG", self.key, setting_words(self._encoder, changes)))
+
+    async def settings(self) -> Settings:
+        return parse_settings(await self.connection.call(Command("Q.CONFIG", self.key)))
+
+    async def lengths(self) -> Lengths:
+        return parse_lengths(await self.connection.call(Command("Q.LEN", self.key)))

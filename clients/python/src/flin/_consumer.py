@@ -1,0 +1,347 @@
+"""A member of a topic's consumer group.
+
+One task sends heartbeats, and each shard has a reader that fetches, handles and commits its
+entries. The supervisor starts the readers, and releases a shard as soon as no entry of that shard
+is in progress, even if its reader is still waiting for a fetch.
+"""
+
+import math
+import re
+import time
+import uuid
+from asyncio import CancelledError
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from redis import RedisError
+
+from ._arguments import Duration, Words, seconds, wrong_type
+from ._connection import Command, Reply, as_dict
+from ._errors import HandlerError, RetryAfter, is_missing_topic, is_transient, log
+from ._runtime import Event
+from ._service import POLL_SECONDS, Service, StopOptions
+from ._topic import TopicCommands
+
+FETCH_ENTRIES = 100
+FETCH_WAIT_MS = 2000
+HEARTBEAT_SECONDS = 1.0
+COMMIT_SECONDS = 1.0
+"""How long a busy shard handles entries before it commits."""
+RETRY_SECONDS = 1.0
+GROUP_BYTES_MAX = 256
+SESSION_SECONDS = 10.0
+SESSION_SECONDS_MAX = 3600
+
+
+@dataclass(frozen=True)
+class Entry:
+    """An entry in a topic."""
+
+    stream: str
+    """The shard that holds the entry."""
+    id: str
+    fields: Mapping[bytes, bytes]
+    key: bytes | None = None
+    """The key that the entry was published with, if it has one."""
+    deleted: bool = False
+    """Whether the entry marks the deletion of `key`. Such an entry has no fields."""
+
+
+@dataclass(eq=False)
+class Share:
+    """The state of a shard while this member owns it."""
+
+    shard: int
+    stream: bytes
+    generation: int
+    position: str
+    """The id of the last processed entry."""
+    ending: Event
+    """Set when the reader must not start another entry."""
+    cancel: Callable[[], object] | None = None
+    """Cancels the reader, once it has been started."""
+    handling: bool = False
+    releasing: bool = False
+    owned: bool = True
+
+
+class Consumer(Service):
+    def __init__(
+        self,
+        topic: TopicCommands,
+        group: str,
+        handle: Callable[[Entry], object],
+        session: Duration,
+        start: str,
+        options: StopOptions,
+    ) -> None:
+        super().__init__(topic.connection, f"the consumer of {topic.name}", handle, options)
+        self._topic = topic
+        self._group = topic.connection.encoder.name("group", group, GROUP_BYTES_MAX)
+        self._name = uuid.uuid4().hex
+        self._session = seconds("session", session, 1, SESSION_SECONDS_MAX)
+        self._join_words: Words = ["SESSION", round(self._session * 1000), *start_words(start)]
+
+        # A finished share is kept while the group still lists it, because a T.JOIN reply may
+        # predate the share's release.
+        self._shares: dict[tuple[int, int], Share] = {}
+        self._session_ends = -math.inf
+        self._heartbeat_due = self._runtime.event()
+        self._awaits_topic = False
+        self._announced_stop = False
+        self._drained = False
+        self._leaving = False
+        self._left = False
+
+    # Membership
+
+    async def _main(self) -> None:
+        try:
+            while not self._leaving and not self._ended:
+                self._heartbeat_due.clear()
+                if self._stopping.is_set():
+                    await self._drain()
+                await self._join()
+                await self._runtime.wait(self._heartbeat_due, min(HEARTBEAT_SECONDS, self._session / 4))
+
+            await self._leave()
+        finally:
+            self._drained = True
+            self._left = True
+
+    async def _send_membership(self, name: str, words: Words) -> Reply:
+        # A silent node must leave time to try another one before the session expires.
+        deadline = time.monotonic() + max(self._session / 3, 1)
+        command = Command(name, self._topic.key, [self._group, self._name, *words])
+        return await self._connection.send(command, deadline, lambda: self._leaving or self._ended)
+
+    async def _join(self) -> None:
+        try:
+            reply = await self._send_membership("T.JOIN", self._join_words)
+        except RedisError as error:
+            if is_missing_topic(error):
+                if not self._awaits_topic:
+                    log.warning("the topic %s does not exist; waiting for it to be created", self._topic.name)
+                self._awaits_topic = True
+                self._assign([], -math.inf)
+            elif not is_transient(error):
+                raise
+            return
+
+        self._awaits_topic = False
+        self._assign(reply.value, reply.sent_at + self._session)
+
+    def _assign(self, assignments: list[Any], session_ends: float) -> None:
+        listed = {(fields[b"shard"], fields[b"generation"]): fields for fields in map(as_dict, assignments)}
+        with self._lock:
+            for key, share in list(self._shares.items()):
+                if key not in listed:
+                    self._lose(share)
+                    if not share.handling:
+                        del self._shares[key]
+
+            for key, fields in listed.items():
+                if key not in self._shares:
+                    position = fields[b"position"].decode()
+                    self._shares[key] = Share(
+                        key[0], fields[b"stream"], key[1], position, self._runtime.event()
+                    )
+                if fields[b"wanted"]:
+                    self._shares[key].ending.set()
+
+            self._session_ends = session_ends
+        self._changed.set()
+
+    def _lose(self, share: Share) -> None:
+        with self._lock:
+            if share.owned and not share.releasing:
+                log.warning(
+                    "%s has lost shard %d, whose next owner repeats the entries since the last commit",
+                    self._label,
+                    share.shard,
+                )
+            share.owned = False
+            share.ending.set()
+
+    async def _drain(self) -> None:
+        """Keeps the group from assigning released shards to this member again."""
+        try:
+            await self._send_membership("T.DRAIN", [])
+        except RedisError as error:
+            # A cluster that is not fully upgraded rejects the command, and the stop goes ahead.
+            if is_transient(error):
+                return
+        self._drained = True
+        self._changed.set()
+
+    async def _leave(self) -> None:
+        try:
+            await self._report(Command("T.LEAVE", self._topic.key, [self._group, self._name]))
+        except RedisError as error:
+            if not is_gone(error):
+                log.warning("%s could not leave its group: %s", self._label, error)
+
+    # Supervising
+
+    def _advance(self, now: float) -> float:
+        stopping = self._stopping.is_set()
+        if stopping and not self._announced_stop:
+            self._announced_stop = True
+            self._heartbeat_due.set()
+
+        # A shard can come back while a handler from its previous assignment is still running.
+        busy = {share.shard for share in self._shares.values() if share.handling}
+        finished = []
+        for share in self._shares.values():
+            if stopping:
+                share.ending.set()
+            if not share.ending.is_set():
+                if share.cancel is None and share.shard not in busy:
+                    share.cancel = self._handlers.spawn(self._guard(self._read(share)))
+            elif share.owned and not share.handling and not share.releasing:
+                finished.append(share)
+
+        if finished and (self._drained or not stopping):
+            for share in finished:
+                share.releasing = True
+            self._spawn(self._release(finished))
+
+        if stopping and not self._leaving and not self._holds_shards():
+            self._leaving = True
+            self._heartbeat_due.set()
+        return math.inf
+
+    async def _release(self, shares: list[Share]) -> None:
+        try:
+            await self._report(self._positions("T.RELEASE", shares))
+        except RedisError as error:
+            if is_transient(error):
+                # The supervisor tries again, because the heartbeats would keep the shards forever.
+                for share in shares:
+                    share.releasing = False
+                return
+            if not is_gone(error):
+                self._fail(error)
+
+        for share in shares:
+            share.owned = False
+
+    def _abort(self) -> None:
+        for share in self._shares.values():
+            share.ending.set()
+            if share.handling and share.cancel is not None:
+                log.warning("%s gives up on an unfinished entry of shard %d", self._label, share.shard)
+                share.handling = False
+                share.cancel()
+
+    def _holds_shards(self) -> bool:
+        return any(share.owned for share in self._shares.values())
+
+    def _is_handling(self) -> bool:
+        return any(share.handling for share in self._shares.values())
+
+    def _is_settled(self) -> bool:
+        return self._left and not self._holds_shards()
+
+    # Reading
+
+    async def _read(self, share: Share) -> None:
+        while not share.ending.is_set() and not self._should_stop():
+            committed = share.position
+            pause = await self._process(share, await self._fetch(share))
+            if share.position != committed:
+                await self._commit(share)
+            if pause:
+                await self._runtime.wait(share.ending, pause)
+
+    async def _fetch(self, share: Share) -> list[Entry]:
+        words: Words = [share.position, "COUNT", FETCH_ENTRIES, "BLOCK", FETCH_WAIT_MS]
+        command = Command("T.FETCH", share.stream, words, FETCH_WAIT_MS / 1000)
+        try:
+            reply = await self._connection.send(command, math.inf, share.ending.is_set)
+        except RedisError as error:
+            # A topic's shards are created after the topic, and deleted before it.
+            if not is_transient(error) and not is_missing_topic(error):
+                raise
+            await self._runtime.wait(share.ending, RETRY_SECONDS)
+            return []
+
+        stream = share.stream.decode(errors="replace")
+        return [
+            Entry(stream, entry_id.decode(), as_dict(fields), key, deleted=not fields)
+            for entry_id, key, fields in reply.value
+        ]
+
+    async def _process(self, share: Share, entries: list[Entry]) -> float:
+        """Handles entries in order, and returns how many seconds to pause before the next fetch."""
+        commit_at = time.monotonic() + COMMIT_SECONDS
+        for entry in entries:
+            with self._lock:
+                if share.ending.is_set() or self._should_stop() or time.monotonic() > commit_at:
+                    return 0
+                if time.monotonic() >= self._session_ends:
+                    # Another member may own the shard by now. The next heartbeat will tell.
+                    return POLL_SECONDS
+                share.handling = True
+
+            succeeded = False
+            try:
+                await self._invoke(entry)
+                succeeded = True
+            except RetryAfter as retry:
+                return retry.delay
+            except HandlerError:
+                raise
+            except (Exception, CancelledError):
+                if share.handling:
+                    log.exception("entry %s of %s has failed, and will be retried", entry.id, entry.stream)
+                return RETRY_SECONDS
+            finally:
+                with self._lock:
+                    # `_abort` clears the flag, after which the handler's result does not count.
+                    if succeeded and share.handling:
+                        share.position = entry.id
+                    share.handling = False
+                if share.ending.is_set():
+                    self._changed.set()
+        return 0
+
+    async def _commit(self, share: Share) -> None:
+        # The release of a shard includes its final commit.
+        while not share.ending.is_set():
+            try:
+                reply = await self._report(self._positions("T.COMMIT", [share]), share.ending.is_set)
+            except RedisError as error:
+                if is_transient(error):
+                    continue
+                if not is_gone(error):
+                    raise
+                self._lose(share)
+            else:
+                if reply.value == [0]:
+                    self._lose(share)
+                return
+
+    def _positions(self, name: str, shares: list[Share]) -> Command:
+        words: Words = [self._group]
+        for share in shares:
+            words += [share.shard, share.generation, share.position]
+        return Command(name, self._topic.key, words)
+
+
+def start_words(start: object) -> Words:
+    if not isinstance(start, str):
+        raise wrong_type("start", "a str", start)
+    if start == "earliest":
+        return []
+    if start == "latest":
+        return ["START", "$"]
+    if not re.fullmatch(r"[0-9]+(-[0-9]+)?", start):
+        raise ValueError(f"start must be 'earliest', 'latest' or the id of an entry, not {start!r}")
+    return ["START", start]
+
+
+def is_gone(error: Exception) -> bool:
+    """Returns whether the topic or the consumer group has been deleted."""
+    return is_missing_topic(error) or str(error).startswith("NOGROUP")

@@ -1,0 +1,379 @@
+"""The worker: takes jobs, runs them, renews their leases and reports their outcomes.
+
+A job occupies one of the `concurrency` slots until its handler has ended and its outcome has been
+reported. Exactly one outcome is chosen for each job, by whichever comes first: the handler's end,
+the time limit, the loss of the lease, or the end of `shutdown_timeout`.
+
+The worker dates a lease from the moment at which it sent the request that granted or renewed it.
+The server cannot have started the lease earlier, so the worker never overestimates what is left.
+"""
+
+import math
+import time
+import uuid
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any
+
+from redis import RedisError
+
+from ._arguments import BATCH_ITEMS_MAX, Duration, Word, Words, integer, seconds
+from ._connection import Command, Reply, as_dict
+from ._errors import HandlerError, Permanent, RetryAfter, is_transient, log
+from ._job import LostReason
+from ._queue import QueueCommands
+from ._service import POLL_SECONDS, Service, StopOptions
+
+WAIT_MS = 1000
+"""How long a take waits for messages. A stopping worker waits for the reply, to give them back."""
+ABANDON_SECONDS = 2.0
+"""How long a handler keeps its slot after its time limit has run out."""
+REASON_CHARS_MAX = 1000
+
+
+@dataclass(frozen=True)
+class Outcome:
+    """How a job ended. Jobs with equal outcomes are reported in one command."""
+
+    command: str
+    mode: tuple[Word, ...] = ()
+    reason: str | None = None
+
+    def arguments(self) -> Words:
+        words: Words = list(self.mode)
+        if self.reason is not None and "POSTPONE" not in self.mode:
+            words += ["REASON", self.reason[:REASON_CHARS_MAX].encode(errors="replace")]
+        return [*words, "RECEIPTS"] if words else []
+
+
+DONE = Outcome("Q.ACK")
+NOT_STARTED = Outcome("Q.NACK", ("POSTPONE", 0), "the worker stopped before it started the job")
+TIMED_OUT = Outcome("Q.NACK", reason="the job exceeded its time limit")
+LEASE_REFUSED = Outcome("Q.NACK", reason="the job lost its lease")
+SHUT_DOWN = Outcome("Q.NACK", reason="the worker shut down before the job finished")
+
+
+@dataclass(eq=False)
+class Lease:
+    """The worker's record of a job."""
+
+    job: Any
+    duration: float
+    renewed_at: float
+    deadline: float
+    """When the time limit runs out."""
+    earliest_deadline: float
+    """The earliest time at which the server may consider the time limit to have run out."""
+    held: bool = True
+    """Whether the outcome is still open, so that the lease has to be renewed."""
+    refused: bool = False
+    """Whether the server has refused to renew the lease."""
+    running: bool = False
+    reporting: bool = False
+    cancel: Callable[[], object] = lambda: None
+
+    @property
+    def expires_at(self) -> float:
+        return self.renewed_at + self.duration
+
+
+class Worker(Service):
+    def __init__(
+        self,
+        queue: QueueCommands,
+        job_class: Callable[..., Any],
+        handle: Callable[[Any], object],
+        concurrency: int,
+        lease: Duration | None,
+        timeout: Duration | None,
+        options: StopOptions,
+    ) -> None:
+        super().__init__(queue.connection, f"the worker of {queue.name}", handle, options)
+        self._queue = queue
+        self._job_class = job_class
+        self._concurrency = integer("concurrency", concurrency, minimum=1)
+        self._lease_ms = None if lease is None else round(seconds("lease", lease, minimum=1) * 1000)
+        self._timeout = math.inf if timeout is None else seconds("timeout", timeout) or math.inf
+
+        self._leases: set[Lease] = set()
+        self._unreported: dict[Outcome, list[Lease]] = {}
+        self._slot_freed = self._runtime.event()
+        self._taking = True
+        self._renewing = False
+
+    # Taking
+
+    async def _main(self) -> None:
+        name = uuid.uuid4().hex
+        sequence = 1
+        try:
+            while not self._should_stop():
+                self._slot_freed.clear()
+                free = self._concurrency - len(self._leases)
+                if free <= 0:
+                    await self._runtime.wait(self._slot_freed, POLL_SECONDS)
+                elif (reply := await self._take(free, name, sequence)) and reply.value:
+                    sequence += 1
+                    await self._accept(reply)
+        finally:
+            self._taking = False
+
+    async def _take(self, count: int, name: str, sequence: int) -> Reply | None:
+        words: Words = ["COUNT", min(count, BATCH_ITEMS_MAX)]
+        if self._lease_ms is not None:
+            words += ["VISIBLE", self._lease_ms]
+        words += ["WAIT", WAIT_MS, "ONCE", name, sequence]
+        command = Command("Q.TAKE", self._queue.key, words, WAIT_MS / 1000, retry_arguments=["RETRY"])
+
+        try:
+            return await self._connection.send(command, math.inf, self._should_stop)
+        except RedisError as error:
+            if not is_transient(error):
+                raise
+            return None
+
+    async def _accept(self, reply: Reply) -> None:
+        now = time.monotonic()
+        leases = [self._lease(message, reply.sent_at, now) for message in reply.value]
+
+        # After a long wait or a slow reply, the lease may be fresh or may have expired. Only a
+        # renewal can tell.
+        if not self._should_stop() and now - reply.sent_at > leases[0].duration / 2:
+            await self._renew(leases)
+
+        with self._lock:
+            for lease in leases:
+                self._leases.add(lease)
+                if not lease.held or self._should_stop():
+                    self._finish(lease, NOT_STARTED)
+                else:
+                    lease.running = True
+                    lease.cancel = self._handlers.spawn(self._guard(self._run(lease)))
+
+    def _lease(self, message: list[Any], sent_at: float, now: float) -> Lease:
+        number, receipt, payload, deliveries, headers, lease_ms, timeout_ms = message[:7]
+        job = self._job_class(number, payload, as_dict(headers), deliveries, receipt, stopping=self._stopping)
+        if timeout_ms:
+            return Lease(job, lease_ms / 1000, sent_at, now + timeout_ms / 1000, sent_at + timeout_ms / 1000)
+        return Lease(job, lease_ms / 1000, sent_at, now + self._timeout, now + self._timeout)
+
+    # Running
+
+    async def _run(self, lease: Lease) -> None:
+        outcome = NOT_STARTED
+        try:
+            # Other handlers may have blocked the event loop since the job was taken.
+            with self._lock:
+                self._check(lease, time.monotonic())
+            if lease.held and not self._should_stop():
+                outcome = await self._outcome(lease)
+        finally:
+            with self._lock:
+                self._finish(lease, outcome)
+
+    async def _outcome(self, lease: Lease) -> Outcome:
+        try:
+            await self._invoke(lease.job)
+        except RetryAfter as retry:
+            mode = ("POSTPONE", round(retry.delay * 1000))
+            return Outcome("Q.NACK", mode, f"the handler asked for a retry after {retry.delay} s")
+        except Permanent as error:
+            log.exception("job %d of %s has failed permanently", lease.job.id, self._queue.name)
+            return Outcome("Q.NACK", ("DEAD",), error.reason)
+        except (HandlerError, KeyboardInterrupt) as error:
+            self._fail(error)
+            return NOT_STARTED
+        except BaseException as error:
+            if lease.held or isinstance(error, Exception):
+                log.exception("job %d of %s has failed", lease.job.id, self._queue.name)
+            return Outcome("Q.NACK", reason=describe(error))
+        return DONE
+
+    def _finish(self, lease: Lease, outcome: Outcome) -> None:
+        lease.running = False
+        if lease.refused:
+            # A cancelled message holds up its FIFO group until it is returned or its lease ends.
+            self._queue_report(lease, LEASE_REFUSED)
+        else:
+            self._settle(lease, outcome)
+        self._free(lease)
+
+    def _free(self, lease: Lease) -> None:
+        if not lease.held and not lease.running and not lease.reporting:
+            self._leases.discard(lease)
+            self._slot_freed.set()
+
+    # Supervising
+
+    def _advance(self, now: float) -> float:
+        for lease in list(self._leases):
+            self._check(lease, now)
+            if lease.running and now >= lease.deadline + ABANDON_SECONDS:
+                log.error(
+                    "the handler of job %d of %s ignores its time limit, and is left running",
+                    lease.job.id,
+                    self._queue.name,
+                )
+                lease.running = False
+                self._free(lease)
+
+        held = [lease for lease in self._leases if lease.held]
+        if not self._renewing and any(now - lease.renewed_at >= lease.duration / 3 for lease in held):
+            # Renewing somewhat early brings the leases into step, so that they share a command.
+            self._renewing = True
+            early = [lease for lease in held if now - lease.renewed_at >= lease.duration / 6]
+            self._spawn(self._renew_in_background(early))
+        return min((min(lease.deadline, lease.expires_at) for lease in held), default=math.inf)
+
+    def _check(self, lease: Lease, now: float) -> None:
+        if now >= lease.deadline:
+            self._interrupt(lease, "timeout")
+        elif now >= lease.expires_at:
+            self._interrupt(lease, "lease")
+
+    def _interrupt(self, lease: Lease, reason: LostReason) -> None:
+        if not lease.held:
+            return
+
+        if reason == "lease":
+            log.warning("job %d of %s has lost its lease", lease.job.id, self._queue.name)
+            lease.held = False
+        else:
+            outcome = TIMED_OUT if reason == "timeout" else SHUT_DOWN
+            log.warning("job %d of %s is given back: %s", lease.job.id, self._queue.name, outcome.reason)
+            self._settle(lease, outcome)
+
+        # The job is only frozen for the handler.
+        object.__setattr__(lease.job, "lost_reason", reason)
+        lease.job.lost.set()
+        lease.cancel()
+
+    def _abort(self) -> None:
+        for lease in list(self._leases):
+            self._interrupt(lease, "shutdown")
+            lease.running = False
+            self._free(lease)
+
+    def _is_handling(self) -> bool:
+        return any(lease.running for lease in self._leases)
+
+    def _is_settled(self) -> bool:
+        return not self._taking and not self._leases
+
+    # Renewing
+
+    async def _renew_in_background(self, leases: list[Lease]) -> None:
+        try:
+            for duration in {lease.duration for lease in leases}:
+                alike = [lease for lease in leases if lease.duration == duration]
+                for start in range(0, len(alike), BATCH_ITEMS_MAX):
+                    await self._renew(alike[start : start + BATCH_ITEMS_MAX])
+        finally:
+            self._renewing = False
+
+    async def _renew(self, leases: list[Lease]) -> None:
+        """Renews leases of equal duration, and interrupts the jobs whose leases are gone."""
+        leases = [lease for lease in leases if lease.held]
+        if not leases:
+            return
+
+        duration = leases[0].duration
+        words = [round(duration * 1000), *(lease.job.receipt for lease in leases)]
+        try:
+            # A silent node must leave time to try another one before the leases expire.
+            deadline = time.monotonic() + max(duration / 3, 1)
+            command = Command("Q.EXTEND", self._queue.key, words)
+            reply = await self._connection.send(command, deadline, lambda: self._ended)
+        except RedisError as error:
+            if not is_transient(error):
+                log.warning("the leases of %s were not renewed: %s", self._queue.name, error)
+                await self._connection.sleep(min(duration / 6, 1))
+            return
+
+        if 0 < reply.value < len(leases):
+            # The reply is only a count, so bisect to find the leases that are missing.
+            await self._renew(leases[: len(leases) // 2])
+            await self._renew(leases[len(leases) // 2 :])
+            return
+
+        with self._lock:
+            for lease in leases:
+                if reply.value:
+                    lease.renewed_at = reply.sent_at
+                elif time.monotonic() >= lease.earliest_deadline:
+                    self._interrupt(lease, "timeout")
+                elif lease.held:
+                    lease.refused = True
+                    self._interrupt(lease, "lease")
+
+    # Reporting
+
+    def _settle(self, lease: Lease, outcome: Outcome) -> None:
+        """Chooses the job's outcome, unless it already has one."""
+        if lease.held:
+            lease.held = False
+            self._queue_report(lease, outcome)
+
+    def _queue_report(self, lease: Lease, outcome: Outcome) -> None:
+        lease.reporting = True
+        is_first = outcome not in self._unreported
+        self._unreported.setdefault(outcome, []).append(lease)
+        if is_first:
+            self._spawn(self._report_all(outcome))
+
+    async def _report_all(self, outcome: Outcome) -> None:
+        """Reports jobs until none is left. Jobs that end during one command share the next."""
+        while True:
+            with self._lock:
+                waiting = self._unreported[outcome]
+                if not waiting:
+                    del self._unreported[outcome]
+                    return
+                batch = waiting[:BATCH_ITEMS_MAX]
+                del waiting[:BATCH_ITEMS_MAX]
+
+            try:
+                await self._report_batch(outcome, batch)
+            finally:
+                with self._lock:
+                    for lease in batch:
+                        lease.reporting = False
+                        self._free(lease)
+
+    async def _report_batch(self, outcome: Outcome, batch: list[Lease]) -> None:
+        words = [*outcome.arguments(), *(lease.job.receipt for lease in batch)]
+        name = self._queue.name
+        try:
+            reply = await self._report(Command(outcome.command, self._queue.key, words))
+        except RedisError as error:
+            rejected = bool(outcome.mode) and not is_transient(error)
+            if rejected and len(batch) > 1:
+                # One job whose time to live is too short gets the whole command rejected.
+                for lease in batch:
+                    await self._report_batch(outcome, [lease])
+            elif rejected:
+                log.warning(
+                    "%s rejected %s, so the attempt counts as failed: %s", name, outcome.mode[0], error
+                )
+                await self._report_batch(Outcome("Q.NACK", reason=outcome.reason), batch)
+            else:
+                log.warning(
+                    "%d jobs of %s could not be settled, and may run again: %s", len(batch), name, error
+                )
+            return
+
+        # After a time limit or a refused renewal, the lease is usually gone already.
+        if reply.value < len(batch) and not reply.retried and outcome not in (TIMED_OUT, LEASE_REFUSED):
+            log.warning(
+                "%d of %d jobs of %s were no longer leased when they ended, and may run again",
+                len(batch) - reply.value,
+                len(batch),
+                name,
+            )
+
+
+def describe(error: BaseException) -> str:
+    try:
+        return repr(error)
+    except Exception:
+        return type(error).__name__
