@@ -1,53 +1,78 @@
-// Package flin provides producers, workers and topic consumers for Flin. For everything else, use
-// go-redis directly.
+// Package flin is the Go SDK for Flin. It provides keys, producers, workers and topic consumers on
+// top of go-redis.
+//
+// A [Client] sends each request to the leader of its key, and switches to another node when one
+// fails. It retries a request only if a second execution is harmless. Any other write whose reply
+// is lost fails with [ErrUnknownOutcome].
+//
+// Every call ends when its context is done, or after [Options.Timeout].
 package flin
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
-	"os"
-	"os/signal"
-	"slices"
-	"strings"
-	"syscall"
+	"sync"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 )
 
-const (
-	// How long to keep retrying a command, and the pause between attempts.
-	patience   = 30 * time.Second
-	retryPause = 200 * time.Millisecond
-	// How long one blocking command waits for work. A stopping worker waits for the command's
-	// reply, so that it does not leave a leased message behind.
-	wait = time.Second
-)
-
-// Client provides queues and topics on top of a go-redis client. It is safe for concurrent use.
+// Client provides keys, queues and topics. It is safe for concurrent use.
+//
+// Create a client with [New] or [NewWithOptions]. A literal such as &flin.Client{Redis: rdb} also
+// works, and leaves routing and pooling to rdb.
 type Client struct {
-	// Redis is the underlying client. Its ReadTimeout must be longer than one second. Each worker
-	// and each shard being consumed holds a pooled connection, so PoolSize must exceed their total
-	// number.
+	// Redis runs the commands that this package has no method for. In a client from [New], it
+	// connects to the seeds and follows the retry rules of go-redis, which may execute a write twice.
+	//
+	// If you supply this client yourself, its ReadTimeout must be longer than one second. Each worker
+	// and each shard being consumed then holds a pooled connection, so PoolSize must exceed their
+	// total number.
 	Redis redis.UniversalClient
+
+	// These fields are zero in a client that was written as a literal.
+	cluster *cluster
+	timeout time.Duration
+	logger  *slog.Logger
+
+	// Maps the name of a topic to its *producer.
+	producers sync.Map
 }
 
-// Connect returns a client for a URL such as rediss://:password@host:6380.
-func Connect(url string) (*Client, error) {
-	options, err := redis.ParseURL(url)
+// New returns a client for the cluster that the seeds belong to. See [Options.Seeds] for their
+// format. The client connects on first use.
+func New(seeds ...string) (*Client, error) {
+	return NewWithOptions(Options{Seeds: seeds})
+}
+
+// NewWithOptions is like [New], but also configures the pool, TLS and credentials.
+func NewWithOptions(options Options) (*Client, error) {
+	seeds, err := options.parse()
 	if err != nil {
 		return nil, fmt.Errorf("flin: %w", err)
 	}
-	if options.ReadTimeout == 0 {
-		options.ReadTimeout = 15 * time.Second
+
+	cluster := newCluster(options, seeds)
+	return &Client{Redis: cluster.redis, cluster: cluster, timeout: options.Timeout, logger: options.Logger}, nil
+}
+
+// Connect is [New] for a single string, such as host:6380 or rediss://:password@host:6380.
+func Connect(url string) (*Client, error) {
+	return New(url)
+}
+
+// Close closes all connections, including those of [Client.Redis]. Calls that are in progress and
+// later calls fail with [ErrClosed], so stop workers and consumers first.
+func (c *Client) Close() error {
+	if c.cluster != nil {
+		c.cluster.close()
 	}
-	// A large pool is cheap, because connections are only opened on demand.
-	if options.PoolSize == 0 {
-		options.PoolSize = 1024
+	if err := c.Redis.Close(); err != nil && err != ErrClosed {
+		return fmt.Errorf("flin: close: %w", err)
 	}
-	return &Client{Redis: redis.NewClient(options)}, nil
+	return nil
 }
 
 // Queue returns the queue with the given name. Pushing the first message creates the queue.
@@ -55,91 +80,16 @@ func (c *Client) Queue(name string) *Queue {
 	return &Queue{client: c, name: name}
 }
 
-// Topic returns the topic with the given name. Reuse the result, because it tracks the sequence
-// numbers that deduplicate retries.
+// Topic returns the topic with the given name.
 func (c *Client) Topic(name string) *Topic {
 	return &Topic{client: c, name: name}
 }
 
-// send sends a command that is safe to retry, and retries it until patience has elapsed.
-func (c *Client) send(ctx context.Context, words ...any) *redis.Cmd {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	return c.insist(ctx, words...)
+// limit returns a context that ends when a call has run out of time.
+func (c *Client) limit(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, cmp.Or(c.timeout, defaultTimeout))
 }
 
-// insist retries a command until it has a result or ctx is done. It always waits for the reply to
-// the current attempt.
-func (c *Client) insist(ctx context.Context, words ...any) *redis.Cmd {
-	for level := slog.LevelWarn; ; level = slog.LevelDebug {
-		cmd := c.Redis.Do(context.WithoutCancel(ctx), words...)
-		if !isTransient(cmd.Err()) || !pause(ctx, retryPause) {
-			return cmd
-		}
-		slog.Log(ctx, level, "flin: repeating a command", "command", words[0], "error", cmd.Err())
-	}
-}
-
-// isTransient reports whether retrying the command may succeed.
-func isTransient(err error) bool {
-	var reply redis.Error
-	if !errors.As(err, &reply) {
-		return err != nil && !errors.Is(err, redis.ErrClosed)
-	}
-	code, _, _ := strings.Cut(reply.Error(), " ")
-	return slices.Contains([]string{"TRYAGAIN", "CLUSTERDOWN", "LOADING", "UNKNOWNOUTCOME"}, code)
-}
-
-// lasting returns err if it is permanent, and nil otherwise.
-func lasting(err error) error {
-	if isTransient(err) || errors.Is(err, redis.Nil) {
-		return nil
-	}
-	return err
-}
-
-// pause sleeps for the given duration. It returns false if ctx is done first.
-func pause(ctx context.Context, duration time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(duration):
-		return ctx.Err() == nil
-	}
-}
-
-// untilSignal returns a context that is also canceled on SIGTERM or SIGINT.
-func untilSignal(ctx context.Context) (context.Context, context.CancelFunc) {
-	return signal.NotifyContext(ctx, syscall.SIGTERM, os.Interrupt)
-}
-
-// guarded calls handle and converts a panic into an error.
-func guarded[T any](ctx context.Context, handle func(context.Context, T) error, item T) (err error) {
-	defer func() {
-		if cause := recover(); cause != nil {
-			err = fmt.Errorf("panic: %v", cause)
-		}
-	}()
-	return handle(ctx, item)
-}
-
-// milliseconds rounds up, so that a short duration does not become zero.
-func milliseconds(duration time.Duration) int64 {
-	return (duration + time.Millisecond - 1).Milliseconds()
-}
-
-// toMap converts a RESP3 map, or a list of alternating names and values, to a map of strings.
-func toMap(reply any) map[string]string {
-	found := map[string]string{}
-	switch reply := reply.(type) {
-	case map[any]any:
-		for name, value := range reply {
-			found[fmt.Sprint(name)] = fmt.Sprint(value)
-		}
-	case []any:
-		for at := 0; at+1 < len(reply); at += 2 {
-			found[fmt.Sprint(reply[at])] = fmt.Sprint(reply[at+1])
-		}
-	}
-	return found
+func (c *Client) log() *slog.Logger {
+	return cmp.Or(c.logger, slog.Default())
 }

@@ -3,233 +3,154 @@ package flin
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
-	"log/slog"
-	"sync"
+	"slices"
 	"time"
-)
-
-const (
-	entriesAtATime = 100
-	// The interval between heartbeats, between commits on a busy shard, and between retries of an
-	// entry.
-	heartbeat = time.Second
 )
 
 // Topic is a handle to a topic, returned by [Client.Topic].
 type Topic struct {
 	client *Client
 	name   string
-
-	mutex sync.Mutex
-	// A producer sends one entry at a time, so each concurrent publish borrows its own producer.
-	idle []producer
-}
-
-type producer struct {
-	name     string
-	sequence int64
 }
 
 // Limits specifies how much data each shard retains. Zero means no limit.
 type Limits struct {
 	MaxLength int64
 	Retention time.Duration
+	MaxBytes  int64
+	// Compact keeps only the last entry for each key.
+	Compact bool
 }
 
 // Entry is an entry in a topic.
 type Entry struct {
-	// Stream is the shard that holds the entry.
+	// Stream is the shard that holds the entry. [Topic.PublishMany] ignores Stream and ID.
 	Stream string
 	ID     string
 	Fields map[string]string
+	// Key selects the shard. Entries without a key are spread over all shards.
+	Key string
+	// Deleted marks a tombstone from [Topic.DeleteKey], which has a key but no fields.
+	Deleted bool
 }
 
 // Create creates the topic if it does not exist.
 func (t *Topic) Create(ctx context.Context, shards int, limits Limits) error {
-	retention := milliseconds(limits.Retention)
-	return t.client.send(ctx, "T.CREATE", t.name, shards, "MAX-LENGTH", limits.MaxLength, "RETENTION-MS", retention).Err()
+	if shards < 1 || limits.MaxLength < 0 || limits.Retention < 0 || limits.MaxBytes < 0 {
+		return wrap(errors.New("shards must be at least 1, and the limits must not be negative"), "create", t.name)
+	}
+
+	args := []any{shards, "MAX-LENGTH", limits.MaxLength, "RETENTION-MS", milliseconds(limits.Retention)}
+	args = append(args, "MAX-BYTES", limits.MaxBytes, "COMPACT", fromBool(limits.Compact))
+	_, err := t.client.do(ctx, newRequest(idempotent, "T.CREATE", t.name, args...))
+	return wrap(err, "create", t.name)
 }
 
 // Publish adds an entry. The entry is only added once, even if a failover forces a retry. Entries
-// with the same key stay in order.
-func (t *Topic) Publish(ctx context.Context, key string, fields map[string]string) error {
-	own := t.borrow()
-	defer t.giveBack(own)
-
-	words := []any{"T.PUBLISH", t.name, key, "ONCE", own.name, own.sequence}
-	for name, value := range fields {
-		words = append(words, name, value)
-	}
-	if err := t.client.send(ctx, words...).Err(); err != nil {
-		return fmt.Errorf("flin: publish to %s: %w", t.name, err)
-	}
-	return nil
-}
-
-func (t *Topic) borrow() producer {
-	t.mutex.Lock()
-	defer t.mutex.Unlock()
-	if len(t.idle) == 0 {
-		return producer{rand.Text(), 1}
-	}
-	last := t.idle[len(t.idle)-1]
-	t.idle = t.idle[:len(t.idle)-1]
-	return last
-}
-
-func (t *Topic) giveBack(own producer) {
-	t.mutex.Lock()
-	defer t.mutex.Unlock()
-	t.idle = append(t.idle, producer{own.name, own.sequence + 1})
-}
-
-// Consume joins group and calls handle for each entry in this member's shards. It keeps running
-// through failovers. Each shard has its own goroutine, which handles the shard's entries in order.
-// After an error or a panic, the same entry is retried one second later.
+// with the same key stay in order. Concurrent calls share requests.
 //
-// When ctx is done, or on SIGTERM or SIGINT, Consume releases its shards and returns.
-func (t *Topic) Consume(ctx context.Context, group string, handle func(context.Context, Entry) error) error {
-	ctx, cancel := untilSignal(ctx)
+// Publish fails with [ErrNoTopic] unless the topic has been created.
+func (t *Topic) Publish(ctx context.Context, key string, fields map[string]string) error {
+	return t.publishOne(ctx, Entry{Key: key, Fields: fields})
+}
+
+// DeleteKey publishes a tombstone, which consumers receive with [Entry.Deleted] set. In a compacted
+// topic, the tombstone replaces the key's entry.
+func (t *Topic) DeleteKey(ctx context.Context, key string) error {
+	return t.publishOne(ctx, Entry{Key: key, Deleted: true})
+}
+
+// PublishMany adds the entries in order, like [Topic.Publish]. If any entry is invalid, nothing is
+// sent. If some entries fail, the error is a [BatchError].
+func (t *Topic) PublishMany(ctx context.Context, entries []Entry) error {
+	encoded := make([][]any, len(entries))
+	for index, entry := range entries {
+		var err error
+		if encoded[index], err = entry.args(); err != nil {
+			return wrap(fmt.Errorf("entry %d: %w", index, err), "publish to", t.name)
+		}
+	}
+
+	failed := map[int]error{}
+	for index, err := range t.publish(ctx, encoded...) {
+		if err != nil {
+			failed[index] = err
+		}
+	}
+	return wrap(batchError(failed), "publish to", t.name)
+}
+
+func (t *Topic) publishOne(ctx context.Context, entry Entry) error {
+	args, err := entry.args()
+	if err == nil {
+		err = t.publish(ctx, args)[0]
+	}
+	return wrap(err, "publish to", t.name)
+}
+
+func (t *Topic) publish(ctx context.Context, entries ...[]any) []error {
+	ctx, cancel := t.client.limit(ctx)
 	defer cancel()
-	m := member{Topic: t, group: group, own: rand.Text(), handle: handle, shares: map[lease]*share{}}
-	if err := m.run(ctx); err != nil {
-		return fmt.Errorf("flin: consume %s: %w", t.name, err)
+
+	shared, ok := t.client.producers.Load(t.name)
+	if !ok {
+		shared, _ = t.client.producers.LoadOrStore(t.name, newProducer(t))
 	}
-	return nil
+	return shared.(*producer).batcher.submit(ctx, entries...)
 }
 
-// lease identifies one period in which a member owns a shard.
-type lease struct{ shard, generation string }
+// args validates the entry, and returns it as arguments of T.MPUBLISH.
+func (e Entry) args() ([]any, error) {
+	switch {
+	case e.Deleted && (e.Key == "" || len(e.Fields) > 0):
+		return nil, errors.New("a tombstone must have a key and no fields")
+	case !e.Deleted && len(e.Fields) == 0:
+		return nil, errors.New("an entry must have at least one field; use DeleteKey to delete a key")
+	}
 
-type share struct {
-	lease
-	stream string
-	// The id of the last processed entry.
-	position string
-	end      context.CancelFunc
-	// Closed once the reader has returned and err is set.
-	done chan struct{}
-	err  error
+	args := []any{"ENTRY", e.Key, len(e.Fields)}
+	for name, value := range e.Fields {
+		args = append(args, name, value)
+	}
+	return args, checkSize(args)
 }
 
-func (s *share) isDone() bool {
-	select {
-	case <-s.done:
-		return true
-	default:
-		return false
-	}
+// producer publishes a client's entries to one topic. A shard recognizes a retry by the producer's
+// name and sequence number, which requires that only one request is in flight.
+type producer struct {
+	topic    *Topic
+	name     string
+	sequence int64
+	batcher  batcher[[]any]
 }
 
-type member struct {
-	*Topic
-	group, own string
-	handle     func(context.Context, Entry) error
-	// A finished share is kept while the group still lists it, because a T.JOIN reply may predate
-	// the share's release.
-	shares map[lease]*share
+func newProducer(topic *Topic) *producer {
+	p := &producer{topic: topic, name: rand.Text()}
+	p.batcher.size = argumentBytes
+	p.batcher.flush = p.flush
+	return p
 }
 
-func (m *member) run(ctx context.Context) error {
-	err := m.join(ctx)
-	for err == nil && pause(ctx, heartbeat) {
-		err = m.join(ctx)
-	}
-	for _, s := range m.shares {
-		s.end()
+func (p *producer) flush(ctx context.Context, entries [][]any) []error {
+	p.sequence++
+	r := newRequest(idempotent, "T.MPUBLISH", p.topic.name, "ONCE", p.name, p.sequence)
+	r.args = append(r.args, slices.Concat(entries...)...)
+	p.topic.client.send(ctx, r)
+
+	// A rejected request has added nothing, so halving it isolates the entry that is to blame.
+	rejected := errorCode(r.err) == "ERR" && !r.uncertain && !isTransient(r.err) && !errors.Is(r.err, ErrNoTopic)
+	if half := len(entries) / 2; rejected && half > 0 {
+		errs := p.flush(ctx, entries[:half])
+		return append(errs, p.flush(ctx, entries[half:])...)
 	}
 
-	// Keep the session alive until the last entry has been processed.
-	ctx = context.WithoutCancel(ctx)
-	for _, s := range m.shares {
-		for ; !s.isDone(); time.Sleep(heartbeat / 4) {
-			m.client.Redis.Do(ctx, "T.JOIN", m.name, m.group, m.own)
+	errs := make([]error, len(entries))
+	for index := range errs {
+		if errs[index] = r.err; r.err == nil {
+			errs[index], _ = at(r.reply, index).(error)
 		}
 	}
-	if err != nil {
-		return err
-	}
-	return m.client.send(ctx, "T.LEAVE", m.name, m.group, m.own).Err()
-}
-
-func (m *member) join(ctx context.Context) error {
-	reply, err := m.client.insist(ctx, "T.JOIN", m.name, m.group, m.own).Slice()
-	if err != nil {
-		return lasting(err)
-	}
-	isWanted := map[lease]bool{}
-	for _, row := range reply {
-		fields := toMap(row)
-		key := lease{fields["shard"], fields["generation"]}
-		isWanted[key] = fields["wanted"] == "1"
-		if m.shares[key] == nil {
-			m.begin(ctx, &share{lease: key, stream: fields["stream"], position: fields["position"]})
-		}
-	}
-
-	for key, s := range m.shares {
-		wanted, isOwned := isWanted[key]
-		if wanted || !isOwned {
-			s.end()
-		}
-		switch {
-		case !s.isDone():
-		case s.err != nil:
-			return s.err
-		case !isOwned:
-			delete(m.shares, key)
-		}
-	}
-	return nil
-}
-
-func (m *member) begin(ctx context.Context, s *share) {
-	ctx, s.end = context.WithCancel(ctx)
-	s.done = make(chan struct{})
-	m.shares[s.lease] = s
-	go func() {
-		defer close(s.done)
-		s.err = lasting(m.read(ctx, s))
-	}()
-}
-
-func (m *member) read(ctx context.Context, s *share) error {
-	for ctx.Err() == nil {
-		entries, err := m.client.insist(ctx, "XRANGE", s.stream, "("+s.position, "+", "COUNT", entriesAtATime).Slice()
-		if len(entries) > 0 {
-			m.process(ctx, s, entries)
-			var isOwner []bool
-			isOwner, err = m.client.insist(ctx, "T.COMMIT", m.name, m.group, s.shard, s.generation, s.position).BoolSlice()
-			if err == nil && !isOwner[0] {
-				return nil
-			}
-		} else if err == nil {
-			// The reply's format depends on the protocol, so XREAD is only used to wait for
-			// entries.
-			err = m.client.insist(ctx, "XREAD", "COUNT", 1, "BLOCK", milliseconds(wait), "STREAMS", s.stream, s.position).Err()
-		}
-		if lasting(err) != nil {
-			return err
-		}
-	}
-	return m.client.send(context.WithoutCancel(ctx), "T.RELEASE", m.name, m.group, s.shard, s.generation, s.position).Err()
-}
-
-// process handles entries in order until it is time to commit.
-func (m *member) process(ctx context.Context, s *share, entries []any) {
-	deadline := time.Now().Add(heartbeat)
-	for _, row := range entries {
-		if ctx.Err() != nil || time.Now().After(deadline) {
-			return
-		}
-		parts := row.([]any)
-		entry := Entry{Stream: s.stream, ID: parts[0].(string), Fields: toMap(parts[1])}
-		if err := guarded(context.WithoutCancel(ctx), m.handle, entry); err != nil {
-			slog.Warn("flin: an entry has failed, and is tried again", "stream", s.stream, "id", entry.ID, "error", err)
-			pause(ctx, heartbeat)
-			return
-		}
-		s.position = entry.ID
-	}
+	return errs
 }

@@ -1,0 +1,148 @@
+package flin
+
+import (
+	"context"
+	"errors"
+	"net"
+	"sync/atomic"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// An exchange is one attempt to send a pipeline and read its replies. go-redis does not interrupt
+// a read when the context is canceled, so the attempt runs in a goroutine that the caller can
+// abandon.
+
+var (
+	errNoReply   = errors.New("the node did not reply in time")
+	errAbandoned = errors.New("the attempt was abandoned")
+)
+
+// command is a command that go-redis must not retry, because only this package knows whether a
+// retry is safe.
+type command struct {
+	*redis.Cmd
+}
+
+func (command) NoRetry() bool {
+	return true
+}
+
+func newCommand(ctx context.Context, r *request, args []any) command {
+	cmd := redis.NewCmd(ctx, args...)
+	if args[1] == r.key {
+		cmd.SetFirstKeyPos(1)
+	}
+	return command{cmd}
+}
+
+// process runs the commands, and leaves the result of each in the command.
+func process(ctx context.Context, client redis.UniversalClient, commands []command) {
+	if len(commands) == 1 {
+		commands[0].SetErr(client.Process(ctx, commands[0]))
+		return
+	}
+
+	pipeline := client.Pipeline()
+	for _, cmd := range commands {
+		_ = pipeline.Process(ctx, cmd) // This only queues the command.
+	}
+	_, err := pipeline.Exec(ctx)
+	for _, cmd := range commands {
+		if cmd.Val() == nil && cmd.Err() == nil {
+			cmd.SetErr(err)
+		}
+	}
+}
+
+// result returns the command's reply, and treats a null as an ordinary value.
+func (c command) result() (any, error) {
+	if errors.Is(c.Err(), redis.Nil) {
+		return nil, nil
+	}
+	return c.Result()
+}
+
+// exchangeWithClient makes one attempt through a go-redis client that the application supplied.
+func exchangeWithClient(ctx context.Context, client redis.UniversalClient, requests []*request) {
+	attempt, cancel := context.WithTimeoutCause(ctx, attemptTimeout(requests), errNoReply)
+	defer cancel()
+
+	commands := make([]command, len(requests))
+	for index, r := range requests {
+		commands[index] = newCommand(attempt, r, r.nextArgs())
+	}
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		process(attempt, client, commands)
+	}()
+
+	select {
+	case <-done:
+	case <-attempt.Done():
+	}
+
+	finished := isClosed(done)
+	failed := false
+	for index, r := range requests {
+		switch {
+		case finished:
+			reply, err := commands[index].result()
+			r.record(reply, err, !isConnectError(err))
+		case ctx.Err() != nil:
+			r.record(nil, ctx.Err(), true)
+		default:
+			r.record(nil, errNoReply, true)
+		}
+		failed = failed || isTransient(r.err)
+	}
+
+	// A cluster client would otherwise keep using a frozen leader until its periodic reload.
+	if cluster, ok := client.(*redis.ClusterClient); ok && failed && ctx.Err() == nil {
+		cluster.ReloadState(ctx)
+	}
+}
+
+// isConnectError reports whether a command failed before it had a connection.
+func isConnectError(err error) bool {
+	failure, ok := errors.AsType[*net.OpError](err)
+	return (ok && failure.Op == "dial") || errors.Is(err, redis.ErrPoolTimeout)
+}
+
+// gate records whether go-redis has started to write a pipeline, which its errors do not reveal. A
+// write that failed while connecting or authenticating was not sent, so it is safe to retry.
+type gate struct {
+	state atomic.Int32
+}
+
+const (
+	gateOpen int32 = iota
+	gatePassed
+	gateShut
+)
+
+// shut prevents the pipeline from being written, and reports whether that was too late.
+func (g *gate) shut() (sent bool) {
+	g.state.CompareAndSwap(gateOpen, gateShut)
+	return g.state.Load() == gatePassed
+}
+
+// gatedArgument is an argument that passes through a gate when go-redis writes it.
+type gatedArgument struct {
+	gate  *gate
+	value string
+}
+
+func (a gatedArgument) MarshalBinary() ([]byte, error) {
+	a.gate.state.CompareAndSwap(gateOpen, gatePassed)
+	if a.gate.state.Load() == gateShut {
+		return nil, errAbandoned
+	}
+	return []byte(a.value), nil
+}
+
+// String lets hooks print the argument.
+func (a gatedArgument) String() string {
+	return a.value
+}
