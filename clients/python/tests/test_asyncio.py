@@ -1,4 +1,5 @@
 import asyncio
+import time
 from collections.abc import Callable
 from typing import Any
 
@@ -77,6 +78,28 @@ def test_cancelled_worker_cancels_its_handler_and_gives_the_job_back(name: str) 
 
     assert asyncio.run(main()).ready == 1
     assert reasons == ["shutdown"]
+
+
+def test_handlers_that_block_the_loop_do_not_outlast_their_leases(name: str) -> None:
+    deliveries = []
+
+    async def main() -> flin.Lengths:
+        stop = asyncio.Event()
+
+        async def compute(job: flin.asyncio.Job) -> None:
+            time.sleep(0.1)
+            deliveries.append(job.deliveries)
+            if len(deliveries) == 22:
+                stop.set()
+
+        async with flin.asyncio.Client.from_url(URL) as client:
+            queue = client.queue(name)
+            await queue.push_many(["job"] * 22)
+            await queue.work(compute, concurrency=22, lease=2, stop=stop)
+            return await queue.lengths()
+
+    assert asyncio.run(main()) == flin.Lengths(0, 0, 0, 0)
+    assert deliveries == [1] * 22
 
 
 def test_coroutine_that_a_handler_returns_is_awaited(name: str) -> None:

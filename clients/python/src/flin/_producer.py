@@ -5,6 +5,7 @@ already seen. That only works with one request in flight, so calls that arrive m
 are then sent together as the next request.
 """
 
+import copy
 import time
 import uuid
 from collections import deque
@@ -66,7 +67,8 @@ class Producer:
             publication.abandoned = True
 
         if publication.error is not None:
-            raise publication.error
+            # Raising one exception in every caller would join all their tracebacks.
+            raise copy.copy(publication.error) from publication.error.__cause__
 
     async def _send_waiting(self) -> None:
         try:

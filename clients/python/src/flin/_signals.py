@@ -39,12 +39,11 @@ def listening(listener: Listener) -> Iterator[None]:
     Only the main thread can install a handler. A listener on another thread therefore only receives
     signals while the main thread has one too.
     """
-    if listener.on_main_thread and not _previous:
-        for number in SIGNALS:
-            _previous[number] = signal.signal(number, _handle)
     _listeners.append(listener)
-
     try:
+        if listener.on_main_thread and not _previous:
+            for number in SIGNALS:
+                _previous[number] = signal.signal(number, _handle)
         yield
     finally:
         if listener in _listeners:

@@ -28,6 +28,7 @@ WAIT_MS = 1000
 """How long a take waits for messages. A stopping worker waits for the reply, to give them back."""
 ABANDON_SECONDS = 2.0
 """How long a handler keeps its slot after its time limit has run out."""
+CATCH_UP_SECONDS = 0.01
 REASON_CHARS_MAX = 1000
 
 
@@ -75,6 +76,10 @@ class Lease:
     @property
     def expires_at(self) -> float:
         return self.renewed_at + self.duration
+
+    def is_stale(self) -> bool:
+        """Returns whether too little of the lease is certain to be left to start a job."""
+        return time.monotonic() - self.renewed_at > self.duration / 2
 
 
 class Worker(Service):
@@ -138,7 +143,7 @@ class Worker(Service):
 
         # After a long wait or a slow reply, the lease may be fresh or may have expired. Only a
         # renewal can tell.
-        if not self._should_stop() and now - reply.sent_at > leases[0].duration / 2:
+        if not self._should_stop() and leases[0].is_stale():
             await self._renew(leases)
 
         with self._lock:
@@ -162,14 +167,28 @@ class Worker(Service):
     async def _run(self, lease: Lease) -> None:
         outcome = NOT_STARTED
         try:
-            # Other handlers may have blocked the event loop since the job was taken.
-            with self._lock:
-                self._check(lease, time.monotonic())
+            await self._catch_up(lease)
             if lease.held and not self._should_stop():
                 outcome = await self._outcome(lease)
         finally:
             with self._lock:
                 self._finish(lease, outcome)
+
+    async def _catch_up(self, lease: Lease) -> None:
+        """Waits for renewals and reports if other handlers have blocked the event loop.
+
+        Otherwise all handlers of a take could compute one after another, and outlast their leases
+        before the first acknowledgement is sent.
+        """
+        has_waited = False
+        while lease.held and not self._should_stop():
+            with self._lock:
+                self._check(lease, time.monotonic())
+                open_leases = (other for other in self._leases if other.held or other.reporting)
+                if not any(other.is_stale() for other in (open_leases if has_waited else [lease])):
+                    return
+            has_waited = True
+            await self._connection.sleep(CATCH_UP_SECONDS)
 
     async def _outcome(self, lease: Lease) -> Outcome:
         try:
