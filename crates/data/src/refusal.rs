@@ -203,10 +203,10 @@ pub enum Refusal {
          or retention-ms"
     )]
     DelayOutlastsTtl = 82,
-    /// Adding shards would split FIFO groups across shards.
+    /// Adding shards would split FIFO groups across shards, or assign unique ids to other shards.
     #[error(
         "shards cannot be added while the queue has messages of groups, dead ones included: stop \
-         the producers until it has none"
+         the producers until it has none. The same applies to messages with a UNIQUE ID"
     )]
     GroupsFixShards = 83,
     /// Several shards have a message with this id.
@@ -233,6 +233,21 @@ pub enum Refusal {
     /// The request requires feature level 5, which the cluster has not reached.
     #[error("this needs version 0.5.0 on all nodes: finish the upgrade, and finalize it")]
     NeedsLevel5 = 91,
+    /// A job has an empty id, or needs an id and has none.
+    #[error(
+        "an ID must not be empty, and a job that is unique or replaces another one needs an ID"
+    )]
+    MissingJobId = 92,
+    /// A schedule's payload is longer than
+    /// [`SCHEDULE_PAYLOAD_BYTES_MAX`](crate::operation::SCHEDULE_PAYLOAD_BYTES_MAX).
+    #[error("schedule-payload exceeds maximum allowed size (65536 bytes)")]
+    SchedulePayloadTooLong = 93,
+    /// A queue's lease limit would leave its shards without any leases.
+    #[error("max-leased must be 0 or at least the number of shards, because the shards share it")]
+    FewerLeasesThanShards = 94,
+    /// The request has more jobs than one operation can add.
+    #[error("at most 1000 messages can be added at a time")]
+    TooManyJobs = 95,
 }
 
 impl Refusal {

@@ -94,8 +94,14 @@ struct DatabaseTarget<'a> {
 impl Target for DatabaseTarget<'_> {
     fn restore(&self, mut write: Write) -> flin_backup::Result<Vec<Reply>> {
         let ready = match &mut write {
-            Write::Restore { write: inquiry @ RestoreWrite::InquireFormat4, .. } => {
-                self.format.get_or_init(|| FeatureLevel::FOURTH);
+            Write::Restore {
+                write: inquiry @ (RestoreWrite::InquireFormat4 | RestoreWrite::InquireFormat5),
+                ..
+            } => {
+                self.format.get_or_init(|| match inquiry {
+                    RestoreWrite::InquireFormat4 => FeatureLevel::FOURTH,
+                    _ => FeatureLevel::FIFTH,
+                });
                 *inquiry = RestoreWrite::InquireFormat3;
                 self.database.raise_format(FeatureLevel::THIRD)
             }

@@ -120,7 +120,7 @@ impl Queue {
     /// elapsed.
     pub fn take(&self, lease: Duration) -> Result<Option<Message>> {
         let visible_ms = Some(ttl_ms(lease).unsigned_abs());
-        let taken = self.write(QueueWrite::Lease { count: 1, visible_ms })?;
+        let taken = self.write(QueueWrite::Lease { count: 1, visible_ms, taker: None })?;
         Ok(messages(taken, false).next())
     }
 
@@ -170,7 +170,7 @@ impl Queue {
     /// The default is 16, and 0 means no limit.
     pub fn set_max_deliveries(&self, deliveries: u32) -> Result<()> {
         let settings = vec![(QueueSetting::MaxDeliveries, u64::from(deliveries))];
-        self.write(QueueWrite::Configure { settings }).map(drop)
+        self.write(QueueWrite::Configure { settings, schedule: None }).map(drop)
     }
 
     /// Returns up to 1,000 dead letters, oldest first.

@@ -82,5 +82,6 @@ fn settings(spec: &FlinQueueSpec) -> QueueSettings {
         shards: Some(to_unsigned(spec.shards.into())),
         retry_delay_ms: Some(milliseconds(spec.retry_delay_seconds)),
         retry_delay_max_ms: Some(milliseconds(spec.retry_delay_max_seconds)),
+        ..QueueSettings::default()
     }
 }

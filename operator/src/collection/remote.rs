@@ -24,7 +24,7 @@ impl Collections<FlinQueue> for RemoteNodes {
         key: &str,
         settings: &QueueSettings,
     ) -> Result<Queue> {
-        queue(&at.connect().await?, key, Some(*settings)).await
+        queue(&at.connect().await?, key, Some(settings.clone())).await
     }
 
     async fn delete(&self, at: &ClusterEndpoint, key: &str) -> Result<()> {

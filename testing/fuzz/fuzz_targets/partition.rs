@@ -305,7 +305,7 @@ fn collection(input: &mut Input<'_>) -> Write {
                 to_shard: false,
             })
         }
-        10 => queue(QueueWrite::Lease { count: 2, visible_ms: Some(input.below(20) as u64) }),
+        10 => queue(QueueWrite::Lease { count: 2, visible_ms: Some(input.below(20) as u64), taker: None }),
         _ => queue(QueueWrite::Redrive { count: 2, after: 0, reason: Bytes::new() }),
     }
 }

@@ -42,7 +42,8 @@ impl<'a> Ingest<'a> {
         let statuses = self.step(match level.0 {
             ..3 => RestoreWrite::Inquire,
             3 => RestoreWrite::InquireFormat3,
-            _ => RestoreWrite::InquireFormat4,
+            4 => RestoreWrite::InquireFormat4,
+            _ => RestoreWrite::InquireFormat5,
         })?;
 
         // No partition finishes before all partitions have received their rows.
@@ -95,12 +96,13 @@ impl<'a> Ingest<'a> {
 
     fn step(&self, write: RestoreWrite) -> Result<Vec<RestoreStatus>> {
         let replies = self.target.restore(Write::Restore { id: self.id, write })?;
-        if replies.contains(&Refusal::NeedsUpgrade.into()) {
-            return Err(Error::Refused(format!(
-                "the target is too old for the backup; {}",
-                Refusal::NeedsUpgrade
-            )));
+        let too_old = [Refusal::NeedsUpgrade, Refusal::NeedsLevel5];
+        if let Some(refusal) =
+            too_old.into_iter().find(|refusal| replies.contains(&(*refusal).into()))
+        {
+            return Err(Error::Refused(format!("the target is too old for the backup; {refusal}")));
         }
+
         let status = |reply| {
             RestoreStatus::from_reply(reply)
                 .ok_or_else(|| Error::Unavailable(format!("a partition replied {reply:?}")))

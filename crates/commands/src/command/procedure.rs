@@ -178,10 +178,14 @@ impl QueueAction {
     /// Returns whether the action amounts to a single operation on a queue that has only one shard.
     pub fn fits_one_shard(&self) -> bool {
         match self {
+            // These actions depend on the feature level, or have to ask all shards.
+            QueueAction::Take(QueueWrite::Lease { taker: Some(_), .. }, _)
+            | QueueAction::Read(QueueRead::Configuration | QueueRead::Find { .. }) => false,
             QueueAction::Take(_, wait) => wait.is_zero(),
-            QueueAction::Write(write) => {
-                matches!(write, QueueWrite::Push { .. } | QueueWrite::Redrive { .. })
-            }
+            QueueAction::Write(write) => matches!(
+                write,
+                QueueWrite::Push { .. } | QueueWrite::Add { .. } | QueueWrite::Redrive { .. }
+            ),
             QueueAction::Read(_) => true,
             QueueAction::Settle(_) | QueueAction::Delete => false,
         }

@@ -313,8 +313,9 @@ impl<'a, 't> Tx<'a, 't> {
                 self.begin()?;
                 Ok(move_value(self.transaction()?, (key, from), (to, into))?)
             }
-            Write::Queue { ref key, write: QueueWrite::Lease { count: 1.., .. } }
-                if !self.report.is_transaction =>
+            Write::Queue { ref key, write: QueueWrite::Lease { count: 1.., ref taker, .. } }
+                if !self.report.is_transaction
+                    && !taker.as_ref().is_some_and(|taker| taker.is_retry) =>
             {
                 let nothing = Reply::Array(Vec::new());
                 let transaction = self.transaction()?;

@@ -24,12 +24,15 @@ pub use crate::limits::{
 };
 pub use crate::list::operation::{End, ListRead, ListWrite};
 pub use crate::members::operation::{MemberPart, MembersRead, MembersWrite};
+pub use crate::queue::cron::{Cron, InvalidCron};
 pub use crate::queue::inspection::{Inspection, MessagePosition, MessageState};
+pub use crate::queue::job::{Job, SCHEDULE_PAYLOAD_BYTES_MAX, ScheduleChange, Taker, Uniqueness};
 pub use crate::queue::operation::{
     MESSAGES_MAX, Message, PRIORITY_MAX, QueueRead, QueueWrite, Receipt,
 };
 pub use crate::queue::results::{
-    MessageDescription, MessagePage, QueueLengths, QueueMessage, Redriven,
+    AddOutcome, Added, LeaseTerms, MessageDescription, MessagePage, QueueConfiguration,
+    QueueLengths, QueueMessage, Redriven,
 };
 pub use crate::queue::settings::{QUEUE_MS_MAX, QUEUE_SHARDS_MAX, QueueSetting, QueueSettings};
 pub use crate::refusal::{Refusal, check_key, check_level, check_pair};

@@ -160,6 +160,7 @@ impl Read {
         match self {
             Read::Database(read) => read.check(),
             Read::Queue { read: QueueRead::Inspect(inspection), .. } => inspection.check(),
+            Read::Queue { read: QueueRead::Find { job_id }, .. } => check_key(job_id),
             Read::Members { read, .. } => read.check(),
             Read::SortedSet { read, .. } => read.check(),
             Read::Stream { read, .. } => read.check(),

@@ -180,7 +180,12 @@ impl Write {
             }
             Write::Queue { key, write } => match write {
                 QueueWrite::Push { messages, .. } => note(key, messages.len()),
-                QueueWrite::Return { receipts, .. } => note(key, receipts.len()),
+                QueueWrite::Add { jobs, .. } => note(key, jobs.len()),
+                QueueWrite::Return { receipts, .. } | QueueWrite::Postpone { receipts, .. } => {
+                    note(key, receipts.len())
+                }
+                // The new settings may resume the queue, raise its lease limit or add a schedule.
+                QueueWrite::Configure { .. } => note(key, usize::MAX),
                 QueueWrite::Redrive { count, .. } => note(key, *count as usize),
                 QueueWrite::RedriveOne { .. } => note(key, 1),
                 _ => {}
@@ -289,6 +294,7 @@ impl Write {
                 write: RestoreWrite::InquireFormat4 | RestoreWrite::Standby(_),
                 ..
             } => FeatureLevel::FOURTH,
+            Write::Restore { write: RestoreWrite::InquireFormat5, .. } => FeatureLevel::FIFTH,
             _ => FeatureLevel::FIRST,
         }
     }

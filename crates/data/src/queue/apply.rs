@@ -2,30 +2,33 @@
 
 mod dead_letters;
 mod groups;
+mod leases;
+mod push;
 mod ready;
+mod recent;
+mod schedule;
 mod timers;
 
 use bytes::Bytes;
 
 use crate::apply::collection::Collection;
-use crate::apply::context::{ApplyContext, WriteError, WriteResult, result_to_reply};
+use crate::apply::context::{ApplyContext, WriteResult, result_to_reply};
 use crate::apply::unique_ids::UniqueIds;
 use crate::collection::{Elements, Stored};
 use crate::keys::Kind;
-use crate::limits::RUN_REPLY_BYTES;
 use crate::queue::inspection::MessageState;
+use crate::queue::job::{Job, ScheduleChange};
 use crate::queue::layout::{
-    Status, Timer, body, dead, deduplication, encode_body, id_of, load_status, message_reply,
-    next_ready, receipt, status, timer,
+    Naming, Status, Timer, body, load_schedule, load_status, status, timer,
 };
-use crate::queue::operation::{Message, QueueWrite, Receipt};
-use crate::queue::settings::{QueueSetting, QueueSettings};
-use crate::queue::state::QueueState;
+use crate::queue::operation::QueueWrite;
+use crate::queue::settings::QueueSetting;
+use crate::queue::state::{DeadLetterSweep, QueueState};
 use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::timers::record::indexed_time;
 use crate::topic::operation::split_shard;
-use flin_storage::engine::{EngineError, Result};
+use flin_storage::engine::Result;
 
 /// The maximum number of timers that fire before a write. Any remaining timers fire before
 /// subsequent writes.
@@ -35,12 +38,13 @@ struct Queue<'o> {
     elements: Collection<'o>,
     state: QueueState,
     now: u64,
-    /// The number of timers that may still fire, or of excess messages that may still be dropped.
+    /// The number of timers that may still fire, or of messages that may still be dropped or
+    /// examined.
     budget: usize,
     /// The FIFO groups that have lost their active message.
     vacated: Vec<u64>,
-    /// The number of blocked messages that have become active.
-    unblocked: usize,
+    /// The number of waiting workers to wake, in addition to the number that the write implies.
+    wakeups: usize,
 }
 
 pub(crate) fn apply(context: &mut ApplyContext<'_>, key: &Bytes, write: QueueWrite) -> WriteResult {
@@ -71,22 +75,33 @@ fn update<T>(
 ) -> Result<Option<(T, usize)>> {
     let now = context.now().0;
     let allows_format_4 = context.allows_format_4();
+    let allows_format_5 = context.allows_format_5();
     let Some((elements, mut ids)) = context.collection_with_ids(key, Kind::Queue)? else {
         return Ok(None);
     };
 
     let mut state = QueueState::decode(&elements.metadata)?;
     state.is_format_4 |= allows_format_4;
-    let mut queue = Queue { elements, state, now, budget, vacated: Vec::new(), unblocked: 0 };
+    if allows_format_5 {
+        state.upgrade_to_format_5();
+    }
+    let leasable_before = state.leasable_count();
+    let mut queue = Queue { elements, state, now, budget, vacated: Vec::new(), wakeups: 0 };
 
-    queue.fire_timers()?;
+    queue.fire_timers(&mut ids)?;
     let result = change(&mut queue, &mut ids)?;
     queue.activate_successors()?;
     if queue.state.is_format_4 {
         queue.shrink()?;
     }
+    queue.expire_dead_letters()?;
 
-    let Queue { mut elements, mut state, budget: left, unblocked, .. } = queue;
+    let Queue { mut elements, mut state, budget: left, mut wakeups, .. } = queue;
+    // Under a lease limit, each lease that ends lets a waiting worker proceed.
+    if state.settings.get(QueueSetting::MaxLeased) > 0 {
+        wakeups += state.leasable_count().saturating_sub(leasable_before) as usize;
+    }
+
     let is_empty = elements.extent().count == 0;
     if is_empty && state.is_format_4 {
         state.next_timer = u64::MAX;
@@ -96,11 +111,15 @@ fn update<T>(
     elements.finish();
 
     context.note_timer(indexed_time(state.next_timer).filter(|_| state.is_format_4));
-    context.command.effects.filled.extend((unblocked > 0).then(|| (key.clone(), unblocked)));
+    context.command.effects.filled.extend((wakeups > 0).then(|| (key.clone(), wakeups)));
     Ok(Some((result, budget - left)))
 }
 
 impl Queue<'_> {
+    fn setting(&self, setting: QueueSetting) -> u64 {
+        self.state.settings.get(setting)
+    }
+
     /// Removes a message unless it is leased. Returns whether the message was removed.
     fn remove(&mut self, id: u64, status: Status) -> Result<bool> {
         match status.state {
@@ -120,7 +139,11 @@ impl Queue<'_> {
     /// message out of the ready, delayed or leased messages.
     fn remove_message(&mut self, id: u64, old: Status) -> Result<()> {
         self.vacate(old);
-        self.state.grouped = self.state.grouped.saturating_sub((old.group != 0).into());
+        self.state.pinned = self.state.pinned.saturating_sub(old.is_pinned().into());
+        if old.job.naming == Naming::Unique {
+            self.release_unique_id(id)?;
+        }
+
         self.elements.remove_existing(body(id), old.bytes as usize);
         self.elements.remove_existing(status(id), old.encode().len());
         if old.expires > self.now {
@@ -157,290 +180,131 @@ impl Queue<'_> {
         self.set_timer(until, &Timer::EndWait(id), Bytes::copy_from_slice(&[state as u8]));
     }
 
-    /// Returns a leased message to the queue. The message becomes ready, either immediately or
-    /// after a delay, or becomes a dead letter if it has no attempts left.
-    fn return_message(&mut self, id: u64, old: Status, delay_ms: u64, reason: &[u8]) -> Result<()> {
-        let configured_ms = self.state.settings.retry_delay_ms(old.counted_deliveries());
-
-        // Detect a message that would expire during the configured retry delay.
-        let is_too_late =
-            delay_ms == 0 && (1..=configured_ms).contains(&old.expires.saturating_sub(self.now));
-        if self.is_last_delivery(old) || is_too_late {
-            self.vacate(old);
-            self.state.dead += 1;
-            self.set_status(id, Some(old), Status { state: MessageState::Dead, ..old });
-            self.elements.insert_new(dead(id), Bytes::copy_from_slice(reason));
-            return Ok(());
+    /// Rejects messages that belong in another shard than the one at `key`. `required_shards` has
+    /// the shard of each message that must go to a specific one.
+    fn check_shard(
+        &self,
+        key: &Bytes,
+        to_shard: bool,
+        mut required_shards: impl Iterator<Item = u32>,
+    ) -> WriteResult<()> {
+        let own_shard = || if to_shard { split_shard(key).map(|parts| parts.1) } else { Some(0) };
+        let is_orphaned = to_shard && self.state.settings.shards() == 1;
+        if is_orphaned || required_shards.any(|shard| Some(shard) != own_shard()) {
+            return Err(Refusal::NoShard.into());
         }
-
-        let delay_ms = if delay_ms == 0 { configured_ms } else { delay_ms };
-        if delay_ms == 0 || old.has_expired(self.now) {
-            return self.make_ready(id, old);
-        }
-
-        let until = self.now.saturating_add(delay_ms);
-        let state = MessageState::Delayed;
-        self.set_status(id, Some(old), Status { state, until, ..old });
-        self.begin_wait(id, state, until);
         Ok(())
     }
 
-    fn is_last_delivery(&self, status: Status) -> bool {
-        let limit = self.state.settings.get(QueueSetting::MaxDeliveries);
-        limit > 0 && u64::from(status.counted_deliveries()) >= limit
-    }
-
-    /// Returns the reason to reject `write` on the queue at `key`, if one is known before the write
-    /// starts.
-    fn check_write(&self, key: &Bytes, write: &QueueWrite) -> Result<Option<Refusal>> {
-        let settings = self.state.settings;
-        match *write {
-            QueueWrite::Push { ref messages, delay_ms, ttl_ms, to_shard, .. } => {
-                let own_shard =
-                    || if to_shard { split_shard(key).map(|parts| parts.1) } else { Some(0) };
-                let is_misplaced = |message: &Message| {
-                    message.group.is_some() && message.shard(settings.shards()) != own_shard()
-                };
-                if (to_shard && settings.shards() == 1) || messages.iter().any(is_misplaced) {
-                    return Ok(Some(Refusal::NoShard));
-                }
-
-                let ttl_ms = ttl_ms.unwrap_or(settings.get(QueueSetting::RetentionMs));
-                let outlasts = self.state.is_format_4 && (1..=delay_ms).contains(&ttl_ms);
-                Ok(outlasts.then_some(Refusal::DelayOutlastsTtl))
-            }
-            QueueWrite::Return { ref receipts, delay_ms: delay_ms @ 1.., .. }
-                if self.state.is_format_4 =>
-            {
-                for receipt in receipts {
-                    if let Some(status) = self.leased_status(receipt)?
-                        && !self.is_last_delivery(status)
-                        && (1..=delay_ms).contains(&status.expires.saturating_sub(self.now))
-                    {
-                        return Ok(Some(Refusal::DelayOutlastsTtl));
-                    }
-                }
-                Ok(None)
-            }
-            QueueWrite::RedriveOne { .. } if self.room() == 0 => Ok(Some(Refusal::QueueFull)),
-            _ => Ok(None),
-        }
-    }
-
     fn change(&mut self, key: &Bytes, write: QueueWrite, ids: &mut UniqueIds<'_>) -> WriteResult {
-        if let Some(refusal) = self.check_write(key, &write)? {
-            return Err(refusal.into());
-        }
+        let shards = self.state.settings.shards();
         Ok(match write {
-            QueueWrite::Push { messages, priority, delay_ms, ttl_ms, .. } => {
-                let mut pushed = Vec::with_capacity(messages.len());
-                for message in messages {
-                    pushed.push(match self.push(message, priority, delay_ms, ttl_ms, ids) {
-                        // Once any message has been pushed, the reply must include its id, so
-                        // report later errors per message.
-                        Err(WriteError::Refused(refusal)) if !pushed.is_empty() => refusal.into(),
-                        id => Reply::Int(id? as i64),
-                    });
-                }
-                Reply::Array(pushed)
+            QueueWrite::Push { messages, priority, delay_ms, ttl_ms, to_shard } => {
+                let grouped = messages.iter().filter(|message| message.group.is_some());
+                self.check_shard(
+                    key,
+                    to_shard,
+                    grouped.filter_map(|message| message.shard(shards)),
+                )?;
+                self.check_delay(delay_ms, ttl_ms)?;
+
+                let job = |message| Job { message, priority, delay_ms, ttl_ms, ..Job::default() };
+                self.push_all(messages.into_iter().map(job), ids)?
             }
-            QueueWrite::Lease { count, visible_ms } => self.lease(count, visible_ms)?,
+            QueueWrite::Add { jobs, to_shard } => {
+                self.check_shard(key, to_shard, jobs.iter().filter_map(|job| job.shard(shards)))?;
+                self.add_all(jobs, ids)?
+            }
+            QueueWrite::Cancel { job_id } => Reply::Int(self.cancel(&job_id)?.into()),
+            QueueWrite::Lease { count, visible_ms, taker: None } => {
+                self.lease(count, visible_ms)?
+            }
+            QueueWrite::Lease { count, visible_ms, taker: Some(taker) } => {
+                self.lease_once(count, visible_ms, taker)?
+            }
             QueueWrite::Acknowledge { receipts } => {
                 self.for_each_leased(&receipts, Queue::remove_message)?
             }
             QueueWrite::Return { receipts, delay_ms, reason } => {
-                let reason = if reason.is_empty() { &b"it was returned"[..] } else { &reason };
-                self.for_each_leased(&receipts, |queue, id, status| {
-                    queue.return_message(id, status, delay_ms, reason)
-                })?
+                self.fail(&receipts, delay_ms, &reason)?
             }
-            QueueWrite::Extend { receipts, visible_ms } => {
-                let until = self.now.saturating_add(visible_ms.max(1));
-                self.for_each_leased(&receipts, |queue, id, status| {
-                    queue.set_status(id, Some(status), Status { until, ..status });
-                    queue.begin_wait(id, MessageState::Leased, until);
-                    Ok(())
-                })?
-            }
+            QueueWrite::Postpone { receipts, delay_ms } => self.postpone(&receipts, delay_ms)?,
+            QueueWrite::Reject { receipts, reason } => self.reject(&receipts, &reason)?,
+            QueueWrite::Extend { receipts, visible_ms } => self.extend(&receipts, visible_ms)?,
             QueueWrite::Redrive { count, after, reason } => self.redrive(count, after, &reason)?,
+            QueueWrite::RedriveOne { .. } if self.room() == 0 => {
+                return Err(Refusal::QueueFull.into());
+            }
             QueueWrite::RedriveOne { id } => self.redrive_one(id)?,
-            QueueWrite::RemoveDead { id } => Reply::Int(self.remove_dead(id)?.into()),
+            QueueWrite::RemoveDead { id } => match load_status(&self.elements, id)? {
+                Some(status) if status.state == MessageState::Dead => {
+                    Reply::Int(self.remove_on_request(id, status)?.into())
+                }
+                _ => Reply::Int(0),
+            },
             QueueWrite::Remove { ids } => {
                 let mut removed = 0;
                 for id in ids {
                     let Some(status) = load_status(&self.elements, id)? else { continue };
-                    removed += usize::from(self.remove(id, status)?);
+                    removed += usize::from(self.remove_on_request(id, status)?);
                 }
                 Reply::from_size(removed)
             }
-            QueueWrite::Purge => {
-                let removed = self.state.live_count() + self.state.dead;
-                self.elements.clear();
-                let QueueState { settings, is_format_4, .. } = self.state;
-                self.state = QueueState { settings, is_format_4, ..QueueState::default() };
-                Reply::from_count(removed)
-            }
+            QueueWrite::Purge => Reply::from_count(self.purge()?),
             QueueWrite::Delete => {
                 // If the queue has default settings and its last messages have just expired, it
                 // counts as not having existed.
-                let has_settings = self.state.settings != QueueSettings::default();
-                let existed = self.elements.extent.count > 0 || has_settings;
+                let existed = self.elements.extent.count > 0 || self.state.has_custom_settings();
                 self.elements.clear();
                 self.state = QueueState::default();
                 Reply::Int(i64::from(existed))
             }
-            QueueWrite::Configure { settings } => self.configure(settings)?,
+            QueueWrite::Configure { settings, schedule } => self.configure(settings, schedule)?,
         })
     }
 
-    fn configure(&mut self, settings: Vec<(QueueSetting, u64)>) -> WriteResult {
-        let shards = self.state.settings.get(QueueSetting::Shards);
+    /// Removes everything but the settings and the schedule. Returns the number of messages.
+    fn purge(&mut self) -> Result<u64> {
+        let removed = self.state.live_count() + self.state.dead;
+        let schedule = load_schedule(&self.elements)?;
+
+        self.elements.clear();
+        let QueueState { settings, is_format_4, is_format_5, .. } = self.state;
+        self.state = QueueState { settings, is_format_4, is_format_5, ..QueueState::default() };
+
+        if is_format_5 {
+            self.store_schedule(&schedule)?;
+        }
+        Ok(removed)
+    }
+
+    fn configure(
+        &mut self,
+        changes: Vec<(QueueSetting, u64)>,
+        schedule: Option<ScheduleChange>,
+    ) -> WriteResult {
         let expires = self.elements.record().is_some_and(|record| record.expires.is_some());
-        for (_, wanted) in settings.iter().filter(|(setting, _)| *setting == QueueSetting::Shards) {
-            if *wanted < shards {
+        let mut settings = self.state.settings;
+        for (setting, value) in changes {
+            if setting == QueueSetting::Shards && value < self.setting(setting) {
                 return Err(Refusal::FewerShards.into());
             }
-            if *wanted > 1 && expires {
+            if setting == QueueSetting::Shards && value > 1 && expires {
                 return Err(Refusal::SpreadQueue.into());
             }
+            settings.set(setting, value);
         }
+        settings.check()?;
 
-        for (setting, value) in settings {
-            self.state.settings.set(setting, value);
+        if settings.get(QueueSetting::DeadRetentionMs)
+            != self.setting(QueueSetting::DeadRetentionMs)
+        {
+            self.state.sweep = DeadLetterSweep::default();
+        }
+        self.state.settings = settings;
+        if let Some(schedule) = schedule {
+            self.change_schedule(schedule)?;
         }
         Ok(Reply::Ok)
-    }
-
-    fn push(
-        &mut self,
-        message: Message,
-        priority: u8,
-        delay_ms: u64,
-        ttl_ms: Option<u64>,
-        ids: &mut UniqueIds<'_>,
-    ) -> WriteResult<u64> {
-        if let Some(deduplication) = &message.deduplication
-            && let Some(id) = self.find_duplicate(deduplication)?
-        {
-            return Ok(id);
-        }
-
-        let limit = self.state.settings.get(QueueSetting::MaxLength);
-        if limit > 0 && self.state.live_count() >= limit && !self.drop_oldest()? {
-            return Err(Refusal::QueueFull.into());
-        }
-
-        let id = ids.next().ok_or(Refusal::BatchTooLarge)?;
-        let encoded = encode_body(&message);
-        let ttl_ms = ttl_ms.unwrap_or(self.state.settings.get(QueueSetting::RetentionMs));
-        let expires = if ttl_ms > 0 { self.now.saturating_add(ttl_ms) } else { 0 };
-        let new = Status {
-            priority,
-            state: MessageState::Ready,
-            deliveries: 0,
-            forgiven: 0,
-            until: if delay_ms > 0 { self.now.saturating_add(delay_ms) } else { 0 },
-            expires,
-            bytes: encoded.len() as u64,
-            group: message.group_number(),
-        };
-
-        self.state.grouped += u64::from(new.group != 0);
-        self.elements.insert_new(body(id), encoded);
-        if expires > 0 {
-            self.set_timer(expires, &Timer::Expire(id), Bytes::new());
-        }
-        if let Some(deduplication) = message.deduplication {
-            self.remember_deduplication(deduplication, id)?;
-        }
-        self.enqueue(id, None, new)?;
-        Ok(id)
-    }
-
-    /// Returns the id of the message that was pushed with this deduplication id, if the queue still
-    /// remembers it.
-    fn find_duplicate(&mut self, id: &Bytes) -> Result<Option<u64>> {
-        let Some(value) = self.elements.get(&deduplication(id))? else { return Ok(None) };
-        let Some((until, id)) = value.split_first_chunk::<8>() else { return Ok(None) };
-        Ok((u64::from_be_bytes(*until) > self.now).then(|| id_of(id)))
-    }
-
-    fn remember_deduplication(&mut self, deduplication_id: Bytes, id: u64) -> Result<()> {
-        let window_ms = self.state.settings.get(QueueSetting::DeduplicationMs);
-        if window_ms == 0 {
-            return Ok(());
-        }
-        let until = self.now.saturating_add(window_ms);
-        let value = [until.to_be_bytes(), id.to_be_bytes()].concat();
-        self.elements.put(deduplication(&deduplication_id), value.into())?;
-        self.set_timer(until, &Timer::Forget(deduplication_id), Bytes::new());
-        Ok(())
-    }
-
-    fn lease(&mut self, count: u32, visible_ms: Option<u64>) -> Result<Reply> {
-        let visible_ms = visible_ms.unwrap_or(self.state.settings.get(QueueSetting::VisibilityMs));
-        let mut leased = Vec::new();
-        let mut bytes = 0;
-
-        self.refill_head()?;
-        for (rank, id) in next_ready(&self.elements, &self.state, count)? {
-            // Messages that do not fit into the reply stay ready.
-            if bytes > RUN_REPLY_BYTES {
-                break;
-            }
-
-            let missing = || EngineError::new("lease a message", "the message's status is missing");
-            let old = load_status(&self.elements, id)?.ok_or_else(missing)?;
-            self.remove_first_ready(rank, id);
-            if old.has_expired(self.now) {
-                self.remove_message(id, old)?;
-                continue;
-            }
-
-            let until = self.now.saturating_add(visible_ms);
-            let deliveries = old.deliveries.saturating_add(1);
-            let state = MessageState::Leased;
-            let new = Status { state, deliveries, until, ..old };
-            let receipt = (visible_ms > 0).then(|| receipt(id, deliveries));
-            let reply = message_reply(&self.elements, id, new, receipt)?;
-            bytes += reply.value_bytes();
-            leased.push(reply);
-
-            // Without a lease duration, the message is acknowledged immediately.
-            if visible_ms == 0 {
-                self.remove_message(id, old)?;
-            } else {
-                self.set_status(id, Some(old), new);
-                self.begin_wait(id, state, until);
-            }
-        }
-        Ok(Reply::Array(leased))
-    }
-
-    /// Returns the status of the message that `receipt` refers to, or `None` if the receipt is no
-    /// longer valid.
-    fn leased_status(&self, receipt: &Receipt) -> Result<Option<Status>> {
-        Ok(load_status(&self.elements, receipt.id)?.filter(|status| {
-            let is_leased = status.state == MessageState::Leased && status.until > self.now;
-            is_leased && status.deliveries == receipt.delivery
-        }))
-    }
-
-    /// Ends the lease of each message whose receipt is still valid, and calls `act` with the
-    /// message. Returns the number of valid receipts.
-    fn for_each_leased(
-        &mut self,
-        receipts: &[Receipt],
-        mut act: impl FnMut(&mut Self, u64, Status) -> Result<()>,
-    ) -> Result<Reply> {
-        let mut valid = 0;
-        for receipt @ Receipt { id, .. } in receipts {
-            let Some(status) = self.leased_status(receipt)? else { continue };
-            self.state.leased = self.state.leased.saturating_sub(1);
-            self.elements.remove_existing(timer(status.until, &Timer::EndWait(*id)), 1);
-            act(self, *id, status)?;
-            valid += 1;
-        }
-        Ok(Reply::from_size(valid))
     }
 }

@@ -2,20 +2,26 @@
 //!
 //! ```text
 //! B group id           -> nothing: the message is blocked
+//! C                    -> the schedule, with the time of its next tick
 //! D id                 -> the reason why a message is dead
 //! G group              -> a FIFO group with an active message: how many are blocked behind that
 //! M id                 -> its headers and payload
+//! N id                 -> its deduplication id, if that is unique
+//! O token              -> the result of the request with this token
 //! R rank id            -> nothing: the message is ready, and not in the head that the record keeps
 //! S id                 -> its status
 //! T time kind ...      -> a timer, with the state of the message that waits for it
 //! U deduplication id   -> the time until which it is remembered, and
 //!                         the id of the message that was pushed with it
+//! W worker             -> the receipts that a worker got with its last request
+//! X id                 -> the message was removed, so its deduplication id is free
 //! ```
 
 use bytes::Bytes;
 
 use crate::codec::{self, Decoder, Encoder, Malformed, Wire, wire};
-use crate::collection::{Elements, map_range};
+use crate::collection::{Elements, load, map_range};
+use crate::queue::cron::Cron;
 use crate::queue::inspection::MessageState;
 use crate::queue::operation::{MESSAGES_MAX, Message, PRIORITY_MAX, Receipt};
 use crate::queue::results::QueueMessage;
@@ -26,6 +32,9 @@ use flin_storage::engine::{EngineError, Result};
 /// The maximum number of dead letters that one operation examines.
 pub(super) const DEAD_LETTER_SCAN_LIMIT: u32 = 10_000;
 
+/// The element that holds the [`Schedule`].
+pub(super) const SCHEDULE: Bytes = Bytes::from_static(b"C");
+
 /// The metadata of a message, including everything that changes while it is in a queue.
 #[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,33 +42,96 @@ pub(super) struct Status {
     pub priority: u8,
     pub state: MessageState,
     pub deliveries: u32,
-    /// The number of deliveries before the last redrive. They do not count towards the delivery
-    /// limit.
+    /// The number of deliveries that were postponed or came before the last redrive. They do not
+    /// count towards the delivery limit.
     pub forgiven: u32,
-    /// The time at which the message's delay or lease ends.
+    /// The time at which the message's delay or lease ends. For a dead letter, it is not earlier
+    /// than the time of its last failure.
     pub until: u64,
     /// The time at which the message expires, or 0 if it never does.
     pub expires: u64,
     /// The size of the message's body, which consists of the headers and the payload.
     pub bytes: u64,
     /// The [number](Message::group_number) of the message's FIFO group.
-    #[wire(OmitIfZero)]
+    #[wire(LaterFields)]
     pub group: u64,
+    #[wire(joined)]
+    pub job: JobStatus,
 }
 
-/// The encoding of a trailing field that older formats lack. A zero value is omitted.
-struct OmitIfZero;
+/// The part of a message's status that feature level 5 added.
+#[wire]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct JobStatus {
+    pub naming: Naming,
+    /// The time limit of each delivery, or 0 to use the queue's setting.
+    pub timeout_ms: u64,
+    /// The time by which the latest delivery must end, or 0 if it has no time limit.
+    pub deadline: u64,
+}
 
-impl OmitIfZero {
-    fn put(number: &u64, out: &mut impl Encoder) {
-        if *number != 0 {
-            number.put(out);
+/// The relation between a message and its deduplication id. The discriminants are persisted.
+#[wire]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[repr(u8)]
+pub(super) enum Naming {
+    /// The message has no id, or was pushed below feature level 5.
+    #[default]
+    None = 0,
+    /// The id is remembered during the deduplication window.
+    Recent = 1,
+    /// The id is remembered for as long as the message exists.
+    Unique = 2,
+    /// Another message took over the id while this message was leased.
+    Superseded = 3,
+    /// The message was cancelled while it was leased.
+    Cancelled = 4,
+}
+
+/// The encoding of the trailing fields of a status, which older formats lack. Default values at the
+/// end are omitted.
+struct LaterFields;
+
+impl LaterFields {
+    fn put(group: &u64, job: &JobStatus, out: &mut impl Encoder) {
+        if *job != JobStatus::default() {
+            (*group, *job).put(out);
+        } else if *group != 0 {
+            group.put(out);
         }
     }
 
-    fn take(input: &mut Decoder) -> std::result::Result<u64, Malformed> {
-        Ok(input.take_unless_at_end()?.unwrap_or(0))
+    fn take(input: &mut Decoder) -> std::result::Result<(u64, JobStatus), Malformed> {
+        let group = input.take_unless_at_end()?.unwrap_or(0);
+        Ok((group, input.take_unless_at_end()?.unwrap_or_default()))
     }
+}
+
+/// The message that a deduplication id refers to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Holder {
+    /// The time until which the id is remembered.
+    pub until: u64,
+    /// The id of the message.
+    pub id: u64,
+}
+
+/// The last request that leased messages to a worker.
+#[wire]
+#[derive(Clone, Debug)]
+pub(super) struct LastTake {
+    pub sequence: u64,
+    pub receipts: Vec<Receipt>,
+}
+
+/// A queue's schedule. The default value stands for no schedule.
+#[wire]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Schedule {
+    pub cron: Cron,
+    pub payload: Bytes,
+    /// The time of the first tick that has not been pushed yet.
+    pub next_tick: Option<u64>,
 }
 
 /// A FIFO group that has an active message.
@@ -81,13 +153,59 @@ impl Status {
         self.expires > 0 && self.expires <= now
     }
 
-    /// Returns the number of deliveries since the last redrive.
+    /// Returns whether the message is alive at `now`, but expires within the next `ms`.
+    pub fn expires_within(self, now: u64, ms: u64) -> bool {
+        (1..=ms).contains(&self.expires.saturating_sub(now))
+    }
+
+    /// Returns whether the message is leased or is waiting to be leased.
+    pub fn will_run(self, now: u64) -> bool {
+        match self.state {
+            MessageState::Leased => true,
+            MessageState::Dead => false,
+            _ => !self.has_expired(now),
+        }
+    }
+
+    /// Returns whether the message must stay in the shard that its FIFO group or unique id selects.
+    pub fn is_pinned(self) -> bool {
+        self.group != 0 || self.job.naming == Naming::Unique
+    }
+
+    /// Returns the number of deliveries that count towards the delivery limit.
     pub fn counted_deliveries(self) -> u32 {
         self.deliveries.saturating_sub(self.forgiven)
     }
 
     pub fn rank(self) -> usize {
         usize::from(PRIORITY_MAX - self.priority.min(PRIORITY_MAX))
+    }
+}
+
+impl JobStatus {
+    /// Returns the end of a lease that should last until `until`, within the time limit.
+    pub fn limit(self, until: u64) -> u64 {
+        if self.deadline > 0 { until.min(self.deadline) } else { until }
+    }
+
+    /// Returns whether the message must not be delivered again.
+    pub fn is_withdrawn(self) -> bool {
+        matches!(self.naming, Naming::Superseded | Naming::Cancelled)
+    }
+}
+
+impl Holder {
+    /// Returns the holder of a unique id, which is remembered without a time limit.
+    pub fn unique(id: u64) -> Self {
+        Holder { until: u64::MAX, id }
+    }
+
+    pub fn is_unique(self) -> bool {
+        self.until == u64::MAX
+    }
+
+    pub fn to_bytes(self) -> Bytes {
+        [self.until.to_be_bytes(), self.id.to_be_bytes()].concat().into()
     }
 }
 
@@ -100,6 +218,10 @@ pub(super) enum Timer {
     Expire(u64),
     /// Forgets a deduplication id.
     Forget(Bytes),
+    /// Removes an element that was only needed for a while.
+    Discard(Bytes),
+    /// Pushes the schedule's message.
+    Tick,
 }
 
 fn id_key(space: &[u8], id: u64) -> Bytes {
@@ -134,11 +256,29 @@ pub(super) fn deduplication(id: &[u8]) -> Bytes {
     Bytes::from([b"U", id].concat())
 }
 
+pub(super) fn unique_id(id: u64) -> Bytes {
+    id_key(b"N", id)
+}
+
+pub(super) fn removed(id: u64) -> Bytes {
+    id_key(b"X", id)
+}
+
+pub(super) fn token(token: &[u8]) -> Bytes {
+    Bytes::from([b"O", token].concat())
+}
+
+pub(super) fn last_take(worker: &[u8]) -> Bytes {
+    Bytes::from([b"W", worker].concat())
+}
+
 pub(super) fn timer(time: u64, timer: &Timer) -> Bytes {
     let (kind, id): (u8, &[u8]) = match timer {
         Timer::EndWait(id) => (0, &id.to_be_bytes()),
         Timer::Expire(id) => (1, &id.to_be_bytes()),
         Timer::Forget(id) => (2, id),
+        Timer::Discard(element) => (3, element),
+        Timer::Tick => (4, &[]),
     };
     [b"T", &time.to_be_bytes()[..], &[kind], id].concat().into()
 }
@@ -152,6 +292,8 @@ pub(super) fn parse_timer(element: &[u8]) -> Option<(u64, Timer)> {
         0 => Timer::EndWait(id()?),
         1 => Timer::Expire(id()?),
         2 => Timer::Forget(Bytes::copy_from_slice(rest)),
+        3 => Timer::Discard(Bytes::copy_from_slice(rest)),
+        4 => Timer::Tick,
         _ => return None,
     };
     Some((u64::from_be_bytes(*time), timer))
@@ -184,6 +326,17 @@ pub(super) fn reason_contains(reason: &[u8], part: &[u8]) -> bool {
 /// Loads a message's status. Returns `None` if the message does not exist.
 pub(super) fn load_status(queue: &dyn Elements, id: u64) -> Result<Option<Status>> {
     queue.get(&status(id))?.map(Status::decode).transpose()
+}
+
+/// Loads the row of a deduplication id, even if its time has passed.
+pub(super) fn load_holder(queue: &dyn Elements, name: &[u8]) -> Result<Option<Holder>> {
+    let Some(value) = queue.get(&deduplication(name))? else { return Ok(None) };
+    let parts = value.split_first_chunk::<8>();
+    Ok(parts.map(|(until, id)| Holder { until: u64::from_be_bytes(*until), id: id_of(id) }))
+}
+
+pub(super) fn load_schedule(queue: &dyn Elements) -> Result<Schedule> {
+    Ok(load(queue, &SCHEDULE)?.unwrap_or_default())
 }
 
 /// Returns the ranks and ids of up to `count` messages that would be leased next.

@@ -14,6 +14,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::codec::{Decoder, Encoder, Malformed, Wire, wire};
 use crate::queue::inspection::Inspection;
+use crate::queue::job::{Job, ScheduleChange, Taker};
 use crate::queue::settings::{QUEUE_MS_MAX, QueueSetting};
 use crate::refusal::{Refusal, check_key, check_name, check_value};
 
@@ -74,6 +75,12 @@ pub enum QueueWrite {
         /// push to a shard of a queue that has since been deleted would recreate the shard.
         to_shard: bool,
     } = 1 | 9,
+    /// Adds jobs. Returns an `Array` with an [`Added`](crate::operation::Added) or a rejection for
+    /// each job. `to_shard` is the same as for [`QueueWrite::Push`].
+    Add { jobs: Vec<Job>, to_shard: bool } = 14,
+    /// Removes the message that was pushed with this deduplication id. A leased message is removed
+    /// when its lease ends. Returns `Int`: 1, or 0 if there is no such message.
+    Cancel { job_id: Bytes } = 15,
     /// Leases up to `count` ready messages. Returns a possibly empty `Array` of messages in the
     /// same format as [`QueueRead::Peek`].
     Lease {
@@ -82,7 +89,10 @@ pub enum QueueWrite {
         /// messages are acknowledged immediately.
         #[wire(OptionalMs)]
         visible_ms: Option<u64>,
-    } = 2,
+        /// The worker, if the request may be retried. Each message in the reply then ends with its
+        /// [`LeaseTerms`](crate::operation::LeaseTerms).
+        taker: Option<Taker>,
+    } = 2 | 19,
     /// Removes messages that have been processed. Returns `Int`: the number of receipts that were
     /// still valid.
     Acknowledge { receipts: Vec<Receipt> } = 3,
@@ -90,6 +100,11 @@ pub enum QueueWrite {
     /// configured retry delay if `delay_ms` is 0. Messages that become dead letters as a result
     /// store `reason`. Returns `Int`: the number of receipts that were still valid.
     Return { receipts: Vec<Receipt>, delay_ms: u64, reason: Bytes } = 4,
+    /// Like [`QueueWrite::Return`], but the delivery does not count as an attempt, and the messages
+    /// are ready immediately if `delay_ms` is 0.
+    Postpone { receipts: Vec<Receipt>, delay_ms: u64 } = 16,
+    /// Like [`QueueWrite::Return`], but the messages become dead letters immediately.
+    Reject { receipts: Vec<Receipt>, reason: Bytes } = 17,
     /// Sets leases to end `visible_ms` from now. Returns `Int`: the number of receipts that were
     /// still valid.
     Extend { receipts: Vec<Receipt>, visible_ms: u64 } = 5,
@@ -112,13 +127,13 @@ pub enum QueueWrite {
     RemoveDead { id: u64 } = 12,
     /// Removes messages unless they are leased. Returns `Int`: the number of messages removed.
     Remove { ids: Vec<u64> } = 13,
-    /// Removes all messages but keeps the settings. Returns `Int`: the number of messages removed.
+    /// Removes all messages but keeps the settings and the schedule. Returns `Int`: the number of messages removed.
     Purge = 7,
     /// Removes the queue along with its messages and settings. Returns `Int`: 1, or 0 if the queue
     /// did not exist.
     Delete = 10,
-    /// Changes the given settings. Returns `Ok`.
-    Configure { settings: Vec<(QueueSetting, u64)> } = 8,
+    /// Changes the given settings, and optionally the schedule. Returns `Ok`.
+    Configure { settings: Vec<(QueueSetting, u64)>, schedule: Option<ScheduleChange> } = 8 | 18,
 }
 
 /// A read operation on a queue. A missing queue is treated as empty.
@@ -139,10 +154,17 @@ pub enum QueueRead {
     Settings = 4,
     /// A read for administrators. The inspection defines the reply.
     Inspect(Inspection) = 5,
-    /// Returns `Int`: the number of messages that belong to FIFO groups.
-    Grouped = 6,
+    /// Returns `Int`: the number of messages that must stay in their shard, because they belong to
+    /// a FIFO group or have a unique id.
+    Pinned = 6,
     /// Returns an `Array` of `Int`: the subset of `ids` that refer to existing messages.
     Existing { ids: Vec<u64> } = 7,
+    /// Returns the [`QueueConfiguration`](crate::operation::QueueConfiguration) that applies at
+    /// feature level 5.
+    Configuration = 8,
+    /// Returns the [description](crate::operation::MessageDescription) of the message that was
+    /// pushed with this deduplication id, or `Nil`. Requires feature level 5.
+    Find { job_id: Bytes } = 9,
 }
 
 impl FromStr for Receipt {
@@ -171,7 +193,7 @@ impl Message {
         self.group.as_ref().map_or(0, |name| xxh3_64(name) >> 2 | 1 << 62)
     }
 
-    fn check(&self) -> Result<(), Refusal> {
+    pub(super) fn check(&self) -> Result<(), Refusal> {
         check_value(&self.payload)?;
         self.group.iter().try_for_each(check_name)?;
         self.headers.iter().chain(&self.deduplication).try_for_each(check_key)
@@ -208,7 +230,7 @@ impl OptionalMs {
     }
 }
 
-fn check_ms(ms: u64) -> Result<(), Refusal> {
+pub(super) fn check_ms(ms: u64) -> Result<(), Refusal> {
     if ms > QUEUE_MS_MAX { Err(Refusal::QueueSettingOutOfRange) } else { Ok(()) }
 }
 
@@ -221,18 +243,23 @@ impl QueueWrite {
             {
                 FeatureLevel::FOURTH
             }
-            QueueWrite::Configure { settings }
-                if settings.iter().any(|pair| pair.0.requires_level_4()) =>
-            {
-                FeatureLevel::FOURTH
+            QueueWrite::Configure { settings, schedule: None } => {
+                let levels = settings.iter().map(|(setting, _)| setting.required_level());
+                levels.max().unwrap_or(FeatureLevel::FIRST)
             }
             QueueWrite::Remove { .. } => FeatureLevel::FOURTH,
+            QueueWrite::Add { .. }
+            | QueueWrite::Cancel { .. }
+            | QueueWrite::Lease { taker: Some(_), .. }
+            | QueueWrite::Postpone { .. }
+            | QueueWrite::Reject { .. }
+            | QueueWrite::Configure { .. } => FeatureLevel::FIFTH,
             _ => FeatureLevel::FIRST,
         }
     }
 
     pub(crate) fn grows(&self) -> bool {
-        matches!(self, QueueWrite::Push { .. })
+        matches!(self, QueueWrite::Push { .. } | QueueWrite::Add { .. })
     }
 
     pub(crate) fn check(&self) -> Result<(), Refusal> {
@@ -245,12 +272,23 @@ impl QueueWrite {
                 check_ms(ttl_ms.unwrap_or(0))?;
                 messages.iter().try_for_each(Message::check)
             }
-            QueueWrite::Lease { visible_ms, .. } => check_ms(visible_ms.unwrap_or(0)),
+            QueueWrite::Add { jobs, .. } => Job::check_all(jobs),
+            QueueWrite::Cancel { job_id } => check_key(job_id),
+            QueueWrite::Lease { visible_ms: Some(0), taker: Some(_), .. } => {
+                Err(Refusal::QueueSettingOutOfRange)
+            }
+            QueueWrite::Lease { visible_ms, taker, .. } => {
+                taker.iter().try_for_each(|taker| check_name(&taker.name))?;
+                check_ms(visible_ms.unwrap_or(0))
+            }
+            QueueWrite::Postpone { delay_ms, .. } => check_ms(*delay_ms),
+            QueueWrite::Reject { reason, .. } => check_key(reason),
             QueueWrite::Return { delay_ms, reason, .. } => {
                 check_ms(*delay_ms).and_then(|()| check_key(reason))
             }
             QueueWrite::Extend { visible_ms, .. } => check_ms(*visible_ms),
-            QueueWrite::Configure { settings } => {
+            QueueWrite::Configure { settings, schedule } => {
+                schedule.iter().try_for_each(ScheduleChange::check)?;
                 let allowed = settings.iter().all(|(setting, value)| setting.allows(*value));
                 if allowed { Ok(()) } else { Err(Refusal::QueueSettingOutOfRange) }
             }

@@ -9,12 +9,13 @@ use bytes::Bytes;
 use crate::collection::{Elements, map_range};
 use crate::keys::Kind;
 use crate::limits::RUN_REPLY_BYTES;
-use crate::queue::inspection::MessageState;
+use crate::queue::inspection::{Inspection, MessageState};
 use crate::queue::layout::{
-    Timer, id_of, load_status, message_reply, next_ready, parse_timer, timer,
+    Holder, Schedule, Timer, id_of, load_holder, load_schedule, load_status, message_reply,
+    next_ready, parse_timer, timer,
 };
 use crate::queue::operation::{MESSAGES_MAX, QueueRead};
-use crate::queue::results::QueueLengths;
+use crate::queue::results::{QueueConfiguration, QueueLengths};
 use crate::queue::state::QueueState;
 use crate::read::view::{PartitionView, ReadResult};
 use crate::reply::Reply;
@@ -26,7 +27,7 @@ const DUE_COUNTED_MAX: u64 = 10_000;
 
 pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &QueueRead) -> ReadResult {
     let queue = view.collection(key, Kind::Queue)?;
-    let state = QueueState::decode(&queue.metadata)?;
+    let mut state = QueueState::decode(&queue.metadata)?;
     Ok(match read {
         QueueRead::Peek { count } => {
             let next = next_ready(&queue, &state, *count)?;
@@ -36,7 +37,22 @@ pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &QueueRead) -> Re
         QueueRead::Lengths => lengths(&queue, &state, view.now.0)?,
         QueueRead::Inspect(inspection) => inspect::read(&queue, &state, view.now.0, inspection)?,
         QueueRead::Settings => Reply::of(state.settings),
-        QueueRead::Grouped => Reply::from_count(state.grouped),
+        QueueRead::Configuration => {
+            state.upgrade_to_format_5();
+            let Schedule { cron, payload, .. } = load_schedule(&queue)?;
+            Reply::of(QueueConfiguration {
+                settings: state.settings,
+                schedule: cron.text().clone(),
+                schedule_payload: payload,
+            })
+        }
+        QueueRead::Find { job_id } => match load_holder(&queue, job_id)? {
+            Some(Holder { until, id }) if until > view.now.0 => {
+                inspect::read(&queue, &state, view.now.0, &Inspection::Message { id })?
+            }
+            _ => Reply::Nil,
+        },
+        QueueRead::Pinned => Reply::from_count(state.pinned),
         QueueRead::Existing { ids } => {
             let existing = |id: &u64| Ok(load_status(&queue, *id)?.map(|_| Reply::of(*id)));
             let found = ids.iter().map(existing).filter_map(Result::transpose);
@@ -50,7 +66,7 @@ pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &QueueRead) -> Re
 pub(crate) fn wait_ms(view: &PartitionView<'_>, key: &[u8]) -> ReadResult {
     let state = QueueState::decode(&view.collection(key, Kind::Queue)?.metadata)?;
     Ok(match state.next_timer {
-        _ if state.ready_count() > 0 => Reply::AVAILABLE,
+        _ if state.leasable_count() > 0 => Reply::AVAILABLE,
         u64::MAX => Reply::Nil,
         time => Reply::from_count(time.saturating_sub(view.now.0)),
     })

@@ -1,7 +1,9 @@
 //! The result types of queue operations.
 
 use bytes::Bytes;
+use strum::{IntoStaticStr, VariantArray};
 
+use crate::codec::wire;
 use crate::queue::inspection::{MessagePosition, MessageState};
 use crate::queue::settings::{QueueSetting, QueueSettings};
 use crate::reply::{Reply, UnexpectedReply};
@@ -31,6 +33,71 @@ impl QueueMessage {
         if let Some(Reply::Bytes(note)) = fields.get_mut(1) { Some(note) } else { None }
     }
 }
+
+/// The terms of a lease. They follow the fields of a [`QueueMessage`] in the reply to a
+/// [`Taker`](crate::operation::Taker).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LeaseTerms {
+    /// The lease duration in milliseconds.
+    pub lease_ms: u64,
+    /// The milliseconds that remain of the delivery's time limit, or 0 if it has none.
+    pub timeout_ms: u64,
+}
+
+impl LeaseTerms {
+    /// Appends the terms to a message's reply.
+    pub fn append_to(self, message: &mut Reply) {
+        if let Reply::Array(fields) = message {
+            fields.extend([Reply::of(self.lease_ms), Reply::of(self.timeout_ms)]);
+        }
+    }
+
+    /// Removes the terms from a message's reply, if it has them.
+    pub fn take_from(message: &mut Reply) -> Option<Self> {
+        let Reply::Array(fields) = message else { return None };
+        let [.., Reply::Int(lease_ms), Reply::Int(timeout_ms)] = fields[..] else { return None };
+
+        fields.truncate(fields.len() - 2);
+        Some(LeaseTerms { lease_ms: lease_ms as u64, timeout_ms: timeout_ms as u64 })
+    }
+}
+
+/// The result of adding a job.
+#[wire]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Added {
+    /// The id of the new message, or of the original message if the job is a duplicate.
+    pub id: u64,
+    /// What happened to the job.
+    pub outcome: AddOutcome,
+}
+reply_array! { Added: id, outcome }
+
+/// What happened to a job that a queue accepted. The discriminants are persisted.
+#[wire]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, IntoStaticStr, VariantArray)]
+#[strum(serialize_all = "lowercase")]
+#[repr(u8)]
+pub enum AddOutcome {
+    /// The job was added.
+    Added = 0,
+    /// The job was not added, because the queue knows its id.
+    Duplicate = 1,
+    /// The job was added, and a waiting job with the same id was removed.
+    Replaced = 2,
+}
+
+/// A queue's settings and schedule.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct QueueConfiguration {
+    /// The numeric settings.
+    pub settings: QueueSettings,
+    /// The cron expression, which is empty if the queue has no schedule.
+    pub schedule: Bytes,
+    /// The payload of the messages that the schedule pushes.
+    pub schedule_payload: Bytes,
+}
+reply_array! { QueueConfiguration: settings, schedule, schedule_payload }
 
 /// The number of messages in a queue, by state.
 #[derive(Debug, Default, PartialEq)]
@@ -96,6 +163,14 @@ reply_array! {
     id, state, priority, deliveries, until_ms, expires_ms, bytes, reason, payload, headers
 }
 
+impl MessageDescription {
+    /// Returns the time at which the message's delay or lease ends, or 0 if it has neither.
+    pub fn waits_until_ms(&self) -> u64 {
+        let is_waiting = matches!(self.state, MessageState::Delayed | MessageState::Leased);
+        if is_waiting { self.until_ms } else { 0 }
+    }
+}
+
 /// A page of the messages in one state. It can be empty even if more pages follow.
 #[derive(Debug, Default, PartialEq)]
 pub struct MessagePage {
@@ -121,11 +196,22 @@ impl ReplyForm for MessageState {
     }
 }
 
-impl ReplyForm for QueueSettings {
+impl ReplyForm for AddOutcome {
     fn into_reply(self) -> Reply {
-        Reply::Array(
-            self.compatible_settings().into_iter().map(|(_, value)| Reply::of(value)).collect(),
-        )
+        Reply::Bytes(Bytes::from_static(<&str>::from(self).as_bytes()))
+    }
+
+    fn from_reply(reply: Reply) -> Result<Self, UnexpectedReply> {
+        let mut outcomes = AddOutcome::VARIANTS.iter().copied();
+        outcomes.find(|outcome| outcome.into_reply() == reply).ok_or(reply.unexpected())
+    }
+}
+
+impl ReplyForm for QueueSettings {
+    /// Later settings are omitted if they all have their defaults, as older versions expect.
+    fn into_reply(self) -> Reply {
+        let settings = self.up_to(self.required_level());
+        Reply::Array(settings.into_iter().map(|(_, value)| Reply::of(value)).collect())
     }
 
     /// Settings that the sender does not know about keep their defaults.

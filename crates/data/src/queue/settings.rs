@@ -2,9 +2,11 @@
 
 use std::ops::RangeInclusive;
 
+use flin_storage::ids::FeatureLevel;
 use strum::{EnumCount, IntoStaticStr, VariantArray};
 
 use crate::codec::{Decoder, Malformed, put_varint, wire};
+use crate::refusal::Refusal;
 
 /// The maximum time that a message can be delayed, leased or retained, in milliseconds (ten years).
 pub const QUEUE_MS_MAX: u64 = 10 * 365 * 24 * 60 * 60 * 1000;
@@ -44,14 +46,29 @@ pub enum QueueSetting {
     /// The upper limit on the retry delay, in milliseconds. It does not shorten an initial delay
     /// that already exceeds it.
     RetryDelayMaxMs = 8,
+    /// With 1, no messages are leased.
+    Paused = 9,
+    /// The maximum number of messages that are leased at the same time, or 0 for no limit.
+    MaxLeased = 10,
+    /// How long dead letters are kept in milliseconds, or 0 to keep them until they are removed.
+    DeadRetentionMs = 11,
+    /// The default time limit of a delivery in milliseconds, or 0 for no limit.
+    TimeoutMs = 12,
 }
 
 /// The number of settings in the earliest builds.
 const ORIGINAL_SETTING_COUNT: usize = 6;
 /// The number of settings up to feature level 3.
 const LEVEL_3_SETTING_COUNT: usize = 7;
+/// The number of settings at feature level 4.
+const LEVEL_4_SETTING_COUNT: usize = 9;
 
-/// The settings of a queue.
+/// The default retry delay from feature level 5. It is 0 at lower levels.
+const RETRY_DELAY_MS: u64 = 1_000;
+/// The shortest default lease that a worker gets, so that it has time to renew the lease.
+const WORKER_LEASE_MS_MIN: u64 = 1_000;
+
+/// The settings of a queue. The default value has the defaults of feature level 4.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QueueSettings([u64; QueueSetting::COUNT]);
 
@@ -67,21 +84,27 @@ impl QueueSetting {
     /// Returns the setting's unit and its range of allowed values.
     pub fn unit_and_range(self) -> (&'static str, RangeInclusive<u64>) {
         match self {
-            QueueSetting::MaxDeliveries => ("", 0..=u64::from(u32::MAX)),
+            QueueSetting::MaxDeliveries | QueueSetting::MaxLeased => ("", 0..=u64::from(u32::MAX)),
             QueueSetting::MaxLength => ("messages", 0..=u64::MAX),
-            QueueSetting::DropOldest => ("", 0..=1),
+            QueueSetting::DropOldest | QueueSetting::Paused => ("", 0..=1),
             QueueSetting::Shards => ("", 1..=u64::from(QUEUE_SHARDS_MAX)),
             QueueSetting::VisibilityMs => ("milliseconds", 1..=QUEUE_MS_MAX),
             QueueSetting::RetentionMs
             | QueueSetting::DeduplicationMs
             | QueueSetting::RetryDelayMs
-            | QueueSetting::RetryDelayMaxMs => ("milliseconds", 0..=QUEUE_MS_MAX),
+            | QueueSetting::RetryDelayMaxMs
+            | QueueSetting::DeadRetentionMs
+            | QueueSetting::TimeoutMs => ("milliseconds", 0..=QUEUE_MS_MAX),
         }
     }
 
-    /// Returns whether the setting requires feature level 4.
-    pub fn requires_level_4(self) -> bool {
-        self as usize >= LEVEL_3_SETTING_COUNT
+    /// Returns the feature level that added the setting.
+    pub fn required_level(self) -> FeatureLevel {
+        match self as usize {
+            ..LEVEL_3_SETTING_COUNT => FeatureLevel::FIRST,
+            LEVEL_3_SETTING_COUNT..LEVEL_4_SETTING_COUNT => FeatureLevel::FOURTH,
+            LEVEL_4_SETTING_COUNT.. => FeatureLevel::FIFTH,
+        }
     }
 
     /// Returns whether `value` is allowed for this setting.
@@ -92,11 +115,20 @@ impl QueueSetting {
 
 impl Default for QueueSettings {
     fn default() -> Self {
-        QueueSettings([16, 30_000, 0, 0, 0, 300_000, 1, 0, 900_000])
+        QueueSettings([16, 30_000, 0, 0, 0, 300_000, 1, 0, 900_000, 0, 0, 0, 0])
     }
 }
 
 impl QueueSettings {
+    /// Returns the settings of a new queue at feature level `level`.
+    pub fn default_at(level: FeatureLevel) -> Self {
+        let mut settings = QueueSettings::default();
+        if level >= FeatureLevel::FIFTH {
+            settings.set(QueueSetting::RetryDelayMs, RETRY_DELAY_MS);
+        }
+        settings
+    }
+
     /// Returns the value of a setting.
     pub fn get(&self, setting: QueueSetting) -> u64 {
         self.0[setting as usize]
@@ -107,19 +139,44 @@ impl QueueSettings {
         QueueSetting::ALL.map(|setting| (setting, self.get(setting)))
     }
 
-    /// Like [`QueueSettings::all`], but omits the settings of feature level 4 if they all have
-    /// their default values, because nodes running 0.3.0 reject them.
-    pub fn compatible_settings(&self) -> Vec<(QueueSetting, u64)> {
-        let mut all = self.all().to_vec();
-        if self.0[LEVEL_3_SETTING_COUNT..] == QueueSettings::default().0[LEVEL_3_SETTING_COUNT..] {
-            all.truncate(LEVEL_3_SETTING_COUNT);
-        }
-        all
+    /// Like [`QueueSettings::all`], but omits the settings that require a higher level than
+    /// `level`.
+    pub fn up_to(&self, level: FeatureLevel) -> Vec<(QueueSetting, u64)> {
+        self.all().into_iter().filter(|(setting, _)| setting.required_level() <= level).collect()
+    }
+
+    /// Returns the lowest feature level that has every setting whose value is not the default.
+    pub(super) fn required_level(&self) -> FeatureLevel {
+        let defaults = QueueSettings::default();
+        let changed =
+            self.all().into_iter().filter(|(setting, value)| defaults.get(*setting) != *value);
+        changed.map(|(setting, _)| setting.required_level()).max().unwrap_or(FeatureLevel::FIRST)
     }
 
     /// Returns the number of shards, which is at most [`QUEUE_SHARDS_MAX`].
     pub fn shards(&self) -> u32 {
         self.get(QueueSetting::Shards) as u32
+    }
+
+    /// Returns the lease duration for a worker that does not ask for a specific one.
+    pub fn worker_lease_ms(&self) -> u64 {
+        self.get(QueueSetting::VisibilityMs).max(WORKER_LEASE_MS_MIN)
+    }
+
+    /// Returns the number of messages that each shard may lease at the same time.
+    pub(super) fn lease_limit(&self) -> u64 {
+        match self.get(QueueSetting::MaxLeased) {
+            _ if self.get(QueueSetting::Paused) > 0 => 0,
+            0 => u64::MAX,
+            limit => limit / self.get(QueueSetting::Shards).max(1),
+        }
+    }
+
+    /// Rejects a combination of settings that cannot work.
+    pub fn check(&self) -> Result<(), Refusal> {
+        let leaves_no_lease =
+            (1..self.get(QueueSetting::Shards)).contains(&self.get(QueueSetting::MaxLeased));
+        if leaves_no_lease { Err(Refusal::FewerLeasesThanShards) } else { Ok(()) }
     }
 
     /// Changes a setting. The caller must have validated the value.
@@ -138,11 +195,18 @@ impl QueueSettings {
     pub(super) fn retry_delay_ms(&self, failures: u32) -> u64 {
         let first = self.get(QueueSetting::RetryDelayMs);
         let grown = first.saturating_mul(2_u64.saturating_pow(failures.saturating_sub(1)));
-        grown.min(self.get(QueueSetting::RetryDelayMaxMs).max(first))
+        grown.min(self.retry_delay_max_ms())
     }
 
-    pub(crate) fn put(&self, is_format_4: bool, out: &mut Vec<u8>) {
-        let all = if is_format_4 { &self.0[..] } else { &self.0[..LEVEL_3_SETTING_COUNT] };
+    /// Returns the longest retry delay.
+    pub(super) fn retry_delay_max_ms(&self) -> u64 {
+        self.get(QueueSetting::RetryDelayMaxMs).max(self.get(QueueSetting::RetryDelayMs))
+    }
+
+    /// Encodes the settings that exist at feature level `level`.
+    pub(crate) fn put(&self, level: FeatureLevel, out: &mut Vec<u8>) {
+        let count = QueueSetting::ALL.partition_point(|setting| setting.required_level() <= level);
+        let all = &self.0[..count];
         let (first, later) = all.split_at(ORIGINAL_SETTING_COUNT);
         first.iter().for_each(|value| put_varint(out, *value));
         put_varint(out, later.len() as u64);

@@ -6,8 +6,9 @@
 //! from it requires no scan at all.
 
 use bytes::Bytes;
+use flin_storage::ids::FeatureLevel;
 
-use crate::codec::{Decoder, Malformed, Wire, put_varint};
+use crate::codec::{Decoder, Malformed, Wire, put_varint, wire};
 use crate::keys::{Extent, Kind, Record};
 use crate::queue::operation::PRIORITY_MAX;
 use crate::queue::settings::{QueueSetting, QueueSettings};
@@ -21,6 +22,8 @@ pub(super) const HEAD_MAX: usize = 16;
 
 /// The marker that precedes the format 4 fields. It appears where a rank would otherwise be.
 const FORMAT_4: u8 = 0xFF;
+/// The marker that precedes the format 5 fields.
+const FORMAT_5: u8 = 0xFE;
 
 /// The ready messages of one rank.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -32,6 +35,16 @@ pub(super) struct ReadyMessages {
     pub head: Vec<u64>,
     /// A lower bound on the ids that are stored as elements.
     pub first: u64,
+}
+
+/// The progress of the periodic search for expired dead letters.
+#[wire]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct DeadLetterSweep {
+    /// The time at which the search starts or continues.
+    pub due: u64,
+    /// The id of the first dead letter that the current pass has not examined yet.
+    pub from: u64,
 }
 
 /// The state that a queue stores in its record, after the extent.
@@ -50,10 +63,14 @@ pub(crate) struct QueueState {
     /// Whether a log entry of feature level 4 has written to the queue. Once it has, entries of
     /// every level apply the rules of level 4 to the queue.
     pub is_format_4: bool,
-    /// The number of messages that belong to FIFO groups, including dead letters.
-    pub(super) grouped: u64,
+    /// Like `is_format_4`, but for feature level 5.
+    pub(super) is_format_5: bool,
+    /// The number of messages that belong to FIFO groups or have unique ids, including dead
+    /// letters.
+    pub(super) pinned: u64,
     /// The number of messages that are blocked in their FIFO group.
     pub(super) blocked: u64,
+    pub(super) sweep: DeadLetterSweep,
 }
 
 impl Default for QueueState {
@@ -67,8 +84,10 @@ impl Default for QueueState {
             next_timer: u64::MAX,
             settings: QueueSettings::default(),
             is_format_4: false,
-            grouped: 0,
+            is_format_5: false,
+            pinned: 0,
             blocked: 0,
+            sweep: DeadLetterSweep::default(),
         }
     }
 }
@@ -81,7 +100,39 @@ impl ReadyMessages {
 }
 
 impl QueueState {
-    /// Returns the number of messages that can be leased.
+    /// Applies the rules of feature level 5 from now on. A queue that has never been configured
+    /// also gets that level's defaults.
+    pub(super) fn upgrade_to_format_5(&mut self) {
+        if !self.has_custom_settings() {
+            self.settings = QueueSettings::default_at(FeatureLevel::FIFTH);
+        }
+        self.is_format_5 = true;
+    }
+
+    /// Returns the feature level whose rules apply to the queue.
+    fn level(&self) -> FeatureLevel {
+        match self {
+            QueueState { is_format_5: true, .. } => FeatureLevel::FIFTH,
+            QueueState { is_format_4: true, .. } => FeatureLevel::FOURTH,
+            _ => FeatureLevel::THIRD,
+        }
+    }
+
+    pub(super) fn has_custom_settings(&self) -> bool {
+        self.settings != QueueSettings::default_at(self.level())
+    }
+
+    /// Returns the number of additional leases that the settings allow.
+    pub(super) fn free_leases(&self) -> u64 {
+        self.settings.lease_limit().saturating_sub(self.leased)
+    }
+
+    /// Returns the number of messages that can be leased now.
+    pub(super) fn leasable_count(&self) -> u64 {
+        self.ready_count().min(self.free_leases())
+    }
+
+    /// Returns the number of ready messages.
     pub(super) fn ready_count(&self) -> u64 {
         self.ready.iter().map(|ready| ready.count).sum()
     }
@@ -94,7 +145,7 @@ impl QueueState {
     /// Encodes the state for storage. The result is empty for a queue with default settings and no
     /// elements, which causes its record to be removed.
     pub(super) fn encode(&self, is_empty: bool) -> Bytes {
-        if is_empty && self.settings == QueueSettings::default() {
+        if is_empty && !self.has_custom_settings() {
             return Bytes::new();
         }
 
@@ -106,7 +157,7 @@ impl QueueState {
         for number in counts.chain(firsts).chain(others) {
             put_varint(&mut out, number);
         }
-        self.settings.put(self.is_format_4, &mut out);
+        self.settings.put(self.level(), &mut out);
 
         // Each head is stored as its rank, its length and its delta-encoded ids.
         for (rank, ready) in
@@ -121,7 +172,10 @@ impl QueueState {
         }
 
         if self.is_format_4 {
-            (FORMAT_4, self.grouped, self.blocked).append_to(&mut out);
+            (FORMAT_4, self.pinned, self.blocked).append_to(&mut out);
+        }
+        if self.is_format_5 {
+            (FORMAT_5, self.sweep).append_to(&mut out);
         }
         Bytes::from(out)
     }
@@ -147,8 +201,13 @@ impl QueueState {
 
         while !input.is_at_end() {
             if input.skip(FORMAT_4) {
-                (state.grouped, state.blocked) = input.take()?;
+                (state.pinned, state.blocked) = input.take()?;
                 state.is_format_4 = true;
+                continue;
+            }
+            if input.skip(FORMAT_5) {
+                state.sweep = input.take()?;
+                state.is_format_5 = true;
                 continue;
             }
 

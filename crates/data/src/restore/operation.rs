@@ -16,6 +16,8 @@ pub enum RestoreWrite {
     InquireFormat3 = 5,
     /// Like `InquireFormat3`, but for format 4.
     InquireFormat4 = 6,
+    /// Like `InquireFormat3`, but for format 5.
+    InquireFormat5 = 8,
     /// Claims a partition that contains no client keys, or only the keys of an unfinished restore.
     /// `index_offset` is at least the highest log index from which any id or version in the rows
     /// was derived.

@@ -38,7 +38,11 @@ fn push(partition: &mut Partition, now: u64, ttl_ms: Option<u64>) -> u64 {
 
 /// Leases messages and returns the number received.
 fn lease(partition: &mut Partition, now: u64, count: u32, visible_ms: u64) -> usize {
-    match queue(partition, now, QueueWrite::Lease { count, visible_ms: Some(visible_ms) }) {
+    match queue(
+        partition,
+        now,
+        QueueWrite::Lease { count, visible_ms: Some(visible_ms), taker: None },
+    ) {
         Reply::Array(messages) => messages.len(),
         other => panic!("{other:?}"),
     }

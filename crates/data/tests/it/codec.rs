@@ -152,7 +152,7 @@ fn anything_that_encodes_also_decodes_at_any_nesting_depth() {
 
 #[test]
 fn maximum_duration_is_not_decoded_as_none() {
-    let write = QueueWrite::Lease { count: 1, visible_ms: Some(u64::MAX) };
+    let write = QueueWrite::Lease { count: 1, visible_ms: Some(u64::MAX), taker: None };
     let write = Write::Queue { key: "jobs".into(), write };
     let decoded = Write::decode_all(Write::encode_all(&[write])).expect("decodable").remove(0);
     assert_eq!(decoded.check(), Err(Refusal::QueueSettingOutOfRange));

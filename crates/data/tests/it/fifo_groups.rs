@@ -47,7 +47,7 @@ fn ids(messages: &[QueueMessage]) -> Vec<u64> {
 impl Jobs {
     pub fn with(partition: Partition, settings: &[(QueueSetting, u64)]) -> Self {
         let mut jobs = Jobs { partition, now: 1_000, log: Vec::new() };
-        jobs.write(QueueWrite::Configure { settings: settings.to_vec() });
+        jobs.write(QueueWrite::Configure { settings: settings.to_vec(), schedule: None });
         jobs
     }
 
@@ -76,7 +76,7 @@ impl Jobs {
     }
 
     pub fn take(&mut self, count: u32, visible_ms: u64) -> Vec<QueueMessage> {
-        self.write(QueueWrite::Lease { count, visible_ms: Some(visible_ms) })
+        self.write(QueueWrite::Lease { count, visible_ms: Some(visible_ms), taker: None })
             .parse()
             .expect("its reply")
     }
@@ -230,7 +230,7 @@ fn steps() -> impl Strategy<Value = Vec<(u64, Step)>> {
         1 => (0..9_usize).prop_map(Step::Remove),
         1 => Just(Step::Write(REDRIVE)),
         1 => (0..40_u64)
-            .prop_map(move |length| Step::Write(QueueWrite::Configure { settings: limit(length) })),
+            .prop_map(move |length| Step::Write(QueueWrite::Configure { settings: limit(length), schedule: None })),
         1 => (1..4_u32).prop_map(Step::Sweep),
     ];
     prop::collection::vec((prop_oneof![4 => 0..5_u64, 1 => 0..200_u64], step), 1..120)
@@ -247,7 +247,7 @@ fn check_groups(jobs: &Jobs) -> BTreeMap<Bytes, BTreeSet<u64>> {
         message.payload.clone().filter(|payload| !payload.is_empty())
     };
     let grouped = lists.iter().flatten().filter_map(group_of).count();
-    assert_eq!(jobs.read(QueueRead::Grouped), Reply::Int(grouped as i64));
+    assert_eq!(jobs.read(QueueRead::Pinned), Reply::Int(grouped as i64));
     let active: Vec<_> = lists[..2].iter().flatten().filter_map(group_of).collect();
     assert_eq!(active.len(), active.iter().collect::<BTreeSet<_>>().len(), "{lists:?}");
 

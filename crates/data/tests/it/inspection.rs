@@ -145,11 +145,11 @@ fn dead_letters_are_counted_and_listed_by_reason_without_their_large_payloads() 
     let mut partition = Partition::default();
     let key = Bytes::from_static(b"jobs");
     let settings = vec![(QueueSetting::MaxDeliveries, 1)];
-    write_queue(&mut partition, &key, QueueWrite::Configure { settings });
+    write_queue(&mut partition, &key, QueueWrite::Configure { settings, schedule: None });
     let large = Bytes::from(vec![b'x'; 1 << 20]);
     push(&mut partition, &key, vec!["small".into(), large.clone(), "other".into()]);
     for reason in ["timeout", "timeout", "no photo"] {
-        let lease = QueueWrite::Lease { count: 1, visible_ms: None };
+        let lease = QueueWrite::Lease { count: 1, visible_ms: None, taker: None };
         let leased = items(&items(&write_queue(&mut partition, &key, lease))[0]);
         let Reply::Bytes(receipt) = &leased[1] else { panic!("{leased:?}") };
         let receipts = vec![str::from_utf8(receipt).unwrap().parse().unwrap()];

@@ -29,10 +29,10 @@ fn queue_without_messages_or_settings_does_not_exist() {
 
     partition.write(1, queue(push));
     assert_eq!(partition.records().len(), 1);
-    partition.write(1, queue(QueueWrite::Lease { count: 1, visible_ms: Some(0) }));
+    partition.write(1, queue(QueueWrite::Lease { count: 1, visible_ms: Some(0), taker: None }));
     assert_eq!(partition.records().len(), 0);
     let settings = vec![(QueueSetting::MaxLength, 5)];
-    partition.write(1, queue(QueueWrite::Configure { settings }));
+    partition.write(1, queue(QueueWrite::Configure { settings, schedule: None }));
     assert_eq!(partition.records().len(), 1);
 }
 
@@ -54,9 +54,10 @@ fn empty_queue_is_removed_once_its_last_deduplication_id_expires() {
     };
 
     partition.write(1, queue(push));
-    partition.write(2, queue(QueueWrite::Lease { count: 1, visible_ms: Some(0) }));
+    partition.write(2, queue(QueueWrite::Lease { count: 1, visible_ms: Some(0), taker: None }));
     assert_eq!(partition.records().len(), 1, "it knows the words");
-    partition.write(300_002, queue(QueueWrite::Lease { count: 1, visible_ms: Some(0) }));
+    partition
+        .write(300_002, queue(QueueWrite::Lease { count: 1, visible_ms: Some(0), taker: None }));
     assert_eq!(partition.records().len(), 0, "nothing is left to remember");
 }
 
@@ -74,7 +75,7 @@ fn a_shard_that_was_deleted_does_not_come_back() {
 
     assert_eq!(partition.write(1, queue(push())), Refusal::NoShard.into());
     let settings = vec![(QueueSetting::Shards, 2)];
-    partition.write(1, queue(QueueWrite::Configure { settings }));
+    partition.write(1, queue(QueueWrite::Configure { settings, schedule: None }));
     assert!(matches!(partition.write(1, queue(push())), Reply::Array(_)));
     assert_eq!(partition.write(1, queue(QueueWrite::Delete)), Reply::Int(1));
     assert_eq!(partition.write(1, queue(QueueWrite::Delete)), Reply::Int(0));
@@ -85,7 +86,8 @@ fn a_shard_that_was_deleted_does_not_come_back() {
 fn a_queue_does_not_leave_its_other_shards_behind() {
     let mut partition = Partition::default();
     let queue = |write| Write::Queue { key: "jobs".into(), write };
-    let spread = || QueueWrite::Configure { settings: vec![(QueueSetting::Shards, 2)] };
+    let spread =
+        || QueueWrite::Configure { settings: vec![(QueueSetting::Shards, 2)], schedule: None };
     let expire = || {
         let key = "jobs".into();
         let at = ExpireTime::In(5);
@@ -94,7 +96,7 @@ fn a_queue_does_not_leave_its_other_shards_behind() {
     };
 
     let settings = vec![(QueueSetting::MaxLength, 5)];
-    partition.write(1, queue(QueueWrite::Configure { settings }));
+    partition.write(1, queue(QueueWrite::Configure { settings, schedule: None }));
     assert_eq!(partition.write(1, expire()), Reply::Int(1));
     assert_eq!(partition.write(1, queue(spread())), Refusal::SpreadQueue.into());
     partition.write(1, Write::Persist { key: "jobs".into() });

@@ -112,7 +112,7 @@ fn work(is_empty_between: bool) {
         let done = before.map(|receipt| QueueWrite::Acknowledge { receipts: vec![receipt] });
         let next = [
             QueueWrite::Push { messages, priority: 5, delay_ms: 0, ttl_ms: None, to_shard: false },
-            QueueWrite::Lease { count: 1, visible_ms: Some(30_000) },
+            QueueWrite::Lease { count: 1, visible_ms: Some(30_000), taker: None },
         ];
         let round: Vec<_> = match is_empty_between {
             true => done.into_iter().chain(next).collect(),

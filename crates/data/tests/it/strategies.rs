@@ -213,8 +213,11 @@ fn queue_write() -> impl Strategy<Value = QueueWrite> {
                 QueueWrite::Push { messages, priority, delay_ms, ttl_ms, to_shard }
             }
         ),
-        (any::<u32>(), prop::option::of(ms()))
-            .prop_map(|(count, visible_ms)| QueueWrite::Lease { count, visible_ms }),
+        (any::<u32>(), prop::option::of(ms())).prop_map(|(count, visible_ms)| QueueWrite::Lease {
+            count,
+            visible_ms,
+            taker: None
+        }),
         receipts().prop_map(|receipts| QueueWrite::Acknowledge { receipts }),
         (receipts(), ms(), value()).prop_map(|(receipts, delay_ms, reason)| QueueWrite::Return {
             receipts,
@@ -230,7 +233,7 @@ fn queue_write() -> impl Strategy<Value = QueueWrite> {
         Just(QueueWrite::Purge),
         Just(QueueWrite::Delete),
         (prop::sample::select(QueueSetting::ALL.to_vec()), any::<u64>())
-            .prop_map(|setting| QueueWrite::Configure { settings: vec![setting] }),
+            .prop_map(|setting| QueueWrite::Configure { settings: vec![setting], schedule: None }),
     ]
 }
 

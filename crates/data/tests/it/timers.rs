@@ -84,7 +84,7 @@ fn queue_shrinks_to_a_lowered_limit() {
     // Move to a time that falls between two ticks of the timer index.
     jobs.now += 1;
     let settings = vec![(QueueSetting::MaxLength, 10), (QueueSetting::DropOldest, 1)];
-    jobs.write(QueueWrite::Configure { settings });
+    jobs.write(QueueWrite::Configure { settings, schedule: None });
     assert_eq!(jobs.lengths()[0], 1_500);
     assert_eq!((jobs.pass(0), jobs.lengths(), jobs.pass(100)), (2, [10, 0, 0, 0], 0));
 }
@@ -126,7 +126,7 @@ fn redrive_does_not_exceed_the_max_length_of_a_drop_oldest_queue() {
     jobs.take(5, 100);
     jobs.pass(100);
     let settings = vec![(QueueSetting::MaxLength, 2), (QueueSetting::DropOldest, 1)];
-    jobs.write(QueueWrite::Configure { settings });
+    jobs.write(QueueWrite::Configure { settings, schedule: None });
     assert_eq!(jobs.write(REDRIVE).into_array().unwrap()[0], Reply::Int(2));
     assert_eq!(jobs.lengths(), [2, 0, 0, 3]);
 }

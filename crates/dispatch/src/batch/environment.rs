@@ -6,6 +6,7 @@ use bytes::Bytes;
 use flin_commands::errors::NOAUTH;
 use flin_commands::redis::scripting::Scripting;
 use flin_commands::{Command, Environment, Flag, Messages, Mode, Scheduling};
+use flin_groups::routing::requests::Requests;
 use flin_resp::Value;
 use flin_storage::ids::{FeatureLevel, Timestamp};
 

@@ -20,6 +20,7 @@ pub fn refusal(refusal: Refusal) -> Status {
         | Refusal::NeedsUpgrade
         | Refusal::NeedsLevel5
         | Refusal::GroupsFixShards
+        | Refusal::FewerLeasesThanShards
         | Refusal::SequenceTooSmall => Code::FailedPrecondition,
         Refusal::Locked | Refusal::Restoring | Refusal::Standby | Refusal::Demoted => {
             Code::Unavailable

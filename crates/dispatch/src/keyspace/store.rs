@@ -6,7 +6,7 @@ use flin_commands::shards::Store;
 use flin_commands::shards::queues::Queues;
 use flin_commands::shards::topics::Topics;
 use flin_data::operation::{QueueRead, QueueSettings, Read, Refusal, Reply, Write};
-use flin_groups::routing::requests::Operations;
+use flin_groups::routing::requests::{Operations, Requests};
 use flin_storage::ids::{FeatureLevel, Timestamp};
 use tokio::time::timeout;
 

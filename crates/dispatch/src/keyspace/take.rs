@@ -6,13 +6,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use flin_commands::shards::Store;
-use flin_commands::shards::queues::{add_shard_to_receipts, pick_shard};
+use flin_commands::shards::queues::pick_shard;
 use flin_data::operation::{QueueWrite, Reply, WaitFor, queue_shard_key};
 use flin_groups::routing::requests::RequestError;
-use futures::future::FutureExt as _;
+use futures::future::{FutureExt as _, join_all};
 use tokio::time::{sleep, timeout};
 
-use super::reply::array;
 use super::{Deadline, Keyspace, OperationError, Result};
 
 /// How long each shard of a multi-shard queue is asked to wait per round. The time is short because
@@ -25,6 +24,10 @@ const MULTI_SHARD_WAIT: Duration = Duration::from_millis(500);
 const GRACE: Duration = Duration::from_millis(100);
 /// The extra time in the last round, after which no other shard is queried.
 pub(super) const LAST_GRACE: Duration = Duration::from_secs(1);
+
+/// How long a retry waits for a shard to report the leases of an earlier attempt. The time is long
+/// enough for an election, and shorter than the time for which the client packages wait.
+const RECOVERY_WAIT: Duration = Duration::from_secs(2);
 
 /// The pause after a failed attempt to find a message.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -49,10 +52,12 @@ impl Keyspace<'_> {
                 return Ok(Reply::Array(Vec::new()));
             }
             // With a single shard, one request is enough: the leader finds a message and leases it.
-            let taken = array(queues.write_shard(queue, 0, lease.clone()).await?)?;
+            let taken = queues.lease_from(queue, 0, &lease).await?;
             if !taken.is_empty() || deadline.has_passed() {
                 return Ok(Reply::Array(taken));
             }
+        } else if let Some(recovered) = self.recover(queue, shards, &lease).await {
+            return Ok(Reply::Array(recovered));
         }
 
         // A busy queue has messages in every shard. Each request starts with a different shard, so
@@ -74,9 +79,8 @@ impl Keyspace<'_> {
 
             match found {
                 Ok(Some(shard)) => {
-                    let mut taken = array(queues.write_shard(queue, shard, lease.clone()).await?)?;
+                    let taken = queues.lease_from(queue, shard, &lease).await?;
                     if !taken.is_empty() {
-                        add_shard_to_receipts(&mut taken, shard);
                         return Ok(Reply::Array(taken));
                     }
                     // Another client took the message first, or there was no message after all.
@@ -98,6 +102,24 @@ impl Keyspace<'_> {
             let slice_max = if shards > 1 { MULTI_SHARD_WAIT } else { Duration::MAX };
             (among, slice) = (0..shards, deadline.next_slice().min(slice_max));
         }
+    }
+
+    /// If `lease` is a retry, returns the messages that an earlier attempt leased from any shard.
+    /// The shards that have ready messages need not include that shard.
+    async fn recover(&self, queue: &Bytes, shards: u32, lease: &QueueWrite) -> Option<Vec<Reply>> {
+        let QueueWrite::Lease { visible_ms, taker: Some(taker), .. } = lease else { return None };
+        if !taker.is_retry {
+            return None;
+        }
+
+        let queues = self.queues();
+        let repeat =
+            QueueWrite::Lease { count: 0, visible_ms: *visible_ms, taker: Some(taker.clone()) };
+        let ask = |shard| timeout(RECOVERY_WAIT, queues.lease_from(queue, shard, &repeat));
+
+        // An unreachable shard must not block the other shards. Its leases simply expire.
+        let replies = join_all((0..shards).map(ask)).await;
+        replies.into_iter().flatten().flatten().find(|messages| !messages.is_empty())
     }
 
     /// Returns the first shard in `among` that has a message within `time`. A shard that does not

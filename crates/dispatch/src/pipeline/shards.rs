@@ -58,6 +58,9 @@ impl Pipeline {
                     _,
                     TopicAction::Publish { .. } | TopicAction::PublishBatch { .. },
                 ) => true,
+                Procedure::Queue(_, QueueAction::Write(QueueWrite::Add { jobs, .. })) => {
+                    jobs.len() == 1
+                }
                 Procedure::Queue(_, QueueAction::Settle(writes)) => writes.len() == 1,
                 _ => false,
             }
@@ -157,6 +160,9 @@ async fn choose(
         // message determines the shard.
         Procedure::Queue(_, QueueAction::Write(QueueWrite::Push { messages, .. })) => {
             Some(messages[0].shard(shards).unwrap_or_else(|| pick_shard(shards)))
+        }
+        Procedure::Queue(_, QueueAction::Write(QueueWrite::Add { jobs, .. })) => {
+            Some(jobs[0].shard(shards).unwrap_or_else(|| pick_shard(shards)))
         }
         Procedure::Topic(topic, TopicAction::Publish { key, producer, .. }) => {
             let turn = if key.is_empty() { next_turn(topic, producer.as_ref()) } else { 0 };

@@ -86,7 +86,7 @@ impl EmbeddedDir {
         match self.formats()? {
             // Sync anyway, because an earlier process may have been killed before the identity file
             // was durable.
-            [FORMAT, marked] if marked >= rows => {
+            [format, marked] if format >= FORMAT && marked >= rows => {
                 sync_dir(&self.path).map_err(io_error("sync", &self.path))
             }
             [_, marked] => write_identity(&self.path, marked.max(rows)),
@@ -111,6 +111,8 @@ impl EmbeddedDir {
 }
 
 fn write_identity(path: &Path, rows: FeatureLevel) -> Result<()> {
-    let text = format!("{TITLE}\nformat = {FORMAT}\n{EMBEDDED_LINE}\n{ROW_FORMAT_PREFIX}{rows}\n");
+    // An older version must not open rows that it cannot read.
+    let format = FORMAT.max(rows);
+    let text = format!("{TITLE}\nformat = {format}\n{EMBEDDED_LINE}\n{ROW_FORMAT_PREFIX}{rows}\n");
     write_atomically(path, IDENTITY, &text, "write the identity in")
 }

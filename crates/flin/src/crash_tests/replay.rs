@@ -58,7 +58,10 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         4 => Write::Flush,
         5 => Write::Queue {
             key,
-            write: QueueWrite::Configure { settings: vec![(QueueSetting::Shards, 2)] },
+            write: QueueWrite::Configure {
+                settings: vec![(QueueSetting::Shards, 2)],
+                schedule: None,
+            },
         },
         _ => {
             let entries =

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use flin_data::operation::{Refusal, Reply, Write};
+use flin_data::operation::{Refusal, Reply, Write, check_level};
 use flin_data::partitioner::{KeyFamilies, Partitioner};
 use flin_data::restore::{RestoreWrite, Row};
 use flin_data::standby::{Role, StandbyPhase, StandbyStatus, StandbyWrite};
@@ -146,10 +146,11 @@ impl BackupService {
         let required = match &write {
             RestoreWrite::Standby(step) => step.feature_level(),
             RestoreWrite::InquireFormat4 => FeatureLevel::FOURTH,
+            RestoreWrite::InquireFormat5 => FeatureLevel::FIFTH,
             _ => FeatureLevel::FIRST,
         };
-        if !cluster.allows(required) {
-            return Ok(vec![Refusal::NeedsUpgrade.into()]);
+        if let Err(refusal) = check_level(cluster.feature_level, required) {
+            return Ok(vec![refusal.into()]);
         }
 
         let shares = match only {

@@ -75,7 +75,7 @@ impl QueueWorker {
                 (QueueSetting::MaxDeliveries, u64::from(DELIVERIES_MAX)),
                 (QueueSetting::DeduplicationMs, QUEUE_MS_MAX),
             ];
-            let write = QueueWrite::Configure { settings };
+            let write = QueueWrite::Configure { settings, schedule: None };
             self.client.write_until_ok(&Bytes::from(queue), &queue_write(queue, write)).await;
         }
     }
@@ -194,7 +194,10 @@ impl QueueWorker {
 
     async fn lease(&mut self, queue: &str, count: u32, lease_ms: u64) -> Vec<Leased> {
         let from = self.client.time.now_us();
-        let write = queue_write(queue, QueueWrite::Lease { count, visible_ms: Some(lease_ms) });
+        let write = queue_write(
+            queue,
+            QueueWrite::Lease { count, visible_ms: Some(lease_ms), taker: None },
+        );
         let key = Bytes::copy_from_slice(queue.as_bytes());
         let taken = match self.client.request(&key, Request::Write(write)).await {
             RequestOutcome::Ok(taken) => messages(taken),

@@ -184,6 +184,7 @@ impl Config {
             shards: self.shards,
             retry_delay_ms: self.retry_delay_ms,
             retry_delay_max_ms: self.retry_delay_max_ms,
+            ..QueueSettings::default()
         };
         (settings != QueueSettings::default()).then_some(settings)
     }
@@ -238,7 +239,7 @@ pub(crate) async fn run(connection: &Connection, format: Format, task: Task) -> 
         }
         Task::Push(push) => push.run(connection, format).await,
         Task::Take { selection: Selection { queue, count }, visible_ms, wait_ms } => {
-            let request = TakeRequest { queue: queue.0, count, visible_ms, wait_ms };
+            let request = TakeRequest { queue: queue.0, count, visible_ms, wait_ms, taker: None };
             let messages = connection.answer(queues.take(request).await)?.messages;
             print(&rows(messages), format)
         }

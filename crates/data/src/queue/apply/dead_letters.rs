@@ -1,21 +1,77 @@
-//! Redrives and removes dead letters.
+//! Creates, redrives, removes and expires dead letters.
 
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
 use super::Queue;
-use crate::collection::Elements;
+use crate::collection::{Elements, map_range};
+use crate::queue::inspection::MessageState;
 use crate::queue::layout::{
-    DEAD_LETTER_SCAN_LIMIT, Status, Timer, dead, id_of, load_status, reason_contains, timer,
+    DEAD_LETTER_SCAN_LIMIT, Naming, Status, Timer, dead, id_of, load_status, reason_contains, timer,
 };
 use crate::queue::operation::MESSAGES_MAX;
 use crate::queue::results::Redriven;
 use crate::queue::settings::QueueSetting;
+use crate::queue::state::DeadLetterSweep;
 use crate::reply::Reply;
+use crate::timers::record::at_once;
 use flin_storage::engine::Result;
 
+/// The number of searches for expired dead letters per retention period.
+const SWEEPS_PER_RETENTION: u64 = 10;
+/// The minimum time between two such searches.
+const SWEEP_INTERVAL_MS_MIN: u64 = 1_000;
+
 impl Queue<'_> {
+    /// Turns a message whose lease has ended into a dead letter.
+    pub(super) fn make_dead(&mut self, id: u64, old: Status, reason: &[u8]) -> Result<()> {
+        let until = if self.state.is_format_5 { self.now } else { old.until };
+        self.vacate(old);
+        self.state.dead += 1;
+        self.set_status(id, Some(old), Status { state: MessageState::Dead, until, ..old });
+        self.elements.insert_new(dead(id), Bytes::copy_from_slice(reason));
+        Ok(())
+    }
+
+    /// Removes the dead letters that have outlived the queue's current retention setting.
+    ///
+    /// Dead letters are ordered by id and not by age, so each pass examines all of them, in steps
+    /// that fit the budget. A timer per dead letter would be cheaper, but would ignore later
+    /// changes to the setting.
+    pub(super) fn expire_dead_letters(&mut self) -> Result<()> {
+        let retention_ms = self.setting(QueueSetting::DeadRetentionMs);
+        if retention_ms == 0 || self.state.dead == 0 {
+            self.state.sweep = DeadLetterSweep::default();
+            return Ok(());
+        }
+
+        if self.state.sweep.due <= self.now {
+            let range = (&dead(self.state.sweep.from)[..], Some(&b"E"[..]));
+            let mut ids = map_range(&self.elements, range, self.budget + 1, |key, _| id_of(key))?;
+            let unexamined = if ids.len() > self.budget { ids.pop() } else { None };
+            self.budget -= ids.len();
+
+            for id in ids {
+                let status = load_status(&self.elements, id)?;
+                if status
+                    .is_some_and(|status| status.until.saturating_add(retention_ms) <= self.now)
+                {
+                    self.remove_dead(id)?;
+                }
+            }
+
+            let interval_ms = (retention_ms / SWEEPS_PER_RETENTION).max(SWEEP_INTERVAL_MS_MIN);
+            self.state.sweep = match unexamined {
+                Some(from) => DeadLetterSweep { due: at_once(self.now), from },
+                None => DeadLetterSweep { due: self.now.saturating_add(interval_ms), from: 0 },
+            };
+        }
+
+        self.state.next_timer = self.state.next_timer.min(self.state.sweep.due);
+        Ok(())
+    }
+
     pub(super) fn redrive(&mut self, count: u32, after: u64, reason_part: &[u8]) -> Result<Reply> {
         let mut found = Vec::new();
         let count = u64::from(count.min(MESSAGES_MAX)).min(self.room());
@@ -77,6 +133,10 @@ impl Queue<'_> {
             return self.make_ready(id, new);
         }
 
+        if old.job.naming == Naming::Unique {
+            self.reclaim_unique_id(id)?;
+        }
+
         let expires = self.renewed_expiry(old);
         if old.expires > 0 {
             self.elements.remove(timer(old.expires, &Timer::Expire(id)))?;
@@ -90,7 +150,7 @@ impl Queue<'_> {
     /// Returns the new expiry time of a redriven message. The expiry is renewed because fixing the
     /// cause of the failure often takes longer than the message's time to live.
     fn renewed_expiry(&self, old: Status) -> u64 {
-        match self.state.settings.get(QueueSetting::RetentionMs) {
+        match self.setting(QueueSetting::RetentionMs) {
             _ if old.expires == 0 => 0,
             0 if old.has_expired(self.now) => 0,
             retention_ms => old.expires.max(self.now.saturating_add(retention_ms)),

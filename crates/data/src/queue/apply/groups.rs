@@ -87,7 +87,7 @@ impl Queue<'_> {
             MessageState::Delayed => self.begin_wait(id, state, new.until),
             _ => self.add_ready(new.rank(), id),
         }
-        self.unblocked += usize::from(old.is_some_and(|old| old.state == MessageState::Blocked));
+        self.wakeups += usize::from(old.is_some_and(|old| old.state == MessageState::Blocked));
         self.set_status(id, old, Status { state, ..new });
     }
 

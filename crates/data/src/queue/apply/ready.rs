@@ -81,7 +81,7 @@ impl Queue<'_> {
     /// Drops the oldest ready message with the lowest priority, if the queue is configured to do
     /// so. Returns whether a message was dropped to free up capacity.
     pub(super) fn drop_oldest(&mut self) -> Result<bool> {
-        if self.state.settings.get(QueueSetting::DropOldest) == 0 {
+        if self.setting(QueueSetting::DropOldest) == 0 {
             return Ok(false);
         }
 

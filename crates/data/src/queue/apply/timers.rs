@@ -1,5 +1,5 @@
-//! Manages a queue's timers, which end delays and leases, expire messages, and forget deduplication
-//! ids.
+//! Manages a queue's timers, which end delays and leases, expire messages, forget deduplication
+//! ids, and push scheduled messages.
 //!
 //! A write may have an earlier timestamp than the previous write, because an optimistic transaction
 //! uses its coordinator's clock, and a backup may be restored on hosts whose clocks are behind. The
@@ -10,14 +10,15 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 
 use super::Queue;
+use crate::apply::unique_ids::UniqueIds;
 use crate::collection::Elements;
 use crate::queue::inspection::MessageState;
-use crate::queue::layout::{Timer, deduplication, load_status, parse_timer, timer};
+use crate::queue::layout::{Timer, deduplication, load_holder, load_status, parse_timer, timer};
 use flin_storage::engine::Result;
 
 impl Queue<'_> {
     /// Fires as many of the due timers as the budget allows.
-    pub(super) fn fire_timers(&mut self) -> Result<()> {
+    pub(super) fn fire_timers(&mut self, ids: &mut UniqueIds<'_>) -> Result<()> {
         if self.now < self.state.next_timer {
             return Ok(());
         }
@@ -48,6 +49,8 @@ impl Queue<'_> {
                 Timer::EndWait(id) => self.end_wait(id)?,
                 Timer::Expire(id) => self.expire(id)?,
                 Timer::Forget(id) => self.forget_deduplication(&id)?,
+                Timer::Discard(element) => self.discard(element)?,
+                Timer::Tick => self.tick(ids)?,
             }
         }
         self.activate_successors()
@@ -61,10 +64,7 @@ impl Queue<'_> {
                 self.state.delayed = self.state.delayed.saturating_sub(1);
                 self.make_ready(id, status)?;
             }
-            MessageState::Leased => {
-                self.state.leased = self.state.leased.saturating_sub(1);
-                self.return_message(id, status, 0, b"its lease ended")?;
-            }
+            MessageState::Leased => self.expire_lease(id, status)?,
             MessageState::Ready | MessageState::Dead | MessageState::Blocked => {}
         }
         Ok(())
@@ -80,7 +80,7 @@ impl Queue<'_> {
 
     /// Forgets a deduplication id, unless it has since been reused.
     fn forget_deduplication(&mut self, id: &Bytes) -> Result<()> {
-        if self.find_duplicate(id)?.is_none() {
+        if load_holder(&self.elements, id)?.is_none_or(|holder| holder.until <= self.now) {
             self.elements.remove(deduplication(id))?;
         }
         Ok(())

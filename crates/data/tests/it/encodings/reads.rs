@@ -116,7 +116,7 @@ fn queue_read_encoding_is_stable() {
     pin(Dead { count: 300 }, "0f016b02ac02");
     pin(Lengths, "0f016b03");
     pin(Settings, "0f016b04");
-    pin(Grouped, "0f016b06");
+    pin(Pinned, "0f016b06");
     pin(Existing { ids: vec![300] }, "0f016b0701ac02");
     pin(list(MessageState::Ready), "0f016b050100ac0205070161");
     pin(list(MessageState::Delayed), "0f016b050101ac0205070161");

@@ -140,8 +140,8 @@ fn queue_write_encoding_is_stable() {
         Push { messages: vec![], priority: 3, delay_ms: 4, ttl_ms: None, to_shard: true },
         "11016b0900030400",
     );
-    pin(Lease { count: 300, visible_ms: Some(0) }, "11016b02ac0201");
-    pin(Lease { count: 300, visible_ms: None }, "11016b02ac0200");
+    pin(Lease { count: 300, visible_ms: Some(0), taker: None }, "11016b02ac0201");
+    pin(Lease { count: 300, visible_ms: None, taker: None }, "11016b02ac0200");
     pin(Acknowledge { receipts: receipts() }, "11016b0301ac0205");
     pin(Return { receipts: receipts(), delay_ms: 7, reason: a() }, "11016b0401ac0205070161");
     pin(Extend { receipts: receipts(), visible_ms: 7 }, "11016b0501ac020507");
@@ -158,7 +158,7 @@ fn queue_write_encoding_is_stable() {
     pin(Purge, "11016b07");
     pin(Delete, "11016b0a");
     pin(
-        Configure { settings: QueueSetting::ALL.into_iter().zip(16..).collect() },
+        Configure { settings: QueueSetting::ALL.into_iter().zip(16..25).collect(), schedule: None },
         "11016b0809001001110212031304140515061607170818",
     );
 }

@@ -10,6 +10,7 @@ use flin_data::operation::{
     Inspection, Message, MessagePosition, MessageState, QueueRead, QueueSetting, QueueSettings,
     QueueWrite, Read, Receipt, Refusal, Reply, WaitFor, Write,
 };
+use flin_storage::ids::FeatureLevel;
 use proptest::prelude::*;
 
 use self::model::{Model, Place, message_reply};
@@ -38,7 +39,9 @@ fn message() -> impl Strategy<Value = Message> {
 }
 
 fn settings() -> impl Strategy<Value = (QueueSetting, u64)> {
-    let older = QueueSetting::ALL.into_iter().filter(|setting| !setting.requires_level_4());
+    let older = QueueSetting::ALL
+        .into_iter()
+        .filter(|setting| setting.required_level() < FeatureLevel::FOURTH);
     let setting = prop::sample::select(older.into_iter().collect::<Vec<_>>());
     (setting, 0..4_u64).prop_map(|(setting, value)| match setting {
         QueueSetting::VisibilityMs | QueueSetting::DeduplicationMs => (setting, value * 10 + 1),
@@ -65,13 +68,13 @@ fn step() -> impl Strategy<Value = Step> {
                 QueueWrite::Push { messages, priority, delay_ms, ttl_ms, to_shard: false }
             }),
         8 => (0..4_u32, prop::option::of(0..15_u64))
-            .prop_map(|(count, visible_ms)| QueueWrite::Lease { count, visible_ms }),
+            .prop_map(|(count, visible_ms)| QueueWrite::Lease { count, visible_ms, taker: None }),
         1 => (0..4_u32, 0..40_u64, prop::sample::select(vec!["", "no", "lease", "tired"]))
             .prop_map(
                 |(count, after, reason)| QueueWrite::Redrive { count, after, reason: reason.into() }
             ),
         1 => prop::collection::vec(settings(), 1..3)
-            .prop_map(|settings| QueueWrite::Configure { settings }),
+            .prop_map(|settings| QueueWrite::Configure { settings, schedule: None }),
     ];
     prop_oneof![
         20 => plain.prop_map(Step::Plain),

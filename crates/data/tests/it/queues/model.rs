@@ -118,7 +118,7 @@ impl Model {
                 }
                 Reply::Array(replies)
             }
-            QueueWrite::Lease { count, visible_ms } => {
+            QueueWrite::Lease { count, visible_ms, taker: None } => {
                 let default = self.setting(QueueSetting::VisibilityMs);
                 let visible_ms = visible_ms.unwrap_or(default);
                 let mut next = self.ready();
@@ -202,7 +202,7 @@ impl Model {
                 (self.messages, self.known, self.settings) = Default::default();
                 Reply::Int(i64::from(existed || is_set))
             }
-            QueueWrite::Configure { settings } => {
+            QueueWrite::Configure { settings, schedule: None } => {
                 let shards = self.setting(QueueSetting::Shards);
                 let is_fewer = |(setting, value): &(_, u64)| {
                     *setting == QueueSetting::Shards && *value < shards
@@ -213,6 +213,7 @@ impl Model {
                 self.settings.extend(settings.iter().copied());
                 Reply::Ok
             }
+            _ => unreachable!("the model has no writes of feature level 5"),
         }
     }
 

@@ -64,6 +64,12 @@ fn recording_of_level_2_has_every_write_of_that_level() {
         "QueueWrite::Remove",
         "RestoreWrite::InquireFormat4",
         "RestoreWrite::Standby",
+        // Added in level 5.
+        "QueueWrite::Add",
+        "QueueWrite::Cancel",
+        "QueueWrite::Postpone",
+        "QueueWrite::Reject",
+        "RestoreWrite::InquireFormat5",
     ]);
 }
 
@@ -87,6 +93,12 @@ fn recordings_have_every_write_of_level_3() {
         "QueueWrite::Remove",
         "RestoreWrite::InquireFormat4",
         "RestoreWrite::Standby",
+        // Added in level 5.
+        "QueueWrite::Add",
+        "QueueWrite::Cancel",
+        "QueueWrite::Postpone",
+        "QueueWrite::Reject",
+        "RestoreWrite::InquireFormat5",
     ]);
 }
 
@@ -163,7 +175,7 @@ impl Coverage {
             },
             Write::Queue { write, .. } => note! { self, write, QueueWrite:
                 Push Lease Acknowledge Return Extend Redrive RedriveOne RemoveDead Remove Purge
-                Delete Configure
+                Delete Configure Add Cancel Postpone Reject
             },
             Write::Stream { write, .. } => self.add_stream_write(write),
             Write::Topic { write, .. } => self.add_topic_write(write),
@@ -171,7 +183,7 @@ impl Coverage {
                 Lock Unlock Stage Prepare PrepareFlush Inquire Finish Forget
             },
             Write::Restore { write, .. } => note! { self, write, RestoreWrite:
-                Inquire InquireFormat3 InquireFormat4 Begin Rows Finish Standby
+                Inquire InquireFormat3 InquireFormat4 InquireFormat5 Begin Rows Finish Standby
             },
             Write::Database(write) => note! { self, write, DatabaseWrite:
                 Flush Remove CountBytes Evict ResetTime

@@ -1,17 +1,21 @@
 //! Queue commands. Their names have the prefix `Q.`, in the style of Redis module commands.
 
+mod config;
+mod jobs;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
 use flin_data::operation::{
-    Kind, Message, PRIORITY_MAX, QUEUE_MS_MAX, QUEUE_SHARDS_MAX, QueueRead, QueueSetting,
-    QueueSettings, QueueWrite, Receipt, Refusal, Reply, Write,
+    Kind, QUEUE_MS_MAX, QUEUE_SHARDS_MAX, QueueRead, QueueWrite, Receipt, Refusal, Taker, Write,
 };
 use flin_resp::Value;
 
+use self::config::q_config;
+use self::jobs::{q_add, q_cancel, q_find, q_push};
 use super::databases::list_names;
-use crate::arguments::{NON_NEGATIVE, parse_in_range, parse_named_count, setting_position};
+use crate::arguments::{NON_NEGATIVE, parse_in_range, parse_named_count};
 use crate::errors::{self, SYNTAX};
 use crate::procedure::QueueAction;
 use crate::reply::{fields, first, to_resp};
@@ -27,6 +31,24 @@ pub(super) const COMMANDS: &[Command] = {
             .docs(
                 "key receipt [receipt ...]",
                 "Removes messages that have been processed. Returns the number of valid receipts.",
+            ),
+        command("q.add", -4, &[Write, DenyOom], Queue)
+            .handler(q_add)
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs(
+                "key <[ID words [UNIQUE|REPLACE]] [TOKEN words] [GROUP name] [PRIORITY 0-9] [DELAY \
+                 ms] [TTL ms] [TIMEOUT ms] [HEADER name value ...] PAYLOAD payload> ...",
+                "Adds up to 1,000 messages, each with its own options. For each message, returns \
+                 its id and whether it was `added`, was a `duplicate` or `replaced` another one. \
+                 If only some messages are rejected, the reply contains their errors instead.",
+            ),
+        command("q.cancel", 3, &[Write], Queue)
+            .handler(q_cancel)
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs(
+                "key words",
+                "Removes the message that was pushed with this `ID`, and returns 1, or 0 if there \
+                 is none. A leased message can no longer be extended, and is not retried.",
             ),
         command("q.config", -2, &[Write, Fast], Queue)
             .handler(q_config)
@@ -57,6 +79,10 @@ pub(super) const COMMANDS: &[Command] = {
                 "Sets leases to expire the given number of milliseconds from now. Returns the \
                  number of valid receipts.",
             ),
+        command("q.find", 3, &[ReadOnly], Queue)
+            .handler(q_find)
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key words", "Describes the message that was pushed with this `ID`, if any."),
         command("q.len", 2, &[ReadOnly, Fast], Queue)
             .handler(q_len)
             .key_spec(ONE_KEY, Scope::Key)
@@ -77,9 +103,11 @@ pub(super) const COMMANDS: &[Command] = {
             .handler(q_nack)
             .key_spec(ONE_KEY, Scope::Key)
             .docs(
-                "key <receipt | [DELAY ms] [REASON words] RECEIPTS receipt [receipt ...]>",
+                "key <receipt | [DELAY ms | POSTPONE ms | DEAD] [REASON words] RECEIPTS receipt \
+                 [receipt ...]>",
                 "Releases leased messages back to the queue so that they can be taken again. \
-                 Returns the number of valid receipts.",
+                 `POSTPONE` does not use up an attempt, and `DEAD` makes them dead letters. Returns \
+                 the number of valid receipts.",
             ),
         command("q.peek", -2, &[ReadOnly, Fast], Queue)
             .handler(q_peek)
@@ -133,57 +161,13 @@ pub(super) const COMMANDS: &[Command] = {
             .handler(|tx, args| take(tx, args, None))
             .key_spec(ONE_KEY, Scope::Key)
             .docs(
-                "key [COUNT count] [VISIBLE ms] [WAIT ms]",
+                "key [COUNT count] [VISIBLE ms] [WAIT ms] [ONCE worker sequence [RETRY]]",
                 "Leases messages. Returns the id, receipt, payload, delivery count and headers of \
-                 each message.",
+                 each message. `ONCE` makes the command safe to retry, and adds the lease duration \
+                 and the remaining time limit to each message.",
             ),
     ]
 };
-
-fn q_push(tx: &mut Tx, args: &mut Args) -> Result {
-    let key = args.parse()?;
-    let has_options = args.rest().len() > 1;
-    let mut delay_ms = 0;
-    let mut ttl_ms = None;
-    let mut priority = 0;
-    let mut deduplication = None;
-    let mut group = None;
-    let mut headers = Vec::new();
-    while has_options && !args.flag("values") {
-        match args.option().ok_or(SYNTAX)?.as_str() {
-            "DELAY" => delay_ms = milliseconds("DELAY", args.value()?)?,
-            "TTL" => ttl_ms = Some(milliseconds("TTL", args.value()?)?),
-            "PRIORITY" => {
-                let number =
-                    parse_in_range("PRIORITY", "", args.value()?, 0..=PRIORITY_MAX.into())?;
-                priority = u8::try_from(number).unwrap_or(PRIORITY_MAX);
-            }
-            "ID" => deduplication = Some(args.parse::<Bytes>()?),
-            "GROUP" => group = Some(args.parse::<Bytes>()?),
-            "HEADER" => headers.extend([args.parse::<Bytes>()?, args.parse()?]),
-            _ => return Ok(SYNTAX),
-        }
-    }
-
-    if args.rest().is_empty() {
-        return Ok(SYNTAX);
-    }
-    if deduplication.is_some() && args.rest().len() > 1 {
-        return Ok(errors::static_error(
-            "ERR syntax error: ID names one message, so VALUES takes one payload",
-        ));
-    }
-
-    let message = |payload: &Bytes| Message {
-        payload: payload.clone(),
-        headers: headers.clone(),
-        deduplication: deduplication.clone(),
-        group: group.clone(),
-    };
-    let messages = args.rest().iter().map(message).collect();
-    let push = QueueWrite::Push { messages, priority, delay_ms, ttl_ms, to_shard: false };
-    on_queue(tx, key, QueueAction::Write(push)).map(if has_options { to_resp } else { first })
-}
 
 /// Implements `Q.TAKE` and `Q.POP`. `Q.POP` passes a `visible_ms` of 0, which acknowledges the
 /// messages immediately.
@@ -192,6 +176,7 @@ fn take(tx: &mut Tx, args: &mut Args, mut visible_ms: Option<u64>) -> Result {
     let acknowledges = visible_ms.is_some();
     let mut count = 1;
     let mut wait = Duration::ZERO;
+    let mut taker = None;
     while let Some(name) = args.option() {
         match name.as_str() {
             "COUNT" => count = message_count(args)?,
@@ -199,12 +184,18 @@ fn take(tx: &mut Tx, args: &mut Args, mut visible_ms: Option<u64>) -> Result {
                 visible_ms = Some(milliseconds("VISIBLE", args.value()?)?).filter(|ms| *ms > 0);
             }
             "WAIT" => wait = Duration::from_millis(milliseconds("WAIT", args.value()?)?),
+            "ONCE" if !acknowledges => {
+                let name = args.parse()?;
+                let sequence = parse_in_range("the sequence", "", args.value()?, NON_NEGATIVE)?;
+                taker = Some(Taker { name, sequence, is_retry: args.flag("retry") });
+            }
             _ => return Ok(SYNTAX),
         }
     }
 
     let wait = if count > 0 { wait } else { Duration::ZERO };
-    on_queue(tx, key, QueueAction::Take(QueueWrite::Lease { count, visible_ms }, wait)).map(to_resp)
+    let lease = QueueWrite::Lease { count, visible_ms, taker };
+    on_queue(tx, key, QueueAction::Take(lease, wait)).map(to_resp)
 }
 
 fn q_ack(tx: &mut Tx, args: &mut Args) -> Result {
@@ -220,18 +211,34 @@ fn q_extend(tx: &mut Tx, args: &mut Args) -> Result {
 fn q_nack(tx: &mut Tx, args: &mut Args) -> Result {
     let key = args.parse()?;
     let has_options = args.rest().len() > 1;
-    let mut delay_ms = 0;
+    let mut delay_ms = None;
+    let mut postpone_ms = None;
+    let mut is_dead = false;
     let mut reason = Bytes::new();
     while has_options && !args.flag("receipts") {
         match args.option().ok_or(SYNTAX)?.as_str() {
-            "DELAY" => delay_ms = milliseconds("DELAY", args.value()?)?,
+            "DELAY" => delay_ms = Some(milliseconds("DELAY", args.value()?)?),
+            "POSTPONE" => postpone_ms = Some(milliseconds("POSTPONE", args.value()?)?),
+            "DEAD" => is_dead = true,
             "REASON" => reason = args.parse()?,
             _ => return Ok(SYNTAX),
         }
     }
+    if [delay_ms.is_some(), postpone_ms.is_some(), is_dead].iter().filter(|is_set| **is_set).count()
+        > 1
+    {
+        return Ok(errors::static_error(
+            "ERR syntax error: use only one of DELAY, POSTPONE and DEAD",
+        ));
+    }
 
-    let write = |receipts| QueueWrite::Return { receipts, delay_ms, reason: reason.clone() };
-    settle(tx, key, args, write)
+    settle(tx, key, args, |receipts| match postpone_ms {
+        Some(delay_ms) => QueueWrite::Postpone { receipts, delay_ms },
+        None if is_dead => QueueWrite::Reject { receipts, reason: reason.clone() },
+        None => {
+            QueueWrite::Return { receipts, delay_ms: delay_ms.unwrap_or(0), reason: reason.clone() }
+        }
+    })
 }
 
 /// Acknowledges, extends or releases leased messages on the shards that their receipts name.
@@ -252,25 +259,6 @@ fn settle(
         return tx.write(Write::Queue { key, write }).map(to_resp);
     }
     on_queue(tx, key, QueueAction::Settle(writes)).map(to_resp)
-}
-
-fn q_config(tx: &mut Tx, args: &mut Args) -> Result {
-    let key = args.parse()?;
-    let names = QueueSetting::ALL.map(QueueSetting::as_str);
-    if args.rest().is_empty() {
-        let settings = on_queue(tx, key, QueueAction::Read(QueueRead::Settings))?;
-        let all = settings.parse::<QueueSettings>()?.all();
-        return Ok(fields(Reply::Array(all.map(|(_, value)| Reply::of(value)).into()), &names));
-    }
-
-    let (pairs, []) = args.rest().as_chunks::<2>() else { return Ok(SYNTAX) };
-    let setting = |[name, value]: &[Bytes; 2]| {
-        let setting = QueueSetting::ALL[setting_position(name, &names)?];
-        let (unit, allowed) = setting.unit_and_range();
-        Ok((setting, parse_in_range(setting.as_str(), unit, value, allowed)?))
-    };
-    let settings = pairs.iter().map(setting).collect::<Result<_, Value>>()?;
-    on_queue(tx, key, QueueAction::Write(QueueWrite::Configure { settings })).map(to_resp)
 }
 
 fn q_dead(tx: &mut Tx, args: &mut Args) -> Result {

@@ -4,18 +4,23 @@
 //! The first shard of the queue `jobs` is the key `jobs` itself, which also stores the number of
 //! shards. The other shards are queues in their own right: `jobs[1]`, `jobs[2]` and so on. A node
 //! that does not know about them yet uses only the first shard, which is slow but still correct, so
-//! nodes may cache the shard count for a while. Only messages in FIFO groups must go to a specific
-//! shard, and every other shard rejects them.
+//! nodes may cache the shard count for a while. Only messages in FIFO groups, and jobs with an id
+//! or a token, must go to a specific shard. Every other shard rejects them.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::mem;
+mod configure;
+mod lease;
+mod push;
+
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use flin_data::operation::{
-    MESSAGES_MAX, Message, QueueLengths, QueueMessage, QueueRead, QueueSetting, QueueSettings,
-    QueueWrite, RUN_REPLY_BYTES, Read, Redriven, Refusal, Reply, TtlUnit, Write, queue_shard_key,
+    Job, MESSAGES_MAX, Message, MessageDescription, MessageState, QueueLengths, QueueRead,
+    QueueSettings, QueueWrite, RUN_REPLY_BYTES, Read, Redriven, Refusal, Reply, Write, check_level,
+    queue_shard_key,
 };
+use flin_storage::ids::FeatureLevel;
 use futures::future::{join_all, try_join_all};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -68,6 +73,7 @@ impl<S: Store> Queues<S> {
         shard: u32,
         write: QueueWrite,
     ) -> Result<Reply, S::Error> {
+        check_level(self.store.feature_level(), write.required_level())?;
         self.store.write(Write::Queue { key: queue_shard_key(queue, shard), write }).await
     }
 
@@ -93,7 +99,9 @@ impl<S: Store> Queues<S> {
     /// shard.
     pub async fn write(&self, queue: &Bytes, write: QueueWrite) -> Result<Reply, S::Error> {
         match write {
-            QueueWrite::Configure { settings } => self.configure(queue, settings).await,
+            QueueWrite::Configure { settings, schedule } => {
+                self.configure(queue, settings, schedule).await
+            }
             QueueWrite::Push { messages, priority, delay_ms, ttl_ms, .. } => {
                 let push = |messages, shard| QueueWrite::Push {
                     messages,
@@ -102,8 +110,15 @@ impl<S: Store> Queues<S> {
                     ttl_ms,
                     to_shard: shard > 0,
                 };
-                self.push(queue, messages, push).await
+                self.push(queue, messages, Message::shard, push).await
             }
+            QueueWrite::Add { jobs, .. } => {
+                // Check all jobs first, so that an invalid one does not leave the others half added.
+                Job::check_all(&jobs)?;
+                let add = |jobs, shard| QueueWrite::Add { jobs, to_shard: shard > 0 };
+                self.push(queue, jobs, Job::shard, add).await
+            }
+            QueueWrite::Cancel { job_id } => self.cancel(queue, job_id).await,
             QueueWrite::Redrive { count, reason, .. } => {
                 let limit = u64::from(count.min(MESSAGES_MAX));
                 let mut done = 0_u64;
@@ -142,100 +157,6 @@ impl<S: Store> Queues<S> {
         Ok(Reply::from_count(counts.sum::<Result<u64, _>>()?))
     }
 
-    /// Adds messages to the queue. If a shard rejects messages because they belong elsewhere, they
-    /// are redistributed using the current shard count. If that fails too, they are sent to the
-    /// first shard, which recreates the queue if it has just been deleted.
-    async fn push(
-        &self,
-        queue: &Bytes,
-        messages: Vec<Message>,
-        push: impl Fn(Vec<Message>, u32) -> QueueWrite,
-    ) -> Result<Reply, S::Error> {
-        let mut pushed = vec![Reply::from(Refusal::NoShard); messages.len()];
-        let mut unsent: Vec<_> = (0..messages.len()).collect();
-        let is_any = |pushed: &[Reply]| pushed.iter().any(|id| matches!(id, Reply::Int(_)));
-
-        for attempt in 0..3 {
-            if unsent.is_empty() {
-                break;
-            }
-            let failed = |error| S::error_after_steps(error, is_any(&pushed));
-            let chosen = self.chosen.filter(|_| attempt == 0);
-            let shards = match attempt {
-                0 if chosen.is_none() => self.store.queue_shards(queue).await?,
-                1 => self.count_shards(queue).await.map_err(failed)?,
-                _ => 1,
-            };
-
-            let fallback_shard = pick_shard(shards);
-            let mut parts = BTreeMap::<u32, Vec<usize>>::new();
-            for place in mem::take(&mut unsent) {
-                let shard = chosen.or(messages[place].shard(shards)).unwrap_or(fallback_shard);
-                parts.entry(shard).or_default().push(place);
-            }
-
-            let mut adding = Vec::with_capacity(parts.len());
-            for (shard, places) in &parts {
-                let messages = places.iter().map(|place| messages[*place].clone()).collect();
-                adding.push(self.push_to(queue, *shard, push(messages, *shard), places.len()));
-            }
-
-            let added = S::collect_step_results(join_all(adding).await).map_err(failed)?;
-            for (place, id) in parts.into_values().flatten().zip(added.into_iter().flatten()) {
-                unsent.extend((id == Refusal::NoShard.into()).then_some(place));
-                pushed[place] = id;
-            }
-            unsent.sort_unstable();
-        }
-
-        // The push as a whole fails only if no message was added.
-        match pushed.first() {
-            Some(Reply::Refused(why)) if !is_any(&pushed) => Err((*why).into()),
-            _ => Ok(Reply::Array(pushed)),
-        }
-    }
-
-    /// Executes `push` on one shard and returns the ids of its `count` messages. As in a single
-    /// partition, a message that did not fit gets a rejection in place of its id.
-    async fn push_to(
-        &self,
-        queue: &Bytes,
-        shard: u32,
-        push: QueueWrite,
-        count: usize,
-    ) -> Result<Vec<Reply>, S::Error> {
-        match self.write_shard(queue, shard, push).await {
-            Ok(ids) => Ok(ids.into_array()?),
-            Err(error) => S::as_rejection(&error).map(|why| vec![why.into(); count]).ok_or(error),
-        }
-    }
-
-    /// Leases messages from the first shard that has any. The starting shard varies from call to
-    /// call so that no shard is starved.
-    async fn lease(&self, queue: &Bytes, lease: QueueWrite) -> Result<Reply, S::Error> {
-        let shards = self.store.queue_shards(queue).await?;
-        let first = pick_shard(shards);
-
-        for shard in (first..shards).chain(0..first) {
-            // Skip empty shards with a read, which is cheaper than a write.
-            let read_lengths =
-                Read::Queue { key: queue_shard_key(queue, shard), read: QueueRead::Lengths };
-            if shards > 1
-                && self.store.read_committed(read_lengths).await?.parse::<QueueLengths>()?.ready
-                    == 0
-            {
-                continue;
-            }
-
-            let mut taken = self.write_shard(queue, shard, lease.clone()).await?.into_array()?;
-            if !taken.is_empty() {
-                add_shard_to_receipts(&mut taken, shard);
-                return Ok(Reply::Array(taken));
-            }
-        }
-        Ok(Reply::Array(Vec::new()))
-    }
-
     /// Removes messages from whichever shards contain them.
     async fn remove(&self, queue: &Bytes, ids: Vec<u64>) -> Result<Reply, S::Error> {
         if ids.len() > MESSAGES_MAX as usize {
@@ -260,6 +181,40 @@ impl<S: Store> Queues<S> {
         self.settle(queue, writes).await
     }
 
+    /// Returns the description of the message with the deduplication id `job_id` in each shard that
+    /// has one. Every shard is asked, because a message's FIFO group may have selected its shard.
+    async fn find_in_shards(
+        &self,
+        queue: &Bytes,
+        job_id: &Bytes,
+    ) -> Result<Vec<(u32, MessageDescription)>, S::Error> {
+        check_level(self.store.feature_level(), FeatureLevel::FIFTH)?;
+        let shards = self.count_shards(queue).await?;
+        let find =
+            |shard| self.read_shard(queue, shard, QueueRead::Find { job_id: job_id.clone() });
+
+        let mut found = Vec::new();
+        for (shard, reply) in (0..).zip(try_join_all((0..shards).map(find)).await?) {
+            found.extend(reply.parse::<Option<_>>()?.map(|message| (shard, message)));
+        }
+        Ok(found)
+    }
+
+    /// Describes the message with the deduplication id `job_id`. If several shards have one, a
+    /// message that can still run is preferred to a dead letter.
+    async fn find(&self, queue: &Bytes, job_id: &Bytes) -> Result<Reply, S::Error> {
+        let found =
+            self.find_in_shards(queue, job_id).await?.into_iter().map(|(_, message)| message);
+        Ok(Reply::of(found.min_by_key(|message| message.state == MessageState::Dead)))
+    }
+
+    async fn cancel(&self, queue: &Bytes, job_id: Bytes) -> Result<Reply, S::Error> {
+        let found = self.find_in_shards(queue, &job_id).await?;
+        let cancel = |(shard, _)| (shard, QueueWrite::Cancel { job_id: job_id.clone() });
+        let cancelled = self.settle(queue, found.into_iter().map(cancel)).await?;
+        Ok(Reply::from_count(cancelled.parse::<u64>()?.min(1)))
+    }
+
     /// Makes dead letters in one shard ready for delivery again. Returns the number of messages,
     /// and a cursor to resume from if there may be more.
     pub async fn redrive(
@@ -282,84 +237,18 @@ impl<S: Store> Queues<S> {
         Ok((redriven.count, Some(next).filter(|next| next.shard < shards)))
     }
 
-    /// Changes the settings of all shards in one transaction. New shards inherit every setting of
-    /// the existing shards.
-    async fn configure(
-        &self,
-        queue: &Bytes,
-        mut settings: Vec<(QueueSetting, u64)>,
-    ) -> Result<Reply, S::Error> {
-        let write = |shard, settings| Write::Queue {
-            key: queue_shard_key(queue, shard),
-            write: QueueWrite::Configure { settings },
-        };
-        let read = |shard, read| Read::Queue { key: queue_shard_key(queue, shard), read };
-        write(0, settings.clone()).check()?;
-
-        let mut before = self.settings(queue, 0).await?;
-        // Drop level 4 settings that would not change, so that a cluster below feature level 4 can
-        // still execute the request.
-        settings.retain(|(setting, value)| {
-            !setting.requires_level_4() || *value != before.get(*setting)
-        });
-
-        let replies = loop {
-            let mut wanted = before;
-            settings.iter().for_each(|(setting, value)| wanted.set(*setting, *value));
-            if wanted.shards() <= 1 || wanted.shards() < before.shards() {
-                break vec![self.store.write(write(0, settings)).await?];
-            }
-            self.check_growth(queue, before.shards(), wanted.shards()).await?;
-
-            let whole = wanted.compatible_settings();
-            let of_shard = |shard| if shard < before.shards() { &settings } else { &whole };
-            let writes = (0..wanted.shards()).map(|shard| write(shard, of_shard(shard).clone()));
-
-            // Adding shards would reassign FIFO groups, so the existing shards must have none.
-            let divided = if wanted.shards() > before.shards() { before.shards() } else { 0 };
-            let mut conditions = vec![(read(0, QueueRead::Settings), Reply::of(before))];
-            conditions
-                .extend((0..divided).map(|shard| (read(shard, QueueRead::Grouped), Reply::Int(0))));
-            if let Some(replies) = self.store.write_if(conditions, writes.collect()).await? {
-                break replies;
-            }
-
-            // A condition failed. If no other client changed the settings in the meantime, then a
-            // shard has FIFO groups.
-            if mem::replace(&mut before, self.settings(queue, 0).await?) == before && divided > 0 {
-                return Err(Refusal::GroupsFixShards.into());
-            }
-        };
-
-        self.store.forget_shards(queue);
-        S::collect_step_results(replies.into_iter().map(|reply| Ok(reply.accepted()?)).collect())
-            .map(|_| Reply::Ok)
-    }
-
-    /// Returns an error if the queue cannot grow from `from` shards to `to` shards.
-    async fn check_growth(&self, queue: &Bytes, from: u32, to: u32) -> Result<(), S::Error> {
-        if queue.contains(&b'{') {
-            return Err(Refusal::TagWithShards.into());
-        }
-        let read_ttl =
-            Read::Ttl { key: queue.clone(), unit: TtlUnit::Milliseconds, absolute: false };
-        if from == 1 && matches!(self.store.read(read_ttl).await?, Reply::Int(0..)) {
-            return Err(Refusal::SpreadQueue.into());
-        }
-        // These reads are rejected if the key of a new shard already holds another type.
-        try_join_all((from..to).map(|shard| self.settings(queue, shard))).await.map(drop)
-    }
-
     /// Executes a read across the whole queue, and replies as if the queue had a single shard.
     pub async fn read(&self, queue: &Bytes, read: QueueRead) -> Result<Reply, S::Error> {
         let shards = self.store.queue_shards(queue).await?;
         let (count, is_dead) = match read {
+            QueueRead::Configuration => return Ok(Reply::of(self.configuration(queue).await?)),
+            QueueRead::Find { job_id } => return self.find(queue, &job_id).await,
             _ if shards == 1 => return self.read_shard(queue, 0, read).await,
             // The first shard stores the settings. For the other reads in this arm, the caller
             // reads each shard itself.
             QueueRead::Settings
             | QueueRead::Inspect(_)
-            | QueueRead::Grouped
+            | QueueRead::Pinned
             | QueueRead::Existing { .. } => return self.read_shard(queue, 0, read).await,
             QueueRead::Lengths => {
                 let all =
@@ -401,15 +290,5 @@ impl<S: Store> Queues<S> {
         let deleted = delete(0).await;
         self.store.forget_shards(queue);
         Ok(deleted.map_err(|error| S::error_after_steps(error, shards > 1))? == Reply::Int(1))
-    }
-}
-
-/// Appends the shard number to the receipts of leased messages. Receipts from the first shard are
-/// left unchanged.
-pub fn add_shard_to_receipts(messages: &mut [Reply], shard: u32) {
-    if shard > 0 {
-        for receipt in messages.iter_mut().filter_map(QueueMessage::note_mut) {
-            *receipt = [&receipt[..], format!("-{shard}").as_bytes()].concat().into();
-        }
     }
 }

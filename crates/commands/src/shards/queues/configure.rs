@@ -1,0 +1,126 @@
+//! Reads and changes the settings of a queue, which all of its shards share.
+
+use std::mem;
+
+use bytes::Bytes;
+use flin_data::operation::{
+    QueueConfiguration, QueueRead, QueueSetting, QueueWrite, Read, Refusal, Reply, ScheduleChange,
+    TtlUnit, Write, check_level, queue_shard_key,
+};
+use flin_storage::ids::FeatureLevel;
+use futures::future::try_join_all;
+
+use super::Queues;
+use crate::shards::Store;
+
+impl<S: Store> Queues<S> {
+    /// Returns the queue's settings and schedule.
+    pub async fn configuration(&self, queue: &Bytes) -> Result<QueueConfiguration, S::Error> {
+        let read = self.configuration_read();
+        let reply = self.read_shard(queue, 0, read.clone()).await?;
+        parse_configuration::<S>(&read, reply)
+    }
+
+    /// Returns the read for the settings that apply at the cluster's feature level.
+    fn configuration_read(&self) -> QueueRead {
+        if self.store.feature_level() >= FeatureLevel::FIFTH {
+            QueueRead::Configuration
+        } else {
+            QueueRead::Settings
+        }
+    }
+
+    /// Changes the settings of all shards in one transaction. New shards inherit every setting of
+    /// the existing shards. Only the first shard has a schedule.
+    pub(super) async fn configure(
+        &self,
+        queue: &Bytes,
+        mut settings: Vec<(QueueSetting, u64)>,
+        schedule: Option<ScheduleChange>,
+    ) -> Result<Reply, S::Error> {
+        let write = |shard, settings, schedule| Write::Queue {
+            key: queue_shard_key(queue, shard),
+            write: QueueWrite::Configure { settings, schedule },
+        };
+        let read = |shard, read| Read::Queue { key: queue_shard_key(queue, shard), read };
+        write(0, settings.clone(), schedule.clone()).check()?;
+
+        let level = self.store.feature_level();
+        let read_settings = self.configuration_read();
+        let mut stored = self.read_shard(queue, 0, read_settings.clone()).await?;
+        let mut before = parse_configuration::<S>(&read_settings, stored.clone())?.settings;
+
+        // A request may name settings of a higher feature level, provided that it leaves them as
+        // they are. The operator and the clients always send every setting.
+        settings.retain(|(setting, value)| {
+            setting.required_level() <= level || *value != before.get(*setting)
+        });
+        let schedule =
+            schedule.filter(|change| level >= FeatureLevel::FIFTH || !change.adds_nothing());
+        let first_write = write(0, settings.clone(), schedule);
+        check_level(level, first_write.required_level())?;
+
+        let replies = loop {
+            let mut wanted = before;
+            settings.iter().for_each(|(setting, value)| wanted.set(*setting, *value));
+            if wanted.shards() <= 1 || wanted.shards() < before.shards() {
+                break vec![self.store.write(first_write).await?];
+            }
+            wanted.check()?;
+            self.check_growth(queue, before.shards(), wanted.shards()).await?;
+
+            let whole = wanted.up_to(level);
+            let of_shard = |shard| if shard < before.shards() { &settings } else { &whole };
+            let mut writes = vec![first_write.clone()];
+            writes.extend(
+                (1..wanted.shards()).map(|shard| write(shard, of_shard(shard).clone(), None)),
+            );
+
+            // Adding shards would reassign FIFO groups and unique ids, so the existing shards must
+            // have none.
+            let divided = if wanted.shards() > before.shards() { before.shards() } else { 0 };
+            let mut conditions = vec![(read(0, read_settings.clone()), stored.clone())];
+            conditions
+                .extend((0..divided).map(|shard| (read(shard, QueueRead::Pinned), Reply::Int(0))));
+            if let Some(replies) = self.store.write_if(conditions, writes).await? {
+                break replies;
+            }
+
+            // A condition failed. If no other client changed the settings in the meantime, then a
+            // shard has such messages.
+            let current = self.read_shard(queue, 0, read_settings.clone()).await?;
+            if mem::replace(&mut stored, current) == stored && divided > 0 {
+                return Err(Refusal::GroupsFixShards.into());
+            }
+            before = parse_configuration::<S>(&read_settings, stored.clone())?.settings;
+        };
+
+        self.store.forget_shards(queue);
+        S::collect_step_results(replies.into_iter().map(|reply| Ok(reply.accepted()?)).collect())
+            .map(|_| Reply::Ok)
+    }
+
+    /// Returns an error if the queue cannot grow from `from` shards to `to` shards.
+    async fn check_growth(&self, queue: &Bytes, from: u32, to: u32) -> Result<(), S::Error> {
+        if queue.contains(&b'{') {
+            return Err(Refusal::TagWithShards.into());
+        }
+        let read_ttl =
+            Read::Ttl { key: queue.clone(), unit: TtlUnit::Milliseconds, absolute: false };
+        if from == 1 && matches!(self.store.read(read_ttl).await?, Reply::Int(0..)) {
+            return Err(Refusal::SpreadQueue.into());
+        }
+        // These reads are rejected if the key of a new shard already holds another type.
+        try_join_all((from..to).map(|shard| self.settings(queue, shard))).await.map(drop)
+    }
+}
+
+fn parse_configuration<S: Store>(
+    read: &QueueRead,
+    reply: Reply,
+) -> Result<QueueConfiguration, S::Error> {
+    Ok(match read {
+        QueueRead::Configuration => reply.parse()?,
+        _ => QueueConfiguration { settings: reply.parse()?, ..QueueConfiguration::default() },
+    })
+}
