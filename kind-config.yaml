@@ -6,6 +6,11 @@ name: flin
 featureGates:
   # Copies a Kubernetes node's zone to its pods. Kubernetes 1.35 and later do this by default.
   PodTopologyLabelsAdmission: true
+  # The `openshift` scenario assigns user ids with such a policy. Kubernetes 1.34 only has the beta
+  # API, which is off by default.
+  MutatingAdmissionPolicy: true
+runtimeConfig:
+  admissionregistration.k8s.io/v1beta1: "true"
 networking:
   apiServerAddress: 127.0.0.1
 nodes:

@@ -85,9 +85,12 @@ async fn assign_ids(namespace: &TestNamespace, owner: &Value) -> Result<()> {
 
     let name = &namespace.name;
     let metadata = json!({"name": name, "ownerReferences": [owner]});
-    for (kind, mut policy, binding) in [
-        ("mutating", mutating, json!({"policyName": name})),
-        ("validating", validating, json!({"policyName": name, "validationActions": ["Deny"]})),
+    let denying = json!({"policyName": name, "validationActions": ["Deny"]});
+
+    // Mutating policies have no stable API before Kubernetes 1.36. See `kind-config.yaml`.
+    for (kind, version, mut policy, binding) in [
+        ("mutating", "v1beta1", mutating, json!({"policyName": name})),
+        ("validating", "v1", validating, denying),
     ] {
         policy["matchConstraints"] = json!({
             "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": name}},
@@ -102,7 +105,7 @@ async fn assign_ids(namespace: &TestNamespace, owner: &Value) -> Result<()> {
         });
         for (plural, spec) in [("policies", policy), ("policybindings", binding)] {
             let collection =
-                format!("apis/admissionregistration.k8s.io/v1/{kind}admission{plural}");
+                format!("apis/admissionregistration.k8s.io/{version}/{kind}admission{plural}");
             namespace.post(&collection, json!({"metadata": metadata, "spec": spec})).await?;
         }
     }
