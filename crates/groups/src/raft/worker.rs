@@ -170,7 +170,7 @@ impl Worker {
         if self.has_handovers() {
             self.drive_handovers();
         }
-        // Whoever has demoted or promoted the cluster may ask for its role right away.
+        // Report a new role immediately, because a demotion waits for that report.
         if self.shared.partitions.take_role_change() {
             self.report();
         }

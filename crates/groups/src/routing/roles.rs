@@ -12,6 +12,7 @@ use flin_proto::peer::role_report::Kind;
 use flin_proto::peer::{LedGroup, RoleReport};
 use flin_storage::ids::{ClusterId, PartitionId};
 use flin_storage::mutex::lock;
+use tokio::sync::Notify;
 
 /// The role of a cluster, or of some of its partitions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -112,7 +113,10 @@ pub struct RoleStatus {
 
 /// The roles of the partitions, as far as this node knows them.
 #[derive(Default)]
-pub struct Roles(Mutex<KnownRoles>);
+pub struct Roles {
+    known: Mutex<KnownRoles>,
+    updated: Notify,
+}
 
 #[derive(Default)]
 struct KnownRoles {
@@ -131,19 +135,20 @@ impl Roles {
     /// Sets the standby's progress for this node's next report. Only the leader of the first
     /// partition has a value, which is 0 while the standby is loading.
     pub fn set_own_followed_until(&self, time_ms: Option<u64>) {
-        lock(&self.0).own_followed_until_ms = time_ms;
+        lock(&self.known).own_followed_until_ms = time_ms;
     }
 
     pub(crate) fn own_followed_until(&self) -> Option<u64> {
-        lock(&self.0).own_followed_until_ms
+        lock(&self.known).own_followed_until_ms
     }
 
     pub(crate) fn set_followed_until(&self, time_ms: u64) {
-        lock(&self.0).followed_until_ms = time_ms;
+        lock(&self.known).followed_until_ms = time_ms;
     }
 
     pub(crate) fn set_local(&self, roles: BTreeMap<PartitionId, ClusterRole>) {
-        lock(&self.0).local = roles;
+        lock(&self.known).local = roles;
+        self.updated.notify_waiters();
     }
 
     /// Applies the latest report about a group.
@@ -155,13 +160,20 @@ impl Roles {
         };
 
         let ids = led.partitions.iter().filter_map(|load| u16::try_from(load.partition).ok());
-        lock(&self.0).reported.extend(ids.map(|id| (PartitionId(id), role)));
+        lock(&self.known).reported.extend(ids.map(|id| (PartitionId(id), role)));
+        self.updated.notify_waiters();
+    }
+
+    /// Returns a future that resolves at the first update of a role after this call, even if the
+    /// update happens before the first poll. An update can leave the roles unchanged.
+    pub fn updated(&self) -> impl Future<Output = ()> {
+        self.updated.notified()
     }
 
     /// Returns the role of a cluster with `partitions` partitions. This node's own replicas count
     /// only if they have caught up.
     pub(crate) fn status(&self, partitions: u16, is_caught_up: bool) -> RoleStatus {
-        let known = lock(&self.0);
+        let known = lock(&self.known);
         let role_of = |partition: &PartitionId| {
             let local = known.local.get(partition).filter(|_| is_caught_up);
             match known.reported.get(partition) {
@@ -195,6 +207,7 @@ impl Roles {
 #[cfg(test)]
 mod tests {
     use flin_proto::peer::PartitionLoad;
+    use futures::FutureExt;
 
     use super::ClusterRole::{Changing, Demoted, Primary, Standby, Unknown};
     use super::*;
@@ -256,5 +269,15 @@ mod tests {
         assert_eq!(status(&roles, true), (Unknown, true));
         roles.set_local([(PartitionId(1), Standby)].into());
         assert_eq!(status(&roles, true), (Standby, false));
+    }
+
+    #[test]
+    fn waiter_is_woken_by_a_report_that_arrives_before_its_first_poll() {
+        let roles = Roles::default();
+        assert_eq!(roles.updated().now_or_never(), None);
+
+        let updated = roles.updated();
+        report(&roles, 0, Some(DEMOTED));
+        assert_eq!(updated.now_or_never(), Some(()));
     }
 }

@@ -139,8 +139,8 @@ proptest! {
     ) {
         let next = vec![b"PING".to_vec()];
         let wire = multi_bulk(&[request.clone(), next.clone()]);
-        let (before, after) =
-            wire.split_at(received.index(multi_bulk(std::slice::from_ref(&request)).len()));
+        let request_bytes = multi_bulk(std::slice::from_ref(&request)).len();
+        let (before, after) = wire.split_at(received.index(request_bytes));
 
         let mut decoder = RequestDecoder::new(Limits::default());
         let mut input = BytesMut::from(before);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use flin_data::operation::{Refusal, Reply, Write, check_level};
 use flin_data::partitioner::{KeyFamilies, Partitioner};
@@ -26,6 +26,7 @@ use flin_proto::admin::{
 };
 use flin_storage::ids::{ClusterId, FeatureLevel, NodeId, PartitionId};
 use futures::{StreamExt, TryStreamExt, stream};
+use tokio::time::timeout;
 use tonic::service::Routes;
 use tonic::{Code, Request, Response, Status};
 
@@ -46,7 +47,6 @@ const REQUEST_BYTES_MAX: usize = 64 << 20;
 const BACKUP_ID_BYTES_MAX: usize = 128;
 /// How long a demotion waits for the new role to be reported. Nodes report at least once a second.
 const ROLE_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
-const ROLE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The service that backs up and restores the whole cluster.
 pub(crate) struct BackupService {
@@ -112,10 +112,19 @@ impl BackupService {
             ClusterRole::Standby | ClusterRole::Changing => false,
         };
 
-        let deadline = Instant::now() + ROLE_REPORT_TIMEOUT;
-        while !is_reported() && Instant::now() < deadline {
-            tokio::time::sleep(ROLE_POLL_INTERVAL).await;
-        }
+        let reported = async {
+            loop {
+                // Subscribe first, so that a report that arrives during the check is not missed.
+                let updated = self.cluster_view.roles.updated();
+                if is_reported() {
+                    break;
+                }
+                updated.await;
+            }
+        };
+
+        // The change itself has succeeded, even if its report is late.
+        let _ = timeout(ROLE_REPORT_TIMEOUT, reported).await;
     }
 
     /// Returns whether every partition is an emptied standby that is waiting for its snapshot.
@@ -351,8 +360,8 @@ fn check_demotion(reply: Reply, is_demoted: bool) -> Result<(), String> {
             Err(Refusal::Restoring.to_string())
         }
         Some(Role::Superseded { successor, .. }) if !is_demoted => Err(format!(
-            "cluster {successor} has taken over, so this cluster stays closed: make it a standby of \
-             that cluster, or delete that cluster and run `flin cluster demote --undo --force`"
+            "cluster {successor} has taken over, so this cluster stays closed: make it a standby \
+             of that cluster, or delete that cluster and run `flin cluster demote --undo --force`"
         )),
         Some(_) => Ok(()),
     }
