@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use flin_data::operation::{Reply, Write};
 use flin_data::partitioner::KeyFamilies;
-use flin_storage::ids::{FeatureLevel, PartitionId};
+use flin_storage::ids::{ClusterId, FeatureLevel, PartitionId};
 
 use crate::error::{Error, Result};
 use crate::format::manifest::Manifest;
@@ -114,4 +114,9 @@ pub trait StandbyTarget: Source + Target {
 
     /// Deletes an unmanaged user, if it exists.
     fn delete_user(&self, name: &str) -> Result<()>;
+}
+
+/// Parses a cluster id that a cluster or a manifest has reported.
+pub(crate) fn parse_cluster_id(text: &str) -> Result<ClusterId> {
+    text.parse::<ClusterId>().map_err(|error| Error::Refused(error.to_string()))
 }

@@ -13,7 +13,7 @@ use flin_proto::admin::{
     HoldLogRequest, ListUsersRequest, LogPosition, PutUserRequest, ReadLogRequest,
     ReadSnapshotRequest, ReadUsersRequest, RestoreRequest, StoredUser,
 };
-use flin_storage::ids::{ClusterId, FeatureLevel, PartitionId};
+use flin_storage::ids::{FeatureLevel, PartitionId};
 use flin_storage::mutex::lock;
 use tokio::runtime::Handle;
 use tonic::service::Interceptor;
@@ -21,7 +21,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
-use crate::cluster::{Layout, Positions, Source, StandbyTarget, Target};
+use crate::cluster::{Layout, Positions, Source, StandbyTarget, Target, parse_cluster_id};
 use crate::error::{Error, Result};
 use crate::format::manifest::Manifest;
 use crate::format::payload::{Position, User};
@@ -93,10 +93,7 @@ impl<I: Interceptor + Clone + Send> Source for GrpcCluster<I> {
             client(channel).get_positions(GetPositionsRequest {}).await
         })?;
         // Validate the cluster id, because it becomes part of paths in the store.
-        response
-            .cluster_id
-            .parse::<ClusterId>()
-            .map_err(|error| Error::Refused(error.to_string()))?;
+        parse_cluster_id(&response.cluster_id)?;
 
         let key_families = KeyFamilies::new(&response.key_families).map_err(|error| {
             Error::Refused(format!("use a newer version of this tool: {error}"))

@@ -32,7 +32,7 @@ impl<'a> Follower<'a> {
     /// Loads the newest backup, or resumes loading it, and then runs the first round. `role` is the
     /// role of the standby's first partition.
     pub(super) fn load_newest(&mut self, role: &Role) -> Result<()> {
-        let own_id = Partitions::of(self.target)?.cluster_id;
+        let own_id = Partitions::of(self.target)?.cluster_id.to_string();
         let source = self.source_to_load(role)?;
         let backup = &self.backups.newest(source.as_deref(), &own_id)?;
         let (partitions, phases) = self.begin(backup)?;
@@ -145,7 +145,7 @@ fn check_compatible(backup: &Manifest, standby: &Partitions<'_>) -> Result<()> {
     let needed = backup.partitions();
     let count = standby.count;
     let families = &standby.layout.key_families;
-    Err(Error::Refused(if backup.cluster_id == standby.cluster_id {
+    Err(Error::Refused(if backup.cluster_id == standby.cluster_id.to_string() {
         "a cluster cannot follow its own archive".into()
     } else if needed != count {
         format!(

@@ -29,6 +29,7 @@ mod users;
 use std::path::Path;
 
 use flin_data::standby::{Role, StandbyPhase, StandbyWrite};
+use flin_storage::ids::ClusterId;
 
 use crate::catalog::now_ms;
 use crate::cluster::StandbyTarget;
@@ -39,8 +40,8 @@ use cursor::Cursor;
 use load::UnreadableBackup;
 use logs::{Backups, STALLED_MS};
 use partitions::{FIRST_PARTITION, Partitions, source_role};
-use switchover::SentRequest;
 pub use switchover::Switchover;
+use switchover::{Demotion, SentRequest};
 pub use takeover::{Arbiter, check_successor, force_resume, name_successor};
 use users::UserMirror;
 
@@ -64,10 +65,10 @@ pub struct Follower<'a> {
     /// The cluster whose backup this follower last started to load.
     loading_from: Option<String>,
     unreadable: Option<UnreadableBackup>,
-    /// Whether the source's first partition was demoted when the standby was last queried.
-    is_source_demoted: bool,
+    /// The demotion that the last round read. A request to take over reuses it.
+    demotion: Option<Demotion>,
     /// The cluster that has taken over from the source, if it is not this standby.
-    successor: Option<String>,
+    successor: Option<ClusterId>,
     sent_request: Option<SentRequest>,
     /// The time at which the standby last received its source's ties.
     tied_ms: u64,
@@ -99,7 +100,8 @@ enum ClusterState<'a> {
     NoStandby(Role),
     /// The standby has no round to continue from yet.
     Loading(Role),
-    Following(Partitions<'a>, Cursor),
+    /// The role is the one that the source's first partition has in the standby's data.
+    Following(Partitions<'a>, Cursor, Role),
     Promoting(Partitions<'a>, Cursor),
     Promoted(Cursor),
 }
@@ -133,7 +135,7 @@ impl<'a> Follower<'a> {
             reloaded_because: None,
             loading_from: None,
             unreadable: None,
-            is_source_demoted: false,
+            demotion: None,
             successor: None,
             sent_request: None,
             tied_ms: 0,
@@ -154,8 +156,8 @@ impl<'a> Follower<'a> {
 
     /// Returns the id of the cluster that has taken over from the source, if it is known to be
     /// another cluster than this standby.
-    pub fn successor(&self) -> Option<&str> {
-        self.successor.as_deref()
+    pub fn successor(&self) -> Option<ClusterId> {
+        self.successor
     }
 
     /// Returns the source's newest backup, if the last round found one that is ahead of the
@@ -183,7 +185,7 @@ impl<'a> Follower<'a> {
     /// # Errors
     /// Returns any error from the cluster.
     pub fn recover(&mut self) -> Result<()> {
-        if let ClusterState::Following(partitions, cursor) = self.inquire()? {
+        if let ClusterState::Following(partitions, cursor, _) = self.inquire()? {
             self.reach(&partitions, &cursor)?;
             self.current = Some((partitions, cursor));
         }
@@ -212,11 +214,11 @@ impl<'a> Follower<'a> {
     }
 
     fn next_round(&mut self, on_gap: OnGap) -> Result<Round> {
-        let (partitions, cursor) = match self.inquire()? {
+        let (partitions, cursor, source_role) = match self.inquire()? {
             ClusterState::NoStandby(role) | ClusterState::Loading(role) => {
                 return self.load_newest(&role).map(|()| Round::Advanced);
             }
-            ClusterState::Following(partitions, cursor) => (partitions, cursor),
+            ClusterState::Following(partitions, cursor, role) => (partitions, cursor, role),
             ClusterState::Promoting(_, cursor) | ClusterState::Promoted(cursor) => {
                 self.moment = Some(cursor.moment());
                 return Ok(Round::Promoted);
@@ -238,7 +240,7 @@ impl<'a> Follower<'a> {
         // A demotion in the middle of the archive may have been undone later.
         let is_behind =
             matches!(result, Ok(Round::Advanced)) && cursor.time_ms + STALLED_MS < now_ms();
-        if self.is_source_demoted
+        if source_role.demotion_token().is_some()
             && !is_behind
             && let Some(round) = self.follow_successor(&partitions, &cursor)?
         {
@@ -258,21 +260,21 @@ impl<'a> Follower<'a> {
     }
 
     fn inquire(&mut self) -> Result<ClusterState<'a>> {
+        self.demotion = None;
+
         let known = self.current.as_ref().map(|(partitions, _)| partitions.clone());
         let partitions = known.map_or_else(|| Partitions::of(self.target), Ok)?;
         let status = partitions.send(FIRST_PARTITION, StandbyWrite::Inquire)?;
 
         let source_role = source_role(&status)?;
-        let successor = source_role.successor().map(|id| id.to_string());
-        self.successor = successor.filter(|id| *id != partitions.cluster_id);
-        self.is_source_demoted = source_role.demotion_token().is_some();
+        self.successor = source_role.successor().filter(|id| *id != partitions.cluster_id);
 
         Ok(match (status.role, status.cursor.map(Cursor::parse).transpose()?) {
             (Role::Standby(standby), Some(cursor)) => match standby.phase {
                 StandbyPhase::Promoting => {
                     ClusterState::Promoting(partitions.with_id(standby.id), cursor)
                 }
-                _ => ClusterState::Following(partitions.with_id(standby.id), cursor),
+                _ => ClusterState::Following(partitions.with_id(standby.id), cursor, source_role),
             },
             (Role::Promoted { .. }, Some(cursor)) => ClusterState::Promoted(cursor),
             (role, _) => {

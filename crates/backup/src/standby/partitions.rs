@@ -4,9 +4,9 @@ use flin_data::keys::PartitionState;
 use flin_data::operation::{Refusal, Reply, Write};
 use flin_data::restore::RestoreWrite;
 use flin_data::standby::{Role, Standby, StandbyPhase, StandbyStatus, StandbyWrite};
-use flin_storage::ids::{FeatureLevel, PartitionId};
+use flin_storage::ids::{ClusterId, FeatureLevel, PartitionId};
 
-use crate::cluster::{Layout, Positions, StandbyTarget};
+use crate::cluster::{Layout, Positions, StandbyTarget, parse_cluster_id};
 use crate::error::{Error, Result};
 use crate::format::manifest::Manifest;
 use crate::parallel;
@@ -20,7 +20,7 @@ pub(super) const FIRST_PARTITION: PartitionId = PartitionId(0);
 pub(super) struct Partitions<'a> {
     target: &'a dyn StandbyTarget,
     /// The id of the standby cluster itself.
-    pub cluster_id: String,
+    pub cluster_id: ClusterId,
     pub count: usize,
     pub layout: Layout,
     feature_level: FeatureLevel,
@@ -33,6 +33,7 @@ impl<'a> Partitions<'a> {
     /// can only be queried.
     pub fn of(target: &'a dyn StandbyTarget) -> Result<Self> {
         let Positions { cluster_id, ends, feature_level, layout, .. } = target.positions()?;
+        let cluster_id = parse_cluster_id(&cluster_id)?;
         Ok(Partitions { target, cluster_id, count: ends.len(), layout, feature_level, id: 1 })
     }
 

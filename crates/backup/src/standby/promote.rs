@@ -64,7 +64,7 @@ impl Follower<'_> {
     pub fn promote(&mut self) -> Result<Moment> {
         let (partitions, cursor) = loop {
             match self.inquire()? {
-                ClusterState::Following(partitions, cursor) => {
+                ClusterState::Following(partitions, cursor, _) => {
                     self.reach(&partitions, &cursor)?;
                     // If a follower has decided another round in the meantime, the next iteration
                     // completes it.

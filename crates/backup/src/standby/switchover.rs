@@ -2,13 +2,14 @@
 //! demoted source, and following another standby that has taken over.
 
 use flin_data::standby::{Role, StandbyWrite};
-use flin_storage::ids::FeatureLevel;
+use flin_storage::ids::{ClusterId, FeatureLevel};
 
 use super::cursor::Cursor;
 use super::partitions::{FIRST_PARTITION, Partitions, source_role};
 use super::takeover::Request;
 use super::{Follower, Round};
 use crate::catalog::now_ms;
+use crate::cluster::parse_cluster_id;
 use crate::error::{Error, Result};
 use crate::format::manifest::Manifest;
 
@@ -24,6 +25,15 @@ pub enum Switchover {
     AwaitsConsent,
     /// The standby has every write and may be promoted.
     Ready,
+}
+
+/// What a round has learned about a demoted source.
+#[derive(Clone)]
+pub(super) struct Demotion {
+    /// The role of the source's first partition.
+    role: Role,
+    /// The backups of the clusters that were promoted with the data of this demotion, oldest first.
+    successor_backups: Vec<Manifest>,
 }
 
 /// A follower's last attempt to write its request.
@@ -48,24 +58,28 @@ impl<'a> Follower<'a> {
         let Some((partitions, cursor)) = self.current.clone() else {
             return Ok(Switchover::AwaitsDemotion);
         };
-        let can_consent = cursor.feature_level >= FeatureLevel::FIFTH.0;
 
-        let Some(roles) = demoted_roles(&partitions)? else {
-            if can_consent {
-                // Announce the switchover, so that the archiver shortens its interval and the user
-                // learns of missing permissions before the source is demoted.
-                self.send_request(&partitions, &cursor, None);
-            }
-            return Ok(Switchover::AwaitsDemotion);
+        let demotion = match self.demotion.clone() {
+            None => self.read_demotion(&partitions, &cursor)?,
+            known => known,
+        };
+        let progress = match &demotion {
+            Some(demotion) => progress(&partitions, &demotion.role)?,
+            None => Switchover::AwaitsDemotion,
         };
 
-        let heirs = self.heirs(&cursor, &roles[0])?;
-        self.check_no_other_successor(&partitions, &roles[0], &heirs)?;
+        let Some(demotion) = demotion.filter(|_| progress != Switchover::AwaitsDemotion) else {
+            // Announce the switchover, so that the archiver shortens its interval and the user
+            // learns of missing permissions before the source is demoted.
+            self.send_request(&partitions, &cursor, None);
+            return Ok(Switchover::AwaitsDemotion);
+        };
+        self.check_no_other_successor(&partitions, &demotion)?;
 
-        if roles.iter().all(|role| names_standby(role, &partitions)) {
+        if progress == Switchover::Ready {
             Ok(Switchover::Ready)
-        } else if can_consent {
-            self.send_request(&partitions, &cursor, roles[0].demotion_token());
+        } else if can_consent(&cursor) {
+            self.send_request(&partitions, &cursor, demotion.role.demotion_token());
             Ok(Switchover::AwaitsConsent)
         } else if cursor.time_ms >= since_ms {
             Ok(Switchover::Ready)
@@ -79,24 +93,15 @@ impl<'a> Follower<'a> {
         self.sent_request.as_ref()?.problem.as_deref()
     }
 
-    /// Returns whether the source had been demoted at the point in time that the standby has
-    /// reached.
+    /// Returns how far the source had progressed at the point in time that the standby has reached.
+    /// Unlike [`Follower::request_takeover`], this does not access the store, and the result is
+    /// only [`Switchover::Ready`] if the source has recorded its consent.
     ///
     /// # Errors
     /// Returns any error from the cluster.
-    pub fn has_demotion(&self) -> Result<bool> {
-        let Some((partitions, _)) = &self.current else { return Ok(false) };
-        Ok(demoted_roles(partitions)?.is_some())
-    }
-
-    /// Returns whether every partition of the source has named this standby as its successor.
-    ///
-    /// # Errors
-    /// Returns any error from the cluster.
-    pub fn has_consent(&self) -> Result<bool> {
-        let Some((partitions, _)) = &self.current else { return Ok(false) };
-        let roles = demoted_roles(partitions)?;
-        Ok(roles.is_some_and(|roles| roles.iter().all(|role| names_standby(role, partitions))))
+    pub fn switchover(&self) -> Result<Switchover> {
+        let Some((partitions, _)) = &self.current else { return Ok(Switchover::AwaitsDemotion) };
+        progress(partitions, &first_source_role(partitions)?)
     }
 
     /// Prepares a forced promotion of a standby whose source is demoted. Asks the source to hand
@@ -107,16 +112,18 @@ impl<'a> Follower<'a> {
     /// this standby, or any error from the store or the cluster.
     pub fn prepare_forced_takeover(&mut self) -> Result<()> {
         let Some((partitions, cursor)) = self.current.clone() else { return Ok(()) };
-        let Some(roles) = demoted_roles(&partitions)? else { return Ok(()) };
+        let role = first_source_role(&partitions)?;
+        if progress(&partitions, &role)? == Switchover::AwaitsDemotion {
+            return Ok(());
+        }
 
-        let Some(successor) = roles[0].successor().map(|id| id.to_string()) else {
-            if cursor.feature_level >= FeatureLevel::FIFTH.0 {
-                self.send_request(&partitions, &cursor, roles[0].demotion_token());
-            }
+        let Some(successor) = role.successor() else {
+            self.send_request(&partitions, &cursor, role.demotion_token());
             return Ok(());
         };
 
-        match self.heirs(&cursor, &roles[0])?.iter().rfind(|heir| heir.cluster_id == successor) {
+        let backups = self.successor_backups(&cursor, &role)?;
+        match backups.iter().rfind(|backup| is_backup_of(backup, successor)) {
             Some(backup) => Err(Error::Refused(format!(
                 "cluster {successor} has taken over from the source, and its backup {} has later \
                  data: let this standby follow that cluster before you promote it",
@@ -133,14 +140,18 @@ impl<'a> Follower<'a> {
         partitions: &Partitions<'a>,
         cursor: &Cursor,
     ) -> Result<Option<Round>> {
-        let role = source_role(&partitions.send(FIRST_PARTITION, StandbyWrite::Inquire)?)?;
-        let heirs = self.heirs(cursor, &role)?;
+        // The round may have applied an undo since it first queried the standby.
+        let Some(demotion) = self.read_demotion(partitions, cursor)? else { return Ok(None) };
+        let Demotion { role, successor_backups } = &demotion;
 
-        // Only the source or the user can name the cluster to follow. Any other heir may be a
-        // standby that was promoted for a rehearsal.
-        let named = self.cluster_id.clone().or(role.successor().map(|id| id.to_string()));
-        let named = named.filter(|id| *id != partitions.cluster_id);
-        if let Some(backup) = heirs.iter().rfind(|heir| Some(&heir.cluster_id) == named.as_ref()) {
+        // Only the source or the user can name the cluster to follow. Any other promoted standby
+        // may have been promoted for a rehearsal.
+        let is_named = |backup: &Manifest| match &self.cluster_id {
+            Some(wanted) => backup.cluster_id == *wanted,
+            None => role.successor().is_some_and(|id| is_backup_of(backup, id)),
+        };
+        let named = successor_backups.iter().rfind(|backup| is_named(backup));
+        if let Some(backup) = named.filter(|backup| !is_backup_of(backup, partitions.cluster_id)) {
             self.begin(backup)?;
             self.reloaded_because = Some(format!(
                 "cluster {} has taken over from cluster {}",
@@ -149,53 +160,69 @@ impl<'a> Follower<'a> {
             return Ok(Some(Round::Advanced));
         }
 
-        self.check_no_other_successor(partitions, &role, &heirs)?;
-        if !names_standby(&role, partitions) {
+        self.check_no_other_successor(partitions, &demotion)?;
+        self.demotion = Some(demotion.clone());
+        if role.successor() != Some(partitions.cluster_id) {
             return Ok(None);
         }
 
         // The source no longer reopens, so no cluster would serve clients if the promotion that
         // made the request has been stopped. Finish that promotion.
-        let path = Request::path(&cursor.cluster_id, &partitions.cluster_id);
+        let path = Request::path(&cursor.cluster_id, partitions.cluster_id);
         let request = Request::read(&*self.repository.store, &path)?;
         let was_requested = request.is_some_and(|request| request.token == role.demotion_token());
         let is_ready = was_requested && self.request_takeover(0)? == Switchover::Ready;
         Ok(is_ready.then_some(Round::Promoted))
     }
 
-    /// Returns the backups of the clusters that were promoted with the data of the source's
-    /// demotion, oldest first. `role` is the role of the source's first partition.
-    fn heirs(&mut self, cursor: &Cursor, role: &Role) -> Result<Vec<Manifest>> {
+    /// Returns the source's demotion, or `None` if its first partition is not demoted.
+    fn read_demotion(
+        &mut self,
+        partitions: &Partitions<'_>,
+        cursor: &Cursor,
+    ) -> Result<Option<Demotion>> {
+        let role = first_source_role(partitions)?;
+        if role.demotion_token().is_none() {
+            return Ok(None);
+        }
+
+        let successor_backups = self.successor_backups(cursor, &role)?;
+        Ok(Some(Demotion { role, successor_backups }))
+    }
+
+    /// Lists [`Demotion::successor_backups`] for a source whose first partition has `role`.
+    fn successor_backups(&mut self, cursor: &Cursor, role: &Role) -> Result<Vec<Manifest>> {
         let Some(token) = role.demotion_token() else { return Ok(Vec::new()) };
-        let is_heir = |backup: &&Manifest| {
+        let succeeds = |backup: &&Manifest| {
             backup.cluster_id != cursor.cluster_id
                 && backup.snapshots.first().is_some_and(|first| first.succeeds == Some(token))
         };
-        Ok(self.backups.of_all_clusters()?.iter().filter(is_heir).cloned().collect())
+        Ok(self.backups.of_all_clusters()?.iter().filter(succeeds).cloned().collect())
     }
 
     /// Fails if a cluster other than this standby has taken over from the source.
     fn check_no_other_successor(
         &mut self,
         standby: &Partitions<'_>,
-        role: &Role,
-        heirs: &[Manifest],
+        demotion: &Demotion,
     ) -> Result<()> {
-        if heirs.iter().any(|heir| heir.cluster_id == standby.cluster_id) {
+        let backups = &demotion.successor_backups;
+        let has_backup = |id| backups.iter().any(|backup| is_backup_of(backup, id));
+        if has_backup(standby.cluster_id) {
             return Err(Error::Refused(
                 "a cluster with this standby's id has already taken over from the source, and its \
                  backups have later writes: restore one of those backups"
                     .into(),
             ));
         }
-        if names_standby(role, standby) {
-            return Ok(());
-        }
 
-        let named = role.successor().map(|id| id.to_string());
-        let last_heir = heirs.last().map(|heir| heir.cluster_id.clone());
-        let Some(successor) = named.or(last_heir) else { return Ok(()) };
-        let remedy = if heirs.iter().any(|heir| heir.cluster_id == successor) {
+        let successor = match (demotion.role.successor(), backups.last()) {
+            (Some(named), _) if named == standby.cluster_id => return Ok(()),
+            (Some(named), _) => named,
+            (None, Some(backup)) => parse_cluster_id(&backup.cluster_id)?,
+            (None, None) => return Ok(()),
+        };
+        let remedy = if has_backup(successor) {
             "to follow that cluster, give its id with --cluster-id or `standby.clusterId`"
         } else {
             "back that cluster up to this store, so that this standby can follow it"
@@ -206,9 +233,14 @@ impl<'a> Follower<'a> {
         Err(Error::Refused(message))
     }
 
-    /// Writes the standby's request, unless the same request was written recently. A failure does
-    /// not stop the promotion, because the user can also name the successor in the source.
+    /// Writes the standby's request, unless the source cannot answer it or the same request was
+    /// written recently. A failure does not stop the promotion, because the user can also name the
+    /// successor in the source.
     fn send_request(&mut self, standby: &Partitions<'_>, cursor: &Cursor, token: Option<u64>) {
+        if !can_consent(cursor) {
+            return;
+        }
+
         let request = Request { time_ms: now_ms(), token };
         let is_recent = |sent: &SentRequest| {
             sent.request.token == token
@@ -218,7 +250,7 @@ impl<'a> Follower<'a> {
             return;
         }
 
-        let standby_id = &standby.cluster_id;
+        let standby_id = standby.cluster_id;
         let path = Request::path(&cursor.cluster_id, standby_id);
         let problem = request.write(&*self.repository.store, &path).err().map(|error| {
             format!(
@@ -230,20 +262,35 @@ impl<'a> Follower<'a> {
     }
 }
 
-/// Returns the role of each of the source's partitions, provided that all of them are demoted or
-/// superseded.
-fn demoted_roles(partitions: &Partitions<'_>) -> Result<Option<Vec<Role>>> {
-    let is_demoted = |role: &Role| role.demotion_token().is_some();
-
-    // Ask the first partition alone, because a promotion can wait for a long time.
-    if !is_demoted(&source_role(&partitions.send(FIRST_PARTITION, StandbyWrite::Inquire)?)?) {
-        return Ok(None);
-    }
-    let roles = partitions.inquire()?.iter().map(source_role).collect::<Result<Vec<_>>>()?;
-    Ok(roles.iter().all(is_demoted).then_some(roles))
+/// Returns whether the source's feature level allows it to record a successor.
+fn can_consent(cursor: &Cursor) -> bool {
+    cursor.feature_level >= FeatureLevel::FIFTH.0
 }
 
-/// Returns whether a source's partition with `role` has named `standby` as its successor.
-fn names_standby(role: &Role, standby: &Partitions<'_>) -> bool {
-    role.successor().is_some_and(|id| id.to_string() == standby.cluster_id)
+fn first_source_role(partitions: &Partitions<'_>) -> Result<Role> {
+    source_role(&partitions.send(FIRST_PARTITION, StandbyWrite::Inquire)?)
+}
+
+/// Returns the progress that the source's partitions have recorded, given that the first of them
+/// was just found to have the role `first`.
+fn progress(partitions: &Partitions<'_>, first: &Role) -> Result<Switchover> {
+    let is_demoted = |role: &Role| role.demotion_token().is_some();
+
+    // A promotion can wait a long time for the demotion, so spare the other partitions until then.
+    if !is_demoted(first) {
+        return Ok(Switchover::AwaitsDemotion);
+    }
+
+    // Another follower may have advanced the standby to a different demotion in the meantime.
+    let roles = partitions.inquire()?.iter().map(source_role).collect::<Result<Vec<_>>>()?;
+    if roles[0].demotion_token() != first.demotion_token() || !roles.iter().all(is_demoted) {
+        return Ok(Switchover::AwaitsDemotion);
+    }
+
+    let has_consent = roles.iter().all(|role| role.successor() == Some(partitions.cluster_id));
+    Ok(if has_consent { Switchover::Ready } else { Switchover::AwaitsConsent })
+}
+
+fn is_backup_of(backup: &Manifest, cluster: ClusterId) -> bool {
+    backup.cluster_id == cluster.to_string()
 }

@@ -49,7 +49,7 @@ impl Request {
         format!("{source}/takeover")
     }
 
-    pub fn path(source: &str, standby: &str) -> String {
+    pub fn path(source: &str, standby: ClusterId) -> String {
         format!("{}/{standby}", Request::directory(source))
     }
 
@@ -89,7 +89,7 @@ impl<'a> Arbiter<'a> {
 
         for name in store.list(&Request::directory(cluster_id))? {
             let Ok(standby) = name.parse::<ClusterId>() else { continue };
-            let request = Request::read(store, &Request::path(cluster_id, &name))?;
+            let request = Request::read(store, &Request::path(cluster_id, standby))?;
             let is_valid = |request: &Request| request.time_ms + REQUEST_LIFETIME_MS > now_ms();
             let Some(request) = request.filter(is_valid) else { continue };
             is_standby_waiting = true;

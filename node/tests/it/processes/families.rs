@@ -9,7 +9,7 @@ use tokio::task::block_in_place;
 use super::backup::{connect, restore, send};
 use super::cluster::{Cluster, wait_for_exit};
 use super::scale::USAGE;
-use super::standby::{PARTITIONS, demote, follow_until, start_standby_with};
+use super::standby::{PARTITIONS, demote, follow_until, has_demotion, start_standby_with};
 use crate::processes::stored_data::backup::command;
 
 const JOBS: u32 = 40;
@@ -112,9 +112,7 @@ async fn standby_inherits_the_families_of_its_source_unless_it_sets_its_own() {
     follow_until((&repository, &remote), &mut follower, |_| true);
     add_jobs(&redis, "bull:followed:").await;
     demote(&source).await;
-    follow_until((&repository, &remote), &mut follower, |follower| {
-        follower.has_demotion().unwrap()
-    });
+    follow_until((&repository, &remote), &mut follower, has_demotion);
     block_in_place(|| follower.promote()).unwrap();
 
     assert_eq!(families(&standby).await, [""; 0]);

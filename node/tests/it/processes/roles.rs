@@ -9,7 +9,7 @@ use tokio::task::block_in_place;
 use super::backup::{send, start};
 use super::cli::answer;
 use super::cluster::Cluster;
-use super::standby::{PARTITIONS, demote, follow_until, start_standby_with};
+use super::standby::{PARTITIONS, demote, follow_until, has_demotion, start_standby_with};
 
 /// Waits until `node` knows that its cluster has `role`, and checks every way of asking for it.
 async fn assert_role(cluster: &Cluster, node: usize, role: &str) {
@@ -47,9 +47,7 @@ async fn role_and_lag_are_known_even_to_a_node_without_replicas() {
     demote(&source).await;
     assert_role(&source, 0, "demoted").await;
 
-    follow_until((&repository, &remote), &mut follower, |progress| {
-        progress.has_demotion().unwrap()
-    });
+    follow_until((&repository, &remote), &mut follower, has_demotion);
     standby.pause(0, true).await;
     let empty = standby.add();
     assert_eq!(standby.member(0, empty).await.holds, 0);

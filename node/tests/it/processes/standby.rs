@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
-use flin_backup::{Arbiter, Archiver, DirectoryStore, Follower, Repository, Round};
+use flin_backup::{Arbiter, Archiver, DirectoryStore, Follower, Repository, Round, Switchover};
 use redis::Value;
 use redis::aio::MultiplexedConnection;
 use tokio::task::block_in_place;
@@ -82,6 +82,11 @@ pub fn follow_until(
     });
 }
 
+/// Returns whether the standby has reached the demotion of its source.
+pub fn has_demotion(follower: &Follower<'_>) -> bool {
+    follower.switchover().expect("the standby replies") != Switchover::AwaitsDemotion
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
 async fn planned_switch_under_load_loses_nothing_and_the_old_source_takes_over_again() {
@@ -123,7 +128,7 @@ async fn planned_switch_under_load_loses_nothing_and_the_old_source_takes_over_a
     demote(&old).await;
     load.await.unwrap();
     assert_rejects(&old_redis, "is demoted").await;
-    follow_until(archive, &mut follower, |progress| progress.has_demotion().unwrap());
+    follow_until(archive, &mut follower, has_demotion);
     block_in_place(|| follower.promote()).unwrap();
     new.launch(2);
 
@@ -137,7 +142,7 @@ async fn planned_switch_under_load_loses_nothing_and_the_old_source_takes_over_a
     follow_until(archive, &mut follower, |_| true);
     send::<()>(&new_redis, &format!("{TRANSFER} {done}")).await;
     demote(&new).await;
-    follow_until(archive, &mut follower, |progress| progress.has_demotion().unwrap());
+    follow_until(archive, &mut follower, has_demotion);
     block_in_place(|| follower.promote()).unwrap();
 
     // Every message has a higher ID than all the IDs that the other cluster assigned earlier.
@@ -173,9 +178,7 @@ async fn planned_promotion_does_not_accept_a_reverted_demotion() {
     let mut follower = Follower::new(&repository, None, (&standby_remote, None), directory.path());
 
     demote(&source).await;
-    follow_until((&repository, &remote), &mut follower, |progress| {
-        progress.has_demotion().unwrap()
-    });
+    follow_until((&repository, &remote), &mut follower, has_demotion);
     assert!(answer(&source, "cluster status").await.contains("demoted, refuses clients"));
     assert!(answer(&standby, "cluster status").await.contains("standby, refuses clients"));
     answer(&source, "cluster demote --undo").await;

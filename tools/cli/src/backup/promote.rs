@@ -39,12 +39,12 @@ pub(super) enum Shortfall {
 }
 
 /// Waits until the source has handed over to the standby.
-struct Handover {
+struct Consent {
     started_ms: u64,
     progress: Switchover,
 }
 
-impl Goal for &mut Handover {
+impl Goal for &mut Consent {
     fn is_reached(&mut self, follower: &mut Follower<'_>) -> flin_backup::Result<bool> {
         self.progress = follower.request_takeover(self.started_ms)?;
         Ok(self.progress == Switchover::Ready)
@@ -111,10 +111,10 @@ impl BackupJob {
 
         let started_ms = Timestamp::now().as_millisecond().unsigned_abs();
         if !options.force {
-            let mut handover = Handover { started_ms, progress: Switchover::AwaitsDemotion };
-            self.follow_until(&mut follower, &cluster, &mut handover)?;
+            let mut consent = Consent { started_ms, progress: Switchover::AwaitsDemotion };
+            self.follow_until(&mut follower, &cluster, &mut consent)?;
 
-            let is_ready = handover.progress == Switchover::Ready;
+            let is_ready = consent.progress == Switchover::Ready;
             let shortfall = if is_ready { Shortfall::Nothing } else { Shortfall::Unknown };
             return promoted(&mut follower, shortfall);
         }
@@ -174,11 +174,13 @@ pub(super) fn promoted(follower: &mut Follower<'_>, shortfall: Shortfall) -> Res
     // Read the state first, because a promoted cluster no longer knows the source's successor.
     follower.recover()?;
     let before = state(follower, None);
-    let has_consent = follower.has_consent()?;
-    let moment = follower.promote()?;
-
     let shortfall = match shortfall {
-        Shortfall::Unknown if has_consent => Shortfall::Nothing,
+        Shortfall::Unknown if follower.switchover()? == Switchover::Ready => Shortfall::Nothing,
+        shortfall => shortfall,
+    };
+
+    let moment = follower.promote()?;
+    let shortfall = match shortfall {
         Shortfall::Unknown if follower.has_succeeded_demotion()? => Shortfall::NothingSinceDemotion,
         shortfall => shortfall,
     };

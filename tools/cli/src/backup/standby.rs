@@ -142,7 +142,7 @@ pub(super) fn state(follower: &Follower<'_>, error: Option<&Error>) -> Standby {
         data_time: follower.moment().map(|moment| rfc_3339(moment.time_ms)),
         problem: problem.or(refused_user(follower)),
         reloaded_because: follower.reloaded_because().map(str::to_owned),
-        successor: follower.successor().map(str::to_owned),
+        successor: follower.successor().map(String::from),
         ..Standby::default()
     }
 }

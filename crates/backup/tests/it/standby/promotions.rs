@@ -1,7 +1,7 @@
 //! Tests standby promotion with transactions in flight, with killed followers, and in a planned
 //! switchover.
 
-use flin_backup::{Error, Round, Until};
+use flin_backup::{Error, Round, Switchover, Until};
 use flin_data::operation::{Read, Refusal, Reply, Write};
 use flin_data::standby::StandbyWrite;
 use flin_storage::ids::PartitionId;
@@ -169,13 +169,13 @@ fn planned_switch_keeps_prepared_transactions_and_old_source_follows_the_new_one
     source.write(Write::Delete { keys: vec!["c".into()] });
     steps(source, 1, ["a", "b"])[..2].iter().for_each(|step| run_step(source, step));
     for (partition, time_ms) in [(0, 10), (1, 20)] {
-        assert!(!new.has_demotion().unwrap());
+        assert_eq!(new.switchover().unwrap(), Switchover::AwaitsDemotion);
         apply(source, &[partition], &StandbyWrite::Demote);
         regions.archive_at(time_ms);
         follow(&mut new);
     }
     assert_eq!(source.write(Write::set("d", "1")), Refusal::Demoted.into());
-    assert!(new.has_demotion().unwrap());
+    assert_eq!(new.switchover().unwrap(), Switchover::AwaitsConsent);
     regions.promote_and_compare("planned");
 
     // Both clusters use the same store, each under its own cluster id.

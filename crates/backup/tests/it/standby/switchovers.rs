@@ -176,7 +176,7 @@ fn second_standby_names_the_successor_and_follows_it_once_it_has_a_backup() {
     let mut follower = follower(&regions.repository, &second);
     let error = request(&mut follower).unwrap_err();
     assert!(error.to_string().contains("back that cluster up"), "{error}");
-    assert_eq!(follower.successor(), Some(&*id(&regions.standby).to_string()));
+    assert_eq!(follower.successor(), Some(id(&regions.standby)));
     assert!(follower.moment().is_some());
 
     regions.standby.at(100).write(Write::set("b", "1"));
@@ -240,7 +240,7 @@ fn recreated_successor_does_not_take_over_again_with_the_old_data() {
 }
 
 #[test]
-fn source_at_level_4_needs_only_a_recent_demotion_and_no_other_heir() {
+fn source_at_level_4_needs_only_a_recent_demotion_and_no_other_successor() {
     let source = Cluster::new(2);
     source.set_levels(4, 4);
     let regions = Regions::of(source);
@@ -257,6 +257,7 @@ fn source_at_level_4_needs_only_a_recent_demotion_and_no_other_heir() {
 
     first.promote().unwrap();
     regions.repository.create(regions.standby.at(20), None).unwrap();
-    let error = late.request_takeover(10).unwrap_err();
-    assert!(error.to_string().contains("has taken over"), "{error}");
+    for error in [late.round().unwrap_err(), late.request_takeover(10).unwrap_err()] {
+        assert!(error.to_string().contains("has taken over"), "{error}");
+    }
 }

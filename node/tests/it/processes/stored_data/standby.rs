@@ -35,6 +35,7 @@ use super::backup::{command, encrypted};
 use super::content::{query, send};
 use super::dev_cluster::DevCluster;
 use super::{fifo_groups, stored_data, stored_formats, tar, timers};
+use crate::processes::standby::has_demotion;
 
 /// The first format that has this sample.
 const FIRST_FORMAT: u32 = 4;
@@ -174,7 +175,7 @@ fn follow(cluster: &DevCluster, archive: &Path) -> bool {
     block_in_place(|| {
         while follower.round().expect("a round") == Round::Advanced {}
         assert_eq!(follower.reloaded_because(), None);
-        follower.has_demotion().expect("the standby replies")
+        has_demotion(&follower)
     })
 }
 
