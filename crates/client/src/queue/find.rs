@@ -56,7 +56,8 @@ impl Queue {
     }
 
     /// Removes the message that was pushed with `id`, and returns whether it existed. If the
-    /// message is leased, its worker drops the job at the next lease renewal.
+    /// message is leased, its worker drops the job at the next lease renewal, and the message
+    /// counts as leased until then.
     pub async fn cancel(&self, id: impl AsRef<[u8]>) -> Result<bool> {
         check_not_empty("id", Some(id.as_ref()))?;
         // A retry could remove a newer message that has reused the id.

@@ -30,7 +30,9 @@ pub(super) struct Supervisor {
 
 impl Supervisor {
     pub(super) async fn supervise(self: Arc<Self>, message: Message, lease: Lease) {
-        let ending = self.run(&message, lease).await;
+        let (sender, mut ended) = oneshot::channel();
+        let start = Start { message: message.clone(), ending: sender };
+        let ending = self.run(&message, lease, start, &mut ended).await;
         if let Ending::Cancelled(cancellation) = ending {
             message.job.cancel(cancellation);
             warn!(id = message.id, reason = describe(cancellation), "a job was cancelled");
@@ -39,21 +41,39 @@ impl Supervisor {
             return;
         }
 
+        let is_lost = matches!(ending, Ending::Cancelled(Cancellation::LeaseLost));
+        let report = async {
+            // A cancelled message holds up its FIFO group until it is returned. The next job of the
+            // group must not start before this one has been dropped, which closes the channel.
+            if is_lost {
+                let _ = ended.await;
+            }
+            self.report(&message, &ending).await
+        };
+
         let ended_at = Instant::now();
         let stopped =
             async { sleep_until(self.stop.requested().await.max(ended_at) + STOP_GRACE).await };
         let error = tokio::select! {
-            result = self.report(&message, &ending) => match result {
+            result = report => match result {
                 Ok(()) => return,
                 Err(error) => error.to_string(),
             },
             () = sleep(lease.duration) => "no reply before the lease ended".into(),
             () = stopped => "no reply before the worker stopped".into(),
         };
-        warn!(id = message.id, error, "could not settle a job, so it may run again");
+        if !is_lost {
+            warn!(id = message.id, error, "could not settle a job, so it may run again");
+        }
     }
 
-    async fn run(&self, message: &Message, lease: Lease) -> Ending {
+    async fn run(
+        &self,
+        message: &Message,
+        lease: Lease,
+        start: Start,
+        ended: &mut oneshot::Receiver<Ending>,
+    ) -> Ending {
         let Some(renewed_at) = self.confirm(message, lease).await else {
             return if self.stop.is_requested() { not_started() } else { lost(lease) };
         };
@@ -62,8 +82,7 @@ impl Supervisor {
             if self.stop.is_requested() {
                 return not_started();
             }
-            let (ending, ended) = oneshot::channel();
-            let _ = self.starts.send(Start { message: message.clone(), ending }).await;
+            let _ = self.starts.send(start).await;
             let dropped = |_| message.cancellation().map_or_else(not_started, Ending::Cancelled);
             ended.await.unwrap_or_else(dropped)
         };
@@ -137,7 +156,6 @@ impl Supervisor {
                 (Settlement::Postpone { delay: *delay }, Some(nack(reason)))
             }
             Ending::Rejected { reason } => (Settlement::Reject { reason }, Some(nack(reason))),
-            Ending::Cancelled(Cancellation::LeaseLost) => return Ok(()),
             Ending::Cancelled(cancellation) => (nack(describe(*cancellation)), None),
         };
 
@@ -150,8 +168,8 @@ impl Supervisor {
             (result, _) => result?,
         };
 
-        // The queue enforces time limits too, so it has usually ended such a lease already.
-        if is_late && !matches!(ending, Ending::Cancelled(Cancellation::TimedOut)) {
+        // The lease of a cancelled job has usually ended already, and that has been logged.
+        if is_late && !matches!(ending, Ending::Cancelled(_)) {
             warn!(id = message.id, "a job was returned after its lease had ended");
         }
         Ok(())

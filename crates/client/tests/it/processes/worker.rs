@@ -99,7 +99,7 @@ async fn job_is_dropped_when_the_time_limit_of_its_message_or_worker_runs_out() 
 
 #[tokio::test]
 #[ignore = "needs running nodes"]
-async fn cancelled_job_is_dropped_at_the_next_renewal_of_the_queues_lease() {
+async fn cancelled_job_is_dropped_at_the_next_renewal_and_releases_its_message() {
     let (_cluster, client) = Cluster::client().await;
     let queue = client.queue("worker/cancelled");
     let settings = QueueSettings { lease: 3 * SECOND, ..queue.settings().await.unwrap() };
@@ -111,6 +111,7 @@ async fn cancelled_job_is_dropped_at_the_next_renewal_of_the_queues_lease() {
         assert_eq!(message.cancelled().await, Cancellation::LeaseLost);
     })
     .await;
+    assert_eq!(queue.lengths().await, Ok(Lengths::default()));
 }
 
 #[tokio::test]
