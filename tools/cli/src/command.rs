@@ -58,7 +58,10 @@ impl Command {
             Command::Cluster(Status | Members | Partitions)
             | Command::Kv(kv::Task::Get { .. } | kv::Task::Scan(_))
             | Command::Queue(
-                queue::Task::Status { .. } | queue::Task::Dead(_) | queue::Task::Peek(_),
+                queue::Task::Status { .. }
+                | queue::Task::Find(_)
+                | queue::Task::Dead(_)
+                | queue::Task::Peek(_),
             )
             | Command::User(user::Task::List)
             | Command::Topic(topic::Task::Show { .. })

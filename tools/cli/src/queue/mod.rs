@@ -1,25 +1,28 @@
 //! The `flin queue` commands, which show and configure queues, and push and take messages.
 
+mod config;
+mod push;
 mod views;
 
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use flin_proto::keys::push_request::Message;
 use flin_proto::keys::{
-    AcknowledgeRequest, ConfigureQueueRequest, GetRequest, Lengths, ListQueuesRequest, PeekRequest,
-    PushRequest, QueueRequest, QueueSettings, RedriveRequest, RemoveRequest, ReturnRequest,
+    AcknowledgeRequest, GetRequest, JobRequest, Lengths, ListQueuesRequest, PeekRequest,
+    PostponeRequest, QueueRequest, RedriveRequest, RejectRequest, RemoveRequest, ReturnRequest,
     TakeRequest,
 };
 use tonic::Code;
 
-use self::views::{MessageRow, Overview, rows};
+use self::config::{Config, read_settings, set_paused};
+use self::push::Push;
+use self::views::{FoundMessage, MessageRow, Overview, rows};
 use crate::confirmation::Confirmation;
 use crate::connection::Connection;
 use crate::data::Data;
 use crate::failure::{Failure, Result};
 use crate::output::{Count, Format, print};
-use crate::units::{parse_ms, pluralize};
+use crate::units::parse_ms;
 
 /// The maximum number of dead letters that a queue redrives in one batch.
 const BATCH_MAX: u32 = 1_000;
@@ -59,21 +62,11 @@ pub(crate) enum Task {
         receipt: Vec<String>,
     },
     /// Return leased messages to the queue, so that they can be taken again
-    Nack {
-        /// The queue
-        queue: Data,
-        /// The receipts that `take` printed
-        #[arg(required = true)]
-        receipt: Vec<String>,
-        /// The delay before the messages can be taken again, such as 5m. With 0, the queue's retry
-        /// delay applies
-        #[arg(long = "delay", value_name = "TIME", default_value = "0", value_parser = parse_ms)]
-        delay_ms: u64,
-        /// The reason for returning the messages. It is stored with any messages that become dead
-        /// letters as a result
-        #[arg(long, value_name = "WORDS", default_value = "", hide_default_value = true)]
-        reason: String,
-    },
+    Nack(Nack),
+    /// Show the message that was pushed with `--id`, without taking it
+    Find(Job),
+    /// Remove the message that was pushed with `--id`, even if it is leased
+    Cancel(Job),
     /// List the messages that would be taken next, without taking them
     Peek(Selection),
     /// List the dead letters, which are messages that were delivered too many times, with their
@@ -81,6 +74,16 @@ pub(crate) enum Task {
     Dead(Selection),
     /// Change the specified settings, and print all settings
     Config(Config),
+    /// Stop delivering messages. Running jobs continue, and the queue still accepts messages
+    Pause {
+        /// The queue
+        queue: Data,
+    },
+    /// Deliver messages again after `pause`
+    Resume {
+        /// The queue
+        queue: Data,
+    },
     /// Make dead letters ready for delivery again
     Redrive(Redrive),
     /// Remove individual messages that are ready, delayed or dead
@@ -117,77 +120,35 @@ pub(crate) struct Selection {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct Push {
+pub(crate) struct Job {
     /// The queue
     queue: Data,
-    /// The message payloads
-    #[arg(required = true)]
-    payload: Vec<Data>,
-    /// The priority. Messages with a higher priority are delivered first
-    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u32).range(0..=9))]
-    priority: u32,
-    /// The delay before the messages can be taken, such as 5m
-    #[arg(long = "delay", value_name = "TIME", default_value = "0", value_parser = parse_ms)]
-    delay_ms: u64,
-    /// How long the messages are kept, such as 7d
-    #[arg(long = "ttl", value_name = "TIME", value_parser = parse_ms)]
-    ttl_ms: Option<u64>,
-    /// The FIFO group. Messages in a group are leased one at a time, in order
-    #[arg(long, value_name = "NAME")]
-    group: Option<Data>,
+    /// The id that the producer gave the message
+    id: Data,
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct Config {
+pub(crate) struct Nack {
     /// The queue
     queue: Data,
-    /// The number of deliveries after which a message becomes a dead letter. 0 means never
-    #[arg(long, value_name = "NUMBER")]
-    max_deliveries: Option<u64>,
-    /// How long a taken message is leased, such as 30s
-    #[arg(long = "visibility", value_name = "TIME", value_parser = parse_ms)]
-    visibility_ms: Option<u64>,
-    /// How long messages are kept, such as 7d. 0 means forever
-    #[arg(long = "retention", value_name = "TIME", value_parser = parse_ms)]
-    retention_ms: Option<u64>,
-    /// The maximum number of messages, not counting dead letters. 0 means unlimited
-    #[arg(long, value_name = "NUMBER")]
-    max_length: Option<u64>,
-    /// Whether a full queue drops its oldest message instead of rejecting new messages
-    #[arg(long, value_name = "BOOL")]
-    drop_oldest: Option<bool>,
-    /// How long message ids are remembered for deduplication, such as 5m
-    #[arg(long = "deduplication", value_name = "TIME", value_parser = parse_ms)]
-    deduplication_ms: Option<u64>,
-    /// The number of partitions that the queue is spread across. It can be increased later, but not
-    /// decreased
-    #[arg(long, value_name = "NUMBER")]
-    shards: Option<u64>,
-    /// The delay after the first failed delivery, such as 1s. It doubles with each further failure
-    #[arg(long = "retry-delay", value_name = "TIME", value_parser = parse_ms)]
-    retry_delay_ms: Option<u64>,
-    /// The maximum retry delay, such as 15m
-    #[arg(long = "retry-delay-max", value_name = "TIME", value_parser = parse_ms)]
-    retry_delay_max_ms: Option<u64>,
-}
-
-impl Config {
-    /// Returns the settings to change, or `None` if no setting is specified.
-    fn settings(&self) -> Option<QueueSettings> {
-        let settings = QueueSettings {
-            max_deliveries: self.max_deliveries,
-            visibility_ms: self.visibility_ms,
-            retention_ms: self.retention_ms,
-            max_length: self.max_length,
-            drop_oldest: self.drop_oldest,
-            deduplication_ms: self.deduplication_ms,
-            shards: self.shards,
-            retry_delay_ms: self.retry_delay_ms,
-            retry_delay_max_ms: self.retry_delay_max_ms,
-            ..QueueSettings::default()
-        };
-        (settings != QueueSettings::default()).then_some(settings)
-    }
+    /// The receipts that `take` printed
+    #[arg(required = true)]
+    receipt: Vec<String>,
+    /// The delay before the messages can be taken again, such as 5m. With 0, the queue's retry
+    /// delay applies
+    #[arg(long = "delay", value_name = "TIME", default_value = "0", value_parser = parse_ms)]
+    delay_ms: u64,
+    /// The reason for returning the messages. It is stored with any messages that become dead
+    /// letters as a result
+    #[arg(long, value_name = "WORDS", default_value = "", hide_default_value = true)]
+    reason: String,
+    /// Deliver the messages again after this time, without counting the delivery as an attempt
+    #[arg(long = "postpone", value_name = "TIME", value_parser = parse_ms)]
+    #[arg(conflicts_with_all = ["delay_ms", "reason", "dead"])]
+    postpone_ms: Option<u64>,
+    /// Turn the messages into dead letters, even if they have attempts left
+    #[arg(long, conflicts_with = "delay_ms")]
+    dead: bool,
 }
 
 #[derive(Debug, Args)]
@@ -229,8 +190,7 @@ pub(crate) async fn run(connection: &Connection, format: Format, task: Task) -> 
         Task::Status { queue } => {
             let lengths = connection
                 .answer(queues.get_lengths(QueueRequest { queue: queue.0.clone() }).await)?;
-            let configure = ConfigureQueueRequest { queue: queue.0.clone(), settings: None };
-            let settings = connection.answer(queues.configure(configure).await)?;
+            let settings = read_settings(connection, &queue).await?.into();
             print(&Overview { lengths, settings }, format)?;
             if lengths == Lengths::default() && !exists(connection, &queue).await? {
                 eprintln!("flin: there is no queue `{queue}` yet; its first message creates it");
@@ -239,8 +199,15 @@ pub(crate) async fn run(connection: &Connection, format: Format, task: Task) -> 
         }
         Task::Push(push) => push.run(connection, format).await,
         Task::Take { selection: Selection { queue, count }, visible_ms, wait_ms } => {
-            let request = TakeRequest { queue: queue.0, count, visible_ms, wait_ms, taker: None };
+            let request =
+                TakeRequest { queue: queue.0.clone(), count, visible_ms, wait_ms, taker: None };
             let messages = connection.answer(queues.take(request).await)?.messages;
+            // The note is a courtesy, so a user who may not read the settings gets no error.
+            if messages.is_empty()
+                && read_settings(connection, &queue).await.is_ok_and(|settings| settings.paused())
+            {
+                eprintln!("flin: queue `{queue}` is paused; `flin queue resume` resumes it");
+            }
             print(&rows(messages), format)
         }
         Task::Ack { queue, receipt } => {
@@ -248,18 +215,16 @@ pub(crate) async fn run(connection: &Connection, format: Format, task: Task) -> 
             let count = connection.answer(queues.acknowledge(request).await)?.good;
             tell(count, "removed")
         }
-        Task::Nack { queue, receipt, delay_ms, reason } => {
-            let request = ReturnRequest { queue: queue.0, receipts: receipt, delay_ms, reason };
-            let count = connection.answer(queues.r#return(request).await)?.good;
-            tell(count, "given back")
+        Task::Nack(nack) => print(&nack.run(connection).await?, format),
+        Task::Find(job) => print(&job.find(connection).await?, format),
+        Task::Cancel(job) => {
+            tell(connection.answer(queues.cancel(job.request()).await)?.count, "cancelled")
         }
         Task::Peek(selection) => print(&selection.peek(connection, false).await?, format),
         Task::Dead(selection) => print(&selection.peek(connection, true).await?, format),
-        Task::Config(config) => {
-            let request =
-                ConfigureQueueRequest { settings: config.settings(), queue: config.queue.0 };
-            print(&connection.answer(queues.configure(request).await)?, format)
-        }
+        Task::Config(config) => print(&config.run(connection).await?, format),
+        Task::Pause { queue } => print(&set_paused(connection, queue, true).await?, format),
+        Task::Resume { queue } => print(&set_paused(connection, queue, false).await?, format),
         Task::Redrive(redrive) => tell(redrive.run(connection).await?, "ready again"),
         Task::Purge { queue, confirmation } => {
             confirmation.require(&format!("every message in `{queue}`"))?;
@@ -293,64 +258,40 @@ impl Selection {
     }
 }
 
-impl Push {
-    /// Adds the messages, and prints how many of them the queue accepted.
-    ///
-    /// # Errors
-    /// Returns [`Failure::Refused`] if the queue did not have capacity for all of them, or a
-    /// connection error.
-    async fn run(self, connection: &Connection, format: Format) -> Result<()> {
-        let mut queues = connection.queues();
-        let message = |Data(payload): &Data| Message {
-            payload: payload.clone(),
-            group: self.group.as_ref().map(|group| group.0.clone()),
-            ..Message::default()
-        };
-        let request = PushRequest {
-            queue: self.queue.0.clone(),
-            messages: self.payload.iter().map(message).collect(),
-            priority: self.priority,
-            delay_ms: self.delay_ms,
-            ttl_ms: self.ttl_ms,
-        };
+impl Job {
+    fn request(&self) -> JobRequest {
+        JobRequest { queue: self.queue.0.clone(), job_id: self.id.0.clone() }
+    }
 
-        let ids = connection.answer(queues.push(request).await)?.ids;
-        let refused: Vec<_> = self
-            .payload
-            .iter()
-            .zip(&ids)
-            .filter(|(_, id)| **id == 0)
-            .map(|(data, _)| data)
-            .collect();
-        let count = (ids.len() - refused.len()) as u64;
-        print(&Count { count, thing: "message", done: "added" }, format)?;
-        if refused.is_empty() {
-            return Ok(());
-        }
-
-        let configure = ConfigureQueueRequest { queue: self.queue.0.clone(), settings: None };
-        let settings = connection.answer(queues.configure(configure).await)?;
-        let reason = describe_rejected(&self.queue, &refused, ids.len(), settings.max_length());
-        Err(Failure::Refused(reason))
+    async fn find(self, connection: &Connection) -> Result<FoundMessage> {
+        let found = connection.answer(connection.queues().find(self.request()).await)?.message;
+        found.map(FoundMessage::from).ok_or_else(|| {
+            Failure::Invalid(format!(
+                "queue `{}` has no message with the id `{}`\nthe message may have been processed, \
+                 and an id that is not unique is only known for the deduplication time",
+                self.queue, self.id
+            ))
+        })
     }
 }
 
-/// Describes which pushed messages were rejected because the queue was full, and what to do about
-/// it.
-fn describe_rejected(queue: &Data, refused: &[&Data], pushed: usize, max_length: u64) -> String {
-    const SHOWN_MAX: usize = 10;
-    let mut payloads: Vec<_> =
-        refused.iter().take(SHOWN_MAX).map(|payload| format!("`{payload}`")).collect();
-    if refused.len() > SHOWN_MAX {
-        payloads.push(format!("and {} more", refused.len() - SHOWN_MAX));
+impl Nack {
+    /// Ends the leases, and returns how many of them were still valid.
+    async fn run(self, connection: &Connection) -> Result<Count> {
+        let Nack { queue: Data(queue), receipt: receipts, delay_ms, reason, .. } = self;
+        let mut queues = connection.queues();
+
+        let (response, done) = if let Some(delay_ms) = self.postpone_ms {
+            (queues.postpone(PostponeRequest { queue, receipts, delay_ms }).await, "postponed")
+        } else if self.dead {
+            let request = RejectRequest { queue, receipts, reason };
+            (queues.reject(request).await, "moved to the dead letters")
+        } else {
+            let request = ReturnRequest { queue, receipts, delay_ms, reason };
+            (queues.r#return(request).await, "given back")
+        };
+        Ok(Count { count: connection.answer(response)?.good, thing: "message", done })
     }
-    format!(
-        "queue `{queue}` is full (max-length {max_length}): {} of {pushed} not added: {}\nadd them \
-         again once messages have been processed, or raise the limit: flin queue config {queue} \
-         --max-length NUMBER",
-        pluralize(refused.len() as u64, "message"),
-        payloads.join(", ")
-    )
 }
 
 impl Redrive {
@@ -383,24 +324,5 @@ impl Redrive {
             }
         }
         Ok(done)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn messages_that_do_not_fit_are_reported_with_the_reason() {
-        let data = |text: &'static str| Data(text.into());
-        let queue = data("jobs");
-        let three = data("three");
-        let four = data("four");
-        let message = describe_rejected(&queue, &[&three, &four], 3, 2);
-        let expected =
-            "queue `jobs` is full (max-length 2): 2 messages of 3 not added: `three`, `four`\n";
-        assert!(message.starts_with(expected), "{message}");
-        let many = vec![&three; 12];
-        assert!(describe_rejected(&queue, &many, 12, 2).contains("`three`, and 2 more\n"));
     }
 }

@@ -2,19 +2,21 @@
 
 use std::collections::BTreeMap;
 
+use flin_proto::keys::find_response;
 use flin_proto::keys::messages_response::Message as ReceivedMessage;
 use flin_proto::keys::{Lengths, QueueSettings};
+use jiff::Timestamp;
 use serde::Serialize;
 
 use crate::data::Data;
-use crate::output::{NONE, Printable, columns, key_value_table};
+use crate::output::{NONE, Printable, columns, key_value_table, non_empty, or_none};
 
 #[derive(Debug, Serialize)]
 pub(super) struct Overview {
     #[serde(flatten)]
     pub(super) lengths: Lengths,
     #[serde(flatten)]
-    pub(super) settings: QueueSettings,
+    pub(super) settings: Settings,
 }
 
 impl Printable for Overview {
@@ -25,29 +27,145 @@ impl Printable for Overview {
             ("Delayed", self.lengths.delayed.to_string()),
             ("Dead", self.lengths.dead.to_string()),
         ];
-        lines.extend(setting_lines(&self.settings));
+        lines.extend(self.settings.lines());
         key_value_table(&lines)
     }
 }
 
-impl Printable for QueueSettings {
-    fn table(&self) -> String {
-        key_value_table(&setting_lines(self))
+/// A queue's settings. Those that an older node does not report have their default values.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Settings {
+    max_deliveries: u64,
+    visibility_ms: u64,
+    retention_ms: u64,
+    max_length: u64,
+    drop_oldest: bool,
+    deduplication_ms: u64,
+    shards: u64,
+    retry_delay_ms: u64,
+    retry_delay_max_ms: u64,
+    paused: bool,
+    max_leased: u64,
+    dead_retention_ms: u64,
+    timeout_ms: u64,
+    schedule: String,
+    schedule_payload: Data,
+}
+
+impl From<QueueSettings> for Settings {
+    fn from(settings: QueueSettings) -> Settings {
+        Settings {
+            max_deliveries: settings.max_deliveries(),
+            visibility_ms: settings.visibility_ms(),
+            retention_ms: settings.retention_ms(),
+            max_length: settings.max_length(),
+            drop_oldest: settings.drop_oldest(),
+            deduplication_ms: settings.deduplication_ms(),
+            shards: settings.shards(),
+            retry_delay_ms: settings.retry_delay_ms(),
+            retry_delay_max_ms: settings.retry_delay_max_ms(),
+            paused: settings.paused(),
+            max_leased: settings.max_leased(),
+            dead_retention_ms: settings.dead_retention_ms(),
+            timeout_ms: settings.timeout_ms(),
+            schedule: settings.schedule.unwrap_or_default(),
+            schedule_payload: Data(settings.schedule_payload.unwrap_or_default()),
+        }
     }
 }
 
-fn setting_lines(settings: &QueueSettings) -> [(&'static str, String); 9] {
-    [
-        ("max-deliveries", settings.max_deliveries().to_string()),
-        ("visibility-ms", settings.visibility_ms().to_string()),
-        ("retention-ms", settings.retention_ms().to_string()),
-        ("max-length", settings.max_length().to_string()),
-        ("drop-oldest", u64::from(settings.drop_oldest()).to_string()),
-        ("deduplication-ms", settings.deduplication_ms().to_string()),
-        ("shards", settings.shards().to_string()),
-        ("retry-delay-ms", settings.retry_delay_ms().to_string()),
-        ("retry-delay-max-ms", settings.retry_delay_max_ms().to_string()),
-    ]
+impl Settings {
+    fn lines(&self) -> Vec<(&'static str, String)> {
+        let text = |text: String| or_none(non_empty(text).as_ref());
+        vec![
+            ("max-deliveries", self.max_deliveries.to_string()),
+            ("visibility-ms", self.visibility_ms.to_string()),
+            ("retention-ms", self.retention_ms.to_string()),
+            ("max-length", self.max_length.to_string()),
+            ("drop-oldest", u64::from(self.drop_oldest).to_string()),
+            ("deduplication-ms", self.deduplication_ms.to_string()),
+            ("shards", self.shards.to_string()),
+            ("retry-delay-ms", self.retry_delay_ms.to_string()),
+            ("retry-delay-max-ms", self.retry_delay_max_ms.to_string()),
+            ("paused", u64::from(self.paused).to_string()),
+            ("max-leased", self.max_leased.to_string()),
+            ("dead-retention-ms", self.dead_retention_ms.to_string()),
+            ("timeout-ms", self.timeout_ms.to_string()),
+            ("schedule", text(self.schedule.clone())),
+            ("schedule-payload", text(self.schedule_payload.to_string())),
+        ]
+    }
+}
+
+impl Printable for Settings {
+    fn table(&self) -> String {
+        key_value_table(&self.lines())
+    }
+}
+
+/// The result of `pause` and `resume`.
+#[derive(Debug, Serialize)]
+pub(super) struct PauseState {
+    #[serde(skip)]
+    pub(super) queue: Data,
+    pub(super) paused: bool,
+}
+
+impl Printable for PauseState {
+    fn table(&self) -> String {
+        format!("queue `{}` {}\n", self.queue, if self.paused { "paused" } else { "resumed" })
+    }
+}
+
+/// The result of `find`.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct FoundMessage {
+    id: u64,
+    state: String,
+    priority: u32,
+    deliveries: u32,
+    until_ms: Option<u64>,
+    reason: String,
+    payload: Data,
+    headers: BTreeMap<String, String>,
+}
+
+impl From<find_response::Message> for FoundMessage {
+    fn from(message: find_response::Message) -> FoundMessage {
+        FoundMessage {
+            id: message.id,
+            state: message.state,
+            priority: message.priority,
+            deliveries: message.deliveries,
+            until_ms: (message.until_ms > 0).then_some(message.until_ms),
+            reason: message.reason,
+            payload: Data(message.payload),
+            headers: message.headers.into_iter().collect(),
+        }
+    }
+}
+
+impl Printable for FoundMessage {
+    fn table(&self) -> String {
+        // Producers and workers choose these texts, so they may contain control characters.
+        let escaped = |text: String| Data(text.into()).to_string();
+        let until = self.until_ms.and_then(|ms| Timestamp::from_millisecond(ms.cast_signed()).ok());
+
+        let mut lines = vec![
+            ("Id", self.id.to_string()),
+            ("State", self.state.clone()),
+            ("Until", or_none(until.map(|time| time.to_string()).as_ref())),
+            ("Priority", self.priority.to_string()),
+            ("Deliveries", self.deliveries.to_string()),
+            ("Reason", or_none(non_empty(escaped(self.reason.clone())).as_ref())),
+            ("Payload", self.payload.to_string()),
+        ];
+        let header = |(name, value)| ("Header", escaped(format!("{name}: {value}")));
+        lines.extend(self.headers.iter().map(header));
+        key_value_table(&lines)
+    }
 }
 
 /// A message prepared for output, with its payload as text where possible and its headers sorted.

@@ -23,7 +23,8 @@ const RAFT_GROUPS: &str = r#"
 
 const QUEUE_SETTINGS: &str = r#"
     "maxDeliveries": 0, "visibilityMs": 0, "retentionMs": 0, "maxLength": 5, "dropOldest": false,
-    "deduplicationMs": 0, "shards": 0, "retryDelayMs": 0, "retryDelayMaxMs": 0"#;
+    "deduplicationMs": 0, "shards": 0, "retryDelayMs": 0, "retryDelayMaxMs": 0, "paused": false,
+    "maxLeased": 0, "deadRetentionMs": 0, "timeoutMs": 0, "schedule": "", "schedulePayload": """#;
 
 /// Checks the JSON that `flin` prints for `line`, ignoring whitespace.
 fn assert_json(line: &str, expected: &str) {
@@ -139,6 +140,14 @@ fn queues_json_is_stable() {
         "id": 0, "receipt": "", "deliveries": 0, "reason": "", "payload": "a", "headers": {}
     }]"#;
     assert_json("queue peek pinned", messages);
+
+    assert_json("queue push pinned b --id b", r#"{"count": 1, "id": 2, "outcome": "added"}"#);
+    let found = r#"{
+        "id": 2, "state": "ready", "priority": 0, "deliveries": 0, "untilMs": null, "reason": "",
+        "payload": "b", "headers": {}
+    }"#;
+    assert_json("queue find pinned b", found);
+    assert_json("queue pause pinned", r#"{"paused": true}"#);
 }
 
 #[test]

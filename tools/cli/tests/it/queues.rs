@@ -45,3 +45,87 @@ fn queues_are_listed_and_single_messages_removed() {
     answer("topic create listed-topic --shards 1");
     assert!(answer("topic list -o json").contains("\"listed-topic\""));
 }
+
+#[test]
+fn push_with_an_id_says_whether_it_was_a_duplicate_or_a_replacement() {
+    assert_eq!(answer("queue push named a --id ada --unique"), "1 message added\n");
+    let duplicate = answer("queue push named b --id ada --unique");
+    assert_eq!(duplicate, "0 messages added: duplicate of message 1\n");
+    let replaced = answer("queue push named c --id ada --replace");
+    assert_eq!(replaced, "1 message added: replaced the message with the same id\n");
+    assert_eq!(answer("queue push named d e --timeout 5s"), "2 messages added\n");
+}
+
+#[test]
+fn message_is_found_until_it_is_cancelled() {
+    answer("queue push found hello --id ada");
+    assert!(answer("queue find found ada").contains("\nPayload     hello\n"));
+    assert_eq!(answer("queue cancel found ada"), "1 message cancelled\n");
+    assert_eq!(answer("queue cancel found ada"), "0 messages cancelled\n");
+
+    let (code, message) = run_err("queue find found ada");
+    assert_eq!(code, 2);
+    assert!(message.contains("no message with the id `ada`"), "{message}");
+}
+
+#[test]
+fn contradictory_options_are_rejected_before_anything_is_sent() {
+    let rows = [
+        ("push unsent a --unique", "--id"),
+        ("push unsent a --replace", "--id"),
+        ("push unsent a --id x --unique --replace", "cannot be used with"),
+        ("push unsent a b --id x", "a single message"),
+        ("push unsent a --id=", "must not be empty"),
+        ("nack unsent 1-1 --postpone 1s --dead", "cannot be used with"),
+        ("nack unsent 1-1 --postpone 1s --delay 1s", "cannot be used with"),
+        ("nack unsent 1-1 --dead --delay 1s", "cannot be used with"),
+    ];
+    for (line, expected) in rows {
+        let (code, message) = run_err(&format!("queue {line}"));
+        assert!(code == 2 && message.contains(expected), "{line}: {message}");
+    }
+    assert!(!answer("queue list").contains("unsent"));
+}
+
+#[test]
+fn nack_can_postpone_messages_or_make_them_dead_letters() {
+    assert_eq!(answer("queue nack any 1-1 2-1 --postpone 0"), "2 messages postponed\n");
+    let dead = answer("queue nack any 1-1 --dead --reason invalid");
+    assert_eq!(dead, "1 message moved to the dead letters\n");
+}
+
+#[test]
+fn status_and_take_say_that_a_queue_is_paused() {
+    answer("queue push halted a");
+    assert_eq!(answer("queue pause halted"), "queue `halted` paused\n");
+    assert!(answer("queue status halted").contains("\npaused              1\n"));
+    let note = String::from_utf8(command("queue take halted").output().unwrap().stderr).unwrap();
+    assert!(note.contains("queue `halted` is paused"), "{note}");
+
+    assert_eq!(answer("queue resume halted"), "queue `halted` resumed\n");
+    answer("queue take halted");
+}
+
+#[test]
+fn schedule_and_limits_are_configured() {
+    let settings = answer(
+        "queue config timed --schedule @daily --schedule-payload report --max-leased 3 \
+         --dead-retention 1m --timeout 2s",
+    );
+    let expected = "max-leased          3\n\
+                    dead-retention-ms   60000\n\
+                    timeout-ms          2000\n\
+                    schedule            @daily\n\
+                    schedule-payload    report\n";
+    assert!(settings.ends_with(expected), "{settings}");
+}
+
+#[test]
+fn setting_that_an_old_node_would_ignore_is_an_error_and_changes_nothing() {
+    answer("queue config old --max-length 5");
+    for line in ["queue pause old", "queue config old --max-length 6 --max-leased 1"] {
+        let (code, message) = run_err(line);
+        assert!(code == 11 && message.contains("requires Flin 0.5.0"), "{line}: {message}");
+    }
+    assert!(answer("queue config old").contains("max-length          5\n"));
+}

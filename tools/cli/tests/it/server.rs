@@ -142,7 +142,8 @@ impl Keys for MemoryKeys {
     }
 }
 
-/// In-memory queues whose messages are never taken.
+/// In-memory queues whose messages are never taken. The queue `old` reports its settings like a
+/// node older than 0.5.0.
 #[derive(Default)]
 struct MemoryQueues(Mutex<BTreeMap<Bytes, MemoryQueue>>);
 
@@ -150,6 +151,8 @@ struct MemoryQueues(Mutex<BTreeMap<Bytes, MemoryQueue>>);
 struct MemoryQueue {
     settings: QueueSettings,
     messages: Vec<Bytes>,
+    /// The ids of the messages that have a job id.
+    jobs: BTreeMap<Bytes, u64>,
 }
 
 impl MemoryQueues {
@@ -179,6 +182,60 @@ impl Queues for MemoryQueues {
         ok(PushResponse { ids })
     }
 
+    async fn add(&self, request: Request<AddRequest>) -> RpcResult<AddResponse> {
+        use add_request::Uniqueness;
+        use add_response::Outcome;
+
+        let AddRequest { queue, messages } = request.into_inner();
+        let results = self.queue(queue, |queue| {
+            let add = |message: add_request::Message| {
+                let known = message.job_id.as_ref().and_then(|id| queue.jobs.get(id)).copied();
+                let next = queue.messages.len() as u64 + 1;
+                let (id, outcome) = match (known, message.uniqueness()) {
+                    (None, _) => (next, Outcome::Added),
+                    (Some(_), Uniqueness::Replace) => (next, Outcome::Replaced),
+                    (Some(id), _) => (id, Outcome::Duplicate),
+                };
+                if id == next {
+                    queue.messages.push(message.payload);
+                    queue.jobs.extend(message.job_id.map(|job_id| (job_id, id)));
+                }
+                add_response::Result { id, outcome: outcome.into(), error: String::new() }
+            };
+            messages.into_iter().map(add).collect()
+        });
+        ok(AddResponse { results })
+    }
+
+    async fn find(&self, request: Request<JobRequest>) -> RpcResult<FindResponse> {
+        let JobRequest { queue, job_id } = request.into_inner();
+        let message = self.queue(queue, |queue| {
+            let id = *queue.jobs.get(&job_id)?;
+            let payload = queue.messages[id as usize - 1].clone();
+            Some(find_response::Message {
+                id,
+                state: "ready".into(),
+                payload,
+                ..Default::default()
+            })
+        });
+        ok(FindResponse { message })
+    }
+
+    async fn cancel(&self, request: Request<JobRequest>) -> RpcResult<CountResponse> {
+        let JobRequest { queue, job_id } = request.into_inner();
+        let existed = self.queue(queue, |queue| queue.jobs.remove(&job_id).is_some());
+        ok(CountResponse { count: existed.into() })
+    }
+
+    async fn postpone(&self, request: Request<PostponeRequest>) -> RpcResult<ReceiptsResponse> {
+        ok(ReceiptsResponse { good: request.into_inner().receipts.len() as u64 })
+    }
+
+    async fn reject(&self, request: Request<RejectRequest>) -> RpcResult<ReceiptsResponse> {
+        ok(ReceiptsResponse { good: request.into_inner().receipts.len() as u64 })
+    }
+
     async fn r#return(&self, request: Request<ReturnRequest>) -> RpcResult<ReceiptsResponse> {
         ok(ReceiptsResponse { good: request.into_inner().receipts.len() as u64 })
     }
@@ -197,9 +254,13 @@ impl Queues for MemoryQueues {
 
     async fn configure(&self, request: Request<ConfigureQueueRequest>) -> RpcResult<QueueSettings> {
         let ConfigureQueueRequest { queue, settings } = request.into_inner();
+        let is_old = queue == "old";
         ok(self.queue(queue, |queue| {
-            queue.settings = settings.unwrap_or(queue.settings);
-            queue.settings
+            if let Some(settings) = settings {
+                queue.settings = settings;
+            }
+            let paused = (!is_old).then_some(queue.settings.paused());
+            QueueSettings { paused, ..queue.settings.clone() }
         }))
     }
 
@@ -212,7 +273,7 @@ impl Queues for MemoryQueues {
     }
 
     async fn take(&self, _: Request<TakeRequest>) -> RpcResult<MessagesResponse> {
-        Err(Status::unimplemented("take"))
+        ok(MessagesResponse::default())
     }
 
     async fn acknowledge(&self, _: Request<AcknowledgeRequest>) -> RpcResult<ReceiptsResponse> {
