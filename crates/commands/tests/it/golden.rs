@@ -114,7 +114,7 @@ macro_rules! scripts {
 }
 
 scripts!(
-    bitmaps databases generic geo hashes hyperloglog lists queues scripting sets sorted_sets
+    bitmaps databases generic geo hashes hyperloglog jobs lists queues scripting sets sorted_sets
     streams strings topics
 );
 

@@ -19,7 +19,7 @@ use crate::partition::Partition;
 pub struct Jobs {
     pub partition: Partition,
     pub now: u64,
-    log: Vec<Command>,
+    pub log: Vec<Command>,
 }
 
 pub fn push(group: Option<&str>, delay_ms: u64, ttl_ms: Option<u64>) -> QueueWrite {
@@ -36,7 +36,7 @@ pub fn nack(message: &QueueMessage, delay_ms: u64) -> QueueWrite {
 pub const REDRIVE: QueueWrite =
     QueueWrite::Redrive { count: 1_000, after: 0, reason: Bytes::new() };
 
-fn receipt(message: &QueueMessage) -> Receipt {
+pub fn receipt(message: &QueueMessage) -> Receipt {
     Receipt { id: message.id, delivery: message.deliveries }
 }
 
@@ -88,11 +88,11 @@ impl Jobs {
         [ready, leased, delayed, dead]
     }
 
-    fn ack(&mut self, message: &QueueMessage) -> Reply {
+    pub fn ack(&mut self, message: &QueueMessage) -> Reply {
         self.write(QueueWrite::Acknowledge { receipts: vec![receipt(message)] })
     }
 
-    fn list(&self, state: MessageState) -> Vec<MessageDescription> {
+    pub fn list(&self, state: MessageState) -> Vec<MessageDescription> {
         let mut all = Vec::new();
         let mut next = Some(MessagePosition::default());
         while let Some(from) = next {

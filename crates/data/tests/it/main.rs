@@ -12,6 +12,7 @@ mod flush;
 mod formats;
 mod golden;
 mod inspection;
+mod jobs;
 mod kept;
 mod large_trims;
 mod limits;

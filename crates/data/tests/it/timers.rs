@@ -28,7 +28,7 @@ fn sweep(partition: &mut Partition, now: u64) -> usize {
 }
 
 impl Jobs {
-    fn pass(&mut self, ms: u64) -> usize {
+    pub fn pass(&mut self, ms: u64) -> usize {
         self.now += ms;
         sweep(&mut self.partition, self.now)
     }

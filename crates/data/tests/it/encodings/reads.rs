@@ -117,6 +117,8 @@ fn queue_read_encoding_is_stable() {
     pin(Lengths, "0f016b03");
     pin(Settings, "0f016b04");
     pin(Pinned, "0f016b06");
+    pin(QueueRead::Configuration, "0f016b08");
+    pin(QueueRead::Find { job_id: "a".into() }, "0f016b090161");
     pin(Existing { ids: vec![300] }, "0f016b0701ac02");
     pin(list(MessageState::Ready), "0f016b050100ac0205070161");
     pin(list(MessageState::Delayed), "0f016b050101ac0205070161");

@@ -164,6 +164,38 @@ fn queue_write_encoding_is_stable() {
 }
 
 #[test]
+fn level_5_queue_write_encoding_is_stable() {
+    use QueueWrite::{Add, Cancel, Configure, Lease, Postpone, Reject};
+    let pin = |write, hex| pin_write(Write::Queue { key: k(), write }, hex);
+    let receipts = || vec![Receipt { id: 300, delivery: 5 }];
+
+    let job = Job {
+        message: Message { payload: a(), deduplication: Some(b()), ..Message::default() },
+        uniqueness: Uniqueness::Replace,
+        priority: 3,
+        delay_ms: 4,
+        ttl_ms: Some(5),
+        timeout_ms: 6,
+        token: Some(a()),
+    };
+    pin(Add { jobs: vec![job], to_shard: true }, "11016b0e0101610001016202030401050601016101");
+    pin(Cancel { job_id: a() }, "11016b0f0161");
+    pin(Postpone { receipts: receipts(), delay_ms: 7 }, "11016b1001ac020507");
+    pin(Reject { receipts: receipts(), reason: a() }, "11016b1101ac02050161");
+
+    let taker = Some(Taker { name: a(), sequence: 7, is_retry: true });
+    pin(Lease { count: 300, visible_ms: None, taker }, "11016b13ac020001610701");
+
+    let settings = QueueSetting::ALL.into_iter().zip(16..).skip(9).collect();
+    let cron = Some("1 2 3 4 5".parse().unwrap());
+    let schedule = Some(ScheduleChange { cron, payload: Some(a()) });
+    pin(
+        Configure { settings, schedule },
+        "11016b120409190a1a0b1b0c1c010931203220332034203501020408102001010161",
+    );
+}
+
+#[test]
 fn stream_write_encoding_is_stable() {
     use StreamWrite::{Add, Append, AppendBatch, Delete, Limit, SetLastId};
     let pin = |write, hex| pin_write(Write::Stream { key: k(), write }, hex);
@@ -257,6 +289,7 @@ fn restore_step_encoding_is_stable() {
     pin(Inquire, "28ac0201");
     pin(InquireFormat3, "28ac0205");
     pin(InquireFormat4, "28ac0206");
+    pin(RestoreWrite::InquireFormat5, "28ac0208");
     pin(Begin { index_offset: 5 }, "28ac020205");
     pin(Rows(vec![Row { key: a(), value: b() }]), "28ac02030101610162");
     pin(Finish, "28ac0204");

@@ -41,6 +41,11 @@ fn recording_of_level_1_has_every_write_of_that_level() {
         // Added in level 4.
         "Write::IndexTimers",
         "QueueWrite::Remove",
+        // Added in level 5.
+        "QueueWrite::Add",
+        "QueueWrite::Cancel",
+        "QueueWrite::Postpone",
+        "QueueWrite::Reject",
     ]);
 }
 
