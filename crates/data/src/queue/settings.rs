@@ -163,12 +163,12 @@ impl QueueSettings {
         self.get(QueueSetting::VisibilityMs).max(WORKER_LEASE_MS_MIN)
     }
 
-    /// Returns the number of messages that each shard may lease at the same time.
-    pub(super) fn lease_limit(&self) -> u64 {
+    /// Returns the number of messages that all shards together may lease at the same time.
+    pub fn lease_limit(&self) -> u64 {
         match self.get(QueueSetting::MaxLeased) {
             _ if self.get(QueueSetting::Paused) > 0 => 0,
             0 => u64::MAX,
-            limit => limit / self.get(QueueSetting::Shards).max(1),
+            limit => limit,
         }
     }
 

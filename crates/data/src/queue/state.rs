@@ -122,9 +122,10 @@ impl QueueState {
         self.settings != QueueSettings::default_at(self.level())
     }
 
-    /// Returns the number of additional leases that the settings allow.
+    /// Returns the number of additional leases that the settings allow in this shard.
     pub(super) fn free_leases(&self) -> u64 {
-        self.settings.lease_limit().saturating_sub(self.leased)
+        let shards = self.settings.get(QueueSetting::Shards).max(1);
+        (self.settings.lease_limit() / shards).saturating_sub(self.leased)
     }
 
     /// Returns the number of messages that can be leased now.

@@ -7,7 +7,7 @@ use axum::http::HeaderMap;
 use axum::response::Response;
 use axum::routing::get;
 use bytes::Bytes;
-use flin_data::operation::{QueueLengths, QueueRead, Refusal};
+use flin_data::operation::{QueueLengths, QueueRead, QueueSettings, Refusal};
 use flin_dispatch::keyspace::OperationError;
 use flin_dispatch::keyspace::reply::parse;
 use serde_json::json;
@@ -25,7 +25,8 @@ pub(crate) fn routes(slot: ConsoleSlot) -> Router {
 }
 
 /// Returns a queue's backlog. It includes leased messages, so that the autoscaler does not stop the
-/// last worker in the middle of a job.
+/// last worker in the middle of a job. It excludes ready messages that the queue's settings keep
+/// workers from taking, because more workers would not help with those.
 async fn queue_backlog(
     State(slot): State<ConsoleSlot>,
     ConnectInfo(origin): ConnectInfo<Origin>,
@@ -36,10 +37,12 @@ async fn queue_backlog(
     let queue = Bytes::from(queue);
     call.check(&[b"q.len", &queue])?;
 
-    let lengths = call.console.reader.keyspace()?.queues().read(&queue, QueueRead::Lengths).await?;
+    let queues = call.console.reader.keyspace()?.queues();
+    let settings: QueueSettings = parse(queues.read(&queue, QueueRead::Settings).await?)?;
+    let lengths = queues.read(&queue, QueueRead::Lengths).await?;
     let QueueLengths { ready, leased, delayed, dead } = parse(lengths)?;
     let body = json!({
-        "backlog": ready + leased,
+        "backlog": (ready + leased).min(settings.lease_limit()).max(leased),
         "ready": ready,
         "leased": leased,
         "delayed": delayed,

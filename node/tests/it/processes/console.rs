@@ -116,6 +116,8 @@ async fn autoscaler_reads_the_current_backlog_if_it_has_permission() {
         ("Q.PUSH shop/jobs VALUES a b c", queue, r#""backlog":3"#),
         ("Q.TAKE shop/jobs", queue, r#""backlog":3"#),
         ("Q.PUSH shop/jobs GROUP ada VALUES a b", queue, r#""backlog":4"#),
+        ("Q.CONFIG shop/jobs max-leased 3", queue, r#""backlog":3"#),
+        ("Q.CONFIG shop/jobs paused 1", queue, r#""backlog":1"#),
         ("PING", group, "no such topic"),
         ("T.CREATE orders 2", group, r#""backlog":0"#),
         ("T.PUBLISH orders ada n 1", group, r#""backlog":1"#),
