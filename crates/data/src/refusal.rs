@@ -248,6 +248,9 @@ pub enum Refusal {
     /// The request has more jobs than one operation can add.
     #[error("at most 1000 messages can be added at a time")]
     TooManyJobs = 95,
+    /// A worker's lease request arrived after one with a greater sequence number.
+    #[error("this worker has sent a greater sequence number before: give each worker its own name")]
+    StaleTake = 96,
 }
 
 impl Refusal {

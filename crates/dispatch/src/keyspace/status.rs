@@ -21,6 +21,7 @@ pub fn refusal(refusal: Refusal) -> Status {
         | Refusal::NeedsLevel5
         | Refusal::GroupsFixShards
         | Refusal::FewerLeasesThanShards
+        | Refusal::StaleTake
         | Refusal::SequenceTooSmall => Code::FailedPrecondition,
         Refusal::Locked | Refusal::Restoring | Refusal::Standby | Refusal::Demoted => {
             Code::Unavailable

@@ -50,7 +50,7 @@ impl Queue<'_> {
         let mut leased = match self.recall::<LastTake>(&element)? {
             // The request was held up, and its worker is no longer waiting for the reply.
             Some(last) if last.sequence > taker.sequence => {
-                return Err(Refusal::SequenceTooSmall.into());
+                return Err(Refusal::StaleTake.into());
             }
             Some(last) if last.sequence == taker.sequence => {
                 self.lease_again(&last.receipts, lease_ms)?

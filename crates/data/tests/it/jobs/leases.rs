@@ -52,7 +52,7 @@ fn late_take_leases_nothing_and_a_take_whose_leases_have_expired_starts_over() {
     jobs.add(job("a"));
     jobs.add(job("b"));
     jobs.write(take_once(2, 1));
-    assert_eq!(jobs.write(take_once(1, 1)), Refusal::SequenceTooSmall.into());
+    assert_eq!(jobs.write(take_once(1, 1)), Refusal::StaleTake.into());
 
     jobs.pass(30_000);
     assert_eq!(with_terms(jobs.write(take_once(2, 1)))[0].0.deliveries, 2);
