@@ -1,11 +1,13 @@
 //! Queues over gRPC.
 
+use flin_proto::keys::add_response::Outcome::{Added, Duplicate, Rejected};
 use flin_proto::keys::push_request::Message;
 use flin_proto::keys::queues_client::QueuesClient;
 use flin_proto::keys::{
-    AcknowledgeRequest, ConfigureQueueRequest, ExtendRequest, Lengths, ListQueuesRequest,
-    PeekRequest, PushRequest, QueueRequest, QueueSettings, RedriveRequest, RemoveRequest,
-    ReturnRequest, TakeRequest,
+    AcknowledgeRequest, AddRequest, ConfigureQueueRequest, ExtendRequest, JobRequest, Lengths,
+    ListQueuesRequest, PeekRequest, PostponeRequest, PushRequest, QueueRequest, QueueSettings,
+    RedriveRequest, RejectRequest, RemoveRequest, ReturnRequest, TakeRequest, Taker, add_request,
+    add_response,
 };
 use tonic::Code;
 
@@ -23,7 +25,7 @@ fn push(payload: &str) -> PushRequest {
 }
 
 fn take(wait_ms: u64) -> TakeRequest {
-    TakeRequest { queue: bytes("jobs"), count: 5, visible_ms: Some(1_000), wait_ms }
+    TakeRequest { queue: bytes("jobs"), count: 5, visible_ms: Some(1_000), wait_ms, taker: None }
 }
 
 fn jobs() -> QueueRequest {
@@ -51,6 +53,8 @@ async fn message_is_redelivered_until_it_is_acknowledged() {
     let acknowledge = AcknowledgeRequest { queue: bytes("jobs"), receipts };
     assert_eq!(queues.acknowledge(acknowledge).await.unwrap().into_inner().good, 0, "too late");
 
+    // Let the retry delay pass.
+    server.cluster.clock.advance_ms(2_000);
     let again = queues.take(take(60_000)).await.unwrap().into_inner().messages.remove(0);
     let receipts = vec![again.receipt];
     let acknowledge = AcknowledgeRequest { queue: bytes("jobs"), receipts };
@@ -164,5 +168,63 @@ async fn messages_of_a_group_wait_and_can_be_removed() {
     let removed = queues.remove(RemoveRequest { queue: bytes("jobs"), ids }).await.unwrap();
     assert_eq!(removed.into_inner().count, 2, "the leased one stays");
     assert_eq!(queues.list(ListQueuesRequest {}).await.unwrap().into_inner().names, ["jobs"]);
+    server.close().await;
+}
+
+#[tokio::test]
+async fn unique_job_is_added_postponed_rejected_found_and_cancelled() {
+    let server = TestServer::open().await;
+    let mut queues = QueuesClient::new(server.authenticated());
+    let job = add_request::Message {
+        payload: bytes("a"),
+        job_id: Some(bytes("x")),
+        uniqueness: add_request::Uniqueness::Unique.into(),
+        timeout_ms: 700,
+        ..Default::default()
+    };
+    let too_late = add_request::Message { delay_ms: 5, ttl_ms: Some(5), ..Default::default() };
+
+    let add = AddRequest { queue: bytes("jobs"), messages: vec![job.clone(), job, too_late] };
+    let results = queues.add(add).await.unwrap().into_inner().results;
+    let outcomes: Vec<_> = results.iter().map(add_response::Result::outcome).collect();
+    assert_eq!(outcomes, [Added, Duplicate, Rejected]);
+    assert!(results[2].error.contains("would expire"), "{results:?}");
+
+    let taker = Some(Taker { name: bytes("worker"), sequence: 1, retry: false });
+    let first = queues.take(TakeRequest { taker, ..take(0) }).await.unwrap().into_inner();
+    let [first] = &first.messages[..] else { panic!("{first:?}") };
+    assert_eq!((first.lease_ms, first.timeout_ms), (1_000, 700));
+    let receipts = vec![first.receipt.clone()];
+    queues.postpone(PostponeRequest { queue: bytes("jobs"), receipts, delay_ms: 0 }).await.unwrap();
+
+    let receipts =
+        vec![queues.take(take(0)).await.unwrap().into_inner().messages.remove(0).receipt];
+    let reject = RejectRequest { queue: bytes("jobs"), receipts, reason: "never".into() };
+    assert_eq!(queues.reject(reject).await.unwrap().into_inner().good, 1);
+
+    let by_id = || JobRequest { queue: bytes("jobs"), job_id: bytes("x") };
+    let found = queues.find(by_id()).await.unwrap().into_inner().message.unwrap();
+    assert_eq!((found.id, &*found.state, &*found.reason), (results[0].id, "dead", "never"));
+    assert_eq!(queues.cancel(by_id()).await.unwrap().into_inner().count, 1);
+    assert_eq!(queues.find(by_id()).await.unwrap().into_inner().message, None);
+    server.close().await;
+}
+
+#[tokio::test]
+async fn invalid_schedule_is_rejected_with_the_reason_and_changes_nothing() {
+    let server = TestServer::open().await;
+    let mut queues = QueuesClient::new(server.authenticated());
+    let configure = |schedule: &str, paused| {
+        let schedule = Some(schedule.into());
+        let settings = Some(QueueSettings { schedule, paused, ..Default::default() });
+        ConfigureQueueRequest { queue: bytes("jobs"), settings }
+    };
+
+    let status = queues.configure(configure("0 25 * * *", Some(true))).await.unwrap_err();
+    assert_eq!(status.code(), Code::InvalidArgument);
+    assert_eq!(status.message(), "invalid schedule: the hour must be from 0 to 23, not '25'");
+
+    let settings = queues.configure(configure("0 23 * * *", None)).await.unwrap().into_inner();
+    assert_eq!((settings.schedule(), settings.paused()), ("0 23 * * *", false));
     server.close().await;
 }

@@ -166,6 +166,8 @@ async fn message_is_leased_until_it_is_acknowledged_or_the_lease_expires() {
         r#"["ready" :0 "leased" :1 "delayed" :0 "dead" :0]"#
     );
     cluster.clock.advance_ms(1_000);
+    assert_eq!(wire.query("Q.TAKE jobs").await, "[]", "the retry waits");
+    cluster.clock.advance_ms(2_000);
     assert_eq!(wire.query("Q.TAKE jobs WAIT 10000").await, message(&receipt(2), 2));
     assert_eq!(
         wire.query(&format!("Q.ACK jobs {id}-1")).await,
@@ -365,7 +367,7 @@ async fn queue_commands_parse_their_options_and_report_errors() {
         port.address,
         r#"
         Q.CONFIG jobs max-deliveries 1 max-length 2 => OK
-        Q.CONFIG jobs => ["max-deliveries" :1 "visibility-ms" :30000 "retention-ms" :0 "max-length" :2 "drop-oldest" :0 "deduplication-ms" :300000 "shards" :1 "retry-delay-ms" :0 "retry-delay-max-ms" :900000]
+        Q.CONFIG jobs => ["max-deliveries" :1 "visibility-ms" :30000 "retention-ms" :0 "max-length" :2 "drop-oldest" :0 "deduplication-ms" :300000 "shards" :1 "retry-delay-ms" :1000 "retry-delay-max-ms" :900000]
         Q.CONFIG jobs colour 1 => -ERR unknown setting 'colour', there are max-deliveries, visibility-ms, retention-ms, max-length, drop-oldest, deduplication-ms, shards, retry-delay-ms, retry-delay-max-ms
         Q.CONFIG jobs shards 33 => -ERR shards must be a number from 1 to 32
         Q.CONFIG jobs drop-oldest 7 => -ERR drop-oldest must be a number from 0 to 1

@@ -7,6 +7,7 @@ mod collections;
 mod databases;
 mod diagnostics;
 mod errors;
+mod jobs;
 mod keys;
 mod memory_limit;
 mod pipeline;

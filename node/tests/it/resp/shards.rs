@@ -11,7 +11,7 @@ const NO_MESSAGES: &str = r#"["ready" :0 "leased" :0 "delayed" :0 "dead" :0]"#;
 
 /// Returns ports for three setups: on the leader, on a follower, and in a cluster with several Raft
 /// groups and leaders.
-async fn ports() -> [Port; 3] {
+pub(super) async fn ports() -> [Port; 3] {
     let spread = Layout { leaders: [1, 2, 3, 1, 2, 3, 1, 2], ..Layout::MANY_GROUPS };
     [proxy().await.1, follower(Layout::ONE_GROUP).await.1, follower(spread).await.1]
 }

@@ -86,7 +86,7 @@ async fn write_collections(redis: &mut MultiplexedConnection) {
 }
 
 async fn write_queues(redis: &mut MultiplexedConnection) {
-    send(redis, "Q.CONFIG queue max-deliveries 2 visibility-ms 1000").await;
+    send(redis, "Q.CONFIG queue max-deliveries 2 visibility-ms 1000 retry-delay-ms 0").await;
     for i in 0..50 {
         let mut push = cmd("Q.PUSH");
         push.arg("queue").arg("PRIORITY").arg(i % 10).arg("ID").arg(format!("id{i}"));

@@ -41,7 +41,7 @@ pub async fn write(redis: &mut MultiplexedConnection) {
 /// Writes FIFO groups whose active message is ready. The priorities increase, so each take returns
 /// a message from the group that was pushed last.
 async fn write_ready_groups(redis: &mut MultiplexedConnection) {
-    send(redis, "Q.CONFIG groups max-deliveries 2").await;
+    send(redis, "Q.CONFIG groups max-deliveries 2 retry-delay-ms 0").await;
     send(redis, "Q.PUSH groups GROUP dead PRIORITY 1 VALUES dead-1 dead-2 dead-3").await;
     for _ in 0..2 {
         fail_next(redis, "groups", "broken").await;

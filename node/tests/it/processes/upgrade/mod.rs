@@ -115,6 +115,19 @@ impl Upgrade {
         let reply = wire.query("ACL SETUSER ada").await;
         assert_eq!(reply, "OK");
 
+        // Workers keep running, and the queue features of level 5 say what to do.
+        wire.check_pipeline(
+            "Q.PUSH probe a => :*
+            Q.TAKE probe WAIT 10000 ONCE worker 1 RETRY => [[:*
+            Q.CONFIG probe paused 0 schedule '' => OK
+            Q.CONFIG probe paused 1 => -ERR this needs version 0.5.0 on all nodes*
+            Q.ADD probe PAYLOAD a => -ERR this needs version 0.5.0 on all nodes*
+            Q.FIND probe a => -ERR this needs version 0.5.0 on all nodes*
+            Q.NACK probe DEAD RECEIPTS 1-1 => -ERR this needs version 0.5.0 on all nodes*
+            Q.DELETE probe => :1",
+        )
+        .await;
+
         let finalized = self.cluster.finalize_upgrade(JOINING).await;
         if self.raises_level() {
             let rejection = finalized.expect_err("a node is older");
