@@ -98,7 +98,7 @@ type Lengths struct {
 }
 
 // Push adds a message and returns its number. The message is only added once, even if a failover
-// forces a retry.
+// forces a retry, provided that the retry happens within [Settings.Deduplication].
 func (q *Queue) Push(ctx context.Context, message Message) (int64, error) {
 	if message.Unique || message.Replace || message.Timeout != 0 {
 		result, err := q.Add(ctx, message)
@@ -164,10 +164,14 @@ func (q *Queue) PushMany(ctx context.Context, messages []Message) ([]PushResult,
 	return results, wrap(batchError(failed), "push to", q.name)
 }
 
-// Remove removes a ready, delayed or dead message. After a failover, it may return false even
-// though it removed the message.
+// Remove removes a ready, delayed or dead message, and reports whether there was one. If a retry
+// finds no message, the first attempt may have removed it, so Remove fails with [ErrUnknownOutcome].
 func (q *Queue) Remove(ctx context.Context, number int64) (bool, error) {
-	reply, err := q.client.do(ctx, newRequest(idempotent, "Q.REMOVE", q.name, number))
+	r := newRequest(idempotent, "Q.REMOVE", q.name, number)
+	reply, err := q.client.do(ctx, r)
+	if err == nil && toInt(reply) == 0 && r.uncertain {
+		err = ErrUnknownOutcome
+	}
 	return toInt(reply) > 0, wrap(err, "remove from", q.name)
 }
 

@@ -49,6 +49,19 @@ func TestPushesWithLostRepliesAddEachMessageOnce(t *testing.T) {
 	awaitLengths(t, queue, flin.Lengths{Ready: 3})
 }
 
+func TestRemoveWithALostReplyDoesNotClaimThatNothingWasRemoved(t *testing.T) {
+	t.Parallel()
+	proxy := newProxy(t)
+	client, _ := proxy.connect()
+	queue := client.Queue(newName(t, "Q.DELETE"))
+	number, err := queue.Push(t.Context(), flin.Message{})
+	succeed(t, err)
+
+	proxy.loseReply("Q.REMOVE")
+	failWith(t, errorOf(queue.Remove(t.Context(), number)), flin.ErrUnknownOutcome)
+	awaitLengths(t, queue, flin.Lengths{})
+}
+
 func TestMessageIsFoundReplacedAndCanceledByItsID(t *testing.T) {
 	t.Parallel()
 	queue, _ := newQueue(t)
