@@ -113,7 +113,11 @@ impl Iterator for Entries {
 
     fn next(&mut self) -> Option<Self::Item> {
         if self.page.len() == 0 {
-            match self.stream.read(StreamRead::After { id: self.last, count: PAGE_ENTRIES }) {
+            match self.stream.read(StreamRead::After {
+                id: self.last,
+                count: PAGE_ENTRIES,
+                with_keys: false,
+            }) {
                 Ok(found) => self.page = parse::<Vec<_>>(found).into_iter(),
                 Err(error) => {
                     // An error ends the iteration.
@@ -123,7 +127,7 @@ impl Iterator for Entries {
             }
         }
 
-        let StreamEntry { id, fields } = self.page.next()?;
+        let StreamEntry { id, fields, .. } = self.page.next()?;
         self.last = EntryId::parse(&id, 0).unwrap_or_default();
         let fields = fields.unwrap_or_default();
         let fields = fields.as_chunks::<2>().0.iter().cloned().map(|[name, value]| (name, value));

@@ -136,6 +136,7 @@ fn uniform_key_use(command: &CommandInfo, request: &[Bytes]) -> KeyUse {
         | "rpushx"
         | "sadd"
         | "t.batch"
+        | "t.mpublish"
         | "t.publish"
         | "xgroup|create"
         | "xgroup|createconsumer" => INSERT,

@@ -11,6 +11,7 @@ use flin_data::operation::{
     EntryId, Kind, Position, Producer, QueueRead, QueueWrite, Read, Refusal, Reply, STREAM_LIMITS,
     StartPosition, WaitFor, Write,
 };
+use flin_storage::ids::FeatureLevel;
 
 /// A placeholder for the id of the stream's last entry at the time when the command starts. No
 /// entry has a greater id.
@@ -90,13 +91,25 @@ pub enum TopicAction {
     Describe,
     ListShards,
     Publish { key: Bytes, fields: Vec<Bytes>, producer: Option<Producer> },
+    PublishMany { entries: Vec<Entry>, producer: Option<Producer> },
     PublishBatch { batch: Batch, producer: Option<Producer> },
     Delete,
     Join(GroupMember),
+    Drain { group: Bytes, member: Bytes, cancel: bool },
     Commit { group: Bytes, positions: Vec<Position> },
     Seek { group: Bytes, start: StartPosition },
     ListGroups,
     DescribeGroup(Bytes),
+}
+
+/// An entry to be published.
+#[derive(Clone)]
+pub struct Entry {
+    /// The entry's key. Entries with the same key go to the same shard, and a compacted topic keeps
+    /// only the latest of them. If the key is empty, the entry may go to any shard.
+    pub key: Bytes,
+    /// Alternating field names and values. An entry with a key and no fields is a deletion marker.
+    pub fields: Vec<Bytes>,
 }
 
 /// A consumer's request to join a consumer group.
@@ -162,6 +175,13 @@ impl Operation {
 }
 
 impl Source {
+    /// Adapts the operation to the cluster's feature level.
+    pub fn adapt_to(&mut self, level: FeatureLevel) {
+        if let Operation::Read(Read::Stream { read, .. }) = &mut self.operation {
+            read.adapt_to(level);
+        }
+    }
+
     /// Returns whether `reply`, the result of this source's operation, contains anything to return
     /// to the client.
     pub fn has_data(&self, reply: &Reply) -> bool {

@@ -343,9 +343,12 @@ impl<'a, 't> Tx<'a, 't> {
 
     /// Waits until a source has data. Inside a transaction, the sources are only tried once.
     /// Returns the key name and the reply for each source that was used.
-    pub(crate) fn wait(&mut self, wait: Wait) -> Result<Vec<(Value, Reply)>> {
+    pub(crate) fn wait(&mut self, mut wait: Wait) -> Result<Vec<(Value, Reply)>> {
         wait.sources.iter().try_for_each(|source| source.operation.check())?;
-        let Rows::Dry(..) = self.rows else { return self.take_now(wait.sources, wait.uses_all) };
+        if let Rows::Of(_, environment) = self.rows {
+            wait.sources.iter_mut().for_each(|source| source.adapt_to(environment.feature_level()));
+            return self.take_now(wait.sources, wait.uses_all);
+        }
 
         let names: Vec<_> = wait.sources.iter().map(|source| key_name(&source.key)).collect();
         let found = names.into_iter().zip(self.defer(Procedure::Wait(wait))?);

@@ -10,14 +10,15 @@ use flin_resp::Value;
 
 use super::databases::list_names;
 use super::streams::arguments::{id, position};
-use super::streams::reads::t_read;
+use super::streams::reads::{t_fetch, t_read};
 use crate::arguments::{
     NON_NEGATIVE, parse_count, parse_in_range, parse_named_count, setting_position,
 };
 use crate::errors::{self, SYNTAX};
-use crate::procedure::{GroupMember, Limits, TopicAction};
+use crate::procedure::{Entry, GroupMember, Limits, TopicAction};
 use crate::reply::to_resp;
 use crate::shards::in_transaction::on_topic;
+use crate::shards::publishing::ENTRIES_MAX;
 use crate::shards::topics::SESSION_MS;
 use crate::{Args, Command, Result, Tx};
 
@@ -65,6 +66,22 @@ pub(super) const COMMANDS: &[Command] = {
                 "topic|stream",
                 "Deletes a topic with its groups and shards. Returns 1 if it existed, or 0.",
             ),
+        command("t.drain", -4, &[Write, Fast], Topic)
+            .handler(t_drain)
+            .key_spec(ONE_KEY, Scope::PartitionEach)
+            .docs(
+                "topic group member [CANCEL]",
+                "Stops assigning shards to a member until it leaves or sends `CANCEL`. The member \
+                 keeps the shards that it owns. Returns 1, or 0 if it is not a member.",
+            ),
+        command("t.fetch", -3, &[ReadOnly, Blocking], Topic)
+            .handler(t_fetch)
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs(
+                "stream id|$ [COUNT count] [BLOCK ms]",
+                "Returns the entries of a stream or shard after an id, each as its id, its key and \
+                 its fields. The key is nil if it is empty or unknown.",
+            ),
         command("t.forget", 3, &[Write, Fast], Topic)
             .handler(t_forget)
             .key_spec(ONE_KEY, Scope::Key)
@@ -109,6 +126,16 @@ pub(super) const COMMANDS: &[Command] = {
                 "Returns the sorted names of all topics, or of the topics that match a pattern. \
                  Like `KEYS`, this command visits every key.",
             ),
+        command("t.mpublish", -5, &[Write, DenyOom], Topic)
+            .handler(t_mpublish)
+            .key_spec(ONE_KEY, Scope::PartitionEach)
+            .docs(
+                "topic|stream [ONCE producer sequence] ENTRY entry-key count [field value ...] \
+                 [ENTRY ...]",
+                "Appends up to 10,000 entries, each with `count` fields, and returns the stream \
+                 and the id of each. Each shard adds its entries atomically. An entry with a key \
+                 and no fields is a deletion marker. The topic or stream must exist.",
+            ),
         command("t.publish", -5, &[Write, DenyOom], Topic)
             .handler(t_publish)
             .key_spec(ONE_KEY, Scope::PartitionEach)
@@ -121,10 +148,11 @@ pub(super) const COMMANDS: &[Command] = {
             .handler(t_read)
             .key_spec(Keys::AfterStreams, Scope::Key)
             .docs(
-                "[COUNT count] [BLOCK ms] STREAMS key [key ...] id [id ...]",
+                "[COUNT count] [BLOCK ms] [WITHKEYS] STREAMS key [key ...] id [id ...]",
                 "Like `XREAD`, but returns batches still compressed, each as an id, the number of \
                  entries to skip, and the batch. The id belongs to the first entry that is not \
-                 skipped. The reply may contain more than `COUNT` entries.",
+                 skipped. The reply may contain more than `COUNT` entries. With `WITHKEYS`, an \
+                 entry outside a batch has its key as a third element, if the key is known.",
             ),
         command("t.release", -6, &[Write, Fast], Topic)
             .handler(|tx, args| commit(tx, args, true))
@@ -179,6 +207,38 @@ fn t_publish(tx: &mut Tx, args: &mut Args) -> Result {
     on_topic(tx, topic, TopicAction::Publish { key, fields: args.rest().to_vec(), producer })
 }
 
+fn t_mpublish(tx: &mut Tx, args: &mut Args) -> Result {
+    let topic = args.parse()?;
+    let producer = once(args)?;
+
+    let mut entries = vec![entry(args)?];
+    while !args.rest().is_empty() {
+        if entries.len() == ENTRIES_MAX {
+            let error = format!("ERR at most {ENTRIES_MAX} entries can be published at a time");
+            return Ok(Value::error(error));
+        }
+        entries.push(entry(args)?);
+    }
+
+    on_topic(tx, topic, TopicAction::PublishMany { entries, producer })
+}
+
+/// Parses `ENTRY key count [field value ...]`.
+fn entry(args: &mut Args) -> Result<Entry, Value> {
+    if !args.flag("entry") {
+        return Err(errors::static_error("ERR expected ENTRY key count [field value ...]"));
+    }
+    let key: Bytes = args.parse()?;
+    let count = parse_named_count("the number of fields", "", args.value()?)?;
+    if count == 0 && key.is_empty() {
+        return Err(errors::static_error("ERR an entry needs a key or at least one field"));
+    }
+
+    let too_few = errors::static_error("ERR an entry has fewer field-value pairs than its count");
+    let fields = args.values(2 * count as usize).ok_or(too_few)?;
+    Ok(Entry { key, fields: fields.to_vec() })
+}
+
 fn t_batch(tx: &mut Tx, args: &mut Args) -> Result {
     let (key, frame) = args.parse()?;
     let producer = if args.rest().len() == 3 { once(args)? } else { None };
@@ -225,6 +285,13 @@ fn commit(tx: &mut Tx, args: &mut Args, release: bool) -> Result {
 
     let positions = positions.iter().map(parse).collect::<Result<_, Value>>()?;
     on_topic(tx, key, TopicAction::Commit { group, positions })
+}
+
+fn t_drain(tx: &mut Tx, args: &mut Args) -> Result {
+    let (key, group, member) = args.parse()?;
+    let cancel = args.flag("cancel");
+    args.end()?;
+    on_topic(tx, key, TopicAction::Drain { group, member, cancel })
 }
 
 fn t_leave(tx: &mut Tx, args: &mut Args) -> Result {

@@ -5,6 +5,7 @@
 //! sends each step as a separate request, whereas a transaction runs the steps on its own rows.
 
 pub(crate) mod in_transaction;
+pub mod publishing;
 pub mod queues;
 mod store;
 mod topic_actions;

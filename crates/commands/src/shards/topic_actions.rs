@@ -2,11 +2,13 @@
 
 use bytes::Bytes;
 use flin_data::database::Database;
-use flin_data::operation::{Reply, STREAM_LIMITS, TopicGroupWrite, TopicRead};
+use flin_data::operation::{Reply, STREAM_LIMITS, TopicGroupWrite, TopicRead, check_level};
 use flin_resp::Value;
+use flin_storage::ids::FeatureLevel;
 
+use super::publishing::{Entry, PublishOptions, Published};
 use super::store::Store;
-use super::topics::{ConsumerGroup, Entry, Topics};
+use super::topics::{ConsumerGroup, Topics};
 use crate::command::procedure::TopicAction as Action;
 use crate::reply::{key_name, table, to_resp};
 
@@ -35,15 +37,22 @@ impl<S: Store> Topics<S> {
                 Value::Array(streams.iter().map(key_name).collect())
             }
             Action::Publish { key, fields, producer } => {
-                let places = self.publish(name, vec![Entry { key, fields }], producer).await?;
-                let place = places.into_iter().next().map(|place| {
-                    let id = place.id.map_or(Value::Null, Value::Bulk);
-                    Value::Array(vec![key_name(&place.stream), id])
-                });
-                place.unwrap_or(Value::Null)
+                let options = PublishOptions { producer, ..PublishOptions::default() };
+                let mut places = self.publish(name, vec![Entry { key, fields }], &options).await?;
+                places.pop().map_or(Value::Null, place)
+            }
+            Action::PublishMany { entries, producer } => {
+                // Below level 5, a deletion marker would reach consumers without its key.
+                if entries.iter().any(|entry| entry.fields.is_empty()) {
+                    check_level(self.store.feature_level(), FeatureLevel::FIFTH)?;
+                }
+                let options = PublishOptions { producer, must_exist: true, spreads: true };
+                let places = self.publish(name, entries, &options).await?;
+                Value::Array(places.into_iter().map(place).collect())
             }
             Action::PublishBatch { batch, producer } => {
-                let place = self.publish_batch(name, batch, producer).await?;
+                let options = PublishOptions { producer, ..PublishOptions::default() };
+                let place = self.publish_batch(name, batch, &options).await?;
                 place.ids.map_or(Value::NullArray, |ids| Value::Array(ids.map(Value::Bulk).into()))
             }
             Action::Delete => flag(self.delete(name).await?),
@@ -53,6 +62,9 @@ impl<S: Store> Topics<S> {
                     shard.stream = Database::split(&shard.stream).1;
                 }
                 table(Reply::of(shards), TopicGroupWrite::ASSIGNMENT_FIELDS)
+            }
+            Action::Drain { group, member, cancel } => {
+                to_resp(self.change(name, &group, TopicGroupWrite::Drain { member, cancel }).await?)
             }
             Action::Commit { group, positions } => {
                 to_resp(self.commit(name, &group, positions).await?)
@@ -68,6 +80,10 @@ impl<S: Store> Topics<S> {
             }
         })
     }
+}
+
+fn place(Published { stream, id }: Published) -> Value {
+    Value::Array(vec![key_name(&stream), id.map_or(Value::Null, Value::Bulk)])
 }
 
 fn flag(is_done: bool) -> Value {

@@ -2,17 +2,14 @@
 //! partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use flin_batch::Batch;
 use flin_data::operation::{
-    AssignedShard, EntryId, GroupDescription, Position, Producer, Read, Refusal, Reply, SHARDS_MAX,
+    AssignedShard, EntryId, GroupDescription, Position, Read, Refusal, Reply, SHARDS_MAX,
     STREAM_LIMITS, Start, StartPosition, StreamRead, StreamSummary, StreamWrite, TopicGroupWrite,
-    TopicRead, TopicWrite, Write, shard_key, split_shard,
+    TopicRead, TopicWrite, Write, check_level, shard_key,
 };
 use futures::future::{join_all, try_join_all};
-use xxhash_rust::xxh3::xxh3_64;
 
 use super::store::Store;
 pub use crate::command::procedure::GroupMember;
@@ -31,77 +28,6 @@ pub struct Topics<S> {
     pub store: S,
     /// The shard that the pipeline has already chosen to publish to, if any.
     pub chosen: Option<u32>,
-}
-
-/// The stream or topic to which entries are published.
-struct Destination {
-    key: Bytes,
-    /// The number of shards, or `None` if the key is a single stream.
-    shards: Option<u32>,
-    /// Whether the destination's streams must already exist.
-    if_present: bool,
-}
-
-/// Returns the round-robin number that selects the shard for entries without a key. If there is a
-/// `producer`, its sequence number is used, so that a retry reaches the shard that remembers that
-/// number.
-pub fn next_turn(topic: &[u8], producer: Option<&Producer>) -> u64 {
-    /// Round-robin counters, indexed by a hash of the topic. With a single counter, a client that
-    /// alternates between two topics would reach only every other shard of each.
-    static TURNS: [AtomicU64; 1_024] = [const { AtomicU64::new(0) }; 1_024];
-
-    let round_robin =
-        || TURNS[xxh3_64(topic) as usize % TURNS.len()].fetch_add(1, Ordering::Relaxed);
-    producer.map_or_else(round_robin, |producer| producer.sequence)
-}
-
-/// Returns the shard for an entry with this `key`. If the key is empty, `turn` selects the shard.
-pub fn shard_of(key: &[u8], turn: u64, shards: u32) -> u32 {
-    // The CRC that maps keys to hash slots would leave some shards empty when keys are similar, as
-    // numeric keys are.
-    let number = if key.is_empty() { turn } else { xxh3_64(key) };
-    (number % u64::from(shards)) as u32
-}
-
-impl Destination {
-    fn stream(&self, shard: u32) -> Bytes {
-        self.shards.map_or_else(|| self.key.clone(), |_| shard_key(&self.key, shard))
-    }
-}
-
-/// An entry to be added.
-#[derive(Clone)]
-pub struct Entry {
-    /// The entry's key. Entries with the same key go to the same shard, and a compacted topic keeps
-    /// only the latest of them. If the key is empty, the entry may go to any shard.
-    pub key: Bytes,
-    /// Alternating field names and values.
-    pub fields: Vec<Bytes>,
-}
-
-/// The entries of a request that go to one shard, with their positions in the request.
-#[derive(Default)]
-struct ShardEntries {
-    positions: Vec<usize>,
-    /// The key and the fields of each entry.
-    entries: Vec<(Bytes, Vec<Bytes>)>,
-}
-
-/// The location of a published entry.
-pub struct Published {
-    /// The key of the shard.
-    pub stream: Bytes,
-    /// The entry's id, or `None` if the producer had already published the entry.
-    pub id: Option<Bytes>,
-}
-
-/// The location of a published batch of entries.
-pub struct PublishedBatch {
-    /// The key of the shard.
-    pub stream: Bytes,
-    /// The ids of the first and last entries, between which all ids are consecutive. `None` if the
-    /// producer had already published the batch.
-    pub ids: Option<[Bytes; 2]>,
 }
 
 /// A description of a topic, or of a plain stream treated as a topic.
@@ -177,113 +103,6 @@ impl<S: Store> Topics<S> {
         }))
     }
 
-    /// Publishes entries, with one write per shard. If the call fails, some shards may still have
-    /// received their entries.
-    pub async fn publish(
-        &self,
-        name: &Bytes,
-        entries: Vec<Entry>,
-        producer: Option<Producer>,
-    ) -> Result<Vec<Published>, S::Error> {
-        self.publish_with(name, |to| self.append(to, entries.clone(), producer.clone())).await
-    }
-
-    /// Adds a batch to a stream or a shard.
-    pub async fn publish_batch(
-        &self,
-        name: &Bytes,
-        batch: Batch,
-        producer: Option<Producer>,
-    ) -> Result<PublishedBatch, S::Error> {
-        self.publish_with(name, |to| self.append_batch(to, batch.clone(), producer.clone())).await
-    }
-
-    /// Resolves `name` to a destination and calls `append` with it.
-    ///
-    /// A pipeline, or a client that knows the topic's shards, names a shard directly. In that case
-    /// the topic does not have to be read, and a shard that was deleted along with its topic is not
-    /// recreated.
-    async fn publish_with<T, F: Future<Output = Result<T, S::Error>>>(
-        &self,
-        name: &Bytes,
-        append: impl Fn(Destination) -> F,
-    ) -> Result<T, S::Error> {
-        let chosen = self.chosen.map(|shard| shard_key(name, shard));
-        if let Some(key) = chosen.or_else(|| split_shard(name).map(|_| name.clone())) {
-            let result = append(Destination { key, shards: None, if_present: true }).await;
-            match result.as_ref().err().and_then(S::as_rejection) {
-                // The name only looks like a shard's name, and may belong to a topic.
-                Some(Refusal::WrongType) => {}
-                Some(Refusal::NoTopic) if self.chosen.is_some() => {}
-                _ => return result,
-            }
-        }
-
-        let shards = self.shards(name).await?;
-        // While a topic is being deleted, publishing must not create a new stream under its name.
-        if shards.is_none() && !self.exists(name).await? && self.exists(&shard_key(name, 0)).await?
-        {
-            return Err(Refusal::NoTopic.into());
-        }
-        append(Destination { key: name.clone(), shards, if_present: shards.is_some() }).await
-    }
-
-    async fn append_batch(
-        &self,
-        to: Destination,
-        batch: Batch,
-        producer: Option<Producer>,
-    ) -> Result<PublishedBatch, S::Error> {
-        if to.shards.is_some_and(|shards| shards > 1) {
-            return Err(Refusal::BatchNeedsShard.into());
-        }
-        let write = StreamWrite::AppendBatch { batch, producer, if_present: to.if_present };
-        let stream = to.stream(0);
-        let reply = self.write_stream(stream.clone(), write).await?;
-        let ids = reply.parse::<Option<Vec<Bytes>>>()?.and_then(|ids| ids.try_into().ok());
-        Ok(PublishedBatch { stream, ids })
-    }
-
-    /// Adds each entry to the stream that its key selects.
-    async fn append(
-        &self,
-        to: Destination,
-        entries: Vec<Entry>,
-        producer: Option<Producer>,
-    ) -> Result<Vec<Published>, S::Error> {
-        let turn = to.shards.map_or(0, |_| next_turn(&to.key, producer.as_ref()));
-        let mut parts: BTreeMap<u32, ShardEntries> = BTreeMap::new();
-        for (position, Entry { key, fields }) in entries.into_iter().enumerate() {
-            let part = parts.entry(shard_of(&key, turn, to.shards.unwrap_or(1))).or_default();
-            part.positions.push(position);
-            part.entries.push((key, fields));
-        }
-
-        let mut places = Vec::new();
-        let mut writes = Vec::new();
-        for (shard, ShardEntries { positions, entries }) in parts {
-            let key = to.stream(shard);
-            let producer = producer.clone();
-            let if_present = to.if_present;
-            places.push((key.clone(), positions));
-            let write = StreamWrite::Append { entries, producer, if_present };
-            writes.push(self.write_stream(key, write));
-        }
-
-        let replies = S::collect_step_results(join_all(writes).await)?;
-
-        // Return the results in the order of the request.
-        let mut placed = Vec::new();
-        for ((stream, places), reply) in places.into_iter().zip(replies) {
-            let mut ids = reply.parse::<Option<Vec<Bytes>>>()?.unwrap_or_default().into_iter();
-            for position in places {
-                placed.push((position, Published { stream: stream.clone(), id: ids.next() }));
-            }
-        }
-        placed.sort_unstable_by_key(|(position, _)| *position);
-        Ok(placed.into_iter().map(|(_, place)| place).collect())
-    }
-
     /// Deletes a topic and its shards, or a plain stream. Returns false if neither exists.
     pub async fn delete(&self, name: &Bytes) -> Result<bool, S::Error> {
         let Some(topic) = self.describe(name).await? else { return Ok(false) };
@@ -339,6 +158,7 @@ impl<S: Store> Topics<S> {
         write: TopicGroupWrite,
     ) -> Result<Reply, S::Error> {
         let write = TopicWrite::Group { name: group.clone(), write };
+        check_level(self.store.feature_level(), write.required_level())?;
         self.store.write(Write::Topic { key: topic.clone(), write }).await
     }
 
@@ -473,11 +293,15 @@ impl<S: Store> Topics<S> {
         Ok(self.store.read(read).await?.parse()?)
     }
 
-    async fn write_stream(&self, key: Bytes, write: StreamWrite) -> Result<Reply, S::Error> {
+    pub(super) async fn write_stream(
+        &self,
+        key: Bytes,
+        write: StreamWrite,
+    ) -> Result<Reply, S::Error> {
         self.store.write(Write::Stream { key, write }).await
     }
 
-    async fn exists(&self, key: &Bytes) -> Result<bool, S::Error> {
+    pub(super) async fn exists(&self, key: &Bytes) -> Result<bool, S::Error> {
         Ok(self.store.read_committed(Read::Exists { keys: vec![key.clone()] }).await?
             == Reply::Int(1))
     }

@@ -73,8 +73,8 @@ fn permission_on_a_queue_or_topic_covers_its_shards() {
 fn producer_cannot_read_messages() {
     assert_permissions(
         "+@queue +@topic %W~jobs",
-        "q.push jobs a, q.len jobs, t.publish jobs k f v, t.shards jobs",
-        "q.take jobs, q.pop jobs, q.peek jobs, q.dead jobs, t.read streams jobs 0",
+        "q.push jobs a, q.len jobs, t.publish jobs k f v, t.mpublish jobs entry k 0, t.shards jobs",
+        "q.take jobs, q.pop jobs, q.peek jobs, q.dead jobs, t.read streams jobs 0, t.fetch jobs 0",
     );
 }
 

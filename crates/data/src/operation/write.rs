@@ -289,6 +289,7 @@ impl Write {
     pub fn required_level(&self) -> FeatureLevel {
         match self {
             Write::Queue { write, .. } => write.required_level(),
+            Write::Topic { write, .. } => write.required_level(),
             Write::IndexTimers
             | Write::Restore {
                 write: RestoreWrite::InquireFormat4 | RestoreWrite::Standby(_),

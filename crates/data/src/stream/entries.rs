@@ -15,9 +15,9 @@ use crate::collection::{Elements, Stored, continue_if, load};
 use crate::keys::successor;
 use crate::limits::RUN_REPLY_BYTES;
 use crate::reply::Reply;
-use crate::stream::layout::{Entry, StreamState, entry, id_of};
+use crate::stream::layout::{Entry, StreamState, compaction_key_element, entry, id_of};
 use crate::stream::operation::{ENTRIES_MAX, EntryId};
-use crate::stream::results::entry_reply;
+use crate::stream::results::StreamEntry;
 use flin_storage::engine::{EngineError, Result};
 
 /// The approximate overhead of a batch's field in a reply, excluding its content. It ensures that
@@ -49,9 +49,12 @@ pub(super) struct IdRange {
 impl Wire for StoredEntries {
     fn put(&self, out: &mut impl Encoder) {
         match self {
-            StoredEntries::Entry(Entry { number, fields }) => {
+            StoredEntries::Entry(Entry { number, fields, key }) => {
                 number.put(out);
                 fields.put(out);
+                if !key.is_empty() {
+                    key.put(out);
+                }
             }
             StoredEntries::Batch(number, batch) => {
                 // Entry numbers begin at 1, so 0 marks a batch.
@@ -64,7 +67,11 @@ impl Wire for StoredEntries {
     fn take(input: &mut Decoder) -> std::result::Result<Self, Malformed> {
         Ok(match input.varint()? {
             0 => StoredEntries::Batch(input.take()?, input.take()?),
-            number => StoredEntries::Entry(Entry { number, fields: input.take()? }),
+            number => {
+                let fields = input.take()?;
+                let key = input.take_unless_at_end()?.unwrap_or_default();
+                StoredEntries::Entry(Entry { number, fields, key })
+            }
         })
     }
 }
@@ -78,9 +85,9 @@ impl StoredEntries {
                 let first = first_id(last, u64::from(batch.count().get()));
                 let entries = unpack(&batch)?;
                 let entry = |(index, entry): (u64, flin_batch::Entry)| {
-                    let (_, fields) = entry.into_parts();
+                    let (key, fields) = entry.into_parts();
                     let id = EntryId { sequence: first.sequence + index, ..first };
-                    (id, Entry { number: number + index, fields })
+                    (id, Entry { number: number + index, fields, key })
                 };
                 Ok((0..).zip(entries).map(entry).collect())
             }
@@ -99,11 +106,16 @@ fn first_id(last: EntryId, count: u64) -> EntryId {
 }
 
 impl Entry {
+    fn into_reply(self, id: EntryId) -> Reply {
+        let key = Some(self.key).filter(|key| !key.is_empty());
+        Reply::of(StreamEntry { id: id.to_string().into(), fields: Some(self.fields), key })
+    }
+
     /// Returns a deep copy of the entry. Unlike the original fields, the copy does not keep the
     /// whole unpacked batch in memory.
     pub fn detached(&self) -> Entry {
         let fields = self.fields.iter().map(|field| Bytes::copy_from_slice(field)).collect();
-        Entry { number: self.number, fields }
+        Entry { number: self.number, fields, key: Bytes::copy_from_slice(&self.key) }
     }
 }
 
@@ -224,6 +236,8 @@ pub(super) struct ReadLimit {
     pub entries: usize,
     /// The size limit. The read stops after the entry that exceeds it.
     pub bytes: usize,
+    /// Whether the reply includes the entries' keys, which then count towards the size limit.
+    pub with_keys: bool,
 }
 
 impl ReadLimit {
@@ -231,14 +245,30 @@ impl ReadLimit {
     /// limit.
     pub fn of(count: u32) -> Self {
         let count = if count == 0 { ENTRIES_MAX } else { count.min(ENTRIES_MAX) };
-        ReadLimit { entries: count as usize, bytes: RUN_REPLY_BYTES }
+        ReadLimit { entries: count as usize, bytes: RUN_REPLY_BYTES, with_keys: false }
     }
 }
 
-/// Builds a reply from `entries`.
+/// Builds a reply from `entries`, including the keys that they still have.
 pub(super) fn entries_reply(entries: Vec<(EntryId, Entry)>) -> Reply {
-    let entries = entries.into_iter().map(|(id, entry)| entry_reply(id, Some(entry.fields)));
-    Reply::Array(entries.collect())
+    Reply::Array(entries.into_iter().map(|(id, entry)| entry.into_reply(id)).collect())
+}
+
+/// Drops the key of an individually stored entry if the read does not return keys, and otherwise
+/// looks it up if necessary. Returns the number of bytes that the lookup added.
+fn resolve_key(
+    (stream, state): (&dyn Elements, &StreamState),
+    (id, entry): (EntryId, &mut Entry),
+    with_keys: bool,
+) -> Result<usize> {
+    if !with_keys {
+        entry.key = Bytes::new();
+    } else if entry.key.is_empty() && state.keys > 0 {
+        // A compacted stream also knows the keys of entries that predate feature level 5.
+        entry.key = stream.get(&compaction_key_element(id))?.unwrap_or_default();
+        return Ok(entry.key.len());
+    }
+    Ok(0)
 }
 
 /// Returns the entries with `from <= id <= to`, and whether they exceed the byte limit.
@@ -249,7 +279,7 @@ pub(super) fn entries(
     limit: ReadLimit,
 ) -> Result<(Vec<(EntryId, Entry)>, bool)> {
     let from = from.max(state.first);
-    let mut found = EntryCollector::new((from, to), limit);
+    let mut found = EntryCollector::new((stream, state), (from, to), limit);
     if from <= to && limit.entries > 0 {
         let end = if to < state.last_batched {
             batch_key_upper_bound(to)
@@ -266,9 +296,11 @@ pub(super) fn entries(
 /// Returns the entries starting at `from` as replies, leaving batches compressed.
 pub(super) fn batches(
     stream: &dyn Elements,
+    state: &StreamState,
     from: EntryId,
     limit: ReadLimit,
 ) -> Result<Vec<Reply>> {
+    let from = from.max(state.first);
     let mut found = Vec::new();
     let mut count = 0;
     let mut bytes = 0;
@@ -278,9 +310,13 @@ pub(super) fn batches(
         bytes += value.len();
         let last = id_of(element);
         match StoredEntries::decode(Bytes::copy_from_slice(value)) {
-            Ok(StoredEntries::Entry(entry)) => {
+            Ok(StoredEntries::Entry(mut entry)) => {
+                match resolve_key((stream, state), (last, &mut entry), limit.with_keys) {
+                    Ok(key_bytes) => bytes += key_bytes,
+                    Err(error) => failed = Some(error),
+                }
                 count += 1;
-                found.push(entry_reply(last, Some(entry.fields)));
+                found.push(entry.into_reply(last));
             }
             Ok(StoredEntries::Batch(_, batch)) => {
                 let start = first_id(last, u64::from(batch.count().get()));
@@ -299,7 +335,8 @@ pub(super) fn batches(
 }
 
 /// A collector for the entries that a scan visits, which keeps them in scan order.
-pub(super) struct EntryCollector {
+pub(super) struct EntryCollector<'a> {
+    stream: (&'a dyn Elements, &'a StreamState),
     entries: Vec<(EntryId, Entry)>,
     bytes: usize,
     /// The inclusive range of ids to collect.
@@ -309,24 +346,37 @@ pub(super) struct EntryCollector {
     failed: Option<EngineError>,
 }
 
-impl EntryCollector {
-    pub fn new(range: (EntryId, EntryId), limit: ReadLimit) -> Self {
+impl<'a> EntryCollector<'a> {
+    pub fn new(
+        stream: (&'a dyn Elements, &'a StreamState),
+        range: (EntryId, EntryId),
+        limit: ReadLimit,
+    ) -> Self {
         let entries = Vec::new();
         let bytes = 0;
         let failed = None;
-        EntryCollector { entries, bytes, range, descending: false, limit, failed }
+        EntryCollector { stream, entries, bytes, range, descending: false, limit, failed }
     }
 
     /// Creates a collector for a descending scan.
-    pub fn descending(range: (EntryId, EntryId), limit: ReadLimit) -> Self {
-        EntryCollector { descending: true, ..EntryCollector::new(range, limit) }
+    pub fn descending(
+        stream: (&'a dyn Elements, &'a StreamState),
+        range: (EntryId, EntryId),
+        limit: ReadLimit,
+    ) -> Self {
+        EntryCollector { descending: true, ..EntryCollector::new(stream, range, limit) }
     }
 
     /// Adds an element's entries that are in range. Breaks once no more entries are needed.
     pub fn add(&mut self, element: &[u8], value: &[u8]) -> ControlFlow<()> {
         let last = id_of(element);
         match StoredEntries::decode(Bytes::copy_from_slice(value)) {
-            Ok(StoredEntries::Entry(entry)) => self.push(last, entry, value.len()),
+            Ok(StoredEntries::Entry(mut entry)) => {
+                match resolve_key(self.stream, (last, &mut entry), self.limit.with_keys) {
+                    Ok(key_bytes) => self.push(last, entry, value.len() + key_bytes),
+                    Err(error) => self.failed = Some(error),
+                }
+            }
             batch => match batch.and_then(|batch| batch.entries(last)) {
                 Ok(entries) => self.add_batch(entries),
                 Err(error) => self.failed = Some(error),
@@ -342,8 +392,12 @@ impl EntryCollector {
         if self.descending {
             entries.reverse();
         }
-        for (id, entry) in entries {
-            let bytes = entry.fields.iter().map(|field| field.len() + FIELD_BYTES).sum();
+        for (id, mut entry) in entries {
+            if !self.limit.with_keys {
+                entry.key = Bytes::new();
+            }
+            let field_bytes = entry.fields.iter().map(|field| field.len() + FIELD_BYTES);
+            let bytes = entry.key.len() + field_bytes.sum::<usize>();
             self.push(id, entry, bytes);
         }
 

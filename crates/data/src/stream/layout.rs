@@ -2,10 +2,11 @@
 //!
 //! ```text
 //! C group consumer     -> a consumer: when it was last seen, how many entries it has pending
-//! E id                 -> an entry: its number, fields and values; or a batch,
+//! E id                 -> an entry: its number, fields, values and key; or a batch,
 //!                         under the id of its last entry
 //! G name               -> a group: the last delivered id, how many consumers and
 //!                         pending entries it has
+//! H                    -> how many new producers may be added before old ones are evicted
 //! I name               -> a producer: its last sequence number, and when it was sent
 //! J id                 -> the key of an entry, if it is the last one with that key
 //!                         in a compacted stream
@@ -112,6 +113,9 @@ pub(super) struct Entry {
     pub number: u64,
     /// Alternating field names and values.
     pub fields: Vec<Bytes>,
+    /// The key under which the entry was published. It is empty if the entry has no key, or was
+    /// stored individually below feature level 5.
+    pub key: Bytes,
 }
 
 impl StreamState {
@@ -235,6 +239,9 @@ impl ElementBuilder {
 pub(super) fn entry(id: EntryId) -> Bytes {
     ElementBuilder::new(b'E').id(id)
 }
+
+/// The element that counts down the new producers until the next eviction.
+pub(super) const PRODUCER_ALLOWANCE: &[u8] = b"H";
 
 pub(super) fn producer(name: &[u8]) -> Bytes {
     Bytes::from([b"I", name].concat())

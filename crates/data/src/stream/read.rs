@@ -53,9 +53,9 @@ pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &StreamRead) -> R
     Ok(match read {
         StreamRead::Length => Reply::from_count(state.entries),
         StreamRead::Last => Reply::of(state.last),
-        StreamRead::Range { from, to, count, reversed } => {
+        StreamRead::Range { from, to, count, reversed, with_keys } => {
             let count = count.map_or(usize::MAX, |count| count as usize);
-            let limit = ReadLimit { entries: count, bytes: REPLY_BYTES_MAX };
+            let limit = ReadLimit { entries: count, bytes: REPLY_BYTES_MAX, with_keys: *with_keys };
             let (found, is_too_large) = if *reversed {
                 stream.entries_descending((*from, *to), limit)?
             } else {
@@ -66,16 +66,20 @@ pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &StreamRead) -> R
             }
             entries_reply(found)
         }
-        StreamRead::After { id, count } => match id.next() {
+        StreamRead::After { id, count, with_keys } => match id.next() {
             None => Reply::Array(Vec::new()),
             Some(from) => {
                 let range = (from, EntryId::MAX);
-                entries_reply(entries(&stream.elements, &state, range, ReadLimit::of(*count))?.0)
+                let limit = ReadLimit { with_keys: *with_keys, ..ReadLimit::of(*count) };
+                entries_reply(entries(&stream.elements, &state, range, limit)?.0)
             }
         },
-        StreamRead::Batches { id, count } => Reply::Array(match id.next() {
+        StreamRead::Batches { id, count, with_keys } => Reply::Array(match id.next() {
             None => Vec::new(),
-            Some(from) => batches(&stream.elements, from.max(state.first), ReadLimit::of(*count))?,
+            Some(from) => {
+                let limit = ReadLimit { with_keys: *with_keys, ..ReadLimit::of(*count) };
+                batches(&stream.elements, &state, from, limit)?
+            }
         }),
         StreamRead::Behind { id } => Reply::from_count(stream.lag(*id)?.entries),
         StreamRead::Lag { id } => {
@@ -157,7 +161,8 @@ impl<'a> Stream<'a> {
         limit: ReadLimit,
     ) -> Result<(Vec<(EntryId, Entry)>, bool)> {
         let from = from.max(self.state.first);
-        let mut found = EntryCollector::descending((from, to), limit);
+        let mut found =
+            EntryCollector::descending((&self.elements, &self.state), (from, to), limit);
         if from <= to && limit.entries > 0 {
             if let Some(next) = to.next().filter(|next| *next <= self.state.last_batched) {
                 // A batch that ends after `to` may still start within the range.
@@ -181,7 +186,7 @@ impl<'a> Stream<'a> {
     fn info(&self) -> Result<Reply> {
         let state = self.state;
         let all = (state.first, EntryId::MAX);
-        let single_entry = ReadLimit { entries: 1, bytes: 0 };
+        let single_entry = ReadLimit { entries: 1, bytes: 0, with_keys: false };
         let oldest = entries(&self.elements, &state, all, single_entry)?.0.pop();
         let newest = self.entries_descending(all, single_entry)?.0.pop();
         let first_id = oldest.as_ref().map_or(EntryId::default(), |(id, _)| *id);

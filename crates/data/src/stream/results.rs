@@ -13,12 +13,30 @@ pub struct StreamEntry {
     pub id: Bytes,
     /// Alternating field names and values, or `None` for a pending entry that has been deleted.
     pub fields: Option<Vec<Bytes>>,
+    /// The key under which the entry was published, if it has one and the read asked for it.
+    pub key: Option<Bytes>,
 }
-reply_array! { StreamEntry: id, fields }
 
-/// Builds the reply for a single entry.
+impl ReplyForm for StreamEntry {
+    fn into_reply(self) -> Reply {
+        // An entry without a key has the two elements that Redis clients and older nodes expect.
+        let mut parts = vec![Reply::of(self.id), Reply::of(self.fields)];
+        parts.extend(self.key.map(Reply::Bytes));
+        Reply::Array(parts)
+    }
+
+    fn from_reply(reply: Reply) -> Result<Self, UnexpectedReply> {
+        let mut parts = reply.into_array()?.into_iter();
+        let mut next = || parts.next().unwrap_or(Reply::Nil);
+        let entry =
+            StreamEntry { id: next().parse()?, fields: next().parse()?, key: next().parse()? };
+        parts.next().map_or(Ok(entry), |surplus| Err(surplus.unexpected()))
+    }
+}
+
+/// Builds the reply for a single entry, without its key.
 pub(super) fn entry_reply(id: EntryId, fields: Option<Vec<Bytes>>) -> Reply {
-    Reply::of(StreamEntry { id: id.to_string().into(), fields })
+    Reply::of(StreamEntry { id: id.to_string().into(), fields, key: None })
 }
 
 /// The size and limits of a stream. A limit of 0 means unlimited.

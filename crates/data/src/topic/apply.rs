@@ -32,7 +32,9 @@ pub(crate) fn apply(context: &mut ApplyContext<'_>, key: &Bytes, write: TopicWri
             let exists = stored.is_some();
             let remains = match write {
                 TopicGroupWrite::Join { .. } | TopicGroupWrite::Seek { .. } => true,
-                TopicGroupWrite::Leave { .. } | TopicGroupWrite::Commit { .. } => exists,
+                TopicGroupWrite::Leave { .. }
+                | TopicGroupWrite::Drain { .. }
+                | TopicGroupWrite::Commit { .. } => exists,
                 TopicGroupWrite::Delete => false,
             };
 
@@ -91,6 +93,10 @@ fn change(
             let index = group.member(&member);
             index.into_iter().for_each(|index| group.remove(index));
             Reply::of(index.is_some())
+        }
+        TopicGroupWrite::Drain { member, cancel } => {
+            group.renew_session(&member, now_ms);
+            Reply::of(group.set_draining(member, !cancel))
         }
         TopicGroupWrite::Seek { start } => {
             group.remove_expired(now_ms);

@@ -5,8 +5,12 @@
 //! If a member owns more than its share, the replies to its heartbeats tell it which shards other
 //! members are waiting for. This moves as few shards as possible, and lets the new owner start at
 //! the previous owner's last commit.
+//!
+//! A member that is shutting down *drains*: it releases each shard as soon as it can, and must not
+//! be given those shards back. The other members divide all shards as if it had already left.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
@@ -34,6 +38,8 @@ pub(super) struct TopicGroup {
     members: Vec<Member>,
     /// The assignment of each shard, indexed by shard number.
     shards: Vec<ShardAssignment>,
+    /// The names of the members that are draining. It is empty below feature level 5.
+    draining: BTreeSet<Bytes>,
 }
 
 #[wire]
@@ -59,10 +65,8 @@ struct ShardAssignment {
 
 impl TopicGroup {
     pub fn new(shards: u32) -> Self {
-        TopicGroup {
-            members: Vec::new(),
-            shards: vec![ShardAssignment::default(); shards as usize],
-        }
+        let shards = vec![ShardAssignment::default(); shards as usize];
+        TopicGroup { shards, ..TopicGroup::default() }
     }
 
     pub fn has_members(&self) -> bool {
@@ -105,9 +109,26 @@ impl TopicGroup {
         Some(index)
     }
 
+    /// Stops or resumes assigning shards to a member. Returns whether the member exists.
+    pub fn set_draining(&mut self, name: Bytes, is_draining: bool) -> bool {
+        let exists = self.member(&name).is_some();
+        if exists && is_draining {
+            self.draining.insert(name);
+        } else {
+            self.draining.remove(&name);
+        }
+        exists
+    }
+
+    /// Returns the indexes of the members that are not draining.
+    fn active_members(&self) -> Vec<usize> {
+        let is_active = |index: &usize| !self.draining.contains(&self.members[*index].name);
+        (0..self.members.len()).filter(is_active).collect()
+    }
+
     /// Removes a member, leaving its shards without an owner.
     pub fn remove(&mut self, member: usize) {
-        self.members.remove(member);
+        self.draining.remove(&self.members.remove(member).name);
         for shard in &mut self.shards {
             shard.owner = match shard.owner {
                 Some(owner) if owner == member => None,
@@ -152,11 +173,12 @@ impl TopicGroup {
         }
     }
 
-    /// Assigns each unowned shard to the member that has the fewest shards.
+    /// Assigns each unowned shard to the active member that has the fewest shards.
     pub fn assign_shards(&mut self, mut new_generation: impl FnMut() -> Option<u64>) {
+        let active = self.active_members();
         let mut counts = self.shard_counts();
         for shard in self.shards.iter_mut().filter(|shard| shard.owner.is_none()) {
-            let fewest = (0..counts.len()).min_by_key(|member| counts[*member]);
+            let fewest = active.iter().copied().min_by_key(|member| counts[*member]);
             let Some((owner, generation)) = fewest.zip(new_generation()) else { return };
             (shard.owner, shard.generation) = (Some(owner), generation);
             counts[owner] += 1;
@@ -170,16 +192,22 @@ impl TopicGroup {
         counts
     }
 
-    /// Returns the number of shards that a member owns in excess of its fair share.
+    /// Returns the number of shards that a member owns in excess of its fair share. A draining
+    /// member has no surplus, because it releases its shards without being asked.
     fn surplus(&self, member: usize) -> usize {
+        let active = self.active_members();
+        if !active.contains(&member) {
+            return 0;
+        }
+
         let counts = self.shard_counts();
-        let share = self.shards.len() / counts.len();
-        let rest = self.shards.len() % counts.len();
+        let share = self.shards.len() / active.len();
+        let rest = self.shards.len() % active.len();
         // If the shards cannot be divided evenly, the members that own the most shards each keep
         // one extra.
         let before =
             |other: &usize| (Reverse(counts[*other]), *other) < (Reverse(counts[member]), member);
-        let members_before = (0..counts.len()).filter(before).count();
+        let members_before = active.into_iter().filter(before).count();
         counts[member].saturating_sub(share + usize::from(members_before < rest))
     }
 
@@ -216,6 +244,9 @@ impl Wire for TopicGroup {
     fn put(&self, out: &mut impl Encoder) {
         self.members.put(out);
         self.shards.put(out);
+        if !self.draining.is_empty() {
+            self.draining.put(out);
+        }
     }
 
     fn take(input: &mut Decoder) -> Result<Self, Malformed> {
@@ -224,7 +255,8 @@ impl Wire for TopicGroup {
             let mut owners = shards.iter().filter_map(|shard| shard.owner);
             owners.all(|owner| owner < members.len()).then_some(shards)
         })?;
-        Ok(TopicGroup { members, shards })
+        let draining = input.take_unless_at_end()?.unwrap_or_default();
+        Ok(TopicGroup { members, shards, draining })
     }
 }
 

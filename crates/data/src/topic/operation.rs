@@ -5,6 +5,7 @@
 //! The entries themselves are stored in the streams named by [`shard_key`].
 
 use bytes::Bytes;
+use flin_storage::ids::FeatureLevel;
 
 use crate::codec::wire;
 use crate::limits::{SESSION_MS, SHARDS_MAX};
@@ -76,6 +77,10 @@ pub enum TopicGroupWrite {
     Seek { start: Start } = 4,
     /// Removes the group. Returns `Int`: 1, or 0 if it did not exist.
     Delete = 5,
+    /// Renews a member's session, and stops assigning shards to the member until it leaves. The
+    /// member keeps the shards that it owns. With `cancel`, the member gets shards again. Returns
+    /// `Int`: 1, or 0 if the member does not exist.
+    Drain { member: Bytes, cancel: bool } = 6,
 }
 
 /// A member's read position in a shard.
@@ -122,6 +127,14 @@ impl TopicRead {
 }
 
 impl TopicWrite {
+    /// Returns the lowest feature level of a log entry that may contain this write.
+    pub fn required_level(&self) -> FeatureLevel {
+        match self {
+            TopicWrite::Group { write: TopicGroupWrite::Drain { .. }, .. } => FeatureLevel::FIFTH,
+            _ => FeatureLevel::FIRST,
+        }
+    }
+
     pub(crate) fn grows(&self) -> bool {
         matches!(self, TopicWrite::Create { .. })
     }
@@ -146,7 +159,9 @@ impl TopicGroupWrite {
                 let allowed = SESSION_MS.contains(session_ms);
                 if allowed { Ok(()) } else { Err(Refusal::SessionOutOfRange) }
             }
-            TopicGroupWrite::Leave { member } => check_name(member),
+            TopicGroupWrite::Leave { member } | TopicGroupWrite::Drain { member, .. } => {
+                check_name(member)
+            }
             TopicGroupWrite::Commit { .. }
             | TopicGroupWrite::Seek { .. }
             | TopicGroupWrite::Delete => Ok(()),

@@ -211,7 +211,7 @@ proptest! {
             }
         }
 
-        let read = StreamRead::After { id: EntryId::default(), count: 0 };
+        let read = StreamRead::After { id: EntryId::default(), count: 0, with_keys: false };
         let found = partition.read(1, &Read::Stream { key: "prices".into(), read });
         let entry = |(id, _, number): &(EntryId, u8, usize)| {
             let fields = ["n".to_owned(), number.to_string()].map(|part| Reply::Bytes(part.into()));
@@ -248,4 +248,23 @@ fn long_idle_producers_are_forgotten() {
     assert!(!append(2_000, "p2".into(), 5));
     assert!(append(100_000_000, "late".into(), 1));
     assert!(append(100_000_000, "p2".into(), 5), "the producer has been forgotten");
+}
+
+#[test]
+fn producers_are_evicted_in_bulk_from_level_5() {
+    let mut partition = Partition::at_level_5();
+    let append = |partition: &mut Partition, now, number: u64| {
+        let producer = Some(Producer { name: number.to_string().into(), sequence: 1 });
+        let entries = vec![(Bytes::new(), Vec::new())];
+        let write = StreamWrite::Append { entries, producer, if_present: false };
+        partition.write(now, Write::Stream { key: "events".into(), write }) != Reply::Nil
+    };
+
+    for number in 0..1_600 {
+        assert!(append(&mut partition, number, number));
+        if let Some(oldest) = number.checked_sub(999) {
+            assert!(!append(&mut partition, number, oldest), "the last 1,000 are remembered");
+        }
+    }
+    assert!(append(&mut partition, 1_600, 349), "no more than 1,250 are remembered");
 }

@@ -32,6 +32,7 @@ mod results;
 mod runs;
 mod sorted_sets;
 mod strategies;
+mod stream_keys;
 mod stream_writes;
 mod streams;
 mod timers;

@@ -105,6 +105,11 @@ impl Partition {
         Partition { level: FeatureLevel::FOURTH, ..Partition::at_level_3() }
     }
 
+    /// Creates an empty partition whose entries are at feature level 5.
+    pub fn at_level_5() -> Self {
+        Partition { level: FeatureLevel::FIFTH, ..Partition::at_level_3() }
+    }
+
     /// Applies commands as one run.
     pub fn run(&mut self, commands: impl IntoIterator<Item = Command>) -> Vec<Vec<Reply>> {
         let contents = commands.into_iter().map(Content::Command);

@@ -62,7 +62,9 @@ fn queue_result_format_is_stable() {
 
 #[test]
 fn stream_result_format_is_stable() {
-    assert_form(StreamEntry { id: "7-8".into(), fields: None }, vec![text("7-8"), Nil]);
+    assert_form(StreamEntry { id: "7-8".into(), fields: None, key: None }, vec![text("7-8"), Nil]);
+    let keyed = StreamEntry { id: "7-8".into(), fields: None, key: Some("ada".into()) };
+    assert_form(keyed, vec![text("7-8"), Nil, text("ada")]);
 
     let summary = StreamSummary {
         entries: 1,

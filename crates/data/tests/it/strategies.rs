@@ -285,12 +285,22 @@ fn stream_read() -> impl Strategy<Value = StreamRead> {
         entry_id().prop_map(|id| StreamRead::Behind { id }),
         Just(StreamRead::Info),
         Just(StreamRead::Groups),
-        (range(), any::<bool>(), any::<bool>()).prop_map(|((from, to, count), all, reversed)| {
-            let count = (!all).then_some(count);
-            StreamRead::Range { from, to, count, reversed }
+        (range(), any::<[bool; 3]>()).prop_map(
+            |((from, to, count), [all, reversed, with_keys])| {
+                let count = (!all).then_some(count);
+                StreamRead::Range { from, to, count, reversed, with_keys }
+            }
+        ),
+        (range(), any::<bool>()).prop_map(|((id, _, count), with_keys)| StreamRead::After {
+            id,
+            count,
+            with_keys
         }),
-        range().prop_map(|(id, _, count)| StreamRead::After { id, count }),
-        range().prop_map(|(id, _, count)| StreamRead::Batches { id, count }),
+        (range(), any::<bool>()).prop_map(|((id, _, count), with_keys)| StreamRead::Batches {
+            id,
+            count,
+            with_keys
+        }),
         value().prop_map(|group| StreamRead::Consumers { group }),
         value().prop_map(|group| StreamRead::Pending { group }),
         (value(), prop::option::of(value()), range(), any::<u64>()).prop_map(
@@ -315,6 +325,8 @@ fn topic_write() -> impl Strategy<Value = TopicWrite> {
             TopicGroupWrite::Join { member, session_ms, start }
         }),
         key().prop_map(|member| TopicGroupWrite::Leave { member }),
+        (key(), any::<bool>())
+            .prop_map(|(member, cancel)| TopicGroupWrite::Drain { member, cancel }),
         prop::collection::vec(position, 0..4)
             .prop_map(|positions| TopicGroupWrite::Commit { positions }),
         start().prop_map(|start| TopicGroupWrite::Seek { start }),

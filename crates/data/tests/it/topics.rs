@@ -43,7 +43,7 @@ fn topic(write: TopicWrite) -> Write {
 
 impl World {
     fn new(shards: u32) -> Self {
-        let mut world = World::default();
+        let mut world = World { partition: Partition::at_level_5(), ..World::default() };
         assert_eq!(world.partition.write(0, topic(TopicWrite::Create { shards })), Reply::Int(1));
         world
     }
@@ -78,6 +78,17 @@ impl World {
             (shard, Share { generation, committed, read, wanted: number(wanted) == 1 })
         });
         self.members.insert(name, shares.collect());
+    }
+
+    fn drain(&mut self, name: &'static str, cancel: bool) -> Reply {
+        self.change(TopicGroupWrite::Drain { member: name.into(), cancel })
+    }
+
+    /// Releases one of the member's shards without being asked to.
+    fn release_one(&mut self, name: &'static str) {
+        let shares = self.members.get_mut(name).expect("a member");
+        shares.values_mut().next().expect("a shard").wanted = true;
+        self.commit(name);
     }
 
     fn read(&mut self, name: &str, count: u64) {
@@ -144,6 +155,7 @@ enum Step {
     Read(u64),
     Commit,
     Leave,
+    Drain,
     /// The member loses all its state, and may rejoin under the same name.
     Crash,
 }
@@ -161,6 +173,7 @@ proptest! {
                     4 => (0..5_u64).prop_map(Step::Read),
                     4 => Just(Step::Commit),
                     1 => Just(Step::Leave),
+                    1 => Just(Step::Drain),
                     1 => Just(Step::Crash),
                 ],
                 prop_oneof![9 => 0..2_000_u64, 1 => Just(SESSION_MS)],
@@ -180,10 +193,13 @@ proptest! {
                     world.members.remove(name);
                     world.change(TopicGroupWrite::Leave { member: name.into() });
                 }
+                Step::Drain => drop(world.drain(name, false)),
                 Step::Crash => drop(world.members.remove(name)),
             }
         }
 
+        world.drain("ada", true);
+        world.drain("eve", true);
         world.settle(&["ada", "eve"], ENTRIES);
         world.now += SESSION_MS;
         world.settle(&["ada", "eve"], ENTRIES);
@@ -213,6 +229,45 @@ fn membership_change_moves_the_minimum_number_of_shards() {
     assert_eq!(world.change(TopicGroupWrite::Leave { member: "zoe".into() }), Reply::Int(1));
     assert_eq!(moved(&four, &world.owners()), 3);
     assert_eq!(world.change(TopicGroupWrite::Leave { member: "zoe".into() }), Reply::Int(0));
+}
+
+#[test]
+fn draining_member_keeps_its_shards_but_gets_no_new_ones() {
+    let mut world = World::new(4);
+    assert_eq!(world.drain("ada", false), Reply::Int(0), "the group does not exist");
+    world.settle(&["ada", "bob"], 1);
+    assert_eq!(world.drain("ada", false), Reply::Int(1));
+
+    world.release_one("ada");
+    world.settle(&["ada", "bob"], 1);
+    assert_eq!((world.members["ada"].len(), world.members["bob"].len()), (1, 3));
+
+    // The member's own heartbeats do not give it the shards that nobody else reads.
+    world.change(TopicGroupWrite::Leave { member: "bob".into() });
+    world.settle(&["ada"], 1);
+    assert_eq!(world.owners().iter().filter(|owner| **owner == Reply::Nil).count(), 3);
+}
+
+#[test]
+fn drain_ends_when_it_is_cancelled_or_the_membership_ends() {
+    let endings: [fn(&mut World); 3] = [
+        |world| drop(world.drain("ada", true)),
+        |world| drop(world.change(TopicGroupWrite::Leave { member: "ada".into() })),
+        |world| {
+            world.now += SESSION_MS;
+            world.drain("nobody", false);
+        },
+    ];
+    for end in endings {
+        let mut world = World::new(2);
+        world.join("ada");
+        world.drain("ada", false);
+        world.release_one("ada");
+
+        end(&mut world);
+        world.join("ada");
+        assert_eq!(world.members["ada"].len(), 2);
+    }
 }
 
 #[test]

@@ -119,7 +119,9 @@ fn is_push(content: &Content) -> bool {
             call.command.name,
             "lpush" | "rpush" | "lpushx" | "rpushx" | "linsert" | "lmove" | "rpoplpush"
         ),
-        _ => matches!(call.command.name, "q.push" | "xadd" | "t.publish" | "t.batch"),
+        _ => {
+            matches!(call.command.name, "q.push" | "xadd" | "t.publish" | "t.mpublish" | "t.batch")
+        }
     })
 }
 

@@ -1,11 +1,12 @@
 //! Runs commands that block until there is something to pop or read: `BLPOP` and related commands,
-//! `XREAD`, `XREADGROUP` and `T.READ`.
+//! `XREAD`, `XREADGROUP`, `T.READ` and `T.FETCH`.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use flin_commands::procedure::{LAST_ENTRY, Source, Wait};
+use flin_commands::shards::Store as _;
 use flin_commands::{Mode, Operation};
 use flin_data::operation::{
     ConsumerGroupWrite, EntryId, ListWrite, Read, Refusal, Reply, SortedSetWrite, StreamRead,
@@ -38,15 +39,22 @@ struct Run<'a> {
     served_by: Option<Bytes>,
 }
 
-/// Runs a blocking command and returns one reply per source. If the command times out or fails, its
-/// final reply is returned as the error.
+/// Runs a blocking command and returns one reply per source. If the command fails, or if a pop times
+/// out, its final reply is returned as the error.
 pub(super) async fn run(context: &Context<'_>, mut wait: Wait) -> Result<Vec<Reply>, Value> {
     let keyspace = context.redirecting();
+    wait.sources.iter_mut().for_each(|source| source.adapt_to(keyspace.feature_level()));
+
     let mut run = Run { keyspace, context, is_blocked: false, waiter: None, served_by: None };
     let result = run.run(&mut wait).await;
 
     run.leave(&wait.sources).await;
-    result.map_err(|(key, error)| context.error(Some(&key), &error))?.ok_or(Value::NullArray)
+    match result.map_err(|(key, error)| context.error(Some(&key), &error))? {
+        Some(replies) => Ok(replies),
+        // The commands that read streams differ in how they say that there are no entries.
+        None if wait.uses_all => Ok(vec![Reply::Nil; wait.sources.len()]),
+        None => Err(Value::NullArray),
+    }
 }
 
 /// Returns whether the source's operation consumes data, as opposed to only reading it.

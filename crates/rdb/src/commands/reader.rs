@@ -169,7 +169,11 @@ impl<'a, S: ValueSource> ValueReader<'a, S> {
             };
             for (id, fields) in self.page(range, |page| list(page, entry))? {
                 next = id.0.checked_add(1).map(EntryId);
-                self.source.emit(Element::Entry(id, fields))?;
+                // Redis has no entries without fields. In a topic they are deletion markers, which
+                // mean nothing without their keys.
+                if !fields.is_empty() {
+                    self.source.emit(Element::Entry(id, fields))?;
+                }
             }
         }
 

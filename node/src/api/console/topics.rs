@@ -1,6 +1,7 @@
 //! API calls about topics and streams. A stream is presented as a topic with one shard.
 
 use bytes::Bytes;
+use flin_commands::shards::Store as _;
 use flin_data::operation::{
     EntryId, Kind, Read, Refusal, STREAM_LIMITS, StreamEntry, StreamRead, StreamSummary,
 };
@@ -152,9 +153,12 @@ async fn read_shard(
 
     let Position(first, _) = Position(first, own).ordered(oldest_first);
     let (from, to) = if oldest_first { (first, EntryId::MAX) } else { (EntryId::default(), first) };
+    let level = reader.keyspace()?.feature_level();
     let range = |count: u64| {
-        let read =
-            StreamRead::Range { from, to, count: Some(count as u32), reversed: !oldest_first };
+        let count = Some(count as u32);
+        let mut read =
+            StreamRead::Range { from, to, count, reversed: !oldest_first, with_keys: true };
+        read.adapt_to(level);
         reader.read(Read::Stream { key: stream.clone(), read })
     };
     let count = (READ_BYTES * summary.entries / summary.bytes.max(1)).clamp(1, count);
@@ -164,12 +168,13 @@ async fn read_shard(
     };
 
     let mut items = Vec::new();
-    for StreamEntry { id, fields } in entries.parse::<Vec<StreamEntry>>()? {
+    for StreamEntry { id, fields, key } in entries.parse::<Vec<StreamEntry>>()? {
         let fields = fields.unwrap_or_default();
         let shown = fields.iter().take(FIELDS_MAX).map(|field| excerpt(field));
         let entry = json!({
             "id": text(&id),
             "shard": shard,
+            "key": key.map(|key| excerpt(&key)),
             "fields": shown.collect::<Vec<_>>(),
             "fieldsLeftOut": fields.len().saturating_sub(FIELDS_MAX) / 2,
         });

@@ -6,7 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use flin_batch::Batch;
 use flin_commands::procedure::Limits;
-use flin_commands::shards::topics::{self, ConsumerGroup, Entry, GroupMember, SESSION_MS, Topics};
+use flin_commands::shards::Store as _;
+use flin_commands::shards::publishing::{ENTRIES_MAX, Entry, PublishOptions};
+use flin_commands::shards::topics::{self, ConsumerGroup, GroupMember, SESSION_MS, Topics};
 use flin_data::operation::{
     AssignedShard, EntryId, Kind, Position, Producer, Read, Reply, StartPosition, StreamEntry,
     StreamRead, TopicGroupWrite, WaitFor,
@@ -21,10 +23,10 @@ use flin_proto::keys::streams_server::Streams;
 use flin_proto::keys::topic::Shard;
 use flin_proto::keys::{
     CommitRequest, CommitResponse, ConfigureStreamRequest, CreateTopicRequest, DeleteGroupRequest,
-    DeleteGroupResponse, DeleteTopicResponse, FetchRequest, FetchResponse, Field, JoinRequest,
-    JoinResponse, LeaveRequest, LeaveResponse, ListGroupsResponse, ListTopicsRequest,
-    ListTopicsResponse, PublishRequest, PublishResponse, SeekGroupRequest, StreamSettings, Topic,
-    TopicGroup, TopicRequest, topic_group,
+    DeleteGroupResponse, DeleteTopicResponse, DrainRequest, DrainResponse, FetchRequest,
+    FetchResponse, Field, JoinRequest, JoinResponse, LeaveRequest, LeaveResponse,
+    ListGroupsResponse, ListTopicsRequest, ListTopicsResponse, PublishRequest, PublishResponse,
+    SeekGroupRequest, StreamSettings, Topic, TopicGroup, TopicRequest, topic_group,
 };
 use tonic::{Request, Response, Status};
 
@@ -33,9 +35,6 @@ use super::keys::{convert, keyspace};
 use super::memory_limit::{reservation_of, respond};
 use super::queues::{names, text};
 use crate::answer::GrpcResult;
-
-/// The maximum number of entries in one call.
-const ENTRIES_MAX: usize = 10_000;
 
 /// The `flin.v1.Streams` service.
 pub(super) struct StreamsService(pub(super) Arc<Services>);
@@ -49,11 +48,11 @@ impl StreamsService {
         &self,
         name: &Bytes,
         batch: Bytes,
-        producer: Option<Producer>,
+        options: &PublishOptions,
     ) -> GrpcResult<PublishResponse> {
         let batch = Batch::open(batch);
         let batch = batch.map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let place = self.topics()?.publish_batch(name, batch, producer).await?;
+        let place = self.topics()?.publish_batch(name, batch, options).await?;
         let id = place.ids.map(|[first, _]| text(&first)).unwrap_or_default();
         Ok(Response::new(PublishResponse { places: vec![Place { stream: place.stream, id }] }))
     }
@@ -100,14 +99,14 @@ fn fetched(reply: Reply) -> Result<Fetched, Status> {
         && let [Reply::Bytes(id), skip, Reply::Bytes(batch)] = &parts[..]
     {
         let skip = u32::try_from(number(skip)?).unwrap_or(u32::MAX);
-        return Ok(Fetched { id: text(id), fields: Vec::new(), batch: batch.clone(), skip });
+        return Ok(Fetched { id: text(id), batch: batch.clone(), skip, ..Fetched::default() });
     }
 
-    let StreamEntry { id, fields } = parse(reply)?;
+    let StreamEntry { id, fields, key } = parse(reply)?;
     let fields = fields.unwrap_or_default();
     let fields = fields.as_chunks::<2>().0.iter().cloned();
     let fields = fields.map(|[name, value]| Field { name, value }).collect();
-    Ok(Fetched { id: text(&id), fields, ..Fetched::default() })
+    Ok(Fetched { id: text(&id), fields, key: key.unwrap_or_default(), ..Fetched::default() })
 }
 
 fn share(assigned: AssignedShard) -> Share {
@@ -134,7 +133,7 @@ fn group(ConsumerGroup { description: group, lags }: ConsumerGroup) -> TopicGrou
 impl Streams for StreamsService {
     async fn publish(&self, request: Request<PublishRequest>) -> GrpcResult<PublishResponse> {
         let command = if request.get_ref().batch.is_empty() { "t.publish" } else { "t.batch" };
-        let PublishRequest { name, entries, producer, batch } =
+        let PublishRequest { name, entries, producer, batch, must_exist } =
             authorized(request, command, |body| &body.name)?;
         if entries.len() > ENTRIES_MAX {
             let message = format!("{} entries, {ENTRIES_MAX} is the most", entries.len());
@@ -143,16 +142,17 @@ impl Streams for StreamsService {
 
         let producer =
             producer.map(|producer| Producer { name: producer.name, sequence: producer.sequence });
+        let options = PublishOptions { producer, must_exist, spreads: false };
         if !batch.is_empty() {
             if !entries.is_empty() {
                 return Err(Status::invalid_argument("send either entries or a batch, not both"));
             }
-            return self.publish_batch(&name, batch, producer).await;
+            return self.publish_batch(&name, batch, &options).await;
         }
 
         let entries =
             entries.into_iter().map(|entry| Entry { key: entry.key, fields: fields(entry.fields) });
-        let places = self.topics()?.publish(&name, entries.collect(), producer).await;
+        let places = self.topics()?.publish(&name, entries.collect(), &options).await;
         let places = places?.into_iter().map(|place| Place {
             stream: place.stream,
             id: place.id.as_deref().map(text).unwrap_or_default(),
@@ -176,10 +176,11 @@ impl Streams for StreamsService {
             let has_entries = keyspace.wait_for_any(None, [source], slice).await?.is_some();
             caller.check_request(&needed)?;
             if has_entries {
-                let read = match batches {
-                    true => StreamRead::Batches { id, count },
-                    false => StreamRead::After { id, count },
+                let mut read = match batches {
+                    true => StreamRead::Batches { id, count, with_keys: true },
+                    false => StreamRead::After { id, count, with_keys: true },
                 };
+                read.adapt_to(keyspace.feature_level());
                 let read = Read::Stream { key: stream.clone(), read };
                 let found = array(keyspace.read(read).await?)?;
                 if !found.is_empty() {
@@ -266,6 +267,14 @@ impl Streams for StreamsService {
 
         let good = parse(self.topics()?.commit(&topic, &group.into(), positions).await?)?;
         Ok(Response::new(CommitResponse { good }))
+    }
+
+    async fn drain(&self, request: Request<DrainRequest>) -> GrpcResult<DrainResponse> {
+        let DrainRequest { topic, group, member, cancel } =
+            authorized(request, "t.drain", |body| &body.topic)?;
+        let write = TopicGroupWrite::Drain { member: member.into(), cancel };
+        let is_member = parse(self.topics()?.change(&topic, &group.into(), write).await?)?;
+        Ok(Response::new(DrainResponse { is_member }))
     }
 
     async fn leave(&self, request: Request<LeaveRequest>) -> GrpcResult<LeaveResponse> {

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use flin_proto::keys::publish_request::{Entry, Producer};
 use flin_proto::keys::streams_client::StreamsClient;
 use flin_proto::keys::{
-    Batch, CommitRequest, CreateTopicRequest, DeleteGroupRequest, FetchRequest, Field, JoinRequest,
-    LeaveRequest, ListTopicsRequest, PublishRequest, SeekGroupRequest, StreamSettings,
-    TopicRequest, commit_request,
+    Batch, CommitRequest, CreateTopicRequest, DeleteGroupRequest, DrainRequest, FetchRequest,
+    Field, JoinRequest, LeaveRequest, ListTopicsRequest, PublishRequest, SeekGroupRequest,
+    StreamSettings, TopicRequest, commit_request,
 };
 use lz4_flex::frame::FrameEncoder;
 use prost::Message as _;
@@ -144,6 +144,45 @@ async fn batch_is_encoded_and_decoded_with_the_protobuf_messages_of_the_service(
     assert_eq!(error.code(), Code::InvalidArgument, "{error}");
     let both = PublishRequest { entries, ..publish(&frame) };
     assert_eq!(streams.publish(both).await.unwrap_err().code(), Code::InvalidArgument);
+    server.close().await;
+}
+
+#[tokio::test]
+async fn entries_are_fetched_with_their_keys_from_a_topic_that_must_exist() {
+    let server = TestServer::open().await;
+    let mut streams = StreamsClient::new(server.authenticated());
+    let publish = || PublishRequest {
+        name: bytes("orders"),
+        entries: vec![entry("ada", "1"), entry("", "2")],
+        must_exist: true,
+        ..Default::default()
+    };
+    assert_eq!(streams.publish(publish()).await.unwrap_err().code(), Code::NotFound);
+    streams.create_topic(create(1)).await.unwrap();
+    streams.publish(publish()).await.unwrap();
+
+    for batches in [false, true] {
+        let fetch = FetchRequest { stream: bytes("orders[0]"), batches, ..Default::default() };
+        let entries = streams.fetch(fetch).await.unwrap().into_inner().entries;
+        assert_eq!(entries.into_iter().map(|entry| entry.key).collect::<Vec<_>>(), ["ada", ""]);
+    }
+    server.close().await;
+}
+
+#[tokio::test]
+async fn draining_member_does_not_get_a_released_shard_back() {
+    let server = TestServer::open().await;
+    let mut streams = StreamsClient::new(server.authenticated());
+    streams.create_topic(create(1)).await.unwrap();
+    let generation = streams.join(join("ada")).await.unwrap().into_inner().shares[0].generation;
+
+    let JoinRequest { topic, group, member, .. } = join("ada");
+    let drain = DrainRequest { topic: topic.clone(), group: group.clone(), member, cancel: false };
+    assert!(streams.drain(drain).await.unwrap().into_inner().is_member);
+    let positions =
+        vec![commit_request::Position { generation, release: true, ..Default::default() }];
+    streams.commit(CommitRequest { topic, group, positions }).await.unwrap();
+    assert!(streams.join(join("ada")).await.unwrap().into_inner().shares.is_empty());
     server.close().await;
 }
 

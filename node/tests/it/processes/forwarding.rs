@@ -102,7 +102,8 @@ const REQUESTS: &str = "
 ";
 
 /// The commands that the last release does not know.
-const NEW_REQUESTS: [&str; 0] = [];
+const NEW_REQUESTS: [&str; 3] =
+    ["T.MPUBLISH K:x ENTRY key 1 field value", "T.FETCH K:x 0", "T.DRAIN K:t g one"];
 
 /// A transaction that produces the most deeply nested replies.
 const TRANSACTION: [&str; 8] = [
@@ -291,6 +292,35 @@ async fn nodes_of_two_versions_run_each_others_pipelines_with_the_same_results()
     for node in 0..NODES {
         let mismatches = cluster.metric(node, "flin_raft_digest_mismatches_total").await;
         assert_eq!(mismatches, 0.0, "node {node}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the last release"]
+async fn new_topic_commands_send_an_older_leader_only_what_it_can_decode() {
+    let cluster = cluster_of_two_versions().await;
+    let mut wire = connect(&cluster, 0).await;
+    for partition in 0..PARTITIONS {
+        let stream = format!("{}:events", hash_tag_for(partition, 0));
+        wire.query(&format!("XADD {stream} 9999999999999-0 n 0")).await;
+        let place = format!(r#"[["{stream}" "9999999999999-1"]]"#);
+        assert_eq!(wire.query(&format!("T.MPUBLISH {stream} ENTRY ada 1 n 1")).await, place);
+
+        let fetch = format!("T.FETCH {stream} 9999999999999-0");
+        let entries = r#"[["9999999999999-1" nil ["n" "1"]]]"#;
+        assert_eq!(wire.query(&fetch).await, entries);
+        assert_eq!(wire.query("MULTI").await, "OK");
+        assert_eq!(wire.query(&fetch).await, "QUEUED");
+        assert_eq!(wire.query("EXEC").await, format!("[{entries}]"));
+
+        for request in [
+            format!("T.MPUBLISH {stream} ENTRY ada 0"),
+            format!("T.DRAIN {stream} g one"),
+            "ACL SETUSER reader +t.fetch".to_owned(),
+        ] {
+            let reply = wire.query(&request).await;
+            assert!(reply.contains("needs version 0.5.0"), "{request}: {reply}");
+        }
     }
 }
 

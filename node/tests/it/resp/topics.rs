@@ -1,9 +1,10 @@
 //! Tests topics from a client's point of view.
 
+use bytes::Bytes;
 use flin_batch::{Batch, Entry, Field};
 
 use super::ports::proxy;
-use super::wire::{Wire, converse};
+use super::wire::{Wire, converse, encode, shown};
 
 #[tokio::test]
 async fn entries_of_one_key_are_in_one_shard_and_are_added_once() {
@@ -46,6 +47,66 @@ async fn entries_without_a_key_are_distributed_round_robin_per_topic() {
             );
         }
     }
+}
+
+#[tokio::test]
+async fn entries_without_a_key_are_spread_within_a_request_and_across_producers() {
+    let (_cluster, port) = proxy().await;
+    let mut wire = Wire::connect(port.address).await;
+    wire.query("T.CREATE clicks 4").await;
+    let request = format!("T.MPUBLISH clicks ONCE web 1{}", r#" ENTRY "" 1 n 1"#.repeat(8));
+    assert!(!wire.query(&request).await.contains("nil"));
+    assert_eq!(wire.query(&request).await.matches("nil").count(), 8, "a retry adds nothing");
+    for shard in 0..4 {
+        assert_eq!(wire.query(&format!("XLEN clicks[{shard}]")).await, ":2");
+    }
+
+    for producer in 0..40 {
+        wire.query(&format!(r#"T.MPUBLISH clicks ONCE p{producer} 1 ENTRY "" 1 n 1"#)).await;
+    }
+    for shard in 0..4 {
+        assert_ne!(wire.query(&format!("XLEN clicks[{shard}]")).await, ":2");
+    }
+}
+
+#[tokio::test]
+async fn request_with_one_invalid_entry_publishes_nothing() {
+    let (_cluster, port) = proxy().await;
+    let mut wire = Wire::connect(port.address).await;
+    wire.query("T.CREATE orders 2").await;
+
+    let valid = ["T.MPUBLISH", "orders", "ENTRY", "ada", "0", "ENTRY", "eve", "0"];
+    let long_key = "k".repeat(70_000);
+    let too_many = ["ENTRY", "k", "0"].repeat(9_999);
+    for (invalid, error) in [
+        (&["ENTRY", &long_key, "0"][..], "key exceeds maximum allowed size"),
+        (&["ENTRY", "", "0"], "an entry needs a key or at least one field"),
+        (&too_many, "at most 10000 entries"),
+    ] {
+        let words = valid.iter().chain(invalid).map(|word| Bytes::from(word.to_string()));
+        wire.send(encode(&words.collect::<Vec<_>>())).await;
+        let reply = shown(&wire.reply().await.expect("a reply"));
+        assert!(reply.starts_with("-ERR") && reply.contains(error), "{reply}");
+    }
+    for shard in 0..2 {
+        assert_eq!(wire.query(&format!("XLEN orders[{shard}]")).await, ":0");
+    }
+}
+
+#[tokio::test]
+async fn blocked_fetch_returns_a_new_entry_with_its_key_or_an_empty_array() {
+    let (_cluster, port) = proxy().await;
+    let mut consumer = Wire::connect(port.address).await;
+    let mut producer = Wire::connect(port.address).await;
+    producer.query("T.CREATE prices 1").await;
+    assert_eq!(consumer.query("T.FETCH prices[0] 0").await, "[]");
+    assert_eq!(consumer.query("T.FETCH prices[0] $ BLOCK 1").await, "[]");
+
+    let (fetched, _) = tokio::join!(
+        consumer.query("T.FETCH prices[0] 0 BLOCK 0"),
+        producer.query("T.PUBLISH prices gold eur 71"),
+    );
+    assert_eq!(fetched, r#"[["1700000000000-0" "gold" ["eur" "71"]]]"#);
 }
 
 #[tokio::test]

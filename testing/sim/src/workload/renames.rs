@@ -194,7 +194,7 @@ impl RenameClient {
     }
 
     async fn values(&mut self, key: &Bytes) -> Vec<String> {
-        let read = StreamRead::After { id: EntryId::default(), count: 0 };
+        let read = StreamRead::After { id: EntryId::default(), count: 0, with_keys: false };
         loop {
             let read = Request::Read(Read::Stream { key: key.clone(), read: read.clone() });
             if let client::RequestOutcome::Ok(reply) = self.client.request(key, read).await {

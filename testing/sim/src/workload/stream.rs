@@ -176,7 +176,7 @@ impl StreamReader {
 
         let from = EntryId::default();
         let to = EntryId::MAX;
-        let read = StreamRead::Range { from, to, count: None, reversed: false };
+        let read = StreamRead::Range { from, to, count: None, reversed: false, with_keys: false };
         let stream = loop {
             let read = Read::Stream { key: STREAM, read: read.clone() };
             let outcome = self.client.request(&STREAM, Request::Read(read)).await;

@@ -242,7 +242,10 @@ impl TopicMember {
         count: u32,
     ) -> Option<Vec<(EntryId, String)>> {
         let key = shard_key(&TOPIC, shard);
-        let read = Read::Stream { key: key.clone(), read: StreamRead::After { id, count } };
+        let read = Read::Stream {
+            key: key.clone(),
+            read: StreamRead::After { id, count, with_keys: false },
+        };
         match self.client.request(&key, Request::Read(read)).await {
             RequestOutcome::Ok(found) => Some(entries(found)),
             RequestOutcome::Unknown | RequestOutcome::Failed => None,

@@ -118,10 +118,11 @@ impl Cursor {
     }
 
     fn take(&mut self) -> Option<EntryRow> {
-        let Entry { id, fields, .. } = self.page.pop_front()?;
+        let Entry { id, key, fields, .. } = self.page.pop_front()?;
         let field = |keys::Field { name, value }| Field { name: Data(name), value: Data(value) };
         let stream = Data(self.stream.clone());
-        Some(EntryRow { id, stream, fields: fields.into_iter().map(field).collect() })
+        let key = (!key.is_empty()).then_some(Data(key));
+        Some(EntryRow { id, stream, key, fields: fields.into_iter().map(field).collect() })
     }
 }
 
@@ -135,6 +136,8 @@ fn id(text: &str) -> Id {
 struct EntryRow {
     id: String,
     stream: Data,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key: Option<Data>,
     fields: Vec<Field>,
 }
 
@@ -152,6 +155,12 @@ impl Printable for EntryRow {
         for Field { name, value } in &self.fields {
             let _ = write!(line, "\t{name}={value}");
         }
+        // The key comes last, so that every entry has its first field in the same column.
+        let _ = match &self.key {
+            Some(key) if self.fields.is_empty() => write!(line, "\t(key {key} deleted)"),
+            Some(key) => write!(line, "\t(key {key})"),
+            None => Ok(()),
+        };
         line + "\n"
     }
 }

@@ -358,7 +358,8 @@ impl Streams for MemoryStreams {
             let shard = entry.key.iter().map(|byte| usize::from(*byte)).sum::<usize>() % shards;
             let topic = state.topics.get(&name);
             let stream = topic.map_or(name.clone(), |topic| topic.shards[shard].stream.clone());
-            let entry = Entry { id: id.clone(), fields: entry.fields, ..Entry::default() };
+            let entry =
+                Entry { id: id.clone(), key: entry.key, fields: entry.fields, ..Entry::default() };
             state.streams.entry(stream.clone()).or_default().push(entry);
             places.push(Place { stream, id });
         }
@@ -456,6 +457,10 @@ impl Streams for MemoryStreams {
 
     async fn commit(&self, _: Request<CommitRequest>) -> RpcResult<CommitResponse> {
         Err(Status::unimplemented("commit"))
+    }
+
+    async fn drain(&self, _: Request<DrainRequest>) -> RpcResult<DrainResponse> {
+        Err(Status::unimplemented("drain"))
     }
 
     async fn leave(&self, _: Request<LeaveRequest>) -> RpcResult<LeaveResponse> {

@@ -43,6 +43,14 @@ fn json_output_has_the_expected_field_names() {
 }
 
 #[test]
+fn entry_is_printed_with_its_key() {
+    answer("topic create keyed --shards 1");
+    answer("topic publish keyed --key gold eur=71");
+    assert_eq!(read(&answer("topic read keyed -o json"))["key"], "gold");
+    assert!(answer("topic read keyed").ends_with("\teur=71\t(key gold)\n"));
+}
+
+#[test]
 fn entries_of_all_shards_are_read_in_arrival_order() {
     answer("topic create orders --shards 4 --retention 7d");
     let lines: String =

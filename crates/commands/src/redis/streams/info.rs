@@ -72,7 +72,8 @@ impl Description<'_, '_, '_> {
         let from = EntryId::default();
         let to = EntryId::MAX;
         let count = Some(self.count);
-        let entries = self.read(StreamRead::Range { from, to, count, reversed: false })?;
+        let entries =
+            self.read(StreamRead::Range { from, to, count, reversed: false, with_keys: false })?;
         let lists = [("entries", Value::Array(entries)), ("groups", self.groups()?)];
         Ok(Value::map(summary.chain(lists)))
     }

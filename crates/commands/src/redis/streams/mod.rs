@@ -262,7 +262,8 @@ fn range(tx: &mut Tx, args: &mut Args, reversed: bool) -> Result {
     }
     args.end()?;
 
-    tx.read_stream(key, StreamRead::Range { from, to, count: limit, reversed }).map(to_resp)
+    tx.read_stream(key, StreamRead::Range { from, to, count: limit, reversed, with_keys: false })
+        .map(to_resp)
 }
 
 fn xsetid(tx: &mut Tx, args: &mut Args) -> Result {

@@ -1,10 +1,11 @@
-//! Implements `XREAD`, `XREADGROUP` and `T.READ`, which read new entries and can wait for them.
+//! Implements `XREAD`, `XREADGROUP`, `T.READ` and `T.FETCH`, which read new entries and can wait
+//! for them.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use flin_data::operation::{
-    ConsumerGroupWrite, EntryId, Read, StreamRead, StreamWrite, WaitFor, Write,
+    ConsumerGroupWrite, EntryId, Read, StreamEntry, StreamRead, StreamWrite, WaitFor, Write,
 };
 use flin_resp::Value;
 
@@ -12,34 +13,65 @@ use super::arguments::{count, id};
 use crate::arguments::integer;
 use crate::errors::{SYNTAX, static_error};
 use crate::procedure::{LAST_ENTRY, Source, Wait};
-use crate::reply::entries;
+use crate::reply::{bulks, entries};
 use crate::{Args, Operation, Result, Tx};
 
 pub(super) fn xread(tx: &mut Tx, args: &mut Args) -> Result {
-    let options = ReadOptions::parse(args, false)?;
+    let options = ReadOptions::parse(args, Reader::Plain)?;
     read_streams(tx, args, options.timeout, |key, id| {
         if id == "+" {
             let from = EntryId::default();
             let to = EntryId::MAX;
-            let last = StreamRead::Range { from, to, count: Some(1), reversed: true };
+            let last =
+                StreamRead::Range { from, to, count: Some(1), reversed: true, with_keys: false };
             return Ok(stream_source(key, from, last));
         }
         let id = last_seen(id)?;
-        Ok(stream_source(key, id, StreamRead::After { id, count: options.count }))
+        Ok(stream_source(key, id, StreamRead::After { id, count: options.count, with_keys: false }))
     })
 }
 
 pub(crate) fn t_read(tx: &mut Tx, args: &mut Args) -> Result {
-    let options = ReadOptions::parse(args, false)?;
+    let options = ReadOptions::parse(args, Reader::Batches)?;
     read_streams(tx, args, options.timeout, |key, id| {
         let id = last_seen(id)?;
-        Ok(stream_source(key, id, StreamRead::Batches { id, count: options.count }))
+        let read = StreamRead::Batches { id, count: options.count, with_keys: options.with_keys };
+        Ok(stream_source(key, id, read))
     })
 }
 
+pub(crate) fn t_fetch(tx: &mut Tx, args: &mut Args) -> Result {
+    let key = args.value()?;
+    let id = last_seen(args.value()?)?;
+
+    // Without `BLOCK`, the command does not wait.
+    let mut wait = Some(Duration::ZERO);
+    let mut limit = 0;
+    while let Some(name) = args.option() {
+        match name.as_str() {
+            "BLOCK" => wait = timeout(args.value()?)?,
+            "COUNT" => limit = count(args.value()?)?,
+            _ => return Ok(SYNTAX),
+        }
+    }
+
+    let source = stream_source(key, id, StreamRead::After { id, count: limit, with_keys: true });
+    let wait = Wait { sources: vec![source], timeout: wait, uses_all: true };
+    let found: Vec<StreamEntry> = match tx.wait(wait)?.pop() {
+        Some((_, reply)) => reply.parse()?,
+        None => Vec::new(),
+    };
+
+    let entry = |StreamEntry { id, fields, key }| {
+        let key = key.map_or(Value::Null, Value::Bulk);
+        Value::Array(vec![Value::Bulk(id), key, bulks(fields.unwrap_or_default())])
+    };
+    Ok(Value::Array(found.into_iter().map(entry).collect()))
+}
+
 pub(super) fn xreadgroup(tx: &mut Tx, args: &mut Args) -> Result {
-    let ReadOptions { timeout, count, group, acknowledged, claim_idle_ms } =
-        ReadOptions::parse(args, true)?;
+    let ReadOptions { timeout, count, group, acknowledged, claim_idle_ms, .. } =
+        ReadOptions::parse(args, Reader::Group)?;
     let (group, consumer) = group.ok_or(static_error("ERR Missing GROUP option for XREADGROUP"))?;
 
     read_streams(tx, args, timeout, |key, after| {
@@ -111,7 +143,16 @@ fn last_seen(argument: &[u8]) -> Result<EntryId, Value> {
     }
 }
 
-/// The options `[GROUP group consumer] [COUNT count] [BLOCK ms] [CLAIM ms] [NOACK] STREAMS`.
+/// The command whose options are parsed: `XREAD`, `XREADGROUP` or `T.READ`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Reader {
+    Plain,
+    Group,
+    Batches,
+}
+
+/// The options `[GROUP group consumer] [COUNT count] [BLOCK ms] [CLAIM ms] [NOACK] [WITHKEYS]
+/// STREAMS`.
 #[derive(Default)]
 struct ReadOptions<'a> {
     timeout: Option<Duration>,
@@ -120,12 +161,13 @@ struct ReadOptions<'a> {
     group: Option<(&'a Bytes, &'a Bytes)>,
     acknowledged: bool,
     claim_idle_ms: Option<u64>,
+    with_keys: bool,
 }
 
 impl<'a> ReadOptions<'a> {
     /// Parses the options, and checks that they are followed by equal numbers of keys and ids.
-    fn parse(args: &mut Args<'a>, is_for_group: bool) -> Result<Self, Value> {
-        let only_for_groups = |option: &str| match is_for_group {
+    fn parse(args: &mut Args<'a>, reader: Reader) -> Result<Self, Value> {
+        let only_for_groups = |option: &str| match reader == Reader::Group {
             true => Ok(()),
             false => Err(Value::error(format!(
                 "ERR The {option} option is only supported by XREADGROUP. You called XREAD instead."
@@ -151,6 +193,8 @@ impl<'a> ReadOptions<'a> {
             } else if args.flag("noack") {
                 only_for_groups("NOACK")?;
                 options.acknowledged = true;
+            } else if reader == Reader::Batches && args.flag("withkeys") {
+                options.with_keys = true;
             } else {
                 return Err(SYNTAX);
             }

@@ -183,7 +183,8 @@ impl<'s, 'a, 't> Stream<'s, 'a, 't> {
         while (ids.len() as u64) < count && examined < ENTRIES_MAX as usize {
             // Start with small pages, so that trimming a single entry reads little data.
             let page = PAGE.min(examined as u64 + 1);
-            let mut page = self.ids(StreamRead::After { id: after, count: page as u32 })?;
+            let mut page =
+                self.ids(StreamRead::After { id: after, count: page as u32, with_keys: false })?;
             page.retain(|id| *id <= end && !self.is_unread(*id));
             page.truncate(ENTRIES_MAX as usize - examined);
             let (Some(&first), Some(&last)) = (page.first(), page.last()) else { break };
@@ -255,7 +256,13 @@ impl<'s, 'a, 't> Stream<'s, 'a, 't> {
     }
 
     fn has(&mut self, id: EntryId) -> Result<bool> {
-        let read = StreamRead::Range { from: id, to: id, count: Some(1), reversed: false };
+        let read = StreamRead::Range {
+            from: id,
+            to: id,
+            count: Some(1),
+            reversed: false,
+            with_keys: false,
+        };
         Ok(!self.rows(read)?.is_empty())
     }
 

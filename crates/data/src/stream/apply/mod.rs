@@ -3,8 +3,8 @@
 mod consumer_group;
 mod groups;
 mod limits;
+mod producers;
 
-use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
@@ -12,15 +12,14 @@ use flin_batch::{BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, Batch};
 
 use crate::apply::collection::Collection;
 use crate::apply::context::{ApplyContext, WriteResult, result_to_reply};
-use crate::collection::{Elements, Stored, load};
+use crate::collection::{Elements, Stored};
 use crate::keys::Kind;
 use crate::limits::COMMAND_BYTES_MAX;
 use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::stream::entries::{StoredEntries, batch_of, entries_in_same_element, first_ids, unpack};
 use crate::stream::layout::{
-    Entry, ProducerState, StreamState, compaction_key_element, entry, id_of, latest_entry_element,
-    producer,
+    Entry, StreamState, compaction_key_element, entry, id_of, latest_entry_element,
 };
 use crate::stream::operation::{ENTRIES_MAX, EntryId, NewEntryId, Producer, StreamWrite, Trim};
 use crate::timers::record::indexed_time;
@@ -30,12 +29,6 @@ use flin_storage::engine::Result;
 /// batch has up to a megabyte of entries, all of which must be rewritten.
 const BATCHES_SPLIT_MAX: usize = COMMAND_BYTES_MAX / BATCH_BYTES_MAX;
 
-/// How long a producer is remembered after its last append.
-const PRODUCER_RETENTION_MS: u64 = 24 * 60 * 60 * 1_000;
-
-/// The maximum number of producers that a stream remembers.
-const PRODUCERS_MAX: usize = 1_000;
-
 struct Stream<'o> {
     elements: Collection<'o>,
     /// The stream's state, or `None` if the stream does not exist.
@@ -43,6 +36,8 @@ struct Stream<'o> {
     now_ms: u64,
     /// Whether the log entry or the stream's record is at feature level 4.
     is_format_4: bool,
+    /// Whether the log entry is at feature level 5.
+    is_format_5: bool,
     /// The maximum number of entries that one trim removes.
     removals_max: u64,
 }
@@ -87,12 +82,13 @@ fn update<T>(
 ) -> Result<Option<T>> {
     let now_ms = context.now().0;
     let allows_format_4 = context.allows_format_4();
+    let is_format_5 = context.allows_format_5();
     let Some(elements) = context.collection(key, Kind::Stream)? else { return Ok(None) };
     let metadata = Some(elements.metadata.clone()).filter(|metadata| !metadata.is_empty());
     let state = metadata.map(StreamState::decode).transpose()?;
     let is_format_4 = allows_format_4 || state.is_some_and(|state| state.timer_ms.is_some());
     let removals_max = ENTRIES_MAX.into();
-    let mut stream = Stream { elements, state, now_ms, is_format_4, removals_max };
+    let mut stream = Stream { elements, state, now_ms, is_format_4, is_format_5, removals_max };
     let result = change(&mut stream)?;
 
     let timer = stream.state.and_then(|state| indexed_time(state.timer_ms?));
@@ -118,7 +114,7 @@ impl Stream<'_> {
         match write {
             StreamWrite::Add { if_present: true, .. } if self.state.is_none() => Ok(Reply::Nil),
             StreamWrite::Add { id, fields, trim, .. } => {
-                let reply = result_to_reply(self.add(id, fields, trim))?;
+                let reply = result_to_reply(self.add(id, Bytes::new(), fields, trim))?;
                 self.enforce_limits()?;
                 Ok(reply)
             }
@@ -153,7 +149,13 @@ impl Stream<'_> {
         }
     }
 
-    fn add(&mut self, id: NewEntryId, fields: Vec<Bytes>, trim: Option<Trim>) -> WriteResult {
+    fn add(
+        &mut self,
+        id: NewEntryId,
+        key: Bytes,
+        fields: Vec<Bytes>,
+        trim: Option<Trim>,
+    ) -> WriteResult {
         let mut state = self.state.unwrap_or_default();
         let Some(following) = state.last.next() else {
             return Err(Refusal::EntryIdsExhausted.into());
@@ -174,7 +176,7 @@ impl Stream<'_> {
 
         (state.last, state.added, state.entries) = (id, state.added + 1, state.entries + 1);
         self.state = Some(state);
-        self.store(id, StoredEntries::Entry(Entry { number: state.added, fields }));
+        self.store_entry(id, Entry { number: state.added, fields, key });
         if let Some(trim) = trim {
             self.trim(trim)?;
         }
@@ -207,6 +209,12 @@ impl Stream<'_> {
         Ok(Reply::Ok)
     }
 
+    /// Stores an entry individually. Its key is only kept from feature level 5.
+    fn store_entry(&mut self, id: EntryId, entry: Entry) {
+        let key = if self.is_format_5 { entry.key } else { Bytes::new() };
+        self.store(id, StoredEntries::Entry(Entry { key, ..entry }));
+    }
+
     /// Stores an element that contains one entry or a batch, and adds its size to the stream's
     /// total.
     fn store(&mut self, id: EntryId, entries: StoredEntries) {
@@ -227,7 +235,7 @@ impl Stream<'_> {
         }
         let mut ids = Vec::with_capacity(entries.len());
         for (key, fields) in entries {
-            ids.push(self.add(NewEntryId::Now, fields, None)?);
+            ids.push(self.add(NewEntryId::Now, key.clone(), fields, None)?);
             self.compact(key)?;
         }
         self.enforce_limits()?;
@@ -262,16 +270,6 @@ impl Stream<'_> {
 
         self.enforce_limits()?;
         Ok(Reply::Array(vec![Reply::of(first), Reply::of(last)]))
-    }
-
-    /// Records the producer's sequence number, and returns whether this write is a retry of one
-    /// that was already applied. Rejects a write that is out of order.
-    fn is_retry(&mut self, producer: Option<Producer>) -> WriteResult<bool> {
-        let Some(producer) = producer else { return Ok(false) };
-        match self.record_sequence(producer)? {
-            Ordering::Less => Err(Refusal::SequenceTooSmall.into()),
-            order => Ok(order.is_eq()),
-        }
     }
 
     /// In a compacted stream, makes the most recently added entry the latest entry for `key`, and
@@ -345,7 +343,7 @@ impl Stream<'_> {
             self.state = Some(state);
         }
         for (id, entry) in entries.into_iter().filter(|(id, _)| *id >= state.first) {
-            self.store(id, StoredEntries::Entry(entry));
+            self.store_entry(id, entry);
         }
         Ok(())
     }
@@ -360,45 +358,6 @@ fn allocate_ids(last: EntryId, now_ms: u64, count: u64) -> Option<(EntryId, Entr
         None => EntryId { ms: first.ms.checked_add(1)?, sequence: 0 },
     };
     Some((first, EntryId { sequence: first.sequence + (count - 1), ..first }))
-}
-
-/// Idempotent producers, whose retried appends are only applied once.
-impl Stream<'_> {
-    /// Compares a producer's sequence number with its previous one, and stores the new number if it
-    /// is greater.
-    fn record_sequence(&mut self, sent: Producer) -> Result<Ordering> {
-        let element = producer(&sent.name);
-        let known: Option<ProducerState> = load(&self.elements, &element)?;
-        let order = known.map_or(Ordering::Greater, |known| sent.sequence.cmp(&known.sequence));
-        if order.is_gt() {
-            if known.is_none() {
-                self.evict_producers()?;
-            }
-            let state = ProducerState { sequence: sent.sequence, seen_ms: self.now_ms };
-            self.elements.put(element, state.encode())?;
-        }
-        Ok(order)
-    }
-
-    /// Removes the producers that have been inactive for too long, and frees up capacity for one
-    /// more.
-    fn evict_producers(&mut self) -> Result<()> {
-        let found = self.elements.with_prefix(&producer(b""))?;
-        let mut producers = Vec::with_capacity(found.len());
-        for (element, value) in found {
-            let seen_ms = ProducerState::decode(value.clone())?.seen_ms;
-            producers.push((seen_ms, element, value.len()));
-        }
-
-        producers.sort_unstable();
-        let surplus = (producers.len() + 1).saturating_sub(PRODUCERS_MAX);
-        for (index, (seen_ms, element, bytes)) in producers.into_iter().enumerate() {
-            if index < surplus || seen_ms.saturating_add(PRODUCER_RETENTION_MS) <= self.now_ms {
-                self.elements.remove_existing(element, bytes);
-            }
-        }
-        Ok(())
-    }
 }
 
 #[cfg(test)]

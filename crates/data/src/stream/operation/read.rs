@@ -1,12 +1,16 @@
 //! The read operations on streams.
 
 use bytes::Bytes;
+use flin_storage::ids::FeatureLevel;
 
 use super::EntryId;
 use crate::codec::wire;
 use crate::refusal::{Refusal, check_key};
 
 /// A read operation on a stream. A missing stream is treated as empty.
+///
+/// With `with_keys`, each [`StreamEntry`](crate::operation::StreamEntry) in the reply includes its
+/// key. Such a read needs feature level 5 (see [`StreamRead::adapt_to`]).
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StreamRead {
@@ -17,15 +21,16 @@ pub enum StreamRead {
     /// Returns an `Array` of the entries with `from <= id <= to`, limited to `count` if given, and
     /// in descending order if `reversed` is set. The read is rejected if the reply would be too
     /// large.
-    Range { from: EntryId, to: EntryId, count: Option<u32>, reversed: bool } = 3,
+    Range { from: EntryId, to: EntryId, count: Option<u32>, reversed: bool, with_keys: bool } =
+        3 | 15,
     /// Returns an `Array` of the entries after an id. It contains as many entries as fit in a
     /// moderately sized reply, limited to `count` unless `count` is 0.
-    After { id: EntryId, count: u32 } = 4,
+    After { id: EntryId, count: u32, with_keys: bool } = 4 | 16,
     /// Like [`StreamRead::After`], but leaves batches compressed. In place of an entry, the reply
     /// can contain an `Array` of an id, the number of entries to skip (`Int`) and the frame of a
     /// [`Batch`](flin_batch::Batch). The id belongs to the first entry that is not skipped. The
     /// reply can contain more than `count` entries.
-    Batches { id: EntryId, count: u32 } = 12,
+    Batches { id: EntryId, count: u32, with_keys: bool } = 12 | 17,
     /// Returns `Int`: the number of entries after an id.
     Behind { id: EntryId } = 11,
     /// Returns an `Array` of two `Int`s: the number of entries after an id, and the timestamp in
@@ -87,6 +92,17 @@ impl StreamRead {
 
     /// The fields that describe a consumer.
     pub const CONSUMER: &'static [&'static str] = &["name", "pending", "idle"];
+
+    /// Stops asking for keys below feature level 5, where the leader may run a version that cannot
+    /// decode such a read.
+    pub fn adapt_to(&mut self, level: FeatureLevel) {
+        if let StreamRead::Range { with_keys, .. }
+        | StreamRead::After { with_keys, .. }
+        | StreamRead::Batches { with_keys, .. } = self
+        {
+            *with_keys &= level >= FeatureLevel::FIFTH;
+        }
+    }
 
     pub(crate) fn check(&self) -> Result<(), Refusal> {
         match self {

@@ -136,9 +136,18 @@ fn stream_read_encoding_is_stable() {
     let to = id(7);
     pin(Length, "11016b01");
     pin(Last, "11016b02");
-    pin(Range { from, to, count: Some(300), reversed: false }, "11016b030506070801ac0200");
-    pin(After { id: from, count: 300 }, "11016b040506ac02");
-    pin(Batches { id: from, count: 300 }, "11016b0c0506ac02");
+    pin(
+        Range { from, to, count: Some(300), reversed: false, with_keys: false },
+        "11016b030506070801ac0200",
+    );
+    pin(After { id: from, count: 300, with_keys: false }, "11016b040506ac02");
+    pin(Batches { id: from, count: 300, with_keys: false }, "11016b0c0506ac02");
+    pin(
+        Range { from, to, count: Some(300), reversed: false, with_keys: true },
+        "11016b0f0506070801ac0200",
+    );
+    pin(After { id: from, count: 300, with_keys: true }, "11016b100506ac02");
+    pin(Batches { id: from, count: 300, with_keys: true }, "11016b110506ac02");
     pin(Behind { id: from }, "11016b0b0506");
     pin(Lag { id: from }, "11016b0d0506");
     pin(Summary, "11016b0a");

@@ -268,6 +268,7 @@ fn topic_write_encoding_is_stable() {
     pin(Commit { positions: vec![position] }, "15016b0201620301ac0205070801");
     pin(Seek { start: Start::AfterEach(vec![id(300), id(5)]) }, "15016b020162040202ac02ad020506");
     pin(Delete, "15016b02016205");
+    pin(Drain { member: a(), cancel: true }, "15016b02016206016101");
 }
 
 #[test]

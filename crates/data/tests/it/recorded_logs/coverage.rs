@@ -46,6 +46,7 @@ fn recording_of_level_1_has_every_write_of_that_level() {
         "QueueWrite::Cancel",
         "QueueWrite::Postpone",
         "QueueWrite::Reject",
+        "TopicGroupWrite::Drain",
     ]);
 }
 
@@ -75,6 +76,7 @@ fn recording_of_level_2_has_every_write_of_that_level() {
         "QueueWrite::Postpone",
         "QueueWrite::Reject",
         "RestoreWrite::InquireFormat5",
+        "TopicGroupWrite::Drain",
     ]);
 }
 
@@ -104,6 +106,7 @@ fn recordings_have_every_write_of_level_3() {
         "QueueWrite::Postpone",
         "QueueWrite::Reject",
         "RestoreWrite::InquireFormat5",
+        "TopicGroupWrite::Drain",
     ]);
 }
 
@@ -210,7 +213,7 @@ impl Coverage {
     fn add_topic_write(&mut self, write: &TopicWrite) {
         note! { self, write, TopicWrite: Create Group }
         if let TopicWrite::Group { write, .. } = write {
-            note! { self, write, TopicGroupWrite: Join Leave Commit Seek Delete }
+            note! { self, write, TopicGroupWrite: Join Leave Commit Seek Delete Drain }
         }
     }
 

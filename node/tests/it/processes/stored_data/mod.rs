@@ -16,6 +16,7 @@ mod fifo_groups;
 mod format_2;
 mod format_3;
 pub mod format_4;
+mod format_5;
 mod notation;
 mod standby;
 mod timers;
@@ -35,7 +36,7 @@ pub const DIRECTORY: &str = "compat";
 /// so on.
 const LATE_KEYS: std::ops::RangeInclusive<u32> = 1..=300;
 /// The newest format whose additions [`write`] and [`read`] cover.
-const FORMAT_WITH_CONTENT_MAX: u32 = 4;
+const FORMAT_WITH_CONTENT_MAX: u32 = 5;
 const CREATE: [&str; 5] = ["--create", "--sparse", "--zstd", "--owner=0", "--group=0"];
 
 fn stored_data() -> PathBuf {
@@ -99,6 +100,7 @@ async fn write(cluster: &DevCluster, format: u32) {
         2 => format_2::write(&mut redis).await,
         3 => format_3::write(cluster).await,
         4 => format_4::write(&mut redis).await,
+        5 => format_5::write(&mut redis).await,
         _ => {}
     }
 }
@@ -114,6 +116,9 @@ async fn read(cluster: &DevCluster, format: u32) -> Vec<String> {
     }
     if format >= 4 {
         lines.extend(format_4::read(&mut cluster.redis().await).await);
+    }
+    if format >= 5 {
+        lines.extend(format_5::read(&mut cluster.redis().await).await);
     }
     lines
 }
@@ -152,6 +157,9 @@ async fn read_stored(directory: &TempDir, format: u32, is_killed: bool) -> Vec<S
         if is_killed {
             format_4::check_late(&cluster).await;
         }
+    }
+    if format >= 5 {
+        format_5::check(&mut cluster.redis().await).await;
     }
 
     // Nodes only raise the feature level if they cannot serve clients at the stored level. Any
@@ -232,6 +240,7 @@ async fn new_data_has_the_same_content_as_stored_data() {
     } else {
         format_4::write_timers(&cluster, timers::SHORT_DELAY_MS).await;
         format_4::check(&cluster).await;
+        format_5::check(&mut cluster.redis().await).await;
     }
 }
 

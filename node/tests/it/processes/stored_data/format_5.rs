@@ -1,0 +1,48 @@
+//! The content that format 5 adds to the stored data: the keys of stream entries, deletion markers
+//! and draining members.
+
+use redis::Value;
+use redis::aio::MultiplexedConnection;
+
+use super::content::send;
+use super::format_2::replies;
+
+/// The database that holds these keys in a cluster sample.
+const DATABASE: u8 = 7;
+
+/// Requests that store entries with keys. The first entry of each stream is in the year 2100, so
+/// that the later ids do not depend on the date.
+const TOPIC_WRITES: [&str; 7] = [
+    "XADD keyed 4102444800000-0 n 0",
+    "T.MPUBLISH keyed ONCE shop 1 ENTRY ada 1 n 1 ENTRY eve 0",
+    "T.CREATE prices 1 COMPACT 1",
+    "XADD prices[0] 4102444800000-0 n 0",
+    "T.MPUBLISH prices ENTRY gold 1 eur 71 ENTRY tin 1 eur 2 ENTRY gold 0",
+    "T.JOIN prices billing leaving SESSION 3600000",
+    "T.DRAIN prices billing leaving",
+];
+
+/// Read-only requests for the keys that [`write`] creates.
+const STORED_READS: [&str; 3] = ["T.FETCH keyed 0", "T.FETCH prices[0] 0", "XRANGE prices[0] - +"];
+
+/// Writes the content of format 5 to a cluster that already has the content of format 4.
+pub async fn write(redis: &mut MultiplexedConnection) {
+    send(redis, &format!("SELECT {DATABASE}")).await;
+    for request in TOPIC_WRITES {
+        send(redis, request).await;
+    }
+}
+
+/// Returns one line for each request in [`STORED_READS`].
+pub async fn read(redis: &mut MultiplexedConnection) -> Vec<String> {
+    send(redis, &format!("SELECT {DATABASE}")).await;
+    replies(redis, &STORED_READS).await
+}
+
+/// Checks what the lines from [`read`] cannot show, namely that a consumer group with a draining
+/// member can be decoded.
+pub async fn check(redis: &mut MultiplexedConnection) {
+    send(redis, &format!("SELECT {DATABASE}")).await;
+    send(redis, "T.JOIN prices billing leaving").await;
+    assert_eq!(send(redis, "T.LEAVE prices billing leaving").await, Value::Int(1));
+}
