@@ -107,6 +107,9 @@ export class Connection {
       if (signal?.aborted) throw signal.reason;
       if (now >= this.#closeAt) throw closedError(command);
 
+      // Another connection has given up on this seed, so there is no need to wait for it again.
+      if (this.#link?.inFlight.size === 0 && this.#link.seed !== this.#seeds.current) this.#disconnect();
+
       const request: Request = { command, args, options, attempts: 0, retryAt: 0, resolve, reject };
       this.#requests.add(request);
       if (signal) request.unsubscribe = onAbort(signal, () => this.#abandon(request, signal.reason));
