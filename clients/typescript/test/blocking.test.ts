@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
-import { blockEventLoop, Fixture, range, until } from "./fixture.js";
+import { blockEventLoop, Fixture, range } from "./fixture.js";
 
 for (const when of ["immediately", "after a timer"]) {
   test(`jobs that compute ${when} run once, although together they outlast the lease`, async (context) => {
@@ -40,21 +40,4 @@ test("a job whose lease expired behind a blocking handler is not started", async
     starts.filter((start) => start.startsWith("next")),
     ["next 2"],
   );
-});
-
-test("a consumer hands out no entries after its session has expired", async (context) => {
-  const fixture = new Fixture(context);
-  await fixture.topic.create(1);
-  await fixture.topic.publishMany(range(2).map((n) => ({ key: "a", fields: { n } })));
-  const seen: number[] = [];
-
-  fixture.consume(
-    (entry) => {
-      if (seen.push(Number(entry.fields.get("n"))) === 1) blockEventLoop(1500);
-    },
-    { sessionMs: 1000 },
-  );
-  await until(() => seen.includes(1));
-  assert.deepEqual(seen, [0, 0, 1]);
-  assert.equal(fixture.reported(/lost shard/).length, 1);
 });

@@ -161,6 +161,26 @@ describe("a consumer", SUITE, () => {
     assert.deepEqual(fixture.reported(/lost shard/), []);
   });
 
+  test("hands out no entries after its session has expired, and reports the lost shard", async (context) => {
+    const fixture = new Fixture(context);
+    const { relay, topic } = await fixture.relayed();
+    await topic.create(1);
+    await topic.publishMany(range(2).map((n) => ({ key: "a", fields: { n } })));
+    const cutOff: number[] = [];
+    const successor: number[] = [];
+
+    const handle = async (entry: Entry) => {
+      cutOff.push(numberOf(entry));
+      relay.dropsRequests = true;
+      fixture.consume((entry) => successor.push(numberOf(entry)));
+      await until(() => successor.length === 2);
+      relay.reset();
+    };
+    fixture.consume(handle, { sessionMs: 2000 }, topic);
+    await until(() => fixture.reported(/lost shard/).length === 1);
+    assert.deepEqual({ cutOff, successor }, { cutOff: [0], successor: [0, 1] });
+  });
+
   test("reads all of 256 shards", async (context) => {
     const fixture = new Fixture(context);
     await fixture.topic.create(256);

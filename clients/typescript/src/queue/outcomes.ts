@@ -13,7 +13,7 @@ const NAMED_JOBS_MAX = 10;
  * Outcomes normally wait for the end of the event loop's turn. If the last batch is older than
  * this, handlers may be blocking the loop, so an outcome is sent immediately.
  */
-const BATCH_WINDOW_MS = 10;
+const BATCH_WINDOW_MS = 100;
 
 export type Outcome =
   | { kind: "done" }
