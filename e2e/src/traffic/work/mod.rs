@@ -68,8 +68,16 @@ pub(super) async fn run(options: &Options) -> Result<()> {
     // Every second queue is spread across several shards.
     for (queue, shards) in state.queues.iter().zip([b"1", b"4"].into_iter().cycle()) {
         let max_deliveries = DELIVERIES_MAX.to_string();
-        let settings = [b"max-deliveries", max_deliveries.as_bytes(), b"shards", shards];
-        admin.call_until_answered(queue, &[&[&b"Q.CONFIG"[..]], &settings[..]].concat()).await?;
+        let configure: [&[u8]; 7] = [
+            b"Q.CONFIG",
+            b"max-deliveries",
+            max_deliveries.as_bytes(),
+            b"retry-delay-ms",
+            b"0",
+            b"shards",
+            shards,
+        ];
+        admin.call_until_answered(queue, &configure).await?;
     }
 
     let stop = async {
