@@ -319,3 +319,14 @@ func TestRejectedCredentialsAreNotRetried(t *testing.T) {
 	contain(t, client.SetMany(t.Context(), map[string][]byte{"a": nil, "b": nil}, 0), "2 of the items failed")
 	equal(t, fmt.Sprint(proxy.seen("AUTH")), "[[AUTH ada wrong]]")
 }
+
+func TestRejectedConnectionReportsTheReason(t *testing.T) {
+	t.Parallel()
+	proxy := newProxy(t)
+	proxy.on("HELLO", func([]string, func() string) string { return "-ERR this port requires TLS\r\n" })
+	client, _ := proxy.connect()
+
+	contain(t, client.Set(t.Context(), "unused", nil, 0), "requires TLS")
+	contain(t, errorOf(client.GetMany(t.Context(), "a", "b")), "requires TLS")
+	equal(t, len(proxy.seen("SET")), 0)
+}

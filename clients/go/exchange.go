@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"strings"
 	"sync/atomic"
 
 	"github.com/redis/go-redis/v9"
@@ -59,6 +60,9 @@ func process(ctx context.Context, client redis.UniversalClient, commands []comma
 func (c command) result() (any, error) {
 	if errors.Is(c.Err(), redis.Nil) {
 		return nil, nil
+	}
+	if rejected, ok := errors.AsType[handshakeError](c.Err()); ok {
+		return nil, rejected.reply
 	}
 	return c.Result()
 }
@@ -145,4 +149,36 @@ func (a gatedArgument) MarshalBinary() ([]byte, error) {
 // String lets hooks print the argument.
 func (a gatedArgument) String() string {
 	return a.value
+}
+
+// handshakeHook keeps the reason why a node has rejected a connection, for example because it
+// requires TLS. go-redis would take that reply for a server without HELLO, and send the command on
+// the closed connection.
+type handshakeHook struct{}
+
+func (handshakeHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		err := next(ctx, cmd)
+		if errorCode(err) == "ERR" && cmd.Name() == "hello" && !strings.Contains(err.Error(), "unknown command") {
+			return handshakeError{err}
+		}
+		return err
+	}
+}
+
+func (handshakeHook) DialHook(next redis.DialHook) redis.DialHook {
+	return next
+}
+
+func (handshakeHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
+}
+
+// handshakeError has no Unwrap method, so that go-redis does not recognize the reply in it.
+type handshakeError struct {
+	reply error
+}
+
+func (e handshakeError) Error() string {
+	return e.reply.Error()
 }

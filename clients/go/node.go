@@ -205,6 +205,7 @@ func (n *node) newClient(background bool) *redis.Client {
 	}
 
 	client := redis.NewClient(settings)
+	client.AddHook(handshakeHook{})
 	if onNew := n.cluster.options.OnNewRedis; onNew != nil {
 		onNew(client)
 	}

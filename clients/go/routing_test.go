@@ -90,9 +90,11 @@ func TestRedirectedWriteSucceeds(t *testing.T) {
 	awaitRoute(t, client, key, group[0])
 
 	elect(group[1:], seed, group[0])
-	group[0].on("SET", func([]string, func() string) string {
-		return fmt.Sprintf("-MOVED 1 %s\r\n", group[1].listener.Addr())
-	})
+	for _, command := range []string{"SET", "GET"} {
+		group[0].on(command, func([]string, func() string) string {
+			return fmt.Sprintf("-MOVED 1 %s\r\n", group[1].listener.Addr())
+		})
+	}
 	succeed(t, client.Set(t.Context(), key, nil, 0))
 	awaitRoute(t, client, key, group[1])
 }
