@@ -27,10 +27,14 @@ const WRITING_TESTS: [(&str, &str); 2] =
 const STORED_BACKUPS: &str = "crates/backup/tests/stored-data";
 
 /// The files that mention the workspace version, each with the text before and after the version.
-const VERSION_MENTIONS: [(&str, &str, &str); 9] = [
+const VERSION_MENTIONS: [(&str, &str, &str); 13] = [
     ("Cargo.toml", "\nversion = \"", "\""),
     ("charts/flin/Chart.yaml", "\nversion: ", "\n"),
     ("charts/flin/Chart.yaml", "\nappVersion: ", "\n"),
+    ("clients/python/pyproject.toml", "\nversion = \"", "\""),
+    ("clients/typescript/README.md", "flin-client-", ".tgz"),
+    ("clients/typescript/package.json", "\"version\": \"", "\""),
+    ("package.json", "\"version\": \"", "\""),
     ("docs/operate/install.md", ":", ""),
     ("docs/internals/releasing.md", "flin-", ".tgz"),
     ("docs/internals/releasing.md", "$name:", ""),
