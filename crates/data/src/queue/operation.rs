@@ -127,7 +127,8 @@ pub enum QueueWrite {
     RemoveDead { id: u64 } = 12,
     /// Removes messages unless they are leased. Returns `Int`: the number of messages removed.
     Remove { ids: Vec<u64> } = 13,
-    /// Removes all messages but keeps the settings and the schedule. Returns `Int`: the number of messages removed.
+    /// Removes all messages but keeps the settings and the schedule. Returns `Int`: the number of
+    /// messages removed.
     Purge = 7,
     /// Removes the queue along with its messages and settings. Returns `Int`: 1, or 0 if the queue
     /// did not exist.

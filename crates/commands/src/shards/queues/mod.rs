@@ -113,7 +113,7 @@ impl<S: Store> Queues<S> {
                 self.push(queue, messages, Message::shard, push).await
             }
             QueueWrite::Add { jobs, .. } => {
-                // Check all jobs first, so that an invalid one does not leave the others half added.
+                // Check all jobs first, so that an invalid one prevents the whole request.
                 Job::check_all(&jobs)?;
                 let add = |jobs, shard| QueueWrite::Add { jobs, to_shard: shard > 0 };
                 self.push(queue, jobs, Job::shard, add).await
