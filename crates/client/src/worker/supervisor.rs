@@ -43,7 +43,7 @@ impl Supervisor {
 
         let is_lost = matches!(ending, Ending::Cancelled(Cancellation::LeaseLost));
         let report = async {
-            // A cancelled message holds up its FIFO group until it is returned. The next job of the
+            // A cancelled message blocks its FIFO group until it is returned. The next job of the
             // group must not start before this one has been dropped, which closes the channel.
             if is_lost {
                 let _ = ended.await;
@@ -162,7 +162,7 @@ impl Supervisor {
         let is_late = match (self.settle(message, settlement).await, fallback) {
             // The cluster is below feature level 5, or the delay exceeds the message's TTL.
             (Err(error), Some(fallback)) => {
-                warn!(id = message.id, %error, "the queue rejected a request; failing the job instead");
+                warn!(id = message.id, %error, "request rejected; failing the job instead");
                 self.settle(message, fallback).await?
             }
             (result, _) => result?,

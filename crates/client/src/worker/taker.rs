@@ -72,7 +72,7 @@ impl Taker {
         count: usize,
         wait: Duration,
     ) -> Result<Vec<(MessageFields, Lease)>> {
-        // The client must not repeat these requests by itself, because a retry has to say so.
+        // The client must not retry these requests automatically, because a retry needs `RETRY`.
         let count = count.min(MESSAGES_MAX);
         let request = |queue: &Queue, lease| {
             queue.take_request(count, Take { lease, wait }, Effect::NotIdempotent)
