@@ -39,8 +39,8 @@ struct Run<'a> {
     served_by: Option<Bytes>,
 }
 
-/// Runs a blocking command and returns one reply per source. If the command fails, or if a pop times
-/// out, its final reply is returned as the error.
+/// Runs a blocking command and returns one reply per source. If the command fails, or if a pop
+/// times out, its final reply is returned as the error.
 pub(super) async fn run(context: &Context<'_>, mut wait: Wait) -> Result<Vec<Reply>, Value> {
     let keyspace = context.redirecting();
     wait.sources.iter_mut().for_each(|source| source.adapt_to(keyspace.feature_level()));
