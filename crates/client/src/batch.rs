@@ -87,7 +87,7 @@ impl Publication<'_> {
 
     async fn try_to_publish(self, entries: &[Entry]) -> Result<Vec<Option<Place>>> {
         let Publication { topic, once } = self;
-        let shards = topic.shards().await;
+        let shards = topic.shards().await?;
         // A retried publication must go to the same shard, so that the shard can recognize it as a
         // duplicate.
         let turn = once.map_or_else(|| topic.turn(), |once| once.sequence);

@@ -11,7 +11,7 @@ use redis::cluster_routing::Slot;
 use redis::{FromRedisValue, ParsingError, Value, from_redis_value};
 
 use crate::client::Client;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::request::{Effect, Request, WAIT_MAX};
 
 /// The number of entries to read per request, across all streams. A reply can contain more if the
@@ -47,11 +47,19 @@ pub struct Entry {
     pub fields: Vec<(Bytes, Bytes)>,
 }
 
+/// An entry together with the key under which it was published.
+#[derive(Debug)]
+pub(crate) struct KeyedEntry {
+    /// The key, or `None` if it is empty or unknown.
+    pub(crate) key: Option<Bytes>,
+    pub(crate) entry: Entry,
+}
+
 /// The entries returned by a read, keyed by stream name.
-pub(crate) type EntriesByStream = HashMap<Bytes, Vec<Entry>>;
+pub(crate) type EntriesByStream = HashMap<Bytes, Vec<KeyedEntry>>;
 
 /// An element of the `T.READ` reply, which is either a single entry or a batch of entries.
-struct Piece(Vec<Entry>);
+struct Piece(Vec<KeyedEntry>);
 
 impl EntryId {
     /// The position before the first entry.
@@ -84,14 +92,26 @@ impl FromRedisValue for Entry {
 
 impl FromRedisValue for Piece {
     fn from_redis_value(value: Value) -> std::result::Result<Piece, ParsingError> {
-        if !matches!(&value, Value::Array(parts) if parts.len() == 3) {
-            return Ok(Piece(vec![from_redis_value(value)?]));
+        match value.as_sequence() {
+            Some([_, Value::Int(_), _]) => Piece::from_batch(value),
+            Some([_, _, _]) => {
+                let (id, fields, key) = from_redis_value(value)?;
+                Ok(Piece(vec![KeyedEntry { key, entry: Entry { id, fields } }]))
+            }
+            _ => Ok(Piece(vec![KeyedEntry { key: None, entry: from_redis_value(value)? }])),
         }
+    }
+}
+
+impl Piece {
+    fn from_batch(value: Value) -> std::result::Result<Piece, ParsingError> {
         let (first, skipped, batch): (EntryId, usize, Bytes) = from_redis_value(value)?;
         let entries = unpack(&batch).map_err(|error| error.to_string())?.into_iter().skip(skipped);
-        let entries = entries.zip(first.sequence..).map(|(entry, sequence)| Entry {
-            id: EntryId { sequence, ..first },
-            fields: entry.fields.into_iter().map(|field| (field.name, field.value)).collect(),
+        let entries = entries.zip(first.sequence..).map(|(entry, sequence)| {
+            let id = EntryId { sequence, ..first };
+            let fields = entry.fields.into_iter().map(|field| (field.name, field.value)).collect();
+            let key = Some(entry.key).filter(|key| !key.is_empty());
+            KeyedEntry { key, entry: Entry { id, fields } }
         });
         Ok(Piece(entries.collect()))
     }
@@ -134,15 +154,15 @@ impl Stream {
                 let entries = loop {
                     let slice = remaining.min(WAIT_MAX);
                     remaining -= slice;
-                    let mut found = read(&stream.client, &places, slice).await?;
+                    let mut found = read(&stream.client, &places, slice, false).await?;
                     let entries = found.remove(&stream.key).unwrap_or_default();
                     if !entries.is_empty() || remaining.is_zero() {
                         break entries;
                     }
                 };
 
-                let Some(last) = entries.last().map(|entry| entry.id) else { return Ok(None) };
-                Ok(Some((stream::iter(entries.into_iter().map(Ok)), last)))
+                let Some(last) = entries.last().map(|last| last.entry.id) else { return Ok(None) };
+                Ok(Some((stream::iter(entries.into_iter().map(|keyed| Ok(keyed.entry))), last)))
             }
         });
         steps.try_flatten().boxed()
@@ -170,12 +190,28 @@ impl Stream {
     }
 }
 
-/// Reads the entries that follow the given position in each stream. If there are none, blocks for
-/// up to `wait` until one arrives.
-pub(crate) async fn read(
+/// Reads like [`read`], and includes the entries' keys if the node supports that.
+pub(crate) async fn read_with_keys(
     client: &Client,
     places: &[(Bytes, EntryId)],
     wait: Duration,
+) -> Result<EntriesByStream> {
+    match read(client, places, wait, true).await {
+        // Nodes before 0.5.0 do not know the option.
+        Err(Error::Refused(message)) if message == "ERR syntax error" => {
+            read(client, places, wait, false).await
+        }
+        result => result,
+    }
+}
+
+/// Reads the entries that follow the given position in each stream. If there are none, blocks for
+/// up to `wait` until one arrives.
+async fn read(
+    client: &Client,
+    places: &[(Bytes, EntryId)],
+    wait: Duration,
+    with_keys: bool,
 ) -> Result<EntriesByStream> {
     let count = (READ_COUNT / places.len().max(1)).max(1);
     let mut request = Request::new("T.READ", Effect::ReadOnly).arg("COUNT").arg(count);
@@ -184,6 +220,9 @@ pub(crate) async fn read(
     }
     if !wait.is_zero() {
         request = request.waiting("BLOCK", wait);
+    }
+    if with_keys {
+        request = request.arg("WITHKEYS");
     }
 
     request = request.arg("STREAMS");

@@ -6,6 +6,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use redis::Value;
+use tokio::sync::OnceCell;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::POISON;
@@ -23,12 +25,23 @@ pub struct Topic {
     streams: Arc<Streams>,
 }
 
-/// The cached names of a topic's shard streams, with the time at which the cache expires.
-#[derive(Debug, Default)]
+/// The state that the clones of a handle share in order to choose shards.
+#[derive(Debug)]
 struct Streams {
-    known: Mutex<Option<(Arc<[Bytes]>, Instant)>>,
+    /// The latest lookup. Concurrent publications wait for the same one.
+    lookup: Mutex<Arc<OnceCell<ShardList>>>,
     turn: AtomicU64,
 }
+
+/// The result of looking up the names of a topic's shard streams.
+#[derive(Debug)]
+struct ShardList {
+    streams: Result<Arc<[Bytes]>>,
+    expires: Instant,
+}
+
+/// The error with which a node rejects a request for a topic that does not exist.
+pub(crate) const NO_TOPIC: &str = "ERR no such topic, create it first";
 
 /// How long a topic's shard list is cached. The list changes only if the topic is deleted and
 /// recreated.
@@ -71,7 +84,9 @@ impl Client {
     /// list, which a new handle has to fetch again.
     pub fn topic(&self, name: impl AsRef<[u8]>) -> Topic {
         let name = Bytes::copy_from_slice(name.as_ref());
-        Topic { client: self.clone(), name, streams: Arc::default() }
+        // Start at a random shard, or short-lived handles would all publish to the first one.
+        let streams = Streams { lookup: Mutex::default(), turn: AtomicU64::new(rand::random()) };
+        Topic { client: self.clone(), name, streams: Arc::new(streams) }
     }
 }
 
@@ -95,13 +110,16 @@ impl Topic {
 
     /// Publishes an entry. Entries with the same key go to the same shard, in order. An entry with
     /// an empty key can go to any shard.
+    ///
+    /// # Errors
+    /// Returns [`Error::Refused`] if the topic has not been [created](Topic::create).
     pub async fn publish<N: AsRef<[u8]>, V: AsRef<[u8]>>(
         &self,
         key: impl AsRef<[u8]>,
         fields: impl IntoIterator<Item = (N, V)>,
     ) -> Result<Place> {
         let key = key.as_ref();
-        let shards = self.shards().await;
+        let shards = self.shards().await?;
         let shard = self.shard_of(&shards, key, self.turn());
         let request = Request::for_key("T.PUBLISH", shard, Effect::NotIdempotent).arg(key);
         let request = with_fields(request, fields);
@@ -111,6 +129,7 @@ impl Topic {
             // address the topic itself and let the node pick the shard.
             Err(Error::Refused(_)) if *shard != self.name => {
                 self.forget_shards();
+                self.shards().await?;
                 self.client.ask(request.about(&self.name)).await?
             }
             result => result?,
@@ -128,11 +147,26 @@ impl Topic {
         key: impl AsRef<[u8]>,
         fields: impl IntoIterator<Item = (N, V)>,
     ) -> Result<Option<Place>> {
+        // `T.PUBLISH` would create a plain stream if the topic does not exist.
+        self.shards().await?;
+
         let request = self.request("T.PUBLISH", Effect::Idempotent).arg(key.as_ref());
         let request = with_once(request, Some(once));
         let (stream, id): (_, Option<EntryId>) =
             self.client.ask(with_fields(request, fields)).await?;
         Ok(id.map(|id| Place { stream, id }))
+    }
+
+    /// Publishes a deletion marker for `key`. In a compacted topic, the marker replaces the key's
+    /// entry. Consumers recognize it with [`Delivery::is_deleted`](crate::Delivery::is_deleted).
+    ///
+    /// # Errors
+    /// Returns [`Error::Refused`] if the key is empty, or if the cluster's upgrade to 0.5.0 has not
+    /// been finalized.
+    pub async fn delete_key(&self, key: impl AsRef<[u8]>) -> Result<Place> {
+        let request = self.request("T.MPUBLISH", Effect::NotIdempotent);
+        let [(stream, id)] = self.client.ask(request.arg("ENTRY").arg(key.as_ref()).arg(0)).await?;
+        Ok(Place { stream, id })
     }
 
     /// Deletes the topic, including its consumer groups and entries. Returns whether the topic
@@ -159,23 +193,35 @@ impl Topic {
     }
 
     /// Returns the names of the shard streams. If the lookup fails, returns an empty list and tries
-    /// again once the cache expires.
-    pub(crate) async fn shards(&self) -> Arc<[Bytes]> {
-        if let Some((shards, until)) = &*self.streams.known.lock().expect(POISON)
-            && Instant::now() < *until
-        {
-            return shards.clone();
-        }
+    /// again once the cache expires. Fails only if the topic does not exist.
+    pub(crate) async fn shards(&self) -> Result<Arc<[Bytes]>> {
+        let lookup = {
+            let mut lookup = self.streams.lookup.lock().expect(POISON);
+            if lookup.get().is_some_and(|list| list.expires <= Instant::now()) {
+                *lookup = Arc::default();
+            }
+            lookup.clone()
+        };
+        lookup.get_or_init(|| self.look_up_shards()).await.streams.clone()
+    }
 
-        let shards = self.client.ask(self.request("T.SHARDS", Effect::ReadOnly)).await;
-        let shards: Arc<[Bytes]> = shards.unwrap_or_else(|_| Vec::new()).into();
-        let known = Some((shards.clone(), Instant::now() + SHARD_CACHE_TTL));
-        *self.streams.known.lock().expect(POISON) = known;
-        shards
+    async fn look_up_shards(&self) -> ShardList {
+        let streams = self.client.ask(self.request("T.SHARDS", Effect::ReadOnly)).await;
+        let streams: Vec<Bytes> = streams.unwrap_or_default();
+
+        // `T.SHARDS` does not distinguish a plain stream from a name that does not exist.
+        if streams == [self.name.clone()]
+            && self.client.ask(self.request("T.INFO", Effect::ReadOnly)).await == Ok(Value::Nil)
+        {
+            // Do not cache this, because another process may be about to create the topic.
+            let streams = Err(Error::Refused(NO_TOPIC.into()));
+            return ShardList { streams, expires: Instant::now() };
+        }
+        ShardList { streams: Ok(streams.into()), expires: Instant::now() + SHARD_CACHE_TTL }
     }
 
     pub(crate) fn forget_shards(&self) {
-        *self.streams.known.lock().expect(POISON) = None;
+        *self.streams.lookup.lock().expect(POISON) = Arc::default();
     }
 }
 

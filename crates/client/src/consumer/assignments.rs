@@ -6,7 +6,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 
 use bytes::Bytes;
 
-use crate::stream::{EntriesByStream, Entry, EntryId};
+use crate::stream::{EntriesByStream, EntryId, KeyedEntry};
 
 /// A shard that the group has assigned to the member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,7 +50,7 @@ struct Assignment {
     /// The id of the last entry that was read.
     read: EntryId,
     /// Entries that have been fetched but not yet delivered.
-    waiting: VecDeque<Entry>,
+    waiting: VecDeque<KeyedEntry>,
     /// The delivered entries in order, starting with the first entry that is not done.
     out: VecDeque<(EntryId, State)>,
     /// The id up to which all entries are done.
@@ -106,7 +106,7 @@ impl Assignments {
     pub(super) fn keep(&mut self, mut found: EntriesByStream) {
         for assignment in self.assignments.values_mut().filter(|shard| !shard.is_releasing) {
             let entries = found.remove(&assignment.stream).unwrap_or_default();
-            assignment.read = entries.last().map_or(assignment.read, |entry| entry.id);
+            assignment.read = entries.last().map_or(assignment.read, |last| last.entry.id);
             assignment.waiting.extend(entries);
         }
     }
@@ -116,16 +116,17 @@ impl Assignments {
     }
 
     /// Returns the next entry to deliver, visiting the shards in round-robin order.
-    pub(super) fn next(&mut self) -> Option<(Position, Bytes, Entry)> {
+    pub(super) fn next(&mut self) -> Option<(Position, Bytes, KeyedEntry)> {
         let after = (Excluded(self.last), Unbounded);
         let mut turns = self.assignments.range(after).chain(self.assignments.range(..=self.last));
         let (&shard, _) = turns.find(|(_, assignment)| !assignment.waiting.is_empty())?;
         self.last = shard;
         let assignment = self.assignments.get_mut(&shard)?;
-        let entry = assignment.waiting.pop_front()?;
-        assignment.out.push_back((entry.id, State::Held));
-        let position = Position { shard, generation: assignment.generation, id: entry.id };
-        Some((position, assignment.stream.clone(), entry))
+        let keyed = assignment.waiting.pop_front()?;
+        let id = keyed.entry.id;
+        assignment.out.push_back((id, State::Held));
+        let position = Position { shard, generation: assignment.generation, id };
+        Some((position, assignment.stream.clone(), keyed))
     }
 
     /// Handles an entry that the application has dropped. If the entry is not done, its shard is
@@ -147,6 +148,11 @@ impl Assignments {
         if !is_done {
             assignment.end();
         }
+    }
+
+    /// Stops delivering entries, so that each shard is released as soon as it is idle.
+    pub(super) fn end_all(&mut self) {
+        self.assignments.values_mut().for_each(Assignment::end);
     }
 
     /// Returns the positions that need to be committed.
@@ -216,6 +222,7 @@ impl Assignment {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::stream::Entry;
 
     const START: EntryId = EntryId::START;
 
@@ -233,9 +240,10 @@ mod tests {
         let mut assignments = Assignments::default();
         assert!(assignments.update(vec![grant(1, false)]).is_empty());
         assert_eq!(assignments.to_read(), [("s".into(), START)]);
-        let entries = (1..=4).map(|ms| Entry { id: id(ms), fields: Vec::new() }).collect();
+        let entry = |ms| KeyedEntry { key: None, entry: Entry { id: id(ms), fields: Vec::new() } };
+        let entries = (1..=4).map(entry).collect();
         assignments.keep(EntriesByStream::from([("s".into(), entries)]));
-        let next = (0..3).map(|_| assignments.next().unwrap().2.id);
+        let next = (0..3).map(|_| assignments.next().unwrap().2.entry.id);
         assert!(next.eq((1..=3).map(id)));
         assignments
     }

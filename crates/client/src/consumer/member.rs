@@ -8,16 +8,16 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::Fuse;
 use redis::{FromRedisValue, ParsingError, Value, from_redis_value};
-use tokio::sync::mpsc;
-use tokio::time::{MissedTickBehavior, interval, sleep};
-use tracing::warn;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Interval, MissedTickBehavior, interval, sleep, timeout};
+use tracing::{debug, warn};
 
 use super::assignments::{Assignments, Finished, Grant, Position};
 use super::{Delivery, HELD_MAX, Membership, Start};
 use crate::error::{Error, Result};
 use crate::request::{Effect, Request, WAIT_MAX, ms};
-use crate::stream::read;
-use crate::topic::Topic;
+use crate::stream::{KeyedEntry, read_with_keys};
+use crate::topic::{NO_TOPIC, Topic};
 
 /// The maximum interval between heartbeats. Heartbeat replies carry the shard assignments, so a
 /// membership change can take this long to take effect.
@@ -29,6 +29,16 @@ const FETCH_DELAY: Duration = Duration::from_millis(5);
 
 /// How often positions are committed.
 const COMMIT_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The interval between attempts to join a group whose topic does not exist yet.
+const TOPIC_POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The maximum time for the final commit and for leaving the group.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The maximum time for a request while the member drains. It is short, so that an unreachable
+/// cluster does not delay the shutdown.
+const DRAIN_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) struct Member {
     topic: Topic,
@@ -61,35 +71,104 @@ impl Member {
             held: 0,
             finished: mpsc::channel(HELD_MAX),
         };
-        member.show().await?;
+        member.wait_for_topic().await?;
+
+        // A predecessor with the same name may have been killed while it was draining.
+        if let Err(error) = member.topic.client.ask::<bool>(member.drain().arg("CANCEL")).await {
+            debug!(%error, "cannot cancel an earlier drain");
+        }
         Ok(member)
     }
 
+    /// Sends the first heartbeat, and repeats it for as long as the topic does not exist.
+    async fn wait_for_topic(&mut self) -> Result<()> {
+        let mut has_warned = false;
+        loop {
+            match self.show().await {
+                Err(Error::Refused(message)) if message == NO_TOPIC => {}
+                Err(error) if has_warned && error.is_transient() => {}
+                result => return result,
+            }
+            if !has_warned {
+                let topic = String::from_utf8_lossy(&self.topic.name);
+                warn!(%topic, "waiting for the topic to be created");
+                has_warned = true;
+            }
+            sleep(TOPIC_POLL_INTERVAL).await;
+        }
+    }
+
     /// Runs until the application drops the consumer or a non-retryable error occurs.
-    pub(super) async fn run(mut self, program: mpsc::Sender<Result<Delivery>>) -> Result<()> {
-        let result = self.work(&program).await;
+    pub(super) async fn run(
+        mut self,
+        program: mpsc::Sender<Result<Delivery>>,
+        mut should_drain: oneshot::Receiver<()>,
+    ) -> Result<()> {
+        // Abandon any request in flight, because it can take long to fail.
+        let mut result = tokio::select! {
+            () = program.closed() => Ok(()),
+            result = self.work(&program) => result,
+        };
+        if result.is_ok() && should_drain.try_recv().is_ok() {
+            result = self.wait_for_held_entries().await;
+        }
         if let Err(error) = &result {
             // The send fails only if the application has already dropped the consumer.
             let _ = program.send(Err(error.clone())).await;
         }
 
-        // Commit the remaining progress before leaving the group.
+        within(LEAVE_TIMEOUT, self.leave()).await.and(result)
+    }
+
+    /// Commits the remaining progress and leaves the group.
+    async fn leave(&mut self) -> Result<()> {
         while let Ok(finished) = self.finished.1.try_recv() {
-            self.assignments.finish(finished);
+            self.finish(finished);
         }
         self.commit().await?;
         let leave = self.request("T.LEAVE").arg(&self.membership.member);
-        self.topic.client.ask::<bool>(leave).await?;
-        result
+        self.topic.client.ask::<bool>(leave).await.map(drop)
     }
 
-    async fn work(&mut self, program: &mpsc::Sender<Result<Delivery>>) -> Result<()> {
+    /// Keeps the session alive until the application has dropped all entries, and releases each
+    /// shard as soon as it is idle.
+    async fn wait_for_held_entries(&mut self) -> Result<()> {
+        // If this fails, the group may hand released shards back. They are then released again.
+        let drain = self.topic.client.ask::<bool>(self.drain());
+        if let Err(error) = within(DRAIN_REQUEST_TIMEOUT, drain).await {
+            debug!(%error, "cannot announce a drain");
+        }
+
+        let (mut heartbeat, mut commits) = self.timers();
+        while self.held > 0 {
+            self.assignments.end_all();
+            let result = tokio::select! {
+                biased;
+                Some(finished) = self.finished.1.recv() => {
+                    self.finish(finished);
+                    Ok(())
+                }
+                _ = heartbeat.tick() => within(DRAIN_REQUEST_TIMEOUT, self.show()).await,
+                _ = commits.tick() => within(DRAIN_REQUEST_TIMEOUT, self.commit()).await,
+            };
+            ignore_transient(result)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the timers for heartbeats and for commits.
+    fn timers(&self) -> (Interval, Interval) {
         let mut heartbeat =
             interval((self.membership.session / 3).clamp(COMMIT_INTERVAL, HEARTBEAT_INTERVAL_MAX));
         let mut commits = interval(COMMIT_INTERVAL);
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         commits.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        (heartbeat, commits)
+    }
 
+    /// Delivers entries until a non-retryable error occurs.
+    async fn work(&mut self, program: &mpsc::Sender<Result<Delivery>>) -> Result<()> {
+        let (mut heartbeat, mut commits) = self.timers();
         let client = self.topic.client.clone();
         let mut places = Vec::new();
         let mut pause = Duration::ZERO;
@@ -105,20 +184,16 @@ impl Member {
                     let places = places.clone();
                     let read = async move {
                         sleep(pause).await;
-                        read(&client, &places, WAIT_MAX).await
+                        read_with_keys(&client, &places, WAIT_MAX).await
                     };
                     reading = read.boxed().fuse();
                 }
             }
 
             tokio::select! {
-                () = program.closed() => return Ok(()),
                 _ = heartbeat.tick() => ignore_transient(self.show().await)?,
                 _ = commits.tick() => ignore_transient(self.commit().await)?,
-                Some(finished) = self.finished.1.recv() => {
-                    self.held -= 1;
-                    self.assignments.finish(finished);
-                }
+                Some(finished) = self.finished.1.recv() => self.finish(finished),
                 found = &mut reading => {
                     let found = ignore_transient(found)?;
                     pause = if found.is_empty() { Duration::ZERO } else { FETCH_DELAY };
@@ -134,6 +209,11 @@ impl Member {
         }
     }
 
+    fn finish(&mut self, finished: Finished) {
+        self.held -= 1;
+        self.assignments.finish(finished);
+    }
+
     /// Returns whether there is an entry or a lost shard to pass on to the application.
     fn has_delivery(&self) -> bool {
         let is_member = self.heard.elapsed() < self.membership.session;
@@ -146,14 +226,18 @@ impl Member {
             let stream = String::from_utf8_lossy(&stream).into_owned();
             return Some(Err(Error::ShardLost { stream }));
         }
-        let (position, stream, entry) = self.assignments.next()?;
+        let (position, stream, KeyedEntry { key, entry }) = self.assignments.next()?;
         self.held += 1;
         let finished = self.finished.0.clone();
-        Some(Ok(Delivery { stream, entry, position, is_done: false, finished }))
+        Some(Ok(Delivery { stream, entry, key, position, is_done: false, finished }))
     }
 
     fn request(&self, name: &'static str) -> Request {
         self.topic.request(name, Effect::Idempotent).arg(&self.group)
+    }
+
+    fn drain(&self) -> Request {
+        self.request("T.DRAIN").arg(&self.membership.member)
     }
 
     /// Sends a heartbeat and updates the assigned shards.
@@ -204,10 +288,16 @@ impl Member {
     }
 }
 
+/// Runs `requests`, and gives up on them after `limit`.
+async fn within<T>(limit: Duration, requests: impl Future<Output = Result<T>>) -> Result<T> {
+    let timed_out = |_| Error::Unknown(format!("the cluster did not reply within {limit:?}"));
+    timeout(limit, requests).await.map_err(timed_out)?
+}
+
 /// Turns a transient error into an empty result, because the caller will try again soon.
 fn ignore_transient<T: Default>(result: Result<T>) -> Result<T> {
     match result {
-        Err(error @ (Error::TryLater(_) | Error::Unknown(_))) => {
+        Err(error) if error.is_transient() => {
             warn!(%error, "a consumer group member has to wait");
             Ok(T::default())
         }

@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
 use crate::error::Result;
@@ -33,6 +33,8 @@ const HELD_MAX: usize = 1_000;
 #[derive(Debug)]
 pub struct Consumer {
     entries: mpsc::Receiver<Result<Delivery>>,
+    /// Tells the member to wait for the entries that the application holds before it leaves.
+    drain: oneshot::Sender<()>,
     member: JoinHandle<Result<()>>,
 }
 
@@ -70,6 +72,9 @@ pub struct Delivery {
     pub stream: Bytes,
     /// The published entry.
     pub entry: Entry,
+    /// The key under which the entry was published. It is `None` if the key is empty, and may be
+    /// `None` if the entry was published before the cluster's upgrade to 0.5.0 was finalized.
+    pub key: Option<Bytes>,
     position: Position,
     is_done: bool,
     finished: mpsc::Sender<Finished>,
@@ -86,7 +91,8 @@ impl Default for Membership {
 }
 
 impl Topic {
-    /// Joins a consumer group. The first member to join creates the group.
+    /// Joins a consumer group. The first member to join creates the group. If the topic does not
+    /// exist yet, this logs a warning and waits for it, because services may start in any order.
     pub async fn consume(&self, group: &str) -> Result<Consumer> {
         self.consume_with(group, Membership::default()).await
     }
@@ -94,10 +100,11 @@ impl Topic {
     /// Joins a consumer group with a custom member name, session timeout and start position.
     pub async fn consume_with(&self, group: &str, membership: Membership) -> Result<Consumer> {
         let (deliveries, entries) = mpsc::channel(1);
+        let (drain, should_drain) = oneshot::channel();
         let member = Member::join(self.clone(), group.to_owned(), membership).await?;
         // The task runs until the member has left the group, even after the consumer is dropped.
-        let member = tokio::spawn(member.run(deliveries));
-        Ok(Consumer { entries, member })
+        let member = tokio::spawn(member.run(deliveries, should_drain));
+        Ok(Consumer { entries, drain, member })
     }
 }
 
@@ -106,9 +113,25 @@ impl Consumer {
     /// members.
     ///
     /// # Errors
-    /// Fails if the group is unreachable. The group then removes the member when its session
-    /// expires.
+    /// Fails if the group is unreachable for five seconds. The group then removes the member when
+    /// its session expires.
     pub async fn close(self) -> Result<()> {
+        drop(self.entries);
+        self.member.await.expect("a member does not panic and is not aborted")
+    }
+
+    /// Stops delivering entries, waits until the application has dropped every [`Delivery`] that it
+    /// holds, and then leaves the group. Idle shards go to other members immediately, and each
+    /// remaining shard follows as soon as its entries are finished.
+    ///
+    /// The entries must be finished concurrently, for example in other tasks. This method never
+    /// returns while its caller holds one.
+    ///
+    /// # Errors
+    /// Fails in the same case as [`Consumer::close`].
+    pub async fn drain(self) -> Result<()> {
+        // The send fails only if the member has already stopped with an error.
+        let _ = self.drain.send(());
         drop(self.entries);
         self.member.await.expect("a member does not panic and is not aborted")
     }
@@ -123,6 +146,12 @@ impl futures::Stream for Consumer {
 }
 
 impl Delivery {
+    /// Returns whether the entry is a deletion marker for its [key](Delivery::key), as published by
+    /// [`Topic::delete_key`]. Such an entry has no fields.
+    pub fn is_deleted(&self) -> bool {
+        self.key.is_some() && self.entry.fields.is_empty()
+    }
+
     /// Marks the entry as processed.
     ///
     /// The progress is committed within half a second. If the application exits before then, the

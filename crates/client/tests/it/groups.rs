@@ -149,3 +149,18 @@ async fn dropped_consumer_leaves_the_group_and_the_others_continue() {
         next(&mut second).await.done();
     }
 }
+
+#[tokio::test]
+async fn drain_commits_a_held_entry_even_if_the_node_cannot_drain() {
+    let topics = Topics::default();
+    let topic = orders(&topics, 10).await;
+    let mut consumer = join(&topic).await;
+    let held = next(&mut consumer).await;
+
+    let mut drain = Box::pin(consumer.drain());
+    assert!(futures::poll!(&mut drain).is_pending());
+    tokio::task::yield_now().await;
+    held.done();
+    drain.await.unwrap();
+    assert_eq!((topics.lag(), topics.members()), (9, 0));
+}

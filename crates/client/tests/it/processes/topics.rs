@@ -1,9 +1,10 @@
 //! Tests topics against a real cluster.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use flin_client::{Entry, EntryId, Error, Once, Place, Retention};
-use futures::TryStreamExt;
+use flin_client::{Entry, EntryId, Error, Membership, Once, Place, Retention};
+use futures::{StreamExt, TryStreamExt};
 
 use crate::processes::cluster::Cluster;
 
@@ -78,4 +79,87 @@ async fn republished_batch_is_deduplicated() {
     let next = Once { sequence: 2, ..once };
     assert!(matches!(topic.publish_all_once(next, large()).await, Err(Error::Refused(_))));
     assert_eq!(topic.publish_all(large()).await.unwrap().len(), 2);
+}
+
+#[tokio::test]
+#[ignore = "needs running nodes"]
+async fn publisher_fails_and_consumer_waits_until_the_topic_is_created() {
+    let (_cluster, client) = Cluster::client().await;
+    let topic = client.topic("topics/late");
+    let early = topic.clone();
+    let consumer = tokio::spawn(async move { early.consume("billing").await });
+
+    let missing = Err(Error::Refused("ERR no such topic, create it first".into()));
+    let once = Once { producer: "shop", sequence: 1 };
+    assert_eq!(topic.publish("ada", [("n", "1")]).await.map(drop), missing);
+    assert_eq!(topic.publish_once(once, "ada", [("n", "1")]).await.map(drop), missing);
+    assert_eq!(topic.publish_all([("ada", [("n", "1")])]).await.map(drop), missing);
+
+    assert_eq!(client.topic("topics/late").create(2, Retention::default()).await, Ok(true));
+    let place = topic.publish("ada", [("n", "2")]).await.unwrap();
+    let mut consumer = consumer.await.unwrap().unwrap();
+    assert_eq!(consumer.next().await.unwrap().unwrap().entry.id, place.id);
+
+    // Publishing through a cached shard list does not recreate a deleted topic as a stream.
+    client.topic("topics/late").delete().await.unwrap();
+    assert_eq!(topic.publish("ada", [("n", "3")]).await.map(drop), missing);
+}
+
+#[tokio::test]
+#[ignore = "needs running nodes"]
+async fn short_lived_handles_spread_entries_without_a_key() {
+    let (_cluster, client) = Cluster::client().await;
+    client.topic("topics/spread").create(4, Retention::default()).await.unwrap();
+    let mut streams = BTreeSet::new();
+    for _ in 0..30 {
+        let place = client.topic("topics/spread").publish("", [("n", "1")]).await.unwrap();
+        streams.insert(place.stream);
+    }
+    assert!(streams.len() > 1);
+}
+
+#[tokio::test]
+#[ignore = "needs running nodes"]
+async fn consumer_receives_keys_and_deletion_markers() {
+    let (_cluster, client) = Cluster::client().await;
+    let topic = client.topic("topics/keys");
+    topic.create(1, Retention::default()).await.unwrap();
+    topic.publish("gold", [("eur", "71")]).await.unwrap();
+    topic.publish_all(["tin", ""].map(|key| (key, [("eur", "2")]))).await.unwrap();
+    topic.delete_key("gold").await.unwrap();
+
+    let mut consumer = topic.consume("prices").await.unwrap();
+    for (key, is_deleted) in
+        [(Some("gold"), false), (Some("tin"), false), (None, false), (Some("gold"), true)]
+    {
+        let delivery = consumer.next().await.unwrap().unwrap();
+        assert_eq!(delivery.key.as_deref(), key.map(str::as_bytes));
+        assert_eq!(delivery.is_deleted(), is_deleted);
+        delivery.done();
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs running nodes"]
+async fn draining_consumer_hands_over_its_idle_shards_and_keeps_the_busy_one() {
+    let (_cluster, client) = Cluster::client().await;
+    let topic = client.topic("topics/drain");
+    topic.create(2, Retention::default()).await.unwrap();
+    let membership = || Membership { session: Duration::from_secs(3), ..Membership::default() };
+    let mut leaving = topic.consume_with("billing", membership()).await.unwrap();
+    client.stream("topics/drain[1]").add([("n", "slow")]).await.unwrap();
+    let slow = leaving.next().await.unwrap().unwrap();
+    let drained = tokio::spawn(leaving.drain());
+
+    let mut staying = topic.consume_with("billing", membership()).await.unwrap();
+    let later = client.stream("topics/drain[1]").add([("n", "later")]).await.unwrap();
+    client.stream("topics/drain[0]").add([("n", "idle")]).await.unwrap();
+    let idle = staying.next().await.unwrap().unwrap();
+    assert_eq!(idle.stream, "topics/drain[0]");
+    idle.done();
+    assert!(!drained.is_finished());
+
+    slow.done();
+    drained.await.unwrap().unwrap();
+    assert_eq!(staying.next().await.unwrap().unwrap().entry.id, later);
 }
