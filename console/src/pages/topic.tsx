@@ -22,7 +22,7 @@ type Topic = Gaps & {
   /** `null` if the user may not see the consumer groups. */
   groups: Group[] | null;
 };
-type Entry = { id: string; shard: number; fields: Excerpt[]; fieldsLeftOut: number };
+type Entry = { id: string; shard: number; key: Excerpt | null; fields: Excerpt[]; fieldsLeftOut: number };
 
 export function TopicPage({ route }: { route: Route }) {
   const { target } = route;
@@ -133,6 +133,7 @@ function Entries({ route, topic }: { route: Route; topic: Topic }) {
           ["Time", (entry) => dateTime(Number.parseInt(entry.id, 10))],
           ["Id", (entry) => entry.id],
           topic.type === "topic" && ["Shard", (entry) => entry.shard, "number"],
+          topic.type === "topic" && ["Key", (entry) => entry.key && <Name text={entry.key.text} />],
           ["Fields", (entry) => <Fields entry={entry} stream={stream(entry)} />, "wide"],
         ]}
       />
@@ -153,6 +154,7 @@ function Fields({ entry, stream }: { entry: Entry; stream: Target }) {
           <Value value={value} load={load(2 * at + 1)} />
         </span>
       ))}
+      {entry.key && entry.fields.length === 0 && <span class="muted">The key was deleted.</span>}
       {entry.fieldsLeftOut > 0 && <span class="muted">and {counted(entry.fieldsLeftOut, "more field")}</span>}
     </div>
   );
