@@ -18,6 +18,9 @@ use crate::queue::Message;
 
 /// The maximum number of characters of an error message that are stored with a dead letter.
 const REASON_CHARS_MAX: usize = 1_000;
+/// The shortest delay that a job can ask for. Without a delay, the job would starve the jobs behind
+/// it.
+const RETRY_AFTER_MIN: Duration = Duration::from_millis(100);
 
 /// The reason why a worker has dropped a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,9 +85,10 @@ pub(super) enum Ending {
 /// [`Queue::take`](crate::Queue::take) is never stopped or cancelled.
 impl Message {
     /// Returns an error that makes the worker retry the job after `delay`, without counting this
-    /// delivery as an attempt. Below feature level 5, it counts as an ordinary failure.
+    /// delivery as an attempt. The delay is at least 100 ms. If the message would expire during the
+    /// delay, it becomes a dead letter. Below feature level 5, the delivery counts as an attempt.
     pub fn retry_after(&self, delay: Duration) -> JobError {
-        self.job.register(Verdict::RetryAfter(delay))
+        self.job.register(Verdict::RetryAfter(delay.max(RETRY_AFTER_MIN)))
     }
 
     /// Returns an error that makes the worker turn the message into a dead letter immediately.

@@ -93,7 +93,7 @@ impl Worker {
     }
 
     /// Sets how long a stopping worker waits for its jobs. The remaining jobs are then dropped, and
-    /// count as failed attempts. By default, the worker waits indefinitely.
+    /// return to the queue without using an attempt. By default, the worker waits indefinitely.
     pub fn shutdown_timeout(self, timeout: Duration) -> Worker {
         Worker { shutdown_timeout: Some(timeout.min(DURATION_MAX)), ..self }
     }

@@ -18,6 +18,10 @@ use crate::error::Result;
 use crate::queue::{Message, Queue, Settlement};
 use crate::request::Effect;
 
+/// How long a job that was dropped at the shutdown timeout waits before it runs again, so that this
+/// process has time to exit.
+const SHUTDOWN_DELAY: Duration = Duration::from_secs(1);
+
 /// What the tasks that supervise a worker's jobs have in common.
 pub(super) struct Supervisor {
     pub(super) queue: Queue,
@@ -149,24 +153,37 @@ impl Supervisor {
     /// Tells the queue how the job ended.
     async fn report(&self, message: &Message, ending: &Ending) -> Result<()> {
         let nack = |reason| Settlement::Nack { delay: Duration::ZERO, reason };
-        let (settlement, fallback) = match ending {
-            Ending::Succeeded => (Settlement::Ack, None),
-            Ending::Failed { reason } => (nack(reason), None),
-            Ending::Postponed { delay, reason } => {
-                (Settlement::Postpone { delay: *delay }, Some(nack(reason)))
+        let postpone = |delay| Settlement::Postpone { delay };
+
+        // The queue rejects postponing and dead-lettering below feature level 5, and rejects any
+        // delay that exceeds the message's time to live. The later settlements cover these cases.
+        let settlements = match ending {
+            Ending::Succeeded => vec![Settlement::Ack],
+            Ending::Failed { reason } => vec![nack(reason)],
+            Ending::Postponed { delay, reason } => vec![
+                postpone(*delay),
+                Settlement::Nack { delay: *delay, reason },
+                Settlement::Reject { reason: "the job would expire before its retry" },
+                nack(reason),
+            ],
+            Ending::Rejected { reason } => vec![Settlement::Reject { reason }, nack(reason)],
+            Ending::Cancelled(Cancellation::Shutdown) => {
+                vec![postpone(SHUTDOWN_DELAY), nack(describe(Cancellation::Shutdown))]
             }
-            Ending::Rejected { reason } => (Settlement::Reject { reason }, Some(nack(reason))),
-            Ending::Cancelled(cancellation) => (nack(describe(*cancellation)), None),
+            Ending::Cancelled(cancellation) => vec![nack(describe(*cancellation))],
         };
 
-        let is_late = match (self.settle(message, settlement).await, fallback) {
-            // The cluster is below feature level 5, or the delay exceeds the message's TTL.
-            (Err(error), Some(fallback)) => {
-                warn!(id = message.id, %error, "request rejected; failing the job instead");
-                self.settle(message, fallback).await?
+        let mut result = Ok(false);
+        for settlement in settlements {
+            if let Err(error) = &result {
+                warn!(id = message.id, %error, "the queue rejected a job's outcome; falling back");
             }
-            (result, _) => result?,
-        };
+            result = self.settle(message, settlement).await;
+            if result.is_ok() {
+                break;
+            }
+        }
+        let is_late = result?;
 
         // The lease of a cancelled job has usually ended already, and that has been logged.
         if is_late && !matches!(ending, Ending::Cancelled(_)) {

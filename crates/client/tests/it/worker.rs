@@ -172,7 +172,7 @@ async fn worker_falls_back_to_the_commands_that_an_old_node_knows() {
     };
     let returned = async {
         until_received(&server, "Q.NACK q DELAY 0 REASON invalid RECEIPTS 7-1").await;
-        until_received(&server, "Q.NACK q DELAY 0 REASON the job asked to be retried in 5s").await;
+        until_received(&server, "Q.NACK q DELAY 5000 REASON the job asked to be retried").await;
     };
     queue.worker().concurrency(2).run_until(returned, job).await.unwrap();
 }

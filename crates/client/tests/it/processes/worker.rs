@@ -5,7 +5,7 @@ use std::future::pending;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use flin_client::{Cancellation, Lengths, Message, NewMessage, Queue, QueueSettings, Worker};
+use flin_client::{Cancellation, Lengths, Message, NewMessage, Queue, QueueSettings, Take, Worker};
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{sleep, timeout};
 
@@ -116,6 +116,23 @@ async fn cancelled_job_is_dropped_at_the_next_renewal_and_releases_its_message()
 
 #[tokio::test]
 #[ignore = "needs running nodes"]
+async fn retry_after_beyond_the_time_to_live_makes_a_dead_letter() {
+    let (_cluster, client) = Cluster::client().await;
+    let queue = client.queue("worker/late");
+    queue.add(NewMessage::new("a").id("a").ttl(600 * SECOND)).await.unwrap();
+
+    let started = Notify::new();
+    let job = |message: Message| {
+        started.notify_one();
+        async move { Err::<(), _>(message.retry_after(900 * SECOND)) }
+    };
+    queue.worker().run_until(started.notified(), job).await.unwrap();
+
+    assert_eq!(reason(&queue, "a").await, "the job would expire before its retry");
+}
+
+#[tokio::test]
+#[ignore = "needs running nodes"]
 async fn job_that_outlasts_the_shutdown_timeout_is_given_back() {
     let (_cluster, client) = Cluster::client().await;
     let queue = client.queue("worker/shutdown");
@@ -125,7 +142,9 @@ async fn job_that_outlasts_the_shutdown_timeout_is_given_back() {
     let message = run_hanging_job(queue.worker().shutdown_timeout(SECOND / 10), async |_| {}).await;
     assert!(message.is_stopping());
     assert_eq!(message.cancellation(), Some(Cancellation::Shutdown));
-    assert!(reason(&queue, "a").await.contains("shut down"));
+
+    let again = queue.take_some(1, Take { lease: None, wait: 60 * SECOND }).await.unwrap();
+    assert_eq!(again[0].deliveries, 2, "the only attempt has not been used");
 }
 
 #[tokio::test]
