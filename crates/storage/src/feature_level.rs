@@ -42,7 +42,8 @@ pub const LEVELS: [Level; 5] = [
     Level {
         version: "0.5.0",
         adds: "key families; placement by joint work and by load; a backup id for an independent \
-               copy of a cluster; the successor of a demoted cluster",
+               copy of a cluster; the successor of a demoted cluster; unique jobs, time limits, \
+               pausing and schedules of queues; keys of topic entries",
     },
 ];
 
@@ -56,7 +57,8 @@ impl FeatureLevel {
     /// The level that added indexed timers, FIFO groups, and replicas that discard their outdated
     /// state to make way for a snapshot.
     pub const FOURTH: FeatureLevel = FeatureLevel(4);
-    /// The level that added key families, ties, and the successor of a demoted cluster.
+    /// The level that added key families, ties, the successor of a demoted cluster, unique jobs,
+    /// queue schedules and the keys of topic entries.
     pub const FIFTH: FeatureLevel = FeatureLevel(5);
     /// The oldest level at which this version serves clients. This version can still apply log
     /// entries from older levels.
