@@ -66,7 +66,7 @@ def test_cancelled_worker_cancels_its_handler_and_gives_the_job_back(name: str) 
 
         async with flin.asyncio.Client.from_url(URL) as client:
             queue = client.queue(name)
-            await queue.configure(retry_delay=0)
+            await queue.configure(max_deliveries=1)
             await queue.push("job")
             worker = asyncio.create_task(queue.work(handle, signals=False))
             await started.wait()
@@ -76,7 +76,8 @@ def test_cancelled_worker_cancels_its_handler_and_gives_the_job_back(name: str) 
                 await worker
             return await queue.lengths()
 
-    assert asyncio.run(main()).ready == 1
+    lengths = asyncio.run(main())
+    assert lengths.delayed + lengths.ready == 1
     assert reasons == ["shutdown"]
 
 

@@ -93,6 +93,8 @@ BAD_CALLS: list[tuple[type[Exception], Callable[[Any, Any], object]]] = [
     (ValueError, lambda queue, _: queue.push("a", ttl=-1)),
     (ValueError, lambda queue, _: queue.push("a", priority=10)),
     (ValueError, lambda queue, _: queue.push("a", unique=True)),
+    (ValueError, lambda queue, _: queue.push(bytes(17 << 20))),
+    (ValueError, lambda _, topic: topic.publish("ada", dict.fromkeys("abc", bytes(11 << 20)))),
     (TypeError, lambda queue, _: queue.push_many("abc")),
     (TypeError, lambda queue, _: queue.push_many(["good", ["bad"]])),
     (TypeError, lambda queue, _: queue.configure(retry_delay_ms=5)),

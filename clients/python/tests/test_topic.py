@@ -58,6 +58,39 @@ def test_failed_entry_is_repeated_and_a_stop_commits_the_position(topic: flin.To
     assert keys == [b"a", b"a", b"b", b"c"]
 
 
+def test_permanent_failure_skips_the_entry_but_a_returned_error_repeats_it(
+    topic: flin.Topic, caplog: pytest.LogCaptureFixture
+) -> None:
+    topic.create(1)
+    topic.publish_many([("a", {"n": 1}), ("b", {"n": 2})])
+    results = [flin.Permanent("not an order"), OSError("disk full"), None]
+    keys: list[bytes | None] = []
+
+    def handle(entry: flin.Entry) -> object:
+        keys.append(entry.key)
+        return results.pop(0)
+
+    with Running(topic.consume, "billing", handle):
+        eventually(lambda: not results)
+
+    assert keys == [b"a", b"b", b"b"]
+    assert [record.levelname for record in caplog.records if "skipped" in record.message] == ["ERROR"]
+
+
+def test_latest_includes_all_entries_of_a_topic_that_the_consumer_waited_for(
+    topic: flin.Topic, caplog: pytest.LogCaptureFixture
+) -> None:
+    entries: list[flin.Entry] = []
+
+    with Running(topic.consume, "billing", entries.append, start="latest"):
+        eventually(lambda: "does not exist" in caplog.text)
+        topic.create(1)
+        topic.publish("first", {"n": 1})
+        eventually(lambda: entries)
+
+    assert entries[0].key == b"first"
+
+
 def test_new_group_can_start_at_the_latest_entry(
     name: str, connect: Callable[..., Any], relay: Relay
 ) -> None:

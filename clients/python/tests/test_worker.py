@@ -35,6 +35,7 @@ def test_handler_chooses_between_retry_postponement_and_dead_letter(
         return flin.RetryAfter(3600)
 
     with Running(queue.work, handle, concurrency=3):
+        eventually(lambda: queue.find("waits").deliveries == 4)
         eventually(lambda: queue.lengths() == flin.Lengths(ready=0, leased=0, delayed=1, dead=2))
 
     found = [queue.find(kind) for kind in ("fails", "waits", "hopeless")]
@@ -43,14 +44,70 @@ def test_handler_chooses_between_retry_postponement_and_dead_letter(
     assert 'raise OSError("disk full")' in caplog.text
 
 
-def test_rejected_postponement_counts_as_a_failure(queue: flin.Queue) -> None:
-    queue.configure(max_deliveries=1)
-    queue.push("job", id="a", ttl=60)
+def test_postponement_beyond_the_time_to_live_makes_a_dead_letter(queue: flin.Queue) -> None:
+    queue.push_many([flin.Message("short", id="a", ttl=60), "long"])
+
+    with Running(queue.work, lambda _: flin.RetryAfter(3600), concurrency=2):
+        eventually(lambda: queue.lengths() == flin.Lengths(ready=0, leased=0, delayed=1, dead=1))
+
+    assert queue.find("a").deliveries == 1
+    assert "would expire" in queue.find("a").reason
+
+
+def test_postponement_keeps_its_delay_before_an_upgrade_is_finalized(
+    name: str, connect: Callable[..., Any], relay: Relay
+) -> None:
+    queue = connect(relay.url).queue(name)
+    queue.configure(retry_delay=0)
+    queue.push("job")
+    relay.reject = lambda request: b"-ERR this needs version 0.5.0\r\n" if b"POSTPONE" in request else None
 
     with Running(queue.work, lambda _: flin.RetryAfter(3600)):
-        eventually(lambda: queue.lengths().dead)
+        eventually(lambda: queue.lengths().delayed)
 
-    assert "asked for a retry" in queue.find("a").reason
+    assert relay.count(b"DELAY\r\n$7\r\n3600000") == 1
+
+
+def test_short_postponement_is_raised_to_the_minimum() -> None:
+    assert [flin.RetryAfter(delay).delay for delay in (-1, 0, 0.05, 0.2)] == [0.1, 0.1, 0.1, 0.2]
+
+
+def test_returned_exceptions_and_causes_count_as_raised(queue: flin.Queue) -> None:
+    def caused_by(cause: Exception) -> Exception:
+        error = RuntimeError("wrapped")
+        error.__cause__ = cause
+        return error
+
+    results = {
+        "instance": OSError("disk full"),
+        "class": flin.Permanent,
+        "permanent": caused_by(flin.Permanent("not a photo")),
+        "retry": caused_by(flin.RetryAfter(3600)),
+    }
+    queue.configure(max_deliveries=1)
+    queue.push_many(flin.Message(kind, id=kind) for kind in results)
+
+    with Running(queue.work, lambda job: results[job.payload.decode()]):
+        eventually(lambda: queue.lengths() == flin.Lengths(ready=0, leased=0, delayed=1, dead=3))
+
+    reasons = [queue.find(kind).reason for kind in results]
+    assert reasons == ["OSError('disk full')", "the job failed permanently", "not a photo", None]
+
+
+def test_late_acknowledgement_is_logged_unless_the_handler_sent_its_own(
+    name: str, queue: flin.Queue, node: Callable[..., Any], caplog: pytest.LogCaptureFixture
+) -> None:
+    queue.push_many(["marked", "unmarked"])
+
+    def handle(job: flin.Job) -> None:
+        node("Q.ACK", name, job.receipt)
+        if job.payload == b"marked":
+            job.mark_acknowledged()
+
+    with Running(queue.work, handle):
+        eventually(lambda: queue.lengths() == EMPTY)
+
+    assert caplog.text.count("may run again") == 1
 
 
 def test_lease_of_the_queue_is_renewed_and_only_a_cancelled_job_loses_it(
@@ -140,14 +197,15 @@ def test_stop_is_announced_and_lets_the_job_finish(queue: flin.Queue) -> None:
 
 
 def test_shutdown_timeout_gives_back_a_job_that_hangs(queue: flin.Queue, gate: threading.Event) -> None:
-    queue.configure(retry_delay=0)
+    queue.configure(max_deliveries=1)
     queue.push("job")
     jobs: list[flin.Job] = []
 
     with Running(queue.work, lambda job: (jobs.append(job), gate.wait()), shutdown_timeout=0.1):
         eventually(lambda: jobs)
 
-    assert (jobs[0].lost_reason, queue.lengths().ready) == ("shutdown", 1)
+    assert jobs[0].lost_reason == "shutdown"
+    eventually(lambda: queue.lengths().ready == 1)
 
 
 def test_job_that_arrives_after_a_stop_is_not_started(

@@ -19,6 +19,12 @@ DURATION_SECONDS_MAX = 10 * 365 * 24 * 60 * 60
 BATCH_ITEMS_MAX = 1000
 BATCH_BYTES_MAX = 1 << 20
 
+# A node closes the connection if a request exceeds these limits, which looks like a failure that is
+# worth retrying.
+VALUE_BYTES_MAX = 16 << 20
+REQUEST_BYTES_MAX = 32 << 20
+WORD_OVERHEAD_BYTES = 32
+
 
 @dataclass(frozen=True)
 class Encoder:
@@ -28,6 +34,12 @@ class Encoder:
     errors: str
 
     def data(self, what: str, value: object) -> bytes:
+        encoded = self._encode(what, value)
+        if len(encoded) > VALUE_BYTES_MAX:
+            raise ValueError(f"{what} has {len(encoded)} bytes, but the limit is 16 MiB")
+        return encoded
+
+    def _encode(self, what: str, value: object) -> bytes:
         if isinstance(value, str):
             return value.encode(self.encoding, self.errors)
         if isinstance(value, bytes | bytearray | memoryview):
@@ -115,6 +127,14 @@ def items(what: str, value: object) -> list[object]:
 def size(words: Iterable[Word]) -> int:
     """Estimates the number of bytes that `words` occupy in a request."""
     return sum(8 if isinstance(word, int) else len(word) + 8 for word in words)
+
+
+def within_limit(what: str, words: Words) -> Words:
+    """Returns the words of a message or an entry, provided that they fit into one request."""
+    total = sum(WORD_OVERHEAD_BYTES + (0 if isinstance(word, int) else len(word)) for word in words)
+    if total > REQUEST_BYTES_MAX:
+        raise ValueError(f"{what} has {total} bytes, but the limit is 32 MiB")
+    return words
 
 
 def batches(encoded: Sequence[Words]) -> Iterator[list[Words]]:

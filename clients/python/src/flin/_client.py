@@ -120,11 +120,18 @@ class Queue:
         return run(self._commands.remove(number))
 
     def find(self, id: Name) -> MessageInfo | None:
-        """Returns the message that was pushed with this `id`, if the queue still knows the id."""
+        """Returns the message that was pushed with this `id`, or None.
+
+        The queue forgets a plain id after its `deduplication` window (5 minutes by default), so a
+        message that must remain findable needs `unique`.
+        """
         return run(self._commands.find(id))
 
     def cancel(self, id: Name) -> bool:
         """Removes the message that was pushed with this `id`. If it is running, it loses its lease.
+
+        The queue forgets a plain id after its `deduplication` window (5 minutes by default), so a
+        message that must remain findable needs `unique`.
 
         After a failover, this may return False even though it removed the message.
         """
@@ -164,7 +171,8 @@ class Queue:
         """Calls `handle` for each message on up to `concurrency` threads, even across failovers.
 
         If `handle` returns, the message is acknowledged. If it raises, the message is redelivered
-        after the queue's retry delay. It can also raise or return `RetryAfter` or `Permanent`.
+        after the queue's retry delay. `RetryAfter` and `Permanent` override that. Returning an
+        exception is the same as raising it.
 
         Leases are renewed, so `lease` only sets how long a crashed worker's jobs wait. It defaults
         to the queue's `visibility`. `timeout` limits jobs that have no time limit of their own.
@@ -235,10 +243,12 @@ class Topic:
 
         The method waits for the topic to exist, and keeps running through failovers. Each shard has
         its own thread, which handles the shard's entries in order. If `handle` raises, the same
-        entry is retried one second later, or after the delay of a `RetryAfter`.
+        entry is retried one second later, or after the delay of a `RetryAfter`. After `Permanent`,
+        the error is logged and the entry is skipped.
 
         A new group starts at `start`, which is "earliest", "latest" or the id of the entry to
-        continue after. The shards of a member that is silent for `session` pass to other members.
+        continue after. If the method had to wait for the topic, "latest" includes all its entries.
+        The shards of a member that is silent for `session` pass to other members.
 
         The method releases its shards and returns under the same conditions as `Queue.work`.
         """

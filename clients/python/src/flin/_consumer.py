@@ -18,7 +18,7 @@ from redis import RedisError
 
 from ._arguments import Duration, Words, seconds, wrong_type
 from ._connection import Command, Reply, as_dict
-from ._errors import HandlerError, RetryAfter, is_missing_topic, is_transient, log
+from ._errors import HandlerError, Permanent, RetryAfter, find_verdict, is_missing_topic, is_transient, log
 from ._runtime import Event
 from ._service import POLL_SECONDS, Service, StopOptions
 from ._topic import TopicCommands
@@ -81,7 +81,7 @@ class Consumer(Service):
         self._group = topic.connection.encoder.name("group", group, GROUP_BYTES_MAX)
         self._name = uuid.uuid4().hex
         self._session = seconds("session", session, 1, SESSION_SECONDS_MAX)
-        self._join_words: Words = ["SESSION", round(self._session * 1000), *start_words(start)]
+        self._start_words = start_words(start)
 
         # A finished share is kept while the group still lists it, because a T.JOIN reply may
         # predate the share's release.
@@ -117,14 +117,19 @@ class Consumer(Service):
         return await self._connection.send(command, deadline, lambda: self._leaving or self._ended)
 
     async def _join(self) -> None:
+        words: Words = ["SESSION", round(self._session * 1000), *self._start_words]
         try:
-            reply = await self._send_membership("T.JOIN", self._join_words)
+            reply = await self._send_membership("T.JOIN", words)
         except RedisError as error:
             if is_missing_topic(error):
                 if not self._awaits_topic:
                     log.warning("the topic %s does not exist; waiting for it to be created", self._topic.name)
                 self._awaits_topic = True
                 self._assign([], -math.inf)
+
+                # Every entry of the future topic is newer than this consumer.
+                if self._start_words == start_words("latest"):
+                    self._start_words = start_words("earliest")
             elif not is_transient(error):
                 raise
             return
@@ -285,22 +290,27 @@ class Consumer(Service):
                     return POLL_SECONDS
                 share.handling = True
 
-            succeeded = False
+            is_done = False
             try:
                 await self._invoke(entry)
-                succeeded = True
-            except RetryAfter as retry:
-                return retry.delay
+                is_done = True
             except HandlerError:
                 raise
-            except (Exception, CancelledError):
+            except (Exception, CancelledError) as error:
+                verdict = find_verdict(error)
+                if isinstance(verdict, RetryAfter):
+                    return verdict.delay
+
+                is_done = isinstance(verdict, Permanent)
                 if share.handling:
-                    log.exception("entry %s of %s has failed, and will be retried", entry.id, entry.stream)
-                return RETRY_SECONDS
+                    result = "is skipped" if is_done else "will be retried"
+                    log.exception("entry %s of %s has failed, and %s", entry.id, entry.stream, result)
+                if not is_done:
+                    return RETRY_SECONDS
             finally:
                 with self._lock:
                     # `_abort` clears the flag, after which the handler's result does not count.
-                    if succeeded and share.handling:
+                    if is_done and share.handling:
                         share.position = entry.id
                     share.handling = False
                 if share.ending.is_set():

@@ -10,24 +10,42 @@ from ._arguments import Duration, delay_milliseconds
 
 log = logging.getLogger("flin")
 
+RETRY_AFTER_MS_MIN = 100
+"""A job that came back immediately would keep the worker from the jobs behind it."""
+
 
 class RetryAfter(Exception):
-    """Raise or return this from a handler to run the job again after `delay`.
+    """Raise or return this from a handler to receive the job or entry again after `delay`.
 
-    The delivery does not count as a failed attempt. A negative delay means now.
+    The delivery does not count as a failed attempt. A delay below 0.1 seconds counts as 0.1
+    seconds. A job that would expire during the delay becomes a dead letter.
     """
 
     def __init__(self, delay: Duration) -> None:
         super().__init__(delay)
-        self.delay = delay_milliseconds(delay) / 1000
+        self.delay = max(delay_milliseconds(delay), RETRY_AFTER_MS_MIN) / 1000
 
 
 class Permanent(Exception):
-    """Raise or return this from a handler to make the job a dead letter without further attempts."""
+    """Raise or return this from a handler to make the job a dead letter without further attempts.
+
+    A topic has no dead letters, so a consumer logs the error and skips the entry.
+    """
 
     def __init__(self, reason: object = "the job failed permanently") -> None:
         super().__init__(reason)
         self.reason = str(reason)
+
+
+def find_verdict(error: BaseException | None) -> RetryAfter | Permanent | None:
+    """Returns the outermost `RetryAfter` or `Permanent` among `error` and its explicit causes."""
+    seen = set()
+    while error is not None and id(error) not in seen:
+        if isinstance(error, RetryAfter | Permanent):
+            return error
+        seen.add(id(error))
+        error = error.__cause__
+    return None
 
 
 class BatchError(exceptions.RedisError):
@@ -82,3 +100,8 @@ def is_transient(error: object) -> bool:
 
 def is_missing_topic(error: Exception) -> bool:
     return isinstance(error, exceptions.ResponseError) and "no such topic" in str(error)
+
+
+def outlasts_ttl(error: Exception) -> bool:
+    """Returns whether a delay was rejected because the message would expire first."""
+    return isinstance(error, exceptions.ResponseError) and "would expire before" in str(error)

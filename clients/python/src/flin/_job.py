@@ -1,7 +1,7 @@
 """What a worker hands to its handler."""
 
 import threading
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Literal
 
@@ -21,6 +21,11 @@ class BaseJob:
     """Lets you call `Q.ACK` in your own transaction or script."""
     lost_reason: LostReason | None = field(default=None, kw_only=True)
     """Why `lost` is set: the time limit ran out, the lease was lost, or `shutdown_timeout` ended."""
+    _on_acknowledged: Callable[[], None] = field(default=lambda: None, kw_only=True, repr=False)
+
+    def mark_acknowledged(self) -> None:
+        """Tells the worker that you have sent `Q.ACK` yourself, so that it leaves the message alone."""
+        self._on_acknowledged()
 
 
 @dataclass(frozen=True, eq=False)

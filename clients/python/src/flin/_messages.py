@@ -6,7 +6,18 @@ from dataclasses import KW_ONLY, dataclass
 from datetime import datetime, timezone
 from typing import Any, Literal, NamedTuple, TypedDict
 
-from ._arguments import Data, Duration, Encoder, Name, Words, delay_milliseconds, flag, integer, milliseconds
+from ._arguments import (
+    Data,
+    Duration,
+    Encoder,
+    Name,
+    Words,
+    delay_milliseconds,
+    flag,
+    integer,
+    milliseconds,
+    within_limit,
+)
 from ._connection import as_dict
 
 GROUP_BYTES_MAX = 256
@@ -19,7 +30,11 @@ class Message:
     payload: Data
     _: KW_ONLY
     id: Name | None = None
-    """The message is a duplicate if the queue has recently seen this id."""
+    """The message is a duplicate if the queue has seen this id within its `deduplication` window.
+
+    After that window (5 minutes by default), the queue forgets the id, even if the message is still
+    waiting. A message that `find`, `cancel` or `replace` must reach later needs `unique`.
+    """
     group: Name | None = None
     """Messages in the same group run one at a time, in order."""
     priority: int = 0
@@ -30,7 +45,11 @@ class Message:
     unique: bool = False
     """Makes the message a duplicate exactly while another one with its `id` is queued or running."""
     replace: bool = False
-    """Replaces a ready or delayed message with the same `id`. A running one is left alone."""
+    """Like `unique`, but replaces a ready or delayed message with the same `id`.
+
+    A running message keeps running, so both versions can run at once unless they share a `group`.
+    A message that was pushed with a plain id is only replaced within the `deduplication` window.
+    """
     timeout: Duration | None = None
     """The time limit of each delivery. The default is the queue's `timeout` setting."""
 
@@ -92,7 +111,8 @@ def push_words(encoder: Encoder, message: Message) -> Words:
     """Encodes a message for Q.PUSH, where the id is what makes a retry safe."""
     message_id = uuid.uuid4().hex if message.id is None else encoder.name("id", message.id)
     payload = encoder.data("payload", message.payload)
-    return ["ID", message_id, *_common_words(encoder, message), "VALUES", payload]
+    words: Words = ["ID", message_id, *_common_words(encoder, message), "VALUES", payload]
+    return within_limit("the message", words)
 
 
 def add_words(encoder: Encoder, message: Message) -> Words:
@@ -111,7 +131,7 @@ def add_words(encoder: Encoder, message: Message) -> Words:
     words += ["TOKEN", uuid.uuid4().hex, *_common_words(encoder, message)]
     if message.timeout is not None and (timeout_ms := milliseconds("timeout", message.timeout)):
         words += ["TIMEOUT", timeout_ms]
-    return [*words, "PAYLOAD", encoder.data("payload", message.payload)]
+    return within_limit("the message", [*words, "PAYLOAD", encoder.data("payload", message.payload)])
 
 
 def _common_words(encoder: Encoder, message: Message) -> Words:

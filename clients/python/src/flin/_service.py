@@ -18,7 +18,7 @@ from typing import Any
 
 from ._arguments import Duration, flag, seconds, wrong_type
 from ._connection import TIMEOUT_SECONDS, Command, Connection, Reply
-from ._errors import Permanent, RetryAfter, log
+from ._errors import log
 from ._runtime import Event, Limiter, Task
 from ._signals import Listener, listening, on_main_thread
 
@@ -186,9 +186,11 @@ class Service(ABC):
                 self._changed.set()
 
     async def _invoke(self, argument: object) -> None:
-        """Runs the handler. Returning `RetryAfter` or `Permanent` is the same as raising it."""
+        """Runs the handler. Returning an exception or its class is the same as raising it."""
         result = await self._runtime.invoke(self._handle, argument)
-        if isinstance(result, RetryAfter | Permanent):
+        if isinstance(result, BaseException) or (
+            isinstance(result, type) and issubclass(result, BaseException)
+        ):
             raise result
 
     async def _report(self, command: Command, give_up: Callable[[], bool] = lambda: False) -> Reply:

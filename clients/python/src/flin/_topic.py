@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from redis import RedisError
 
-from ._arguments import Duration, Words, batches, flag, integer, items, milliseconds, wrong_type
+from ._arguments import Duration, Words, batches, flag, integer, items, milliseconds, within_limit, wrong_type
 from ._connection import Command, Connection
 from ._errors import batch_error
 from ._producer import Producer
@@ -60,4 +60,5 @@ class TopicCommands:
             raise ValueError("an entry needs at least one field; to delete a key, call delete_key")
 
         encoded_key = b"" if key is None else self._encoder.data("key", key)
-        return ["ENTRY", encoded_key, len(pairs), *(word for pair in pairs for word in pair)]
+        words: Words = ["ENTRY", encoded_key, len(pairs), *(word for pair in pairs for word in pair)]
+        return within_limit("the entry", words)

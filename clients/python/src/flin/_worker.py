@@ -12,14 +12,14 @@ import math
 import time
 import uuid
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from redis import RedisError
 
 from ._arguments import BATCH_ITEMS_MAX, Duration, Word, Words, integer, seconds
 from ._connection import Command, Reply, as_dict
-from ._errors import HandlerError, Permanent, RetryAfter, is_transient, log
+from ._errors import HandlerError, Permanent, RetryAfter, find_verdict, is_transient, log, outlasts_ttl
 from ._job import LostReason
 from ._queue import QueueCommands
 from ._service import POLL_SECONDS, Service, StopOptions
@@ -28,6 +28,8 @@ WAIT_MS = 1000
 """How long a take waits for messages. A stopping worker waits for the reply, to give them back."""
 ABANDON_SECONDS = 2.0
 """How long a handler keeps its slot after its time limit has run out."""
+SHUTDOWN_DELAY_MS = 1000
+"""How long a job waits after the shutdown timeout, so that its old handler has time to end."""
 CATCH_UP_SECONDS = 0.01
 REASON_CHARS_MAX = 1000
 
@@ -39,6 +41,8 @@ class Outcome:
     command: str
     mode: tuple[Word, ...] = ()
     reason: str | None = None
+    delay_requested: bool = False
+    """Whether the delay in `mode` comes from a `RetryAfter`."""
 
     def arguments(self) -> Words:
         words: Words = list(self.mode)
@@ -46,12 +50,21 @@ class Outcome:
             words += ["REASON", self.reason[:REASON_CHARS_MAX].encode(errors="replace")]
         return [*words, "RECEIPTS"] if words else []
 
+    def fallback(self, rejection: Exception) -> "Outcome":
+        """Returns the closest outcome to try after the server has rejected this one."""
+        if self.delay_requested and outlasts_ttl(rejection):
+            return Outcome("Q.NACK", ("DEAD",), f"{self.reason}, but the job would expire before then")
+        if self.delay_requested and self.mode[0] == "POSTPONE":
+            # A cluster that is not fully upgraded can only delay a job by counting an attempt.
+            return replace(self, mode=("DELAY", self.mode[1]))
+        return Outcome("Q.NACK", reason=self.reason)
+
 
 DONE = Outcome("Q.ACK")
 NOT_STARTED = Outcome("Q.NACK", ("POSTPONE", 0), "the worker stopped before it started the job")
 TIMED_OUT = Outcome("Q.NACK", reason="the job exceeded its time limit")
 LEASE_REFUSED = Outcome("Q.NACK", reason="the job lost its lease")
-SHUT_DOWN = Outcome("Q.NACK", reason="the worker shut down before the job finished")
+SHUT_DOWN = Outcome("Q.NACK", ("POSTPONE", SHUTDOWN_DELAY_MS), "the worker shut down before the job finished")
 
 
 @dataclass(eq=False)
@@ -157,7 +170,15 @@ class Worker(Service):
 
     def _lease(self, message: list[Any], sent_at: float, now: float) -> Lease:
         number, receipt, payload, deliveries, headers, lease_ms, timeout_ms = message[:7]
-        job = self._job_class(number, payload, as_dict(headers), deliveries, receipt, stopping=self._stopping)
+        job = self._job_class(
+            number,
+            payload,
+            as_dict(headers),
+            deliveries,
+            receipt,
+            stopping=self._stopping,
+            _on_acknowledged=lambda: self._forget(receipt),
+        )
         if timeout_ms:
             return Lease(job, lease_ms / 1000, sent_at, now + timeout_ms / 1000, sent_at + timeout_ms / 1000)
         return Lease(job, lease_ms / 1000, sent_at, now + self._timeout, now + self._timeout)
@@ -193,20 +214,33 @@ class Worker(Service):
     async def _outcome(self, lease: Lease) -> Outcome:
         try:
             await self._invoke(lease.job)
-        except RetryAfter as retry:
-            mode = ("POSTPONE", round(retry.delay * 1000))
-            return Outcome("Q.NACK", mode, f"the handler asked for a retry after {retry.delay} s")
-        except Permanent as error:
-            log.exception("job %d of %s has failed permanently", lease.job.id, self._queue.name)
-            return Outcome("Q.NACK", ("DEAD",), error.reason)
         except (HandlerError, KeyboardInterrupt) as error:
             self._fail(error)
             return NOT_STARTED
         except BaseException as error:
-            if lease.held or isinstance(error, Exception):
-                log.exception("job %d of %s has failed", lease.job.id, self._queue.name)
-            return Outcome("Q.NACK", reason=describe(error))
+            return self._failure(lease, error)
         return DONE
+
+    def _failure(self, lease: Lease, error: BaseException) -> Outcome:
+        verdict = find_verdict(error)
+        if isinstance(verdict, RetryAfter):
+            mode = ("POSTPONE", round(verdict.delay * 1000))
+            reason = f"the handler asked for a retry after {verdict.delay} s"
+            return Outcome("Q.NACK", mode, reason, delay_requested=True)
+        if isinstance(verdict, Permanent):
+            log.error("job %d of %s has failed permanently", lease.job.id, self._queue.name, exc_info=error)
+            return Outcome("Q.NACK", ("DEAD",), verdict.reason)
+
+        if lease.held or isinstance(error, Exception):
+            log.error("job %d of %s has failed", lease.job.id, self._queue.name, exc_info=error)
+        return Outcome("Q.NACK", reason=describe(error))
+
+    def _forget(self, receipt: bytes) -> None:
+        """Leaves a job's message alone, because the handler has acknowledged it."""
+        with self._lock:
+            for lease in self._leases:
+                if lease.job.receipt == receipt:
+                    lease.held = False
 
     def _finish(self, lease: Lease, outcome: Outcome) -> None:
         lease.running = False
@@ -366,15 +400,17 @@ class Worker(Service):
             reply = await self._report(Command(outcome.command, self._queue.key, words))
         except RedisError as error:
             rejected = bool(outcome.mode) and not is_transient(error)
-            if rejected and len(batch) > 1:
+            if rejected and len(batch) > 1 and outlasts_ttl(error):
                 # One job whose time to live is too short gets the whole command rejected.
                 for lease in batch:
                     await self._report_batch(outcome, [lease])
             elif rejected:
+                fallback = outcome.fallback(error)
+                result = "become dead letters" if "DEAD" in fallback.mode else "use an attempt"
                 log.warning(
-                    "%s rejected %s, so the attempt counts as failed: %s", name, outcome.mode[0], error
+                    "%s rejected %s, so %d jobs %s: %s", name, outcome.mode[0], len(batch), result, error
                 )
-                await self._report_batch(Outcome("Q.NACK", reason=outcome.reason), batch)
+                await self._report_batch(fallback, batch)
             else:
                 log.warning(
                     "%d jobs of %s could not be settled, and may run again: %s", len(batch), name, error

@@ -116,11 +116,19 @@ class Queue:
         return await self._commands.remove(number)
 
     async def find(self, id: Name) -> MessageInfo | None:
-        """Returns the message that was pushed with this `id`, if the queue still knows the id."""
+        """Returns the message that was pushed with this `id`, or None.
+
+        The queue forgets a plain id after its `deduplication` window (5 minutes by default), so a
+        message that must remain findable needs `unique`.
+        """
         return await self._commands.find(id)
 
     async def cancel(self, id: Name) -> bool:
-        """Removes the message that was pushed with this `id`. If it is running, it loses its lease."""
+        """Removes the message that was pushed with this `id`. If it is running, it loses its lease.
+
+        The queue forgets a plain id after its `deduplication` window (5 minutes by default), so a
+        message that must remain findable needs `unique`.
+        """
         return await self._commands.cancel(id)
 
     async def pause(self) -> None:
