@@ -1,30 +1,55 @@
 /** The errors that the package throws, and the errors that handlers throw to steer retries. */
 
-import { inspect } from "node:util";
+import { inspect, types } from "node:util";
 import { checkDelay, checkString } from "./validation.js";
 
 /** Receives the failures of handlers, and the problems that the client recovers from. */
 export type Report = (error: Error) => void;
 
-/** A handler throws or returns this to run its job again later, without using up an attempt. */
+/** A job that came back immediately would keep the worker from the jobs behind it. */
+const RETRY_AFTER_MS_MIN = 100;
+
+/**
+ * A handler throws or returns this to receive its job or entry again later, without using up an
+ * attempt. A delay below 100 ms counts as 100 ms. A job that would expire during the delay becomes
+ * a dead letter.
+ */
 export class RetryAfter extends Error {
   override readonly name = "RetryAfter";
   readonly delayMs: number;
 
   constructor(delayMs: number) {
-    const rounded = checkDelay("delayMs", delayMs);
+    const rounded = Math.max(checkDelay("delayMs", delayMs), RETRY_AFTER_MS_MIN);
     super(`the handler asked for a retry in ${rounded} ms`);
     this.delayMs = rounded;
   }
 }
 
-/** A handler throws or returns this to make its job a dead letter without further attempts. */
+/**
+ * A handler throws or returns this to make its job a dead letter without further attempts. A topic
+ * has no dead letters, so a consumer reports the error and skips the entry.
+ */
 export class Permanent extends Error {
   override readonly name = "Permanent";
 
   constructor(reason: string, options?: { cause?: unknown }) {
     super(checkString("reason", reason), options);
   }
+}
+
+/** Returns the outermost `RetryAfter` or `Permanent` among an error and its causes. */
+export function findVerdict(error: unknown): RetryAfter | Permanent | undefined {
+  const seen = new Set<unknown>();
+  for (let link = error; link && !seen.has(link); link = (link as Error).cause) {
+    if (link instanceof RetryAfter || link instanceof Permanent) return link;
+    seen.add(link);
+  }
+  return undefined;
+}
+
+/** Throws a handler's result if it is an error, including one from another realm. */
+export function throwIfError(result: unknown): void {
+  if (result instanceof Error || types.isNativeError(result)) throw result;
 }
 
 /** A call reached its time limit. The cluster may or may not have executed it. */
@@ -74,6 +99,11 @@ export function isMissingTopic(error: unknown): boolean {
 /** Returns whether a node replied that the consumer group does not exist. */
 export function isMissingGroup(error: unknown): boolean {
   return isReply(error) && error.message.startsWith("NOGROUP ");
+}
+
+/** Returns whether a node rejected a delay because the message would expire first. */
+export function outlastsTtl(error: unknown): boolean {
+  return isReply(error) && error.message.includes("would expire before");
 }
 
 /** Describes any thrown value without its stack trace. */

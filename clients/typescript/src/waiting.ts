@@ -90,7 +90,7 @@ export async function pause(ms: number, signal: AbortSignal): Promise<void> {
   let timer: NodeJS.Timeout | undefined;
   let unsubscribe = () => {};
   await new Promise<void>((resolve) => {
-    timer = setTimeout(resolve, ms);
+    timer = setTimeout(resolve, Math.min(ms, TIMER_MS_MAX));
     unsubscribe = onAbort(signal, resolve);
   });
 

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { EventEmitter, once } from "node:events";
 import { describe, test } from "node:test";
-import type { Entry } from "flin-client";
+import { type Entry, Permanent, RetryAfter } from "flin-client";
 import { Fixture, range, SUITE, until } from "./fixture.js";
 
 const numberOf = (entry: Entry) => Number(entry.fields.get("n"));
@@ -124,6 +124,32 @@ describe("a consumer", SUITE, () => {
     fixture.consume(handle);
     await until(() => seen.includes(3));
     assert.deepEqual(seen, [0, 1, 1, 2, 3]);
+  });
+
+  test("repeats an entry after a returned error, and skips it after a permanent one", async (context) => {
+    const fixture = new Fixture(context);
+    await fixture.topic.create(1);
+    await fixture.topic.publishMany(range(2).map((n) => ({ key: "a", fields: { n } })));
+    const results = [new RetryAfter(0), new Error("disk full"), new Permanent("not an order")];
+    const seen: number[] = [];
+
+    fixture.consume((entry) => results[seen.push(numberOf(entry)) - 1]);
+    await until(() => seen.includes(1));
+    assert.deepEqual(seen, [0, 0, 0, 1]);
+    assert.equal(fixture.reported(/will be retried/).length, 1);
+    assert.equal(fixture.reported(/is skipped/).length, 1);
+  });
+
+  test("reads all entries of a topic that it waited for, even from the latest", async (context) => {
+    const fixture = new Fixture(context);
+    const seen: number[] = [];
+
+    fixture.consume((entry) => seen.push(numberOf(entry)), { start: "latest" });
+    await until(() => fixture.reported(/does not exist/).length > 0);
+    await fixture.topic.create(1);
+    await fixture.topic.publish("a", { n: 0 });
+    await until(() => seen.length > 0);
+    assert.deepEqual(seen, [0]);
   });
 
   test("skips existing entries when it starts at the latest", async (context) => {

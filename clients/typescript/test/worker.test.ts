@@ -58,16 +58,61 @@ describe("a worker", SUITE, () => {
     assert.equal(deliveries, 3);
   });
 
-  test("fails only the job whose postponement is rejected", async (context) => {
+  test("makes only the job that would expire while it is postponed a dead letter", async (context) => {
     const fixture = new Fixture(context);
-    await fixture.queue.configure({ maxDeliveries: 1 });
-    await fixture.queue.pushMany([{ payload: "a" }, { payload: "b" }, { payload: "c", ttlMs: 60_000 }]);
+    await fixture.queue.pushMany([
+      { payload: "a" },
+      { payload: "b" },
+      { payload: "c", id: "c", ttlMs: 60_000 },
+    ]);
 
     const worker = fixture.work(() => new RetryAfter(3_600_000), { concurrency: 3 });
     await fixture.untilDead();
     await worker.stop();
     assert.deepEqual(await fixture.queue.lengths(), { ready: 0, leased: 0, delayed: 2, dead: 1 });
-    assert.equal(fixture.reported(/ordinary failures/).length, 1);
+    const found = await fixture.queue.find("c");
+    assert.equal(found?.deliveries, 1);
+    assert.match(found?.reason ?? "", /would expire/);
+  });
+
+  test("keeps the delay of a postponement before an upgrade is finalized", async (context) => {
+    const fixture = new Fixture(context);
+    const { relay, queue } = await fixture.relayed();
+    await queue.configure({ retryDelayMs: 0 });
+    await queue.push("x");
+    relay.intercept = (request) =>
+      request.includes("POSTPONE") ? "-ERR this needs version 0.5.0\r\n" : undefined;
+
+    fixture.work(() => new RetryAfter(3_600_000), {}, queue);
+    await until(async () => (await fixture.queue.lengths()).delayed === 1);
+    assert.deepEqual([relay.count("DELAY"), relay.count("3600000")], [1, 2]);
+  });
+
+  test("raises a short postponement to the minimum", () => {
+    const delays = [-1, 0, 50, 200].map((delayMs) => new RetryAfter(delayMs).delayMs);
+    assert.deepEqual(delays, [100, 100, 100, 200]);
+  });
+
+  test("treats a returned error as thrown, and looks at its causes", async (context) => {
+    const fixture = new Fixture(context);
+    const circular = new Error("circular");
+    circular.cause = circular;
+    const results = [
+      circular,
+      new Error("wrapped", { cause: new Permanent("not a photo") }),
+      new Error("wrapped", { cause: new RetryAfter(3_600_000) }),
+    ];
+    await fixture.queue.configure({ maxDeliveries: 1 });
+    await fixture.queue.pushMany(range(3).map((n) => ({ payload: n, id: `id-${n}` })));
+
+    const worker = fixture.work((job) => results[job.json<number>()]);
+    await until(async () => (await fixture.queue.lengths()).delayed === 1);
+    await worker.stop();
+    const found = await Promise.all(range(3).map((n) => fixture.queue.find(`id-${n}`)));
+    assert.deepEqual(
+      found.map((message) => message?.reason),
+      ["Error: circular", "not a photo", null],
+    );
   });
 
   test("makes a permanent failure a dead letter", async (context) => {
@@ -179,8 +224,9 @@ describe("a worker", SUITE, () => {
     assert.deepEqual(await fixture.queue.lengths(), { ready: 0, leased: 0, delayed: 0, dead: 0 });
   });
 
-  test("gives a hanging job back at the shutdown timeout", async (context) => {
+  test("gives a hanging job back at the shutdown timeout, without using an attempt", async (context) => {
     const fixture = new Fixture(context);
+    await fixture.queue.configure({ maxDeliveries: 1 });
     await fixture.queue.push("x");
     const jobs: Job[] = [];
 
@@ -188,7 +234,7 @@ describe("a worker", SUITE, () => {
     await until(() => jobs.length === 1);
     await worker.stop();
     assert.equal(jobs[0]?.lostReason, "shutdown");
-    assert.equal((await fixture.queue.lengths()).leased, 0);
+    await until(async () => (await fixture.queue.lengths()).ready === 1);
   });
 
   test("gives back what its last take returns after a stop", async (context) => {

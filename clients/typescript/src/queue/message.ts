@@ -19,12 +19,17 @@ type HeaderValue = string | number | Uint8Array;
 export interface MessageOptions {
   /**
    * A deduplication id, which also works with `find` and `cancel`. The message is not added if the
-   * queue has seen this id within its `deduplicationMs`.
+   * queue has seen this id within its `deduplicationMs`. After that (5 minutes by default), the queue
+   * forgets the id, so a message that `find`, `cancel` or `replace` must reach later needs `unique`.
    */
   id?: string | null;
   /** Makes the message a duplicate only while a message with its id is waiting or leased. */
   unique?: boolean;
-  /** Like `unique`, but replaces a waiting message with this id. A leased one keeps running. */
+  /**
+   * Like `unique`, but replaces a waiting message with this id. A leased one keeps running, so both
+   * versions can run at once unless they share a `group`. A message that was pushed with a plain id
+   * is only replaced within `deduplicationMs`.
+   */
   replace?: boolean;
   /** The FIFO group. Messages in the same group run one at a time, in order. */
   group?: string;

@@ -3,7 +3,7 @@
 import type { Cluster } from "../cluster.js";
 import type { Connection } from "../connection.js";
 import { type Argument, BATCH_LENGTH_MAX } from "../encoding.js";
-import { describeError, isReply, Notice } from "../errors.js";
+import { describeError, isReply, Notice, outlastsTtl } from "../errors.js";
 import type { Lease } from "./job.js";
 
 const REASON_CHARS_MAX = 1000;
@@ -15,10 +15,14 @@ const NAMED_JOBS_MAX = 10;
  */
 const BATCH_WINDOW_MS = 100;
 
+/**
+ * A job is "postponed" by its handler, or "returned" by a stopping worker, and neither uses an
+ * attempt. A "delayed" job does use one.
+ */
 export type Outcome =
   | { kind: "done" }
   | { kind: "failed" | "lost" | "dead"; reason: string }
-  | { kind: "postponed"; reason: string; delayMs: number };
+  | { kind: "postponed" | "returned" | "delayed"; reason: string; delayMs: number };
 
 export const DONE: Outcome = { kind: "done" };
 
@@ -89,14 +93,16 @@ export class Outcomes {
 
   async #recover(command: string, outcome: Outcome, leases: Lease[], cause: unknown): Promise<void> {
     const problem = `${command} failed for ${this.#describe(leases)} (${describeError(cause)})`;
-    if (!isReply(cause) || (outcome.kind !== "postponed" && outcome.kind !== "dead")) {
+    const fallback = isReply(cause) && toFallback(outcome, cause);
+    if (!fallback) {
       this.#cluster.report(new Notice(`${problem}; they may run again when their leases expire`, { cause }));
-    } else if (outcome.kind === "postponed" && outcome.delayMs > 0 && leases.length > 1) {
+    } else if (outlastsTtl(cause) && leases.length > 1) {
       // The delay may exceed the time to live of only some of the messages.
       await Promise.all(leases.map((lease) => this.#send(outcome, [lease])));
     } else {
-      this.#cluster.report(new Notice(`${problem}; returning them as ordinary failures`, { cause }));
-      await this.#send({ kind: "failed", reason: outcome.reason }, leases);
+      const result = fallback.kind === "dead" ? "they become dead letters" : "they use an attempt";
+      this.#cluster.report(new Notice(`${problem}; ${result}`, { cause }));
+      await this.#send(fallback, leases);
     }
   }
 
@@ -107,11 +113,26 @@ export class Outcomes {
   }
 }
 
+/** Returns the closest outcome to try after the node has rejected this one, if there is any. */
+function toFallback(outcome: Outcome, rejection: Error): Outcome | undefined {
+  if (outcome.kind === "done" || outcome.kind === "failed" || outcome.kind === "lost") return undefined;
+
+  if ((outcome.kind === "postponed" || outcome.kind === "delayed") && outlastsTtl(rejection)) {
+    return { kind: "dead", reason: `${outcome.reason}, but the job would expire before then` };
+  }
+  // A cluster whose upgrade is not finalized can only delay a job by counting an attempt.
+  if (outcome.kind === "postponed") return { ...outcome, kind: "delayed" };
+  return { kind: "failed", reason: outcome.reason };
+}
+
 /** Returns the arguments between the queue's name and the receipts. */
 function toArguments(outcome: Outcome): Argument[] {
   if (outcome.kind === "done") return [];
-  if (outcome.kind === "postponed") return ["POSTPONE", outcome.delayMs, "RECEIPTS"];
+  if (outcome.kind === "postponed" || outcome.kind === "returned") {
+    return ["POSTPONE", outcome.delayMs, "RECEIPTS"];
+  }
 
   const args = ["REASON", outcome.reason.slice(0, REASON_CHARS_MAX), "RECEIPTS"];
+  if (outcome.kind === "delayed") return ["DELAY", outcome.delayMs, ...args];
   return outcome.kind === "dead" ? ["DEAD", ...args] : args;
 }

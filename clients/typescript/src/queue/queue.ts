@@ -125,7 +125,12 @@ export class Queue {
     }
   }
 
-  /** Looks up a message by the `id` that it was pushed with. Returns null if there is none. */
+  /**
+   * Looks up a message by the `id` that it was pushed with. Returns null if there is none.
+   *
+   * The queue forgets a plain id after its `deduplicationMs` (5 minutes by default), so a message
+   * that must remain findable needs `unique`.
+   */
   async find(id: string, options: CallOptions = {}): Promise<FoundMessage | null> {
     const limit = this.#cluster.beginCall(options);
     const reply = await this.#cluster.call<unknown[] | null>(
@@ -153,6 +158,9 @@ export class Queue {
   /**
    * Removes the message with this `id` in any state. If it is running, its worker loses the lease.
    * After a failover, this may return false even though it removed the message.
+   *
+   * The queue forgets a plain id after its `deduplicationMs` (5 minutes by default), so a message
+   * that must remain findable needs `unique`.
    */
   async cancel(id: string, options: CallOptions = {}): Promise<boolean> {
     const limit = this.#cluster.beginCall(options);
@@ -202,7 +210,7 @@ export class Queue {
   /**
    * Calls `handle` for each message, and keeps running through failovers. If `handle` returns, the
    * message is acknowledged. If it throws, the message is redelivered after the queue's retry
-   * delay. It can also throw or return `RetryAfter` or `Permanent`.
+   * delay. `RetryAfter` and `Permanent` override that. Returning an error is the same as throwing it.
    *
    * When `signal` aborts, or by default on SIGTERM or SIGINT, the method finishes the running jobs
    * and returns. It rejects on an error that retrying cannot fix, such as a wrong password.

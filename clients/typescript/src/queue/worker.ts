@@ -14,7 +14,7 @@ import { randomUUID } from "node:crypto";
 import type { Cluster } from "../cluster.js";
 import { Connection, WAIT_MS } from "../connection.js";
 import { BATCH_LENGTH_MAX } from "../encoding.js";
-import { describeError, Notice, Permanent, RetryAfter } from "../errors.js";
+import { describeError, findVerdict, Notice, Permanent, RetryAfter, throwIfError } from "../errors.js";
 import { STOP_GRACE_MS, type StopOptions } from "../signals.js";
 import { checkDuration, checkInteger, checkOptions } from "../validation.js";
 import { Alarm, Condition, nextTurn, onAbort } from "../waiting.js";
@@ -36,8 +36,11 @@ const TIMEOUT_SKEW_MS = 100;
 const SHORT_WAIT_MS = 20;
 /** Takes pause while there are more unconfirmed outcomes than this per slot. */
 const PENDING_OUTCOMES_PER_SLOT = 2;
+/** How long a job waits after the shutdown timeout, so that its old handler has time to end. */
+const SHUTDOWN_DELAY_MS = 1000;
 
-const NOT_STARTED: Outcome = { kind: "postponed", delayMs: 0, reason: "the worker was shutting down" };
+const NOT_STARTED: Outcome = { kind: "returned", delayMs: 0, reason: "the worker was shutting down" };
+const SHUT_DOWN: Outcome = { kind: "returned", delayMs: SHUTDOWN_DELAY_MS, reason: LOST_MESSAGES.shutdown };
 const LEASE_LOST: Outcome = { kind: "lost", reason: LOST_MESSAGES.lease };
 
 export interface WorkOptions extends StopOptions {
@@ -52,7 +55,7 @@ export interface WorkOptions extends StopOptions {
   timeoutMs?: number;
   /**
    * How long a stopping worker waits for its handlers. It then aborts their `lost` signals, gives
-   * their jobs back and returns. By default, it waits indefinitely.
+   * their jobs back without using an attempt, and returns. By default, it waits indefinitely.
    */
   shutdownTimeoutMs?: number;
 }
@@ -253,9 +256,7 @@ export class Worker {
     let outcome = DONE;
     try {
       const handle = this.#handle;
-      const result = await handle(new LeasedJob(lease));
-      if (result instanceof RetryAfter || result instanceof Permanent)
-        outcome = this.#toOutcome(lease, result);
+      throwIfError(await handle(new LeasedJob(lease)));
     } catch (error) {
       outcome = this.#toOutcome(lease, error);
     }
@@ -273,15 +274,16 @@ export class Worker {
   }
 
   #toOutcome(lease: Lease, cause: unknown): Outcome {
-    if (cause instanceof RetryAfter)
-      return { kind: "postponed", delayMs: cause.delayMs, reason: cause.message };
+    const verdict = findVerdict(cause);
+    if (verdict instanceof RetryAfter)
+      return { kind: "postponed", delayMs: verdict.delayMs, reason: verdict.message };
 
     // A lost job has already been reported, and its handler was asked to abort.
     if (!(lease.lostReason && (cause as Error | undefined)?.name === "AbortError")) {
       this.#cluster.report(new Error(`job ${lease.number} of ${this.#queue} has failed`, { cause }));
     }
 
-    if (cause instanceof Permanent) return { kind: "dead", reason: cause.message };
+    if (verdict instanceof Permanent) return { kind: "dead", reason: verdict.message };
     return { kind: "failed", reason: describeError(cause) };
   }
 
@@ -292,7 +294,7 @@ export class Worker {
     const message = LOST_MESSAGES[reason];
     const now = performance.now();
     if (reason === "timeout") this.#outcomes.add(lease, { kind: "lost", reason: message }, now);
-    if (reason === "shutdown") this.#outcomes.add(lease, { kind: "failed", reason: message }, now);
+    if (reason === "shutdown") this.#outcomes.add(lease, SHUT_DOWN, now);
     if (this.#waiting.delete(lease) && reason === "lease") this.#outcomes.add(lease, LEASE_LOST, now);
 
     this.#cluster.report(new Notice(`giving up job ${lease.number} of ${this.#queue}: ${message}`));

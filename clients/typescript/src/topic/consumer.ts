@@ -9,7 +9,16 @@ import { randomUUID } from "node:crypto";
 import type { Cluster } from "../cluster.js";
 import { Connection, WAIT_MS } from "../connection.js";
 import { type Argument, toMap } from "../encoding.js";
-import { describeError, isMissingGroup, isMissingTopic, Notice } from "../errors.js";
+import {
+  describeError,
+  findVerdict,
+  isMissingGroup,
+  isMissingTopic,
+  Notice,
+  Permanent,
+  RetryAfter,
+  throwIfError,
+} from "../errors.js";
 import { STOP_GRACE_MS, type StopOptions } from "../signals.js";
 import { checkDuration, checkOptions, wrongType } from "../validation.js";
 import { Condition, onAbort, pause } from "../waiting.js";
@@ -41,7 +50,8 @@ export interface ConsumeOptions extends StopOptions {
   sessionMs?: number;
   /**
    * Where a new group starts: at "earliest" (the default), at "latest", or after an entry id. An
-   * existing group continues from its position.
+   * existing group continues from its position. If the consumer had to wait for its topic, "latest"
+   * includes all of the topic's entries.
    */
   start?: "earliest" | "latest" | (string & {});
 }
@@ -161,10 +171,11 @@ export class Consumer {
   }
 
   async #sendHeartbeats(signal: AbortSignal): Promise<void> {
-    const { topic, sessionMs, start } = this.#settings;
-    const args = [...this.#member, "SESSION", sessionMs, "START", start];
+    const { topic, sessionMs } = this.#settings;
+    let { start } = this.#settings;
 
     while (!signal.aborted) {
+      const args = [...this.#member, "SESSION", sessionMs, "START", start];
       try {
         const { value, sentAt } = await this.#connection.send<Buffer[][]>("T.JOIN", args, { signal });
         this.#isWaitingForTopic = false;
@@ -177,6 +188,9 @@ export class Consumer {
           this.#isWaitingForTopic = true;
           this.#cluster.report(new Notice(`topic ${topic} does not exist, waiting for it to be created`));
           this.#reconcile([]);
+
+          // Every entry of the future topic is newer than this consumer.
+          if (start === "$") start = "0-0";
         }
       }
       await pause(this.#heartbeatMs, signal);
@@ -262,14 +276,14 @@ export class Consumer {
     try {
       const args = [stream, position, "COUNT", ENTRIES_PER_FETCH, "BLOCK", WAIT_MS];
       const fetched = await connection.send<Fetched[]>("T.FETCH", args, { signal, blockMs: WAIT_MS });
-      const hasFailed = !(await this.#process(assignment, fetched.value));
+      const retryMs = await this.#process(assignment, fetched.value);
 
       if (assignment.position !== position) {
         const { value, sentAt } = await connection.send("T.COMMIT", this.#progress(assignment), { signal });
         if (String(value) === "0") this.#lose(assignment);
         else this.#confirmSession(sentAt);
       }
-      if (hasFailed) await pause(RETRY_PAUSE_MS, signal);
+      if (retryMs > 0) await pause(retryMs, signal);
     } catch (error) {
       // The topic is being created or deleted, and the next heartbeat will tell which.
       if (isMissingTopic(error)) await pause(RETRY_PAUSE_MS, signal);
@@ -278,8 +292,11 @@ export class Consumer {
     }
   }
 
-  /** Handles entries in order until it is time to commit. Returns false if the handler failed. */
-  async #process(assignment: Assignment, entries: Fetched[]): Promise<boolean> {
+  /**
+   * Handles entries in order until it is time to commit. Returns how long to wait before retrying a
+   * failed entry, or 0 if there is none.
+   */
+  async #process(assignment: Assignment, entries: Fetched[]): Promise<number> {
     const { stream } = assignment;
     const { signal } = assignment.ending;
     const handle = this.#handle;
@@ -294,27 +311,31 @@ export class Consumer {
       const id = rawId.toString();
       this.#runningHandlers++;
       try {
-        await handle({
+        const entry = {
           stream,
           id,
           key: key?.toString() ?? null,
           deleted: !fields.length,
           fields: toMap(fields),
-        });
-        assignment.position = id;
+        };
+        throwIfError(await handle(entry));
       } catch (cause) {
-        this.#cluster.report(
-          new Error(`entry ${id} of ${stream} has failed, and will be retried`, { cause }),
-        );
-        return false;
+        const verdict = findVerdict(cause);
+        if (verdict instanceof RetryAfter) return verdict.delayMs;
+
+        const isSkipped = verdict instanceof Permanent;
+        const result = isSkipped ? "is skipped" : "will be retried";
+        this.#cluster.report(new Error(`entry ${id} of ${stream} has failed, and ${result}`, { cause }));
+        if (!isSkipped) return RETRY_PAUSE_MS;
       } finally {
         this.#runningHandlers--;
         if (this.#stop.signal.aborted) this.#changed.notify();
       }
 
+      assignment.position = id;
       if (performance.now() > commitAt) break;
     }
-    return true;
+    return 0;
   }
 
   async #release(connection: Connection, assignment: Assignment): Promise<void> {

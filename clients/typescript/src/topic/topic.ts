@@ -104,8 +104,11 @@ export class Topic {
 
   /**
    * Joins `group` and calls `handle` for each entry in this member's shards. The method keeps
-   * running through failovers, and handles each shard's entries in order. If `handle` throws, the
-   * same entry is retried one second later. If the topic does not exist, the method waits for it.
+   * running through failovers, and handles each shard's entries in order. If the topic does not
+   * exist, the method waits for it.
+   *
+   * If `handle` throws or returns an error, the same entry is retried one second later, or after the
+   * delay of a `RetryAfter`. After `Permanent`, the error is reported and the entry is skipped.
    *
    * When `signal` aborts, or by default on SIGTERM or SIGINT, it releases its shards and returns.
    */
