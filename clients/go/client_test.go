@@ -6,6 +6,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"net"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
@@ -329,4 +330,17 @@ func TestRejectedConnectionReportsTheReason(t *testing.T) {
 	contain(t, client.Set(t.Context(), "unused", nil, 0), "requires TLS")
 	contain(t, errorOf(client.GetMany(t.Context(), "a", "b")), "requires TLS")
 	equal(t, len(proxy.seen("SET")), 0)
+}
+
+func TestFailedDialIsReportedToTheCallerAndNotLoggedByGoRedis(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	succeed(t, err)
+	address := listener.Addr().String()
+	succeed(t, listener.Close())
+	client, _ := connect(t, flin.Options{Seeds: []string{address}, Timeout: time.Second})
+
+	err = client.Set(t.Context(), "key", nil, 0)
+	contain(t, err, "dial tcp "+address)
+	equal(t, errors.Is(err, flin.ErrUnknownOutcome), false)
+	equal(t, strings.Contains(redisLog.String(), address), false)
 }

@@ -32,7 +32,8 @@ type ConsumeOptions struct {
 	// It ranges from 1 second to 1 hour. The default is 10 seconds.
 	Session time.Duration
 	// Start is where a new group starts: [Earliest], which is the default, [Latest], or after the
-	// entry with this ID. An existing group continues from its last commit.
+	// entry with this ID. An existing group continues from its last commit. If the consumer had to
+	// wait for its topic, Latest includes all of the topic's entries.
 	Start string
 	// IgnoreSignals leaves SIGTERM and SIGINT to the application, so that only the context stops
 	// the consumer. Set it if the consumer is part of a larger service.
@@ -42,7 +43,8 @@ type ConsumeOptions struct {
 // Consume joins group and calls handle for each entry in this member's shards. It keeps running
 // through failovers, and waits for the topic to be created. Each shard has its own goroutine, which
 // handles the shard's entries in order. After an error or a panic, the same entry is retried one
-// second later.
+// second later, or after the delay of a [RetryAfter]. After [Permanent], the error is logged and the
+// entry is skipped.
 //
 // When ctx is done, or on SIGTERM or SIGINT, Consume finishes the entries in progress, releases its
 // shards and returns nil. A second signal ends the process. A handler learns of the shutdown through
@@ -53,7 +55,7 @@ func (t *Topic) Consume(ctx context.Context, group string, handle func(context.C
 
 // ConsumeWithOptions is like [Topic.Consume], with options.
 func (t *Topic) ConsumeWithOptions(ctx context.Context, group string, options ConsumeOptions, handle func(context.Context, Entry) error) error {
-	joinArgs, err := options.joinArgs()
+	start, err := options.parse()
 	if err != nil {
 		return wrap(err, "consume", t.name)
 	}
@@ -73,7 +75,7 @@ func (t *Topic) ConsumeWithOptions(ctx context.Context, group string, options Co
 		group:       group,
 		name:        rand.Text(),
 		session:     cmp.Or(options.Session, defaultSession),
-		joinArgs:    joinArgs,
+		start:       start,
 		handle:      handle,
 		log:         log,
 		stop:        stop,
@@ -86,35 +88,36 @@ func (t *Topic) ConsumeWithOptions(ctx context.Context, group string, options Co
 
 var entryID = regexp.MustCompile(`^\d+(-\d+)?$`)
 
-func (o ConsumeOptions) joinArgs() ([]any, error) {
+// parse validates the options, and returns the value of the START option of T.JOIN.
+func (o ConsumeOptions) parse() (string, error) {
 	session := cmp.Or(o.Session, defaultSession)
 	if session < time.Second || session > time.Hour {
-		return nil, errors.New("Session must be from 1 second to 1 hour")
+		return "", errors.New("Session must be from 1 second to 1 hour")
 	}
 
-	args := []any{"SESSION", milliseconds(session)}
 	switch {
 	case o.Start == "" || o.Start == Earliest:
-		return args, nil
+		return "0-0", nil
 	case o.Start == Latest:
-		return append(args, "START", "$"), nil
+		return "$", nil
 	case entryID.MatchString(o.Start):
-		return append(args, "START", o.Start), nil
+		return o.Start, nil
 	default:
-		return nil, fmt.Errorf("Start must be Earliest, Latest or an entry's ID, not %q", o.Start)
+		return "", fmt.Errorf("Start must be Earliest, Latest or an entry's ID, not %q", o.Start)
 	}
 }
 
 // member is one member of a consumer group. It sends the heartbeats, and runs a shardReader for
 // each shard that the group assigns to it.
 type member struct {
-	topic    *Topic
-	group    string
-	name     string
-	session  time.Duration
-	joinArgs []any
-	handle   func(context.Context, Entry) error
-	log      *slog.Logger
+	topic   *Topic
+	group   string
+	name    string
+	session time.Duration
+	// The value of the START option of T.JOIN.
+	start  string
+	handle func(context.Context, Entry) error
+	log    *slog.Logger
 
 	// Done once the consumer has been asked to stop, or has failed.
 	stop        context.Context
@@ -161,6 +164,11 @@ func (m *member) attend(ctx context.Context) {
 				m.log.Warn("flin: waiting for the topic to be created")
 			}
 			warned = true
+
+			// Every entry of the future topic is newer than this consumer.
+			if m.start == "$" {
+				m.start = "0-0"
+			}
 		} else {
 			m.check(err)
 		}
@@ -229,7 +237,7 @@ func (m *member) leave() {
 // join sends a heartbeat, and starts and stops readers to match the reply.
 func (m *member) join(ctx context.Context) error {
 	r := newRequest(idempotent, "T.JOIN", m.topic.name, m.group, m.name)
-	r.args = append(r.args, m.joinArgs...)
+	r.args = append(r.args, "SESSION", milliseconds(m.session), "START", m.start)
 	reply, err := m.topic.client.doInBackground(ctx, r)
 	if err != nil {
 		return err

@@ -4,71 +4,101 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"runtime"
 	"runtime/debug"
 	"strings"
 	"time"
 )
 
-// RetryAfter returns an error with which a job's handler postpones the job. The job runs again
-// after the delay, and this delivery does not count as an attempt.
+// A job that came back immediately would keep the worker from the jobs behind it.
+const retryAfterMin = 100 * time.Millisecond
+
+// RetryAfter returns an error with which a handler postpones its job or entry. The handler receives
+// it again after the delay, and this delivery does not count as an attempt. A delay below 100 ms
+// counts as 100 ms. A job that would expire during the delay becomes a dead letter.
 func RetryAfter(delay time.Duration) error {
-	return &retryAfterError{max(delay, 0)}
+	delay = max(delay, retryAfterMin)
+	return &verdict{error: fmt.Errorf("the handler asked for a retry after %v", delay), retryAfter: delay}
 }
 
 // Permanent returns an error with which a job's handler makes the job a dead letter immediately.
-// The text of reason is stored with the dead letter.
+// The text of reason is stored with the dead letter. A topic has no dead letters, so a consumer logs
+// the error and skips the entry.
 func Permanent(reason error) error {
 	if reason == nil {
 		reason = errors.New("the job has failed permanently")
 	}
-	return &permanentError{reason}
+	return &verdict{error: reason, permanent: true}
 }
 
-type retryAfterError struct {
-	delay time.Duration
-}
-
-func (e *retryAfterError) Error() string {
-	return fmt.Sprintf("the handler asked for a retry after %v", e.delay)
-}
-
-type permanentError struct {
+// verdict is an error that overrides the usual retry.
+type verdict struct {
 	error
+	retryAfter time.Duration
+	permanent  bool
 }
 
-func (e *permanentError) Unwrap() error {
-	return e.error
+func (v *verdict) Unwrap() error {
+	return v.error
 }
 
-// panicError is the failure of a handler that has panicked.
-type panicError struct {
-	value any
-	// The file and line of the panic.
-	location string
-	stack    string
+// failure describes why a handler has failed. The methods of a handler's error can panic too, so
+// they are only called while the failure is built, in the handler's goroutine.
+type failure struct {
+	err    error
+	reason string
+	// The stack of a panic, or "".
+	stack string
+	// The delay of a [RetryAfter], or zero.
+	retryAfter time.Duration
+	permanent  bool
 }
 
-func (e *panicError) Error() string {
-	return fmt.Sprintf("panic: %v (at %s)", e.value, e.location)
+// newFailure returns nil if err is nil.
+func newFailure(err error) *failure {
+	if err == nil {
+		return nil
+	}
+	if value := reflect.ValueOf(err); value.Kind() == reflect.Pointer && value.IsNil() {
+		err = fmt.Errorf("the handler returned a nil %T, which is not a nil error", err)
+	}
+
+	f := &failure{err: err, reason: fmt.Sprintf("%.1000s", err.Error())}
+	if found, ok := errors.AsType[*verdict](err); ok {
+		f.retryAfter = found.retryAfter
+		f.permanent = found.permanent
+	}
+	return f
 }
 
-// startHandler runs a handler in a new goroutine, and delivers its result. A panic or a call to
-// runtime.Goexit becomes an error.
-func startHandler[T any](ctx context.Context, handle func(context.Context, T) error, item T) <-chan error {
-	result := make(chan error, 1)
+// attrs returns the failure's log attributes.
+func (f *failure) attrs() []any {
+	if f.stack != "" {
+		return []any{"error", f.err, "stack", f.stack}
+	}
+	return []any{"error", f.err}
+}
+
+// startHandler runs a handler in a new goroutine, and delivers nil if it succeeds. A panic or a call
+// to runtime.Goexit is a failure.
+func startHandler[T any](ctx context.Context, handle func(context.Context, T) error, item T) <-chan *failure {
+	result := make(chan *failure, 1)
 	go func() {
-		err := errors.New("the handler called runtime.Goexit")
+		failed := goexitFailure
 		defer func() {
 			if value := recover(); value != nil {
-				err = &panicError{value: value, location: panicLocation(), stack: string(debug.Stack())}
+				failed = newFailure(fmt.Errorf("panic: %v (at %s)", value, panicLocation()))
+				failed.stack = string(debug.Stack())
 			}
-			result <- err
+			result <- failed
 		}()
-		err = handle(ctx, item)
+		failed = newFailure(handle(ctx, item))
 	}()
 	return result
 }
+
+var goexitFailure = newFailure(errors.New("the handler called runtime.Goexit"))
 
 // panicLocation returns where the current panic started. A deferred function must call it directly.
 func panicLocation() string {
@@ -82,12 +112,4 @@ func panicLocation() string {
 			return fmt.Sprintf("%s:%d", frame.File, frame.Line)
 		}
 	}
-}
-
-// failureAttrs returns the log attributes for a handler's error.
-func failureAttrs(err error) []any {
-	if failure, ok := errors.AsType[*panicError](err); ok {
-		return []any{"error", err, "stack", failure.stack}
-	}
-	return []any{"error", err}
 }

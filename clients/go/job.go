@@ -2,14 +2,15 @@ package flin
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"time"
 )
 
 // How long a handler keeps its share of the concurrency after its time limit. Go cannot end a
 // goroutine, so the worker then continues without it.
 const abandonAfter = time.Second
+
+// How long a job waits after the shutdown timeout, so that its old handler has time to end.
+const shutdownDelay = time.Second
 
 // delivery is a job with its lease and its time limit.
 type delivery struct {
@@ -33,9 +34,9 @@ func (w *worker) run(d delivery) {
 	switch {
 	case isClosed(d.lease.lost):
 		w.log.Warn("flin: a job was not started, because its lease had ended", "id", d.job.ID)
-		w.giveBack(d, "the lease ended before the worker started the job", "POSTPONE", 0)
+		w.giveBack(d, nack{mode: "POSTPONE", reason: "the lease ended before the worker started the job"})
 	case w.stop.Err() != nil:
-		w.giveBack(d, "the worker stopped before it started the job", "POSTPONE", 0)
+		w.giveBack(d, nack{mode: "POSTPONE", reason: "the worker stopped before it started the job"})
 	default:
 		w.supervise(d)
 	}
@@ -61,15 +62,19 @@ func (w *worker) supervise(d delivery) {
 		defer releaseDeadline()
 	}
 
+	d.job.onAcknowledged = func() {
+		d.lease.acknowledged.Store(true)
+		w.leases.forget(d.lease)
+	}
 	result := startHandler(ctx, w.handle, d.job)
 	lost := d.lease.lost
 	for {
 		select {
-		case err := <-result:
+		case failed := <-result:
 			if context.Cause(ctx) == ErrTimeLimit {
 				w.reportTimeLimit(d)
 			} else {
-				w.settle(d, err)
+				w.settle(d, failed)
 			}
 			return
 
@@ -93,7 +98,7 @@ func (w *worker) supervise(d delivery) {
 		case <-w.overdue:
 			cancel(ErrShutdown)
 			w.log.Warn("flin: a job did not finish within the shutdown timeout", "id", d.job.ID)
-			w.giveBack(d, ErrShutdown.Error())
+			w.giveBack(d, nack{mode: "POSTPONE", delay: shutdownDelay, reason: ErrShutdown.Error()})
 			return
 		}
 	}
@@ -101,11 +106,11 @@ func (w *worker) supervise(d delivery) {
 
 func (w *worker) reportTimeLimit(d delivery) {
 	w.log.Warn("flin: a job has exceeded its time limit", "id", d.job.ID)
-	w.giveBack(d, ErrTimeLimit.Error())
+	w.giveBack(d, nack{reason: ErrTimeLimit.Error()})
 }
 
 // awaitHandler discards the result of a handler that has exceeded its time limit.
-func (w *worker) awaitHandler(d delivery, result <-chan error, abandon <-chan time.Time) {
+func (w *worker) awaitHandler(d delivery, result <-chan *failure, abandon <-chan time.Time) {
 	select {
 	case <-result:
 	case <-w.overdue:
@@ -118,59 +123,59 @@ func (w *worker) awaitHandler(d delivery, result <-chan error, abandon <-chan ti
 
 // settle reports a handler's result. Even a lease that counts as lost may still be valid, and the
 // server ignores the receipt otherwise.
-func (w *worker) settle(d delivery, err error) {
-	if err == nil {
-		ctx, cancel := w.settleContext()
-		defer cancel()
-		w.logUnsettled(d, w.acks.submit(ctx, d.job.Receipt)[0])
+func (w *worker) settle(d delivery, failed *failure) {
+	if failed == nil {
+		w.acknowledge(d)
 		return
 	}
 
-	reason := fmt.Sprintf("%.1000v", err)
-	var options []any
-	if retry, ok := errors.AsType[*retryAfterError](err); ok {
-		options = []any{"POSTPONE", milliseconds(retry.delay)}
+	n := nack{reason: failed.reason}
+	if failed.retryAfter > 0 {
+		n.mode = "POSTPONE"
+		n.delay = failed.retryAfter
+		n.delayRequested = true
 	} else {
-		w.log.With("id", d.job.ID).Warn("flin: a job has failed", failureAttrs(err)...)
-		if _, ok := errors.AsType[*permanentError](err); ok {
-			options = []any{"DEAD", "REASON", reason}
+		w.log.With("id", d.job.ID).Warn("flin: a job has failed", failed.attrs()...)
+		if failed.permanent {
+			n.mode = "DEAD"
 		}
 	}
 
-	if missed := w.giveBack(d, reason, options...); missed && !isClosed(d.lease.lost) {
+	if missed := w.giveBack(d, n); missed && !isClosed(d.lease.lost) {
 		w.log.Warn("flin: a failed job was no longer leased", "id", d.job.ID)
 	}
 }
 
-// giveBack returns a job to the queue with Q.NACK, and reports whether its lease had already ended.
-// Without options, or if the server rejects them, the job counts as failed for the given reason.
-func (w *worker) giveBack(d delivery, reason string, options ...any) (missed bool) {
+func (w *worker) acknowledge(d delivery) {
+	if d.lease.acknowledged.Load() {
+		return
+	}
+	ctx, cancel := w.settleContext()
+	defer cancel()
+	w.logUnsettled(d, w.acks.submit(ctx, d.job.Receipt)[0])
+}
+
+// giveBack returns a job to the queue, and reports whether its lease had already ended.
+func (w *worker) giveBack(d delivery, n nack) (missed bool) {
+	if d.lease.acknowledged.Load() {
+		return false
+	}
 	w.leases.forget(d.lease)
 	ctx, cancel := w.settleContext()
 	defer cancel()
 
-	nack := func(options ...any) *request {
-		r := newRequest(idempotent, "Q.NACK", w.queue.name, options...)
-		r.args = append(r.args, "RECEIPTS", d.job.Receipt)
-		r.background = true
-		w.queue.client.send(ctx, r)
-		return r
-	}
-
-	var r *request
-	if len(options) > 0 {
-		if r = nack(options...); errorCode(r.err) != "" && !isTransient(r.err) {
-			w.log.Warn("flin: the server rejected an option, so the job counts as failed",
-				"id", d.job.ID, "option", options[0], "error", r.err)
-			r = nil
+	for {
+		r := newRequest(idempotent, "Q.NACK", w.queue.name, n.args(d.job.Receipt)...)
+		reply, err := w.queue.client.doInBackground(ctx, r)
+		if n.mode == "" || errorCode(err) == "" || isTransient(err) {
+			w.logUnsettled(d, err)
+			return err == nil && toInt(reply) == 0 && !r.uncertain
 		}
-	}
-	if r == nil {
-		r = nack("REASON", reason)
-	}
 
-	w.logUnsettled(d, r.err)
-	return r.err == nil && toInt(r.reply) == 0 && !r.uncertain
+		w.log.Warn("flin: the server rejected an option, so the job counts as failed",
+			"id", d.job.ID, "option", n.mode, "error", err)
+		n = n.fallback(err)
+	}
 }
 
 // settleContext limits the time for reporting an outcome, more tightly if the worker is stopping.

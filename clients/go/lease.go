@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -19,6 +20,8 @@ type lease struct {
 	confirmed chan struct{}
 	// Closed when the lease is lost.
 	lost chan struct{}
+	// Whether the handler has acknowledged the job itself.
+	acknowledged atomic.Bool
 
 	// These fields are guarded by the keeper's mutex.
 	start  time.Time

@@ -14,12 +14,16 @@ import (
 	"time"
 
 	"flin.io/flin"
+	"github.com/redis/go-redis/v9"
 )
 
 // How long a test waits for a condition before it fails.
 const patience = 30 * time.Second
 
 var clusterURL = os.Getenv("FLIN_URL")
+
+// redisLog receives everything that go-redis logs.
+var redisLog = &logBuffer{}
 
 func TestMain(m *testing.M) {
 	if clusterURL == "" {
@@ -30,6 +34,7 @@ func TestMain(m *testing.M) {
 		runChild(queue)
 		return
 	}
+	redis.SetLogger(redisLog)
 	os.Exit(m.Run())
 }
 
@@ -70,6 +75,10 @@ func (b *logBuffer) Write(line []byte) (int, error) {
 	b.mutex.Lock()
 	defer b.mutex.Unlock()
 	return b.text.Write(line)
+}
+
+func (b *logBuffer) Printf(_ context.Context, format string, values ...any) {
+	fmt.Fprintf(b, format+"\n", values...)
 }
 
 func (b *logBuffer) String() string {

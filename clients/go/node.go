@@ -195,13 +195,18 @@ func (n *node) currentPools() *pools {
 
 func (n *node) newClient(background bool) *redis.Client {
 	settings := n.clientSettings()
-	settings.Dialer = func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return n.cluster.options.dial(ctx, n.settings)
-	}
 	if background {
 		settings.PoolSize = backgroundPoolSize
 		settings.MinIdleConns = 0
 		settings.MaxActiveConns = 0
+	}
+
+	settings.Dialer = n.dialQuietly
+	if settings.MinIdleConns > 0 {
+		// A pool that dials ahead has to see failures, or it would fill up with failed connections.
+		settings.Dialer = func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return n.cluster.options.dial(ctx, n.settings)
+		}
 	}
 
 	client := redis.NewClient(settings)

@@ -43,7 +43,9 @@ type Message struct {
 	// delayed or leased.
 	Unique bool
 	// Replace is like Unique, but replaces a ready or delayed message with the same ID. If that
-	// message is leased, it keeps running and this message is added.
+	// message is leased, it keeps running and this message is added, so both versions can run at
+	// once unless they share a Group. A message that was pushed with a plain ID is only replaced
+	// within [Settings.Deduplication] (5 minutes by default).
 	Replace bool
 }
 
@@ -177,8 +179,10 @@ func (q *Queue) Remove(ctx context.Context, number int64) (bool, error) {
 
 var errEmptyID = errors.New("the ID must not be empty")
 
-// Find returns the message with the given [Message.ID], or [ErrNotFound]. A queue knows a unique ID
-// until its message is gone, and any other ID for [Settings.Deduplication].
+// Find returns the message with the given [Message.ID], or [ErrNotFound].
+//
+// The queue forgets a plain ID after [Settings.Deduplication] (5 minutes by default), so a message
+// that must remain findable needs [Message.Unique].
 func (q *Queue) Find(ctx context.Context, id string) (MessageInfo, error) {
 	if id == "" {
 		return MessageInfo{}, wrap(errEmptyID, "find in", q.name)
@@ -210,6 +214,9 @@ func (q *Queue) Find(ctx context.Context, id string) (MessageInfo, error) {
 
 // Cancel removes the message with the given [Message.ID] in any state, and reports whether it
 // existed. If the job is running, its context is canceled with [ErrLeaseLost] at the next renewal.
+//
+// The queue forgets a plain ID after [Settings.Deduplication] (5 minutes by default), so a message
+// that must remain findable needs [Message.Unique].
 //
 // If the reply is lost, Cancel fails with [ErrUnknownOutcome], because a retry could remove a newer
 // message with the same ID.

@@ -82,42 +82,62 @@ func (s *shardReader) read(ctx context.Context) error {
 		}
 
 		for rows := toSlice(reply); len(rows) > 0 && ctx.Err() == nil; {
-			processed := s.process(ctx, rows)
+			processed, wait := s.process(ctx, rows)
 			rows = rows[processed:]
 			if processed > 0 && ctx.Err() == nil {
 				if err := s.commit(ctx); err != nil {
 					return err
 				}
 			}
+			if wait > 0 {
+				pause(ctx, wait)
+			}
 		}
 	}
 	return nil
 }
 
-// process handles entries in order until it is time to commit, and returns how many succeeded.
-func (s *shardReader) process(ctx context.Context, rows []any) int {
+// process handles entries in order until it is time to commit. It returns how many are done, and
+// how long to wait before the next one.
+func (s *shardReader) process(ctx context.Context, rows []any) (int, time.Duration) {
 	commitAt := time.Now().Add(commitInterval)
 	for index, row := range rows {
 		// The session is checked before ctx, because a heartbeat renews it after ending readers.
 		if !s.member.hasSession() {
-			pause(ctx, sessionPollInterval)
-			return index
+			return index, sessionPollInterval
 		}
 		if ctx.Err() != nil || time.Now().After(commitAt) {
-			return index
+			return index, 0
 		}
 
 		id := toString(at(row, 0))
 		entry := Entry{Stream: s.stream, ID: id, Key: toString(at(row, 1)), Fields: toStringMap(at(row, 2))}
 		entry.Deleted = entry.Key != "" && len(entry.Fields) == 0
-		if err := <-startHandler(handlerContext(s.member.stop), s.member.handle, entry); err != nil {
-			s.member.log.With("stream", s.stream, "id", id).Warn("flin: an entry has failed, and will be retried", failureAttrs(err)...)
-			pause(ctx, entryRetryDelay)
-			return index
+		if retryAfter := s.handle(entry); retryAfter > 0 {
+			return index, retryAfter
 		}
 		s.position = id
 	}
-	return len(rows)
+	return len(rows), 0
+}
+
+// handle runs the handler, and returns the delay before a retry, or zero if the entry is done.
+func (s *shardReader) handle(entry Entry) time.Duration {
+	failed := <-startHandler(handlerContext(s.member.stop), s.member.handle, entry)
+	if failed == nil {
+		return 0
+	}
+	if failed.retryAfter > 0 {
+		return failed.retryAfter
+	}
+
+	log := s.member.log.With("stream", s.stream, "id", entry.ID)
+	if failed.permanent {
+		log.Error("flin: an entry has failed, and is skipped", failed.attrs()...)
+		return 0
+	}
+	log.Warn("flin: an entry has failed, and will be retried", failed.attrs()...)
+	return entryRetryDelay
 }
 
 func (s *shardReader) commit(ctx context.Context) error {

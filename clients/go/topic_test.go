@@ -160,6 +160,38 @@ func TestFailedEntryIsRetriedBeforeTheNext(t *testing.T) {
 	contain(t, log, "topic_test.go:")
 }
 
+func TestPermanentErrorSkipsAnEntryAndRetryAfterDelaysIt(t *testing.T) {
+	t.Parallel()
+	client, log := connect(t, flin.Options{})
+	topic, _ := newTopic(t, client, 1, flin.Limits{})
+	succeed(t, topic.PublishMany(t.Context(), []flin.Entry{{Fields: numbered(0)}, {Fields: numbered(1)}}))
+
+	numbers := make(chan string, 100)
+	consumer := consume(t, topic, flin.ConsumeOptions{}, func(_ context.Context, entry flin.Entry) error {
+		numbers <- entry.Fields["number"]
+		if entry.Fields["number"] == "0" {
+			return flin.Permanent(errors.New("not an order"))
+		}
+		return flin.RetryAfter(0)
+	})
+	equal(t, receive(t, numbers)+receive(t, numbers)+receive(t, numbers), "011")
+	consumer.stop(t)
+	contain(t, log, `level=ERROR msg="flin: an entry has failed, and is skipped"`)
+	equal(t, strings.Contains(log.String(), "will be retried"), false)
+}
+
+func TestLatestIncludesAllEntriesOfATopicThatTheConsumerWaitedFor(t *testing.T) {
+	t.Parallel()
+	client, log := connect(t, flin.Options{})
+	topic := client.Topic(newName(t, "T.DELETE"))
+
+	_, entries := collect(t, topic, flin.ConsumeOptions{Start: flin.Latest})
+	log.await(t, "waiting for the topic")
+	succeed(t, topic.Create(t.Context(), 1, flin.Limits{}))
+	succeed(t, topic.Publish(t.Context(), "", numbered(0)))
+	equal(t, receive(t, entries).Fields["number"], "0")
+}
+
 // This test does not run in parallel, because its load could make the leases of other tests expire.
 func TestConsumerReadsMoreShardsThanThePoolHasConnections(t *testing.T) {
 	client, _ := connect(t, flin.Options{PoolSize: 1})

@@ -20,6 +20,16 @@ type Job struct {
 	Deliveries int64
 	// Receipt lets you call Q.ACK in your own transaction or script.
 	Receipt string
+
+	onAcknowledged func()
+}
+
+// MarkAcknowledged tells the worker that you have sent Q.ACK yourself, so that it leaves the message
+// alone.
+func (j Job) MarkAcknowledged() {
+	if j.onAcknowledged != nil {
+		j.onAcknowledged()
+	}
 }
 
 // WorkOptions configures [Queue.Work].
@@ -33,7 +43,8 @@ type WorkOptions struct {
 	// default, there is no limit.
 	Timeout time.Duration
 	// ShutdownTimeout is how long a stopping worker waits for its jobs. It then cancels them with
-	// [ErrShutdown] and returns them to the queue. By default, it waits until they finish.
+	// [ErrShutdown] and returns them to the queue without using an attempt. By default, it waits
+	// until they finish.
 	ShutdownTimeout time.Duration
 	// IgnoreSignals leaves SIGTERM and SIGINT to the application, so that only the context stops
 	// the worker. Set it if the worker is part of a larger service.

@@ -112,15 +112,68 @@ func TestPermanentErrorMakesADeadLetterImmediately(t *testing.T) {
 	equal(t, runs.Load(), 1)
 }
 
-func TestRejectedPostponementCountsAsAFailure(t *testing.T) {
+func TestPostponementBeyondTheTimeToLiveMakesADeadLetter(t *testing.T) {
 	t.Parallel()
-	queue, log := newQueue(t)
-	succeed(t, queue.Configure(t.Context(), flin.SettingsUpdate{MaxDeliveries: new(1)}))
+	queue, _ := newQueue(t)
 	push(t, queue, flin.Message{ID: "a", TTL: time.Hour})
 
-	work(t, queue, flin.WorkOptions{}, func(context.Context, flin.Job) error { return flin.RetryAfter(2 * time.Hour) })
-	contain(t, deadReason(t, queue, "a"), "retry after 2h")
-	contain(t, log, "POSTPONE")
+	var runs atomic.Int32
+	work(t, queue, flin.WorkOptions{}, func(context.Context, flin.Job) error {
+		runs.Add(1)
+		return flin.RetryAfter(2 * time.Hour)
+	})
+	contain(t, deadReason(t, queue, "a"), "retry after 2h0m0s, but the job would expire")
+	equal(t, runs.Load(), 1)
+}
+
+func TestPostponementKeepsItsDelayBeforeAnUpgradeIsFinalized(t *testing.T) {
+	t.Parallel()
+	proxy := newProxy(t)
+	client, _ := proxy.connect()
+	queue := client.Queue(newName(t, "Q.DELETE"))
+	push(t, queue, flin.Message{})
+	proxy.on("Q.NACK", func(args []string, forward func() string) string {
+		if args[2] == "POSTPONE" {
+			return "-ERR this needs version 0.5.0\r\n"
+		}
+		return forward()
+	})
+
+	work(t, queue, flin.WorkOptions{}, func(context.Context, flin.Job) error { return flin.RetryAfter(time.Hour) })
+	awaitLengths(t, queue, flin.Lengths{Delayed: 1})
+	contain(t, proxy.seen("Q.NACK")[1], "DELAY 3600000")
+}
+
+func TestShortPostponementIsRaisedToTheMinimum(t *testing.T) {
+	t.Parallel()
+	for _, delay := range []time.Duration{-time.Second, 0, 50 * time.Millisecond} {
+		contain(t, flin.RetryAfter(delay), "after 100ms")
+	}
+}
+
+// wrapperError has methods that panic on a nil receiver.
+type wrapperError struct {
+	cause error
+}
+
+func (e *wrapperError) Error() string { return e.cause.Error() }
+func (e *wrapperError) Unwrap() error { return e.cause }
+
+func TestTypedNilErrorFailsTheJob(t *testing.T) {
+	t.Parallel()
+	queue, _ := newQueue(t)
+	succeed(t, queue.Configure(t.Context(), flin.SettingsUpdate{MaxDeliveries: new(1)}))
+	push(t, queue, flin.Message{ID: "bare"}, flin.Message{ID: "wrapped", Payload: []byte("wrap")})
+
+	work(t, queue, flin.WorkOptions{}, func(_ context.Context, job flin.Job) error {
+		var err *wrapperError
+		if len(job.Payload) > 0 {
+			return fmt.Errorf("call: %w", err)
+		}
+		return err
+	})
+	contain(t, deadReason(t, queue, "bare"), "nil *flin_test.wrapperError")
+	contain(t, deadReason(t, queue, "wrapped"), "panic")
 }
 
 func TestPanicIsReportedWithItsLocation(t *testing.T) {
@@ -260,6 +313,25 @@ func TestAcknowledgementOfAnEndedLeaseIsLogged(t *testing.T) {
 	log.await(t, "no longer leased")
 }
 
+func TestJobThatItsHandlerHasAcknowledgedIsLeftAlone(t *testing.T) {
+	t.Parallel()
+	client, log := connect(t, flin.Options{})
+	name := newName(t, "Q.DELETE")
+	queue := client.Queue(name)
+	push(t, queue, flin.Message{})
+
+	worker := work(t, queue, flin.WorkOptions{}, func(ctx context.Context, job flin.Job) error {
+		if err := client.Redis.Do(ctx, "Q.ACK", name, job.Receipt).Err(); err != nil {
+			return err
+		}
+		job.MarkAcknowledged()
+		return nil
+	})
+	awaitLengths(t, queue, flin.Lengths{})
+	worker.stop(t)
+	equal(t, strings.Contains(log.String(), "no longer leased"), false)
+}
+
 func TestShutdownIsAnnouncedAndLetsTheJobFinish(t *testing.T) {
 	t.Parallel()
 	queue, _ := newQueue(t)
@@ -276,10 +348,10 @@ func TestShutdownIsAnnouncedAndLetsTheJobFinish(t *testing.T) {
 	awaitLengths(t, queue, flin.Lengths{})
 }
 
-func TestShutdownTimeoutReturnsAJobThatHangs(t *testing.T) {
+func TestShutdownTimeoutReturnsAJobThatHangsWithoutUsingAnAttempt(t *testing.T) {
 	t.Parallel()
 	queue, _ := newQueue(t)
-	succeed(t, queue.Configure(t.Context(), flin.SettingsUpdate{RetryDelay: new(time.Duration(0))}))
+	succeed(t, queue.Configure(t.Context(), flin.SettingsUpdate{MaxDeliveries: new(1)}))
 	push(t, queue, flin.Message{})
 
 	blocker := newBlocker(t)
