@@ -96,7 +96,7 @@ fn fields(fields: Vec<Field>) -> Vec<Bytes> {
 /// Converts a reply that holds either a single entry or a compressed batch.
 fn fetched(reply: Reply) -> Result<Fetched, Status> {
     if let Reply::Array(parts) = &reply
-        && let [Reply::Bytes(id), skip, Reply::Bytes(batch)] = &parts[..]
+        && let [Reply::Bytes(id), skip @ Reply::Int(_), Reply::Bytes(batch)] = &parts[..]
     {
         let skip = u32::try_from(number(skip)?).unwrap_or(u32::MAX);
         return Ok(Fetched { id: text(id), batch: batch.clone(), skip, ..Fetched::default() });
