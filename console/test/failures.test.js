@@ -32,8 +32,8 @@ test("a live tail goes on through another node, and the overview outlasts the qu
     }
     await publish(at);
   }
-  await until(async () => (await column(page, "Entries", 4)).length === 20, "the page has all entries");
-  assert.equal(new Set(await column(page, "Entries", 4)).size, 20);
+  await until(async () => (await column(page, "Entries", 5)).length === 20, "the page has all entries");
+  assert.equal(new Set(await column(page, "Entries", 5)).size, 20);
 
   await follow(page, "Overview");
   await sees(page, "Not responding: node-2");

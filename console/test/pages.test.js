@@ -327,17 +327,17 @@ test("an edit does not overwrite the element that has taken its place", async (t
 
 test("a topic is read in both directions over all shards, from a time, and live", async (t) => {
   const page = await open(t, "topic?name=orders");
-  const newestFirst = await allPages(page, "Entries", 4);
+  const newestFirst = await allPages(page, "Entries", 5);
   assert.deepEqual(
     newestFirst.map((it) => Number(/\d+/.exec(it))).sort(),
     times(120, (at) => 1_000 + at),
   );
   await follow(page, "Oldest first");
   await until(
-    async () => (await column(page, "Entries", 4))[0] === newestFirst.at(-1),
+    async () => (await column(page, "Entries", 5))[0] === newestFirst.at(-1),
     "the oldest is first",
   );
-  assert.deepEqual(await allPages(page, "Entries", 4), newestFirst.toReversed());
+  assert.deepEqual(await allPages(page, "Entries", 5), newestFirst.toReversed());
   await follow(page, "Live, newest first");
   await sees(page, /^1119$/);
   await screenshot(page, "topic");
