@@ -406,10 +406,8 @@ class Worker(Service):
                     await self._report_batch(outcome, [lease])
             elif rejected:
                 fallback = outcome.fallback(error)
-                result = "become dead letters" if "DEAD" in fallback.mode else "use an attempt"
-                log.warning(
-                    "%s rejected %s, so %d jobs %s: %s", name, outcome.mode[0], len(batch), result, error
-                )
+                result = "becomes a dead letter" if "DEAD" in fallback.mode else "uses an attempt"
+                log.warning("%s rejected %s, so the job %s: %s", name, outcome.mode[0], result, error)
                 await self._report_batch(fallback, batch)
             else:
                 log.warning(
