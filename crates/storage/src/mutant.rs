@@ -134,6 +134,12 @@ pub enum Bug {
     SplitPartsByPartition,
     /// A FIFO group continues with its second blocked message, if it has one, skipping the first.
     ActivateOutOfOrder,
+    /// A queue adds a job again although it knows the request's token.
+    IgnoreTokens,
+    /// A queue grants one lease more than its limit allows.
+    ExceedLeaseLimit,
+    /// Setting a queue's schedule again repeats the latest tick.
+    RepeatTick,
     /// A node confirms a repair based on the leaders' reports, no matter how stale they are.
     RepairOnOldReports,
     /// Every disk error is treated as corruption.

@@ -3,6 +3,7 @@
 use std::ops::RangeInclusive;
 
 use flin_storage::ids::FeatureLevel;
+use flin_storage::mutant::{Bug, is_active};
 use strum::{EnumCount, IntoStaticStr, VariantArray};
 
 use crate::codec::{Decoder, Malformed, put_varint, wire};
@@ -168,6 +169,7 @@ impl QueueSettings {
         match self.get(QueueSetting::MaxLeased) {
             _ if self.get(QueueSetting::Paused) > 0 => 0,
             0 => u64::MAX,
+            limit if is_active(Bug::ExceedLeaseLimit) => limit + 1,
             limit => limit,
         }
     }

@@ -21,6 +21,7 @@ use crate::queue::settings::QueueSetting;
 use crate::refusal::Refusal;
 use crate::reply::Reply;
 use flin_storage::engine::Result;
+use flin_storage::mutant::{Bug, is_active};
 
 /// The minimum time for which a token is remembered. It exceeds the time for which clients retry.
 const TOKEN_MS_MIN: u64 = 60_000;
@@ -72,6 +73,7 @@ impl Queue<'_> {
         let element = job.token.take().map(|value| token(&value));
         if let Some(element) = &element
             && let Some(first_result) = self.recall(element)?
+            && !is_active(Bug::IgnoreTokens)
         {
             return Ok(first_result);
         }

@@ -14,6 +14,7 @@ use crate::queue::layout::{SCHEDULE, Schedule, Timer, load_schedule, timer};
 use crate::queue::operation::Message;
 use crate::refusal::Refusal;
 use flin_storage::engine::Result;
+use flin_storage::mutant::{Bug, is_active};
 
 /// The header that holds the time of a message's tick, in milliseconds since the Unix epoch.
 const TICK_HEADER: Bytes = Bytes::from_static(b"scheduled-at");
@@ -33,7 +34,8 @@ impl Queue<'_> {
             // Setting the same expression again must not skip a tick that is overdue.
             let overdue =
                 schedule.next_tick.filter(|tick| *tick <= self.now && cron == schedule.cron);
-            schedule.next_tick = overdue.or(cron.next_after(self.now));
+            let after = if is_active(Bug::RepeatTick) { self.now - 1_000 } else { self.now };
+            schedule.next_tick = overdue.or(cron.next_after(after));
             if cron.text().is_empty() {
                 schedule.payload.clear();
             }
