@@ -18,10 +18,14 @@
 //! dead letter, no message is leased to two workers at the same time, and no message is redelivered
 //! after it was acknowledged.
 //!
+//! [`jobs::check`] checks what job queues add to that: tokens, unique ids, retried takes, time
+//! limits, pauses, lease limits and the expiry of dead letters.
+//!
 //! The checkers are pure functions that use no clock, randomness or I/O. All timestamps come from
 //! the recorder, which takes them from a single clock.
 
 pub mod history;
+pub mod jobs;
 pub mod linear;
 pub mod list_append;
 pub mod queue;

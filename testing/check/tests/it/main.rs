@@ -2,6 +2,7 @@
 
 mod exhaustive;
 mod injected;
+mod jobs;
 mod linear;
 mod list_append;
 mod queue;
