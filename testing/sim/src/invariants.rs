@@ -78,6 +78,12 @@ pub struct Counts {
     pub renames: u64,
     /// The number of messages delivered from queues.
     pub queue_messages: u64,
+    /// The number of jobs delivered from the job queue.
+    pub jobs: u64,
+    /// The number of jobs that were rejected because the feature level was too low.
+    pub rejected_jobs: u64,
+    /// The number of jobs that a schedule pushed.
+    pub ticks: u64,
     /// The number of stream entries delivered.
     pub stream_entries: u64,
     /// The number of topic entries delivered.
@@ -119,6 +125,9 @@ impl Counts {
             ("flushes", self.flushes),
             ("renames", self.renames),
             ("queue messages", self.queue_messages),
+            ("jobs", self.jobs),
+            ("jobs rejected before an upgrade", self.rejected_jobs),
+            ("schedule ticks", self.ticks),
             ("stream entries", self.stream_entries),
             ("topic entries", self.topic_entries),
             ("sorted set members", self.sorted_set_members),
@@ -134,7 +143,7 @@ impl Counts {
     /// received.
     pub fn deliveries(&self) -> u64 {
         let entries = self.stream_entries + self.topic_entries;
-        self.queue_messages + entries + self.sorted_set_members + self.blocking_pops
+        self.queue_messages + self.jobs + entries + self.sorted_set_members + self.blocking_pops
     }
 
     /// Adds the counters of another run.
@@ -160,6 +169,9 @@ impl Counts {
         self.flushes += other.flushes;
         self.renames += other.renames;
         self.queue_messages += other.queue_messages;
+        self.jobs += other.jobs;
+        self.rejected_jobs += other.rejected_jobs;
+        self.ticks += other.ticks;
         self.stream_entries += other.stream_entries;
         self.topic_entries += other.topic_entries;
         self.sorted_set_members += other.sorted_set_members;

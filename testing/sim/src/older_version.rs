@@ -25,19 +25,22 @@ pub(crate) fn required_feature_level(group: GroupId, entry: &Entry) -> FeatureLe
         EntryKind::Command if group == GroupId::META => {
             Change::decode(&entry.data).map_or(FeatureLevel::FIRST, |change| change.feature_level())
         }
-        EntryKind::Command if resets_time(entry) => FeatureLevel::FOURTH,
-        EntryKind::Command => Envelope::level_of(&entry.data),
+        EntryKind::Command => Envelope::level_of(&entry.data).max(level_of_writes(entry)),
         EntryKind::Configuration => FeatureLevel::FIRST,
     }
 }
 
-/// Returns whether an entry contains a time reset. This is the only level 4 write that a leader may
-/// log before it has learned that the cluster is at level 4.
-fn resets_time(entry: &Entry) -> bool {
-    let Ok(envelope) = Envelope::decode(entry.data.clone()) else { return false };
-    let mut writes =
-        envelope.sections.iter().flat_map(|section| section.writes().unwrap_or_default());
-    writes.any(|write| matches!(write, Write::Database(DatabaseWrite::ResetTime { .. })))
+/// Returns the feature level that a node needs in order to decode and apply an entry's writes.
+fn level_of_writes(entry: &Entry) -> FeatureLevel {
+    let Ok(envelope) = Envelope::decode(entry.data.clone()) else { return FeatureLevel::FIRST };
+    let writes = envelope.sections.iter().flat_map(|section| section.writes().unwrap_or_default());
+    let levels = writes.map(|write| match write {
+        // This is the only level 4 write that a leader may log before it has learned that the
+        // cluster is at level 4.
+        Write::Database(DatabaseWrite::ResetTime { .. }) => FeatureLevel::FOURTH,
+        _ => write.required_level(),
+    });
+    levels.max().unwrap_or(FeatureLevel::FIRST)
 }
 
 /// Rewrites the cluster state the way an older node stores it, dropping every field that the node

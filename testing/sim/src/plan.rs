@@ -59,6 +59,8 @@ pub struct Plan {
     pub flushes: bool,
     /// Whether values are renamed page by page. This is ignored if versions are mixed.
     pub renames: bool,
+    /// Whether clients use a job queue and a schedule. This is ignored if there are no workers.
+    pub jobs: bool,
     /// Whether the number of Raft groups keeps changing while faults are being injected.
     pub regroups: bool,
     /// The percentage of handover steps that are followed by an extra fault, if `regroups` is set.
@@ -128,6 +130,7 @@ impl Plan {
             stalls_coordinators: seed.is_multiple_of(8),
             flushes: seed % 5 == 1,
             renames: seed % 7 == 5,
+            jobs: Prng::new(seed ^ 0x10be).percent(50),
             regroups: !seed.is_multiple_of(3),
             handover_fault_percent: 8,
             snapshot_step_us: if seed % 4 == 2 { 2_000_000 } else { 2_000 },

@@ -28,6 +28,9 @@ fn plan(bug: Bug, seed: u64) -> Plan {
         }
         Bug::ReadExpiredFields => Plan { workers: 3, ..plan },
         Bug::ActivateOutOfOrder => Plan { workers: 3, mixes_versions: false, ..plan },
+        Bug::IgnoreTokens | Bug::ExceedLeaseLimit | Bug::RepeatTick => {
+            Plan { workers: 1, jobs: true, mixes_versions: false, ..plan }
+        }
         Bug::FlushWithoutFence => Plan { flushes: true, mixes_versions: false, ..plan },
         Bug::ConfuseHandovers
         | Bug::TakeOverUnconfirmed
@@ -126,6 +129,21 @@ fn coordinator_that_ignores_key_families_is_detected() {
 #[test]
 fn fifo_group_delivered_out_of_order_is_detected() {
     assert_detected_as(Bug::ActivateOutOfOrder, "group out of order");
+}
+
+#[test]
+fn retried_add_that_takes_effect_twice_is_detected() {
+    assert_detected_as(Bug::IgnoreTokens, "added twice");
+}
+
+#[test]
+fn lease_beyond_the_limit_is_detected() {
+    assert_detected_as(Bug::ExceedLeaseLimit, "lease limit exceeded");
+}
+
+#[test]
+fn tick_that_is_pushed_twice_is_detected() {
+    assert_detected_as(Bug::RepeatTick, "repeated tick");
 }
 
 #[test]

@@ -24,10 +24,15 @@ impl Run<'_> {
             self.sorted_set_history.anomalies(),
             self.pop_history.anomalies(),
         ];
-        // The queue and hash histories are only complete after the final drain.
+        // The queue, job and hash histories are only complete after the final drain.
         let is_drained = !self.simulator.invariants.is_violated() && self.has_queues();
-        let drained =
-            is_drained.then(|| [self.queue_history.anomalies(), self.field_history.anomalies()]);
+        let drained = is_drained.then(|| {
+            [
+                self.queue_history.anomalies(),
+                self.job_history.anomalies(),
+                self.field_history.anomalies(),
+            ]
+        });
         for anomaly in anomalies.into_iter().chain(drained.into_iter().flatten()).flatten() {
             self.report_violation(anomaly);
         }
@@ -59,6 +64,9 @@ impl Run<'_> {
     fn count_deliveries(&mut self) {
         let counts = &mut self.simulator.invariants.counts;
         counts.queue_messages = self.queue_history.deliveries();
+        counts.jobs = self.job_history.deliveries();
+        counts.rejected_jobs = self.job_history.rejections();
+        counts.ticks = self.job_history.ticks();
         counts.stream_entries = self.stream_history.deliveries() as u64;
         counts.topic_entries = self.topic_history.deliveries() as u64;
         counts.sorted_set_members = self.sorted_set_history.deliveries() as u64;

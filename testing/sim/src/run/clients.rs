@@ -7,6 +7,7 @@ use crate::workload::client::Client;
 use crate::workload::coordinators::Coordinators;
 use crate::workload::field_expiry::FieldClient;
 use crate::workload::flushes::FlushClient;
+use crate::workload::jobs::JobClient;
 use crate::workload::keys::KeyClient;
 use crate::workload::order::OrderClient;
 use crate::workload::queue::QueueWorker;
@@ -31,6 +32,11 @@ impl Run<'_> {
     pub(super) fn worker(&mut self) -> QueueWorker {
         let clock_error_us = self.keyspace.clock_error_max_us();
         QueueWorker { client: self.client(), history: self.queue_history.clone(), clock_error_us }
+    }
+
+    pub(super) fn job_client(&mut self) -> JobClient {
+        let clock_error_us = self.keyspace.clock_error_max_us();
+        JobClient { client: self.client(), history: self.job_history.clone(), clock_error_us }
     }
 
     pub(super) fn reader(&mut self, number: u32) -> StreamReader {

@@ -24,6 +24,7 @@ use crate::workload::commit_faults::CommitCoverage;
 use crate::workload::coordinators::CoordinatorActivity;
 use crate::workload::field_expiry::FieldHistory;
 use crate::workload::flushes::FlushHistory;
+use crate::workload::jobs::JobHistory;
 use crate::workload::keys::{FIRST_REPLICA_READER, KeyHistory, Keyspace};
 use crate::workload::order::OrderHistory;
 use crate::workload::queue::QueueHistory;
@@ -45,6 +46,8 @@ const CONVERGE_TIMEOUT_US: u64 = 180_000_000;
 const CONVERGENCE_CHECK_INTERVAL_US: u64 = 200_000;
 /// How long one step of the final checks may take.
 const FINAL_CHECK_TIMEOUT_US: u64 = 30_000_000;
+/// How long the job workload continues once an upgraded cluster has accepted its settings.
+const UPGRADED_JOBS_US: u64 = 5_000_000;
 /// A client's maximum pause between replica reads. The more these reads overlap, the longer the
 /// checker takes.
 const REPLICA_PAUSE_US: u64 = 1_000_000;
@@ -97,6 +100,7 @@ struct Run<'a> {
     keyspace: Keyspace,
     key_history: KeyHistory,
     queue_history: QueueHistory,
+    job_history: JobHistory,
     stream_history: StreamHistory,
     topic_history: TopicHistory,
     sorted_set_history: SortedSetHistory,
@@ -146,12 +150,14 @@ impl<'a> Run<'a> {
         };
         simulator.spawner().spawn(Owner::External, operator.run());
 
+        let job_history = JobHistory::new(keyspace.clock_error_max_us());
         Run {
             plan,
             simulator,
             keyspace,
             key_history: KeyHistory::default(),
             queue_history: QueueHistory::default(),
+            job_history,
             stream_history: StreamHistory::default(),
             topic_history: TopicHistory::default(),
             sorted_set_history: SortedSetHistory::default(),
@@ -192,6 +198,9 @@ impl<'a> Run<'a> {
 
         self.simulator.compare_replicas();
         self.simulator.heal();
+        if self.has_jobs() && !self.job_history.is_configured() {
+            self.run_jobs_through_upgrade();
+        }
         self.await_convergence();
 
         if let Some(disaster) = self.plan.disaster
@@ -232,6 +241,10 @@ impl<'a> Run<'a> {
     /// Returns whether the run has a sorted set, expiring fields and blocking pops.
     fn has_collection_workloads(&self) -> bool {
         self.has_queues() && !self.plan.mixes_versions
+    }
+
+    fn has_jobs(&self) -> bool {
+        self.has_queues() && self.plan.jobs
     }
 
     fn has_flushes(&self) -> bool {
@@ -283,6 +296,9 @@ impl<'a> Run<'a> {
             spawner.spawn(Owner::External, self.rename_client().run());
         }
         spawner.spawn(Owner::External, self.order_client().run());
+        if self.has_jobs() {
+            self.start_job_clients();
+        }
 
         self.simulator.schedule_faults(&self.plan.faults);
         self.simulator.control_plane.set_regroups(self.plan.regroups);
@@ -297,6 +313,34 @@ impl<'a> Run<'a> {
 
         // Let clients finish their last operation, because it may take effect and must be recorded.
         let activity = self.activity.clone();
+        activity.stop();
+        self.simulator.run_until(end_us + WORKLOAD_TIMEOUT_US, |_| activity.is_idle());
+    }
+
+    fn start_job_clients(&mut self) {
+        let spawner = self.simulator.spawner();
+        spawner.spawn(Owner::External, self.job_client().administer());
+        spawner.spawn(Owner::External, self.job_client().produce());
+        // Start two workers, so that they compete for the limited leases.
+        spawner.spawn(Owner::External, self.job_client().work());
+        spawner.spawn(Owner::External, self.job_client().work());
+    }
+
+    /// Runs the job workload again while a healed cluster raises its feature level, and for a while
+    /// afterwards. The queue then has jobs and leases from both levels.
+    fn run_jobs_through_upgrade(&mut self) {
+        let activity = Activity::default();
+        let stopped = std::mem::replace(&mut self.activity, activity.clone());
+        self.start_job_clients();
+        self.activity = stopped;
+
+        // If the level does not rise, the convergence check reports it.
+        let history = self.job_history.clone();
+        let end_us = self.simulator.time.now_us() + CONVERGE_TIMEOUT_US;
+        self.simulator.run_until(end_us, |_| history.is_configured());
+        let end_us = self.simulator.time.now_us() + UPGRADED_JOBS_US;
+        self.simulator.run_until(end_us, |_| false);
+
         activity.stop();
         self.simulator.run_until(end_us + WORKLOAD_TIMEOUT_US, |_| activity.is_idle());
     }
@@ -350,6 +394,10 @@ impl<'a> Run<'a> {
             self.run_to_end("drain the stream", |run| run.reader(0).drain());
             self.run_to_end("drain the queues", |run| run.worker().drain());
             self.run_to_end("drain the topic", |run| run.member(0).drain());
+        }
+        if self.has_jobs() {
+            self.run_to_end("drain the job queue", |run| run.job_client().drain());
+            self.run_to_end("see a schedule catch up", |run| run.job_client().read_ticks());
         }
         if self.has_collection_workloads() {
             self.run_to_end("read the sorted set", |run| run.sorted_set_client().drain());

@@ -8,6 +8,7 @@ mod connection;
 pub(crate) mod coordinators;
 pub mod field_expiry;
 pub(crate) mod flushes;
+pub mod jobs;
 pub mod keys;
 pub(crate) mod order;
 pub mod queue;

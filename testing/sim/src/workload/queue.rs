@@ -15,6 +15,9 @@ use super::client::{Client, RequestOutcome};
 use super::connection::Request;
 
 const QUEUES: [&str; 2] = ["jobs", "mails"];
+/// The queue that retries without a delay, so that its messages can use up their deliveries within
+/// a run. The other queue has the default delay of its feature level.
+const IMMEDIATE_QUEUE: &str = QUEUES[0];
 /// The FIFO groups that are assigned to messages in rotation.
 const GROUPS: [Option<&str>; 5] = [None, Some("a"), None, Some("a"), Some("b")];
 /// The number of deliveries after which an unacknowledged message becomes a dead letter.
@@ -75,9 +78,16 @@ impl QueueWorker {
                 (QueueSetting::MaxDeliveries, u64::from(DELIVERIES_MAX)),
                 (QueueSetting::DeduplicationMs, QUEUE_MS_MAX),
             ];
-            let write = QueueWrite::Configure { settings, schedule: None };
-            self.client.write_until_ok(&Bytes::from(queue), &queue_write(queue, write)).await;
+            self.configure(queue, settings).await;
         }
+
+        // A cluster below level 4 rejects this setting, but has no retry delay either.
+        self.configure(IMMEDIATE_QUEUE, vec![(QueueSetting::RetryDelayMs, 0)]).await;
+    }
+
+    async fn configure(&mut self, queue: &'static str, settings: Vec<(QueueSetting, u64)>) {
+        let write = QueueWrite::Configure { settings, schedule: None };
+        self.client.write_until_ok(&Bytes::from(queue), &queue_write(queue, write)).await;
     }
 
     /// Pushes and takes messages until the workload is stopped.
@@ -99,9 +109,16 @@ impl QueueWorker {
         for queue in QUEUES {
             let key = Bytes::from(queue);
             loop {
-                for message in self.lease(queue, 10, LEASES_MS[2]).await {
-                    self.acknowledge(queue, message).await;
+                // A FIFO group yields one message per lease, and may have built up a backlog while
+                // its first message was waiting for a retry.
+                let leased = self.lease(queue, 10, LEASES_MS[2]).await;
+                if !leased.is_empty() {
+                    for message in leased {
+                        self.acknowledge(queue, message).await;
+                    }
+                    continue;
                 }
+
                 let read = Read::Queue { key: key.clone(), read: QueueRead::Lengths };
                 let lengths = self.client.request(&key, Request::Read(read)).await;
                 if let RequestOutcome::Ok(Reply::Array(lengths)) = lengths

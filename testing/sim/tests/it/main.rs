@@ -178,6 +178,29 @@ fn collections_have_no_anomalies_under_faults() {
     assert!(checked.iter().all(|count| *count > 20 * SEEDS as u64), "{counts:?}");
 }
 
+/// Runs small plans with the job workload, and returns their total counts.
+fn run_jobs(seeds: usize, mixes_versions: bool) -> Counts {
+    let mut counts = Counts::default();
+    for plan in plans_with_workers().take(seeds) {
+        let outcome = run(&Plan { jobs: true, mixes_versions, ..plan }, false);
+        assert_eq!(outcome.violations, [""; 0], "seed {}", outcome.plan.seed);
+        counts.add(&outcome.counts);
+    }
+    counts
+}
+
+#[test]
+fn jobs_and_schedules_have_no_anomalies_under_faults() {
+    let counts = run_jobs(4, false);
+    assert!(counts.jobs > 60 && counts.ticks > 30, "{counts:?}");
+}
+
+#[test]
+fn jobs_are_rejected_until_an_upgrade_is_finalized() {
+    let counts = run_jobs(3, true);
+    assert!(counts.rejected_jobs > 20 && counts.ticks > 15, "{counts:?}");
+}
+
 #[test]
 fn blocking_pops_deliver_each_value_once_under_faults() {
     let mut counts = Counts::default();
