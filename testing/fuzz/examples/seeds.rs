@@ -35,6 +35,7 @@ fn main() -> std::io::Result<()> {
         ("change", changes()),
         ("cluster", random_bytes(12)),
         ("command", commands()),
+        ("cron", CRONS.iter().map(|cron| cron.to_vec()).collect()),
         ("flincluster", FLINCLUSTERS.iter().map(|cluster| cluster.to_vec()).collect()),
         ("history", vec![HISTORY.to_vec()]),
         ("key", keys()),
@@ -64,6 +65,14 @@ const BOOTSTRAP: &[u8] = br#"{"clusterId":"00000000-0000-0000-0000-000000c0ffee"
 {"name":"n1","nodeId":1,"peerAddress":"n1:6383","clientAddress":"n1:6384","zone":"a"},
 {"name":"n2","nodeId":2,"peerAddress":"n2:6383","clientAddress":"n2:6384","zone":""},
 {"name":"n3","nodeId":3,"peerAddress":"n3:6383","clientAddress":"n3:6384"}]}"#;
+
+const CRONS: [&[u8]; 5] = [
+    b"* * * * *",
+    b"*/15 0,30 9-17 * jan-mar mon-fri",
+    b"0 0 29 2 */7",
+    b"5/20 4 1,15 ? sat-sun",
+    b"@weekly",
+];
 
 const FLINCLUSTERS: [&[u8]; 6] = [
     b"\0{\"storage\":{\"size\":\"2Gi\"}}",

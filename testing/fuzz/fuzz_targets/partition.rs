@@ -18,6 +18,7 @@ use flin_data::operation::{
 use flin_data::read::{ReadOutcome, read_partition};
 use flin_fakes::MemoryEngine;
 use flin_fuzz::input::Input;
+use flin_fuzz::queue::{self, Leases};
 use flin_storage::engine::{Engine, Reader, WriteBatch};
 use flin_storage::ids::{FeatureLevel, PartitionId, Term, Timestamp};
 use libfuzzer_sys::fuzz_target;
@@ -32,38 +33,37 @@ const VALUES: [&[u8]; 8] =
 
 fuzz_target!(|data: &[u8]| {
     let mut input = Input::new(data);
-    let commands = commands(&mut input);
+    let mut commands = commands(&mut input);
+    resolve_receipts(&mut commands);
+    let later = Timestamp(input.word() % 512);
 
-    // Apply the commands one at a time, and then all together, and compare the results.
-    let alone = Partition::default();
-    let (alone, replies) =
-        commands.iter().fold((alone, Vec::new()), |(mut partition, mut all), command| {
-            all.extend(partition.apply_all(std::slice::from_ref(command)));
-            (partition, all)
-        });
-    let mut together = Partition::default();
-    assert_eq!(together.apply_all(&commands), replies);
-    assert_eq!(together.state, alone.state);
-    assert_eq!(together.pairs(), alone.pairs());
+    for level in [FeatureLevel::FIRST, FeatureLevel::NEWEST] {
+        // Apply the commands one at a time, and then all together, and compare the results.
+        let mut alone = Partition::new(level);
+        let replies: Vec<_> = commands.chunks(1).flat_map(|one| alone.apply_all(one)).collect();
+        let mut together = Partition::new(level);
+        assert_eq!(together.apply_all(&commands), replies);
+        assert_eq!(together.state, alone.state);
+        assert_eq!(together.pairs(), alone.pairs());
 
-    let records = alone.check();
-    read(together, records, Timestamp(input.word() % 512));
+        let records = alone.check();
+        read(together, records, later);
+    }
 });
 
 #[derive(Debug)]
 struct Partition {
     engine: MemoryEngine,
     state: PartitionState,
-}
-
-impl Default for Partition {
-    fn default() -> Self {
-        let state = PartitionState::initial();
-        Partition { engine: MemoryEngine::new(), state }
-    }
+    /// The feature level of the log entries.
+    level: FeatureLevel,
 }
 
 impl Partition {
+    fn new(level: FeatureLevel) -> Self {
+        Partition { engine: MemoryEngine::new(), state: PartitionState::initial(), level }
+    }
+
     /// Applies commands in as few batches as possible, as a node does.
     fn apply_all(&mut self, commands: &[Command]) -> Vec<Vec<Reply>> {
         let mut replies = Vec::new();
@@ -78,9 +78,8 @@ impl Partition {
                 next = next.next();
                 let content = Content::Command(command);
                 let entry = Committed { index: next, term: Term(6), content };
-                replies.push(
-                    run.entry(PARTITION, FeatureLevel::FIRST, entry).expect("memory does not fail"),
-                );
+                replies
+                    .push(run.entry(PARTITION, self.level, entry).expect("memory does not fail"));
             }
             run.finish(&mut batch, |_, after| self.state = after).expect("the store does not fail");
             self.engine.write(batch).expect("memory does not fail");
@@ -104,13 +103,17 @@ impl Partition {
         let mut records = BTreeMap::new();
         let mut hashes = BTreeMap::new();
         let mut moments = Vec::new();
+        let mut timers = BTreeMap::new();
         let mut extents: BTreeMap<Bytes, (u64, u64)> = BTreeMap::new();
         for (engine_key, value) in self.pairs() {
             let (group, key) = EngineKey::parse(&engine_key).expect("only keys of the layout");
             assert_eq!(group, PARTITION);
             match key {
-                EngineKey::Timer(..) => panic!("no field has an expiry"),
-                EngineKey::Removal(_) | EngineKey::Standby(_) => panic!("no entry is of level 3"),
+                EngineKey::Timer(moment, user) => {
+                    assert_eq!(timers.insert(Bytes::copy_from_slice(user), moment), None);
+                }
+                EngineKey::Removal(_) => assert!(self.level >= FeatureLevel::THIRD),
+                EngineKey::Standby(_) => panic!("the partition is not a standby"),
                 EngineKey::Intent(_) => panic!("no transaction has prepared"),
                 EngineKey::Data(user) => {
                     let record = Record::parse(&value).expect("only records of the layout");
@@ -123,8 +126,8 @@ impl Partition {
                 }
                 EngineKey::Hash(hash, user) => {
                     assert_eq!(hash, hash_of(user));
-                    let without_value = Record::parse(&value).expect("only outlines of the layout");
-                    hashes.insert(Bytes::copy_from_slice(user), without_value);
+                    let outline = Record::parse(&value).expect("only outlines of the layout");
+                    hashes.insert(Bytes::copy_from_slice(user), outline.without_value());
                 }
                 EngineKey::Meta => {
                     assert_eq!(PartitionState::decode(value).as_ref(), Ok(&self.state))
@@ -140,19 +143,23 @@ impl Partition {
             }
         }
 
-        // The hash and expiry indexes must match the records exactly.
+        // The hash, expiry and timer indexes must match the records exactly.
         moments.sort_unstable();
         let outlines = records.iter().map(|(key, record)| (key.clone(), record.without_value()));
         assert!(outlines.eq(hashes));
         let expiring =
             records.iter().filter_map(|(key, record)| Some((key.clone(), record.expires?)));
         assert!(expiring.eq(moments));
+        let first_timers =
+            records.iter().filter_map(|(key, record)| Some((key.clone(), record.first_timer()?)));
+        assert!(first_timers.eq(timers));
         assert_eq!(self.state.keys, records.len() as u64);
 
         // Each collection's extent must match its stored elements.
-        for (key, record) in records.iter().filter(|(_, record)| record.kind.is_collection()) {
+        for (key, record) in records.iter().filter(|(_, record)| record.header().has_elements()) {
             let (extent, _) = Extent::decode(record.value.clone()).expect("only extents");
-            let actual = extents.remove(key).unwrap_or_default();
+            let namespace = record.namespace.as_ref().unwrap_or(key);
+            let actual = extents.remove(namespace).unwrap_or_default();
             assert_eq!(actual, (extent.count, extent.bytes), "{key:?}");
         }
         assert!(extents.is_empty(), "elements without a record");
@@ -162,8 +169,16 @@ impl Partition {
 
 /// Executes every kind of read at the partition's time plus `later`, and compares the results with
 /// `records`.
-fn read(mut partition: Partition, records: BTreeMap<Bytes, Record>, later: Timestamp) {
+fn read(mut partition: Partition, mut records: BTreeMap<Bytes, Record>, later: Timestamp) {
     let now = partition.state.last_time.plus_ms(later.0);
+
+    // A read that expires keys also fires timers, which may remove a queue halfway through the
+    // comparison.
+    if records.values().filter_map(Record::first_timer).any(|timer| timer <= now) {
+        partition.expire(now);
+        records = partition.check();
+    }
+
     let live: BTreeMap<Bytes, Record> =
         records.into_iter().filter(|(_, record)| !record.is_due(now)).collect();
     let execute_read = &mut |read: Read| partition.execute_read(now, &read);
@@ -206,12 +221,16 @@ impl Partition {
             return reply;
         }
 
-        let writes = vec![Write::ExpireDue { limit: 1_000 }];
-        self.apply_all(&[Command { stamp: now, writes }]);
+        self.expire(now);
         match answer(self) {
             ReadOutcome::Reply(reply) => reply,
             ReadOutcome::ExpireFirst => panic!("{read:?} is not answered after the expiry"),
         }
+    }
+
+    fn expire(&mut self, now: Timestamp) {
+        let writes = vec![Write::ExpireDue { limit: 1_000 }];
+        self.apply_all(&[Command { stamp: now, writes }]);
     }
 }
 
@@ -264,6 +283,18 @@ fn commands(input: &mut Input<'_>) -> Vec<Command> {
     commands
 }
 
+/// Gives the commands real receipts, which it learns by applying them.
+fn resolve_receipts(commands: &mut [Command]) {
+    let mut partition = Partition::new(FeatureLevel::NEWEST);
+    let mut leases = Leases::default();
+
+    for command in commands {
+        command.writes.iter_mut().for_each(|write| leases.resolve(write));
+        let replies = partition.apply_all(std::slice::from_ref(command)).concat();
+        command.writes.iter().zip(replies).for_each(|(write, reply)| leases.observe(write, reply));
+    }
+}
+
 fn write(input: &mut Input<'_>) -> Write {
     match input.below(16) {
         0 => Write::Atomic((0..input.below(5)).map(|_| single_write(input)).collect()),
@@ -305,8 +336,7 @@ fn collection(input: &mut Input<'_>) -> Write {
                 to_shard: false,
             })
         }
-        10 => queue(QueueWrite::Lease { count: 2, visible_ms: Some(input.below(20) as u64), taker: None }),
-        _ => queue(QueueWrite::Redrive { count: 2, after: 0, reason: Bytes::new() }),
+        _ => queue(queue::write(input)),
     }
 }
 

@@ -1,5 +1,5 @@
-//! Helpers shared by the fuzz targets: decoding choices from the input, limiting allocations, and
-//! models of the log and of Raft messages.
+//! Helpers shared by the fuzz targets: decoding choices from the input, limiting allocations,
+//! generating queue writes, and models of the log and of Raft messages.
 //!
 //! The targets check more than the absence of panics. Decoded values must survive another round
 //! trip, results must not depend on how the input is split into chunks, a length field sent by a
@@ -9,5 +9,6 @@ pub mod file;
 pub mod input;
 pub mod log;
 pub mod memory;
+pub mod queue;
 pub mod raft;
 pub mod stream;
