@@ -13,7 +13,7 @@ export type Page<Row> = Gaps & { rows: Row[]; next: string | null };
 export type Listing<Row> = Gaps & { rows: Row[]; total: number };
 
 export type Session = { user: string; isAnonymous: boolean; node: string; version: string };
-export type QueueBacklog = Target & Record<MessageState, number> & { bullmq: boolean };
+export type QueueBacklog = Target & Record<MessageState, number> & { bullmq: boolean; isPaused: boolean };
 export type MessageState = "ready" | "leased" | "delayed" | "dead";
 export type ConsumerGroup = { name: string; members: number; lag: number; lagMs: number };
 export type GroupBacklog = ConsumerGroup & { database: number; topic: string };

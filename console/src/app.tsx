@@ -8,6 +8,7 @@ import { Button, Heading, type Tab, Tabs } from "./components/layout";
 import { Loaded } from "./components/notices";
 import { Name } from "./components/text";
 import { ClientsPage } from "./pages/clients";
+import { JobPage } from "./pages/job";
 import { KeyPage } from "./pages/key";
 import { KeysPage } from "./pages/keys";
 import { LoginPage } from "./pages/login";
@@ -28,7 +29,7 @@ const SECTIONS: [string, Record<string, ComponentType<{ route: Route }>>][] = [
   ["Overview", { "": OverviewPage }],
   ["Nodes", { nodes: NodesPage }],
   ["Keys", { keys: KeysPage, key: KeyPage }],
-  ["Queues", { queues: QueuesPage, queue: QueuePage, message: MessagePage }],
+  ["Queues", { queues: QueuesPage, queue: QueuePage, message: MessagePage, job: JobPage }],
   ["Topics", { topics: TopicsPage, topic: TopicPage }],
   ["Slow log", { slowlog: SlowLogPage }],
   ["Clients", { clients: ClientsPage }],

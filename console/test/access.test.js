@@ -86,7 +86,7 @@ test("a reader sees its own keys and changes nothing", async (t) => {
   assert.deepEqual(await column(page, "Queues", 1), ["shop:jobs"]);
   await follow(page, "1 dead");
   await sees(page, "a secret payload");
-  assert.equal(await page.getByRole("button", { name: /again|Purge/ }).count(), 0);
+  assert.equal(await page.getByRole("button", { name: /again|Purge|Pause queue/ }).count(), 0);
   await follow(page, "Users");
   await sees(page, "has no permissions");
   await press(page, "Log out");
@@ -100,12 +100,30 @@ test("every call needs the rights of its command", async () => {
     shard: 0,
     id: String(id),
     confirmation: "shop:jobs",
+    jobId: "any",
+    paused: true,
     state: "dead",
     rate: 1,
     limit: 1,
   };
-  const writes = ["message/redrive", "message/remove", "queue/purge", "redrive/start", "redrive/cancel"];
-  const payloads = ["message", "message/download", "queue/messages", "queue/reasons", "redrive"];
+  const writes = [
+    "message/redrive",
+    "message/remove",
+    "queue/purge",
+    "queue/pause",
+    "job/cancel",
+    "redrive/start",
+    "redrive/cancel",
+  ];
+  const payloads = [
+    "message",
+    "message/download",
+    "job",
+    "job/download",
+    "queue/messages",
+    "queue/reasons",
+    "redrive",
+  ];
   for (const name of [...writes, ...payloads, "topic", "topic/entries", "slowlog", "clients", "users"]) {
     assert.match(await post(name, message, as("counter")), /^403/, name);
   }
@@ -122,6 +140,17 @@ test("every call needs the rights of its command", async () => {
   }
   assert.deepEqual(await lengths(redis, "shop:jobs"), [0, 0, 0, 1]);
   assert.doesNotMatch(await post("users", {}, as("admin")), /[0-9a-f]{64}|password"/);
+});
+
+test("a user who may only count messages does not see the payload of a schedule", async () => {
+  const queue = { name: "shop:jobs" };
+  await redis.call("Q.CONFIG", queue.name, "schedule", "0 3 1 1 *", "schedule-payload", "a secret");
+  assert.match(await post("queue", queue, as("reader")), /^200 .*a secret/);
+
+  const response = await post("queue", queue, as("counter"));
+  assert.match(response, /^200 .*0 3 1 1/);
+  assert.doesNotMatch(response, /a secret/);
+  await redis.call("Q.CONFIG", queue.name, "schedule", "");
 });
 
 test("other databases need the right to select them", async () => {

@@ -63,14 +63,21 @@ export function MessagePage({ route }: { route: Route }) {
         </Notice>
       ) : (
         <Loaded from={message}>
-          {(data) => <Content message={data} load={() => download("message/download", request)} />}
+          {(data) => <MessageContent message={data} load={() => download("message/download", request)} />}
         </Loaded>
       )}
     </>
   );
 }
 
-function Content({ message, load }: { message: Message; load: () => Promise<Blob> }) {
+/** A message's state, payload and headers. `load` fetches the whole payload. */
+export function MessageContent({
+  message,
+  load,
+}: {
+  message: Omit<Message, "shard">;
+  load: () => Promise<Blob>;
+}) {
   const state = <Badge kind={message.state === "dead" ? "bad" : undefined}>{message.state}</Badge>;
   const time = (ms: number | null) => (ms === null ? NONE : duration(ms));
   return (

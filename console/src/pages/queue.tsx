@@ -1,15 +1,16 @@
 // The page for one queue: its messages by state, their failure reasons, and its settings.
 
 import { useRef, useState } from "preact/hooks";
-import { call, type Gaps, type MessageState, type Page } from "../api";
-import { DestroyButton, Field, type Values } from "../components/forms";
-import { Facts, Heading, type Tab, Tabs } from "../components/layout";
+import { call, type Excerpt, type Gaps, type MessageState, type Page } from "../api";
+import { DestroyButton, Field, useAction, type Values } from "../components/forms";
+import { Button, Facts, Heading, type Tab, Tabs } from "../components/layout";
 import { Loaded, Notice } from "../components/notices";
 import { PagedTable } from "../components/table";
-import { Name } from "../components/text";
+import { Name, Value } from "../components/text";
 import { bytes, count, counted, duration } from "../format";
 import { usePolled } from "../polling";
 import { href, hrefOf, type Route } from "../route";
+import { JobSearch } from "./job";
 import type { Message } from "./message";
 import { DeadMessages } from "./redrive";
 
@@ -24,6 +25,12 @@ export type Queue = Gaps & {
   exists: boolean;
   counts: Counts;
   settings: [string, number][];
+  isPaused: boolean;
+  /** The payload is `null` if the user may not read payloads. */
+  schedule: { cron: string; payload: Excerpt | null } | null;
+  mayConfigure: boolean;
+  mayFind: boolean;
+  mayCancel: boolean;
   mayRedrive: boolean;
   mayPurge: boolean;
 };
@@ -37,6 +44,9 @@ export function QueuePage({ route }: { route: Route }) {
     setPurged((await call<{ removed: number }>("queue/purge", { ...target, confirmation })).removed);
     queue.reload();
   };
+  const setPaused = useAction((paused: boolean) =>
+    call("queue/pause", { ...target, paused }).then(queue.reload),
+  );
   const label = (counts: Counts, own: MessageState) => (
     <>
       {own} <strong>{count(counts[own])}</strong>
@@ -47,6 +57,12 @@ export function QueuePage({ route }: { route: Route }) {
   return (
     <>
       <Heading title={target.name} detail={`Queue in database ${target.database}`}>
+        {queue.data?.mayConfigure && queue.data.exists && (
+          <Button
+            label={queue.data.isPaused ? "Resume queue" : "Pause queue"}
+            onClick={() => setPaused.run(!queue.data?.isPaused)}
+          />
+        )}
         {queue.data?.mayPurge && queue.data.exists && (
           <DestroyButton label="Purge" title="Remove all messages?" noun="queue" onSubmit={purge}>
             <p>
@@ -57,22 +73,51 @@ export function QueuePage({ route }: { route: Route }) {
           </DestroyButton>
         )}
       </Heading>
+      {setPaused.notice}
       {purged !== undefined && <Notice kind="good">Removed {counted(purged, "message")}.</Notice>}
       <Loaded from={queue}>
-        {({ exists, counts, settings, mayRedrive }) => (
+        {({ exists, counts, settings, isPaused, schedule, mayFind, mayCancel, mayRedrive }) => (
           <>
             {!exists && (
               <Notice kind="warning">This queue has no messages and no settings. Check its name.</Notice>
             )}
-            <Workers counts={counts} />
+            {isPaused ? (
+              <Notice kind="warning">
+                This queue is paused. Producers can push, but workers receive no messages.
+              </Notice>
+            ) : (
+              <Workers counts={counts} />
+            )}
             <Tabs label="States" tabs={tabs(counts)} />
             {state === "dead" && <DeadMessages route={route} dead={counts.dead} mayRedrive={mayRedrive} />}
             <Messages route={route} state={state} version={String(counts[state])} />
+            {(mayFind || mayCancel) && <JobSearch target={target} />}
+            {schedule && <Schedule {...schedule} />}
             <h2>Settings</h2>
             <Facts facts={settings.map(([name, value]) => [name, count(value)])} />
           </>
         )}
       </Loaded>
+    </>
+  );
+}
+
+function Schedule({ cron, payload }: NonNullable<Queue["schedule"]>) {
+  const hidden = <span class="muted">You do not have permission to see it.</span>;
+  return (
+    <>
+      <h2>Schedule</h2>
+      <Facts
+        facts={[
+          [
+            "Cron expression (UTC)",
+            <span key="cron" class="value">
+              <Name text={cron} />
+            </span>,
+          ],
+          ["Payload", payload ? <Value value={payload} /> : hidden],
+        ]}
+      />
     </>
   );
 }

@@ -39,6 +39,8 @@ export function QueueTable({ rows, empty }: { rows: QueueBacklog[]; empty: strin
       <TargetLink target={row} href={queueHref(row)} />
       {row.bullmq && " "}
       {row.bullmq && <Badge>BullMQ</Badge>}
+      {row.isPaused && " "}
+      {row.isPaused && <Badge kind="warning">paused</Badge>}
     </>
   );
   const dead = (row: QueueBacklog) =>

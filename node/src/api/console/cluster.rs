@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use super::call::Call;
 use super::error::{ApiError, ApiResult};
 use super::history::Window;
+use super::queues::mark_paused;
 use crate::api::grpc::admin::Administration as _;
 
 /// The command that a user must be allowed to run for these calls. `flin cluster status` requires
@@ -57,7 +58,12 @@ pub(super) async fn partitions(call: &Call) -> ApiResult {
 
 pub(super) async fn backlog(call: &Call) -> ApiResult {
     call.check(OBSERVER_COMMAND)?;
-    Ok(json!(call.console.catalog.snapshot().await.backlog(&call.login, BACKLOG_ROWS)))
+    let mut backlog = call.console.catalog.snapshot().await.backlog(&call.login, BACKLOG_ROWS);
+    let queues = mark_paused(&call.console.reader, &backlog.queues, &mut backlog.gaps).await;
+
+    let mut reply = json!(backlog);
+    reply["queues"] = queues.into();
+    Ok(reply)
 }
 
 pub(super) fn history(call: &Call, request: HistoryRequest) -> ApiResult {

@@ -14,6 +14,7 @@ mod diagnostics;
 mod error;
 mod groups;
 mod history;
+mod jobs;
 mod keys;
 mod merge;
 mod origin;
@@ -189,6 +190,10 @@ async fn dispatch(call: &Call, name: &str, body: &[u8]) -> ApiResult<Response> {
         "queue/messages" => queues::messages(call, parse(body)?).await?,
         "queue/reasons" => queues::reasons(call, parse(body)?).await?,
         "queue/purge" => queues::purge(call, parse(body)?).await?,
+        "queue/pause" => queues::pause(call, parse(body)?).await?,
+        "job" => jobs::find(call, parse(body)?).await?,
+        "job/download" => return download(jobs::download(call, parse(body)?).await?),
+        "job/cancel" => jobs::cancel(call, parse(body)?).await?,
         "message" => queues::message(call, parse(body)?).await?,
         "message/download" => return download(queues::download(call, parse(body)?).await?),
         "message/redrive" => queues::redrive_one(call, parse(body)?).await?,

@@ -4,13 +4,15 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use flin_data::database::Database;
 use flin_data::operation::{
     Inspection, Kind, MessageDescription, MessagePage, MessagePosition, MessageState,
-    QUEUE_SHARDS_MAX, QueueLengths, QueueRead, QueueSettings, QueueWrite, Read, Reply, Write,
-    queue_shard_key,
+    QUEUE_SHARDS_MAX, QueueConfiguration, QueueLengths, QueueRead, QueueSetting, QueueSettings,
+    QueueWrite, Read, Refusal, Reply, Write, queue_shard_key,
 };
 use flin_dispatch::keyspace::OperationError;
 use flin_dispatch::keyspace::reply::{array, parse};
+use flin_proto::admin::QueueBacklog;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -67,17 +69,62 @@ pub(super) struct PurgeRequest {
     confirmation: Text,
 }
 
+#[derive(Deserialize)]
+pub(super) struct PauseRequest {
+    #[serde(flatten)]
+    queue: Target,
+    paused: bool,
+}
+
 pub(super) async fn list(call: &Call, listing: Listing) -> Value {
     let snapshot = call.console.catalog.snapshot().await;
     let (rows, total) = listing.page(snapshot.queues(&call.login));
     let rows: Vec<_> = rows.into_iter().map(|row| row.queue_backlog()).collect();
-    json!({ "rows": rows, "total": total, "gaps": snapshot.gaps })
+    let mut gaps = snapshot.gaps.clone();
+    let rows = mark_paused(&call.console.reader, &rows, &mut gaps).await;
+    json!({ "rows": rows, "total": total, "gaps": gaps })
+}
+
+/// Converts a page of the catalog's queues to JSON, and adds whether each queue is paused. The
+/// catalog does not know this, and may take hours to notice a change.
+pub(super) async fn mark_paused(
+    reader: &Reader,
+    queues: &[QueueBacklog],
+    gaps: &mut Vec<String>,
+) -> Vec<Value> {
+    let reads = queues.iter().map(|queue| is_paused(reader, queue));
+    let mut unread = Gaps::default();
+    let mut rows = Vec::new();
+    for (queue, is_paused) in queues.iter().zip(run_buffered(reads.collect()).await) {
+        let mut row = json!(queue);
+        row["isPaused"] = unread.note(is_paused).unwrap_or_default().into();
+        rows.push(row);
+    }
+
+    // An outage that the catalog has already reported needs no second notice.
+    if gaps.is_empty() {
+        *gaps = unread.sentences();
+    }
+    rows
+}
+
+async fn is_paused(reader: &Reader, queue: &QueueBacklog) -> ReadResult<bool> {
+    let Some(database) = Database::new(queue.database.into()).filter(|_| !queue.bullmq) else {
+        return Ok(false);
+    };
+    let key = database.key(&Text::from(queue.name.clone()).0);
+    match settings(reader, &key).await {
+        // The key has been reused for another type since the last scan.
+        Err(OperationError::Refused(Refusal::WrongType)) => Ok(false),
+        settings => Ok(settings?.get(QueueSetting::Paused) > 0),
+    }
 }
 
 pub(super) async fn describe(call: &Call, queue: Target) -> ApiResult {
     let reader = &call.console.reader;
     let key = call.key_for("q.len", &queue)?;
-    let settings = settings(reader, &key).await?;
+    let QueueConfiguration { settings, schedule, schedule_payload } =
+        reader.limited(&key, reader.keyspace()?.queues().configuration(&key)).await?;
     let lengths = (0..settings.shards()).map(|shard| read(reader, &key, shard, QueueRead::Lengths));
     let mut sum = QueueLengths::default();
     let mut gaps = Gaps::default();
@@ -89,10 +136,20 @@ pub(super) async fn describe(call: &Call, queue: Target) -> ApiResult {
         || reader.read(Read::Type { key: key.clone() }).await? == Reply::Type(Some(Kind::Queue));
     let QueueLengths { ready, leased, delayed, dead } = sum;
     let may = |command: &str| call.allows(&[command.as_bytes(), &queue.name.0]);
+
+    // A user who may only count messages must not see their payloads.
+    let payload = (may("q.peek") || may("q.config")).then(|| excerpt(&schedule_payload));
+    let schedule =
+        (!schedule.is_empty()).then(|| json!({ "cron": text(&schedule), "payload": payload }));
     Ok(json!({
         "exists": exists,
         "counts": { "ready": ready, "leased": leased, "delayed": delayed, "dead": dead },
         "settings": settings.all().map(|(setting, value)| (setting.as_str(), value)),
+        "isPaused": settings.get(QueueSetting::Paused) > 0,
+        "schedule": schedule,
+        "mayConfigure": may("q.config"),
+        "mayFind": may("q.find"),
+        "mayCancel": may("q.cancel"),
         "mayRedrive": may("q.redrive"),
         "mayPurge": may("q.purge"),
         "gaps": gaps.sentences(),
@@ -126,7 +183,9 @@ pub(super) async fn messages(call: &Call, request: MessagesRequest) -> ApiResult
             Err(error) if shards == 1 => return Err(error.into()),
             page => gaps.note(page.and_then(parse)).unwrap_or_default(),
         };
-        rows.extend(page.messages.iter().map(|message| to_json(message, shard, reader.now_ms())));
+        rows.extend(
+            page.messages.iter().map(|message| to_json(message, Some(shard), reader.now_ms())),
+        );
         (shard, from) =
             page.next.map_or((shard + 1, MessagePosition::default()), |next| (shard, next));
     }
@@ -167,7 +226,7 @@ pub(super) async fn reasons(call: &Call, request: ReasonsRequest) -> ApiResult {
 }
 
 pub(super) async fn message(call: &Call, request: MessageRequest) -> ApiResult {
-    Ok(to_json(&request.load(call).await?, request.shard, call.console.reader.now_ms()))
+    Ok(to_json(&request.load(call).await?, Some(request.shard), call.console.reader.now_ms()))
 }
 
 pub(super) async fn download(call: &Call, request: MessageRequest) -> ApiResult<Bytes> {
@@ -193,6 +252,16 @@ pub(super) async fn purge(call: &Call, request: PurgeRequest) -> ApiResult {
     let keyspace = call.console.reader.keyspace()?;
     let removed = keyspace.queues().write(&key, QueueWrite::Purge).await?;
     Ok(json!({ "removed": parse::<u64>(removed)? }))
+}
+
+pub(super) async fn pause(call: &Call, request: PauseRequest) -> ApiResult {
+    let key = call.key_for("q.config", &request.queue)?;
+    call.audit("q.config", &request.queue.name.0);
+
+    let settings = vec![(QueueSetting::Paused, request.paused.into())];
+    let keyspace = call.console.reader.keyspace()?;
+    keyspace.queues().write(&key, QueueWrite::Configure { settings, schedule: None }).await?;
+    Ok(json!({}))
 }
 
 impl MessageRequest {
@@ -235,7 +304,7 @@ impl MessageRequest {
 
 /// Converts a message to JSON. Times are relative to `now_ms`, because the browser's clock may be
 /// wrong.
-fn to_json(message: &MessageDescription, shard: u32, now_ms: u64) -> Value {
+pub(super) fn to_json(message: &MessageDescription, shard: Option<u32>, now_ms: u64) -> Value {
     let left = |at_ms: u64| at_ms.saturating_sub(now_ms);
     let waits = matches!(message.state, MessageState::Delayed | MessageState::Leased);
     json!({
