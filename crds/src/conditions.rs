@@ -242,7 +242,8 @@ pub mod reason {
     pub const NEW_CA_PUBLISHED: &str = "NewCAPublished";
     /// The Secret named in `spec.tls.secretName` is missing, or the nodes could not use it.
     pub const CERTIFICATE_UNUSABLE: &str = "CertificateUnusable";
-    /// TLS cannot be required while the cluster can still be downgraded to a version without TLS.
+    /// Required TLS or a queue's setting has to wait until the cluster can no longer be downgraded
+    /// to a version that lacks it.
     pub const UPGRADE_NOT_FINAL: &str = "UpgradeNotFinal";
     /// A password rotation is waiting for the previous rotation to finish.
     pub const ROTATION_WAITING: &str = "RotationWaiting";

@@ -38,7 +38,10 @@ pub use external_access::ExternalAccess;
 pub use manifest::{chart_template, definitions, manifest};
 pub use node_settings::{NodeSettings, SettingValue};
 pub use quantity::Quantity;
-pub use queue::{FlinQueue, FlinQueueSpec, FlinQueueStatus, MessagesStatus};
+pub use queue::{
+    DEFAULT_RETRY_DELAY_SECONDS, FlinQueue, FlinQueueSpec, FlinQueueStatus, MessagesStatus,
+    QueueSchedule,
+};
 pub use spec::{
     Auth, Maintenance, NodePorts, PodTemplate, Rebalance, Resources, RetainPolicy, Scheduling,
     SecretAnnotations, Service, ServiceType, Storage, TrafficPolicy, Upgrade,

@@ -8,6 +8,9 @@ use crate::collection::{CollectionStatus, SECONDS_MAX};
 use crate::defaults::number;
 use crate::spec::RetainPolicy;
 
+/// The default of [`FlinQueueSpec::retry_delay_seconds`].
+pub const DEFAULT_RETRY_DELAY_SECONDS: i32 = 1;
+
 /// The desired state of a queue. Unset fields use their defaults.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[kube(
@@ -26,7 +29,9 @@ use crate::spec::RetainPolicy;
         self.queue == oldSelf.queue)")
         .message("queue is fixed: make another FlinQueue for another queue"),
     validation = Rule::new("!self.dropOldest || self.maxLength > 0")
-        .message("dropOldest needs a maxLength")
+        .message("dropOldest needs a maxLength"),
+    validation = Rule::new("self.maxLeased == 0 || self.maxLeased >= self.shards")
+        .message("maxLeased must be 0 or at least shards, because the shards divide it evenly")
 )]
 #[serde(rename_all = "camelCase")]
 pub struct FlinQueueSpec {
@@ -84,7 +89,7 @@ pub struct FlinQueueSpec {
 
     /// The retry delay in seconds after a message's first failed delivery. It doubles with each
     /// further failure.
-    #[serde(default)]
+    #[serde(default = "number::<DEFAULT_RETRY_DELAY_SECONDS>")]
     #[schemars(range(min = 0, max = SECONDS_MAX))]
     pub retry_delay_seconds: i32,
 
@@ -93,10 +98,51 @@ pub struct FlinQueueSpec {
     #[schemars(range(min = 0, max = SECONDS_MAX))]
     pub retry_delay_max_seconds: i32,
 
+    /// Whether consumers receive no messages. Producers can still push. While this field is unset,
+    /// the queue can be paused and resumed by other means. Removing `paused: true` resumes it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paused: Option<bool>,
+
+    /// The maximum number of messages that are leased at the same time across all consumers, or 0
+    /// for no limit. Each shard gets an equal share, rounded down.
+    #[serde(default)]
+    #[schemars(range(min = 0))]
+    pub max_leased: i32,
+
+    /// How long dead letters are kept, in seconds, or 0 for no limit.
+    #[serde(default)]
+    #[schemars(range(min = 0, max = SECONDS_MAX))]
+    pub dead_letter_retention_seconds: i32,
+
+    /// The default time limit of each delivery in seconds, or 0 for no limit. A lease is never
+    /// extended beyond this limit.
+    #[serde(default)]
+    #[schemars(range(min = 0, max = SECONDS_MAX))]
+    pub timeout_seconds: i32,
+
+    /// Pushes a message periodically.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schedule: Option<QueueSchedule>,
+
     /// What happens to the queue when the FlinQueue is deleted. `Retain` keeps it in the cluster,
     /// and `Delete` deletes it with all its messages.
     #[serde(default)]
     pub deletion_policy: RetainPolicy,
+}
+
+/// A message that a queue pushes to itself periodically.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct QueueSchedule {
+    /// A cron expression in UTC, such as `*/5 * * * *` or `@daily`. It has five fields, or six with
+    /// leading seconds.
+    #[schemars(length(min = 1, max = 256), regex(pattern = r"\S"))]
+    pub cron: String,
+
+    /// The message's payload, at most 64 KiB.
+    #[serde(default)]
+    #[schemars(length(max = 65_536))]
+    pub payload: String,
 }
 
 /// The observed state of a queue.
@@ -110,6 +156,11 @@ pub struct FlinQueueStatus {
     /// The message counts as of the last reconcile.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub messages: Option<MessagesStatus>,
+
+    /// Whether `spec.paused` has paused the queue. If so, the operator resumes the queue when that
+    /// field is removed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub paused_by_spec: bool,
 }
 
 /// A queue's message counts.

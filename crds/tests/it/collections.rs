@@ -33,6 +33,8 @@ fn minimal_queue_has_the_standard_defaults() {
     assert_eq!((spec.max_deliveries, spec.visibility_seconds), (16, 30));
     assert_eq!((spec.retention_seconds, spec.deduplication_seconds), (0, 300));
     assert_eq!((spec.max_length, spec.drop_oldest), (0, false));
+    assert_eq!((spec.retry_delay_seconds, spec.retry_delay_max_seconds), (1, 900));
+    assert_eq!((spec.paused, &spec.schedule), (None, &None));
 }
 
 #[test]
@@ -48,6 +50,16 @@ fn drop_oldest_needs_a_max_length() {
     assert!(message(refused).contains("dropOldest needs a maxLength"));
     let spec = json!({"cluster": "demo", "dropOldest": true, "maxLength": 10});
     assert_eq!(message(queue(spec).validate_cel()), "");
+}
+
+#[test]
+fn max_leased_gives_every_shard_at_least_one_lease() {
+    let validate = |max_leased: i32| {
+        let spec = json!({"cluster": "demo", "shards": 4, "maxLeased": max_leased});
+        message(queue(spec).validate_cel())
+    };
+    assert!(validate(3).contains("maxLeased must be 0 or at least shards"));
+    assert_eq!([validate(0), validate(4)], ["", ""]);
 }
 
 #[test]

@@ -21,7 +21,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     topic.create(json!({"cluster": DEMO, "shards": 2, "deletionPolicy": "Delete"})).await?;
     queue.await_ready("it exists", |_| true).await?;
     topic.await_ready("it is empty", |status| status["entries"] == 0).await?;
-    ensure!(max_deliveries(&mut client).await? == 3, "the queue's settings do not match its spec");
+    expect_setting(&mut client, "max-deliveries", Some("3")).await?;
 
     let () = redis::cmd("Q.PUSH")
         .arg(&["e2e-mails", "VALUES", "to ada", "to bob"])
@@ -32,7 +32,8 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     queue
         .await_ready("its messages are counted", |status| status["messages"]["ready"] == 2)
         .await?;
-    ensure!(max_deliveries(&mut client).await? == 2, "the changed setting was not applied");
+    expect_setting(&mut client, "max-deliveries", Some("2")).await?;
+    pause_and_schedule(&queue, &mut client).await?;
     ensure!(
         topic.change(json!({"shards": 3})).await.is_err(),
         "a change to the number of shards was accepted"
@@ -48,8 +49,32 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     Ok("a queue and a topic created, counted, changed and deleted".to_owned())
 }
 
-async fn max_deliveries(client: &mut MultiplexedConnection) -> Result<u64> {
-    let settings: HashMap<String, u64> =
+/// Checks that the spec lifts its own pause but not a manual one, and that it sets a schedule.
+async fn pause_and_schedule(queue: &Resource, client: &mut MultiplexedConnection) -> Result<()> {
+    queue.change(json!({"paused": true})).await?;
+    queue.await_ready("it is paused", |status| status["pausedBySpec"] == true).await?;
+    expect_setting(client, "paused", Some("1")).await?;
+
+    queue.change(json!({"paused": null})).await?;
+    queue.await_ready("it is resumed", |status| status["pausedBySpec"].is_null()).await?;
+    expect_setting(client, "paused", None).await?;
+
+    redis::cmd("Q.CONFIG").arg(&["e2e-mails", "paused", "1"]).exec_async(client).await?;
+    queue.change(json!({"schedule": {"cron": "0 3 1 1 *", "payload": "report"}})).await?;
+    queue.await_ready("it has a schedule", |_| true).await?;
+    expect_setting(client, "schedule", Some("0 3 1 1 *")).await?;
+    expect_setting(client, "paused", Some("1")).await
+}
+
+/// Checks a setting of the queue. `Q.CONFIG` omits some settings while they have their defaults.
+async fn expect_setting(
+    client: &mut MultiplexedConnection,
+    name: &str,
+    expected: Option<&str>,
+) -> Result<()> {
+    let settings: HashMap<String, String> =
         redis::cmd("Q.CONFIG").arg("e2e-mails").query_async(client).await?;
-    settings.get("max-deliveries").copied().context("the queue has no such setting")
+    let found = settings.get(name).map(String::as_str);
+    ensure!(found == expected, "the setting {name} is {found:?} instead of {expected:?}");
+    Ok(())
 }

@@ -54,8 +54,12 @@ pub trait Collection:
     /// Returns [`NotReady`] if the key holds something that cannot be changed to match the spec.
     fn plan(&self, observed: Option<Self::Observed>) -> Result<Plan<Self>, NotReady>;
 
-    /// Writes the collection's counts to the status.
-    fn set_counts(status: &mut Self::Status, observed: &Self::Observed);
+    /// Adds what later passes must know to the status, which is stored before the collection is
+    /// changed. The spec that caused a change may be gone by the time the pass ends.
+    fn record_intent(&self, _status: &mut Self::Status) {}
+
+    /// Writes the state of a collection that matches its spec to the status.
+    fn set_observed(status: &mut Self::Status, observed: &Self::Observed);
 
     /// Returns the part of the status that queues and topics have in common.
     fn common_status(status: &mut Self::Status) -> &mut CollectionStatus;

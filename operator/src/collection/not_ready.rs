@@ -3,7 +3,7 @@
 //! stays stable.
 
 use flin_crds::reason;
-use tonic::Code;
+use tonic::{Code, Status};
 use tracing::debug;
 
 use super::CollectionRef;
@@ -43,6 +43,30 @@ impl NotReady {
         Self { reason: reason::CLAIMED_TWICE, message }
     }
 
+    pub(super) fn upgrade_not_final(cluster: &str, field: &str, version: &str) -> Self {
+        let message = format!(
+            "spec.{field} needs version {version}: upgrade FlinCluster {cluster} and finalize the \
+             upgrade, or remove the field"
+        );
+        Self { reason: reason::UPGRADE_NOT_FINAL, message }
+    }
+
+    fn refused_by_nodes(reference: &CollectionRef<'_>, status: &Status) -> Self {
+        let message = format!("FlinCluster {} refused: {}", reference.cluster, status.message());
+        Self { reason: reason::REFUSED_BY_NODES, message }
+    }
+
+    /// Converts the error from a failed change. The pass has just read the key, so a failed
+    /// precondition concerns the change and not the key's type.
+    pub(super) fn from_change(reference: &CollectionRef<'_>, error: &NodeError) -> Self {
+        match error {
+            NodeError::Call { status, .. } if status.code() == Code::FailedPrecondition => {
+                Self::refused_by_nodes(reference, status)
+            }
+            _ => Self::from_call(reference, error),
+        }
+    }
+
     /// Converts the error from a failed call to a cluster.
     pub(super) fn from_call(reference: &CollectionRef<'_>, error: &NodeError) -> Self {
         debug!(
@@ -67,9 +91,7 @@ impl NotReady {
                 Self { reason: reason::CLUSTER_NOT_AVAILABLE, message }
             }
             Code::InvalidArgument | Code::Unimplemented => {
-                let message =
-                    format!("FlinCluster {} refused: {}", reference.cluster, status.message());
-                Self { reason: reason::REFUSED_BY_NODES, message }
+                Self::refused_by_nodes(reference, status)
             }
             _ => Self::cluster_not_available(reference),
         }

@@ -44,7 +44,19 @@ async fn pass<K: Collection>(resource: &K, context: &Context<K>) -> Result<Actio
     }
     let deletes_data = resource.reference().deletion_policy == RetainPolicy::Delete;
     let resource = finalizer::set_finalizer(&context.client, resource, deletes_data).await?;
+    let resource = record_intent(resource, context).await?;
     write_status(&resource, sync(&resource, context).await, context).await
+}
+
+/// Stores [`Collection::record_intent`] if that changes the status, and returns the resource.
+async fn record_intent<K: Collection>(resource: K, context: &Context<K>) -> Result<K> {
+    let before = resource.status().cloned().unwrap_or_default();
+    let mut status = before.clone();
+    resource.record_intent(&mut status);
+    if status == before {
+        return Ok(resource);
+    }
+    replace_status(&context.client, &context.metrics, &resource, status).await
 }
 
 /// Handles a resource that is being deleted by deleting its data, if the policy asks for that, and
@@ -95,7 +107,11 @@ async fn delete_collection<K: Collection>(
         Err(not_ready) if not_ready.reason == reason::KEY_IN_USE => None,
         observed => observed.map_err(NotReady::while_deleting)?,
     };
-    if observed.is_some() && resource.plan(observed).is_ok() {
+    let is_manageable = |observed| match resource.plan(Some(observed)) {
+        Ok(_) => true,
+        Err(not_ready) => not_ready.reason == reason::UPGRADE_NOT_FINAL,
+    };
+    if observed.is_some_and(is_manageable) {
         let deleted = context.collections.delete(&endpoint, reference.key).await;
         deleted.map_err(|error| NotReady::from_call(&reference, &error).while_deleting())?;
         let CollectionRef { cluster, key, .. } = reference;
@@ -138,7 +154,7 @@ async fn sync<K: Collection>(
         Plan::Keep(observed) => observed,
         Plan::Change(change) => {
             let observed = context.collections.change(&endpoint, reference.key, &change).await;
-            let observed = observed.map_err(|error| NotReady::from_call(&reference, &error))?;
+            let observed = observed.map_err(|error| NotReady::from_change(&reference, &error))?;
             let CollectionRef { cluster, key, .. } = reference;
             info!(kind = kind_of::<K>(), key, cluster, ?change, "changed the collection");
             observed
@@ -159,7 +175,7 @@ async fn write_status<K: Collection>(
     let delay = if is_applied { REQUEUE_READY } else { REQUEUE_NOT_READY };
     let state = match result {
         Ok(SyncOutcome::Applied { cluster_id, observed }) => {
-            K::set_counts(&mut status, &observed);
+            K::set_observed(&mut status, &observed);
             K::common_status(&mut status).cluster_id = Some(cluster_id);
             ConditionStatus::True.because(reason::SETTLED, "it matches its spec")
         }

@@ -15,7 +15,7 @@ use crate::nodes::{ClusterEndpoint, NodeConnection, NodeError, RemoteNodes, Resu
 #[tonic::async_trait]
 impl Collections<FlinQueue> for RemoteNodes {
     async fn get(&self, at: &ClusterEndpoint, key: &str) -> Result<Option<Queue>> {
-        queue(&at.connect().await?, key, None).await.map(Some)
+        queue(at, key, None).await.map(Some)
     }
 
     async fn change(
@@ -24,7 +24,7 @@ impl Collections<FlinQueue> for RemoteNodes {
         key: &str,
         settings: &QueueSettings,
     ) -> Result<Queue> {
-        queue(&at.connect().await?, key, Some(settings.clone())).await
+        queue(at, key, Some(settings.clone())).await
     }
 
     async fn delete(&self, at: &ClusterEndpoint, key: &str) -> Result<()> {
@@ -70,17 +70,14 @@ impl Collections<FlinTopic> for RemoteNodes {
 }
 
 /// Fetches a queue, after first applying `settings` if they are given.
-async fn queue(
-    connection: &NodeConnection,
-    key: &str,
-    settings: Option<QueueSettings>,
-) -> Result<Queue> {
+async fn queue(at: &ClusterEndpoint, key: &str, settings: Option<QueueSettings>) -> Result<Queue> {
+    let (connection, feature_level) = at.connect_with_level().await?;
     let mut queues = QueuesClient::new(connection.channel());
     let request = ConfigureQueueRequest { queue: key.to_owned().into(), settings };
     let settings = connection.check("configure queue", queues.configure(request).await)?;
     let request = QueueRequest { queue: key.to_owned().into() };
     let lengths = connection.check("get lengths", queues.get_lengths(request).await)?;
-    Ok(Queue { settings, lengths })
+    Ok(Queue { settings, lengths, feature_level })
 }
 
 async fn topic(connection: &NodeConnection, key: &str) -> Result<Topic> {

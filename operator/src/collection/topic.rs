@@ -74,7 +74,7 @@ impl Collection for FlinTopic {
         Ok(Plan::Keep(observed))
     }
 
-    fn set_counts(status: &mut FlinTopicStatus, observed: &Topic) {
+    fn set_observed(status: &mut FlinTopicStatus, observed: &Topic) {
         let shards = &observed.topic.shards;
         let lag = |group: &TopicGroup| group.shards.iter().map(|shard| shard.lag).sum();
         status.entries = Some(saturating_i64(shards.iter().map(|shard| shard.length).sum()));

@@ -73,13 +73,19 @@ pub struct ClusterEndpoint {
 impl ClusterEndpoint {
     /// Connects to the cluster and verifies its id.
     pub(crate) async fn connect(&self) -> Result<NodeConnection> {
+        self.connect_with_level().await.map(|(connection, _)| connection)
+    }
+
+    /// Like [`ClusterEndpoint::connect`], but also returns the cluster's feature level.
+    pub(crate) async fn connect_with_level(&self) -> Result<(NodeConnection, u32)> {
         let connection =
             NodeConnection::connect(&self.address, &self.credentials, CALL_TIMEOUT).await?;
         let response = connection.admin().get_cluster(GetClusterRequest {}).await;
-        if connection.check("get cluster", response)?.cluster_id != self.cluster_id {
+        let cluster = connection.check("get cluster", response)?;
+        if cluster.cluster_id != self.cluster_id {
             return Err(NodeError::WrongCluster { address: self.address.clone() });
         }
-        Ok(connection)
+        Ok((connection, cluster.feature_level))
     }
 }
 

@@ -3,18 +3,27 @@ use flin_operator::collection::{Queue, Topic, TopicChange};
 use flin_proto::keys::topic::Shard;
 use flin_proto::keys::{self, Lengths, StreamSettings, TopicGroup, topic_group};
 use kube::runtime::controller::Action;
+use prost::Message;
 use serde_json::{Value, json};
 use tonic::Status;
 
 use crate::fake_collections::CollectionTest;
 use crate::test_cluster::{DEMO, requeued};
 
+/// Returns a cluster at `feature_level` whose queue has no settings yet.
+pub async fn queues_at(feature_level: u32) -> CollectionTest<FlinQueue> {
+    CollectionTest::new(Some(Queue { feature_level, ..Queue::default() }), configure).await
+}
+
 async fn queues() -> CollectionTest<FlinQueue> {
-    let take_effect = |found: Option<Queue>, settings: &keys::QueueSettings| Queue {
-        settings: *settings,
-        ..found.unwrap_or_default()
-    };
-    CollectionTest::new(Some(Queue::default()), take_effect).await
+    queues_at(5).await
+}
+
+/// Applies the settings that are present in `change`.
+fn configure(found: Option<Queue>, change: &keys::QueueSettings) -> Queue {
+    let mut queue = found.unwrap_or_default();
+    queue.settings.merge(&*change.encode_to_vec()).expect("the change was just encoded");
+    queue
 }
 
 /// Returns a settled FlinQueue named `mails`, with the fields of `more` added to its spec.

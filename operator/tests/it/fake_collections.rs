@@ -20,6 +20,8 @@ pub struct FakeCollections<K: Collection> {
     pub found: Mutex<Option<K::Observed>>,
     /// The error that every call fails with, if any.
     pub refusal: Mutex<Option<Status>>,
+    /// The error that only changes fail with, if any.
+    pub change_refusal: Mutex<Option<Status>>,
     /// The changes and deletions since the last call to `done`.
     pub done: Mutex<Vec<String>>,
     /// A function that applies a change to the collection.
@@ -37,19 +39,16 @@ impl<K: Collection> FakeCollections<K> {
     fn respond<T>(&self, at: &ClusterEndpoint, act: impl FnOnce() -> T) -> Result<T, NodeError> {
         assert_eq!(at.address, "10.96.0.7:6381");
         let refusal = self.refusal.lock().expect("not poisoned").clone();
-        refusal.map_or_else(
-            || Ok(act()),
-            |status| {
-                let address = at.address.clone();
-                let status = Box::new(status);
-                Err(NodeError::Call { call: "ask", address, status })
-            },
-        )
+        refusal.map_or_else(|| Ok(act()), |status| Err(call_error(at, status)))
     }
 
     fn record_call(&self, done: String) {
         self.done.lock().expect("not poisoned").push(done);
     }
+}
+
+fn call_error(at: &ClusterEndpoint, status: Status) -> NodeError {
+    NodeError::Call { call: "ask", address: at.address.clone(), status: Box::new(status) }
 }
 
 #[tonic::async_trait]
@@ -64,6 +63,9 @@ impl<K: Collection<Observed: Clone>> Collections<K> for FakeCollections<K> {
         key: &str,
         change: &K::Change,
     ) -> Result<K::Observed, NodeError> {
+        if let Some(status) = self.change_refusal.lock().expect("not poisoned").clone() {
+            return Err(call_error(at, status));
+        }
         self.respond(at, || {
             self.record_call(format!("change {key}"));
             let mut found = self.found.lock().expect("not poisoned");
@@ -90,10 +92,17 @@ impl<K: Collection<Observed: Clone>> CollectionTest<K> {
         cluster.api.change(SERVICE, |service| service["spec"]["clusterIP"] = json!("10.96.0.7"));
         let found = Mutex::new(found);
         let refusal = Mutex::default();
+        let change_refusal = Mutex::default();
         let done = Mutex::default();
         Self {
             cluster,
-            collections: Arc::new(FakeCollections { found, refusal, done, take_effect }),
+            collections: Arc::new(FakeCollections {
+                found,
+                refusal,
+                change_refusal,
+                done,
+                take_effect,
+            }),
         }
     }
 

@@ -26,6 +26,7 @@ mod operations;
 mod pod_monitor;
 mod pods;
 mod public_certificate;
+mod queue_settings;
 mod raft_groups;
 mod refusal;
 mod rolling;
