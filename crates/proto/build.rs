@@ -18,7 +18,7 @@ const FILES: [&str; 8] = [
 ];
 
 /// The messages that the console or the `flin` CLI output as JSON.
-const JSON_MESSAGES: [&str; 17] = [
+const JSON_MESSAGES: [&str; 16] = [
     ".flin.admin.v1.Cluster",
     ".flin.admin.v1.Member",
     ".flin.admin.v1.Defect",
@@ -33,13 +33,12 @@ const JSON_MESSAGES: [&str; 17] = [
     ".flin.admin.v1.GroupBacklog",
     ".flin.admin.v1.ResetTimeResponse",
     ".flin.v1.Lengths",
-    ".flin.v1.QueueSettings",
     ".flin.v1.StreamSettings",
     ".flin.v1.TopicGroup.Member",
 ];
 
-/// The JSON messages whose fields are only optional so that requests can omit them.
-const SETTINGS: [&str; 2] = [".flin.v1.QueueSettings", ".flin.v1.StreamSettings"];
+/// The JSON message whose fields are only optional so that requests can omit them.
+const SETTINGS: &str = ".flin.v1.StreamSettings";
 
 fn main() -> Result<(), Box<dyn error::Error>> {
     println!("cargo:rerun-if-changed=proto");
@@ -52,10 +51,8 @@ fn main() -> Result<(), Box<dyn error::Error>> {
         let attributes = "#[derive(serde::Serialize)] #[serde(rename_all = \"camelCase\")]";
         builder = builder.message_attribute(message, attributes);
     }
-    for message in SETTINGS {
-        let attribute = "#[serde(serialize_with = \"crate::or_default\")]";
-        builder = builder.field_attribute(message, attribute);
-    }
+    let attribute = "#[serde(serialize_with = \"crate::or_default\")]";
+    builder = builder.field_attribute(SETTINGS, attribute);
 
     builder.compile_fds(descriptors)?;
     Ok(())

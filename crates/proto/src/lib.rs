@@ -29,8 +29,8 @@ pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descrip
 /// boolean.
 fn or_default<T, S>(setting: &Option<T>, serializer: S) -> Result<S::Ok, S::Error>
 where
-    T: Clone + Default + Serialize,
+    T: Copy + Default + Serialize,
     S: Serializer,
 {
-    setting.clone().unwrap_or_default().serialize(serializer)
+    setting.unwrap_or_default().serialize(serializer)
 }
