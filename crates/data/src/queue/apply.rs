@@ -281,7 +281,7 @@ impl Queue<'_> {
     fn configure(
         &mut self,
         changes: Vec<(QueueSetting, u64)>,
-        schedule: Option<ScheduleChange>,
+        schedule: Option<Box<ScheduleChange>>,
     ) -> WriteResult {
         let expires = self.elements.record().is_some_and(|record| record.expires.is_some());
         let mut settings = self.state.settings;
@@ -303,7 +303,7 @@ impl Queue<'_> {
         }
         self.state.settings = settings;
         if let Some(schedule) = schedule {
-            self.change_schedule(schedule)?;
+            self.change_schedule(*schedule)?;
         }
         Ok(Reply::Ok)
     }

@@ -134,7 +134,8 @@ pub enum QueueWrite {
     /// did not exist.
     Delete = 10,
     /// Changes the given settings, and optionally the schedule. Returns `Ok`.
-    Configure { settings: Vec<(QueueSetting, u64)>, schedule: Option<ScheduleChange> } = 8 | 18,
+    Configure { settings: Vec<(QueueSetting, u64)>, schedule: Option<Box<ScheduleChange>> } =
+        8 | 18,
 }
 
 /// A read operation on a queue. A missing queue is treated as empty.
@@ -289,7 +290,7 @@ impl QueueWrite {
             }
             QueueWrite::Extend { visible_ms, .. } => check_ms(*visible_ms),
             QueueWrite::Configure { settings, schedule } => {
-                schedule.iter().try_for_each(ScheduleChange::check)?;
+                schedule.as_deref().map_or(Ok(()), ScheduleChange::check)?;
                 let allowed = settings.iter().all(|(setting, value)| setting.allows(*value));
                 if allowed { Ok(()) } else { Err(Refusal::QueueSettingOutOfRange) }
             }

@@ -179,11 +179,11 @@ fn settings(given: &QueueSettings) -> Result<Vec<(QueueSetting, u64)>, Status> {
 }
 
 /// Validates and returns the change to the schedule, if the request specifies one.
-fn schedule(given: &QueueSettings) -> Result<Option<ScheduleChange>, Status> {
+fn schedule(given: &QueueSettings) -> Result<Option<Box<ScheduleChange>>, Status> {
     let cron = given.schedule.as_deref().map(str::parse).transpose();
     let cron = cron.map_err(|error: InvalidCron| Status::invalid_argument(error.to_string()))?;
     let change = ScheduleChange { cron, payload: given.schedule_payload.clone() };
-    Ok((change != ScheduleChange::default()).then_some(change))
+    Ok((change != ScheduleChange::default()).then(|| Box::new(change)))
 }
 
 #[tonic::async_trait]

@@ -28,7 +28,7 @@ pub(super) fn q_config(tx: &mut Tx, args: &mut Args) -> Result {
     let names =
         [&QueueSetting::ALL.map(QueueSetting::as_str)[..], &[SCHEDULE, SCHEDULE_PAYLOAD]].concat();
     let mut settings = Vec::new();
-    let mut schedule: Option<ScheduleChange> = None;
+    let mut schedule: Option<Box<ScheduleChange>> = None;
     for [name, value] in pairs {
         let position = setting_position(name, &names)?;
         match names[position] {

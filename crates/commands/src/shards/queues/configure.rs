@@ -36,7 +36,7 @@ impl<S: Store> Queues<S> {
         &self,
         queue: &Bytes,
         mut settings: Vec<(QueueSetting, u64)>,
-        schedule: Option<ScheduleChange>,
+        schedule: Option<Box<ScheduleChange>>,
     ) -> Result<Reply, S::Error> {
         let write = |shard, settings, schedule| Write::Queue {
             key: queue_shard_key(queue, shard),

@@ -188,7 +188,7 @@ fn level_5_queue_write_encoding_is_stable() {
 
     let settings = QueueSetting::ALL.into_iter().zip(16..).skip(9).collect();
     let cron = Some("1 2 3 4 5".parse().unwrap());
-    let schedule = Some(ScheduleChange { cron, payload: Some(a()) });
+    let schedule = Some(Box::new(ScheduleChange { cron, payload: Some(a()) }));
     pin(
         Configure { settings, schedule },
         "11016b120409190a1a0b1b0c1c010931203220332034203501020408102001010161",

@@ -9,7 +9,7 @@ const MINUTE_MS: u64 = 60_000;
 
 pub fn schedule(expression: &str) -> QueueWrite {
     let cron = Some(expression.parse().expect("a valid expression"));
-    let schedule = Some(ScheduleChange { cron, payload: None });
+    let schedule = Some(Box::new(ScheduleChange { cron, payload: None }));
     QueueWrite::Configure { settings: Vec::new(), schedule }
 }
 
@@ -27,7 +27,7 @@ fn each_tick_is_pushed_once_even_if_the_schedule_is_set_again() {
     let mut jobs = queue(&[]);
     jobs.write(schedule("*/2 * * * *"));
     let payload = Some("report".into());
-    let schedule_change = Some(ScheduleChange { cron: None, payload });
+    let schedule_change = Some(Box::new(ScheduleChange { cron: None, payload }));
     jobs.write(QueueWrite::Configure { settings: Vec::new(), schedule: schedule_change });
 
     // No timer fires for seven minutes, and then every write finds an overdue tick.
