@@ -74,7 +74,7 @@ pub fn write(input: &mut Input<'_>) -> QueueWrite {
                 cron: input.choose(&["", "* * * * * *", "invalid"]).parse().ok(),
                 payload: input.flag().then(|| name(input)),
             });
-            QueueWrite::Configure { settings, schedule }
+            QueueWrite::Configure { settings, schedule: schedule.map(Box::new) }
         }
     }
 }

@@ -147,7 +147,7 @@ impl JobClient {
         settings: Vec<(QueueSetting, u64)>,
         schedule: Option<ScheduleChange>,
     ) -> (Outcome<()>, Span) {
-        let write = QueueWrite::Configure { settings, schedule };
+        let write = QueueWrite::Configure { settings, schedule: schedule.map(Box::new) };
         let (outcome, span) = self.write_unparsed(key, write).await;
         let expect_ok =
             |reply: Reply| if reply == Reply::Ok { Ok(()) } else { Err(reply.unexpected()) };
