@@ -374,6 +374,10 @@ impl Queues for QueuesService {
 
         let QueueConfiguration { settings, schedule, schedule_payload } =
             self.queues()?.configuration(&queue).await?;
+
+        // A user who may only count messages must not see their payloads.
+        let may = |command: &'static str| caller.0.allows(&[command.into(), queue.clone()]);
+        let schedule_payload = (may("q.peek") || may("q.config")).then_some(schedule_payload);
         let get = |setting| Some(settings.get(setting));
         Ok(Response::new(QueueSettings {
             max_deliveries: get(QueueSetting::MaxDeliveries),
@@ -390,7 +394,7 @@ impl Queues for QueuesService {
             dead_retention_ms: get(QueueSetting::DeadRetentionMs),
             timeout_ms: get(QueueSetting::TimeoutMs),
             schedule: Some(text(&schedule)),
-            schedule_payload: Some(schedule_payload),
+            schedule_payload,
         }))
     }
 }
