@@ -7,7 +7,8 @@ use flin_proto::keys::keys_client::KeysClient;
 use flin_proto::keys::queues_client::QueuesClient;
 use flin_proto::keys::streams_client::StreamsClient;
 use flin_proto::keys::{
-    BatchRequest, DeleteRequest, FetchRequest, ScanRequest, TakeRequest, TransactionRequest,
+    BatchRequest, ConfigureQueueRequest, DeleteRequest, FetchRequest, ScanRequest, TakeRequest,
+    TransactionRequest,
 };
 use futures::stream;
 use prost::Message as _;
@@ -77,9 +78,9 @@ async fn every_method_checks_its_caller() {
     set_user(&mut admin, "ada role:read allkeys -cluster -scan").await;
     assert_eq!(
         allowed_methods(&channel).await,
-        "Keys/Batch Keys/Delete Keys/Get Keys/Transaction Queues/Configure Queues/GetLengths \
-         Queues/List Queues/Peek Streams/Fetch Streams/GetTopic Streams/ListGroups \
-         Streams/ListTopics"
+        "Keys/Batch Keys/Delete Keys/Get Keys/Transaction Queues/Configure Queues/Find \
+         Queues/GetLengths Queues/List Queues/Peek Streams/Fetch Streams/GetTopic \
+         Streams/ListGroups Streams/ListTopics"
     );
 }
 
@@ -111,6 +112,21 @@ async fn calls_on_several_keys_touch_only_the_keys_of_their_user() {
     let page =
         keys.scan(authenticated_request("ada", ScanRequest::default())).await.unwrap().into_inner();
     assert_eq!(page.pairs.into_iter().map(|pair| pair.key).collect::<Vec<_>>(), ["a"]);
+}
+
+#[tokio::test]
+#[ignore = "needs running nodes"]
+async fn user_who_may_only_count_messages_does_not_see_the_scheduled_payload() {
+    let (cluster, mut admin, _) = with_user("~jobs").await;
+    expect(&mut admin, "Q.CONFIG jobs schedule @yearly schedule-payload secret => OK").await;
+    let mut queues = QueuesClient::new(cluster.channel(0));
+
+    for (rules, expected) in [("+q.len", None), ("+q.len +q.peek", Some("secret".into()))] {
+        set_user(&mut admin, &format!("ada -@all {rules}")).await;
+        let read = ConfigureQueueRequest { queue: "jobs".into(), settings: None };
+        let settings = queues.configure(authenticated_request("ada", read)).await.unwrap();
+        assert_eq!(settings.into_inner().schedule_payload, expected, "{rules}");
+    }
 }
 
 #[tokio::test]
