@@ -54,13 +54,13 @@ impl Story {
 
     fn add_unique(mut self, from: u64, job: u32, reply: Option<AddReply>) -> Self {
         self = self.try_add(from, job, reply);
-        self.0.adds.last_mut().unwrap().unique_id = Some(0);
+        self.0.adds.last_mut().expect("a job was added").unique_id = Some(0);
         self
     }
 
     fn replace(mut self, from: u64, job: u32, reply: Option<AddReply>) -> Self {
         self = self.add_unique(from, job, reply);
-        self.0.adds.last_mut().unwrap().replaces = true;
+        self.0.adds.last_mut().expect("a job was added").replaces = true;
         self
     }
 
