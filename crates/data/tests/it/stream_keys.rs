@@ -18,7 +18,10 @@ fn write(partition: &mut Partition, now: u64, write: StreamWrite) -> Reply {
 }
 
 fn read(partition: &mut Partition, now: u64, read: StreamRead) -> Vec<StreamEntry> {
-    partition.read(now, &Read::Stream { key: "events".into(), read }).parse().unwrap()
+    partition
+        .read(now, &Read::Stream { key: "events".into(), read })
+        .parse()
+        .expect("a list of entries")
 }
 
 fn append(key: &'static str) -> StreamWrite {
@@ -28,7 +31,7 @@ fn append(key: &'static str) -> StreamWrite {
 
 fn append_batch(keys: impl IntoIterator<Item = Bytes>) -> StreamWrite {
     let entries = keys.into_iter().map(|key| Entry { key, fields: Vec::new() });
-    let batch = Batch::pack(entries.collect()).unwrap();
+    let batch = Batch::pack(entries.collect()).expect("a valid batch");
     StreamWrite::AppendBatch { batch, producer: None, if_present: false }
 }
 
@@ -43,7 +46,7 @@ fn keys_of(write: &StreamWrite) -> Vec<Bytes> {
     match write {
         StreamWrite::Append { entries, .. } => entries.iter().map(|(key, _)| key.clone()).collect(),
         StreamWrite::AppendBatch { batch, .. } => {
-            batch.entries().unwrap().into_iter().map(|entry| entry.key).collect()
+            batch.entries().expect("a valid batch").into_iter().map(|entry| entry.key).collect()
         }
         _ => Vec::new(),
     }

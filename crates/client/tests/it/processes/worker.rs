@@ -143,8 +143,8 @@ async fn job_that_outlasts_the_shutdown_timeout_is_given_back() {
     assert!(message.is_stopping());
     assert_eq!(message.cancellation(), Some(Cancellation::Shutdown));
 
-    let again = queue.take_some(1, Take { lease: None, wait: 60 * SECOND }).await.unwrap();
-    assert_eq!(again[0].deliveries, 2, "the only attempt has not been used");
+    let again = queue.take(Take { lease: None, wait: 60 * SECOND }).await.unwrap();
+    assert_eq!(again.unwrap().deliveries, 2, "the only attempt has not been used");
 }
 
 #[tokio::test]
