@@ -280,7 +280,7 @@ func (n *node) closeIfUnused(pools *pools) {
 		return
 	}
 	for _, client := range pools.clients {
-		_ = client.Close() // Nobody could act on the error.
+		_ = client.Close() // No caller could act on the error.
 	}
 	pools.abort(errNodeDown)
 }

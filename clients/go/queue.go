@@ -166,7 +166,7 @@ func (q *Queue) PushMany(ctx context.Context, messages []Message) ([]PushResult,
 	return results, wrap(batchError(failed), "push to", q.name)
 }
 
-// Remove removes a ready, delayed or dead message, and reports whether there was one. If a retry
+// Remove removes a message that is not leased, and reports whether there was one. If a retry
 // finds no message, the first attempt may have removed it, so Remove fails with [ErrUnknownOutcome].
 func (q *Queue) Remove(ctx context.Context, number int64) (bool, error) {
 	r := newRequest(idempotent, "Q.REMOVE", q.name, number)

@@ -255,7 +255,7 @@ export class Connection {
   }
 
   #abandon(request: Request, error: unknown): void {
-    // Later commands would have to wait behind a blocking command that nobody needs any more.
+    // Later commands would have to wait behind a blocking command that its caller has abandoned.
     if (request.options.blockMs && this.#link?.inFlight.has(request)) this.#disconnect();
     this.#remove(request);
     request.reject(error);

@@ -8,7 +8,7 @@ const APPLICATION_SILENCE_MS = 15_000;
 /** An outage affects every connection, but is reported at most this often. */
 const REPORT_INTERVAL_MS = 5000;
 
-/** `Connection` does its own retries and timeouts, so it turns off those of ioredis. */
+/** `Connection` does its own retries and timeouts, so it turns them off in ioredis. */
 const MANAGED_OPTIONS: RedisOptions = {
   lazyConnect: true,
   retryStrategy: null,

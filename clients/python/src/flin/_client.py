@@ -113,7 +113,7 @@ class Queue:
         return run(self._commands.push_many(messages))
 
     def remove(self, number: int) -> bool:
-        """Removes a ready, delayed or dead message.
+        """Removes a message that is not leased.
 
         After a failover, this may return False even though it removed the message.
         """

@@ -97,7 +97,7 @@ class Connection:
         return time.monotonic() + self._timeout
 
     async def call(self, command: Command, deadline: float | None = None) -> Any:
-        """Sends a command for the application, which may make any number of calls at once."""
+        """Sends a command for the application, which may make any number of concurrent calls."""
         self.check_open()
         deadline = deadline or self.deadline()
         async with self._calls.get().turn(deadline):

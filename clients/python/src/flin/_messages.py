@@ -47,7 +47,7 @@ class Message:
     replace: bool = False
     """Like `unique`, but replaces a ready or delayed message with the same `id`.
 
-    A running message keeps running, so both versions can run at once unless they share a `group`.
+    A running message keeps running, so both versions can overlap unless they share a `group`.
     A message that was pushed with a plain id is only replaced within the `deduplication` window.
     """
     timeout: Duration | None = None

@@ -245,7 +245,7 @@ class Worker(Service):
     def _finish(self, lease: Lease, outcome: Outcome) -> None:
         lease.running = False
         if lease.refused:
-            # A cancelled message holds up its FIFO group until it is returned or its lease ends.
+            # A cancelled message blocks its FIFO group until it is returned or its lease ends.
             self._queue_report(lease, LEASE_REFUSED)
         else:
             self._settle(lease, outcome)

@@ -27,7 +27,7 @@ export interface MessageOptions {
   unique?: boolean;
   /**
    * Like `unique`, but replaces a waiting message with this id. A leased one keeps running, so both
-   * versions can run at once unless they share a `group`. A message that was pushed with a plain id
+   * versions can overlap unless they share a `group`. A message that was pushed with a plain id
    * is only replaced within `deduplicationMs`.
    */
   replace?: boolean;

@@ -168,7 +168,7 @@ export class Queue {
   }
 
   /**
-   * Removes a ready, delayed or dead message by its number. After a failover, this may return false
+   * Removes a message by its number, unless it is leased. After a failover, this may return false
    * even though it removed the message.
    */
   async remove(number: string, options: CallOptions = {}): Promise<boolean> {

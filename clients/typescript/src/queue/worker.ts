@@ -265,7 +265,7 @@ export class Worker {
     if (lease.isHeld && now >= lease.deadline) this.#lose(lease, "timeout");
     if (lease.isHeld) this.#outcomes.add(lease, outcome, now);
 
-    // A cancelled message holds up its FIFO group until it is returned or its lease ends.
+    // A cancelled message blocks its FIFO group until it is returned or its lease ends.
     const hadSlot = this.#running.delete(lease);
     if (hadSlot && lease.lostReason === "lease") this.#outcomes.add(lease, LEASE_LOST, now);
 

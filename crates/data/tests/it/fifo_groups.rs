@@ -230,7 +230,10 @@ fn steps() -> impl Strategy<Value = Vec<(u64, Step)>> {
         1 => (0..9_usize).prop_map(Step::Remove),
         1 => Just(Step::Write(REDRIVE)),
         1 => (0..40_u64)
-            .prop_map(move |length| Step::Write(QueueWrite::Configure { settings: limit(length), schedule: None })),
+            .prop_map(move |length| {
+                QueueWrite::Configure { settings: limit(length), schedule: None }
+            })
+            .prop_map(Step::Write),
         1 => (1..4_u32).prop_map(Step::Sweep),
     ];
     prop::collection::vec((prop_oneof![4 => 0..5_u64, 1 => 0..200_u64], step), 1..120)

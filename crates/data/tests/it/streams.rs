@@ -385,7 +385,8 @@ proptest! {
             for reversed in [false, true] {
                 let read = StreamRead::Range { from, to, count: None, reversed, with_keys: false };
                 prop_assert_eq!(partition.read(now, &query(read)), Reply::Array(range.clone()));
-                let read = StreamRead::Range { from, to, count: Some(2), reversed, with_keys: false };
+                let read =
+                    StreamRead::Range { from, to, count: Some(2), reversed, with_keys: false };
                 let two = range.iter().take(2).cloned().collect();
                 prop_assert_eq!(partition.read(now, &query(read)), Reply::Array(two));
                 range.reverse();
@@ -398,8 +399,8 @@ proptest! {
                 unpacked(partition.read(now, &query(read))),
                 expected().collect::<Vec<_>>()
             );
-            let two =
-                unpacked(partition.read(now, &query(StreamRead::Batches { id: cursor, count: 2, with_keys: false })));
+            let read = StreamRead::Batches { id: cursor, count: 2, with_keys: false };
+            let two = unpacked(partition.read(now, &query(read)));
             prop_assert!(two.len() >= expected().count().min(2));
             prop_assert!(expected().zip(&two).all(|(entry, found)| entry == *found));
             let lag = Reply::Int(behind().count() as i64);

@@ -242,7 +242,7 @@ fn draining_member_keeps_its_shards_but_gets_no_new_ones() {
     world.settle(&["ada", "bob"], 1);
     assert_eq!((world.members["ada"].len(), world.members["bob"].len()), (1, 3));
 
-    // The member's own heartbeats do not give it the shards that nobody else reads.
+    // The member's own heartbeats do not give it the shards that no other member reads.
     world.change(TopicGroupWrite::Leave { member: "bob".into() });
     world.settle(&["ada"], 1);
     assert_eq!(world.owners().iter().filter(|owner| **owner == Reply::Nil).count(), 3);

@@ -112,7 +112,7 @@ class Queue:
         return await self._commands.push_many(messages)
 
     async def remove(self, number: int) -> bool:
-        """Removes a ready, delayed or dead message."""
+        """Removes a message that is not leased."""
         return await self._commands.remove(number)
 
     async def find(self, id: Name) -> MessageInfo | None:

@@ -106,8 +106,8 @@ pub(super) const COMMANDS: &[Command] = {
                 "key <receipt | [DELAY ms | POSTPONE ms | DEAD] [REASON words] RECEIPTS receipt \
                  [receipt ...]>",
                 "Releases leased messages back to the queue so that they can be taken again. \
-                 `POSTPONE` does not use up an attempt, and `DEAD` makes them dead letters. Returns \
-                 the number of valid receipts.",
+                 `POSTPONE` does not use up an attempt, and `DEAD` makes them dead letters. \
+                 Returns the number of valid receipts.",
             ),
         command("q.peek", -2, &[ReadOnly, Fast], Queue)
             .handler(q_peek)

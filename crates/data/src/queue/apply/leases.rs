@@ -48,7 +48,7 @@ impl Queue<'_> {
         let element = last_take(&taker.name);
 
         let mut leased = match self.recall::<LastTake>(&element)? {
-            // The request was held up, and its worker is no longer waiting for the reply.
+            // The request was delayed, and its worker is no longer waiting for the reply.
             Some(last) if last.sequence > taker.sequence => {
                 return Err(Refusal::StaleTake.into());
             }

@@ -127,7 +127,8 @@ proptest! {
                     taken.extend(leased.into_iter().map(|(message, _)| message));
                 }
                 Step::Settle(back, write) => {
-                    jobs.write(write(taken.iter().nth_back(back).map(receipt).into_iter().collect()));
+                    let chosen = taken.iter().nth_back(back).map(receipt);
+                    jobs.write(write(chosen.into_iter().collect()));
                 }
                 Step::Remove(back) => {
                     let ids = added.iter().nth_back(back).map(|job| job.id).into_iter().collect();
