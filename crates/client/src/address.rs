@@ -18,9 +18,20 @@ pub(crate) struct Address {
 }
 
 impl Address {
-    /// Parses a URL of the form `scheme://user:password@host:port,host:port` into one address per
-    /// host.
-    pub(crate) fn parse_all(url: &str, ca_file: Option<&Path>) -> Result<Vec<Address>> {
+    /// Parses one or more URLs of the form `scheme://user:password@host:port,host:port`, separated
+    /// by commas, into one address per host.
+    pub(crate) fn parse_all(urls: &str, ca_file: Option<&Path>) -> Result<Vec<Address>> {
+        // A password may contain a comma, so a list is only split where the next URL begins.
+        let next = [",redis://", ",rediss://"].iter().filter_map(|start| urls.find(start)).min();
+        let Some(comma) = next else { return Address::parse_hosts(urls, ca_file) };
+
+        let mut addresses = Address::parse_hosts(&urls[..comma], ca_file)?;
+        addresses.extend(Address::parse_all(&urls[comma + 1..], ca_file)?);
+        Ok(addresses)
+    }
+
+    /// Parses one URL, which may list several hosts.
+    fn parse_hosts(url: &str, ca_file: Option<&Path>) -> Result<Vec<Address>> {
         let (scheme, rest) = url
             .split_once("://")
             .ok_or_else(|| Error::Address("it looks like redis://:password@host:6380".into()))?;
@@ -77,6 +88,16 @@ mod tests {
             .collect();
         assert_eq!(found, [("a:6380".into(), Some("secret")), ("b:7380".into(), Some("secret"))]);
         assert_eq!(addresses("redis://[::1]:6380").unwrap()[0].addr().to_string(), "::1:6380");
+    }
+
+    #[test]
+    fn each_url_in_a_list_has_its_own_password() {
+        let found = addresses("redis://:se,cret@a:6380,redis://b:7380").unwrap();
+        let found: Vec<_> = found
+            .iter()
+            .map(|info| (info.addr().to_string(), info.redis_settings().password()))
+            .collect();
+        assert_eq!(found, [("a:6380".into(), Some("se,cret")), ("b:7380".into(), None)]);
     }
 
     #[test]

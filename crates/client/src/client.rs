@@ -25,7 +25,8 @@ pub struct Client {
 impl Client {
     /// Connects to a URL such as `redis://:password@host:6380`, which must point to port 6380 of
     /// any node or of the cluster's Service. You can list several hosts, separated by commas. They
-    /// share the password, and the client switches to another host when one is unavailable.
+    /// share the password, and the client switches to another host when one is unavailable. A
+    /// list of whole URLs, as the packages for other languages use, works too.
     ///
     /// `rediss://user:password@host:6380` connects over TLS as the given user. The client trusts
     /// the CAs in the file named by the `FLIN_CA_FILE` environment variable, or the system's CAs if
