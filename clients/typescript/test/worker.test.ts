@@ -164,7 +164,8 @@ describe("a worker", SUITE, () => {
     let reason: string | undefined;
 
     const handle = async (job: Job) => {
-      if (job.deliveries > 1) return;
+      // On a busy host, the first delivery may expire before its handler starts.
+      if (reason) return;
       relay.dropsRequests = true;
       await once(job.lost, "abort");
       reason = job.lostReason;
