@@ -19,9 +19,18 @@ pub(crate) fn join<A: Send, B>(
     })
 }
 
-/// Calls `act` for each job, starting the jobs in order and running one per CPU core at a time.
-/// Returns each job with its result, in the original order.
+/// Like [`on_threads`], with one thread per CPU core.
 pub(crate) fn on_each_core<J: Sync, T: Send>(
+    jobs: &[J],
+    act: impl Fn(&J) -> T + Sync,
+) -> Vec<(&J, T)> {
+    on_threads(cores(), jobs, act)
+}
+
+/// Calls `act` for each job, starting the jobs in order and running up to `threads` at a time.
+/// Returns each job with its result, in the original order.
+pub(crate) fn on_threads<J: Sync, T: Send>(
+    threads: usize,
     jobs: &[J],
     act: impl Fn(&J) -> T + Sync,
 ) -> Vec<(&J, T)> {
@@ -30,7 +39,7 @@ pub(crate) fn on_each_core<J: Sync, T: Send>(
     let next = || waiting.lock().ok()?.next();
 
     std::thread::scope(|scope| {
-        for _ in 0..cores() {
+        for _ in 0..threads {
             scope.spawn(|| {
                 while let Some((index, job)) = next() {
                     let result = act(job);

@@ -95,6 +95,14 @@ pub(crate) struct Server {
     flush_ports: Vec<u16>,
 }
 
+/// The process of one Flin node in a [`Server`].
+#[derive(Debug)]
+pub(crate) struct NodeProcess {
+    port: u16,
+    id: u32,
+    command_line: Vec<String>,
+}
+
 impl Server {
     /// Starts empty servers, and waits until they are all ready.
     pub(crate) fn start(
@@ -125,13 +133,38 @@ impl Server {
         let leader = self.cluster - 4;
         wait_until(self.cluster, &["cluster", "nodes"], leads_partitions, &self.log)?;
 
-        let info = query(leader, &["info", "server"])?;
-        let process = info.lines().find_map(|line| line.strip_prefix("process_id:")?.parse().ok());
-        kill_tree(process.context("INFO lacks `process_id`")?);
+        NodeProcess::at(leader)?.kill();
         ensure!(query(leader, &["ping"]).is_err(), "the killed node still replies");
 
         // `DBSIZE` only succeeds once every partition has a leader.
         wait_for(self.port, &["--no-raw", "dbsize"], "(integer)", &self.log)
+    }
+
+    /// Returns the client ports of the first three Flin nodes.
+    pub(crate) fn node_ports(&self) -> [u16; 3] {
+        [0, 1, 2].map(|node| self.cluster - 4 + node * PORTS_PER_NODE)
+    }
+
+    /// Waits until one of the three Flin nodes leads partitions, and returns it. All three must be
+    /// running.
+    pub(crate) fn leader(&self) -> Result<NodeProcess> {
+        let leads = |port: &u16| {
+            query(port + 4, &["cluster", "nodes"]).is_ok_and(|nodes| leads_partitions(&nodes))
+        };
+        let port = poll(START_TIMEOUT, || self.node_ports().into_iter().find(leads));
+        NodeProcess::at(port.context("no node leads any partition")?)
+    }
+
+    /// Starts a killed node again, and waits until it is ready.
+    pub(crate) fn restart(&mut self, node: &NodeProcess) -> Result<()> {
+        let log = self.log.with_file_name(format!("restarted-{}.log", node.port));
+        let command = run(&node.command_line[0]).args(&node.command_line[1..]);
+        let environment = node::TEST_ENVIRONMENT.into_iter();
+        let command = environment.fold(command, |command, (name, value)| command.env(name, value));
+        self.processes.push(command.background(&log)?);
+
+        wait_for(node.port, &["--no-raw", "del", "ready"], "(integer)", &log)?;
+        wait_for(node.port + 4, &["cluster", "info"], "cluster_state:ok", &log)
     }
 
     /// Adds three nodes running `program` to the Flin cluster, and waits until all replica moves
@@ -181,6 +214,28 @@ impl Server {
             "OK" => Ok(()),
             reply => bail!("remove all keys: {reply}"),
         })
+    }
+}
+
+impl NodeProcess {
+    /// Looks up the node whose client port is `port`.
+    fn at(port: u16) -> Result<Self> {
+        let info = query(port, &["info", "server"])?;
+        let id = info.lines().find_map(|line| line.strip_prefix("process_id:")?.parse().ok());
+        let id = id.context("INFO lacks `process_id`")?;
+
+        let command_line = fs::read_to_string(format!("/proc/{id}/cmdline"))?;
+        let command_line = command_line.split_terminator('\0').map(str::to_owned).collect();
+        Ok(Self { port, id, command_line })
+    }
+
+    pub(crate) fn kill(&self) {
+        kill_tree(self.id);
+    }
+
+    /// Sends the signal with the given name, such as `STOP`.
+    pub(crate) fn signal(&self, name: &str) -> Result<()> {
+        run("sh").args(["-c", &format!("kill -{name} {}", self.id)]).quiet()
     }
 }
 

@@ -178,6 +178,12 @@ pub(super) const STAGES: &[Stage] = {
             porcupine::compare(workspace, step)
         }),
         tests("clients", Long, Exclusive, |workspace, step, _| clients::stage(workspace, step)),
+        tests("worker-endurance", Long, Exclusive, |workspace, step, _| {
+            workers::endurance_stage(workspace, step)
+        }),
+        tests("worker-installs", Long, Exclusive, |workspace, step, _| {
+            workers::git_install_stage(workspace, step)
+        }),
         tests("framework-suites", Long, Exclusive, |workspace, step, scope| {
             frameworks::suites_stage(workspace, step, &frameworks::Options::default(), scope.units)
         }),

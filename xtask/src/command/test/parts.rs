@@ -15,8 +15,9 @@ const SIMULATION_PARTS: [&str; 4] =
     ["simulation-1", "simulation-2", "simulation-3", "simulation-4"];
 
 /// The parts that consist of whole stages, other than the `default` part.
-const STAGE_PARTS: [(&str, &[&str]); 5] = [
+const STAGE_PARTS: [(&str, &[&str]); 6] = [
     ("integrations", &["porcupine", "clients", "console", "monitoring"]),
+    ("worker-packages", &["worker-endurance", "worker-installs"]),
     ("framework-suites", &["framework-suites"]),
     ("mutants", &["mutants"]),
     ("fuzz", &["fuzz"]),
