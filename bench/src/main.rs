@@ -17,6 +17,8 @@ enum Command {
     Local(loopback::Options),
     /// Benchmarks commands, scripts and BullMQ, compared with Redis and the floor server.
     Redis(loopback::redis::Options),
+    /// Compares the TypeScript package's worker with BullMQ on Redis.
+    Workers(loopback::workers::Options),
     /// Benchmarks single-element commands on small and large keys, compared with Redis.
     Elements(loopback::elements::Options),
     /// Measures how long commands on an entire large key block another client, compared with Redis.
@@ -57,6 +59,7 @@ async fn run(command: Command) -> Result<()> {
     match command {
         Command::Local(options) => loopback::run(&options),
         Command::Redis(options) => loopback::redis::run(&options),
+        Command::Workers(options) => loopback::workers::run(&options),
         Command::Elements(options) => loopback::elements::run(&options),
         Command::WholeKeys(options) => loopback::whole_keys::run(&options),
         Command::Standby(options) => loopback::standby::run(&options),

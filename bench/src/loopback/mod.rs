@@ -26,6 +26,7 @@ pub(crate) mod standby;
 mod store;
 mod system;
 pub(crate) mod whole_keys;
+pub(crate) mod workers;
 mod workload;
 
 use std::collections::BTreeMap;

@@ -21,6 +21,7 @@ use crate::released;
 use crate::rocksdb;
 use crate::shell::{Run, run};
 use crate::versions::{self, Versions};
+use crate::workers::{self, Installed};
 use crate::workspace::Workspace;
 
 /// The path of the etcd module in the node image's `go.mod`.
@@ -33,10 +34,11 @@ const RUNNER: &str = "flin-bench";
 const SECONDS: u32 = 5;
 
 /// The benchmarks other than `--scaling`, none of which accept its options.
-const NON_SCALING_BENCHMARKS: [&str; 10] = [
+const NON_SCALING_BENCHMARKS: [&str; 11] = [
     "kind",
     "local",
     "redis",
+    "workers",
     "elements",
     "whole_keys",
     "cache",
@@ -62,6 +64,9 @@ pub(crate) struct Options {
     /// PostgreSQL and the minimum cost of a synced write
     #[arg(long, conflicts_with = "peers")]
     redis: bool,
+    /// Benchmark the TypeScript package on three nodes, compared with BullMQ on Redis 8
+    #[arg(long, conflicts_with_all = ["peers", "only"])]
+    workers: bool,
     /// Benchmark single-element commands on small and large keys, compared with Redis 8
     #[arg(long, conflicts_with_all = ["peers", "seconds"])]
     elements: bool,
@@ -202,6 +207,8 @@ fn on_loopback(workspace: &Workspace, progress: &Progress, options: &Options) ->
         let bench = program("redis", SECONDS).arg("--postgres").arg(postgres);
         let bench = with_bullmq(workspace, progress, bench)?;
         bench.arg("--redis-benchmark").arg(redis.with_file_name("redis-benchmark"))
+    } else if options.workers {
+        with_worker_packages(workspace, progress, program("workers", SECONDS))?
     } else if options.elements {
         program("elements", SECONDS)
     } else if options.whole_keys {
@@ -291,10 +298,23 @@ fn with_peers(
 
 /// Installs BullMQ, and passes its location to `bench`.
 fn with_bullmq(workspace: &Workspace, progress: &Progress, bench: Run) -> Result<Run> {
+    Ok(bench.env("NODE_PATH", install_bullmq(workspace, progress)?))
+}
+
+/// Installs BullMQ and Flin's TypeScript package, and passes their locations to `bench`.
+fn with_worker_packages(workspace: &Workspace, progress: &Progress, bench: Run) -> Result<Run> {
+    let bullmq = install_bullmq(workspace, progress)?;
+    let install = |step: &Step| Installed::new(workspace, step, workers::Language::TypeScript);
+    let flin = progress.step("TypeScript package", install)?.node_modules();
+    Ok(bench.env("NODE_PATH", std::env::join_paths([bullmq, flin])?))
+}
+
+/// Installs BullMQ, and returns the directory that contains it.
+fn install_bullmq(workspace: &Workspace, progress: &Progress) -> Result<PathBuf> {
     let bullmq = Programs::new(workspace, "frameworks", Language::Node)?;
     progress.step("Node.js", |step| packages::ensure(step, Purpose::Generate))?;
     progress.step("BullMQ", |step| bullmq.install(step))?;
-    Ok(bench.env("NODE_PATH", bullmq.node_modules()))
+    Ok(bullmq.node_modules())
 }
 
 /// Loads the peers' images into a running cluster, and returns the command that runs the benchmarks
@@ -343,6 +363,7 @@ impl Options {
             kind: true,
             local: false,
             redis: false,
+            workers: false,
             elements: false,
             whole_keys: false,
             cache: false,
