@@ -24,7 +24,7 @@ use crate::server::{Kind, Server, ServerOptions};
 use crate::workspace::Workspace;
 
 /// The number of tests that run concurrently. They spend most of their time waiting.
-const CONCURRENT_TESTS: usize = 10;
+const CONCURRENT_TESTS: usize = 8;
 
 /// A test's name and its body.
 type Test<'a> = (String, Box<dyn Fn() -> Result<()> + Sync + 'a>);
@@ -38,25 +38,27 @@ pub(crate) fn stage(workspace: &Workspace, step: &Step) -> Result<Tests> {
     let dir = &dir;
     let packages = &packages;
 
-    // The longest tests come first. The examples share their queue, so they are a single test.
+    // The packages' own tests have shorter timeouts, so they do not run alongside the scenarios.
     let mut tests: Vec<Test> = Vec::new();
     for package in packages.iter().filter(|package| package.language != Language::Rust) {
         let name = package.language.name();
         let run = move || package.test(workspace, port, step.branch(name).log());
         tests.push((format!("{name}: the package's own tests"), Box::new(run)));
     }
+
+    // The examples of all languages share a queue, so they are a single test.
     let examples = move || manual::test(workspace, packages, port, dir);
     tests.push(("the manual's examples".into(), Box::new(examples)));
+    let mut results = run_concurrently(&tests);
+
+    tests.clear();
     for scenario in scenarios::all() {
         for program in &programs {
             let run = move || scenario.run(program, port, dir);
             tests.push((format!("{}: {}", program.name, scenario.name), Box::new(run)));
         }
     }
-
-    let results = parallel::on_threads(CONCURRENT_TESTS, &tests, |(_, run)| run());
-    let mut results: Vec<_> =
-        results.into_iter().map(|((name, _), result)| (name.clone(), result)).collect();
+    results.extend(run_concurrently(&tests));
 
     let summaries = failover::run(&mut server, &programs, &failover::SHORT, dir)?;
     for (program, summary) in programs.iter().zip(summaries) {
@@ -114,6 +116,11 @@ fn start_cluster(workspace: &Workspace, name: &str) -> Result<(Server, PathBuf)>
     let mut server = Server::start(workspace, Kind::Flin, &options, &dir.join("data"))?;
     server.use_followers();
     Ok((server, dir))
+}
+
+fn run_concurrently(tests: &[Test]) -> Vec<(String, Result<()>)> {
+    let results = parallel::on_threads(CONCURRENT_TESTS, tests, |(_, run)| run());
+    results.into_iter().map(|((name, _), result)| (name.clone(), result)).collect()
 }
 
 fn count(results: impl IntoIterator<Item = (String, Result<()>)>) -> Tests {
