@@ -19,7 +19,7 @@ type Result<T = ()> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The number of concurrent producers in the `publish` role.
-const PRODUCERS: u64 = 16;
+const PRODUCERS: u64 = 200;
 
 /// Prints an event.
 macro_rules! note {

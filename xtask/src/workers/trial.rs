@@ -90,9 +90,13 @@ impl<'a> Trial<'a> {
         fs::write(&self.gate, "").with_context(|| format!("write {}", self.gate))
     }
 
-    /// Sends a command, and fails on an error reply.
+    /// Sends a command, and fails on an error reply. Retries it if an overloaded node rejects it.
     pub(super) fn query(&self, command: &[&str]) -> Result<String> {
-        query(self.port, &[&["-e"], command].concat())
+        let reply = poll(TIMEOUT, || match query(self.port, &[&["-e"], command].concat()) {
+            Err(error) if error.to_string().contains("TRYAGAIN") => None,
+            reply => Some(reply),
+        });
+        reply.with_context(|| format!("the node kept rejecting {}", command[0]))?
     }
 
     pub(super) fn configure(&self, settings: &[&str]) -> Result<()> {
