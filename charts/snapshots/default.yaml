@@ -1924,6 +1924,13 @@ spec:
                 x-kubernetes-validations:
                 - message: 'cluster is fixed: a queue does not move to another cluster'
                   rule: self == oldSelf
+              deadLetterRetentionSeconds:
+                default: 0
+                description: How long dead letters are kept, in seconds, or 0 for no limit.
+                format: int32
+                maximum: 315360000.0
+                minimum: 0.0
+                type: integer
               deduplicationSeconds:
                 default: 300
                 description: How long the queue remembers a message's deduplication id, in seconds.
@@ -1954,12 +1961,26 @@ spec:
                 format: int32
                 minimum: 0.0
                 type: integer
+              maxLeased:
+                default: 0
+                description: |-
+                  The maximum number of messages that are leased at the same time across all consumers, or 0
+                  for no limit. Each shard gets an equal share, rounded down.
+                format: int32
+                minimum: 0.0
+                type: integer
               maxLength:
                 default: 0
                 description: The maximum number of messages, excluding dead letters, or 0 for no limit.
                 format: int64
                 minimum: 0.0
                 type: integer
+              paused:
+                description: |-
+                  Whether consumers receive no messages. Producers can still push. While this field is unset,
+                  the queue can be paused and resumed by other means. Removing `paused: true` resumes it.
+                nullable: true
+                type: boolean
               queue:
                 description: The queue's key. Defaults to the FlinQueue's name. Cannot be changed.
                 maxLength: 1024
@@ -1981,7 +2002,7 @@ spec:
                 minimum: 0.0
                 type: integer
               retryDelaySeconds:
-                default: 0
+                default: 1
                 description: |-
                   The retry delay in seconds after a message's first failed delivery. It doubles with each
                   further failure.
@@ -1989,6 +2010,26 @@ spec:
                 maximum: 315360000.0
                 minimum: 0.0
                 type: integer
+              schedule:
+                description: Pushes a message periodically.
+                nullable: true
+                properties:
+                  cron:
+                    description: |-
+                      A cron expression in UTC, such as `*/5 * * * *` or `@daily`. It has five fields, or six with
+                      leading seconds.
+                    maxLength: 256
+                    minLength: 1
+                    pattern: \S
+                    type: string
+                  payload:
+                    default: ''
+                    description: The message's payload, at most 64 KiB.
+                    maxLength: 65536
+                    type: string
+                required:
+                - cron
+                type: object
               shards:
                 default: 1
                 description: |-
@@ -2001,6 +2042,15 @@ spec:
                 x-kubernetes-validations:
                 - message: shards can grow but not shrink, because they may hold messages
                   rule: self >= oldSelf
+              timeoutSeconds:
+                default: 0
+                description: |-
+                  The default time limit of each delivery in seconds, or 0 for no limit. A lease is never
+                  extended beyond this limit.
+                format: int32
+                maximum: 315360000.0
+                minimum: 0.0
+                type: integer
               visibilitySeconds:
                 default: 30
                 description: The default lease duration in seconds.
@@ -2016,6 +2066,8 @@ spec:
               rule: has(self.queue) == has(oldSelf.queue) && (!has(self.queue) || self.queue == oldSelf.queue)
             - message: dropOldest needs a maxLength
               rule: '!self.dropOldest || self.maxLength > 0'
+            - message: maxLeased must be 0 or at least shards, because the shards divide it evenly
+              rule: self.maxLeased == 0 || self.maxLeased >= self.shards
           status:
             default:
               observedGeneration: -1
@@ -2093,6 +2145,11 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              pausedBySpec:
+                description: |-
+                  Whether `spec.paused` has paused the queue. If so, the operator resumes the queue when that
+                  field is removed.
+                type: boolean
             type: object
         required:
         - spec
