@@ -18,8 +18,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use flin_backup::{
-    Archiver, Error, Follower, Position, Positions, Result, Round, Source, StandbyTarget, Target,
-    User,
+    Archiver, Error, Follower, Position, Positions, Result, Round, Source, StandbyTarget,
+    Switchover, Target, User,
 };
 use flin_data::operation::{Reply, Write};
 use flin_data::restore::RestoreWrite;
@@ -35,7 +35,6 @@ use super::backup::{command, encrypted};
 use super::content::{query, send};
 use super::dev_cluster::DevCluster;
 use super::{fifo_groups, stored_data, stored_formats, tar, timers};
-use crate::processes::standby::has_demotion;
 
 /// The first format that has this sample.
 const FIRST_FORMAT: u32 = 4;
@@ -175,7 +174,7 @@ fn follow(cluster: &DevCluster, archive: &Path) -> bool {
     block_in_place(|| {
         while follower.round().expect("a round") == Round::Advanced {}
         assert_eq!(follower.reloaded_because(), None);
-        has_demotion(&follower)
+        follower.switchover().expect("the standby replies") != Switchover::AwaitsDemotion
     })
 }
 
