@@ -368,7 +368,7 @@ async fn queue_commands_parse_their_options_and_report_errors() {
         r#"
         Q.CONFIG jobs max-deliveries 1 max-length 2 => OK
         Q.CONFIG jobs => ["max-deliveries" :1 "visibility-ms" :30000 "retention-ms" :0 "max-length" :2 "drop-oldest" :0 "deduplication-ms" :300000 "shards" :1 "retry-delay-ms" :1000 "retry-delay-max-ms" :900000]
-        Q.CONFIG jobs colour 1 => -ERR unknown setting 'colour', there are max-deliveries, visibility-ms, retention-ms, max-length, drop-oldest, deduplication-ms, shards, retry-delay-ms, retry-delay-max-ms
+        Q.CONFIG jobs colour 1 => -ERR unknown setting 'colour', there are max-deliveries, visibility-ms, retention-ms, max-length, drop-oldest, deduplication-ms, shards, retry-delay-ms, retry-delay-max-ms, paused, max-leased, dead-retention-ms, timeout-ms, schedule, schedule-payload
         Q.CONFIG jobs shards 33 => -ERR shards must be a number from 1 to 32
         Q.CONFIG jobs drop-oldest 7 => -ERR drop-oldest must be a number from 0 to 1
         Q.CONFIG jobs visibility-ms 30s => -ERR visibility-ms must be a number of milliseconds from 1 to 315360000000
