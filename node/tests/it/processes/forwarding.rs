@@ -102,8 +102,14 @@ const REQUESTS: &str = "
 ";
 
 /// The commands that the last release does not know.
-const NEW_REQUESTS: [&str; 3] =
-    ["T.MPUBLISH K:x ENTRY key 1 field value", "T.FETCH K:x 0", "T.DRAIN K:t g one"];
+const NEW_REQUESTS: [&str; 6] = [
+    "Q.ADD K:q ID a UNIQUE PAYLOAD a",
+    "Q.FIND K:q a",
+    "Q.CANCEL K:q a",
+    "T.MPUBLISH K:x ENTRY key 1 field value",
+    "T.FETCH K:x 0",
+    "T.DRAIN K:t g one",
+];
 
 /// A transaction that produces the most deeply nested replies.
 const TRANSACTION: [&str; 8] = [
