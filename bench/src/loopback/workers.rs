@@ -199,6 +199,11 @@ mod tests {
     use super::*;
 
     #[test]
+    fn committed_page_shows_the_committed_results() {
+        flin_bench::report::assert_page_shows::<Report>("workers.json");
+    }
+
+    #[test]
     fn ratio_is_the_quotient_of_the_medians() {
         let table = comparison(["", ""], [("a", &[10.0, 90.0, 20.0]), ("b", &[50.0, 40.0, 70.0])]);
         assert!(table.to_string().ends_with("| b | 50 | 40 to 70 | 2.50x |\n"), "{table}");
