@@ -120,7 +120,10 @@ fn is_push(content: &Content) -> bool {
             "lpush" | "rpush" | "lpushx" | "rpushx" | "linsert" | "lmove" | "rpoplpush"
         ),
         _ => {
-            matches!(call.command.name, "q.push" | "xadd" | "t.publish" | "t.mpublish" | "t.batch")
+            matches!(
+                call.command.name,
+                "q.push" | "q.add" | "xadd" | "t.publish" | "t.mpublish" | "t.batch"
+            )
         }
     })
 }
@@ -188,7 +191,9 @@ mod tests {
 
     #[test]
     fn jobs_for_one_queue_take_two_rounds() {
-        for push in ["lpush q 1", "q.push q 1", "xadd q * a 1", "t.publish q k a 1"] {
+        for push in
+            ["lpush q 1", "q.push q 1", "q.add q payload 1", "xadd q * a 1", "t.publish q k a 1"]
+        {
             let pipeline =
                 format!("A hset j1 a 1; Q {push}; Q hset j2 a 1; Q {push}; B set j3 1; Q {push}");
             assert_eq!(rounds(&pipeline), [0, 1, 1, 1, 0, 1], "{push}");
