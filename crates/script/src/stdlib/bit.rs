@@ -42,6 +42,10 @@ fn tohex(lua: &Lua) -> Result<()> {
     lua.push(&text[8 - digits.unsigned_abs().min(8) as usize..])
 }
 
+/// Converts an argument to 32 bits as Redis does. Adding 2^52 + 2^51 rounds a number and leaves it
+/// in the low bits of the mantissa. Beyond ±2^51 those bits are not the number modulo 2^32, but
+/// hashes that scripts have computed in Redis depend on them.
 fn bits(lua: &Lua, position: usize) -> Result<i32> {
-    Ok(lua.check_number(position)?.round_ties_even().rem_euclid((1u64 << 32) as f64) as u32 as i32)
+    const BIAS: f64 = (3u64 << 51) as f64;
+    Ok((lua.check_number(position)? + BIAS).to_bits() as i32)
 }
