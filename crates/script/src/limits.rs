@@ -49,6 +49,9 @@ pub(crate) struct Limits {
     /// Whether a stack has overflowed. An overflow stops the script, and the interpreter is not
     /// reused.
     pub(crate) has_overflowed: Cell<bool>,
+    /// Whether the error that is propagating was raised by `error` or `assert`. Its text alone
+    /// cannot distinguish it from a stack overflow.
+    pub(crate) is_own_error: Cell<bool>,
     /// The number of allocations that will succeed before one fails as if memory were exhausted.
     #[cfg(test)]
     pub(crate) allocations_left: Cell<Option<usize>>,
@@ -71,6 +74,7 @@ impl Limits {
     /// Clears the reason why the last script was stopped.
     pub(crate) fn reset(&self) {
         self.stopped.set(None);
+        self.is_own_error.set(false);
     }
 
     /// Runs the host's stop check, and fails if the script has to stop.

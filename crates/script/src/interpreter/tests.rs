@@ -35,6 +35,10 @@ const SCRIPTS: &[&str] = &[
      return {f('x'), pcall(f, 'y')}",
     "return {loadstring('return KEYS[1]')(), select(2, loadstring('+')), xpcall(error, type)}",
     "local t = setmetatable({{}, {}, a = 'b'}, {__mode = 'v'}) collectgarbage() return {map = t}",
+    "cjson.decode_array_with_array_mt(true) return cjson.encode(cjson.decode('[[], {}]'))",
+    "local t = {} for i = 1, 9 do table.insert(t, 1, 'k' .. i) end table.insert(t, -2, 'x')
+     table.sort(t) return {table.remove(t, 1), unpack(t, 1, 99)}",
+    "return {pcall(assert, false, 'stack overflow'), pcall(error, 'not enough memory')}",
     "redis.x = 1",
     "return +",
     "#!lua name=l\nredis.register_function('g', function() end)

@@ -5,13 +5,9 @@ use std::{mem, ptr};
 
 use mlua_sys::{self as ffi, lua_State};
 
-use super::stack::STACK_FULL;
-use super::{Lua, Native, Shared, Table, Value};
+use super::{Lua, Native, Shared, Slot, Table, Value};
 use crate::errors::{Error, Result, SANDBOX};
 
-/// The maximum number of arguments in a call. A call has 8,000 stack slots, and the rest are
-/// reserved for its results.
-const ARGUMENTS_MAX: c_int = 7_989;
 /// The registry key that holds the value of an [`Error::Raised`]. It cannot collide with
 /// references, which are positive.
 const RAISED: c_int = -1;
@@ -189,6 +185,15 @@ impl Lua {
     }
 }
 
+impl Value<'_> {
+    /// Returns whether this is a function that is written in Lua, and therefore runs the hook.
+    pub(crate) fn is_lua_function(self) -> bool {
+        let Value::Function(Slot { lua, index }) = self else { return false };
+        // SAFETY: The slot exists, and is only read.
+        unsafe { ffi::lua_iscfunction(lua.thread, index) == 0 }
+    }
+}
+
 /// Calls the [`Native`] that is stored in the first upvalue.
 unsafe extern "C-unwind" fn trampoline(thread: *mut lua_State) -> c_int {
     // SAFETY: This closure was created by `push_function`. Everything that Rust owns is dropped
@@ -200,12 +205,9 @@ unsafe extern "C-unwind" fn trampoline(thread: *mut lua_State) -> c_int {
         shared.runs_lua.set(false);
         let results = shared.catch_panic(|| {
             let lua = Lua::new(thread, Some(function));
-            let error = match lua.argument_count {
-                ..=ARGUMENTS_MAX => match function.1(&lua) {
-                    Ok(()) => return Some(lua.pushed_count() as c_int),
-                    Err(error) => error,
-                },
-                _ => Error::Text(STACK_FULL.into()),
+            let error = match function.1(&lua) {
+                Ok(()) => return Some(lua.pushed_count() as c_int),
+                Err(error) => error,
             };
             lua.truncate(0);
             // Pushing the error only fails if the script is stopped, in which case the script

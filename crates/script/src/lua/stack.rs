@@ -180,10 +180,18 @@ impl Lua {
     #[inline]
     pub(super) fn reserve(&self, slots: c_int) -> Result<()> {
         // SAFETY: Only an allocation could fail here (rule 1).
-        match unsafe { ffi::lua_checkstack(self.thread, slots) } {
-            0 => Err(Error::Text(STACK_FULL.into())),
-            _ => Ok(()),
+        if unsafe { ffi::lua_checkstack(self.thread, slots) } != 0 || self.has_spare_slots(slots) {
+            return Ok(());
         }
+        Err(Error::Text(STACK_FULL.into()))
+    }
+
+    /// Returns whether `slots` more values fit in the slots that Lua provides above the arguments
+    /// of every function. A frame cannot grow beyond 8,000 slots, so a function with that many
+    /// arguments has no others.
+    #[cold]
+    fn has_spare_slots(&self, slots: c_int) -> bool {
+        self.function.is_some() && slots <= self.argument_count + ffi::LUA_MINSTACK - self.top()
     }
 
     /// Asserts that `count` values can be popped, and returns the index of the top slot.

@@ -1,7 +1,7 @@
 //! A Lua state with its allocator and its hook.
 
 use std::alloc::{self, Layout};
-use std::ffi::c_void;
+use std::ffi::{c_int, c_void};
 use std::panic::{self, AssertUnwindSafe};
 use std::ptr;
 use std::rc::Rc;
@@ -47,6 +47,16 @@ impl State {
             // SAFETY: These are Lua's own functions.
             unsafe { lua.push_c_function(open)? };
             lua.call(0, 0)?;
+        }
+
+        for name in [c"assert", c"error"] {
+            // SAFETY: The frame has free slots, the globals have no metatable, and no allocation
+            // fails (rule 1). `raise_own_error` gets the upvalue that it expects.
+            unsafe {
+                ffi::lua_getfield_(main, ffi::LUA_GLOBALSINDEX, name.as_ptr());
+                ffi::lua_pushcclosure(main, raise_own_error, 1);
+                ffi::lua_setfield(main, ffi::LUA_GLOBALSINDEX, name.as_ptr());
+            }
         }
 
         for text in PREINTERNED_STRINGS {
@@ -172,6 +182,24 @@ unsafe extern "C" fn allocate(
         alloc::handle_alloc_error(layout(size));
     }
     block.cast()
+}
+
+/// Runs Lua's `assert` or `error`, which is the upvalue, and records that an error from it is the
+/// script's own. The function runs in this call's frame, so its messages and levels do not change.
+unsafe extern "C-unwind" fn raise_own_error(thread: *mut lua_State) -> c_int {
+    // SAFETY: Both functions accept any arguments and use no upvalues, and this frame owns nothing
+    // (rule 5).
+    unsafe {
+        let Some(function) = ffi::lua_tocfunction(thread, ffi::lua_upvalueindex(1)) else {
+            return 0;
+        };
+        let is_own_error = &Shared::of(thread).limits.is_own_error;
+
+        is_own_error.set(true);
+        let results = function(thread);
+        is_own_error.set(false);
+        results
+    }
 }
 
 /// Paces the garbage collector, and raises an error if the script has to stop. Coroutines inherit

@@ -1,10 +1,11 @@
 //! Builds and reads tables.
 
 use std::ffi::c_int;
+use std::ops::RangeInclusive;
 
 use mlua_sys as ffi;
 
-use super::stack::Held;
+use super::stack::{Held, STACK_FULL};
 use super::{Lua, Slot, Table, Value};
 use crate::errors::{Error, Result};
 
@@ -54,9 +55,36 @@ impl Lua {
         }
     }
 
+    /// Sets the metatable of the table at the top of the stack.
+    pub(crate) fn set_metatable(&self, metatable: Table) -> Result<()> {
+        self.push(Value::Table(metatable))?;
+        self.expect_table_below(1);
+        // SAFETY: Both slots hold tables, and a table cannot have a finalizer (rule 2).
+        unsafe { ffi::lua_setmetatable(self.thread, -2) };
+        Ok(())
+    }
+
+    /// Stores `value` under `name` in the registry, which scripts cannot access.
+    pub(crate) fn register(&self, name: &str, value: Value) -> Result<()> {
+        self.registry().set(name, value)
+    }
+
+    /// Returns the value that [`Lua::register`] has stored under `name`.
+    pub(crate) fn registered(&self, name: &str) -> Result<Held<'_, 1>> {
+        self.registry().get(name)
+    }
+
+    fn registry(&self) -> Table<'_> {
+        Table(Slot { lua: self, index: ffi::LUA_REGISTRYINDEX })
+    }
+
+    fn expect_no_traversal(&self) {
+        assert_eq!(self.traversals.get(), 0, "the table may be in the middle of a traversal");
+    }
+
     /// Asserts that `count` values can be popped and that there is a table below them.
     fn expect_table_below(&self, count: u8) {
-        assert_eq!(self.traversals.get(), 0, "the table may be in the middle of a traversal");
+        self.expect_no_traversal();
         let index = self.expect_pushed(count.into()) - c_int::from(count);
         // SAFETY: A positive index that is below the top is always valid.
         let is_table = index > 0 && unsafe { ffi::lua_istable(self.thread, index) } != 0;
@@ -84,6 +112,73 @@ impl<'a> Table<'a> {
         lua.push(key)?;
         lua.push(value)?;
         lua.set_pair()
+    }
+
+    /// Returns the length as Lua's `#` operator does. It is always less than `i32::MAX`.
+    pub(crate) fn len(self) -> i32 {
+        let Slot { lua, index } = self.0;
+        // SAFETY: The slot holds a table, whose length is computed without allocating.
+        unsafe { ffi::lua_objlen(lua.thread, index) as i32 }
+    }
+
+    /// Returns the metatable, even if it is hidden from scripts.
+    pub(crate) fn metatable(self) -> Result<Option<Held<'a, 1>>> {
+        let Slot { lua, index } = self.0;
+        lua.reserve(1)?;
+        // SAFETY: There is a free slot, which is only filled if the table has a metatable.
+        let has_metatable = unsafe { ffi::lua_getmetatable(lua.thread, index) } != 0;
+        Ok(has_metatable.then(|| lua.hold()))
+    }
+
+    /// Pushes the items at `indexes`. Fails if they do not fit on the stack.
+    pub(crate) fn push_items(self, indexes: RangeInclusive<i32>) -> Result<()> {
+        let Slot { lua, index } = self.0;
+        let count = (i64::from(*indexes.end()) - i64::from(*indexes.start()) + 1).max(0);
+        lua.reserve(count.try_into().map_err(|_| Error::Text(STACK_FULL.into()))?)?;
+        for item in indexes {
+            // SAFETY: There is a free slot for each item.
+            unsafe { ffi::lua_rawgeti_(lua.thread, index, item) };
+        }
+        Ok(())
+    }
+
+    /// Stores `value` at the index `item`.
+    pub(crate) fn set_item(self, item: i32, value: Value) -> Result<()> {
+        let Slot { lua, index } = self.0;
+        lua.expect_no_traversal();
+        lua.push(value)?;
+        // SAFETY: The value was just pushed, and an integer is always a valid key.
+        lua.allocate(0, || unsafe { ffi::lua_rawseti_(lua.thread, index, item) })
+    }
+
+    /// Copies an item for each pair of a source index and a target index. The memory limit is only
+    /// enforced after the last copy, so `copies` must be short. It must not use the stack.
+    pub(crate) fn copy_items(self, copies: impl Iterator<Item = (i32, i32)>) -> Result<()> {
+        let Slot { lua, index } = self.0;
+        lua.expect_no_traversal();
+        lua.reserve(1)?;
+        lua.allocate(0, || {
+            for (source, target) in copies {
+                // SAFETY: There is a free slot, and an integer is always a valid key.
+                unsafe {
+                    ffi::lua_rawgeti_(lua.thread, index, source);
+                    ffi::lua_rawseti_(lua.thread, index, target);
+                }
+            }
+        })
+    }
+
+    pub(crate) fn swap_items(self, first: i32, second: i32) -> Result<()> {
+        let Slot { lua, index } = self.0;
+        lua.expect_no_traversal();
+        lua.reserve(2)?;
+        // SAFETY: There are two free slots, and an integer is always a valid key.
+        lua.allocate(0, || unsafe {
+            ffi::lua_rawgeti_(lua.thread, index, first);
+            ffi::lua_rawgeti_(lua.thread, index, second);
+            ffi::lua_rawseti_(lua.thread, index, first);
+            ffi::lua_rawseti_(lua.thread, index, second);
+        })
     }
 
     pub(crate) fn pairs(self) -> Result<Pairs<'a>> {

@@ -1,6 +1,6 @@
 //! Converts between Lua values and Rust values.
 
-use super::Value;
+use super::{Table, Value};
 
 /// Converts `number` to an integer if the conversion is exact. Negative zero does not count as an
 /// integer.
@@ -15,13 +15,18 @@ pub(crate) fn truncate(number: f64) -> i64 {
     if number < i64::MAX as f64 { number as i64 } else { i64::MIN }
 }
 
-impl Value<'_> {
+impl<'a> Value<'a> {
     pub(crate) fn is_nil(self) -> bool {
         matches!(self, Value::Nil)
     }
 
     pub(crate) fn is_truthy(self) -> bool {
         !matches!(self, Value::Nil | Value::Boolean(false))
+    }
+
+    pub(crate) fn as_table(self) -> Option<Table<'a>> {
+        let Value::Table(table) = self else { return None };
+        Some(table)
     }
 
     /// Returns the array index that this value represents when it is used as a key, if any.

@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 
 use crate::errors::{Error, Result, message_error};
-use crate::lua::{Lua, Value, truncate};
+use crate::lua::{Lua, Table, Value, truncate};
 
 /// The maximum number of values that a function can return. Lua's stack has 8,000 slots.
 const RESULTS_MAX: usize = 7_900;
@@ -17,6 +17,10 @@ impl Lua {
     pub(super) fn check_string(&self, position: usize) -> Result<Cow<'_, [u8]>> {
         let text = self.coerce_string(self.argument(position))?;
         text.ok_or_else(|| self.type_error(position, "string"))
+    }
+
+    pub(super) fn check_table(&self, position: usize) -> Result<Table<'_>> {
+        self.argument(position).as_table().ok_or_else(|| self.type_error(position, "table"))
     }
 
     pub(super) fn check_number(&self, position: usize) -> Result<f64> {

@@ -139,7 +139,7 @@ impl Request {
                     ));
                 }
             };
-            meter.allocate(argument.len())?;
+            meter.allocate(size_of::<Bytes>() + argument.len())?;
             self.arguments.push(argument);
         }
         Ok(())

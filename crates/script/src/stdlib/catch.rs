@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 
 use crate::errors::{Error, Result};
-use crate::limits::Stopped;
 use crate::lua::{self, Lua, Value};
 
 /// The maximum number of stack levels to search for a line of user code.
@@ -13,9 +12,13 @@ const LEVELS_MAX: u8 = 16;
 /// stop or its stack has overflowed.
 pub(super) fn push_caught_error(lua: &Lua) -> Result<()> {
     lua.limits().check()?;
+    let is_own_error = lua.limits().is_own_error.take();
     let Value::String(text) = lua.argument(1) else { return lua.push(lua.argument(1)) };
 
-    let text = inspect_error_text(lua, text)?;
+    if !is_own_error {
+        record_overflow(lua, text);
+    }
+    let text = with_user_position(lua, text);
     if lua.limits().has_overflowed.get() {
         return Err(Error::Text(String::from_utf8_lossy(&text).into_owned()));
     }
@@ -40,7 +43,9 @@ pub(crate) fn uncaught_error_text(lua: &Lua, error: Value) -> Result<String> {
             _ => "ERR unknown error".to_owned(),
         },
         Value::String(text) => {
-            format!("ERR {}", String::from_utf8_lossy(&inspect_error_text(lua, text)?))
+            // The error handler does not see an overflow that it causes itself.
+            record_overflow(lua, text);
+            format!("ERR {}", String::from_utf8_lossy(&with_user_position(lua, text)))
         }
         Value::Number(number) => match lua::integer(number) {
             Some(integer) => format!("ERR {integer}"),
@@ -52,17 +57,19 @@ pub(crate) fn uncaught_error_text(lua: &Lua, error: Value) -> Result<String> {
     })
 }
 
-/// Inspects an error's `text`. If the error reports an exceeded limit, records that limit. If the
-/// text starts with a position in the sandbox, replaces it with a position in user code.
-fn inspect_error_text<'a>(lua: &Lua, text: &'a [u8]) -> Result<Cow<'a, [u8]>> {
+/// Records a stack overflow if `text` is one of Lua's messages for it. Running out of memory needs
+/// no such check, because the allocator has already stopped the script.
+fn record_overflow(lua: &Lua, text: &[u8]) {
     if text.ends_with(b"stack overflow") || text == b"error in error handling" {
         lua.limits().has_overflowed.set(true);
     }
-    if text == b"not enough memory" {
-        return Err(lua.limits().stop(Stopped::OutOfMemory));
-    }
+}
+
+/// If an error's `text` starts with a position in the sandbox, replaces it with a position in user
+/// code.
+fn with_user_position<'a>(lua: &Lua, text: &'a [u8]) -> Cow<'a, [u8]> {
     if !text.starts_with(b"sandbox:") {
-        return Ok(text.into());
+        return text.into();
     }
 
     let text = String::from_utf8_lossy(text);
@@ -71,7 +78,7 @@ fn inspect_error_text<'a>(lua: &Lua, text: &'a [u8]) -> Result<Cow<'a, [u8]>> {
         Some(position) => format!("{position}: {text}"),
         None => text.to_owned(),
     };
-    Ok(text.into_bytes().into())
+    text.into_bytes().into()
 }
 
 fn nearest_position(lua: &Lua) -> Option<String> {

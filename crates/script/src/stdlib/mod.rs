@@ -11,8 +11,10 @@ mod pattern;
 mod random;
 mod redis;
 pub(crate) mod registration;
+mod sort;
 mod string;
 mod structs;
+mod table;
 
 use std::sync::LazyLock;
 use std::time::Instant;
@@ -31,6 +33,9 @@ const FUNCTIONS: &[Native] = &[
     Native("caught", catch::push_caught_error),
     Native("position", catch::position),
     Native("loadstring", loadstring),
+    Native("unpack", table::unpack),
+    Native("sort_scalars", sort::sort_scalars),
+    Native("is_lua_function", |lua| lua.push(lua.argument(1).is_lua_function())),
 ];
 
 /// The values that stay at the bottom of the stack, in stack order. The functions among them are
@@ -60,11 +65,11 @@ impl SandboxSlot {
 /// Builds the sandbox and pushes each [`SandboxSlot`].
 pub(crate) fn push_parts(lua: &Lua) -> Result<()> {
     LazyLock::force(&STARTED);
-    for _ in 0..3 {
+    for _ in 0..4 {
         lua.push_table(0, 0)?;
     }
     let tables = lua.hold();
-    let [environment, compiled, settings] = tables.values();
+    let [environment, compiled, settings, contents] = tables.values();
     lua.push(environment)?;
     lua.push(compiled)?;
 
@@ -80,6 +85,7 @@ pub(crate) fn push_parts(lua: &Lua) -> Result<()> {
         ("redis", redis::FUNCTIONS),
         ("string", string::FUNCTIONS),
         ("struct", structs::FUNCTIONS),
+        ("table", table::FUNCTIONS),
     ] {
         lua.push(name)?;
         lua.push_table(0, 0)?;
@@ -89,13 +95,15 @@ pub(crate) fn push_parts(lua: &Lua) -> Result<()> {
             "redis" => redis::set_constants(lua)?,
             _ => {}
         }
-        lua.set_functions(functions, settings)?;
+        lua.set_functions(functions, if name == "table" { contents } else { settings })?;
         lua.set_pair()?;
     }
 
     lua.push(environment)?;
     lua.push(settings)?;
-    lua.call(3, 3)
+    lua.push(contents)?;
+    lua.call(4, 4)?;
+    lua.register(cjson::ARRAY_METATABLE, lua.hold().value())
 }
 
 fn loadstring(lua: &Lua) -> Result<()> {

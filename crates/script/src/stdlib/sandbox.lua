@@ -2,22 +2,24 @@
 --
 -- Scripts share an interpreter, so they get every shared table as an empty proxy that refuses writes.
 -- `settings` has what a script changes in `cjson` and `math`, until the next one begins.
+-- `contents` maps each proxy to its shared table.
 
-local native, environment, settings = ...
+local native, environment, settings, contents = ...
 local caught, check = native.caught, native.check
-local error, next, pairs, pcall, select, type, unpack = error, next, pairs, pcall, select, type, unpack
-local insert, sort, resume = table.insert, table.sort, coroutine.resume
+local is_lua_function, sort_scalars = native.is_lua_function, native.sort_scalars
+local error, next, pairs, pcall, select, type = error, next, pairs, pcall, select, type
+local sort, resume = table.sort, coroutine.resume
 
 local globals = {
   _G = environment, _VERSION = _VERSION, assert = assert, error = error, gcinfo = gcinfo,
   getmetatable = getmetatable, ipairs = ipairs, loadstring = native.loadstring, next = next,
   rawequal = rawequal, select = select, tonumber = tonumber, tostring = tostring, type = type,
+  unpack = native.unpack,
 }
 
 -- Read-only tables
 
 local READ_ONLY = "Attempt to modify a readonly table"
-local contents = {} -- of each proxy
 local hidden = {} -- what `getmetatable` returns for a shared value
 
 local function refuse_write() error(READ_ONLY, 2) end
@@ -98,34 +100,17 @@ function coroutine.wrap(body)
   return function(...) return results(coroutine.resume(thread, ...)) end
 end
 
--- Functions whose C code can loop for long, where no hook is called, or overflow an index.
-
-local INDEX_MAX = 2 ^ 29
-
-local function outside(index, least)
-  index = tonumber(index)
-  return index and not (index >= least and index <= INDEX_MAX)
-end
-
-function globals.unpack(t, first, last)
-  if outside(first, -INDEX_MAX) or outside(last or type(t) == "table" and #t, -INDEX_MAX) then
-    error("too many results to unpack")
-  end
-  return unpack(t, first, last)
-end
-
-function table.insert(t, ...)
-  if contents[t] then error(READ_ONLY, 0) end
-  if select("#", ...) > 1 and outside((...), 0) then
-    error("bad argument #2 to 'insert' (position out of bounds)")
-  end
-  return insert(t, ...)
-end
+-- Functions whose C code can loop for a long time. The hook only runs if they call Lua code.
 
 local function less(a, b) return a < b end
 
 function table.sort(t, before)
-  return sort(t, before and function(a, b) return before(a, b) end or less)
+  if not before then
+    if sort_scalars(t) then return end
+    return sort(t, less)
+  end
+  if is_lua_function(before) then return sort(t, before) end
+  return sort(t, function(a, b) return before(a, b) end)
 end
 
 for _, name in ipairs { "foreach", "foreachi" } do
@@ -146,7 +131,7 @@ end
 
 -- The environment
 
-for _, library in ipairs { "math", "string" } do
+for _, library in ipairs { "math", "string", "table" } do
   for name, replacement in pairs(native[library]) do _G[library][name] = replacement end
 end
 string.gfind = string.gmatch
@@ -194,4 +179,6 @@ end
 
 local function load_library(body) return run(body, loading_globals) end
 
-return run_script, run_function, load_library
+local array_metatable = read_only { __is_cjson_array = true }
+
+return run_script, run_function, load_library, array_metatable

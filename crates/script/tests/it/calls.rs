@@ -20,12 +20,21 @@ fn numbers_become_arguments_without_loss() {
 }
 
 #[test]
-fn a_command_takes_thousands_of_arguments() {
-    let mut host = FakeHost::default();
-    let script =
-        "local t = {} for i = 1, 7900 do t[i] = 'k' .. i end return redis.call('del', unpack(t))";
-    assert_eq!(host.run(script), Ok(Value::OK));
-    assert_eq!(host.requests[0].len(), 7_901);
+fn a_command_takes_the_largest_unpack_and_returns_a_nested_reply() {
+    let reply = (0..10).fold(Value::Integer(1), |reply, _| Value::Array(vec![reply]));
+    let mut host = FakeHost { reply: Ok(reply.clone()), ..FakeHost::default() };
+    let script = "local t = {} for i = 1, 7999 do t[i] = i end
+        return redis.call('zadd', 'key', 'nx', 'ch', 1, unpack(t))";
+    assert_eq!(host.run(script), Ok(reply));
+    assert_eq!(host.requests[0].len(), 8_004);
+}
+
+#[test]
+fn a_command_with_the_largest_unpack_can_fail() {
+    let mut host = FakeHost { reply: Ok(Value::error("MY error")), ..FakeHost::default() };
+    let script = "local t = {} for i = 1, 7999 do t[i] = i end
+        return select(2, pcall(redis.call, 'srem', 'key', unpack(t)))";
+    assert_eq!(host.run(script), Ok(Value::text("MY error")));
 }
 
 #[test]

@@ -30,6 +30,28 @@ fn endless_scripts_are_stopped() {
     }
 }
 
+/// Lua's hook does not run during these calls, so they must run the stop check themselves.
+#[test]
+fn table_functions_that_loop_for_a_long_time_can_be_stopped() {
+    // The powers of two stay in the hash part, where they give the table a length of 2^29.
+    let powers: Vec<_> = (0..30).map(|power| format!("[2^{power}] = 1")).collect();
+    let sparse = format!("local t = {{{}}} assert(#t == 2^29)", powers.join(", "));
+    let dense = "local t = {('abc'):rep(2000):byte(1, -1)}";
+    let strings = "local s, t = ('x'):rep(2^16), {} for i = 1, 30 do t[i] = s end";
+
+    for (table, call) in [
+        (&*sparse, "table.insert(t, 1, 1)"),
+        (&*sparse, "table.remove(t, 1)"),
+        (dense, "table.sort(t, rawequal)"),
+        (dense, "for i = 1, 10 do table.sort(t) end"),
+        (strings, "table.sort(t)"),
+    ] {
+        let mut host = FakeHost { stops_at_check: 20, ..FakeHost::default() };
+        assert_eq!(host.run(table), Ok(Value::Null));
+        assert_eq!(host.run(&format!("{table} {call}")), Err(Stopped::ByHost), "{call}");
+    }
+}
+
 /// These scripts make too few calls for Lua's hook to run, so the functions must run the stop check
 /// themselves.
 #[test]
@@ -98,6 +120,11 @@ fn stack_overflow_cannot_be_caught() {
     for script in [
         "local function f() while true do pcall(f) end end f()",
         "local function f() return 1 + f() end pcall(f)",
+        "local function f() return 1 + f() end pcall(error, 'stack overflow') pcall(f)",
+        "local function f() return 1 + f() end pcall(error, {}) assert(true) pcall(f)",
+        "local function f() return 1 + f() end xpcall(error, f)",
+        "local function f() return 1 + f() end pcall(coroutine.wrap(f))",
+        "local function f() string.gsub('a', 'a', f) end pcall(f)",
         "local function f() return 1 + f() end xpcall(f, function() end)",
         "local function f() return 1 + f() end coroutine.resume(coroutine.create(f))",
         "local t = setmetatable({}, {__index = function(t, key) return t[key] end}) \
@@ -137,12 +164,17 @@ fn deep_recursion_and_extreme_arguments_are_errors() {
         ("cmsgpack.unpack(('\\145'):rep(1e5))", "too many nested"),
         ("cmsgpack.unpack(('\\144'):rep(1e5))", "too many results"),
         ("struct.unpack(('c'):rep(1e5), ('a'):rep(1e5))", "too many results"),
-        ("local t = {} for i = 1, 7995 do t[i] = 'k' end redis.call(unpack(t))", "stack"),
         ("unpack({}, -2^31, 2^31 - 1)", "too many results"),
         ("table.insert({}, -2^31, 1)", "out of bounds"),
     ] {
         assert_fails(script, words);
     }
+}
+
+#[test]
+fn cjson_does_not_follow_a_cycle_of_metatables_forever() {
+    let script = "local m = {} m.__index = m setmetatable(m, m) return cjson.encode(m)";
+    assert_fails(script, "excessive nesting");
 }
 
 #[test]

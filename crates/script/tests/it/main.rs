@@ -3,5 +3,6 @@
 
 mod calls;
 mod host;
+mod libraries;
 mod limits;
 mod sandbox;

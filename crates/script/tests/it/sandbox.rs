@@ -25,6 +25,7 @@ fn shared_tables_are_read_only() {
         "getmetatable(_G)",
         "select(2, pairs(math))",
         "rawget(_G, 'table')",
+        "cjson.decode_array_with_array_mt(true) and getmetatable(cjson.decode('[]'))",
     ] {
         for change in ["t.x = 1", "rawset(t, 'x', 1)", "setmetatable(t, {})", "table.insert(t, 1)"]
         {
@@ -40,6 +41,14 @@ fn settings_are_reset_when_the_script_ends() {
         Ok(Value::text("0.1"))
     );
     assert_eq!(run("return cjson.encode{0.123, #KEYS}"), Ok(Value::text("[0.123,0]")));
+}
+
+#[test]
+fn arrays_are_only_marked_until_the_script_ends() {
+    let round_trip = "return cjson.encode(cjson.decode('[]'))";
+    let marking = format!("cjson.decode_array_with_array_mt(true) {round_trip}");
+    assert_eq!(run(&marking), Ok(Value::text("[]")));
+    assert_eq!(run(round_trip), Ok(Value::text("{}")));
 }
 
 #[test]

@@ -2,10 +2,10 @@
 
 use std::borrow::Cow;
 
-use super::{DEPTH_MAX, Setting};
+use super::{ARRAY_METATABLE, DEPTH_MAX, Setting};
 use crate::errors::{Error, Result, message_error};
 use crate::limits::Meter;
-use crate::lua::{Lua, Value};
+use crate::lua::{Lua, Table, Value};
 
 /// Parses the JSON `text` and pushes the resulting value.
 pub(super) fn decode(lua: &Lua, text: &[u8]) -> Result<()> {
@@ -14,10 +14,13 @@ pub(super) fn decode(lua: &Lua, text: &[u8]) -> Result<()> {
     }
     let lenient = Setting::DecodeInvalidNumbers.is_on(lua)?;
     let depth_max = Setting::DecodeDepth.get(lua)?.min(DEPTH_MAX);
+    let marks_arrays = Setting::MarkArrays.is_on(lua)?;
+    let registered = marks_arrays.then(|| lua.registered(ARRAY_METATABLE)).transpose()?;
+    let array_metatable = registered.as_ref().and_then(|held| held.value().as_table());
 
     let mut lexer = Lexer { text, at: 0, start: 0, lenient };
     let meter = Meter::new(lua.limits());
-    let mut parser = Parser { lua, token: lexer.token(), lexer, depth_max, meter };
+    let mut parser = Parser { lua, token: lexer.token(), lexer, depth_max, array_metatable, meter };
     parser.push_value(1)?;
     if parser.token == Token::End { Ok(()) } else { Err(parser.expected("the end")) }
 }
@@ -59,6 +62,7 @@ struct Parser<'a> {
     /// The next token to be parsed.
     token: Token<'a>,
     depth_max: i64,
+    array_metatable: Option<Table<'a>>,
     meter: Meter<'a>,
 }
 
@@ -70,6 +74,9 @@ impl Parser<'_> {
             _ => return self.push_scalar(),
         };
         self.push_table(depth)?;
+        if let (b']', Some(metatable)) = (end, self.array_metatable) {
+            self.lua.set_metatable(metatable)?;
+        }
 
         let mut count = 0;
         while !self.skip(end) {

@@ -5,6 +5,9 @@ use crate::errors::{Error, Result, message_error};
 use crate::limits::Buffer;
 use crate::lua::{self, Lua, Table, Value};
 
+/// The maximum number of `__index` tables that are searched for the mark of an array.
+const INHERITANCE_DEPTH_MAX: usize = 8;
+
 /// Encodes `value` as JSON and pushes the resulting string.
 pub(super) fn encode(lua: &Lua, value: Value) -> Result<()> {
     let mut encoder = Encoder {
@@ -28,15 +31,22 @@ impl Encoder<'_> {
     fn value(&mut self, value: Value, depth: i64) -> Result<()> {
         let Value::Table(table) = value else { return self.scalar(value) };
         match self.array_len(table, depth)? {
-            0 => self.object(table, depth + 1),
-            len => self.array(table, len, depth + 1),
+            None => self.object(table, depth + 1),
+            Some(len) => self.array(table, len, depth + 1),
         }
     }
 
-    /// Returns the length of `table` as an array, or 0 if it should be encoded as an object.
-    fn array_len(&mut self, table: Table, depth: i64) -> Result<i64> {
+    /// Returns the length of `table` as an array, or `None` if it should be encoded as an object.
+    fn array_len(&mut self, table: Table, depth: i64) -> Result<Option<i64>> {
         if depth > self.depth_max {
             return Err(message_error(format!("Cannot serialise, excessive nesting ({depth})")));
+        }
+
+        if let Some(held) = table.metatable()?
+            && let Value::Table(metatable) = held.value()
+            && marks_array(metatable, 0)?
+        {
+            return Ok(Some(table.len().into()));
         }
 
         let mut items = 0;
@@ -44,24 +54,27 @@ impl Encoder<'_> {
         let mut pairs = table.pairs()?;
         while let Some([key, _]) = pairs.advance() {
             self.out.meter.work(1)?;
-            let Some(index) = key.as_index() else { return Ok(0) };
+            let Some(index) = key.as_index() else { return Ok(None) };
             (items, len) = (items + 1, len.max(index));
         }
         if len == items {
-            return Ok(len);
+            return Ok((len > 0).then_some(len));
         }
 
         let ratio = Setting::SparseRatio.get(self.lua)?;
         match ratio > 0 && len > items * ratio && len > Setting::SparseSafe.get(self.lua)? {
-            true if Setting::SparseConvert.is_on(self.lua)? => Ok(0),
+            true if Setting::SparseConvert.is_on(self.lua)? => Ok(None),
             true => Err(serialize_error("table", "excessively sparse array")),
-            false => Ok(len),
+            false => Ok(Some(len)),
         }
     }
 
     fn array(&mut self, table: Table, len: i64, depth: i64) -> Result<()> {
+        self.out.put(b"[")?;
         for index in 1..=len {
-            self.out.put(if index == 1 { b"[" } else { b"," })?;
+            if index > 1 {
+                self.out.put(b",")?;
+            }
             self.value(table.get(index)?.value(), depth)?;
         }
         self.out.put(b"]")
@@ -142,6 +155,23 @@ impl Encoder<'_> {
         }
         self.out.put(text)
     }
+}
+
+/// Returns whether `metatable` has or inherits a true `__is_cjson_array` field. An `__index`
+/// function is not called, because no Lua code may run during a traversal.
+fn marks_array(metatable: Table, depth: usize) -> Result<bool> {
+    match metatable.get("__is_cjson_array")?.value() {
+        Value::Nil if depth < INHERITANCE_DEPTH_MAX => {}
+        mark => return Ok(mark.is_truthy()),
+    }
+
+    if let Some(held) = metatable.metatable()?
+        && let Value::Table(outer) = held.value()
+        && let Value::Table(parent) = outer.get("__index")?.value()
+    {
+        return marks_array(parent, depth + 1);
+    }
+    Ok(false)
 }
 
 fn serialize_error(kind: &str, reason: &str) -> Error {

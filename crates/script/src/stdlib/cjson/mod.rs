@@ -14,6 +14,9 @@ use crate::lua::{Lua, Native, Value};
 const DEPTH_MAX: i64 = 500;
 const SETTING_MAX: i64 = i32::MAX as i64;
 
+/// The registry name of the read-only metatable that marks decoded arrays.
+pub(super) const ARRAY_METATABLE: &str = "cjson.array";
+
 /// The library's functions. Each function after `decode` returns a setting, and first changes it if
 /// an argument is given.
 pub(super) const FUNCTIONS: &[Native] = &[
@@ -40,6 +43,7 @@ pub(super) const FUNCTIONS: &[Native] = &[
     Native("encode_number_precision", |lua| integer_setting(lua, 1, 1..=14, Setting::Precision)),
     Native("encode_keep_buffer", |lua| boolean_setting(lua, Setting::KeepBuffer)),
     Native("decode_invalid_numbers", |lua| boolean_setting(lua, Setting::DecodeInvalidNumbers)),
+    Native("decode_array_with_array_mt", |lua| boolean_setting(lua, Setting::MarkArrays)),
     Native("encode_invalid_numbers", encode_invalid_numbers),
 ];
 
@@ -60,6 +64,9 @@ enum Setting {
     EncodeInvalidNumbers,
     InvalidNumbersAsNull,
     DecodeInvalidNumbers,
+    /// Whether decoded arrays get [`ARRAY_METATABLE`], so that they are encoded as arrays even when
+    /// they are empty.
+    MarkArrays,
 }
 
 impl Setting {
@@ -68,7 +75,7 @@ impl Setting {
             return Ok(changed as i64);
         }
         Ok(match self {
-            Setting::SparseConvert => 0,
+            Setting::SparseConvert | Setting::MarkArrays => 0,
             Setting::SparseRatio => 2,
             Setting::SparseSafe => 10,
             Setting::EncodeDepth | Setting::DecodeDepth => DEPTH_MAX,

@@ -48,6 +48,9 @@ return {select(2, pcall(error, {err = "e"})), select(2, pcall(error, {7})), xpca
 return {loadstring("return KEYS[1]")(), select(2, loadstring("+")), type(rawget(_G, "redis"))}
 local f = coroutine.wrap(function(a) return coroutine.yield(redis.call("echo", a)) end) return {f("x"), f("y")}
 local t = {3, 1, 2} table.sort(t) table.insert(t, 1, 0) local u = {unpack(t, 2)} table.sort(u, function(a, b) return a > b end) return {t, u}
+local t = {"a", "b"} table.insert(t, 1700000000, "x") table.insert(t, -3, "y") return {t[1700000000], t[-3], t[2], t[3]}
+local t = {} for i = 1, 7999 do t[i] = i end return redis.call("srem", "none", unpack(t))
+return {select(2, pcall(error, "not enough memory")), select(2, pcall(assert, false, "stack overflow"))}
 math.randomseed(7) return {math.random(1000), math.random(-5, 5), tostring(math.random())}
 
 -- Strings
@@ -60,6 +63,7 @@ string.gsub("a", "a", function() redis.call("nope") end)
 string.match(nil, "a")
 
 -- cjson
+local json = cjson.new() json.decode_array_with_array_mt(true) return json.encode(json.decode("[[], {}]"))
 return cjson.encode{1, cjson.null, "a/\"\\\127\1\n\255", {}, 0.1, 1 / 3, 1e14, 1e-5, 0.0001, 2 ^ 53, -12, {[1.5] = true}, {[3] = 1}}
 return cjson.encode(cjson.decode(' [null, {"a": [true, false]}, "\\u00e9\\ud83d\\ude00\\n\\u0000", -1.5e2, 0x10, +1, 01, []] '))
 local c = cjson.new() c.encode_sparse_array(true) c.encode_number_precision(3) c.encode_invalid_numbers("null") return c.encode{{[99] = math.pi}, 1 / 0, 1234}
@@ -90,3 +94,4 @@ struct.size("i99")
 return {bit.tobit(2 ^ 32 + 2.5), bit.bnot(0), bit.band(7, "6", 3), bit.bor(1, 2), bit.bxor(5, 1), bit.bswap(1), bit.tohex(-1), bit.tohex(255, -3)}
 return {bit.lshift(1, 63), bit.rshift(-1, 1), bit.arshift(-8, 1), bit.rol(-2, 1), bit.ror(1, 1)}
 bit.band("a")
+return {bit.tobit(123456789 * 2654435761), bit.bxor(2 ^ 53 + 2, -1e18), bit.tohex(1e300)}
