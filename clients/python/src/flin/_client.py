@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping
 from threading import Event
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from redis import Redis, RedisCluster
 
 from ._arguments import Data, Duration, Name
+from ._base_client import BaseClient
 from ._connection import TIMEOUT_SECONDS, Connection
 from ._consumer import SESSION_SECONDS, Consumer, Entry
 from ._job import Job
 from ._messages import Lengths, Message, MessageInfo, MessageOptions, PushResult
-from ._nodes import split_urls
 from ._queue import QueueCommands
 from ._service import StopOptions
 from ._settings import SettingChanges, Settings
@@ -25,12 +25,15 @@ if TYPE_CHECKING:
     from typing_extensions import Self, Unpack
 
 
-class Client:
+class Client(BaseClient):
     """Provides queues and topics. Threads may share a client, and it remains usable after a fork.
 
     The client opens its own connections with the address, credentials and TLS settings of `redis`.
     Each call retries through failovers for up to `timeout` seconds, and then raises a `RedisError`.
     """
+
+    _redis_class = Redis
+    _runtime_class = ThreadRuntime
 
     def __init__(self, redis: Redis | RedisCluster, *, timeout: Duration = TIMEOUT_SECONDS) -> None:
         if not isinstance(redis, Redis | RedisCluster):
@@ -38,28 +41,10 @@ class Client:
                 f"flin.Client needs a redis.Redis or redis.RedisCluster, not {type(redis)}; "
                 "use flin.asyncio.Client for redis.asyncio, or Client.from_url for a URL"
             )
+
+        super().__init__(redis, timeout=timeout)
         self.redis = redis
-        self._owned_pool: Any = None
-        self._connection = Connection(ThreadRuntime(), redis, timeout)
         self._topics: dict[str, Topic] = {}
-
-    @classmethod
-    def from_url(
-        cls, url: str | Sequence[str], *, timeout: Duration = TIMEOUT_SECONDS, **options: Any
-    ) -> Self:
-        """Connects to a URL such as `rediss://:password@host:6380`. Options go to redis-py.
-
-        Given a list of URLs, or several separated by commas, queues and topics move on to the next
-        node when one fails. `Client.redis` only uses the first.
-        """
-        first, *others = (
-            Redis.from_url(each, **{"socket_timeout": 15, **options}) for each in split_urls(url)
-        )
-        client = cls(first)
-        client._owned_pool = first.connection_pool
-        client._connection.set_timeout(timeout)
-        client._connection.add_seeds(others)
-        return client
 
     def queue(self, name: str) -> Queue:
         """Returns the queue with this name. Pushing the first message creates the queue."""

@@ -3,18 +3,18 @@
 from __future__ import annotations
 
 from asyncio import Event
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from redis.asyncio import Redis, RedisCluster
 
 from .._arguments import Data, Duration, Name
+from .._base_client import BaseClient
 from .._connection import TIMEOUT_SECONDS, Connection
 from .._consumer import SESSION_SECONDS, Consumer, Entry
 from .._job import BaseJob
 from .._messages import Lengths, Message, MessageInfo, MessageOptions, PushResult
-from .._nodes import split_urls
 from .._queue import QueueCommands
 from .._service import StopOptions
 from .._settings import SettingChanges, Settings
@@ -36,8 +36,11 @@ class Job(BaseJob):
     """Set when the worker begins to shut down. The job may still finish."""
 
 
-class Client:
+class Client(BaseClient):
     """Provides queues and topics, like `flin.Client`. It may be created before the event loop."""
+
+    _redis_class = Redis
+    _runtime_class = AsyncioRuntime
 
     def __init__(self, redis: Redis | RedisCluster, *, timeout: Duration = TIMEOUT_SECONDS) -> None:
         if not isinstance(redis, Redis | RedisCluster):
@@ -45,24 +48,10 @@ class Client:
                 f"flin.asyncio.Client needs a Redis or RedisCluster from redis.asyncio, not {type(redis)}; "
                 "use flin.Client for a blocking client, or Client.from_url for a URL"
             )
-        self.redis = redis
-        self._owned_pool: Any = None
-        self._connection = Connection(AsyncioRuntime(), redis, timeout)
-        self._topics: dict[str, Topic] = {}
 
-    @classmethod
-    def from_url(
-        cls, url: str | Sequence[str], *, timeout: Duration = TIMEOUT_SECONDS, **options: Any
-    ) -> Self:
-        """Connects to one URL or to several, like `flin.Client.from_url`."""
-        first, *others = (
-            Redis.from_url(each, **{"socket_timeout": 15, **options}) for each in split_urls(url)
-        )
-        client = cls(first)
-        client._owned_pool = first.connection_pool
-        client._connection.set_timeout(timeout)
-        client._connection.add_seeds(others)
-        return client
+        super().__init__(redis, timeout=timeout)
+        self.redis = redis
+        self._topics: dict[str, Topic] = {}
 
     def queue(self, name: str) -> Queue:
         """Returns the queue with this name. Pushing the first message creates the queue."""
