@@ -63,8 +63,8 @@ func Connect(url string) (*Client, error) {
 	return New(url)
 }
 
-// Close closes all connections, including those of [Client.Redis]. Calls that are in progress and
-// later calls fail with [ErrClosed], so stop workers and consumers first.
+// Close closes the client and [Client.Redis]. Stop workers and consumers first, because any call
+// that is in progress fails with [ErrClosed], as does every later call.
 func (c *Client) Close() error {
 	if c.cluster != nil {
 		c.cluster.close()

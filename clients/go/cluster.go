@@ -60,7 +60,8 @@ type cluster struct {
 	// The cluster ID that the seeds report, if they are allowed to.
 	id          string
 	refreshedAt time.Time
-	// The index of the seed that is preferred among those of equal health.
+	// The index of the seed to try first when several are equally healthy. It advances when that
+	// seed fails.
 	turn int
 }
 

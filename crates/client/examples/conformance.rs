@@ -100,8 +100,8 @@ async fn work(queue: &Queue, options: &Options) -> Result {
 
 async fn run(job: Message) -> Result {
     let label = str::from_utf8(&job.payload)?;
-    let (action, argument) =
-        str::from_utf8(&job.headers[0].1)?.split_once(' ').ok_or("no action")?;
+    let instruction = str::from_utf8(&job.headers[0].1)?;
+    let (action, argument) = instruction.split_once(' ').ok_or("no action")?;
     note!("start {label} {}", job.id);
 
     match action {
