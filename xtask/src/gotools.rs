@@ -30,15 +30,16 @@ fn go_cache(workspace: &Workspace) -> PathBuf {
     workspace.cache.join("go-build")
 }
 
-/// Builds the Go package in the directory `source` into the binary `program`.
+/// Builds the Go module in the directory `source`. If `output` is a directory, it receives one
+/// binary for each program. Otherwise, `output` is the binary of the module's only package.
 pub(crate) fn build(
     workspace: &Workspace,
     source: &Path,
-    program: &Path,
+    output: &Path,
     step: &Step,
 ) -> Result<()> {
-    let build = go(workspace).dir(source).arg("build").args(GO_FLAGS).arg("-o").arg(program);
-    build.arg(".").logged(step.log())
+    let build = go(workspace).dir(source).arg("build").args(GO_FLAGS).arg("-o").arg(output);
+    build.arg("./...").logged(step.log())
 }
 
 /// Ensures that the pinned version of kind is installed.

@@ -127,7 +127,7 @@ const CLIENTS: &[Requirement] = &[
     Requirement {
         present: || run("python3").args(["-m", "pip", "--version"]).succeeds(),
         package: "python3-pip",
-        purpose: "the client library redis-py",
+        purpose: "the client libraries redis-py and Valkey GLIDE",
     },
     Requirement {
         present: || find("javac").is_some(),

@@ -16,9 +16,11 @@ pub(crate) struct Library {
 }
 
 /// All libraries that have a test program.
-pub(crate) const LIBRARIES: [Library; 5] = [
-    Library { name: "redis-py", language: Language::Python, program: "run.py" },
-    Library { name: "go-redis", language: Language::Go, program: "clients" },
+pub(crate) const LIBRARIES: [Library; 7] = [
+    Library { name: "redis-py", language: Language::Python, program: "run_redis_py.py" },
+    Library { name: "glide", language: Language::Python, program: "run_glide.py" },
+    Library { name: "go-redis", language: Language::Go, program: "go-redis" },
+    Library { name: "rueidis", language: Language::Go, program: "rueidis" },
     Library { name: "ioredis", language: Language::Node, program: "run.js" },
     Library { name: "jedis", language: Language::Java, program: "Run" },
     Library { name: "redis-rs", language: Language::Rust, program: "flin-clients" },
@@ -52,9 +54,7 @@ mod tests {
     fn unknown_library_is_rejected_with_the_available_names() {
         assert_eq!(Library::named("jedis").unwrap().language, Language::Java);
         let refused = Library::named("lettuce").unwrap_err().to_string();
-        assert!(
-            refused.ends_with("there is: redis-py, go-redis, ioredis, jedis, redis-rs"),
-            "{refused}"
-        );
+        let names = "redis-py, glide, go-redis, rueidis, ioredis, jedis, redis-rs";
+        assert!(refused.ends_with(&format!("there is: {names}")), "{refused}");
     }
 }

@@ -16,7 +16,7 @@ use crate::workspace::Workspace;
 /// Options of `clients`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Run only these libraries: redis-py, go-redis, ioredis, jedis, redis-rs
+    /// Run only these libraries: redis-py, glide, go-redis, rueidis, ioredis, jedis, redis-rs
     #[arg(long, value_delimiter = ',', value_parser = Library::named)]
     only: Vec<&'static Library>,
     /// Run only these parts of the scenario, given as names of files in e2e/clients/scenario

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"flin.io/clients/scenario"
 	"github.com/redis/go-redis/v9"
 )
 
@@ -114,9 +115,9 @@ type caller interface {
 
 // Calls the go-redis method for a command: either an override from above, or the method with the
 // command's name, with the arguments converted to its parameter types.
-func call(client caller, command command) redis.Cmder {
-	name := command[0].(string)
-	arguments, options := parted(command[1:])
+func call(client caller, command scenario.Command) redis.Cmder {
+	name := command.Name()
+	arguments, options := command.Split()
 	if method, special := methods[name]; special {
 		return method(client, arguments, options)
 	}
@@ -136,7 +137,7 @@ func call(client caller, command command) redis.Cmder {
 			return reply[0].Interface().(redis.Cmder)
 		}
 	}
-	return client.Do(ctx, words(command)...)
+	return client.Do(ctx, command.Words()...)
 }
 
 func fitted(method reflect.Type, arguments arguments, precise bool) []reflect.Value {

@@ -1,81 +1,40 @@
-// Runs a scenario with go-redis and prints the reply to each step as a line of JSON. ../README.md
-// describes the format.
-//
-//	run HOST:PORT plain|cluster 2|3 SCENARIO
+// Runs a scenario with go-redis. ../../README.md describes the arguments and the output.
 package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
-	"os"
 	"sync"
 	"time"
 
+	"flin.io/clients/scenario"
 	"github.com/redis/go-redis/v9"
 )
 
-type step struct {
-	Do, Raw, Iterate, Meanwhile command
-	Pipeline, Transaction       []command
-	Watch                       []string
-	Wait                        int
-	Keep                        map[string][]int
-}
-
-// A command's name, its arguments, and objects that hold its options.
-type command []any
-
-var (
-	ctx  = context.Background()
-	kept = map[string]string{}
-)
+var ctx = context.Background()
 
 func main() {
-	client, other := connect(os.Args[1:]), connect(os.Args[1:])
-	text, err := os.ReadFile(os.Args[4])
-	var steps []step
-	if err == nil {
-		err = json.Unmarshal(text, &steps)
-	}
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
-	}
-	answers := json.NewEncoder(os.Stdout)
-	for _, step := range steps {
+	invocation := scenario.ParseArguments()
+	client := connect(invocation)
+	other := connect(invocation)
+
+	invocation.Run(func(step scenario.Step) (any, bool, error) {
 		reply, err := play(client, other, step)
-		if err != nil {
-			answers.Encode(map[string]any{"error": err.Error()})
-			continue
-		}
-		for name, path := range step.Keep {
-			part := reply
-			for _, index := range path {
-				part = part.([]any)[index]
-			}
-			kept[name] = bytes(fmt.Sprint(part))
-		}
 		// go-redis's iterators also return fields and values unchanged.
-		answers.Encode(map[string]any{"reply": reply, "raw": step.Raw != nil || step.Iterate != nil})
-	}
+		return reply, step.Raw != nil || step.Iterate != nil, err
+	})
 }
 
-func connect(arguments []string) redis.UniversalClient {
-	options := &redis.UniversalOptions{
-		Addrs:         []string{arguments[0]},
-		IsClusterMode: arguments[1] == "cluster",
-		Protocol:      int(arguments[2][0] - '0'),
-	}
-	return redis.NewUniversalClient(options)
+func connect(invocation scenario.Invocation) redis.UniversalClient {
+	return redis.NewUniversalClient(&redis.UniversalOptions{
+		Addrs:         []string{invocation.Address},
+		IsClusterMode: invocation.Cluster,
+		Protocol:      invocation.Protocol,
+	})
 }
 
-func play(client, other redis.UniversalClient, step step) (any, error) {
+func play(client, other redis.UniversalClient, step scenario.Step) (any, error) {
 	switch {
-	case step.Wait > 0:
-		time.Sleep(time.Duration(step.Wait) * time.Millisecond)
-		return nil, nil
 	case step.Transaction != nil:
 		return transaction(client, other, step)
 	case step.Pipeline != nil:
@@ -84,15 +43,15 @@ func play(client, other redis.UniversalClient, step step) (any, error) {
 	case step.Iterate != nil:
 		return iterate(client, step.Iterate)
 	case step.Meanwhile != nil:
-		time.AfterFunc(100*time.Millisecond, func() { call(other, step.Meanwhile) })
+		time.AfterFunc(scenario.MeanwhileDelay, func() { call(other, step.Meanwhile) })
 	}
 	if step.Raw != nil {
-		return neutral(client.Do(ctx, words(step.Raw)...))
+		return neutral(client.Do(ctx, step.Raw.Words()...))
 	}
 	return neutral(call(client, step.Do))
 }
 
-func transaction(client, other redis.UniversalClient, step step) (any, error) {
+func transaction(client, other redis.UniversalClient, step scenario.Step) (any, error) {
 	if step.Watch == nil {
 		replies, _ := client.TxPipelined(ctx, all(step.Transaction))
 		return each(replies), nil
@@ -111,7 +70,7 @@ func transaction(client, other redis.UniversalClient, step step) (any, error) {
 	return each(replies), nil
 }
 
-func all(commands []command) func(redis.Pipeliner) error {
+func all(commands []scenario.Command) func(redis.Pipeliner) error {
 	return func(pipeline redis.Pipeliner) error {
 		for _, command := range commands {
 			call(pipeline, command)
@@ -132,8 +91,8 @@ func each(replies []redis.Cmder) []any {
 	return all
 }
 
-func iterate(client redis.UniversalClient, command command) (any, error) {
-	arguments, options := parted(command[1:])
+func iterate(client redis.UniversalClient, command scenario.Command) (any, error) {
+	arguments, options := command.Split()
 	match, count := options["MATCH"].(string), options["COUNT"].(int64)
 	var found []any
 	var guard sync.Mutex
@@ -142,7 +101,7 @@ func iterate(client redis.UniversalClient, command command) (any, error) {
 		guard.Lock()
 		defer guard.Unlock()
 		for pages.Next(ctx) {
-			found = append(found, text(pages.Val()))
+			found = append(found, scenario.Text(pages.Val()))
 		}
 		return pages.Err()
 	}
