@@ -30,7 +30,7 @@ pub(super) struct Size {
     lease_ms: u64,
 }
 
-/// A short run that tests all programs at once. Its leases are longer because the host is busy.
+/// A short run that tests all programs concurrently. Its leases are longer because of that load.
 pub(super) const SHORT: Size = Size { count: 200, pause_ms: 40, lease_ms: 8_000 };
 pub(super) const LONG: Size = Size { count: 10_000, pause_ms: 5, lease_ms: 5_000 };
 
