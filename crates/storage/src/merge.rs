@@ -1,5 +1,6 @@
 //! Merges in-memory changes into a scan of an engine's stored rows.
 
+use std::cmp::Ordering;
 use std::ops::ControlFlow;
 
 use crate::engine::{Reader, Result, Visit};
@@ -33,50 +34,102 @@ impl Direction {
         })
     }
 
-    fn precedes(self, one: &[u8], other: &[u8]) -> bool {
+    fn compare(self, one: &[u8], other: &[u8]) -> Ordering {
         match self {
-            Direction::Ascending => one < other,
-            Direction::Descending => one > other,
+            Direction::Ascending => one.cmp(other),
+            Direction::Descending => other.cmp(one),
         }
     }
 }
 
-/// Visits the key-value pairs from `scan_stored` with `changes` applied on top. A change without a
-/// value is a tombstone. Both inputs must be sorted in `direction`.
+/// A position in a sorted sequence of changes. Unlike an iterator, a cursor lends its items, so it
+/// does not have to allocate them.
+pub trait Cursor {
+    /// Returns the key and value of the current change, or `None` after the last change. A change
+    /// without a value is a tombstone.
+    fn current(&self) -> Option<(&[u8], Option<&[u8]>)>;
+
+    /// Moves to the next change.
+    fn advance(&mut self);
+}
+
+/// A [`Cursor`] over the items of an iterator.
+pub struct IteratorCursor<K, V, I> {
+    current: Option<(K, Option<V>)>,
+    rest: I,
+}
+
+impl<K, V, I: Iterator<Item = (K, Option<V>)>> IteratorCursor<K, V, I> {
+    /// Creates a cursor at the first of `changes`.
+    pub fn new(mut changes: I) -> Self {
+        IteratorCursor { current: changes.next(), rest: changes }
+    }
+}
+
+impl<K, V, I> Cursor for IteratorCursor<K, V, I>
+where
+    K: AsRef<[u8]>,
+    V: AsRef<[u8]>,
+    I: Iterator<Item = (K, Option<V>)>,
+{
+    fn current(&self) -> Option<(&[u8], Option<&[u8]>)> {
+        let (key, value) = self.current.as_ref()?;
+        Some((key.as_ref(), value.as_ref().map(V::as_ref)))
+    }
+
+    fn advance(&mut self) {
+        self.current = self.rest.next();
+    }
+}
+
+/// Visits the key-value pairs from `scan_stored` with `changes` applied on top. Both inputs must be
+/// sorted in `direction`.
 ///
 /// # Errors
 /// Returns any error from `scan_stored`.
-pub fn merge<K: AsRef<[u8]>, V: AsRef<[u8]>>(
+pub fn merge(
     direction: Direction,
-    changes: impl Iterator<Item = (K, Option<V>)>,
+    mut changes: impl Cursor,
     scan_stored: impl FnOnce(Visit<'_>) -> Result<()>,
     visit: Visit<'_>,
 ) -> Result<()> {
-    let mut changes = changes.peekable();
-    let mut flow = ControlFlow::Continue(());
+    if changes.current().is_none() {
+        return scan_stored(visit);
+    }
 
+    let mut flow = ControlFlow::Continue(());
     scan_stored(&mut |key, stored| {
-        while let Some(change) = changes.next_if(|(own, _)| direction.precedes(own.as_ref(), key)) {
-            flow = visit_change(change, visit);
-            flow?;
-        }
-        flow = match changes.next_if(|(own, _)| own.as_ref() == key) {
-            Some(change) => visit_change(change, visit),
-            None => visit(key, stored),
-        };
+        flow = visit_up_to(Some((key, stored)), direction, &mut changes, visit);
         flow
     })?;
 
-    // Visit the changes that sort after the last stored key.
     if flow.is_continue() {
-        let _ = changes.try_for_each(|change| visit_change(change, visit));
+        let _ = visit_up_to(None, direction, &mut changes, visit);
     }
     Ok(())
 }
 
-fn visit_change(
-    (key, value): (impl AsRef<[u8]>, Option<impl AsRef<[u8]>>),
+/// Visits the changes that precede the `stored` pair, and then that pair or the change that
+/// replaces it. Without a stored pair, visits all remaining changes.
+fn visit_up_to(
+    stored: Option<(&[u8], &[u8])>,
+    direction: Direction,
+    changes: &mut impl Cursor,
     visit: Visit<'_>,
 ) -> ControlFlow<()> {
-    value.map_or(ControlFlow::Continue(()), |value| visit(key.as_ref(), value.as_ref()))
+    while let Some((key, value)) = changes.current() {
+        let order = stored.map_or(Ordering::Less, |(other, _)| direction.compare(key, other));
+        if order.is_gt() {
+            break;
+        }
+
+        if let Some(value) = value {
+            visit(key, value)?;
+        }
+        changes.advance();
+        if order.is_eq() {
+            return ControlFlow::Continue(());
+        }
+    }
+    stored.map_or(ControlFlow::Continue(()), |(key, value)| visit(key, value))
 }

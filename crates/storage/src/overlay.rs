@@ -5,7 +5,7 @@ use std::ops::{ControlFlow, Range};
 use bytes::Bytes;
 
 use crate::engine::{Reader, Result, Visit};
-use crate::merge::{Direction, merge};
+use crate::merge::{Cursor, Direction, merge};
 
 /// A set of row changes. A change without a value is a tombstone.
 pub trait Changes {
@@ -15,16 +15,16 @@ pub trait Changes {
 
     /// Returns the changes with `from <= key < to`, sorted in `direction`. `from` must be less than
     /// `to`.
-    fn range<'a>(
-        &'a self,
-        from: &'a [u8],
-        to: &'a [u8],
-        direction: Direction,
-    ) -> impl Iterator<Item = (impl AsRef<[u8]>, Option<impl AsRef<[u8]>>)>;
+    fn range<'a>(&'a self, from: &'a [u8], to: &'a [u8], direction: Direction) -> impl Cursor;
 
-    /// Returns the ranges in which all older rows are deleted. These ranges do not hide the changes
-    /// themselves.
-    fn deleted_ranges(&self) -> Vec<Range<Bytes>>;
+    /// Returns the ranges in which all older rows are deleted, as far as they
+    /// [overlap](overlaps) `from..to`. These ranges do not hide the changes themselves.
+    fn deleted_ranges(&self, from: &[u8], to: &[u8]) -> Vec<Range<Bytes>>;
+}
+
+/// Returns whether `range` has any key in common with `from..to`.
+pub fn overlaps(range: &Range<Bytes>, from: &[u8], to: &[u8]) -> bool {
+    range.start[..] < *to && *from < range.end[..]
 }
 
 /// A view of the rows in `below` with `changes` applied.
@@ -40,7 +40,7 @@ impl<C: Changes> Overlay<'_, C> {
         if from >= to {
             return Ok(());
         }
-        let mut deleted = self.changes.deleted_ranges();
+        let mut deleted = self.changes.deleted_ranges(from, to);
         let scan_below = |visit: Visit<'_>| {
             scan_skipping_ranges(direction, self.below, (from, to), &mut deleted, visit)
         };

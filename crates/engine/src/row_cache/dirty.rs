@@ -5,16 +5,17 @@
 //! scans them. The rows of the `SCAN` and expiry indexes are not stored here. Readers and the flush
 //! derive them from the records.
 
-use std::ops::{Bound, Range};
+use std::mem;
+use std::ops::{Bound, ControlFlow, Range};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
-use std::{iter, mem};
 
 use bytes::Bytes;
 use flin_data::keys::{indexes, is_user_record, may_hold_user_records};
 use flin_storage::engine::IndexEntry;
 use flin_storage::merge::Direction;
 use flin_storage::mutant::{Bug, is_active};
+use flin_storage::overlay::overlaps;
 
 use super::index::{Index, KeyHash};
 use super::order::Order;
@@ -23,10 +24,6 @@ use super::row::{POISONED, ROW_OVERHEAD_BYTES, Row, Sequence, Version};
 /// The number of range tombstones that triggers a flush. The limit exists because every read that
 /// misses the index has to check all of them.
 const RANGE_TOMBSTONES_MAX: usize = 64;
-
-/// The number of keys that a scan fetches at a time. It is small because writers are blocked during
-/// the fetch, and most scans need only a few keys.
-const PAGE_KEYS: usize = 16;
 
 /// The approximate memory overhead of a sorted key, in addition to its bytes.
 const SORTED_KEY_OVERHEAD_BYTES: usize = 64;
@@ -103,45 +100,6 @@ impl DirtyRows {
 
     pub(super) fn write(&self) -> RwLockWriteGuard<'_, Content> {
         self.0.write().expect(POISONED)
-    }
-
-    /// Returns the changed rows with `from <= key < to`. `from` must be less than `to`. The
-    /// iterator holds no lock between items.
-    pub(super) fn changes<'a>(
-        &'a self,
-        (from, to): (&'a [u8], &'a [u8]),
-        direction: Direction,
-        as_of: Sequence,
-    ) -> impl Iterator<Item = (Bytes, Option<Bytes>)> + 'a {
-        let mut last = None::<Bytes>;
-        let mut is_complete = false;
-        let next_page = move || {
-            if is_complete {
-                return None;
-            }
-
-            let rest = match (&last, direction) {
-                (None, _) => (Bound::Included(from), to),
-                (Some(last), Direction::Ascending) => (Bound::Excluded(&last[..]), to),
-                (Some(last), Direction::Descending) => (Bound::Included(from), &last[..]),
-            };
-
-            let content = self.read();
-            let page = content.order.page(rest, direction, PAGE_KEYS, &|at| content.key_at(at));
-            is_complete = page.len() < PAGE_KEYS;
-            last = page.last().map(|(key, _)| key.clone());
-
-            let change =
-                |(key, at): (Bytes, u32)| content.value(&key, at, as_of).map(|value| (key, value));
-            let changes: Vec<_> = page.into_iter().filter_map(change).collect();
-
-            // Count pages that contain only tombstones, so that slow scans can trigger a flush.
-            if !is_complete && changes.iter().all(|(_, value)| value.is_none()) {
-                content.passed_tombstones.fetch_add(PAGE_KEYS, Ordering::Relaxed);
-            }
-            Some(changes)
-        };
-        iter::from_fn(next_page).flatten()
     }
 }
 
@@ -266,6 +224,36 @@ impl Content {
             && later.any(|(_, range)| range.start[..] <= *key && *key < range.end[..])
     }
 
+    /// Visits the edited keys between `from` and `to`. Each key comes with the [row](Content::row)
+    /// that it had at `as_of`, or with the record that it is derived from.
+    pub(super) fn visit(
+        &self,
+        (from, to): (Bound<&[u8]>, &[u8]),
+        direction: Direction,
+        as_of: Sequence,
+        mut visit: impl FnMut(&[u8], Option<&Row>) -> ControlFlow<()>,
+    ) {
+        let start = match from {
+            Bound::Included(from) | Bound::Excluded(from) => from,
+            Bound::Unbounded => &[],
+        };
+        // Most range tombstones belong to other collections, and checking all of them for every row
+        // would take longer than the scan itself.
+        let may_be_hidden = self.range_tombstones(as_of).any(|range| overlaps(range, start, to));
+
+        self.order.visit((from, to), direction, &|at| self.key_at(at), |key, position| {
+            let version = self.histories[position as usize].version(as_of);
+            let is_visible =
+                |version: &&Version| !may_be_hidden || !self.hides_version(version, as_of);
+            visit(key, version.filter(is_visible).map(|version| &version.row))
+        });
+    }
+
+    /// Records that a scan has skipped `count` deleted rows.
+    pub(super) fn note_passed_tombstones(&self, count: usize) {
+        self.passed_tombstones.fetch_add(count, Ordering::Relaxed);
+    }
+
     /// Returns the value of `key`, or `None` if the key has not been edited. Returns `Some(None)`
     /// if the key was deleted. This sorts the key's key space.
     pub(super) fn search(&self, key: &[u8], as_of: Sequence) -> Option<Option<Bytes>> {
@@ -326,7 +314,7 @@ impl Content {
     /// `as_of`.
     fn value(&self, key: &[u8], position: u32, as_of: Sequence) -> Option<Option<Bytes>> {
         let row = self.row(&self.histories[position as usize], as_of)?;
-        let is_own = key.get(2) == row.key().get(2);
+        let is_own = row.is_in_space_of(key);
         Some(if is_own { row.clone().into_value() } else { indexes::value_at(key, row.value()) })
     }
 }

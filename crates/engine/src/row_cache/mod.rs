@@ -44,6 +44,7 @@
 //!   batch.** A value that a reader found in the engine is only cached if no rows have been flushed
 //!   and no range of records has been deleted since the lookup began.
 
+mod cursor;
 mod dirty;
 mod flush;
 mod generations;

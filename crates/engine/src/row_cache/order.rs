@@ -5,7 +5,8 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
-use std::ops::{Bound, Range};
+use std::mem;
+use std::ops::{Bound, ControlFlow, Range};
 use std::sync::Mutex;
 
 use bytes::Bytes;
@@ -36,6 +37,9 @@ struct KeySpace {
     sorted: BTreeMap<Bytes, u32>,
     /// The rows that have been added since the last scan.
     unsorted: Vec<u32>,
+    /// The least key among the unsorted rows. A new collection sorts after all older ones, so a scan
+    /// of an older collection does not have to sort the new one.
+    least_unsorted: Vec<u8>,
     /// The records that have been added to a hash index since the last scan.
     hashed: Vec<u32>,
     /// The current and former expiry times of the records in an expiry index. Most scans stop at
@@ -46,7 +50,11 @@ struct KeySpace {
 impl Order {
     /// Adds the row for `key`.
     pub(super) fn add(&mut self, key: &[u8], position: u32) {
-        self.space(prefix_of(key)).unsorted.push(position);
+        let space = self.space(prefix_of(key));
+        if space.unsorted.is_empty() || *key < space.least_unsorted[..] {
+            key.clone_into(&mut space.least_unsorted);
+        }
+        space.unsorted.push(position);
     }
 
     /// Adds the hash index row for the record at `key`.
@@ -80,21 +88,19 @@ impl Order {
         positions
     }
 
-    /// Returns the first `count` keys between `from` and `to`, along with their positions. `to` is
-    /// exclusive.
-    pub(super) fn page(
+    /// Visits the keys between `from` and `to`, along with their positions. `to` is exclusive.
+    pub(super) fn visit(
         &self,
         (from, to): (Bound<&[u8]>, &[u8]),
         direction: Direction,
-        count: usize,
         key_at: KeyAt<'_>,
-    ) -> Vec<(Bytes, u32)> {
+        mut visit: impl FnMut(&[u8], u32) -> ControlFlow<()>,
+    ) {
         let first = match from {
             Bound::Included(from) | Bound::Excluded(from) => prefix_of(from),
             Bound::Unbounded => Prefix::default(),
         };
 
-        let mut page = Vec::new();
         for (prefix, space) in direction.order(self.0.range(first..=prefix_of(to))) {
             // A scan of one key space uses the next key space's prefix as its upper bound. Avoid
             // sorting that next key space.
@@ -104,13 +110,10 @@ impl Order {
 
             let mut space = space.lock().expect(POISONED);
             let keys = space.sorted_until(to, key_at).range::<[u8], _>((from, Bound::Excluded(to)));
-            let found = direction.order(keys).take(count - page.len());
-            page.extend(found.map(|(key, position)| (key.clone(), *position)));
-            if page.len() == count {
+            if direction.order(keys).try_for_each(|(key, at)| visit(key, *at)).is_break() {
                 break;
             }
         }
-        page
     }
 
     fn index(&mut self, record_key: &[u8], space: Space) -> &mut KeySpace {
@@ -125,11 +128,12 @@ impl Order {
 impl KeySpace {
     /// Sorts the keys at least up to `last`, and returns the sorted keys.
     fn sorted_until(&mut self, last: &[u8], key_at: KeyAt<'_>) -> &BTreeMap<Bytes, u32> {
-        if self.unsorted.len() >= PRESORTED_ROWS_MIN {
-            let heads = self.unsorted.drain(..).map(|at| (head_of(key_at(at)), at));
-            let mut heads: Vec<_> = heads.into_iter().collect();
+        let is_needed = self.least_unsorted[..] <= *last;
+        let mut rows = if is_needed { mem::take(&mut self.unsorted) } else { Vec::new() };
+        if rows.len() >= PRESORTED_ROWS_MIN {
+            let mut heads: Vec<_> = rows.drain(..).map(|at| (head_of(key_at(at)), at)).collect();
             sort_by_heads(&mut heads, |at| key_at(*at));
-            self.unsorted.extend(heads.into_iter().map(|(_, at)| at));
+            rows.extend(heads.into_iter().map(|(_, at)| at));
         }
 
         let index_key = |position, expires| {
@@ -137,7 +141,7 @@ impl KeySpace {
             indexes::write_key(key_at(position), expires, &mut key);
             (Bytes::from(key.into_boxed_slice()), position)
         };
-        let rows = self.unsorted.drain(..).map(|at| (Bytes::copy_from_slice(key_at(at)), at));
+        let rows = rows.into_iter().map(|at| (Bytes::copy_from_slice(key_at(at)), at));
         let added = rows.chain(self.hashed.drain(..).map(|position| index_key(position, None)));
         if self.sorted.is_empty() {
             // Building a tree in bulk is several times faster than inserting into one.

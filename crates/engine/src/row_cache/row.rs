@@ -64,6 +64,12 @@ impl Row {
         }
     }
 
+    /// Returns whether `key` is in the same key space as this row. The keys of a record's index
+    /// rows are not.
+    pub(super) fn is_in_space_of(&self, key: &[u8]) -> bool {
+        key.get(2) == self.key().get(2)
+    }
+
     pub(super) fn is_small(&self) -> bool {
         matches!(self, Row::Small { .. })
     }

@@ -6,9 +6,10 @@ use bytes::Bytes;
 use flin_data::keys::indexes::is_index_row;
 use flin_data::keys::{PartitionState, Space, is_user_record};
 use flin_storage::engine::{Reader, Result, Visit};
-use flin_storage::merge::Direction;
-use flin_storage::overlay::{Changes, Overlay};
+use flin_storage::merge::{Cursor, Direction};
+use flin_storage::overlay::{Changes, Overlay, overlaps};
 
+use super::cursor::DirtyCursor;
 use super::dirty::DirtyRows;
 use super::index::{Epoch, Index, Reuse, Slot};
 use super::last_uses::LastUses;
@@ -109,16 +110,13 @@ impl Changes for RowsAsOf<'_> {
         self.rows.read().search(key, self.as_of)
     }
 
-    fn range<'a>(
-        &'a self,
-        from: &'a [u8],
-        to: &'a [u8],
-        direction: Direction,
-    ) -> impl Iterator<Item = (impl AsRef<[u8]>, Option<impl AsRef<[u8]>>)> {
-        self.rows.changes((from, to), direction, self.as_of)
+    fn range<'a>(&'a self, from: &'a [u8], to: &'a [u8], direction: Direction) -> impl Cursor {
+        DirtyCursor::new(self.rows, (from, to), direction, self.as_of)
     }
 
-    fn deleted_ranges(&self) -> Vec<Range<Bytes>> {
-        self.rows.read().range_tombstones(self.as_of).cloned().collect()
+    fn deleted_ranges(&self, from: &[u8], to: &[u8]) -> Vec<Range<Bytes>> {
+        let content = self.rows.read();
+        let ranges = content.range_tombstones(self.as_of);
+        ranges.filter(|range| overlaps(range, from, to)).cloned().collect()
     }
 }
