@@ -21,8 +21,12 @@ impl SystemClock {
 
 impl Clock for SystemClock {
     fn now(&self) -> Timestamp {
+        Timestamp(self.now_us() / 1_000)
+    }
+
+    fn now_us(&self) -> u64 {
         let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        Timestamp(u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX))
+        u64::try_from(since_epoch.as_micros()).unwrap_or(u64::MAX)
     }
 
     fn monotonic_us(&self) -> u64 {
@@ -38,5 +42,20 @@ impl Clock for SystemClock {
 
     fn sleep(&self, duration: Duration) -> Sleep {
         Box::pin(tokio::time::sleep(duration))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use flin_groups::agreed_clock::AgreedClock;
+
+    use super::*;
+
+    #[test]
+    fn wall_clock_has_fractions_of_a_millisecond() {
+        let clock = AgreedClock::new(Arc::new(SystemClock::start()));
+        assert!((0..10_000).any(|_| !clock.now_us().is_multiple_of(1_000)));
     }
 }

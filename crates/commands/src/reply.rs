@@ -121,9 +121,9 @@ fn in_pairs(values: Vec<Value>) -> Vec<(Value, Value)> {
     std::iter::from_fn(|| Some((values.next()?, values.next()?))).collect()
 }
 
-/// Builds the reply to `TIME`.
-pub fn time(now: flin_storage::ids::Timestamp) -> Value {
-    let seconds = now.0 / 1_000;
-    let microseconds = now.0 % 1_000 * 1_000;
+/// Builds the reply to `TIME` from the microseconds since the Unix epoch.
+pub fn time(now_us: u64) -> Value {
+    let seconds = now_us / 1_000_000;
+    let microseconds = now_us % 1_000_000;
     Value::Array(vec![Value::bulk(seconds.to_string()), Value::bulk(microseconds.to_string())])
 }

@@ -12,6 +12,7 @@
 //! name) defines the persisted elements, and `apply` and `read` implement the operations.
 
 pub mod apply;
+mod arena;
 mod codec;
 mod collection;
 pub mod command;

@@ -17,6 +17,7 @@ mod client;
 pub mod client_memory;
 pub mod errors;
 pub mod keyspace;
+pub mod own_writes;
 pub mod pipeline;
 mod procedure;
 pub mod transaction;

@@ -114,10 +114,17 @@ impl AgreedClock {
 
 impl Clock for AgreedClock {
     fn now(&self) -> Timestamp {
-        let own = self.machine.now();
-        let Some(boot_time_ms) = self.agreed_boot_time_ms() else { return own };
-        let agreed_ms = self.boot_ms().saturating_add_signed(boot_time_ms);
-        if own.0.abs_diff(agreed_ms) <= TOLERANCE_MS { own } else { Timestamp(agreed_ms) }
+        Timestamp(self.now_us() / 1_000)
+    }
+
+    fn now_us(&self) -> u64 {
+        let own_us = self.machine.now_us();
+        let Some(boot_time_ms) = self.agreed_boot_time_ms() else { return own_us };
+
+        let boot_time_us = boot_time_ms.saturating_mul(1_000);
+        let agreed_us = self.machine.boot_us().saturating_add_signed(boot_time_us);
+        let is_close = (own_us / 1_000).abs_diff(agreed_us / 1_000) <= TOLERANCE_MS;
+        if is_close { own_us } else { agreed_us }
     }
 
     fn host_now(&self) -> Timestamp {

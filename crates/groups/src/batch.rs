@@ -37,6 +37,25 @@ pub trait RequestBatch: Send {
     /// rolled back and run again, and [`Abort::Declined`] if it must run elsewhere.
     fn run(&mut self, position: usize, transaction: &mut Transaction<'_>) -> Result<usize, Abort>;
 
+    /// Returns whether the request only reads the keys that it names and never waits for another
+    /// node. If such a request is slow, it can stay on its snapshot and
+    /// [run on its own thread](RequestBatch::run_on_own_thread).
+    fn is_self_contained_read(&self, _position: usize) -> bool {
+        false
+    }
+
+    /// Works like [`RequestBatch::run`], but no other client waits for the request.
+    ///
+    /// # Errors
+    /// Returns the same errors as [`RequestBatch::run`].
+    fn run_on_own_thread(
+        &mut self,
+        position: usize,
+        transaction: &mut Transaction<'_>,
+    ) -> Result<usize, Abort> {
+        self.run(position, transaction)
+    }
+
     /// Fails the request with `error`. The request has no effect, and the following requests still
     /// run.
     fn refuse(&mut self, position: usize, error: RequestError);

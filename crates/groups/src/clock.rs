@@ -22,6 +22,11 @@ pub trait Clock: Send + Sync + 'static {
     /// Returns the wall-clock time, which may jump. It is used only to timestamp commands.
     fn now(&self) -> Timestamp;
 
+    /// Returns [`Clock::now`] in microseconds, for `TIME`.
+    fn now_us(&self) -> u64 {
+        self.now().0.saturating_mul(1_000)
+    }
+
     /// Returns the host's own wall-clock time, which the node reports to its peers even if it is
     /// wrong.
     fn host_now(&self) -> Timestamp {

@@ -16,6 +16,11 @@ impl Flags {
         self.names().any(|name| name == "no-writes")
     }
 
+    /// Returns whether the script or function may add data even if the store is full.
+    pub fn allows_oom(self) -> bool {
+        self.names().any(|name| name == "allow-oom")
+    }
+
     /// Returns the names of the flags that are set.
     pub fn names(self) -> impl Iterator<Item = &'static str> {
         let set = (0..FLAG_NAMES.len()).filter(move |bit| self.0 & (1 << bit) != 0);

@@ -122,6 +122,8 @@ fn uniform_key_use(command: &CommandInfo, request: &[Bytes]) -> KeyUse {
         | "sismember" | "strlen" | "t.info" | "t.shards" | "touch" | "type" | "watch" | "xlen"
         | "zcard" => INSPECT,
         "georadius" | "georadiusbymember" | "sort" | "xreadgroup" => READ,
+        // `REPLACE` removes another job, but reveals nothing about it.
+        "q.add" => UPDATE,
         "msetnx" | "setnx" | "t.create" => CREATE,
         "mset" | "msetex" | "psetex" | "restore" | "setex" => OVERWRITE,
         "del" | "q.delete" | "t.delete" | "unlink" => REMOVE,

@@ -8,7 +8,7 @@ use flin_data::database::Database;
 use flin_data::event::KeyEvent;
 use flin_proto::peer::Publication;
 use flin_resp::Value;
-use flin_storage::ids::{FeatureLevel, Timestamp};
+use flin_storage::ids::FeatureLevel;
 use futures::future::BoxFuture;
 
 use super::Command;
@@ -40,8 +40,8 @@ pub trait Environment {
     /// Returns the time at which the request arrived, on the clock that [`Scripting`] uses.
     fn received_us(&self) -> u64;
 
-    /// Returns the current wall-clock time.
-    fn now(&self) -> Timestamp;
+    /// Returns the current wall-clock time, in microseconds since the Unix epoch.
+    fn now_us(&self) -> u64;
 
     /// Returns the cluster's feature level, as far as this node knows it.
     fn feature_level(&self) -> FeatureLevel;
@@ -93,7 +93,7 @@ pub enum Scheduling {
     Executor,
     /// The transaction runs optimistically, and shares its commit with other transactions.
     SharedCommit,
-    /// The transaction runs optimistically, on a dedicated thread.
+    /// The transaction has a dedicated thread, where it runs optimistically or reads a snapshot.
     DedicatedThread,
     /// The transaction runs in the executor again, this time for up to the script time limit. This
     /// is for a script that writes and uses a very large number of keys. As an optimistic

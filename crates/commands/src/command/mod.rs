@@ -42,6 +42,9 @@ pub struct Command {
     pub summary: &'static str,
     /// The command's subcommands, such as `ID` for `CLIENT`.
     pub subcommands: &'static [Command],
+    /// Whether the command adds an element that a worker may pick up, as `LPUSH` does. In a
+    /// pipeline, such a command waits for the earlier writes.
+    pub is_push: bool,
     /// The command's handler. It is not used for commands that the connection answers itself.
     pub(crate) function: Handler,
 }

@@ -138,6 +138,7 @@ pub enum DatabaseAction {
 }
 
 /// A filter that selects keys.
+#[derive(PartialEq, Eq)]
 pub struct Filter {
     /// The database to search.
     pub database: Database,

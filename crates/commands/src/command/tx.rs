@@ -28,6 +28,7 @@ use super::procedure::{Operation, Procedure, Source, Wait};
 use super::{Command, CommandCategory};
 use crate::errors;
 use crate::lookups::Lookups;
+use crate::redis::databases::ScanReadAhead;
 use crate::reply::key_name;
 
 /// The maximum number of attempts for one lease. Each attempt fires up to 1,000 timers, and the
@@ -57,6 +58,8 @@ pub struct Tx<'a, 't> {
     pub(crate) renames_events: bool,
     /// The total size of the `MONITOR` lines that are waiting for the commit.
     pub(crate) monitored_bytes: usize,
+    /// The keys that the latest `SCAN` has read ahead.
+    pub(crate) scan_read_ahead: Option<Box<ScanReadAhead>>,
     /// What the run has done so far.
     pub report: RunReport,
 }
@@ -160,7 +163,15 @@ impl<'a, 't> Tx<'a, 't> {
     fn with_rows(rows: Rows<'a, 't>) -> Self {
         let database = Database::DEFAULT;
         let report = RunReport::default();
-        Tx { rows, database, shard: None, renames_events: false, monitored_bytes: 0, report }
+        Tx {
+            rows,
+            database,
+            shard: None,
+            renames_events: false,
+            monitored_bytes: 0,
+            scan_read_ahead: None,
+            report,
+        }
     }
 
     /// Executes a `request` in the form in which the client sent it. The number of arguments must

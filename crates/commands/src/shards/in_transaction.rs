@@ -9,13 +9,14 @@ use flin_storage::ids::{FeatureLevel, Timestamp};
 use super::Store;
 use super::queues::Queues;
 use super::topics::Topics;
+use crate::command::environment::Environment;
 use crate::command::procedure::{Procedure, QueueAction, TopicAction};
 use crate::command::tx::{HandlerStop, Result, Tx};
 
 struct InTransaction<'r, 'a, 't> {
     tx: RefCell<&'r mut Tx<'a, 't>>,
     now: Timestamp,
-    feature_level: FeatureLevel,
+    environment: &'a dyn Environment,
 }
 
 /// Runs `action` on the queue at `key`. Inside a transaction, the action never waits for messages.
@@ -39,8 +40,8 @@ pub(crate) fn on_topic(tx: &mut Tx, key: Bytes, action: TopicAction) -> Result {
 impl<'r, 'a, 't> InTransaction<'r, 'a, 't> {
     fn new(tx: &'r mut Tx<'a, 't>) -> Result<Self> {
         let now = tx.transaction()?.now();
-        let feature_level = tx.environment()?.feature_level();
-        Ok(InTransaction { tx: tx.into(), now, feature_level })
+        let environment = tx.environment()?;
+        Ok(InTransaction { tx: tx.into(), now, environment })
     }
 }
 
@@ -77,7 +78,7 @@ impl Store for InTransaction<'_, '_, '_> {
     }
 
     fn feature_level(&self) -> FeatureLevel {
-        self.feature_level
+        self.environment.feature_level()
     }
 
     async fn write(&self, write: Write) -> Result<Reply> {

@@ -100,8 +100,8 @@ impl Environment for Standalone {
         0
     }
 
-    fn now(&self) -> Timestamp {
-        NOW
+    fn now_us(&self) -> u64 {
+        NOW.0 * 1_000
     }
 
     fn feature_level(&self) -> FeatureLevel {

@@ -1,16 +1,16 @@
 //! Buffered changes to a collection's elements, and a view that merges those changes with the
 //! elements in the engine.
 
-use std::collections::BTreeMap;
 use std::mem;
-use std::ops::{Bound, ControlFlow, Range};
+use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
 
+use crate::apply::element_map::ElementMap;
 use crate::keys::{EngineKey, Record, element_of, element_range};
 use flin_storage::engine::{Edit, Reader, Result, Visit, WriteBatch};
 use flin_storage::ids::PartitionId;
-use flin_storage::merge::{Direction, merge};
+use flin_storage::merge::{Direction, IteratorCursor, merge};
 
 /// If a removed collection has more elements than this, they are deleted as one range. Smaller
 /// collections are deleted row by row, because every range tombstone slightly slows down later
@@ -31,7 +31,7 @@ pub(crate) struct ElementChanges {
     /// The range of elements in the engine that is removed with a range deletion.
     removed: Option<Range<Bytes>>,
     /// Elements that the run has put (`Some`) or removed (`None`).
-    changed: BTreeMap<Bytes, Option<Bytes>>,
+    changed: ElementMap,
 }
 
 impl ElementChanges {
@@ -97,7 +97,7 @@ impl ElementChanges {
     /// Removes all elements.
     pub fn clear(&mut self) {
         self.cleared = true;
-        self.changed.clear();
+        self.changed = ElementMap::new();
     }
 
     /// Puts or removes an element. Returns the length of the value that the run had previously put
@@ -108,7 +108,7 @@ impl ElementChanges {
 
     /// Removes the elements in `range`, which must have the same start in every call.
     pub fn remove_range(&mut self, range: Range<Bytes>) {
-        self.changed.retain(|element, _| !range.contains(element));
+        self.changed.remove_range(&range);
         let end = self.removed.take().map(|earlier| earlier.end).unwrap_or_default().max(range.end);
         self.removed = Some(range.start..end);
     }
@@ -116,7 +116,7 @@ impl ElementChanges {
     /// Returns the elements that an optimistic transaction has put or removed.
     pub fn into_changed(self) -> Vec<(Bytes, Option<Bytes>)> {
         assert!(self.removed.is_none(), "an optimistic transaction never removes a range");
-        self.changed.into_iter().collect()
+        self.changed.into_sorted().collect()
     }
 
     /// Adds the edits that bring the engine up to date.
@@ -146,7 +146,7 @@ impl ElementChanges {
         }
 
         // Skip deletions if the engine has no elements left to delete.
-        let changed = self.changed.into_iter().filter(|(_, value)| has_stored || value.is_some());
+        let changed = self.changed.into_sorted().filter(|(_, value)| has_stored || value.is_some());
         let edits = changed.map(|(element, value)| {
             Edit::of(EngineKey::Element(namespace, &element).to_bytes(partition), value)
         });
@@ -163,7 +163,7 @@ pub(crate) struct MergedElements<'a> {
     /// Whether the engine has elements in the namespace that have not been cleared.
     has_stored: bool,
     removed: Option<&'a Range<Bytes>>,
-    changed: &'a BTreeMap<Bytes, Option<Bytes>>,
+    changed: &'a ElementMap,
 }
 
 impl<'a> MergedElements<'a> {
@@ -175,7 +175,7 @@ impl<'a> MergedElements<'a> {
         namespace: &'a [u8],
         count: u64,
     ) -> Self {
-        static NONE: BTreeMap<Bytes, Option<Bytes>> = BTreeMap::new();
+        static NONE: ElementMap = ElementMap::new();
         let has_stored = count > 0;
         MergedElements { reader, partition, namespace, has_stored, removed: None, changed: &NONE }
     }
@@ -228,9 +228,7 @@ impl<'a> MergedElements<'a> {
             return scan_stored(visit);
         }
 
-        let range = (Bound::Included(from), to.map_or(Bound::Unbounded, Bound::Excluded));
-        let changed = direction.order(self.changed.range::<[u8], _>(range));
-        let changed = changed.map(|(element, value)| (element, value.as_ref()));
+        let changed = IteratorCursor::new(direction.order(self.changed.range(from, to)));
         merge(direction, changed, scan_stored, visit)
     }
 }

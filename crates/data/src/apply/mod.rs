@@ -20,6 +20,7 @@ pub(crate) mod buffered_key;
 pub(crate) mod collection;
 pub(crate) mod context;
 pub(crate) mod element_changes;
+mod element_map;
 pub(crate) mod expiry;
 mod install;
 mod keys;

@@ -71,7 +71,7 @@ struct LoggedWrite {
 }
 
 /// A point between two requests, identified by the number of writes before it.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Savepoint(usize);
 
 /// An entry that is ready to be proposed.

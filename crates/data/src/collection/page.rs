@@ -6,8 +6,7 @@
 
 use std::ops::ControlFlow;
 
-use bytes::Bytes;
-
+use crate::arena::Arena;
 use crate::keys::HASH_BITS;
 use crate::limits::{PAGE_BYTES_MAX, SCAN_COUNT_MAX};
 use crate::reply::KeyPage;
@@ -19,6 +18,7 @@ pub(crate) struct PageBuilder {
     examined: u32,
     bytes: usize,
     last_hash: Option<u64>,
+    arena: Arena,
 }
 
 impl PageBuilder {
@@ -31,6 +31,7 @@ impl PageBuilder {
             examined: 0,
             bytes: 0,
             last_hash: None,
+            arena: Arena::default(),
         })
     }
 
@@ -54,7 +55,7 @@ impl PageBuilder {
 
     /// Adds a result.
     pub fn push(&mut self, result: &[u8]) {
-        self.page.keys.push(Bytes::copy_from_slice(result));
+        self.page.keys.push(self.arena.copy(result));
     }
 
     pub fn finish(self) -> KeyPage {

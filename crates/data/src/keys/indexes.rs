@@ -100,12 +100,16 @@ pub fn record_bytes(entry: &[u8]) -> Option<usize> {
 /// Returns the value of the index row at `engine_key`, given that its key's current record is
 /// `record`.
 pub fn value_at(engine_key: &[u8], record: Option<&[u8]>) -> Option<Bytes> {
-    let entry = entry_of(record);
-    let value = match EngineKey::parse(engine_key)? {
-        (_, EngineKey::Expiry(at, _)) => expiry_row(&entry).filter(|row| row.0 == at)?.1,
-        _ => entry.get()?,
-    };
-    Some(Bytes::copy_from_slice(value))
+    value_in(engine_key, &entry_of(record)).map(Bytes::copy_from_slice)
+}
+
+/// Works like [`value_at`], but takes the record's index `entry`.
+pub fn value_in<'e>(engine_key: &[u8], entry: &'e IndexEntry) -> Option<&'e [u8]> {
+    if !Space::Expiry.has(engine_key) {
+        return entry.get();
+    }
+    let (_, EngineKey::Expiry(time, _)) = EngineKey::parse(engine_key)? else { return None };
+    expiry_row(entry).filter(|(expires, _)| *expires == time).map(|(_, value)| value)
 }
 
 /// Visits the index edits that result when the entry of the record at `record_key` changes from

@@ -4,6 +4,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
+use crate::arena::Arena;
 use crate::collection::page::PageBuilder;
 use crate::collection::{Elements, continue_if};
 use crate::glob;
@@ -18,6 +19,10 @@ use crate::read::view::{PartitionView, ReadResult};
 use crate::refusal::Refusal;
 use crate::reply::{KeyPage, Reply};
 use flin_storage::engine::Result;
+
+/// The maximum number of members for which a reply reserves memory in advance. A read may be
+/// stopped long before it has seen all members.
+const RESERVED_MEMBERS_MAX: u64 = 16 << 10;
 
 enum Members<'a> {
     Packed(Packed),
@@ -171,6 +176,7 @@ fn array<'p>(pairs: impl IntoIterator<Item = (&'p [u8], &'p [u8])>, part: Member
 struct Replies {
     all: Vec<Reply>,
     bytes: usize,
+    arena: Arena,
 }
 
 impl Replies {
@@ -181,17 +187,30 @@ impl Replies {
         self.bytes <= REPLY_BYTES_MAX
     }
 
-    /// Adds the requested parts of a member.
+    /// Adds the requested parts of a member. Returns false once the reply is too large.
     fn push_part(&mut self, element: &[u8], stored: &[u8], part: MemberPart) -> bool {
         let (member, value) = decode(element, stored);
-        parts((&*member, value), part)
-            .all(|bytes| self.push(Reply::Bytes(Bytes::copy_from_slice(bytes))))
+        let mut push = |bytes: &[u8]| {
+            self.bytes += bytes.len();
+            self.all.push(Reply::Bytes(self.arena.copy(bytes)));
+        };
+
+        if part != MemberPart::Value {
+            push(&member);
+        }
+        if part != MemberPart::Member {
+            push(value);
+        }
+        self.bytes <= REPLY_BYTES_MAX
     }
 }
 
 /// Returns an array of all members.
 pub(super) fn all(members: &dyn Elements, part: MemberPart) -> Result<Reply> {
     let mut replies = Replies::default();
+    let count = members.extent().count.min(RESERVED_MEMBERS_MAX) as usize;
+    replies.all.reserve(if part == MemberPart::Both { 2 * count } else { count });
+
     let mut fits = true;
     members.visit(&[], &mut |element, value| {
         fits = replies.push_part(element, value, part);

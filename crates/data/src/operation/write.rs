@@ -17,7 +17,7 @@ use crate::stream::operation::StreamWrite;
 use crate::string::content::StringWrite;
 use crate::string::operation::{Condition, ExpireCondition, ExpireTime, Expiry, SetFlags};
 use crate::topic::operation::TopicWrite;
-use crate::transaction::operation::TransactionWrite;
+use crate::transaction::operation::{Growth, TransactionWrite};
 use crate::transaction::table::TransactionId;
 
 /// A write operation on a partition. All writes treat expired keys as absent. A write that depends
@@ -290,6 +290,11 @@ impl Write {
         match self {
             Write::Queue { write, .. } => write.required_level(),
             Write::Topic { write, .. } => write.required_level(),
+            Write::Transaction { write: TransactionWrite::Prepare(share), .. }
+                if share.growth == Growth::BeyondCacheLimit =>
+            {
+                FeatureLevel::FIFTH
+            }
             Write::IndexTimers
             | Write::Restore {
                 write: RestoreWrite::InquireFormat4 | RestoreWrite::Standby(_),

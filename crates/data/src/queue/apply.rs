@@ -10,6 +10,7 @@ mod schedule;
 mod timers;
 
 use bytes::Bytes;
+use flin_storage::ids::FeatureLevel;
 
 use crate::apply::collection::Collection;
 use crate::apply::context::{ApplyContext, WriteResult, result_to_reply};
@@ -81,7 +82,9 @@ fn update<T>(
     };
 
     let mut state = QueueState::decode(&elements.metadata)?;
-    state.is_format_4 |= allows_format_4;
+    if allows_format_4 {
+        state.level = state.level.max(FeatureLevel::FOURTH);
+    }
     if allows_format_5 {
         state.upgrade_to_format_5();
     }
@@ -91,7 +94,7 @@ fn update<T>(
     queue.fire_timers(&mut ids)?;
     let result = change(&mut queue, &mut ids)?;
     queue.activate_successors()?;
-    if queue.state.is_format_4 {
+    if queue.state.is_format_4() {
         queue.shrink()?;
     }
     queue.expire_dead_letters()?;
@@ -103,14 +106,14 @@ fn update<T>(
     }
 
     let is_empty = elements.extent().count == 0;
-    if is_empty && state.is_format_4 {
+    if is_empty && state.is_format_4() {
         state.next_timer = u64::MAX;
     }
 
     elements.metadata = state.encode(is_empty);
     elements.finish();
 
-    context.note_timer(indexed_time(state.next_timer).filter(|_| state.is_format_4));
+    context.note_timer(indexed_time(state.next_timer).filter(|_| state.is_format_4()));
     context.command.effects.filled.extend((wakeups > 0).then(|| (key.clone(), wakeups)));
     Ok(Some((result, budget - left)))
 }
@@ -269,10 +272,10 @@ impl Queue<'_> {
         let schedule = load_schedule(&self.elements)?;
 
         self.elements.clear();
-        let QueueState { settings, is_format_4, is_format_5, .. } = self.state;
-        self.state = QueueState { settings, is_format_4, is_format_5, ..QueueState::default() };
+        let QueueState { settings, level, .. } = self.state;
+        self.state = QueueState { settings, level, ..QueueState::default() };
 
-        if is_format_5 {
+        if self.state.is_format_5() {
             self.store_schedule(&schedule)?;
         }
         Ok(removed)

@@ -1,11 +1,10 @@
 //! Defines the arguments of the queue operations that feature level 5 added.
 
 use bytes::Bytes;
-use xxhash_rust::xxh3::xxh3_64;
 
 use crate::codec::wire;
 use crate::queue::cron::Cron;
-use crate::queue::operation::{MESSAGES_MAX, Message, PRIORITY_MAX, check_ms};
+use crate::queue::operation::{MESSAGES_MAX, Message, PRIORITY_MAX, check_ms, shard_of};
 use crate::refusal::{Refusal, check_name};
 
 /// The maximum size of the payload that a schedule pushes.
@@ -75,7 +74,7 @@ impl Job {
     /// Returns the shard that must receive this job in a queue with `shards` shards, or `None` if
     /// any shard may receive it.
     pub fn shard(&self, shards: u32) -> Option<u32> {
-        let of_token = || Some((xxh3_64(self.token.as_ref()?) % u64::from(shards)) as u32);
+        let of_token = || self.token.as_ref().map(|token| shard_of(token, shards));
         self.message.shard(shards).or_else(of_token)
     }
 

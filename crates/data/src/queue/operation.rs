@@ -185,8 +185,7 @@ impl Message {
     /// Returns the shard that must receive this message in a queue with `shards` shards: the shard
     /// of its FIFO group, or otherwise the shard that remembers its deduplication id.
     pub fn shard(&self, shards: u32) -> Option<u32> {
-        let name = self.group.as_ref().or(self.deduplication.as_ref())?;
-        Some((xxh3_64(name) % u64::from(shards)) as u32)
+        self.group.as_ref().or(self.deduplication.as_ref()).map(|name| shard_of(name, shards))
     }
 
     /// Returns the number that identifies the message's FIFO group, or 0 if it has none. The number
@@ -200,6 +199,11 @@ impl Message {
         self.group.iter().try_for_each(check_name)?;
         self.headers.iter().chain(&self.deduplication).try_for_each(check_key)
     }
+}
+
+/// Returns the shard that is responsible for `name` in a queue with `shards` shards.
+pub(super) fn shard_of(name: &[u8], shards: u32) -> u32 {
+    (xxh3_64(name) % u64::from(shards)) as u32
 }
 
 /// The encoding of a message's deduplication id and FIFO group: one byte with a presence bit for

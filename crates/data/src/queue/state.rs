@@ -60,11 +60,9 @@ pub(crate) struct QueueState {
     /// No timer fires before this time.
     pub next_timer: u64,
     pub(super) settings: QueueSettings,
-    /// Whether a log entry of feature level 4 has written to the queue. Once it has, entries of
-    /// every level apply the rules of level 4 to the queue.
-    pub is_format_4: bool,
-    /// Like `is_format_4`, but for feature level 5.
-    pub(super) is_format_5: bool,
+    /// The highest feature level of the log entries that have written to the queue, and at least
+    /// level 3. Entries of every level apply the rules of this level to the queue.
+    pub(super) level: FeatureLevel,
     /// The number of messages that belong to FIFO groups or have unique ids, including dead
     /// letters.
     pub(super) pinned: u64,
@@ -83,8 +81,7 @@ impl Default for QueueState {
             timers_done_until: 0,
             next_timer: u64::MAX,
             settings: QueueSettings::default(),
-            is_format_4: false,
-            is_format_5: false,
+            level: FeatureLevel::THIRD,
             pinned: 0,
             blocked: 0,
             sweep: DeadLetterSweep::default(),
@@ -106,20 +103,21 @@ impl QueueState {
         if !self.has_custom_settings() {
             self.settings = QueueSettings::default_at(FeatureLevel::FIFTH);
         }
-        self.is_format_5 = true;
+        self.level = FeatureLevel::FIFTH;
     }
 
-    /// Returns the feature level whose rules apply to the queue.
-    fn level(&self) -> FeatureLevel {
-        match self {
-            QueueState { is_format_5: true, .. } => FeatureLevel::FIFTH,
-            QueueState { is_format_4: true, .. } => FeatureLevel::FOURTH,
-            _ => FeatureLevel::THIRD,
-        }
+    /// Returns whether the rules of feature level 4 apply to the queue.
+    pub fn is_format_4(&self) -> bool {
+        self.level >= FeatureLevel::FOURTH
+    }
+
+    /// Returns whether the rules of feature level 5 apply to the queue.
+    pub(super) fn is_format_5(&self) -> bool {
+        self.level >= FeatureLevel::FIFTH
     }
 
     pub(super) fn has_custom_settings(&self) -> bool {
-        self.settings != QueueSettings::default_at(self.level())
+        self.settings != QueueSettings::default_at(self.level)
     }
 
     /// Returns the number of additional leases that the settings allow in this shard.
@@ -158,7 +156,7 @@ impl QueueState {
         for number in counts.chain(firsts).chain(others) {
             put_varint(&mut out, number);
         }
-        self.settings.put(self.level(), &mut out);
+        self.settings.put(self.level, &mut out);
 
         // Each head is stored as its rank, its length and its delta-encoded ids.
         for (rank, ready) in
@@ -172,10 +170,10 @@ impl QueueState {
             }
         }
 
-        if self.is_format_4 {
+        if self.is_format_4() {
             (FORMAT_4, self.pinned, self.blocked).append_to(&mut out);
         }
-        if self.is_format_5 {
+        if self.is_format_5() {
             (FORMAT_5, self.sweep).append_to(&mut out);
         }
         Bytes::from(out)
@@ -203,12 +201,12 @@ impl QueueState {
         while !input.is_at_end() {
             if input.skip(FORMAT_4) {
                 (state.pinned, state.blocked) = input.take()?;
-                state.is_format_4 = true;
+                state.level = state.level.max(FeatureLevel::FOURTH);
                 continue;
             }
             if input.skip(FORMAT_5) {
                 state.sweep = input.take()?;
-                state.is_format_5 = true;
+                state.level = FeatureLevel::FIFTH;
                 continue;
             }
 

@@ -112,7 +112,13 @@ impl PartitionView<'_> {
         let Some(mut page) = PageBuilder::new(position, count) else {
             return Ok(Reply::Keys(KeyPage::default()));
         };
-        self.ensure_none_newly_due()?;
+
+        // One scan of the expiry index usually shows that no key has expired by either clock.
+        let first = self.state.due_from.min(self.state.last_time);
+        let has_due_keys = !self.due(first, self.now, 1)?.is_empty();
+        if has_due_keys {
+            self.ensure_none_newly_due()?;
+        }
 
         let (from, to) = hash_range(self.partition, database, position);
         let prefix_bytes = database.key(&Bytes::new()).len();
@@ -137,7 +143,7 @@ impl PartitionView<'_> {
         })?;
 
         let mut page = page.finish();
-        if !self.due(self.state.due_from, self.state.last_time, 1)?.is_empty() {
+        if has_due_keys {
             page.keys = self.without_expired(database, page.keys)?;
         }
         Ok(Reply::Keys(page))

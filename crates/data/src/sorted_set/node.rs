@@ -29,6 +29,8 @@ pub(super) struct Node {
     slots: Vec<u8>,
     /// The offset at which each slot starts.
     offsets: Vec<usize>,
+    /// The number of entries in the leaves of this subtree.
+    count: u64,
 }
 
 /// A branch's reference to one of its children.
@@ -60,7 +62,12 @@ impl Node {
         if offset != slots.len() || offsets.is_empty() {
             return Err(corruption_error());
         }
-        Ok(Node { height, slots, offsets })
+        Ok(Node::of_slots(height, slots, offsets))
+    }
+
+    fn of_slots(height: u8, slots: Vec<u8>, offsets: Vec<usize>) -> Node {
+        let node = Node { height, slots, offsets, count: 0 };
+        Node { count: node.count_in(0..node.slot_count()), ..node }
     }
 
     /// Encodes the node for storage, prefixed with `head`.
@@ -102,27 +109,43 @@ impl Node {
 
     /// Returns the number of entries in the leaves of this subtree.
     pub fn count(&self) -> u64 {
-        self.count_before(self.slot_count())
+        self.count
     }
 
+    /// Returns the number of entries in the slots before `slot`.
     pub fn count_before(&self, slot: usize) -> u64 {
-        if self.is_leaf() {
-            slot as u64
-        } else {
-            (0..slot).map(|slot| self.child(slot).count).sum()
+        // Count from the nearer end, because many sets grow at their end.
+        match slot <= self.slot_count() / 2 {
+            true => self.count_in(0..slot),
+            false => self.count - self.count_in(slot..self.slot_count()),
         }
+    }
+
+    fn count_in(&self, slots: Range<usize>) -> u64 {
+        if self.is_leaf() {
+            return slots.len() as u64;
+        }
+        slots.map(|slot| self.number_ending_at(self.offset(slot + 1))).sum()
     }
 
     /// Returns the slot of the child that contains `rank`, along with the rank relative to that
     /// child. Falls back to the last child if `rank` is out of range.
-    pub fn locate(&self, mut rank: u64) -> (usize, u64) {
-        let mut slot = 0;
-        while slot + 1 < self.slot_count()
-            && let Some(rest) = rank.checked_sub(self.child(slot).count)
-        {
-            (slot, rank) = (slot + 1, rest);
+    pub fn locate(&self, rank: u64) -> (usize, u64) {
+        let count_of = |slot| self.count_in(slot..slot + 1);
+        let last = self.slot_count() - 1;
+
+        // `first` is the rank of the first entry in `slot`.
+        let (mut slot, mut first) =
+            if rank <= self.count / 2 { (0, 0) } else { (last, self.count - count_of(last)) };
+        while first > rank {
+            slot -= 1;
+            first -= count_of(slot);
         }
-        (slot, rank)
+        while slot < last && first + count_of(slot) <= rank {
+            first += count_of(slot);
+            slot += 1;
+        }
+        (slot, rank - first)
     }
 
     /// Finds the first slot whose entry does not satisfy `is_before`, using binary search.
@@ -161,11 +184,13 @@ impl Node {
         gap.put_slice(numbers);
         self.offsets[slot..].iter_mut().for_each(|offset| *offset += length);
         self.offsets.insert(slot, start);
+        self.count += self.count_in(slot..slot + 1);
     }
 
     /// Removes a slot. The slot's bytes remain readable until the result is dropped.
     pub fn remove(&mut self, slot: usize) -> Drain<'_, u8> {
         let range = self.offset(slot)..self.offset(slot + 1);
+        self.count -= self.count_in(slot..slot + 1);
         self.offsets.remove(slot);
         self.offsets[slot..].iter_mut().for_each(|offset| *offset -= range.len());
         self.slots.drain(range)
@@ -176,12 +201,16 @@ impl Node {
         let slot = self.offsets.partition_point(|offset| *offset < self.slots.len() / 2);
         let start = self.offset(slot);
         let offsets = self.offsets.drain(slot..).map(|offset| offset - start).collect();
-        Node { height: self.height, slots: self.slots.split_off(start), offsets }
+
+        let second = Node::of_slots(self.height, self.slots.split_off(start), offsets);
+        self.count -= second.count;
+        second
     }
 
     pub fn merge(mut self, next: Node) -> Node {
         self.offsets.extend(next.offsets.iter().map(|offset| offset + self.slots.len()));
         self.slots.extend(next.slots);
+        self.count += next.count;
         self
     }
 

@@ -6,6 +6,7 @@ use std::ops::{ControlFlow, Range};
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use crate::arena::Arena;
 use crate::collection::Elements;
 use crate::collection::page::PageBuilder;
 use crate::glob;
@@ -77,6 +78,7 @@ pub(super) fn members_at(
     direction: Direction,
 ) -> Result<Reply> {
     let mut replies = Vec::new();
+    let mut arena = Arena::default();
     let mut bytes = 0;
     for ranks in ranges {
         set.tree.visit(ranks, direction, &mut |entry| {
@@ -84,7 +86,7 @@ pub(super) fn members_at(
             if bytes > REPLY_BYTES_MAX {
                 return Ok(ControlFlow::Break(()));
             }
-            replies.extend([Reply::Bytes(set.member(entry.key)?), entry.score.into()]);
+            replies.extend([Reply::Bytes(set.member(entry.key, &mut arena)?), entry.score.into()]);
             Ok(ControlFlow::Continue(()))
         })?;
         if bytes > REPLY_BYTES_MAX {
@@ -133,10 +135,11 @@ fn random(set: &Set<'_>, count: i64, seed: u64) -> Result<Reply> {
 fn scan(set: &Set<'_>, position: u64, count: u32, pattern: Option<&[u8]>) -> Result<Reply> {
     let page = page_of_entries(set, position, count)?;
     let mut found = Vec::new();
+    let mut arena = Arena::default();
     let mut bytes = 0;
     for entry in &page.keys {
         let entry = Entry::parse(entry).ok_or_else(corruption_error)?;
-        let member = set.member(entry.key)?;
+        let member = set.member(entry.key, &mut arena)?;
         if pattern.is_none_or(|pattern| glob::matches(pattern, &member)) {
             bytes += member.len();
             found.extend([Reply::Bytes(member), entry.score.into()]);

@@ -7,6 +7,7 @@ use std::ops::{ControlFlow, Range};
 use bytes::Bytes;
 
 use crate::apply::collection::Collection;
+use crate::arena::Arena;
 use crate::collection::Elements;
 use crate::sorted_set::layout::{Entry, MemberKey, SCORE_BYTES, corruption_error, parse_score};
 use crate::sorted_set::operation::{Boundary, SortedRange};
@@ -84,10 +85,11 @@ impl<E: Elements> SortedSet<E> {
         Ok(start..end.max(start))
     }
 
-    pub fn member(&self, key: MemberKey<'_>) -> Result<Bytes> {
-        if !key.is_long() {
-            return Ok(Bytes::copy_from_slice(key.prefix()));
-        }
+    pub fn member(&self, key: MemberKey<'_>, arena: &mut Arena) -> Result<Bytes> {
+        if key.is_long() { self.long_member(key) } else { Ok(arena.copy(key.prefix())) }
+    }
+
+    fn long_member(&self, key: MemberKey<'_>) -> Result<Bytes> {
         self.tree.elements.get(&key.long_member_element())?.ok_or_else(corruption_error)
     }
 
@@ -112,7 +114,7 @@ impl<E: Elements> SortedSet<E> {
     /// settle the comparison.
     fn compare(&self, key: MemberKey<'_>, other: &[u8]) -> Result<Ordering> {
         if key.is_long() && other.starts_with(key.prefix()) {
-            return Ok(self.member(key)?[..].cmp(other));
+            return Ok(self.long_member(key)?[..].cmp(other));
         }
         Ok(key.prefix().cmp(other))
     }

@@ -28,7 +28,7 @@ impl Record {
         match self.kind {
             Kind::Queue => {
                 let queue = QueueState::decode(&self.metadata()?).ok()?;
-                indexed_time(queue.next_timer).filter(|_| queue.is_format_4)
+                indexed_time(queue.next_timer).filter(|_| queue.is_format_4())
             }
             Kind::Stream => indexed_time(StreamState::decode(self.metadata()?).ok()?.timer_ms?),
             _ => self.field_expiries().map(|expiries| expiries.earliest),
@@ -39,7 +39,7 @@ impl Record {
     /// be added to the timer index.
     pub(crate) fn has_unindexed_timers(&self) -> bool {
         let is_unindexed = || match self.kind {
-            Kind::Queue => Some(!QueueState::decode(&self.metadata()?).ok()?.is_format_4),
+            Kind::Queue => Some(!QueueState::decode(&self.metadata()?).ok()?.is_format_4()),
             Kind::Stream => {
                 let stream = StreamState::decode(self.metadata()?).ok()?;
                 Some(stream.timer_ms.is_none() && stream.end_of_retention().is_some())

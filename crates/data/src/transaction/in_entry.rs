@@ -2,7 +2,7 @@
 //! of the Raft group's partitions.
 
 use std::borrow::Cow;
-use std::mem;
+use std::{mem, slice};
 
 use bytes::Bytes;
 use flin_storage::engine::{self, EngineError};
@@ -17,7 +17,7 @@ use crate::partitioner::Partitioner;
 use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::transaction::remote::{Abort, Source};
-use crate::transaction::scope::{Call, OPERATION_STEPS, Scope, Slice, Transaction};
+use crate::transaction::scope::{Call, KeyAccess, OPERATION_STEPS, Scope, Slice, Transaction};
 
 /// The approximate memory overhead of tracking a used key, excluding its name.
 const USED_KEY_BYTES: usize = 96;
@@ -27,22 +27,30 @@ pub trait Admission {
     /// Admits or rejects access to `keys`. It is called before each read and before each `write`.
     fn admit_keys(&mut self, keys: &[Bytes], write: Option<&Write>) -> Result<(), Abort>;
 
-    /// Admits or rejects a write that will remove `removed_rows` rows. `is_sliced` indicates
-    /// whether the [time slice](Transaction::begin_slice) has begun. A short slice already bounds
-    /// the number of rows, so they are not counted in that case.
+    /// Admits or rejects a write.
     fn admit_write(
         &mut self,
         partition: PartitionId,
         write: &Write,
-        removed_rows: u64,
-        is_sliced: bool,
+        demand: WriteDemand,
     ) -> Result<(), Abort>;
+}
+
+/// The circumstances of a write that decide whether it is admitted.
+#[derive(Clone, Copy, Debug)]
+pub struct WriteDemand {
+    /// The number of rows that the write will remove. A short time slice already bounds the number
+    /// of rows, so they are not counted in that case.
+    pub removed_rows: u64,
+    /// Whether the [time slice](Transaction::begin_slice) has begun.
+    pub is_sliced: bool,
+    /// See [`Transaction::may_exceed_cache_limit`].
+    pub may_exceed_cache_limit: bool,
 }
 
 struct InEntry<'e, 'a> {
     entry: &'e mut OpenEntry<'a>,
     admission: &'e mut dyn Admission,
-    partitioner: &'e Partitioner,
     slice: Option<Slice>,
     read_bytes: usize,
     used: KeyMap<PartitionId>,
@@ -71,7 +79,6 @@ impl OpenEntry<'_> {
         let mut scope = InEntry {
             entry: self,
             admission,
-            partitioner,
             slice: None,
             read_bytes: 0,
             used: KeyMap::default(),
@@ -93,15 +100,19 @@ impl OpenEntry<'_> {
 }
 
 impl InEntry<'_, '_> {
-    /// Admits a read of `keys` or a `write`, and returns the partition that the keys belong to.
-    fn admit(&mut self, keys: &[Bytes], write: Option<&Write>) -> Result<PartitionId, Abort> {
+    /// Admits a read of `keys` or a `write`.
+    fn admit(
+        &mut self,
+        partition: PartitionId,
+        keys: &[Bytes],
+        write: Option<&Write>,
+    ) -> Result<(), Abort> {
         let steps = match self.slice {
             Some(_) => OPERATION_STEPS + write.map_or(0, Write::size_bytes) / STEP_BYTES,
             None => 0,
         };
         self.entry.reader.count(steps + keys.len());
 
-        let partition = self.partitioner.partition_of(&keys[0]);
         let is_overfull = self.entry.is_overfull() || self.used_bytes > RUN_BYTES_MAX;
         if is_overfull || !self.entry.has(partition) {
             return Err(Abort::Declined);
@@ -114,7 +125,7 @@ impl InEntry<'_, '_> {
         if self.entry.has_locked_key(partition, keys) {
             return Err(Abort::Locked);
         }
-        Ok(partition)
+        Ok(())
     }
 
     fn note_used(&mut self, partition: PartitionId, keys: &[Bytes]) {
@@ -146,22 +157,28 @@ impl InEntry<'_, '_> {
         }
     }
 
-    fn read_locally(&mut self, read: &Read) -> Result<(PartitionId, Reply), Abort> {
-        let partition = self.admit(read.keys(), None)?;
+    fn read_locally(&mut self, partition: PartitionId, read: &Read) -> Result<Reply, Abort> {
+        self.admit(partition, read.keys(), None)?;
         if self.read_bytes > COMMAND_BYTES_MAX {
-            return Ok((partition, Refusal::ReplyTooLarge.into()));
+            return Ok(Refusal::ReplyTooLarge.into());
         }
 
         let result = self.entry.read(partition, read);
         let reply = self.decline_if_entry_full(result)?;
         self.read_bytes += reply.value_bytes();
-        Ok((partition, reply))
+        Ok(reply)
     }
 }
 
 impl Scope for InEntry<'_, '_> {
-    fn write(&mut self, keys: &[Bytes], mut write: Write, call: Call<'_>) -> Result<Reply, Abort> {
-        let partition = self.admit(keys, Some(&write))?;
+    fn write(
+        &mut self,
+        partition: PartitionId,
+        keys: &[Bytes],
+        mut write: Write,
+        call: Call<'_>,
+    ) -> Result<Reply, Abort> {
+        self.admit(partition, keys, Some(&write))?;
         self.admission.admit_keys(keys, Some(&write))?;
         if let Write::Delete { keys } = &mut write {
             let dropped = self.entry.context(partition).drop_absent_keys(keys);
@@ -172,9 +189,17 @@ impl Scope for InEntry<'_, '_> {
             Some(Slice::Short) => Ok(0),
             Some(Slice::Bulk) | None => self.entry.estimate_removed_rows(partition, &write),
         };
-        let removed_rows = self.check_time_slice(removed_rows)?;
-        self.admission.admit_write(partition, &write, removed_rows, self.slice.is_some())?;
+        let demand = WriteDemand {
+            removed_rows: self.check_time_slice(removed_rows)?,
+            is_sliced: self.slice.is_some(),
+            may_exceed_cache_limit: call.may_exceed_cache_limit,
+        };
+        self.admission.admit_write(partition, &write, demand)?;
         self.note_used(partition, if let Write::Delete { keys } = &write { keys } else { keys });
+
+        let savepoint = self.entry.savepoint();
+        let written =
+            call.accesses.as_ref().and_then(|_| Write::written_keys(slice::from_ref(&write)));
 
         let log = self.entry.event_log();
         let earlier = log.events.len();
@@ -189,12 +214,19 @@ impl Scope for InEntry<'_, '_> {
         for event in log.events.extract_if(earlier.., |event| event.name != "expired") {
             call.event_log.record(&event.key, event.name);
         }
+
+        // The entry omits a write that changes nothing.
+        if let Some(accesses) =
+            call.accesses.as_mut().filter(|_| self.entry.savepoint() != savepoint)
+        {
+            accesses.extend(written.into_iter().flatten().map(KeyAccess::LoggedWrite));
+        }
         self.decline_if_entry_full(result)
     }
 
-    fn read(&mut self, read: Read, _: Call<'_>) -> Result<Reply, Abort> {
+    fn read(&mut self, partition: PartitionId, read: Read, _: Call<'_>) -> Result<Reply, Abort> {
         self.admission.admit_keys(read.keys(), None)?;
-        let (partition, reply) = self.read_locally(&read)?;
+        let reply = self.read_locally(partition, &read)?;
         self.note_used(partition, read.keys());
         Ok(reply)
     }
@@ -211,7 +243,7 @@ impl Scope for InEntry<'_, '_> {
         ) {
             (false, _) => call.source.read(partition, read),
             // The read has to see the same client's earlier requests, which are not committed yet.
-            (true, true) => Ok(self.read_locally(&read)?.1),
+            (true, true) => self.read_locally(partition, &read),
             (true, false) => Err(Abort::Declined),
         }
     }

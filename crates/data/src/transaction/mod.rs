@@ -31,12 +31,14 @@ pub(crate) mod table;
 
 pub use change::KeyChange;
 pub use fetch::{Fetch, Rows};
-pub use in_entry::Admission;
+pub use in_entry::{Admission, WriteDemand};
 pub use on_snapshot::run_on_snapshot;
-pub use operation::{Page, Prepare, PrepareFlush, Status, TransactionRead, TransactionWrite, Vote};
+pub use operation::{
+    Growth, Page, Prepare, PrepareFlush, Status, TransactionRead, TransactionWrite, Vote,
+};
 pub use optimistic::{Commit, OptimisticTxn};
 pub use paged_copy::{PagedCopy, PagedResult};
 pub use read::is_locked;
 pub use remote::{Abort, Source};
-pub use scope::{Slice, Transaction};
+pub use scope::{KeyAccess, Slice, Transaction};
 pub use table::{Participation, Phase, TransactionId, TransactionTable};

@@ -14,8 +14,9 @@ use crate::partitioner::Partitioner;
 use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::transaction::fetch::{Fetch, Rows};
+use crate::transaction::operation::TransactionRead;
 use crate::transaction::remote::{Abort, Source};
-use crate::transaction::scope::{Call, OPERATION_STEPS, SLICE_STEPS, Scope, Slice, Transaction};
+use crate::transaction::scope::{Call, OPERATION_STEPS, Scope, Slice, Transaction};
 
 /// A callback that executes a read of a partition on the given rows. It returns `None` if only an
 /// executor can answer the read.
@@ -26,12 +27,13 @@ struct OnSnapshot<'a, 'r> {
     reader: MeteredReader<'a>,
     read: &'a mut ReadRows<'r>,
     partitioner: &'a Partitioner,
+    slice: Slice,
     read_bytes: usize,
     failure: Option<EngineError>,
 }
 
 /// Runs `body` as a transaction at the time `now`. `read` executes the transaction's reads on
-/// `snapshot`. Writes are [declined](Abort::Declined).
+/// `snapshot`. Writes are [declined](Abort::Declined), and so is a transaction that exceeds `slice`.
 ///
 /// # Errors
 /// Returns any error from `read`.
@@ -39,23 +41,30 @@ pub fn run_on_snapshot(
     snapshot: &dyn Reader,
     partitioner: &Partitioner,
     now: Timestamp,
+    slice: Slice,
     read: &mut ReadRows<'_>,
     body: impl FnOnce(&mut Transaction<'_>) -> Result<(), Abort>,
 ) -> engine::Result<Result<(), Abort>> {
     let reader = MeteredReader::new(snapshot);
-    let mut scope = OnSnapshot { reader, read, partitioner, read_bytes: 0, failure: None };
+    let mut scope = OnSnapshot { reader, read, partitioner, slice, read_bytes: 0, failure: None };
     let partitioner = Cow::Borrowed(partitioner);
     let result = body(&mut Transaction::new(&mut scope, &NoSource, partitioner, now));
     scope.failure.map_or(Ok(result), Err)
 }
 
 impl Scope for OnSnapshot<'_, '_> {
-    fn write(&mut self, _: &[Bytes], _: Write, _: Call<'_>) -> Result<Reply, Abort> {
+    fn write(
+        &mut self,
+        _: PartitionId,
+        _: &[Bytes],
+        _: Write,
+        _: Call<'_>,
+    ) -> Result<Reply, Abort> {
         Err(Abort::Declined)
     }
 
-    fn read(&mut self, read: Read, call: Call<'_>) -> Result<Reply, Abort> {
-        self.read_committed(self.partitioner.partition_of(&read.keys()[0]), read, call)
+    fn read(&mut self, partition: PartitionId, read: Read, call: Call<'_>) -> Result<Reply, Abort> {
+        self.read_committed(partition, read, call)
     }
 
     fn read_committed(
@@ -65,7 +74,11 @@ impl Scope for OnSnapshot<'_, '_> {
         _: Call<'_>,
     ) -> Result<Reply, Abort> {
         if self.read_bytes > COMMAND_BYTES_MAX {
-            return Ok(Refusal::ReplyTooLarge.into());
+            // An optimistic transaction does not limit the total size of intermediate results.
+            return match self.slice {
+                Slice::Short => Ok(Refusal::ReplyTooLarge.into()),
+                Slice::Bulk => Err(Abort::Declined),
+            };
         }
 
         let result = (self.read)(&self.reader, partition, &read);
@@ -84,7 +97,7 @@ impl Scope for OnSnapshot<'_, '_> {
     }
 
     fn begin_slice(&mut self, _: Slice) {
-        self.reader.limit(SLICE_STEPS);
+        self.reader.limit(self.slice.steps());
     }
 
     fn spend(&mut self, steps: usize) -> Result<(), Abort> {
@@ -98,6 +111,14 @@ impl Scope for OnSnapshot<'_, '_> {
 
     fn used_keys(&self, _: PartitionId) -> Vec<Bytes> {
         Vec::new()
+    }
+
+    fn has_expiring_fields(&mut self, key: &Bytes, call: Call<'_>) -> Result<bool, Abort> {
+        let read = TransactionRead::Rows { key: key.clone(), fetch: Fetch::Record };
+        let partition = self.partitioner.partition_of(key);
+        let rows = Rows::from_reply(self.read(partition, Read::Transaction(read), call)?);
+        let record = rows.ok_or(Abort::Declined)?.record;
+        Ok(record.is_some_and(|record| record.field_expiries().is_some()))
     }
 }
 

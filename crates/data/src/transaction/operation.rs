@@ -69,10 +69,31 @@ pub struct Prepare {
     pub marks: Vec<(Bytes, u64)>,
     /// The transaction's changes to this partition.
     pub changes: Vec<KeyChange>,
-    /// Whether any of the transaction's writes [needs disk space](crate::operation::Write::grows).
-    pub(crate) grows: bool,
+    /// Whether the transaction's writes add data.
+    pub growth: Growth,
     /// The number of unique ids that the transaction has allocated.
     pub(crate) ids_given: u32,
+}
+
+/// Whether writes [add data](crate::operation::Write::grows), which determines the limits that
+/// apply to them. The discriminants are persisted.
+#[wire]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Growth {
+    /// No write adds data.
+    #[default]
+    None = 0,
+    /// A write adds data, and is rejected by a full cache or a nearly full disk.
+    WithinCacheLimit = 1,
+    /// A write adds data, but is only rejected by a nearly full disk. Needs feature level 5.
+    BeyondCacheLimit = 2,
+}
+
+impl Growth {
+    /// Returns the growth of both sets of writes together, to which the stricter limits apply.
+    pub(super) fn and(self, other: Growth) -> Growth {
+        if self == Growth::WithinCacheLimit || other == Growth::None { self } else { other }
+    }
 }
 
 /// A request to prepare a flush, which is the same for all partitions.
@@ -155,7 +176,7 @@ impl TransactionWrite {
     /// commit can be rejected, because a committed transaction must be able to finish.
     pub(crate) fn grows(&self) -> bool {
         match self {
-            TransactionWrite::Prepare(share) => share.grows,
+            TransactionWrite::Prepare(share) => share.growth != Growth::None,
             TransactionWrite::Stage(page) => !page.elements.is_empty(),
             _ => false,
         }

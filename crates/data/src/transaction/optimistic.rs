@@ -12,6 +12,7 @@ use crate::apply::context::{ApplyContext, PartitionRun};
 use crate::apply::element_changes::ElementChanges;
 use crate::apply::write_buffer::WriteBuffer;
 use crate::collection::Elements;
+use crate::database::Database;
 use crate::event::EventLog;
 use crate::key_map::KeyMap;
 use crate::keys::{PartitionState, Record};
@@ -21,7 +22,7 @@ use crate::partitioner::Partitioner;
 use crate::reply::Reply;
 use crate::transaction::change::KeyChange;
 use crate::transaction::fetch::{Fetch, Rows};
-use crate::transaction::operation::{NEVER_REMOVED, Prepare};
+use crate::transaction::operation::{Growth, NEVER_REMOVED, Prepare};
 use crate::transaction::paged_copy::{PagedCopy, PagedResult, is_staged};
 use crate::transaction::remote::{Abort, ReadSet, RemoteReader, Source};
 use crate::transaction::scope::{Call, Scope, Transaction};
@@ -78,7 +79,7 @@ struct Share {
     /// The absent keys whose versions the transaction has read, or for which it has allocated ids.
     watched: KeyMap<u64>,
     ids_given: u64,
-    grows: bool,
+    growth: Growth,
 }
 
 impl OptimisticTxn {
@@ -164,7 +165,7 @@ impl OptimisticTxn {
         let mut results = Vec::new();
         let copied_to = copy.as_ref().map(|copy| self.partitioner.partition_of(&copy.to));
         let participants: Vec<PartitionId> = self.shares.keys().copied().collect();
-        let prepare = |(partition, Share { read_set, buffered, watched, ids_given, grows })| {
+        let prepare = |(partition, Share { read_set, buffered, watched, ids_given, growth })| {
             let mark = |key: &Bytes| {
                 let absent = watched.get(key).map_or(0, |mark| NEVER_REMOVED.max(*mark));
                 (key.clone(), read_set.records[key].as_ref().map_or(absent, Record::mark))
@@ -174,7 +175,7 @@ impl OptimisticTxn {
                 read_index: read_set.indexes.0,
                 marks: buffered.names().map(mark).collect(),
                 changes: buffered.into_changes(),
-                grows,
+                growth,
                 ids_given: u32::try_from(ids_given).unwrap_or(u32::MAX),
             };
 
@@ -202,7 +203,13 @@ impl Share {
 }
 
 impl Scope for OptimisticTxn {
-    fn write(&mut self, keys: &[Bytes], mut write: Write, call: Call<'_>) -> Result<Reply, Abort> {
+    fn write(
+        &mut self,
+        _: PartitionId,
+        keys: &[Bytes],
+        mut write: Write,
+        call: Call<'_>,
+    ) -> Result<Reply, Abort> {
         self.run(keys, write.grows(), call, |context| {
             match context.skip_if_unchanged(&mut write)? {
                 Some(reply) => Ok(reply),
@@ -211,12 +218,12 @@ impl Scope for OptimisticTxn {
         })
     }
 
-    fn read(&mut self, read: Read, call: Call<'_>) -> Result<Reply, Abort> {
+    fn read(&mut self, partition: PartitionId, read: Read, call: Call<'_>) -> Result<Reply, Abort> {
         if let Read::Version { key } = read {
             return self.mark(key, call).map(|mark| Reply::Int(mark.cast_signed()));
         }
         let read = Write::Ask(read);
-        self.write(&read.keys(), read, call)
+        self.write(partition, &read.keys(), read, call)
     }
 
     fn read_committed(
@@ -385,23 +392,35 @@ impl OptimisticTxn {
         Ok(())
     }
 
+    /// Returns the limits that apply to a write that adds data to `keys`. A full cache always
+    /// accepts the nodes' internal data, such as scripts.
+    fn growth_of(&self, keys: &[Bytes], call: &Call<'_>) -> Growth {
+        let is_exempt = call.may_exceed_cache_limit || Database::of(&keys[0]) == Database::SYSTEM;
+        match is_exempt && self.level >= FeatureLevel::FIFTH {
+            true => Growth::BeyondCacheLimit,
+            false => Growth::WithinCacheLimit,
+        }
+    }
+
     /// Runs `work` in the state machine on `keys`, which must all belong to one partition.
     fn run<T>(
         &mut self,
         keys: &[Bytes],
         grows: bool,
-        Call { source, event_log }: Call<'_>,
+        mut call: Call<'_>,
         work: impl FnOnce(&mut ApplyContext<'_>) -> engine::Result<T>,
     ) -> Result<T, Abort> {
         if let Some(copy) = self.paged_copy.take_if(|copy| keys.contains(&copy.to)) {
-            self.fetch_pages(copy, Call { source, event_log })?;
+            self.fetch_pages(copy, call.reborrow())?;
         }
 
+        let growth = if grows { self.growth_of(keys, &call) } else { Growth::None };
+        let Call { source, event_log, .. } = call;
         let partition = self.partitioner.partition_of(&keys[0]);
         keys.iter().try_for_each(|key| self.fetch(partition, key, source))?;
         let share = self.shares.get_mut(&partition).expect("a key of it was fetched");
         self.bytes -= share.bytes();
-        share.grows |= grows;
+        share.growth = share.growth.and(growth);
 
         // Use the earliest log index that the transaction's `Prepare` could have. Ids derived from
         // it are greater than all ids that these keys already contain.

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use flin_storage::mutant::{Bug, is_active};
 
 use crate::apply::element_changes::ElementChanges;
+use crate::arena::Arena;
 use crate::keys::Record;
 use crate::limits::PAGE_BYTES_MAX;
 use crate::operation::Read;
@@ -97,15 +98,15 @@ fn elements(
             page.pairs.extend(stored.get(element)?.map(|value| (element.clone(), value)));
         }
         Fetch::Range { from, to, direction, limit } => {
+            let mut arena = Arena::default();
             let mut bytes = 0;
             stored.visit(from, to.as_deref(), *direction, &mut |element, value| {
                 bytes += element.len() + value.len();
-                let element = Bytes::copy_from_slice(element);
-                page.pairs.push((element.clone(), Bytes::copy_from_slice(value)));
+                page.pairs.push((arena.copy(element), arena.copy(value)));
                 if page.pairs.len() < *limit as usize && bytes < PAGE_BYTES_MAX {
                     return ControlFlow::Continue(());
                 }
-                page.next = Some(element);
+                page.next = Some(Bytes::copy_from_slice(element));
                 ControlFlow::Break(())
             })?;
         }

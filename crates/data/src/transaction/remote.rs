@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -19,6 +20,9 @@ use flin_storage::merge::Direction;
 /// The number of elements in a scan's first page, which is small because most scans stop after a
 /// few elements. Each subsequent page is larger by this same factor.
 const PAGE_ELEMENTS: u32 = 8;
+/// The maximum number of elements in a page. A replica can read this many short elements without
+/// leaving its event loop.
+const PAGE_ELEMENTS_MAX: u32 = 8_192;
 /// The approximate memory overhead of a fetched row, excluding its bytes.
 const ROW_OVERHEAD_BYTES: usize = 96;
 /// The memory usage of a partition's rows above which no more elements are cached.
@@ -87,7 +91,7 @@ pub(super) struct ReadSet {
     /// See [`crate::restore::RestoreState::index_offset`].
     pub index_offset: u64,
     pub bytes: usize,
-    pages: BTreeMap<(Bytes, Fetch), PairPage>,
+    pages: BTreeMap<(Bytes, Fetch), Arc<PairPage>>,
 }
 
 impl ReadSet {
@@ -165,7 +169,7 @@ impl<'a> RemoteReader<'a> {
         Ok((key.clone(), record.clone()))
     }
 
-    fn page(&self, key: &[u8], fetch: Fetch) -> engine::Result<PairPage> {
+    fn page(&self, key: &[u8], fetch: Fetch) -> engine::Result<Arc<PairPage>> {
         let (key, record) = self.record(key)?;
         let request = (key, fetch);
         let mut read_set = self.read_set.borrow_mut();
@@ -181,14 +185,15 @@ impl<'a> RemoteReader<'a> {
         }
 
         read_set.indexes.0 = read_set.indexes.0.min(rows.applied);
+        let page = Arc::new(rows.page);
         if read_set.bytes < CACHE_BYTES {
-            let pairs = rows.page.pairs.iter();
+            let pairs = page.pairs.iter();
             let sizes =
                 pairs.map(|(element, value)| ROW_OVERHEAD_BYTES + element.len() + value.len());
             read_set.bytes += ROW_OVERHEAD_BYTES + sizes.sum::<usize>();
-            read_set.pages.insert(request, rows.page.clone());
+            read_set.pages.insert(request, page.clone());
         }
-        Ok(rows.page)
+        Ok(page)
     }
 
     /// Returns a block if it was prefetched along with its neighbours.
@@ -230,19 +235,27 @@ impl<'a> RemoteReader<'a> {
         let mut from = Bytes::copy_from_slice(first);
         let mut limit = PAGE_ELEMENTS;
 
+        let mut engine_key = Vec::new();
+        EngineKey::Element(key, &[]).write(partition, &mut engine_key);
+        let prefix_bytes = engine_key.len();
+
         loop {
             let page = self
                 .page(key, Fetch::Range { from: from.clone(), to: to.clone(), direction, limit })?;
             let flow = page.pairs.iter().try_for_each(|(element, value)| {
-                visit(&EngineKey::Element(key, element).to_bytes(partition), value)
+                engine_key.truncate(prefix_bytes);
+                engine_key.extend_from_slice(element);
+                visit(&engine_key, value)
             });
-            let Some(last) = page.next.filter(|_| flow.is_continue()) else { return Ok(()) };
+            let Some(last) = page.next.clone().filter(|_| flow.is_continue()) else {
+                return Ok(());
+            };
 
             match direction {
                 Direction::Ascending => from = successor(&last).into(),
                 Direction::Descending => to = Some(last),
             }
-            limit = limit.saturating_mul(PAGE_ELEMENTS);
+            limit = PAGE_ELEMENTS_MAX.min(limit * PAGE_ELEMENTS);
         }
     }
 }
@@ -257,8 +270,8 @@ impl Reader for RemoteReader<'_> {
                 {
                     return Ok(Some(block));
                 }
-                let mut page = self.page(key, Fetch::Element(Bytes::copy_from_slice(element)))?;
-                Ok(page.pairs.pop().map(|(_, value)| value))
+                let page = self.page(key, Fetch::Element(Bytes::copy_from_slice(element)))?;
+                Ok(page.pairs.last().map(|(_, value)| value.clone()))
             }
             // `OptimisticTxn` supplies the versions of absent keys itself.
             Some((_, EngineKey::Removal(_))) => Ok(None),

@@ -9,7 +9,7 @@ use flin_data::envelope::{Envelope, Section};
 use flin_data::handover::{HandoverStep, Outcome};
 use flin_data::operation::{Condition, Expiry, Read, Reply, Write};
 use flin_data::partitioner::Partitioner;
-use flin_data::transaction::{Abort, Admission, Fetch, Rows, Slice, Source};
+use flin_data::transaction::{Abort, Admission, Fetch, Rows, Slice, Source, WriteDemand};
 use flin_storage::engine::{Reader, Result, Visit};
 use flin_storage::ids::{
     FeatureLevel, GroupId, HandoverId, LogIndex, PARTITIONS_MAX, PartitionId, ReplicaId, Timestamp,
@@ -277,8 +277,7 @@ impl Admission for AdmitAll {
         &mut self,
         _: PartitionId,
         _: &Write,
-        _: u64,
-        _: bool,
+        _: WriteDemand,
     ) -> std::result::Result<(), Abort> {
         Ok(())
     }

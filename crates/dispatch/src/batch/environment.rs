@@ -8,7 +8,7 @@ use flin_commands::redis::scripting::Scripting;
 use flin_commands::{Command, Environment, Flag, Messages, Mode, Scheduling};
 use flin_groups::routing::requests::Requests;
 use flin_resp::Value;
-use flin_storage::ids::{FeatureLevel, Timestamp};
+use flin_storage::ids::FeatureLevel;
 
 use crate::transaction::submission::{Origin, Submission};
 use crate::usage::Bucket;
@@ -59,8 +59,8 @@ impl Environment for RunEnvironment<'_> {
         self.submission.received_us
     }
 
-    fn now(&self) -> Timestamp {
-        self.submission.services.clock.now()
+    fn now_us(&self) -> u64 {
+        self.submission.services.clock.now_us()
     }
 
     fn feature_level(&self) -> FeatureLevel {

@@ -30,6 +30,7 @@ use super::typed::TypedRequest;
 use super::{ClientReply, FinishedRequest, RequestBatch, StepError};
 use crate::Services;
 use crate::client_memory::MemoryReservation;
+use crate::own_writes::OwnWrites;
 use crate::transaction::submission::{Origin, Submission};
 
 /// The maximum encoded size of a forwarded batch. A larger batch would not fit into a message, so
@@ -80,6 +81,11 @@ impl RequestBatch {
         let attempt = services.router.send_batch(leader, partition, run, self.only_reads(count));
         let mut replies = StepError::of(attempt.await, count)?;
         let is_returned_to_origin = replies.pop_if(|last| *last == RETURNED_TO_ORIGIN).is_some();
+        if let Some(own_writes) = &self.submission.own_writes
+            && let Some(report) = replies.pop_if(|last| matches!(last, Reply::Array(_)))
+        {
+            own_writes.add_reply(report);
+        }
 
         let done = replies.len();
         let complete_reply = |(reply, request)| match reply {
@@ -140,6 +146,7 @@ impl RequestBatch {
             requests: requests().map(encode_request).collect(),
             has_flushed_scripts: needs_rights
                 && self.submission.services.scripting.was_just_flushed(),
+            reports_writes: self.submission.own_writes.is_some(),
         }
     }
 
@@ -183,7 +190,8 @@ impl RequestBatch {
 }
 
 /// Runs a prefix of a batch that another node has forwarded. Returns the encoded replies, followed
-/// by `RETURNED_TO_ORIGIN` if the next request is returned to its origin.
+/// by the requests' [own writes](OwnWrites) if the sender has asked for them, and by
+/// `RETURNED_TO_ORIGIN` if the next request is returned to its origin.
 ///
 /// # Errors
 /// Returns [`RequestError::NotLeader`] if this node is not the leader and has executed nothing, and
@@ -206,13 +214,15 @@ pub async fn serve_batch(services: &Arc<Services>, message: Bytes) -> BatchResul
     let reservation = services.memory.reservation_above(FREE_REPLY_BYTES);
     charge_replies(&mut finished, &reservation);
     let mut replies = encode_replies(finished, &protocols, reservation);
+    replies.extend(submission.own_writes.as_ref().map(OwnWrites::take_reply));
     replies.extend(submission.is_returned_to_origin().then_some(RETURNED_TO_ORIGIN));
     Ok(replies)
 }
 
 /// Decodes a forwarded batch. Returns `None` if this node does not understand the message.
 fn decode(services: &Arc<Services>, message: Bytes) -> Option<RequestBatch> {
-    let peer::Part { rights, requests, has_flushed_scripts } = peer::Part::decode(message).ok()?;
+    let peer::Part { rights, requests, has_flushed_scripts, reports_writes } =
+        peer::Part::decode(message).ok()?;
     let topology = services.router.topology();
 
     let decode_call = |peer::Call { database, arguments, shard }| {
@@ -241,8 +251,9 @@ fn decode(services: &Arc<Services>, message: Bytes) -> Option<RequestBatch> {
     let user =
         if rights.is_empty() { None } else { Some(User::default().with(&rights).ok()?.into()) };
     let origin = Origin::Peer { user, has_flushed_scripts, is_returned: false.into() };
-    let submission = Arc::new(Submission::new(services.clone(), origin, Mode::Proxy));
-    Some(RequestBatch::new(submission, topology, requests))
+    let mut submission = Submission::new(services.clone(), origin, Mode::Proxy);
+    submission.own_writes = reports_writes.then(OwnWrites::default);
+    Some(RequestBatch::new(submission.into(), topology, requests))
 }
 
 /// Encodes the replies into one buffer, which keeps `reservation` alive until the buffer has been

@@ -164,6 +164,22 @@ impl RequestBatch {
         self.requests.iter().take(count).all(|request| request.only_reads)
     }
 
+    /// Runs the request at `position` in an executor or on a snapshot.
+    fn run_request(
+        &mut self,
+        position: usize,
+        transaction: &mut Transaction<'_>,
+        scheduling: Scheduling,
+    ) -> Result<usize, Abort> {
+        let partitioner = &self.topology.partitioner;
+        let run =
+            self.requests[position].run(transaction, scheduling, &self.submission, partitioner);
+        run.map_err(|interrupt| match interrupt {
+            Interrupt::Aborted(abort) => abort,
+            Interrupt::NeedsDedicatedThread => Abort::Declined,
+        })
+    }
+
     /// Moves the first `count` requests into a new batch.
     fn split_front(&mut self, count: usize) -> RequestBatch {
         let rest = self.requests.split_off(count);
@@ -250,16 +266,26 @@ impl flin_groups::RequestBatch for RequestBatch {
     }
 
     fn run(&mut self, position: usize, transaction: &mut Transaction<'_>) -> Result<usize, Abort> {
-        let request = &mut self.requests[position];
-        let is_bulk = request.bulk == Bulk::Yes;
+        let is_bulk = self.requests[position].bulk == Bulk::Yes;
         let scheduling = if is_bulk { Scheduling::Bulk } else { Scheduling::Executor };
+        self.run_request(position, transaction, scheduling)
+    }
 
-        request.run(transaction, scheduling, &self.submission, &self.topology.partitioner).map_err(
-            |interrupt| match interrupt {
-                Interrupt::Aborted(abort) => abort,
-                Interrupt::NeedsDedicatedThread => Abort::Declined,
-            },
-        )
+    fn is_self_contained_read(&self, position: usize) -> bool {
+        // A script or an `EXEC` may ask the client's node, as `INFO` does.
+        let LocatedRequest { content, only_reads, .. } = &self.requests[position];
+        *only_reads
+            && matches!(content, Content::Call(_))
+            && !content.has_script()
+            && !self.submission.is_returned_to_origin()
+    }
+
+    fn run_on_own_thread(
+        &mut self,
+        position: usize,
+        transaction: &mut Transaction<'_>,
+    ) -> Result<usize, Abort> {
+        self.run_request(position, transaction, Scheduling::DedicatedThread)
     }
 
     fn refuse(&mut self, position: usize, error: RequestError) {

@@ -20,6 +20,7 @@ use super::reply::ClientReply;
 use super::scheduling::{Bulk, Obstacle, next_place};
 use super::typed::TypedRequest;
 use crate::Services;
+use crate::own_writes::OwnWrite;
 use crate::transaction::optimistic::Interrupt;
 use crate::transaction::submission::Submission;
 
@@ -98,6 +99,13 @@ impl Content {
             }
             Content::Typed(typed) => typed.each_key(visit),
         }
+    }
+
+    /// Returns the keys that [`Content::each_key`] visits.
+    pub(crate) fn keys(&self) -> Vec<Bytes> {
+        let mut keys = Vec::new();
+        self.each_key(&mut |key| keys.push(key.clone()));
+        keys
     }
 
     pub(crate) fn has_script(&self) -> bool {
@@ -228,9 +236,17 @@ impl LocatedRequest {
         let allows_bulk = self.bulk == Bulk::Possible;
         let kind = &|| self.content.kind(partitioner);
         let environment = RunEnvironment { submission, scheduling, allows_bulk, kind };
+        let own_writes = submission.own_writes.as_ref().filter(|_| !self.only_reads);
+        transaction.accesses = own_writes.map(|_| Vec::new());
+
         let mut tx = Tx::new(transaction, &environment);
         let result = self.run_commands(&mut tx, &environment);
-        let report = tx.report;
+        let mut report = tx.report;
+
+        if let Some((own_writes, accesses)) = own_writes.cloned().zip(transaction.accesses.take()) {
+            let writes = OwnWrite::count_all(self.content.keys(), accesses);
+            report.effects.push(Box::new(move || own_writes.add(writes)));
+        }
 
         // Update the backoffs, so that later requests of this kind can skip attempts that are
         // likely to fail.

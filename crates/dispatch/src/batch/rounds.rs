@@ -20,7 +20,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use flin_commands::CommandCategory;
 use flin_data::partitioner::Partitioner;
 use flin_storage::ids::GroupId;
 use flin_storage::mutant::{Bug, is_active};
@@ -63,7 +62,7 @@ impl Rounds {
         let is_barrier = has_script
             && !keys_share_tag_or_family(content, partitioner)
             && !is_active(Bug::SkipScriptBarrier);
-        let is_push = is_push(content);
+        let is_push = content.calls().any(|call| call.command.is_push);
 
         // Find the earliest round that satisfies every rule that applies to the request.
         let mut round = self.requests.0.get(&group).copied().unwrap_or(0);
@@ -104,28 +103,9 @@ impl Rounds {
 
 /// Returns whether all declared keys have the same hash tag or key family.
 fn keys_share_tag_or_family(content: &Content, partitioner: &Partitioner) -> bool {
-    let mut keys = Vec::new();
-    content.each_key(&mut |key| keys.push(key.clone()));
-
+    let keys = content.keys();
     let mut parts = keys.iter().map(|key| partitioner.colocation_key(key));
     parts.next().flatten().is_some_and(|first| parts.all(|part| part == Some(first)))
-}
-
-/// Returns whether the request adds an element to a list, queue or stream, where a worker may pick
-/// it up.
-fn is_push(content: &Content) -> bool {
-    content.calls().any(|call| match call.command.category {
-        CommandCategory::List => matches!(
-            call.command.name,
-            "lpush" | "rpush" | "lpushx" | "rpushx" | "linsert" | "lmove" | "rpoplpush"
-        ),
-        _ => {
-            matches!(
-                call.command.name,
-                "q.push" | "q.add" | "xadd" | "t.publish" | "t.mpublish" | "t.batch"
-            )
-        }
-    })
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! Provides operations on whole partitions, restricted to the keys that a user may see.
 
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
 use bytes::Bytes;
 use flin_commands::acl::User;
 use flin_commands::procedure::Filter;
@@ -12,19 +14,45 @@ use flin_storage::ids::PartitionId;
 use super::reply::unexpected;
 use super::{Keyspace, OperationError, Result};
 
+/// How long a scan may occupy its event loop before it starts another page.
+const YIELD_INTERVAL_US: u64 = 500;
+
 /// The cluster's partitions, filtered by a user's permissions.
 pub(crate) struct VisiblePartitions<'a> {
-    pub(crate) keyspace: Keyspace<'a>,
-    pub(crate) user: Option<&'a User>,
+    keyspace: Keyspace<'a>,
+    user: Option<&'a User>,
     /// If set, the only partitions included are those that this node leads according to this
     /// topology.
-    pub(crate) only_led: Option<&'a Topology>,
+    only_led: Option<&'a Topology>,
+    /// The time on the monotonic clock at which a scan next yields to other tasks.
+    next_yield_us: AtomicU64,
+}
+
+impl<'a> VisiblePartitions<'a> {
+    pub(crate) fn new(
+        keyspace: Keyspace<'a>,
+        user: Option<&'a User>,
+        only_led: Option<&'a Topology>,
+    ) -> Self {
+        let next_yield_us = (keyspace.services.clock.monotonic_us() + YIELD_INTERVAL_US).into();
+        VisiblePartitions { keyspace, user, only_led, next_yield_us }
+    }
+
+    /// Lets the event loop serve its other clients if the scan has run for a while. Reads from this
+    /// node's replicas never suspend.
+    async fn yield_if_due(&self) {
+        let clock = &self.keyspace.services.clock;
+        if clock.monotonic_us() >= self.next_yield_us.load(Relaxed) {
+            tokio::task::yield_now().await;
+            self.next_yield_us.store(clock.monotonic_us() + YIELD_INTERVAL_US, Relaxed);
+        }
+    }
 }
 
 impl Keyspace<'_> {
     /// Returns the sorted names of the queues or topics in database 0 that `user` may see.
     pub async fn names(self, kind: Kind, user: &User) -> Result<Vec<Bytes>> {
-        let partitions = VisiblePartitions { keyspace: self, user: Some(user), only_led: None };
+        let partitions = VisiblePartitions::new(self, Some(user), None);
         let filter = Filter { database: Database::DEFAULT, pattern: None, kind: Some(kind) };
         names(&partitions, &filter).await
     }
@@ -59,6 +87,7 @@ impl Partitions for VisiblePartitions<'_> {
         position: u64,
         count: u32,
     ) -> Result<KeyPage> {
+        self.yield_if_due().await;
         match self.keyspace.read_partition(partition, filter.read(position, count)).await? {
             Reply::Keys(page) => Ok(page),
             _ => Err(unexpected()),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use flin_commands::{Call, Command, CommandCategory, Flag, Operation, Procedure, Scope};
+use flin_commands::{Command, CommandCategory, Flag, Operation, Procedure, Scope};
 use flin_data::keys::hash_of;
 use flin_data::operation::{Read, WaitFor, WaiterId, WaiterRequest, WaiterStep};
 use flin_groups::routing::requests::Requests;
@@ -12,50 +12,31 @@ use futures::future::join_all;
 
 use super::{LastRequest, Pipeline};
 use crate::batch::request::{Content, LocatedRequest};
+use crate::own_writes::{OwnWrite, OwnWrites};
 
 /// The maximum number of keys that a connection remembers from its latest transactions.
 const REMEMBERED_KEYS_MAX: usize = 256;
 
 impl Pipeline {
-    /// Returns two lists: the keys of the pipeline's plain writes, with one entry per write, and
-    /// the keys that its other requests may change.
-    pub fn written_keys(&self) -> (Vec<Bytes>, Vec<Bytes>) {
-        let mut plain = Vec::new();
-        let mut others = Vec::new();
-        for request in self.requests.iter().filter(|request| !request.only_reads) {
-            match self.plain_operations(request) {
-                Some(operations) => plain.extend(operations.iter().flat_map(written_by)),
-                None => request.content.each_key(&mut |key| others.push(key.clone())),
-            }
-        }
+    /// Makes the pipeline record the changes that its requests make, and returns the keys that they
+    /// may change. A procedure's changes are not recorded.
+    pub fn record_writes(&mut self) -> Vec<Bytes> {
+        let writers = self.requests.iter().filter(|request| !request.only_reads);
+        let mut keys: Vec<_> = writers.flat_map(|request| request.content.keys()).collect();
+        self.own_writes = (!keys.is_empty()).then(OwnWrites::default);
 
         if let Some(LastRequest::Procedure {
             procedure: Procedure::Operations(operations), ..
         }) = self.last_request.as_deref()
         {
-            plain.extend(operations.iter().flat_map(written_by));
+            keys.extend(operations.iter().flat_map(written_by));
         }
-        (plain, others)
+        keys
     }
 
-    /// Returns the operations of `request`, or `None` if it is a transaction.
-    fn plain_operations(&self, request: &LocatedRequest) -> Option<Vec<Operation>> {
-        let is_split = |call: &Call| call.command.scope == Scope::PartitionEach;
-        if request.location.spans_partitions
-            && !matches!(&request.content, Content::Call(call) if is_split(call))
-        {
-            return None;
-        }
-
-        let mut operations = Vec::new();
-        for call in request.content.calls() {
-            match call.procedure(&self.topology.partitioner) {
-                Ok(Some(Procedure::Operations(all))) => operations.extend(all),
-                Ok(procedure) => operations.push(procedure?.into_operation()?),
-                Err(_invalid) => {}
-            }
-        }
-        Some(operations)
+    /// Returns the [recorded](Pipeline::record_writes) changes, after the pipeline has run.
+    pub fn take_own_writes(&mut self) -> Vec<OwnWrite> {
+        self.own_writes.take().map(|writes| writes.take()).unwrap_or_default()
     }
 
     /// Returns whether `command` has to start a new pipeline. If it joined this pipeline, it could

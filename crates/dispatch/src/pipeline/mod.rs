@@ -26,6 +26,7 @@ pub use self::reply::PipelineReply;
 use crate::Services;
 use crate::batch::ClientReply;
 use crate::batch::request::{Content, LocatedRequest};
+use crate::own_writes::OwnWrites;
 use crate::usage::Bucket;
 
 /// The maximum number of keys that a non-atomic command such as `DEL` handles in one request. With
@@ -56,6 +57,8 @@ pub struct Pipeline {
     may_push_unawaited: bool,
     /// The usage buckets of the requests' keys, which are updated when the pipeline runs.
     used: Vec<Bucket>,
+    /// The changes that the requests have made, if they are [recorded](Pipeline::record_writes).
+    own_writes: Option<OwnWrites>,
 }
 
 /// The last request of a pipeline, which starts after all earlier requests have finished.
@@ -82,6 +85,7 @@ impl Pipeline {
             reads: 0,
             may_push_unawaited: false,
             used: Vec::new(),
+            own_writes: None,
         }
     }
 

@@ -36,8 +36,10 @@ impl Pipeline {
             };
 
             let origin = Origin::Client(client.caller());
-            let submission = Arc::new(Submission::new(self.services.clone(), origin, mode));
-            let batch = RequestBatch::new(submission, self.topology.clone(), requests);
+            let mut submission = Submission::new(self.services.clone(), origin, mode);
+            submission.own_writes = self.own_writes.clone();
+
+            let batch = RequestBatch::new(Arc::new(submission), self.topology.clone(), requests);
             for finished in batch.run_all(reservation).await {
                 self.replies[finished.place].content = finished.reply;
             }

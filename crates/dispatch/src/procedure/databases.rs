@@ -23,11 +23,9 @@ pub(super) async fn run(context: &Context<'_>, action: DatabaseAction) -> Result
             // list queues and topics are the exception, because cluster clients do not know them.
             let asks_each =
                 context.mode == Mode::Redirect && !matches!(action, DatabaseAction::Names(_));
-            let partitions = VisiblePartitions {
-                keyspace: context.keyspace,
-                user: context.caller.as_ref().map(|caller| caller.user()),
-                only_led: asks_each.then_some(context.topology),
-            };
+            let user = context.caller.as_ref().map(|caller| caller.user());
+            let only_led = asks_each.then_some(context.topology);
+            let partitions = VisiblePartitions::new(context.keyspace, user, only_led);
             action.run(&partitions).await
         }
     }

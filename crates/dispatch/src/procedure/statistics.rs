@@ -22,7 +22,7 @@ const READ_TIMEOUT: Duration = Duration::from_millis(250);
 /// section.
 pub(crate) async fn info(context: &Context<'_>, other: &[u8]) -> Value {
     let only_led = (context.mode == Mode::Redirect).then_some(context.topology);
-    let all = VisiblePartitions { keyspace: context.keyspace, user: None, only_led };
+    let all = VisiblePartitions::new(context.keyspace, None, only_led);
     let included = if context.topology.serving.is_ok() { all.included() } else { Vec::new() };
 
     let mut totals = [[0_i64; 3]; Database::COUNT as usize];

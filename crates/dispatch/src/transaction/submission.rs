@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use flin_commands::Mode;
 use flin_commands::acl::User;
 
+use crate::own_writes::OwnWrites;
 use crate::{Caller, Services};
 
 /// The time limit for running a forwarded request, after which the request is rolled back. The
@@ -21,6 +22,8 @@ pub(crate) struct Submission {
     pub(crate) mode: Mode,
     /// The time on the monotonic clock at which the last of the requests arrived.
     pub(crate) received_us: u64,
+    /// The changes that the requests have made, if the client caches keys.
+    pub(crate) own_writes: Option<OwnWrites>,
 }
 
 /// The sender of a pipeline's requests.
@@ -43,7 +46,7 @@ pub(crate) enum Origin {
 impl Submission {
     pub(crate) fn new(services: Arc<Services>, origin: Origin, mode: Mode) -> Self {
         let received_us = services.clock.monotonic_us();
-        Submission { services, origin, mode, received_us }
+        Submission { services, origin, mode, received_us, own_writes: None }
     }
 
     /// Returns the client's permissions.

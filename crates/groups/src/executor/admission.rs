@@ -6,7 +6,7 @@ use std::slice;
 use bytes::Bytes;
 use flin_data::database::Database;
 use flin_data::operation::{PREPARE_BYTES_MAX, Write};
-use flin_data::transaction::{Abort, Admission, TransactionWrite};
+use flin_data::transaction::{Abort, Admission, Growth, TransactionWrite, WriteDemand};
 use flin_storage::ids::{GroupId, PartitionId};
 
 use super::Executor;
@@ -75,7 +75,7 @@ impl<'a> BatchAdmission<'a> {
     }
 
     /// Rejects the current request if `write` takes it over a limit.
-    fn check(&self, write: &Write) -> Result<(), RequestError> {
+    fn check(&self, write: &Write, demand: WriteDemand) -> Result<(), RequestError> {
         // The request's entry would not fit in a message between nodes.
         if self.request.write_bytes > WRITE_BYTES_MAX {
             return Err(too_large_error());
@@ -83,7 +83,7 @@ impl<'a> BatchAdmission<'a> {
         let writes = slice::from_ref(write);
         self.executor.check_limits(
             self.group,
-            self.is_cache_full,
+            self.is_cache_full && !demand.may_exceed_cache_limit,
             writes,
             self.request.removed_rows,
         )
@@ -116,13 +116,13 @@ impl Admission for BatchAdmission<'_> {
         &mut self,
         partition: PartitionId,
         write: &Write,
-        removed_rows: u64,
-        is_sliced: bool,
+        demand: WriteDemand,
     ) -> Result<(), Abort> {
+        let WriteDemand { removed_rows, is_sliced, .. } = demand;
         self.request.writes = if is_sliced { 1 } else { self.request.writes + 1 };
         self.request.write_bytes += write.size_bytes();
         self.request.removed_rows += removed_rows;
-        self.check(write).map_err(|error| self.stop(AdmissionStop::Refused(error)))?;
+        self.check(write, demand).map_err(|error| self.stop(AdmissionStop::Refused(error)))?;
 
         let queues = &self.executor.worker.wait_queues;
         if queues.is_used() && !is_sliced {
@@ -144,10 +144,11 @@ fn adds_to_cache(write: &Write) -> bool {
     write.grows()
         && match write {
             Write::Restore { .. } => false,
-            Write::Transaction { write: TransactionWrite::Prepare(share), .. } => share
-                .changes
-                .iter()
-                .any(|change| change.record.is_some() && is_of_client(&change.key)),
+            Write::Transaction { write: TransactionWrite::Prepare(share), .. } => {
+                let mut stored = share.changes.iter().filter(|change| change.record.is_some());
+                share.growth == Growth::WithinCacheLimit
+                    && stored.any(|change| is_of_client(&change.key))
+            }
             Write::Transaction { .. } => true,
             write => write.keys().iter().any(is_of_client),
         }

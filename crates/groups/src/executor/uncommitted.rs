@@ -13,9 +13,9 @@ use flin_data::apply::ExecutedSection;
 use flin_data::keys::{PartitionState, holds_only_elements, indexes, is_user_record};
 use flin_storage::engine::{Edit, Reader, RowEdit, WriteBatch};
 use flin_storage::ids::{LogIndex, PartitionId, Term};
-use flin_storage::merge::Direction;
+use flin_storage::merge::{Cursor, Direction, IteratorCursor};
 use flin_storage::mutant::{Bug, is_active};
-use flin_storage::overlay::{Changes, Overlay};
+use flin_storage::overlay::{Changes, Overlay, overlaps};
 
 /// A group stops executing when its uncommitted writes, rows and replies reach this size.
 const BYTES_MAX: usize = 8 << 20;
@@ -195,12 +195,7 @@ impl Changes for &Uncommitted {
         found.or_else(|| self.deleted.iter().any(covers).then_some(None))
     }
 
-    fn range<'a>(
-        &'a self,
-        from: &'a [u8],
-        to: &'a [u8],
-        direction: Direction,
-    ) -> impl Iterator<Item = (impl AsRef<[u8]>, Option<impl AsRef<[u8]>>)> {
+    fn range<'a>(&'a self, from: &'a [u8], to: &'a [u8], direction: Direction) -> impl Cursor {
         // Element rows are already sorted. Other rows are rarely scanned, so they are collected on
         // demand.
         let bounds = (Bound::Included(from), Bound::Excluded(to));
@@ -212,10 +207,11 @@ impl Changes for &Uncommitted {
         let elements = elements
             .map(|(key, (_, value))| (Cow::from(&key[..]), value.as_deref().map(Cow::from)));
         let others = others.into_iter().map(|(key, value)| (Cow::from(key), value.map(Cow::from)));
-        direction.order(elements.chain(others))
+        IteratorCursor::new(direction.order(elements.chain(others)))
     }
 
-    fn deleted_ranges(&self) -> Vec<Range<Bytes>> {
-        self.deleted.iter().map(|(_, range)| range.clone()).collect()
+    fn deleted_ranges(&self, from: &[u8], to: &[u8]) -> Vec<Range<Bytes>> {
+        let ranges = self.deleted.iter().map(|(_, range)| range);
+        ranges.filter(|range| overlaps(range, from, to)).cloned().collect()
     }
 }

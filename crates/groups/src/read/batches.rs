@@ -5,18 +5,20 @@
 //! and only then takes its view of the engine. Afterwards, it checks that its access was not
 //! revoked in the meantime. The view is a single record if that is enough, and a snapshot
 //! otherwise. On an event loop, the view accesses the disk only while [the disk is
-//! quick](super::disk), and gives up after a few milliseconds of work.
+//! quick](super::disk), and gives up after a few milliseconds of work. The request then runs again
+//! on a thread that has left the loop.
 //!
 //! The requests of a batch run sequentially, so a request never sees an older state than the
 //! previous one did.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::slice;
 
 use flin_data::keys::PartitionState;
 use flin_data::operation::{Read, Reply};
 use flin_data::read::{ReadOutcome, read_partition};
-use flin_data::transaction::{Abort, is_locked, run_on_snapshot};
+use flin_data::transaction::{Abort, Slice, is_locked, run_on_snapshot};
 use flin_storage::engine::{Reader, Result as EngineResult};
 use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
 use flin_storage::mutant::{Bug, is_active};
@@ -55,6 +57,9 @@ pub(crate) enum Thread {
     EventLoop,
     /// A thread that has [left the loop](super::disk::Disk::leave_loop).
     Own,
+    /// Like `Own`, but for a single request that was declined because it takes too long, such as a
+    /// large `SINTER`. The request may take a few seconds.
+    Dedicated,
 }
 
 /// The number of requests in a batch that a step answered, and the reason why it stopped.
@@ -142,11 +147,22 @@ impl Partitions {
             Box::pin(disk.preload_on_reader(keys)).await;
         }
 
-        match self.read_on(Thread::EventLoop, batch, count, access) {
-            ReadStepOutcome::Slow => {
-                Box::pin(disk.leave_loop(|| self.read_on(Thread::Own, batch, count, access))).await
+        let mut outcome = self.read_on(Thread::EventLoop, batch, count, access);
+        if let ReadStepOutcome::Slow = outcome {
+            let read = || self.read_on(Thread::Own, batch, count, access);
+            outcome = Box::pin(disk.leave_loop(read)).await;
+        }
+
+        match outcome {
+            ReadStepOutcome::Declined(0) if batch.is_self_contained_read(0) => {
+                let read = || self.read_on(Thread::Dedicated, batch, 1, access);
+                Box::pin(disk.leave_loop(read)).await
             }
-            done => done,
+            // The declined request gets its thread in the next step.
+            ReadStepOutcome::Declined(done) if batch.is_self_contained_read(done) => {
+                ReadStepOutcome::Paused(done)
+            }
+            outcome => outcome,
         }
     }
 
@@ -282,6 +298,7 @@ impl RunningRead<'_, '_> {
     fn on_cheapest_view(&mut self, keys: usize) -> Result<usize, UnansweredReason> {
         let Step { reader, thread, .. } = *self.step;
         if keys == 1
+            && thread != Thread::Dedicated
             && let Ok(result) = self.run(&RecordReader(reader), 1)
         {
             return result.map_err(UnansweredReason::from);
@@ -289,21 +306,23 @@ impl RunningRead<'_, '_> {
 
         let LocalReader { engine, disk, .. } = reader;
         let mut result = None;
+        let lookups = Cell::new(0);
         let mut run = |view: &dyn Reader| {
-            let short = BudgetedReader::new(view);
-            let view = if thread == Thread::Own { view } else { &short };
-            self.run(view, usize::MAX).map(|outcome| result = Some(outcome))
+            let view = BudgetedReader::new(view, thread == Thread::EventLoop);
+            let outcome = self.run(&view, usize::MAX);
+            lookups.set(keys.max(1) + view.equivalent_lookups());
+            outcome.map(|outcome| result = Some(outcome))
         };
 
         let is_complete = match thread {
             Thread::EventLoop if keys > KEYS_MAX => false,
             Thread::EventLoop if !disk.is_fast() => engine.with_memory(&mut run).unwrap_or(false),
-            _ => disk.timed(keys.max(1), || engine.with_snapshot(&mut run)).is_ok(),
+            _ => disk.timed(&lookups, || engine.with_snapshot(&mut run)).is_ok(),
         };
 
         match result.filter(|_| is_complete) {
             Some(result) => result.map_err(UnansweredReason::from),
-            None if thread != Thread::Own => Err(UnansweredReason::Slow),
+            None if thread == Thread::EventLoop => Err(UnansweredReason::Slow),
             // Retry in the executor, which stops the node if the engine is failing.
             None => Err(UnansweredReason::NeedsExecutor),
         }
@@ -312,7 +331,7 @@ impl RunningRead<'_, '_> {
     /// Runs the request on `view`, which is consistent for at most `reads_max` reads.
     fn run(&mut self, view: &dyn Reader, reads_max: usize) -> EngineResult<Result<usize, Abort>> {
         let RunningRead { position, open, .. } = *self;
-        let Step { reader, now, ref mut unlocked, .. } = *self.step;
+        let Step { reader, thread, now, ref mut unlocked, .. } = *self.step;
         let mut reads = 0;
         let mut refusal = None::<RequestError>;
         let mut bytes = 0;
@@ -357,11 +376,19 @@ impl RunningRead<'_, '_> {
         };
 
         let partitioner = self.batch.partitioner();
-        let result = run_on_snapshot(view, &partitioner, now, &mut read, |transaction| {
-            self.batch.run(position, transaction).map(|reply_bytes| bytes = reply_bytes)
+        let is_dedicated = thread == Thread::Dedicated;
+        let slice = if is_dedicated { Slice::Bulk } else { Slice::Short };
+        let result = run_on_snapshot(view, &partitioner, now, slice, &mut read, |transaction| {
+            bytes = match is_dedicated {
+                true => self.batch.run_on_own_thread(position, transaction)?,
+                false => self.batch.run(position, transaction)?,
+            };
+            Ok(())
         })?;
 
         Ok(match refusal {
+            // The request's own intermediate results may have used up the memory for replies.
+            Some(_) if is_dedicated => Err(Abort::Declined),
             Some(error) => {
                 self.batch.refuse(position, error);
                 Ok(0)

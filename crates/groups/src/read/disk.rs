@@ -5,6 +5,7 @@
 //! would wait for one read at a time although the disk could serve many concurrently. Records are
 //! then loaded by *reader* threads, and all other reads acquire a permit and leave the loop.
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -81,9 +82,9 @@ impl Disk {
         !self.is_fast() && self.hits.load(Relaxed) < HITS_MAX
     }
 
-    /// Calls `read`, which looks up the given number of `keys`, and updates the debt based on how
-    /// long it took.
-    pub(super) fn timed<T>(&self, keys: usize, read: impl FnOnce() -> T) -> T {
+    /// Calls `read`, and updates the debt based on how long it took. `lookups` is the number of keys
+    /// that it has looked up, which `read` may update.
+    pub(super) fn timed<T>(&self, lookups: &Cell<usize>, read: impl FnOnce() -> T) -> T {
         if self.hits.load(Relaxed) > 0 {
             self.hits.store(0, Relaxed);
         }
@@ -92,7 +93,7 @@ impl Disk {
         let result = read();
 
         let debt_us = self.debt_us.load(Relaxed);
-        let allowed_us = keys as u64 * FAST_READ_US;
+        let allowed_us = lookups.get() as u64 * FAST_READ_US;
         // Readers also wait for the CPU. Cap the time that counts, so that a few delayed readers
         // cannot keep the event loops from using a fast disk.
         let counted_us_max = if self.is_fast() { u64::MAX } else { 2 * allowed_us };
@@ -108,7 +109,7 @@ impl Disk {
     /// Loads the uncached records among `keys` into the cache on this thread. `missing` is the
     /// number of those records. Errors are ignored because the reads themselves will report them.
     pub(super) fn preload(&self, keys: &Prefetch, missing: usize) {
-        let _ = self.timed(missing, || self.engine.preload(&mut keys.keys_to_preload()));
+        let _ = self.timed(&missing.into(), || self.engine.preload(&mut keys.keys_to_preload()));
     }
 
     /// Loads the uncached records among `keys`, if there are any, on a reader thread.

@@ -24,7 +24,9 @@ pub(super) const KEYS_MAX: usize = 256;
 /// extra `ROW_BYTES`, so that the limit corresponds to several milliseconds of work regardless of
 /// row size.
 const LOOP_BYTES_MAX: usize = 2 << 20;
-const ROW_BYTES: usize = 192;
+const ROW_BYTES: usize = 128;
+/// The number of bytes, charged in the same way, that are scanned in the time of a quick lookup.
+const BYTES_PER_LOOKUP: usize = 32 << 10;
 
 /// The dependencies of reads, usable from any thread.
 pub(crate) struct LocalReader {
@@ -50,7 +52,9 @@ impl Reader for RecordReader<'_> {
         let LocalReader { engine, disk, .. } = self.0;
         match engine.peek(key) {
             Some(record) => Ok(record),
-            None if is_user_record(key) && disk.is_fast() => disk.timed(1, || engine.get(key)),
+            None if is_user_record(key) && disk.is_fast() => {
+                disk.timed(&Cell::new(1), || engine.get(key))
+            }
             None => Err(view_insufficient_error()),
         }
     }
@@ -64,23 +68,32 @@ impl Reader for RecordReader<'_> {
     }
 }
 
-/// Wraps a view and fails once it has read more data than an event loop has time for.
+/// Wraps a view and counts the data that is read. On an event loop, it fails once it has read more
+/// data than the loop has time for.
 pub(super) struct BudgetedReader<'a> {
     view: &'a dyn Reader,
     bytes: Cell<usize>,
+    bytes_max: usize,
 }
 
 impl<'a> BudgetedReader<'a> {
-    pub(super) fn new(view: &'a dyn Reader) -> Self {
-        BudgetedReader { view, bytes: Cell::new(0) }
+    pub(super) fn new(view: &'a dyn Reader, is_on_loop: bool) -> Self {
+        let bytes_max = if is_on_loop { LOOP_BYTES_MAX } else { usize::MAX };
+        BudgetedReader { view, bytes: Cell::new(0), bytes_max }
     }
 
-    fn count(&self, value: &[u8]) {
-        self.bytes.set(self.bytes.get() + ROW_BYTES + value.len());
+    /// Returns the number of lookups that may take as long as the reads so far. Without this
+    /// allowance, a long scan of rows in memory would make the disk look slow.
+    pub(super) fn equivalent_lookups(&self) -> usize {
+        self.bytes.get() / BYTES_PER_LOOKUP
+    }
+
+    fn count(&self, key: &[u8], value: &[u8]) {
+        self.bytes.set(self.bytes.get() + ROW_BYTES + key.len() + value.len());
     }
 
     fn is_exceeded(&self) -> bool {
-        self.bytes.get() > LOOP_BYTES_MAX
+        self.bytes.get() > self.bytes_max
     }
 
     fn check(&self) -> Result<()> {
@@ -89,7 +102,7 @@ impl<'a> BudgetedReader<'a> {
 
     fn visit(&self, direction: Direction, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
         direction.scan(self.view, from, to, &mut |key, value| {
-            self.count(value);
+            self.count(key, value);
             if self.is_exceeded() { ControlFlow::Break(()) } else { visit(key, value) }
         })?;
         self.check()
@@ -99,7 +112,7 @@ impl<'a> BudgetedReader<'a> {
 impl Reader for BudgetedReader<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
         self.check()?;
-        self.view.get(key).inspect(|value| self.count(value.as_deref().unwrap_or_default()))
+        self.view.get(key).inspect(|value| self.count(key, value.as_deref().unwrap_or_default()))
     }
 
     fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {

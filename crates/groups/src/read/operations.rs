@@ -2,7 +2,7 @@
 //! as any other read.
 
 use bytes::Bytes;
-use flin_data::operation::{RUN_REPLY_BYTES, Read, Refusal};
+use flin_data::operation::{DatabaseRead, RUN_REPLY_BYTES, Read, Refusal};
 use flin_data::partitioner::Partitioner;
 use flin_data::transaction::{Abort, Transaction};
 use flin_storage::ids::PartitionId;
@@ -13,7 +13,7 @@ use crate::read::local::KEYS_MAX;
 use crate::read::partitions::Partitions;
 use crate::routing::requests::{BatchResult, RequestError};
 
-/// Point-in-time reads of a few keys or of the partition's record.
+/// Point-in-time reads of a few keys, of a page of key names, or of the partition's record.
 pub(crate) struct ReadOperations<'a> {
     partition: PartitionId,
     reads: &'a [Read],
@@ -22,14 +22,18 @@ pub(crate) struct ReadOperations<'a> {
 }
 
 impl<'a> ReadOperations<'a> {
-    /// Returns `None` if the reads would occupy a connection's thread for too long, as a scan
-    /// would.
+    /// Returns `None` if the reads need an executor, or would occupy a connection's thread for too
+    /// long.
     pub(crate) fn new(partition: PartitionId, reads: &'a [Read]) -> Option<Self> {
         let is_short = |read: &Read| {
             read.accesses_only_named_keys()
                 || matches!(
                     read,
-                    Read::Await { ms: 0, .. } | Read::Transaction(_) | Read::Changes(_)
+                    Read::Await { ms: 0, .. }
+                        | Read::Transaction(_)
+                        | Read::Changes(_)
+                        | Read::ScanByHash { .. }
+                        | Read::Database(DatabaseRead::Scan { .. })
                 )
         };
         let keys: usize = reads.iter().map(|read| read.keys().len()).sum();

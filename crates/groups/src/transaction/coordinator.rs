@@ -35,7 +35,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(50);
 const CONCURRENT_FETCHES: usize = 28;
 /// The maximum number of elements in one page of a large value. The group's other requests wait
 /// while a page is being staged.
-const PAGE_ELEMENTS: u32 = 2_048;
+const PAGE_ELEMENTS: u32 = 4_096;
 
 /// Coordinates any number of concurrent transactions.
 pub struct Coordinator<R> {

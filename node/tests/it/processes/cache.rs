@@ -88,3 +88,34 @@ async fn other_groups_evict_for_a_non_evictable_list_until_the_cache_is_full() {
     let () = redis.ltrim("jobs", 0, 9).await.unwrap();
     assert_eq!(redis.rpush("jobs", job).await, Ok(11));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn full_store_runs_scripts_that_remove_data_first_or_allow_oom() {
+    const RESERVE: &str = "return redis.call('ZADD', KEYS[2], 1, redis.call('LPOP', KEYS[1]))";
+    const ADD: &str = "redis.call('RPUSH', KEYS[1], string.rep('j', 100000)) \
+                       return redis.call('SADD', KEYS[2], 'member')";
+
+    // On five nodes, most of these scripts span Raft groups.
+    for nodes in [1, 5] {
+        let (_cluster, mut redis) = cache(nodes, "noeviction").await;
+        let job = [b'j'; 100_000].as_slice();
+        let deadline = Instant::now() + TIMEOUT;
+        while redis.rpush::<_, _, ()>("jobs", job).await.is_ok() {
+            assert!(Instant::now() < deadline, "the list grows beyond the limit");
+        }
+
+        for number in 0..8 {
+            let mut run = async |script: &str, prefix: &str| {
+                let keys = ["jobs".to_owned(), format!("{prefix}:{number}")];
+                let mut eval = redis::cmd("EVAL");
+                let reply = eval.arg(script).arg(2).arg(&keys).query_async(&mut redis).await;
+                reply.map_err(|error: redis::RedisError| error.code().map(str::to_owned))
+            };
+
+            assert_eq!(run(&format!("#!lua flags=allow-oom\n{ADD}"), "allowed").await, Ok(1));
+            assert_eq!(run(RESERVE, "reserved").await, Ok(1));
+            assert_eq!(run(ADD, "added").await, Err(Some("OOM".to_owned())));
+        }
+    }
+}

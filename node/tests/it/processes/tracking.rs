@@ -5,6 +5,9 @@ use super::settled;
 use crate::resp::wire::{Wire, shown};
 
 const FLUSH: &str = r#">["invalidate" nil]"#;
+/// The scripts of a lock. The first one writes before it reads, and the second one reads first.
+const ACQUIRE: &str = r#""redis.call('SET',KEYS[1],1);return redis.call('GET',KEYS[1])""#;
+const EXTEND: &str = r#""redis.call('GET',KEYS[1]);return redis.call('EXPIRE',KEYS[1],99)""#;
 
 async fn connect(cluster: &Cluster, node: usize) -> Wire {
     Wire::connect(cluster.resp_address(node).parse().expect("an address")).await
@@ -21,6 +24,7 @@ async fn run_scenario(cluster: &Cluster, scenario: &str, key: &str) -> Result<()
     let mut writer = connect(cluster, 0).await;
     cache.query("HELLO 3").await;
 
+    let scenario = scenario.replace("ACQUIRE", ACQUIRE).replace("EXTEND", EXTEND);
     for step in scenario.replace(" K", &format!(" {key}")).split(" | ") {
         let (reply, expected) = match step.split_once(' ') {
             Some(("told", "all")) => (next(&mut cache).await, Some(FLUSH.to_owned())),
@@ -49,6 +53,11 @@ const SCENARIOS: &str = "\
     CLIENT TRACKING ON BCAST PREFIX K NOLOOP | SET K 1 | PING | other SET K 2 | told K
     CLIENT TRACKING ON NOLOOP | GET K | SET K 1 PX 1 | told K
     CLIENT TRACKING ON NOLOOP | HSET K a 1 b 1 | HGETALL K | HPEXPIRE K 1 FIELDS 1 a | told K
+    CLIENT TRACKING ON NOLOOP | GET K | SET K 1 | EVAL EXTEND 1 K | EVAL EXTEND 1 K | PING | other DEL K | told K
+    CLIENT TRACKING ON NOLOOP | GET Ka | GET Kb | DEL Ka Kb | MSET Ka 1 Kb 1 | PING | other DEL Kb | told Kb
+    CLIENT TRACKING ON | EVAL ACQUIRE 1 K | PING | EVAL EXTEND 1 K | told K | PING | other DEL K | told K
+    CLIENT TRACKING ON | GET K | EVAL ACQUIRE 1 K | told K
+    CLIENT TRACKING ON | other SET K 1 | EVAL EXTEND 1 K | told K
     CLIENT TRACKING ON | GET K | CLIENT TRACKING OFF | CLIENT TRACKING ON | SET K 1 | PING
     CLIENT TRACKING ON | GET K | other FLUSHALL | told all";
 
@@ -103,4 +112,36 @@ async fn user_tracks_only_its_own_keys_for_its_own_connections() {
     assert_eq!(user.query("CLIENT TRACKING ON BCAST PREFIX ada:").await, "OK");
     assert_eq!(admin.query("ACL SETUSER ada resetkeys").await, "OK");
     assert_eq!(user.reply().await, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn noloop_never_hides_another_clients_write_that_races_with_a_script() {
+    const READ_THEN_TOUCH: &str =
+        r#"EVAL "redis.call('EXPIRE',KEYS[1],999);return redis.call('GET',KEYS[1])" 1 k"#;
+
+    let cluster = Cluster::start(3, 4, &[]).await;
+    cluster.ready().await;
+    let mut cache = connect(&cluster, 1).await;
+    let mut writer = connect(&cluster, 0).await;
+    cache.query("HELLO 3").await;
+    cache.query("CLIENT TRACKING ON NOLOOP").await;
+
+    for round in 0..100 {
+        let write = format!("SET k {round}");
+        let script = async {
+            cache.send(format!("{READ_THEN_TOUCH}\r\n")).await;
+            loop {
+                match next(&mut cache).await {
+                    earlier if earlier.starts_with('>') => {}
+                    reply => break reply,
+                }
+            }
+        };
+        let (cached, _) = tokio::join!(script, writer.query(&write));
+
+        if cached != format!("\"{round}\"") {
+            assert!(next(&mut cache).await.starts_with(r#">["invalidate""#), "round {round}");
+        }
+    }
 }

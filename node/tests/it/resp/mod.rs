@@ -1,5 +1,6 @@
 //! Tests the RESP ports, backed by an in-memory cluster.
 
+mod bulk;
 mod client_commands;
 mod clients;
 mod cluster;

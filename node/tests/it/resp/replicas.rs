@@ -153,3 +153,25 @@ async fn a_cluster_client_finds_the_replicas_and_still_counts_every_key() {
     let size: i64 = redis::cmd("DBSIZE").query_async(&mut connection).await.unwrap();
     assert_eq!(size, 100);
 }
+
+#[tokio::test]
+async fn library_that_probes_for_a_cluster_finds_one_only_on_the_cluster_port() {
+    let cluster = TestCluster::start(Layout::ONE_NODE).await;
+    let plain = open(&cluster, 1, Mode::Proxy).await;
+    let redirecting = open(&cluster, 1, Mode::Redirect).await;
+
+    for (port, library, is_rejected) in [
+        (&plain, "rueidis", true),
+        (&plain, "valkey(cache_v1)", true),
+        (&plain, "valkey-py", false),
+        (&redirecting, "rueidis", false),
+    ] {
+        let mut wire = Wire::connect(port.address).await;
+        assert_eq!(wire.query(&format!("CLIENT SETINFO LIB-NAME {library}")).await, "OK");
+        for request in ["CLUSTER SLOTS", "CLUSTER SHARDS"] {
+            let reply = wire.query(request).await;
+            let expected = if is_rejected { "-ERR This instance has cluster support" } else { "[" };
+            assert!(reply.starts_with(expected), "{library}: {reply}");
+        }
+    }
+}

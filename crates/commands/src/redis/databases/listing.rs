@@ -18,7 +18,7 @@ use rand::seq::{IndexedRandom, SliceRandom};
 
 use super::partitions::Partitions;
 use crate::procedure::Filter;
-use crate::reply::{check_size, scan_page};
+use crate::reply::check_size;
 
 /// The number of high hash bits in a cursor, which consists of a partition and a hash position. The
 /// whole cursor has to fit into a double, because some clients store it as one.
@@ -75,11 +75,15 @@ impl<P: Partitions> Listing<'_, P> {
         Ok(page)
     }
 
-    /// Returns the reply to `SCAN`: the next cursor and a page of keys.
-    pub(super) async fn scan(&self, cursor: u64, count: u32) -> Result<Value, P::Error> {
+    /// Returns the next cursor and a page of keys, as `SCAN` does.
+    pub(super) async fn scan(
+        &self,
+        cursor: u64,
+        count: u32,
+    ) -> Result<(u64, Vec<Bytes>), P::Error> {
         let first = match u16::try_from(cursor >> POSITION_BITS) {
             Ok(first) if first < self.partitions.total() => PartitionId(first),
-            _ => return Ok(scan_page(0, Vec::new())),
+            _ => return Ok((0, Vec::new())),
         };
 
         let mut ahead = self.partitions.included();
@@ -103,7 +107,7 @@ impl<P: Partitions> Listing<'_, P> {
             for page in try_join_all(pages).await? {
                 keys.extend(page.keys);
                 if let Some(next) = page.next {
-                    return Ok(scan_page(encode_cursor(ahead[visited], next), keys));
+                    return Ok((encode_cursor(ahead[visited], next), keys));
                 }
                 visited += 1;
                 if keys.len() >= count as usize {
@@ -113,7 +117,7 @@ impl<P: Partitions> Listing<'_, P> {
             position = 0;
         }
 
-        Ok(scan_page(ahead.get(visited).map_or(0, |next| encode_cursor(*next, 0)), keys))
+        Ok((ahead.get(visited).map_or(0, |next| encode_cursor(*next, 0)), keys))
     }
 
     /// Returns a page that advances far enough to change the cursor. Cursors drop the low hash
@@ -209,7 +213,7 @@ impl<P: Partitions> Listing<'_, P> {
     }
 }
 
-fn encode_cursor(partition: PartitionId, position: u64) -> u64 {
+pub(super) fn encode_cursor(partition: PartitionId, position: u64) -> u64 {
     u64::from(partition.0) << POSITION_BITS | position >> DROPPED_BITS
 }
 

@@ -2,6 +2,7 @@
 
 mod listing;
 mod partitions;
+mod read_ahead;
 
 use bytes::Bytes;
 use flin_data::database::Database;
@@ -13,11 +14,12 @@ use self::listing::Listing;
 pub use self::listing::names;
 use self::partitions::InTransaction;
 pub use self::partitions::Partitions;
+pub(crate) use self::read_ahead::ScanReadAhead;
 use super::scan::{SCAN_COUNT, ScanOptions, parse_cursor};
 use crate::arguments::integer;
 use crate::errors::static_error;
 use crate::procedure::{DatabaseAction, Filter};
-use crate::reply::bulks;
+use crate::reply::{bulks, scan_page};
 use crate::{Args, Command, Mode, Procedure, Result, Tx};
 
 pub(super) const COMMANDS: &[Command] = {
@@ -134,7 +136,12 @@ fn visit(tx: &mut Tx, args: &Args, action: DatabaseAction) -> Result {
 
     tx.begin()?;
     tx.require_own_thread()?;
-    pollster::block_on(action.run(&InTransaction::new(tx)?))
+    match action {
+        DatabaseAction::Scan { filter, cursor, count } => {
+            read_ahead::scan(tx, filter, cursor, count)
+        }
+        action => pollster::block_on(action.run(&InTransaction::new(tx)?)),
+    }
 }
 
 impl DatabaseAction {
@@ -155,7 +162,10 @@ impl DatabaseAction {
             Self::Keys(filter) => listing(filter).keys().await.map(bulks),
             Self::Names(filter) => names(partitions, filter).await.map(bulks),
             Self::RandomKey(filter) => listing(filter).random_key().await,
-            Self::Scan { filter, cursor, count } => listing(filter).scan(*cursor, *count).await,
+            Self::Scan { filter, cursor, count } => {
+                let (next, keys) = listing(filter).scan(*cursor, *count).await?;
+                Ok(scan_page(next, keys))
+            }
         }
     }
 }

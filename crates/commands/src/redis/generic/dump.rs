@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use flin_data::database::Database;
-use flin_data::operation::{Kind, REPLY_BYTES_MAX, Refusal, VALUE_BYTES_MAX};
+use flin_data::operation::{DatabaseRead, Kind, REPLY_BYTES_MAX, Read, Refusal, VALUE_BYTES_MAX};
 use flin_rdb::commands::{Request, ValueReader, ValueSource, ValueWriter};
 use flin_rdb::{Element, Error, ValueEncoder, read_payload, read_string_payload};
 use flin_resp::{PAYLOAD_BYTES_MAX, Value};
@@ -13,7 +13,7 @@ use crate::redis::steps::{call, kind_of, rename_events};
 use crate::reply::check_size;
 use crate::{Args, HandlerStop, Result, Tx};
 
-/// The number of payload bytes that count as one element when estimating the work of a `RESTORE`.
+/// The number of bytes that count as one element when estimating the work of a command.
 const PAYLOAD_ELEMENT_BYTES: usize = 16;
 
 pub(super) fn dump(tx: &mut Tx, args: &mut Args) -> Result {
@@ -32,7 +32,12 @@ pub(super) fn dump(tx: &mut Tx, args: &mut Args) -> Result {
         return dump_long_string(tx, key, length);
     }
 
-    let has_expiring_fields = tx.transaction()?.has_expiring_fields(key)?;
+    if kind != Kind::String {
+        let bytes = tx.read(Read::Database(DatabaseRead::Size(key.clone())))?.to_integer()?;
+        tx.expect_elements(bytes as usize / PAYLOAD_ELEMENT_BYTES)?;
+    }
+
+    let has_expiring_fields = kind == Kind::Hash && tx.transaction()?.has_expiring_fields(key)?;
     let now_ms = tx.transaction()?.now().0;
     let encoder = ValueEncoder::default();
     let mut dump = Dump { tx, now_ms, has_expiring_fields, encoder, bytes: 0 };

@@ -92,6 +92,7 @@ pub(super) fn run(
         environment,
         messages: environment.messages(),
         is_read_only,
+        flags,
         has_written: false,
         long_run,
         checks: Rc::default(),
@@ -101,6 +102,7 @@ pub(super) fn run(
     let reply = script(&mut host);
 
     host.tx.database = selected;
+    host.tx.transaction()?.may_exceed_cache_limit = false;
     if reply.is_ok() {
         host.tx.transaction()?.spend(host.checks.get() * STEPS_PER_CHECK)?;
     }
@@ -145,6 +147,7 @@ struct TransactionHost<'h, 'a, 't> {
     environment: &'a dyn Environment,
     messages: &'a Arc<dyn Messages>,
     is_read_only: bool,
+    flags: Option<Flags>,
     has_written: bool,
     /// The script's entry in the list of running scripts, or `None` while it only has a short time
     /// slice.
@@ -212,7 +215,7 @@ impl TransactionHost<'_, '_, '_> {
             ("ping", []) => Ok(Value::Simple("PONG".into())),
             ("ping" | "echo", [message]) => Ok(Value::Bulk(message.clone())),
             ("ping", _) => Ok(errors::wrong_arity(command, None)),
-            ("time", _) => Ok(reply::time(self.environment.now())),
+            ("time", _) => Ok(reply::time(self.environment.now_us())),
             ("select", [number]) => {
                 self.tx.database = databases::parse_database(number)?;
                 Ok(Value::OK)
@@ -222,6 +225,11 @@ impl TransactionHost<'_, '_, '_> {
             _ if !is_allowed(command, innermost) => Ok(NOT_ALLOWED),
             _ if self.is_read_only && innermost.has(Flag::Write) => Ok(READ_ONLY),
             _ => {
+                // As in Redis, a script without flags is only rejected up to its first write, so a
+                // worker can take a job from a full store and then record that it has taken it.
+                self.tx.transaction()?.may_exceed_cache_limit =
+                    self.flags.map_or(self.has_written, Flags::allows_oom);
+
                 self.has_written |= innermost.has(Flag::Write);
                 if self.is_bulk()? {
                     return Err(HandlerStop::NeedsBulk);

@@ -2,6 +2,7 @@
 //! inputs, and their members have a score of 1.
 
 use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 
 use bytes::Bytes;
 use flin_data::operation::{Kind, Score, SortedSetRead, scored_members};
@@ -41,7 +42,7 @@ struct Input<'a> {
     size: usize,
 }
 
-type Scores = HashMap<Bytes, f64>;
+type Scores = HashMap<Bytes, f64, ahash::RandomState>;
 
 pub(super) fn combine(tx: &mut Tx, args: &mut Args, operator: Operator) -> Result {
     let mut combination = Combination::parse(args, operator)?;
@@ -132,13 +133,16 @@ impl<'a> Combination<'a> {
         let mut result = self.union(tx, sources)?;
         for input in filters {
             let found = input.look_up(tx, &result)?;
-            result.retain(|member, total| {
-                let Some(score) = found.get(member) else {
-                    return self.operator == Operator::Difference;
-                };
-                *total = (self.aggregate)(*total, self.weighted(*score, input));
-                self.operator == Operator::Intersection
-            });
+            if self.operator == Operator::Difference {
+                found.iter().for_each(|(member, _)| _ = result.remove(member));
+                continue;
+            }
+
+            let in_both = |(member, score)| {
+                let total = (self.aggregate)(*result.get(&member)?, self.weighted(score, input));
+                Some((member, total))
+            };
+            result = found.into_iter().filter_map(in_both).collect();
         }
         Ok(result)
     }
@@ -148,16 +152,22 @@ impl<'a> Combination<'a> {
     }
 
     fn union(&self, tx: &mut Tx, inputs: &[Input<'_>]) -> Result<Scores> {
-        let mut result = Scores::new();
+        let mut result = Scores::default();
         let mut bytes = 0;
         for input in inputs {
-            for (member, score) in input.all(tx)? {
+            let members = input.all(tx)?;
+            result.reserve(members.len().saturating_sub(result.len()));
+
+            for (member, score) in members {
                 let score = zero_if_nan(self.weighted(score, input));
-                if let Some(total) = result.get_mut(&member) {
-                    *total = (self.aggregate)(*total, score);
-                } else {
-                    bytes += member.len() + size_of::<Score>();
-                    result.insert(member, score);
+                match result.entry(member) {
+                    Entry::Occupied(mut total) => {
+                        total.insert((self.aggregate)(*total.get(), score));
+                    }
+                    Entry::Vacant(new) => {
+                        bytes += new.key().len() + size_of::<Score>();
+                        new.insert(score);
+                    }
                 }
             }
             check_size(bytes)?;
@@ -173,7 +183,7 @@ impl<'a> Input<'a> {
         Ok(Input { key, weight, is_sorted, size })
     }
 
-    fn all(&self, tx: &mut Tx) -> Result<Scores> {
+    fn all(&self, tx: &mut Tx) -> Result<Vec<(Bytes, f64)>> {
         tx.expect_elements(self.size)?;
         if self.is_sorted {
             let members = scored_members(tx.read_sorted_set(self.key, SortedSetRead::ALL)?);
@@ -184,7 +194,7 @@ impl<'a> Input<'a> {
 
     /// Returns this input's scores for the members in `wanted`. The result may contain other
     /// members too.
-    fn look_up(&self, tx: &mut Tx, wanted: &Scores) -> Result<Scores> {
+    fn look_up(&self, tx: &mut Tx, wanted: &Scores) -> Result<Vec<(Bytes, f64)>> {
         if self.size <= wanted.len() * LOOKUP_COST {
             return self.all(tx);
         }

@@ -1,7 +1,5 @@
 //! Reads and changes the settings of a queue, which all of its shards share.
 
-use std::mem;
-
 use bytes::Bytes;
 use flin_data::operation::{
     QueueConfiguration, QueueRead, QueueSetting, QueueWrite, Read, Refusal, Reply, ScheduleChange,
@@ -13,21 +11,30 @@ use futures::future::try_join_all;
 use super::Queues;
 use crate::shards::Store;
 
+/// A queue's configuration, along with the read and the reply that detect a change to it.
+struct StoredConfiguration {
+    read: QueueRead,
+    reply: Reply,
+    parsed: QueueConfiguration,
+}
+
 impl<S: Store> Queues<S> {
     /// Returns the queue's settings and schedule.
     pub async fn configuration(&self, queue: &Bytes) -> Result<QueueConfiguration, S::Error> {
-        let read = self.configuration_read();
-        let reply = self.read_shard(queue, 0, read.clone()).await?;
-        parse_configuration::<S>(&read, reply)
+        Ok(self.read_configuration(queue).await?.parsed)
     }
 
-    /// Returns the read for the settings that apply at the cluster's feature level.
-    fn configuration_read(&self) -> QueueRead {
-        if self.store.feature_level() >= FeatureLevel::FIFTH {
-            QueueRead::Configuration
-        } else {
-            QueueRead::Settings
-        }
+    /// Reads the settings that apply at the cluster's feature level.
+    async fn read_configuration(&self, queue: &Bytes) -> Result<StoredConfiguration, S::Error> {
+        let has_schedules = self.store.feature_level() >= FeatureLevel::FIFTH;
+        let read = if has_schedules { QueueRead::Configuration } else { QueueRead::Settings };
+        let reply = self.read_shard(queue, 0, read.clone()).await?;
+
+        let parsed = match has_schedules {
+            true => reply.clone().parse()?,
+            false => QueueConfiguration { settings: reply.clone().parse()?, ..Default::default() },
+        };
+        Ok(StoredConfiguration { read, reply, parsed })
     }
 
     /// Changes the settings of all shards in one transaction. New shards inherit every setting of
@@ -46,14 +53,12 @@ impl<S: Store> Queues<S> {
         write(0, settings.clone(), schedule.clone()).check()?;
 
         let level = self.store.feature_level();
-        let read_settings = self.configuration_read();
-        let mut stored = self.read_shard(queue, 0, read_settings.clone()).await?;
-        let mut before = parse_configuration::<S>(&read_settings, stored.clone())?.settings;
+        let mut stored = self.read_configuration(queue).await?;
 
         // A request may name settings of a higher feature level, provided that it leaves them as
         // they are. The operator and the clients always send every setting.
         settings.retain(|(setting, value)| {
-            setting.required_level() <= level || *value != before.get(*setting)
+            setting.required_level() <= level || *value != stored.parsed.settings.get(*setting)
         });
         let schedule =
             schedule.filter(|change| level >= FeatureLevel::FIFTH || !change.adds_nothing());
@@ -61,6 +66,7 @@ impl<S: Store> Queues<S> {
         check_level(level, first_write.required_level())?;
 
         let replies = loop {
+            let before = stored.parsed.settings;
             let mut wanted = before;
             settings.iter().for_each(|(setting, value)| wanted.set(*setting, *value));
             if wanted.shards() <= 1 || wanted.shards() < before.shards() {
@@ -79,7 +85,7 @@ impl<S: Store> Queues<S> {
             // Adding shards would reassign FIFO groups and unique ids, so the existing shards must
             // have none.
             let divided = if wanted.shards() > before.shards() { before.shards() } else { 0 };
-            let mut conditions = vec![(read(0, read_settings.clone()), stored.clone())];
+            let mut conditions = vec![(read(0, stored.read.clone()), stored.reply.clone())];
             conditions
                 .extend((0..divided).map(|shard| (read(shard, QueueRead::Pinned), Reply::Int(0))));
             if let Some(replies) = self.store.write_if(conditions, writes).await? {
@@ -88,11 +94,11 @@ impl<S: Store> Queues<S> {
 
             // A condition failed. If no other client changed the settings in the meantime, then a
             // shard has such messages.
-            let current = self.read_shard(queue, 0, read_settings.clone()).await?;
-            if mem::replace(&mut stored, current) == stored && divided > 0 {
+            let current = self.read_configuration(queue).await?;
+            if current.reply == stored.reply && divided > 0 {
                 return Err(Refusal::GroupsFixShards.into());
             }
-            before = parse_configuration::<S>(&read_settings, stored.clone())?.settings;
+            stored = current;
         };
 
         self.store.forget_shards(queue);
@@ -113,14 +119,4 @@ impl<S: Store> Queues<S> {
         // These reads are rejected if the key of a new shard already holds another type.
         try_join_all((from..to).map(|shard| self.settings(queue, shard))).await.map(drop)
     }
-}
-
-fn parse_configuration<S: Store>(
-    read: &QueueRead,
-    reply: Reply,
-) -> Result<QueueConfiguration, S::Error> {
-    Ok(match read {
-        QueueRead::Configuration => reply.parse()?,
-        _ => QueueConfiguration { settings: reply.parse()?, ..QueueConfiguration::default() },
-    })
 }

@@ -73,7 +73,10 @@ impl<S: Store> Queues<S> {
         shard: u32,
         write: QueueWrite,
     ) -> Result<Reply, S::Error> {
-        check_level(self.store.feature_level(), write.required_level())?;
+        // Looking up the cluster's level is not free, and most writes need no particular level.
+        if write.required_level() > FeatureLevel::OLDEST_SERVED {
+            check_level(self.store.feature_level(), write.required_level())?;
+        }
         self.store.write(Write::Queue { key: queue_shard_key(queue, shard), write }).await
     }
 

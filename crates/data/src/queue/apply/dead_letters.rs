@@ -26,7 +26,7 @@ const SWEEP_INTERVAL_MS_MIN: u64 = 1_000;
 impl Queue<'_> {
     /// Turns a message whose lease has ended into a dead letter.
     pub(super) fn make_dead(&mut self, id: u64, old: Status, reason: &[u8]) -> Result<()> {
-        let until = if self.state.is_format_5 { self.now } else { old.until };
+        let until = if self.state.is_format_5() { self.now } else { old.until };
         self.vacate(old);
         self.state.dead += 1;
         self.set_status(id, Some(old), Status { state: MessageState::Dead, until, ..old });
@@ -101,7 +101,7 @@ impl Queue<'_> {
 
     pub(super) fn redrive_one(&mut self, id: u64) -> Result<Reply> {
         let Some(reason) = self.elements.get(&dead(id))? else { return Ok(Reply::Int(0)) };
-        if !self.state.is_format_4
+        if !self.state.is_format_4()
             && load_status(&self.elements, id)?.is_some_and(|status| status.has_expired(self.now))
         {
             return Ok(Reply::Int(-1));
@@ -111,7 +111,7 @@ impl Queue<'_> {
 
     /// Returns the number of messages that can be redriven without being dropped immediately.
     pub(super) fn room(&self) -> u64 {
-        let limit = self.state.settings.drop_threshold().filter(|_| self.state.is_format_4);
+        let limit = self.state.settings.drop_threshold().filter(|_| self.state.is_format_4());
         limit.map_or(u64::MAX, |limit| limit.saturating_sub(self.state.live_count()))
     }
 
@@ -128,7 +128,7 @@ impl Queue<'_> {
     fn redrive_message(&mut self, id: u64, reason_bytes: usize) -> Result<()> {
         let Some(old) = self.take_dead(id, reason_bytes)? else { return Ok(()) };
         let new = Status { forgiven: old.deliveries, ..old };
-        if !self.state.is_format_4 {
+        if !self.state.is_format_4() {
             self.set_status(id, Some(old), new);
             return self.make_ready(id, new);
         }

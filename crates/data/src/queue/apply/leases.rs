@@ -165,7 +165,7 @@ impl Queue<'_> {
         delay_ms: u64,
         reason: &[u8],
     ) -> WriteResult {
-        if self.state.is_format_4 {
+        if self.state.is_format_4() {
             self.check_retry_delay(receipts, delay_ms, |status| !self.is_last_delivery(status))?;
         }
 
@@ -205,7 +205,7 @@ impl Queue<'_> {
         // If a job crashes its worker, the leases of the worker's other jobs expire at the same
         // time. Spreading the retries keeps these jobs from sharing every further crash.
         let mut delay_ms = self.retry_delay_ms(status);
-        if self.state.is_format_5 && delay_ms > 0 {
+        if self.state.is_format_5() && delay_ms > 0 {
             let jitter_ms = xxh3_64(&(id, status.deliveries).encode()) % delay_ms;
             delay_ms = (delay_ms + jitter_ms).min(self.state.settings.retry_delay_max_ms());
         }

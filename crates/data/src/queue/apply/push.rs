@@ -91,7 +91,7 @@ impl Queue<'_> {
     /// Rejects a message that would expire before its delay has elapsed.
     pub(super) fn check_delay(&self, delay_ms: u64, ttl_ms: Option<u64>) -> WriteResult<()> {
         let ttl_ms = ttl_ms.unwrap_or(self.setting(QueueSetting::RetentionMs));
-        let outlasts = self.state.is_format_4 && (1..=delay_ms).contains(&ttl_ms);
+        let outlasts = self.state.is_format_4() && (1..=delay_ms).contains(&ttl_ms);
         if outlasts { Err(Refusal::DelayOutlastsTtl.into()) } else { Ok(()) }
     }
 
@@ -124,7 +124,7 @@ impl Queue<'_> {
         let expires = if ttl_ms > 0 { self.now.saturating_add(ttl_ms) } else { 0 };
         let naming = match (&message.deduplication, uniqueness) {
             (Some(_), Uniqueness::Unique | Uniqueness::Replace) => Naming::Unique,
-            (Some(_), Uniqueness::Recent) if self.state.is_format_5 => Naming::Recent,
+            (Some(_), Uniqueness::Recent) if self.state.is_format_5() => Naming::Recent,
             _ => Naming::None,
         };
         let new = Status {
@@ -159,7 +159,8 @@ impl Queue<'_> {
         let id = holder.id;
 
         if uniqueness == Uniqueness::Recent && !holder.is_unique() {
-            let was_removed = self.state.is_format_5 && self.elements.get(&removed(id))?.is_some();
+            let was_removed =
+                self.state.is_format_5() && self.elements.get(&removed(id))?.is_some();
             return Ok(if was_removed { Conflict::None } else { Conflict::Duplicate(id) });
         }
 
@@ -179,7 +180,7 @@ impl Queue<'_> {
         id: u64,
         naming: Naming,
     ) -> Result<()> {
-        if let Some(previous) = previous.filter(|_| self.state.is_format_5) {
+        if let Some(previous) = previous.filter(|_| self.state.is_format_5()) {
             self.forget_name(&name, previous)?;
         }
 

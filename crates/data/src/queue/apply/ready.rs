@@ -30,6 +30,7 @@ impl Queue<'_> {
     }
 
     pub(super) fn add_ready(&mut self, rank: usize, id: u64) {
+        let is_format_4 = self.state.is_format_4();
         let messages = &mut self.state.ready[rank];
         let behind_head = messages.count_after_head();
         messages.count += 1;
@@ -38,7 +39,7 @@ impl Queue<'_> {
         let mut behind = Some(id);
         // Storing an old id as an element would force scans to pass over the tombstones of all
         // later ids.
-        let is_before_elements = self.state.is_format_4 && id < messages.first;
+        let is_before_elements = is_format_4 && id < messages.first;
         if behind_head == 0
             || is_before_elements
             || messages.head.last().is_some_and(|last| id < *last)

@@ -336,8 +336,9 @@ fn page_and_prepare_encoding_is_stable() {
             r#"value: b"v""#,
             "clears: false",
             r#"elements: [(b"b", Some(b"c")), (b"d", None)]"#,
-            "grows: true",
+            "growth: WithinCacheLimit",
             "ids_given: 300",
         ],
     );
+    pin("16 0102 02 0107 09 00 00 02 00", &["growth: BeyondCacheLimit"]);
 }

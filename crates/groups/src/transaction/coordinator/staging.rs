@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use flin_data::transaction::{Abort, Commit, Page, PagedCopy, Status, TransactionWrite};
 use flin_storage::ids::PartitionId;
+use futures::future::join;
 
 use super::{Attempt, Coordinator, Failure, Result, definite_failure};
 use crate::routing::requests::Requests;
@@ -45,16 +46,24 @@ impl<R: Requests> Coordinator<R> {
         self.pass_fences(&locked_first, commit).await
     }
 
-    /// Stages the elements of a copy, keeping only one page in memory at a time.
+    /// Stages the elements of a copy. Each page is fetched while the previous page commits.
     async fn copy_pages(&self, attempt: &Attempt, mut copy: PagedCopy) -> Result<()> {
-        let replicas = self.replicas(attempt);
-        while let Some(fetch) = copy.next_fetch() {
-            let rows = replicas.rows(&copy.from, fetch).await;
-            let page = rows.and_then(|rows| copy.next_page(rows));
-            let page = page.map_err(|abort| Failure::from_read_abort(abort, &replicas))?;
-            self.send_page(attempt, Some((&copy.to, page))).await?;
+        let to = copy.to.clone();
+        let mut next = self.fetch_page(attempt, &mut copy).await?;
+        while let Some(page) = next {
+            let send = self.send_page(attempt, Some((&to, page)));
+            let (sent, fetched) = join(send, self.fetch_page(attempt, &mut copy)).await;
+            next = sent.and(fetched)?;
         }
         Ok(())
+    }
+
+    /// Returns the next page of a copy, or `None` after the last page.
+    async fn fetch_page(&self, attempt: &Attempt, copy: &mut PagedCopy) -> Result<Option<Page>> {
+        let Some(fetch) = copy.next_fetch() else { return Ok(None) };
+        let replicas = self.replicas(attempt);
+        let page = replicas.rows(&copy.from, fetch).await.and_then(|rows| copy.next_page(rows));
+        page.map(Some).map_err(|abort| Failure::from_read_abort(abort, &replicas))
     }
 
     /// Stages one page of a key. The other partitions receive an empty page, which keeps their

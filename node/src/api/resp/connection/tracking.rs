@@ -26,7 +26,7 @@ impl Connection<'_> {
         };
 
         let may_be_stale = self.session.stale_reads.admits(command, mode);
-        let Some(tracking) = &self.session.tracking else { return may_be_stale };
+        let Some(tracking) = &mut self.session.tracking else { return may_be_stale };
         tracking.track(command, arguments);
         false
     }
@@ -43,16 +43,16 @@ impl Connection<'_> {
     /// Performs the steps that must precede running a pipeline.
     pub(super) async fn begin_pipeline(&mut self, pipeline: &mut Pipeline) {
         if let Some(tracking) = &mut self.session.tracking {
-            let (writes, transactions) = pipeline.written_keys();
-            Box::pin(tracking.begin_pipeline(writes, transactions)).await;
+            Box::pin(tracking.begin_pipeline(pipeline.record_writes())).await;
         }
         pipeline.yield_to_waiters(&mut self.transaction_keys).await;
     }
 
     /// Performs the steps that must follow a pipeline's replies.
-    pub(super) async fn end_pipeline(&mut self, has_failed: bool) {
+    pub(super) async fn end_pipeline(&mut self, pipeline: &mut Pipeline) {
         if let Some(tracking) = &mut self.session.tracking {
-            Box::pin(tracking.end_pipeline(self.port.services.router(), has_failed)).await;
+            let own_writes = pipeline.take_own_writes();
+            Box::pin(tracking.end_pipeline(self.port.services.router(), own_writes)).await;
             self.encode_invalidations();
         }
     }

@@ -30,10 +30,18 @@ struct Client {
     receiver: Arc<ConnectionInfo>,
     keys: BTreeSet<Bytes>,
     bytes: usize,
-    /// For each key, the number of upcoming writes that the client is not notified of, regardless
-    /// of who makes them. If other clients also write the key, the count runs out early and the
-    /// client is notified of the last write.
-    ignored_writes: BTreeMap<Bytes, usize>,
+    /// The keys whose invalidations are [held back](TrackingTable::hold), each with its number of
+    /// changes so far.
+    held: BTreeMap<Bytes, u64>,
+}
+
+/// What to do with a key whose invalidations were held back.
+pub(super) struct HeldKey {
+    /// The number of changes that the client is not notified of. If there were more changes, the
+    /// client is notified once.
+    pub(super) hidden_changes: u64,
+    /// Whether the key is still tracked after the notification.
+    pub(super) stays_tracked: bool,
 }
 
 impl TrackingTable {
@@ -53,8 +61,8 @@ impl TrackingTable {
         prefixes: &BTreeSet<Bytes>,
     ) {
         let id = connection.id;
-        let (keys, bytes, ignored_writes) = Default::default();
-        let new = Client { connection, receiver: receiver.clone(), keys, bytes, ignored_writes };
+        let (keys, bytes, held) = Default::default();
+        let new = Client { connection, receiver: receiver.clone(), keys, bytes, held };
         self.clients.entry(id).or_insert(new).receiver = receiver;
         if !prefixes.is_empty() {
             self.prefixes.insert(id, prefixes.clone());
@@ -67,11 +75,11 @@ impl TrackingTable {
         self.prefixes.remove(&id);
     }
 
-    /// Records that a client is about to read a key.
-    pub(super) fn track(&mut self, id: u64, key: &[u8]) {
+    /// Records that a client is about to read a key. Returns false if the key is already tracked.
+    pub(super) fn track(&mut self, id: u64, key: &[u8]) -> bool {
         let Some(client) = self.clients.get_mut(&id).filter(|client| !client.keys.contains(key))
         else {
-            return;
+            return false;
         };
 
         // Copy the key, because a slice would keep the whole input buffer alive.
@@ -87,32 +95,48 @@ impl TrackingTable {
         {
             self.flush(*largest);
         }
+        true
     }
 
-    /// Replaces the set of writes that a client is not notified of.
-    pub(super) fn ignore_writes(&mut self, id: u64, keys: impl IntoIterator<Item = Bytes>) {
+    /// Holds back a client's invalidations for `keys` until they are
+    /// [released](TrackingTable::release).
+    pub(super) fn hold(&mut self, id: u64, keys: impl IntoIterator<Item = Bytes>) {
+        if let Some(client) = self.clients.get_mut(&id) {
+            client.held = keys.into_iter().map(|key| (key, 0)).collect();
+        }
+    }
+
+    /// Delivers the invalidations that were held back, as far as `decide` does not hide them.
+    pub(super) fn release(&mut self, id: u64, decide: impl Fn(&Bytes) -> HeldKey) {
         let Some(client) = self.clients.get_mut(&id) else { return };
-        client.ignored_writes.clear();
-        keys.into_iter().for_each(|key| *client.ignored_writes.entry(key).or_default() += 1);
+        for (key, changes) in std::mem::take(&mut client.held) {
+            let HeldKey { hidden_changes, stays_tracked } = decide(&key);
+            if changes > hidden_changes {
+                self.notify(id, &Bytes::copy_from_slice(&key), stays_tracked);
+            }
+        }
     }
 
     /// Notifies clients of one write to `key`.
     pub(super) fn invalidate(&mut self, key: &[u8]) {
         let key = Bytes::copy_from_slice(key);
         for id in self.interested_in(&key) {
-            let Some(client) = self.clients.get_mut(&id) else { continue };
-            if let Some(count @ 1..) = client.ignored_writes.get_mut(&key) {
-                *count -= 1;
-                continue;
+            match self.clients.get_mut(&id).and_then(|client| client.held.get_mut(&key)) {
+                Some(changes) => *changes += 1,
+                None => self.notify(id, &key, false),
             }
+        }
+    }
 
-            client.receiver.invalidations.push(&key);
-            client.report_broken_redirect();
-            if client.keys.remove(&key) {
-                self.readers.remove(&(key.clone(), id));
-                client.bytes -= KEY_OVERHEAD_BYTES + key.len();
-                self.bytes -= KEY_OVERHEAD_BYTES + key.len();
-            }
+    fn notify(&mut self, id: u64, key: &Bytes, stays_tracked: bool) {
+        let Some(client) = self.clients.get_mut(&id) else { return };
+        client.receiver.invalidations.push(key);
+        client.report_broken_redirect();
+
+        if !stays_tracked && client.keys.remove(key) {
+            self.readers.remove(&(key.clone(), id));
+            client.bytes -= KEY_OVERHEAD_BYTES + key.len();
+            self.bytes -= KEY_OVERHEAD_BYTES + key.len();
         }
     }
 
@@ -190,12 +214,18 @@ mod tests {
 
     #[test]
     fn client_is_notified_once_of_writes_other_than_its_own() {
-        let mut table = TrackingTable::default();
-        let is_told = reader(&mut table, 1);
-        table.ignore_writes(1, ["k".into()]);
-        for expected in [false, true, false] {
+        for (changes, expected) in [(1, false), (2, false), (3, true), (4, true)] {
+            let mut table = TrackingTable::default();
+            let is_told = reader(&mut table, 1);
+
+            table.hold(1, ["k".into()]);
+            (0..changes).for_each(|_| table.invalidate(b"k"));
+            assert!(!is_told());
+            table.release(1, |_| HeldKey { hidden_changes: 2, stays_tracked: false });
+            assert_eq!(is_told(), expected, "{changes}");
+
             table.invalidate(b"k");
-            assert_eq!(is_told(), expected);
+            assert_eq!(is_told(), !expected, "{changes}");
         }
     }
 }

@@ -1,18 +1,17 @@
 //! Set commands.
 
-use std::collections::BTreeSet;
+mod combine;
 
 use bytes::Bytes;
-use flin_data::operation::{
-    Kind, MemberPart, MembersRead, MembersWrite, Read, Refusal, Reply, Write,
-};
+use flin_data::operation::{Kind, MemberPart, MembersRead, MembersWrite, Read, Reply, Write};
 use flin_resp::Value;
 
+use self::combine::{Members, difference, intersection, union};
 use super::hashes::{count, has, random, remove, scan};
 use crate::arguments::{integer, parse_count};
 use crate::errors::{SYNTAX, static_error};
-use crate::reply::{check_size, first, set, to_resp};
-use crate::{Args, Command, HandlerStop, Result, Tx};
+use crate::reply::{first, set, to_resp};
+use crate::{Args, Command, Result, Tx};
 
 pub(super) const COMMANDS: &[Command] = {
     use crate::command::row::*;
@@ -117,18 +116,11 @@ pub(super) const COMMANDS: &[Command] = {
     ]
 };
 
-/// The approximate number of members that can be read sequentially for the cost of one lookup.
-const MEMBERS_PER_LOOKUP: usize = 16;
-
-type Members = BTreeSet<Bytes>;
-
 /// A function that computes the difference, intersection or union of the sets at the given keys.
 type Operator = fn(&mut Tx, &[Bytes]) -> Result<Members>;
 
 fn sadd(tx: &mut Tx, args: &mut Args) -> Result {
-    let key = args.value()?;
-    let members = args.rest().iter().map(|member| (member.clone(), Bytes::new())).collect();
-    tx.write_set(key, MembersWrite::Put { members, if_absent: false }).map(to_resp)
+    tx.add_to_set(args.value()?, args.rest().iter().cloned()).map(to_resp)
 }
 
 fn smembers(tx: &mut Tx, args: &mut Args) -> Result {
@@ -159,18 +151,17 @@ fn smove(tx: &mut Tx, args: &mut Args) -> Result {
     // Reject a destination of the wrong type before anything is removed.
     tx.set_size(destination)?;
 
-    let moved = intersect_with(tx, source, &Members::from([member.clone()]))?;
-    let exists = !moved.is_empty();
+    let exists = tx.set_has(source, vec![member.clone()])? == [true];
     if exists && source != destination {
         tx.write_set(source, MembersWrite::Remove { members: vec![member.clone()] })?;
-        add(tx, destination, moved)?;
+        tx.add_to_set(destination, [member.clone()])?;
     }
     Ok(Value::Integer(exists.into()))
 }
 
 fn combine(tx: &mut Tx, args: &mut Args, operator: Operator) -> Result {
     tx.begin()?;
-    Ok(Value::Set(operator(tx, args.rest())?.into_iter().map(Value::Bulk).collect()))
+    Ok(Value::Set(operator(tx, args.rest())?.into_result().map(Value::Bulk).collect()))
 }
 
 fn store(tx: &mut Tx, args: &mut Args, operator: Operator) -> Result {
@@ -180,7 +171,7 @@ fn store(tx: &mut Tx, args: &mut Args, operator: Operator) -> Result {
     let members = operator(tx, args.rest())?;
     let count = members.len() as i64;
     tx.write(Write::Delete { keys: vec![destination.clone()] })?;
-    add(tx, destination, members)?;
+    tx.add_to_set(destination, members.into_result())?;
     Ok(Value::Integer(count))
 }
 
@@ -206,14 +197,23 @@ impl Tx<'_, '_> {
         self.write(Write::Members { key: key.clone(), kind: Kind::Set, write })
     }
 
+    fn add_to_set(
+        &mut self,
+        key: &Bytes,
+        members: impl IntoIterator<Item = Bytes>,
+    ) -> Result<Reply> {
+        let members = members.into_iter().map(|member| (member, Bytes::new())).collect();
+        self.write_set(key, MembersWrite::Put { members, if_absent: false })
+    }
+
     pub(super) fn set_size(&mut self, key: &Bytes) -> Result<usize> {
         Ok(self.read_set(key, MembersRead::Count)?.to_integer().unwrap_or(0) as usize)
     }
 
     pub(super) fn set_members(&mut self, key: &Bytes) -> Result<impl Iterator<Item = Bytes>> {
         let reply = self.read_set(key, MembersRead::All { part: MemberPart::Member })?;
-        let member = |reply| if let Reply::Bytes(member) = reply { Some(member) } else { None };
-        Ok(reply.into_array().unwrap_or_default().into_iter().filter_map(member))
+        let member = |reply| if let Reply::Bytes(member) = reply { member } else { Bytes::new() };
+        Ok(reply.into_array()?.into_iter().map(member))
     }
 
     /// Returns, for each of `members`, whether the set contains it.
@@ -235,62 +235,4 @@ pub(super) fn count_limit(args: &mut Args) -> Result<i64, Value> {
         };
     }
     Ok(limit)
-}
-
-fn intersection(tx: &mut Tx, keys: &[Bytes]) -> Result<Members> {
-    // Start with the smallest set, because the cost depends on the number of candidates.
-    let sizes = keys.iter().map(|key| Ok((tx.set_size(key)?, key)));
-    let mut by_size = sizes.collect::<Result<BTreeSet<_>>>()?.into_iter();
-    let Some((_, smallest)) = by_size.next() else { return Ok(Members::new()) };
-    let members = all(tx, smallest)?;
-    by_size.try_fold(members, |members, (_, key)| intersect_with(tx, key, &members))
-}
-
-fn difference(tx: &mut Tx, keys: &[Bytes]) -> Result<Members> {
-    let mut members = all(tx, &keys[0])?;
-    for key in &keys[1..] {
-        for member in intersect_with(tx, key, &members)? {
-            members.remove(&member);
-        }
-    }
-    Ok(members)
-}
-
-fn union(tx: &mut Tx, keys: &[Bytes]) -> Result<Members> {
-    let mut members = Members::new();
-    let mut bytes = 0;
-    for key in keys {
-        for member in all(tx, key)? {
-            let length = member.len();
-            bytes += if members.insert(member) { length } else { 0 };
-        }
-        check_size(bytes)?;
-    }
-    Ok(members)
-}
-
-/// Returns the `candidates` that are members of the set at `key`. The cost depends on the number of
-/// candidates, not on the size of the set.
-fn intersect_with(tx: &mut Tx, key: &Bytes, candidates: &Members) -> Result<Members> {
-    // Reading a small set in full is cheaper than looking up each candidate.
-    if tx.set_size(key)? < candidates.len() * MEMBERS_PER_LOOKUP {
-        match all(tx, key) {
-            Err(HandlerStop::Refused(Refusal::ReplyTooLarge)) => {}
-            members => return Ok(&members? & candidates),
-        }
-    }
-
-    let found = candidates.iter().zip(tx.set_has(key, candidates.iter().cloned().collect())?);
-    Ok(found.filter(|(_, has)| *has).map(|(member, _)| member.clone()).collect())
-}
-
-fn all(tx: &mut Tx, key: &Bytes) -> Result<Members> {
-    let size = tx.set_size(key)?;
-    tx.expect_elements(size)?;
-    Ok(tx.set_members(key)?.collect())
-}
-
-fn add(tx: &mut Tx, key: &Bytes, members: Members) -> Result<Reply> {
-    let members = members.into_iter().map(|member| (member, Bytes::new())).collect();
-    tx.write_set(key, MembersWrite::Put { members, if_absent: true })
 }

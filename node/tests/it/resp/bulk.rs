@@ -1,0 +1,150 @@
+//! Tests commands that visit whole collections or all keys.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use flin_resp::Value;
+
+use super::ports::{follower, proxy};
+use super::wire::{Wire, encode, shown};
+use crate::test_cluster::Layout;
+
+async fn add_members(wire: &mut Wire, key: &str, numbers: Range<u32>) {
+    let command = ["SADD".to_owned(), key.to_owned()].into_iter();
+    let words: Vec<_> = command.chain(numbers.clone().map(|number| number.to_string())).collect();
+    wire.send(encode(&words)).await;
+    assert_eq!(wire.reply().await, Some(Value::Integer(numbers.len() as i64)));
+}
+
+/// Returns the numbers in the reply to `request` in ascending order, including any duplicates.
+async fn numbers(wire: &mut Wire, request: &str) -> Vec<u32> {
+    let reply = wire.query(request).await;
+    let words = reply.split(['[', ']', '"', ' ']).filter(|word| !word.is_empty());
+    let mut numbers: Vec<u32> = words.map(|word| word.parse().expect("a number")).collect();
+    numbers.sort_unstable();
+    numbers
+}
+
+async fn eval(wire: &mut Wire, script: &str, arguments: &[&str]) -> String {
+    wire.send(encode(&[&["EVAL", script], arguments].concat())).await;
+    shown(&wire.reply().await.expect("a reply"))
+}
+
+async fn set_keys(wire: &mut Wire, prefix: &str, count: u32) {
+    let pairs = (0..count).flat_map(|number| [format!("{prefix}{number}"), "1".to_owned()]);
+    wire.send(encode(&["MSET".to_owned()].into_iter().chain(pairs).collect::<Vec<_>>())).await;
+    assert_eq!(wire.reply().await, Some(Value::OK));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn set_operations_combine_large_and_small_sets_in_one_or_many_groups() {
+    for layout in [Layout::ONE_GROUP, Layout::MANY_GROUPS] {
+        let (_cluster, port) = follower(layout).await;
+        let mut wire = Wire::connect(port.address).await;
+        add_members(&mut wire, "a", 0..9_000).await;
+        add_members(&mut wire, "b", 4_000..13_000).await;
+        add_members(&mut wire, "small", 8_990..9_020).await;
+
+        for (operator, keys, expected) in [
+            ("SINTER", "a b", 4_000..9_000),
+            ("SINTER", "b small a", 8_990..9_000),
+            ("SUNION", "small a missing b a", 0..13_000),
+            ("SDIFF", "a b", 0..4_000),
+            ("SDIFF", "a small", 0..8_990),
+            ("SDIFF", "small a", 9_000..9_020),
+        ] {
+            let expected: Vec<_> = expected.collect();
+            assert_eq!(numbers(&mut wire, &format!("{operator} {keys}")).await, expected);
+
+            let stored = wire.query(&format!("{operator}STORE result {keys}")).await;
+            assert_eq!(stored, format!(":{}", expected.len()));
+            assert_eq!(numbers(&mut wire, "SMEMBERS result").await, expected, "{operator} {keys}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_read_sees_the_earlier_writes_of_its_pipeline_and_none_of_the_later_ones() {
+    let (_cluster, port) = proxy().await;
+    let mut wire = Wire::connect(port.address).await;
+    add_members(&mut wire, "a", 0..9_000).await;
+    add_members(&mut wire, "b", 0..9_000).await;
+
+    let pipeline = "
+        SREM a 1 => :1
+        SCARD a => :8999
+        SINTERCARD 2 a b => :8999
+        SINTERCARD 2 b a LIMIT 5 => :5
+        SREM b 2 => :1
+        SINTERCARD 2 a b => :8998
+        SET b text => OK
+        SINTERCARD 2 a b => -WRONGTYPE*";
+    wire.check_pipeline(pipeline).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn script_that_loops_over_scan_sees_each_key_once_in_short_pages() {
+    const LIST: &str = "
+        local cursor, seen, total, longest = 0, {}, 0, 0
+        repeat
+            local page = redis.call('SCAN', tostring(cursor), 'MATCH', 'post:*')
+            for _, key in ipairs(page[2]) do
+                assert(not seen[key], key)
+                seen[key], total = true, total + 1
+            end
+            cursor, longest = tonumber(page[1]), math.max(longest, #page[2])
+        until cursor == 0
+        return {total, longest <= 30}";
+
+    let (_cluster, port) = follower(Layout::MANY_GROUPS).await;
+    let mut wire = Wire::connect(port.address).await;
+    set_keys(&mut wire, "post:", 3_000).await;
+    set_keys(&mut wire, "menu:", 1_000).await;
+    assert_eq!(eval(&mut wire, LIST, &["0"]).await, "[:3000 :1]");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn scan_in_a_script_omits_the_keys_that_the_script_has_removed_meanwhile() {
+    const REMOVE_PAIRS: &str = "
+        local cursor, removed = '0', 0
+        repeat
+            local page = redis.call('SCAN', cursor, 'COUNT', 1)
+            for _, key in ipairs(page[2]) do assert(redis.call('EXISTS', key) == 1, key) end
+            for _, key in ipairs(page[2]) do
+                removed = removed + redis.call('DEL', 'a:' .. key:sub(3), 'b:' .. key:sub(3))
+            end
+            cursor = page[1]
+        until cursor == '0'
+        return removed";
+
+    let (_cluster, port) = proxy().await;
+    let mut wire = Wire::connect(port.address).await;
+    set_keys(&mut wire, "a:", 300).await;
+    set_keys(&mut wire, "b:", 300).await;
+    assert_eq!(eval(&mut wire, REMOVE_PAIRS, &["0"]).await, ":600");
+    assert_eq!(wire.query("DBSIZE").await, ":0");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn client_can_continue_a_scan_that_a_script_has_read_ahead_for() {
+    const FIRST_PAGES: &str = "
+        local cursor, keys = '0', {}
+        for _ = 1, 8 do
+            local page = redis.call('SCAN', cursor)
+            for _, key in ipairs(page[2]) do keys[#keys + 1] = key end
+            cursor = page[1]
+        end
+        return cursor .. ' ' .. table.concat(keys, ' ')";
+
+    let (_cluster, port) = proxy().await;
+    let mut wire = Wire::connect(port.address).await;
+    set_keys(&mut wire, "", 2_000).await;
+
+    let first = eval(&mut wire, FIRST_PAGES, &["0"]).await;
+    let (cursor, keys) = first.trim_matches('"').split_once(' ').expect("a cursor and keys");
+    let mut seen: BTreeSet<u32> = keys.split(' ').map(|key| key.parse().unwrap()).collect();
+
+    // The reply includes the final cursor 0, which is also a key.
+    seen.extend(numbers(&mut wire, &format!("SCAN {cursor} COUNT 10000")).await);
+    assert!(seen.into_iter().eq(0..2_000));
+}
