@@ -3,9 +3,8 @@
 /// The maximum payload size of `DUMP` and `RESTORE`: 64 MiB of data plus framing.
 pub const PAYLOAD_BYTES_MAX: usize = (64 << 20) + 64;
 
-/// The limits on a single request. If a request exceeds one of them, the connection is closed with
-/// an error that names the limit, because the decoder cannot find the start of the next request in
-/// the stream.
+/// The limits on a single request. A request that exceeds one of them fails with an error that
+/// describes the limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// The maximum size of a whole request, counted as its bytes on the wire plus
@@ -62,19 +61,28 @@ impl Default for Limits {
     }
 }
 
-/// The name of a limit, as it appears in error messages and in the configuration.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
+/// One of the [`Limits`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Limit {
     /// [`Limits::request_bytes_max`]
-    #[display("max_request_bytes")]
     RequestBytes,
     /// [`Limits::bulk_bytes_max`]
-    #[display("max_bulk_bytes")]
     BulkBytes,
     /// [`Limits::arguments_max`]
-    #[display("max_arguments")]
     Arguments,
     /// [`Limits::inline_bytes_max`]
-    #[display("max_inline_bytes")]
     InlineBytes,
+}
+
+impl Limit {
+    /// Tells a client that a request has exceeded the limit of `max`, and what to do about it. Only
+    /// the request size is a setting.
+    pub(crate) fn advice(self, max: usize) -> String {
+        match self {
+            Limit::RequestBytes => format!("it exceeds max_request_bytes ({max})"),
+            Limit::BulkBytes => format!("an argument exceeds {max} bytes; split the value"),
+            Limit::Arguments => format!("it has more than {max} arguments; send several requests"),
+            Limit::InlineBytes => format!("the line exceeds {max} bytes; use a Redis client"),
+        }
+    }
 }

@@ -12,8 +12,12 @@ const HEADER_BYTES_MAX: usize = 32;
 /// The maximum number of arguments for which memory is reserved before they arrive.
 const PREALLOCATED_ARGUMENTS_MAX: usize = 64;
 
+/// The maximum length of an argument that is skipped, which is also the limit in Redis. A client
+/// that announces a longer argument has probably lost its framing.
+const SKIPPED_BYTES_MAX: usize = 512 << 20;
+
 /// An error for input that is not valid RESP or that exceeds a limit. The connection must be
-/// closed.
+/// closed, unless the decoder can [skip the request](RequestDecoder::skip).
 ///
 /// Where Redis has an equivalent error, the message matches the text that follows Redis's
 /// `ERR Protocol error: ` prefix.
@@ -35,7 +39,7 @@ pub enum ProtocolError {
     #[error("unbalanced quotes in request")]
     UnbalancedQuotes,
     /// The request exceeds one of the [`Limits`].
-    #[error("request too big: it exceeds {limit} ({max})")]
+    #[error("request too big: {}", .limit.advice(*.max))]
     TooBig {
         /// The limit that was exceeded.
         limit: Limit,
@@ -77,17 +81,31 @@ enum State {
     Header(Arguments),
     /// Inside an argument of `len` bytes.
     Bulk(Arguments, usize),
-    /// Inside a skipped request. The decoder still has to discard `bytes` bytes, followed by
-    /// `arguments` arguments.
-    Skipping { bytes: usize, arguments: usize },
-    /// After an error. Every later call returns the same error.
-    Failed(ProtocolError),
+    /// Inside a skipped request.
+    Skipping(Remainder),
+    /// After an error, which every later call returns too. If a request was too big, the state
+    /// contains the part of it that has not been decoded.
+    Failed(ProtocolError, Option<Remainder>),
+}
+
+/// The rest of a request: `bytes` bytes, followed by `arguments` arguments.
+#[derive(Clone, Copy, Debug)]
+struct Remainder {
+    bytes: usize,
+    arguments: usize,
 }
 
 #[derive(Debug)]
 struct Arguments {
     expected: usize,
     done: Vec<Bytes>,
+}
+
+impl Arguments {
+    /// Returns the rest of the request after the header of an argument of `len` bytes.
+    fn remainder_from(&self, len: usize) -> Remainder {
+        Remainder { bytes: len + 2, arguments: self.expected - self.done.len() - 1 }
+    }
 }
 
 impl RequestDecoder {
@@ -121,15 +139,19 @@ impl RequestDecoder {
         }
     }
 
-    /// Discards the partially received request when memory is low. [`RequestDecoder::decode`] then
-    /// skips the rest of that request. Returns false if no multi-bulk request is being received.
+    /// Discards the current request, because memory is low or because the request has turned out to
+    /// be [too big](ProtocolError::TooBig). [`RequestDecoder::decode`] then skips the rest of that
+    /// request. Returns false if no multi-bulk request is being received, or if its end cannot be
+    /// found.
     pub fn skip(&mut self) -> bool {
-        let (bytes, arguments) = match &self.state {
-            State::Header(arguments) => (0, arguments.expected - arguments.done.len()),
-            State::Bulk(arguments, len) => (len + 2, arguments.expected - arguments.done.len() - 1),
+        self.state = State::Skipping(match &self.state {
+            State::Header(Arguments { expected, done }) => {
+                Remainder { bytes: 0, arguments: expected - done.len() }
+            }
+            State::Bulk(arguments, len) => arguments.remainder_from(*len),
+            State::Failed(_, Some(remainder)) => *remainder,
             _ => return false,
-        };
-        self.state = State::Skipping { bytes, arguments };
+        });
         true
     }
 
@@ -139,16 +161,27 @@ impl RequestDecoder {
     ///
     /// # Errors
     /// Returns a [`ProtocolError`] if the input is invalid. Every later call returns the same
-    /// error, because the stream's framing is lost.
+    /// error, unless the request is [skipped](RequestDecoder::skip).
     pub fn decode(&mut self, input: &mut BytesMut) -> Result<Option<Vec<Bytes>>> {
-        self.advance(input).inspect_err(|error| self.state = State::Failed(error.clone()))
+        self.advance(input).inspect_err(|error| {
+            if !matches!(self.state, State::Failed(..)) {
+                self.state = State::Failed(error.clone(), None);
+            }
+        })
+    }
+
+    /// Fails a request that is too big, and remembers its `remainder` so that it can be skipped.
+    fn reject(&mut self, error: ProtocolError, remainder: Remainder) -> ProtocolError {
+        let remainder = Some(remainder).filter(|rest| rest.bytes <= SKIPPED_BYTES_MAX + 2);
+        self.state = State::Failed(error.clone(), remainder);
+        error
     }
 
     /// Runs the state machine until a request is complete or the input is exhausted.
     fn advance(&mut self, input: &mut BytesMut) -> Result<Option<Vec<Bytes>>> {
         loop {
             match std::mem::replace(&mut self.state, State::Start { searched: 0 }) {
-                State::Failed(error) => return Err(error),
+                State::Failed(error, _) => return Err(error),
                 State::Start { searched } => match input.first() {
                     None => return Ok(None),
                     Some(b'*') => {
@@ -163,31 +196,35 @@ impl RequestDecoder {
                         Some(arguments) => return Ok(Some(arguments)),
                     },
                 },
-                State::Header(arguments) => match self.bulk_header(input, Some(&arguments.done))? {
-                    None => {
+                State::Header(arguments) => {
+                    let Some((header, len)) = Header::take_bulk(input)? else {
                         self.state = State::Header(arguments);
                         return Ok(None);
-                    }
-                    Some(len) => self.state = State::Bulk(arguments, len),
-                },
-                State::Skipping { bytes, arguments } if bytes > 0 => {
+                    };
+                    self.admit_argument(&header, len, &arguments.done)
+                        .map_err(|error| self.reject(error, arguments.remainder_from(len)))?;
+                    self.state = State::Bulk(arguments, len);
+                }
+                State::Skipping(Remainder { bytes, arguments }) if bytes > 0 => {
                     let skipped = bytes.min(input.len());
                     bytes::Buf::advance(input, skipped);
-                    self.state = State::Skipping { bytes: bytes - skipped, arguments };
+                    self.state = State::Skipping(Remainder { bytes: bytes - skipped, arguments });
                     if skipped < bytes {
                         return Ok(None);
                     }
                 }
-                State::Skipping { arguments: 0, .. } => {}
-                State::Skipping { arguments, .. } => match self.bulk_header(input, None)? {
-                    None => {
-                        self.state = State::Skipping { bytes: 0, arguments };
+                State::Skipping(Remainder { arguments: 0, .. }) => {}
+                State::Skipping(remainder) => {
+                    let Some((_, len)) = Header::take_bulk(input)? else {
+                        self.state = State::Skipping(remainder);
                         return Ok(None);
+                    };
+                    if len > SKIPPED_BYTES_MAX {
+                        return Err(ProtocolError::BulkLength);
                     }
-                    Some(len) => {
-                        self.state = State::Skipping { bytes: len + 2, arguments: arguments - 1 };
-                    }
-                },
+                    let arguments = remainder.arguments - 1;
+                    self.state = State::Skipping(Remainder { bytes: len + 2, arguments });
+                }
                 State::Bulk(arguments, len) if input.len() < len + 2 => {
                     self.state = State::Bulk(arguments, len);
                     return Ok(None);
@@ -213,7 +250,8 @@ impl RequestDecoder {
     fn begin(&mut self, header: &Header) -> Result<()> {
         let count = header.number.ok_or(ProtocolError::ArgumentCount)?;
         let Ok(expected @ 1..) = usize::try_from(count) else { return Ok(()) };
-        self.check(Limit::Arguments, expected)?;
+        self.check(Limit::Arguments, expected)
+            .map_err(|error| self.reject(error, Remainder { bytes: 0, arguments: expected }))?;
 
         (self.charged_bytes, self.payload_bytes) = (0, 0);
         self.charge(header.bytes)?;
@@ -223,39 +261,20 @@ impl RequestDecoder {
         Ok(())
     }
 
-    /// Parses the next argument's header, if it has arrived, and returns the argument's length. The
-    /// length is checked against the limits before the decoder waits for any of the argument's
-    /// bytes. `earlier` contains the preceding arguments, or is `None` if the request is being
-    /// skipped.
-    fn bulk_header(
-        &mut self,
-        input: &mut BytesMut,
-        earlier: Option<&[Bytes]>,
-    ) -> Result<Option<usize>> {
-        if let Some(first) = input.first().filter(|byte| **byte != b'$') {
-            return Err(ProtocolError::ExpectedBulk(*first));
-        }
-
-        let Some(header) = Header::take(input, "a bulk length")? else { return Ok(None) };
-        let len = header.number.and_then(|len| usize::try_from(len).ok());
-        let len = len.ok_or(ProtocolError::BulkLength)?;
-
-        // An oversized `RESTORE` payload has its own limit. In a skipped request the command is
-        // unknown, so any argument could be such a payload.
-        let is_restore = |earlier: &[Bytes]| {
-            matches!(
-                earlier,
-                [name, _, _] if name.eq_ignore_ascii_case(b"restore")
-            )
-        };
+    /// Checks the next argument's length against the limits, before the decoder waits for any of
+    /// the argument's bytes. `earlier` contains the preceding arguments.
+    fn admit_argument(&mut self, header: &Header, len: usize, earlier: &[Bytes]) -> Result<()> {
+        // An oversized `RESTORE` payload has its own limit.
+        let is_payload =
+            || matches!(earlier, [name, _, _] if name.eq_ignore_ascii_case(b"restore"));
         let Limits { bulk_bytes_max, payload_bytes_max, .. } = self.limits;
-        if len > bulk_bytes_max && len <= payload_bytes_max && earlier.is_none_or(is_restore) {
+        if len > bulk_bytes_max && len <= payload_bytes_max && is_payload() {
             self.payload_bytes = len;
-        } else {
-            self.check(Limit::BulkBytes, len)?;
-            self.charge(header.bytes + len + 2 + Limits::ARGUMENT_OVERHEAD_BYTES)?;
+            return Ok(());
         }
-        Ok(Some(len))
+
+        self.check(Limit::BulkBytes, len)?;
+        self.charge(header.bytes + len + 2 + Limits::ARGUMENT_OVERHEAD_BYTES)
     }
 
     fn charge(&mut self, bytes: usize) -> Result<()> {
@@ -299,6 +318,18 @@ struct Header {
 }
 
 impl Header {
+    /// Removes an argument's header from the front of `input`, and returns it with the argument's
+    /// length.
+    fn take_bulk(input: &mut BytesMut) -> Result<Option<(Header, usize)>> {
+        if let Some(first) = input.first().filter(|byte| **byte != b'$') {
+            return Err(ProtocolError::ExpectedBulk(*first));
+        }
+
+        let Some(header) = Header::take(input, "a bulk length")? else { return Ok(None) };
+        let len = header.number.and_then(|len| usize::try_from(len).ok());
+        Ok(Some((header, len.ok_or(ProtocolError::BulkLength)?)))
+    }
+
     /// Removes a header from the front of `input`. `what` describes the header in error messages.
     fn take(input: &mut BytesMut, what: &'static str) -> Result<Option<Header>> {
         let window = &input[..input.len().min(HEADER_BYTES_MAX)];

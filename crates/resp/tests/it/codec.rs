@@ -210,9 +210,9 @@ fn long_array_is_decoded_with_its_strings_once_it_is_complete() {
 #[test]
 fn exceeded_limit_is_reported() {
     for (input, limit) in [
-        ("*7\r\n", "max_arguments (6)"),
-        ("*1\r\n$61\r\n", "max_bulk_bytes (60)"),
-        ("GET aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa", "max_inline_bytes (40)"),
+        ("*7\r\n", "more than 6 arguments"),
+        ("*1\r\n$61\r\n", "an argument exceeds 60 bytes"),
+        ("GET aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa", "the line exceeds 40 bytes"),
     ] {
         let error = error_of(SMALL, input).expect("the limit is exceeded");
         assert!(error.contains(limit), "{error}");
@@ -222,6 +222,30 @@ fn exceeded_limit_is_reported() {
     let error = error_of(tight, &format!("*3\r\n{argument}{argument}"))
         .expect("the total exceeds the limit");
     assert!(error.contains("max_request_bytes (100)"), "{error}");
+}
+
+#[test]
+fn request_that_exceeds_a_limit_can_be_skipped() {
+    let limits = Limits { request_bytes_max: 200, ..SMALL };
+    for lengths in [&[1, 61, 1][..], &[61, 90], &[1; 7], &[60; 4]] {
+        let request = lengths.iter().map(|length| vec![b'x'; *length]).collect();
+        let wire = multi_bulk(&[request, vec![b"PING".to_vec()]]);
+
+        let mut decoder = RequestDecoder::new(limits);
+        let mut input = BytesMut::from(&wire[..]);
+        assert!(decoder.decode(&mut input).is_err());
+        assert!(decoder.skip());
+        assert_eq!(decoder.decode(&mut input), Ok(Some(vec!["PING".into()])), "{lengths:?}");
+    }
+}
+
+#[test]
+fn request_without_a_plausible_end_cannot_be_skipped() {
+    for input in ["*1\r\n$536870913\r\n", "*1\r\nGET\r\n", &"a".repeat(41)] {
+        let mut decoder = RequestDecoder::new(SMALL);
+        assert!(decoder.decode(&mut BytesMut::from(input)).is_err());
+        assert!(!decoder.skip(), "{input}");
+    }
 }
 
 #[test]
@@ -237,7 +261,7 @@ fn only_the_payload_of_restore_may_be_longer_than_a_request() {
     for words in
         [["restore", "k", "0", longer], ["restore", longest, "0", "x"], ["hset", "k", "f", longest]]
     {
-        assert!(error(words).is_some_and(|error| error.contains("max_bulk_bytes")));
+        assert!(error(words).is_some_and(|error| error.contains("an argument exceeds")));
     }
 }
 

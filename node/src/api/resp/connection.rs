@@ -304,7 +304,15 @@ impl Connection<'_> {
                         "a client violated the protocol"
                     );
                     pipeline.push_reply(None, self.session.protocol, errors::protocol(&error));
-                    return (pipeline, Flow::Close);
+                    if self.session.login.is_none() || !self.decoder.skip() {
+                        return (pipeline, Flow::Close);
+                    }
+
+                    // EXEC must not commit the other requests of a transaction without this one.
+                    self.session.transaction.abort();
+                    if self.end_request(false) {
+                        self.muted.push(pipeline.len() - 1);
+                    }
                 }
             }
         }
@@ -340,7 +348,6 @@ impl Connection<'_> {
         let latency = Latency::new(elapsed);
 
         let mut sent = 0;
-        let mut has_failed = false;
         for (index, mut reply) in replies.enumerate() {
             let after_exec =
                 if index + 1 == requests { mem::take(&mut self.after_exec) } else { Vec::new() };
@@ -360,7 +367,6 @@ impl Connection<'_> {
             }
 
             let is_error = reply.error().inspect(|text| stats.record_error_reply(text)).is_some();
-            has_failed |= is_error;
             if let Some(position) = reply.command {
                 stats.called(position, is_error, latency);
             }
@@ -373,7 +379,7 @@ impl Connection<'_> {
                 sent += self.send().await?;
             }
         }
-        self.end_pipeline(has_failed).await;
+        self.end_pipeline(pipeline).await;
 
         // Adapt the next pipeline's read limit to the size of these replies.
         if sent + self.output.len() > REPLIES_BYTES_TARGET {

@@ -141,9 +141,9 @@ async fn malformed_stream_gets_one_error_and_is_closed() {
         ("*-2x\r\n", "-ERR Protocol error: invalid multibulk length"),
         (
             "*3\r\n$3\r\nSET\r\n$1\r\na\r\n$999999999\r\n",
-            "-ERR Protocol error: request too big: it exceeds max_bulk_bytes (16777216)",
+            "-ERR Protocol error: request too big: an argument exceeds 16777216 bytes; split the \
+             value",
         ),
-        ("*9999999\r\n", "-ERR Protocol error: request too big: it exceeds max_arguments (131072)"),
     ] {
         let mut wire = Wire::connect(port.address).await;
         wire.send(format!("SET a 1\r\n{input}SET a 2\r\n")).await;
@@ -152,16 +152,30 @@ async fn malformed_stream_gets_one_error_and_is_closed() {
         assert_eq!(wire.reply().await, None);
         converse(port.address, r#"GETDEL a => "1""#).await;
     }
-    assert_eq!(port.stats.protocol_errors.get(), 4);
+    assert_eq!(port.stats.protocol_errors.get(), 3);
 }
 
 #[tokio::test]
 async fn a_client_that_is_still_sending_reads_why_it_is_disconnected() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
-    wire.send("*3\r\n$3\r\nSET\r\n$1\r\na\r\n$20000000\r\n").await;
+    wire.send("*3\r\n$3\r\nSET\r\n$1\r\na\r\n$600000000\r\n").await;
     wire.send(vec![b'x'; 1 << 20]).await;
-    assert!(shown(&wire.reply().await.unwrap()).contains("max_bulk_bytes"));
+    assert!(shown(&wire.reply().await.unwrap()).contains("an argument exceeds"));
+}
+
+#[tokio::test]
+async fn oversized_request_fails_its_transaction_but_keeps_the_connection() {
+    let (_cluster, port) = proxy().await;
+    let mut wire = Wire::connect(port.address).await;
+    wire.send("MULTI\r\nSET b 1\r\n*3\r\n$3\r\nSET\r\n$1\r\na\r\n$20000000\r\n").await;
+    wire.send(vec![b'x'; 20_000_000]).await;
+    wire.send("\r\nEXEC\r\nEXISTS a b\r\n").await;
+
+    for expected in ["OK", "QUEUED", "-ERR Protocol error: request too big", "-EXECABORT", ":0"] {
+        let reply = shown(&wire.reply().await.unwrap());
+        assert!(reply.starts_with(expected), "{reply}");
+    }
 }
 
 #[tokio::test]

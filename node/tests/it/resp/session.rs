@@ -47,7 +47,7 @@ async fn an_unauthenticated_client_may_not_send_much() {
     let mut wire = Wire::connect(port.address).await;
     assert_eq!(
         wire.query("*2\r\n$4\r\nAUTH\r\n$1000000").await,
-        "-ERR Protocol error: request too big: it exceeds max_bulk_bytes (16384)"
+        "-ERR Protocol error: request too big: an argument exceeds 16384 bytes; split the value"
     );
     assert_eq!(wire.reply().await, None);
 

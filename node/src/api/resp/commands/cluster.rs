@@ -8,6 +8,9 @@
 //! queries that port and expects only leaders. On port 6384 they always include replicas, because
 //! Redis Cluster clients query the topology before they send READONLY. NODES never lists replicas,
 //! because each line marks a node as either a master or a replica, and every Flin node is both.
+//!
+//! A few libraries treat any server that answers SLOTS or SHARDS as a cluster. Port 6380 rejects
+//! these commands for such libraries, as a single Redis server does.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,6 +26,10 @@ use flin_storage::ids::{NodeId, PartitionId};
 use super::server;
 use crate::api::resp::session::Session;
 
+/// The `LIB-NAME`s of the libraries that detect a cluster by asking for its topology: rueidis and
+/// its fork valkey-go.
+const PROBING_LIBRARIES: [&str; 2] = ["rueidis", "valkey"];
+
 /// Executes `CLUSTER name`. `arguments` starts with the subcommand name, and the argument count has
 /// already been checked.
 pub(super) fn answer(
@@ -35,6 +42,9 @@ pub(super) fn answer(
     match name {
         "keyslot" => return Value::Integer(i64::from(slot_of(&arguments[1]))),
         "myid" => return Value::bulk(id(topology.node)),
+        "shards" | "slots" if mode == Mode::Proxy && probes_for_cluster(session) => {
+            return errors::static_error("ERR This instance has cluster support disabled");
+        }
         "countkeysinslot" => {
             return errors::static_error(
                 "ERR keys are not counted by slot; DBSIZE counts all of them",
@@ -58,6 +68,12 @@ pub(super) fn answer(
         "slots" => slots(cluster, seats()),
         _ => SYNTAX,
     }
+}
+
+fn probes_for_cluster(session: &Session) -> bool {
+    // A wrapper appends its own name in parentheses, as in `rueidis(my-framework_v1)`.
+    let labels = session.info.labels();
+    labels.library.split('(').next().is_some_and(|name| PROBING_LIBRARIES.contains(&name))
 }
 
 /// A range of consecutive slots and the node that leads them.

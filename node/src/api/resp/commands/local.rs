@@ -109,7 +109,7 @@ pub(in crate::api::resp) fn reply(
             let name = subcommand()?;
             diagnostics::slow_log(&options.stats.slow_log, login(session)?.user(), name, &rest[1..])
         }
-        "time" => flin_commands::reply::time(port.services.clock().now()),
+        "time" => flin_commands::reply::time(port.services.clock().now_us()),
         "unwatch" => session.transaction.unwatch(),
         "wait" | "waitaof" => server::wait(topology, rest),
         "watch" if session.transaction.is_open() => {
