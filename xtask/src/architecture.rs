@@ -51,7 +51,12 @@ impl Architecture {
 
     /// Returns the rustc target, or `None` for the host's architecture.
     pub(crate) fn cross_target(self) -> Option<String> {
-        (self != Self::HOST).then(|| format!("{}-unknown-linux-gnu", self.cpu()))
+        (self != Self::HOST).then(|| self.target())
+    }
+
+    /// Returns the rustc target.
+    pub(crate) fn target(self) -> String {
+        format!("{}-unknown-linux-gnu", self.cpu())
     }
 
     /// Returns the name of a GCC or binutils tool for this architecture, such as `strip`.

@@ -1,11 +1,12 @@
 //! Runs cargo with the same directories, profile and RocksDB, so that nothing is compiled twice.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 
 use crate::architecture::Architecture;
 use crate::images::{NODE, OPERATOR};
+use crate::pgo;
 use crate::progress::Step;
 use crate::rocksdb::Library;
 use crate::shell::{Run, run};
@@ -125,15 +126,32 @@ pub(crate) fn optimized_selection<'a>(programs: &[&'a str]) -> Vec<&'a str> {
     arguments
 }
 
-/// Builds release binaries for `architecture`, and returns their directory.
+/// Builds release binaries for `architecture`, and returns their directory. A node for the host's
+/// architecture is built [with a profile](pgo) if possible.
 pub(crate) fn build_optimized(
     workspace: &Workspace,
     step: &Step,
     programs: &[&str],
     architecture: Architecture,
 ) -> Result<PathBuf> {
-    let build = with_static_rocksdb(workspace, architecture)?.args(optimized_selection(programs));
-    architecture.select(build).low_priority().logged(step.log())?;
+    let cargo = with_static_rocksdb(workspace, architecture)?;
+    let build = |programs: &[&str]| {
+        architecture.select(cargo.clone().args(optimized_selection(programs))).low_priority()
+    };
+
+    let mut programs = programs.to_vec();
+    if architecture == Architecture::HOST
+        && programs.contains(&NODE.name)
+        && let Some(tools) = pgo::Tools::install(workspace, step)
+    {
+        let binary = Path::new(OPTIMIZED).join(NODE.name);
+        tools.build_node(workspace, step, &build(&[NODE.name]), &binary)?;
+        programs.retain(|program| *program != NODE.name);
+    }
+
+    if !programs.is_empty() {
+        build(&programs).logged(step.log())?;
+    }
     Ok(workspace.target().join(architecture.cross_target().unwrap_or_default()).join(OPTIMIZED))
 }
 

@@ -28,6 +28,7 @@ mod nodeimage;
 mod packages;
 mod parallel;
 mod peers;
+mod pgo;
 mod porcupine;
 mod programs;
 mod progress;
