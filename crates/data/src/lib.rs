@@ -7,8 +7,8 @@
 //! and [`keys`] defines the layout of engine keys.
 //!
 //! Each data type has its own directory: `string`, `members` (hashes and sets), `sorted_set`,
-//! `list`, `queue`, `stream` and `topic`. In each directory, `operation` declares the reads and
-//! writes, which also defines their binary encoding. `layout` (or a module with a more specific
+//! `list`, `json`, `queue`, `stream` and `topic`. In each directory, `operation` declares the reads
+//! and writes, which also defines their binary encoding. `layout` (or a module with a more specific
 //! name) defines the persisted elements, and `apply` and `read` implement the operations.
 
 pub mod apply;
@@ -22,6 +22,7 @@ pub mod envelope;
 pub mod event;
 mod glob;
 pub mod handover;
+mod json;
 mod key_map;
 pub mod keys;
 mod legacy;

@@ -59,7 +59,7 @@ impl BufferedKey {
         }
     }
 
-    /// Creates a buffered key for a plain string that is known only from its index entry.
+    /// Creates a buffered key for a value without elements that is known only from its index entry.
     pub fn from_index_entry(entry: &Record) -> Self {
         BufferedKey {
             stored_length: entry.value.first_chunk().copied().map(u32::from_be_bytes),

@@ -54,7 +54,7 @@ use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::restore::{self, RestoreWrite};
 use crate::standby::StandbyWrite;
-use crate::{list, members, queue, sorted_set, stream, string, timers, topic, transaction};
+use crate::{json, list, members, queue, sorted_set, stream, string, timers, topic, transaction};
 use flin_storage::engine::{Reader, Result, WriteBatch};
 use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Term, Timestamp};
 
@@ -353,6 +353,7 @@ impl ApplyContext<'_> {
             Write::Members { key, kind, write } => members::apply::apply(self, &key, kind, write)?,
             Write::List { key, write } => list::apply::apply(self, &key, write)?,
             Write::SortedSet { key, write } => sorted_set::apply::apply(self, &key, write)?,
+            Write::Json { key, write } => json::apply::apply(self, &key, &write)?,
             Write::Queue { key, write } => queue::apply::apply(self, &key, write)?,
             Write::Stream { key, write } => stream::apply::apply(self, &key, write)?,
             Write::Topic { key, write } => topic::apply::apply(self, &key, write)?,

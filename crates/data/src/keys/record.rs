@@ -36,6 +36,9 @@ pub enum Kind {
     /// A set of members ordered by score.
     #[strum(serialize = "zset")]
     SortedSet = 8,
+    /// A JSON document. The number 9 marks a [pointer](Layout::Pointer) in a record.
+    #[strum(serialize = "ReJSON-RL")]
+    Json = 10,
 }
 
 impl Kind {
@@ -62,7 +65,7 @@ impl Kind {
 
     /// Returns whether the value consists of elements that each have their own engine key.
     pub fn is_collection(self) -> bool {
-        self != Kind::String
+        !matches!(self, Kind::String | Kind::Json)
     }
 }
 
@@ -109,7 +112,8 @@ pub struct Record {
     /// The name that replaces the user key in the engine keys of the elements, from format 3. It
     /// never leaves the partition: transactions and backups see all elements under their user keys.
     pub namespace: Option<Bytes>,
-    /// The value of a plain string, or the [`Extent`](super::Extent) of any other value.
+    /// The value of a plain string, the text of a JSON document, or the [`Extent`](super::Extent)
+    /// of any other value.
     pub value: Bytes,
 }
 

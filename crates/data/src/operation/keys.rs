@@ -17,6 +17,7 @@ impl Read {
             | Read::Bitmap { key, .. }
             | Read::GetRange { key, .. }
             | Read::Ttl { key, .. }
+            | Read::Json { key }
             | Read::Type { key }
             | Read::Version { key }
             | Read::Members { key, .. }
@@ -84,6 +85,7 @@ impl Write {
             | Write::CompareAndSet { key, .. }
             | Write::Members { key, .. }
             | Write::List { key, .. }
+            | Write::Json { key, .. }
             | Write::Queue { key, .. }
             | Write::SortedSet { key, .. }
             | Write::Stream { key, .. }

@@ -16,6 +16,7 @@ pub use write::Write;
 
 pub use crate::database::operation::{Browse, CLOCK_TOLERANCE_MS, DatabaseRead, DatabaseWrite};
 pub use crate::database::results::{BrowsePage, BrowseRow};
+pub use crate::json::operation::{JsonWrite, Splice};
 pub use crate::keys::Kind;
 pub use crate::limits::{
     COMMAND_BYTES_MAX, GROUPS_MAX, KEY_BYTES_MAX, NAME_BYTES_MAX, PAGE_BYTES_MAX,

@@ -93,6 +93,8 @@ pub enum Read {
     } = 13,
     /// Reads the sorted set at a key.
     SortedSet { key: Bytes, read: SortedSetRead } = 21,
+    /// Returns `Bytes`: the text of the JSON document at a key, or `Nil`.
+    Json { key: Bytes } = 41,
     /// Reads the queue at a key.
     Queue { key: Bytes, read: QueueRead } = 15,
     /// Returns `Int`: the number of milliseconds until `what` may be available, or 0 if it is

@@ -5,6 +5,7 @@ use flin_storage::ids::FeatureLevel;
 
 use crate::codec::{self, Malformed, Nested, Nesting, Wire, wire};
 use crate::database::operation::DatabaseWrite;
+use crate::json::operation::JsonWrite;
 use crate::keys::Kind;
 use crate::list::operation::ListWrite;
 use crate::members::operation::{HashOrSet, MembersWrite};
@@ -101,6 +102,8 @@ pub enum Write {
     List { key: Bytes, write: ListWrite } = 16,
     /// Modifies the sorted set at a key.
     SortedSet { key: Bytes, write: SortedSetWrite } = 23,
+    /// Modifies the JSON document at a key.
+    Json { key: Bytes, write: JsonWrite } = 43,
     /// Modifies the queue at a key.
     Queue { key: Bytes, write: QueueWrite } = 17,
     /// Modifies the stream at a key.
@@ -223,6 +226,7 @@ impl Write {
             Write::Members { write, .. } => write.grows(),
             Write::List { write, .. } => write.grows(),
             Write::SortedSet { write, .. } => write.grows(),
+            Write::Json { write, .. } => write.grows(),
             Write::Queue { write, .. } => write.grows(),
             Write::Stream { write, .. } => write.grows(),
             Write::Topic { write, .. } => write.grows(),
@@ -266,6 +270,7 @@ impl Write {
             Write::String { key, write } => check_key(key).and_then(|()| write.check()),
             Write::List { key, write } => check_key(key).and_then(|()| write.check()),
             Write::SortedSet { key, write } => check_key(key).and_then(|()| write.check()),
+            Write::Json { key, write } => check_key(key).and_then(|()| write.check()),
             Write::Queue { key, write } => check_key(key).and_then(|()| write.check()),
             Write::Stream { key, write } => check_key(key).and_then(|()| write.check()),
             Write::Topic { key, write } => check_key(key).and_then(|()| write.check(key)),
@@ -288,6 +293,7 @@ impl Write {
     /// are not told apart, because no client is served below level 3.
     pub fn required_level(&self) -> FeatureLevel {
         match self {
+            Write::Json { .. } => FeatureLevel::FIFTH,
             Write::Queue { write, .. } => write.required_level(),
             Write::Topic { write, .. } => write.required_level(),
             Write::Transaction { write: TransactionWrite::Prepare(share), .. }

@@ -23,7 +23,7 @@ use crate::read::view::{PartitionView, ReadError, ReadResult};
 use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::stream::read::Stream;
-use crate::{list, members, queue, sorted_set, stream, string, topic, transaction};
+use crate::{json, list, members, queue, sorted_set, stream, string, topic, transaction};
 use flin_storage::engine::{EngineError, Reader, Result};
 use flin_storage::ids::{PartitionId, Timestamp};
 
@@ -128,6 +128,7 @@ fn serve(view: &PartitionView<'_>, read: &Read) -> ReadResult {
         Read::SortedSet { key, read } => {
             sorted_set::read::read(view.collection(key, Kind::SortedSet)?, read)?
         }
+        Read::Json { key } => json::read::text(view, key)?,
         Read::Queue { key, read } => queue::read::read(view, key, read)?,
         Read::Stream { key, read } => stream::read::read(view, key, read)?,
         Read::Topic { key, read } => topic::read::read(view, key, read)?,

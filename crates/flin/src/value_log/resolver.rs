@@ -4,7 +4,9 @@ use std::io::{self, ErrorKind};
 use std::ops::ControlFlow;
 
 use bytes::{Buf, Bytes};
-use flin_data::keys::{Layout, RecordHeader, ValuePointer, is_user_record, user_key_from_data_key};
+use flin_data::keys::{
+    Kind, Layout, RecordHeader, ValuePointer, is_user_record, user_key_from_data_key,
+};
 use flin_storage::engine::{EngineError, Reader, Result, Visit};
 use flin_storage::ids::Timestamp;
 
@@ -79,8 +81,8 @@ impl Resolver<'_> {
         now: impl FnOnce() -> Timestamp,
     ) -> Result<Option<Option<Bytes>>> {
         let Some(mut row) = self.stored.get(key)? else { return Ok(Some(None)) };
-        let Some((header, start)) =
-            RecordHeader::parse(&row).filter(|parsed| !parsed.0.has_elements())
+        let Some((header, start)) = RecordHeader::parse(&row)
+            .filter(|(header, _)| header.kind == Kind::String && !header.has_elements())
         else {
             return Ok(None);
         };

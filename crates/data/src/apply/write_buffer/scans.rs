@@ -181,7 +181,7 @@ impl PartitionBuffer<'_> {
             if let Some((_, EngineKey::Expiry(expires, key))) = EngineKey::parse(engine_key)
                 && self.get(key).is_none()
             {
-                // The index stores no header for plain strings.
+                // The index stores no header for values without elements.
                 let header = Record::parse(&Bytes::copy_from_slice(header));
                 let header = header.unwrap_or_else(|| Record::string(Some(expires), Bytes::new()));
                 due.push((expires, Bytes::copy_from_slice(key), header));

@@ -87,7 +87,7 @@ fn reply_encoding_is_stable() {
     pin_reply(Type(None), "0600");
     pin_reply(
         Array(Kind::ALL.map(|kind| Type(Some(kind))).into()),
-        "050806010602060306040605060606070608",
+        "050906010602060306040605060606070608060a",
     );
     pin_reply(Keys(KeyPage { keys: vec![a(), b()], next: Some(300) }), "07020161016201ac02");
     pin_reply(Keys(KeyPage::default()), "070000");

@@ -22,6 +22,7 @@ fn key_read_encoding_is_stable() {
     pin(Ttl { key: k(), unit: TtlUnit::Seconds, absolute: true }, "07016b0001");
     pin(Ttl { key: k(), unit: TtlUnit::Milliseconds, absolute: false }, "07016b0100");
     pin(Type { key: k() }, "08016b");
+    pin(Json { key: k() }, "29016b");
     pin(Version { key: k() }, "12016b");
     pin(Count, "09");
     pin(ScanByHash { position: 300, count: 5, pattern: Some(a()), kind: None }, "0aac0205010161");

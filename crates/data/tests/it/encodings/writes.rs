@@ -342,3 +342,11 @@ fn page_and_prepare_encoding_is_stable() {
     );
     pin("16 0102 02 0107 09 00 00 02 00", &["growth: BeyondCacheLimit"]);
 }
+
+#[test]
+fn json_write_encoding_is_stable() {
+    let pin = |write, hex| pin_write(Write::Json { key: k(), write }, hex);
+    let splice = Splice { offset: 300, removed_bytes: 2, inserted: a() };
+    pin(JsonWrite::Set { text: a() }, "2b016b010161");
+    pin(JsonWrite::Edit { splices: vec![splice] }, "2b016b0201ac02020161");
+}

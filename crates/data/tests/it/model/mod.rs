@@ -263,7 +263,10 @@ impl Model {
                 self.store(to, Held::List(target), at);
                 Reply::Bytes(value)
             }
-            Write::Transaction { .. } | Write::Restore { .. } | Write::Database(_) => {
+            Write::Json { .. }
+            | Write::Transaction { .. }
+            | Write::Restore { .. }
+            | Write::Database(_) => {
                 panic!("{write:?} is not generated")
             }
             Write::List { key, write } => {

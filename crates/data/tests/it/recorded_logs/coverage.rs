@@ -42,6 +42,7 @@ fn recording_of_level_1_has_every_write_of_that_level() {
         "Write::IndexTimers",
         "QueueWrite::Remove",
         // Added in level 5.
+        "Write::Json",
         "QueueWrite::Add",
         "QueueWrite::Cancel",
         "QueueWrite::Postpone",
@@ -71,6 +72,7 @@ fn recording_of_level_2_has_every_write_of_that_level() {
         "RestoreWrite::InquireFormat4",
         "RestoreWrite::Standby",
         // Added in level 5.
+        "Write::Json",
         "QueueWrite::Add",
         "QueueWrite::Cancel",
         "QueueWrite::Postpone",
@@ -101,6 +103,7 @@ fn recordings_have_every_write_of_level_3() {
         "RestoreWrite::InquireFormat4",
         "RestoreWrite::Standby",
         // Added in level 5.
+        "Write::Json",
         "QueueWrite::Add",
         "QueueWrite::Cancel",
         "QueueWrite::Postpone",
@@ -159,8 +162,8 @@ impl Coverage {
         for write in writes {
             note! { self, write, Write:
                 Set SetMany GetDel GetEx Delete Increment Append SetRange Expire Persist Rename
-                CompareAndSet Atomic IfUnchanged Ask String Members List SortedSet Queue Stream
-                Topic Transaction Restore Database Flush ExpireDue IndexTimers
+                CompareAndSet Atomic IfUnchanged Ask String Members List SortedSet Json Queue
+                Stream Topic Transaction Restore Database Flush ExpireDue IndexTimers
             }
             self.add_nested(write);
         }
