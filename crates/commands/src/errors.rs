@@ -65,7 +65,8 @@ pub fn unknown_subcommand(container: &Command, name: &Bytes) -> Value {
     Value::error(format!("ERR unknown subcommand {name}. Try {container} HELP."))
 }
 
-fn quoted(bytes: &[u8]) -> String {
+/// Quotes the beginning of a client's argument for an error message.
+pub(crate) fn quoted(bytes: &[u8]) -> String {
     format!("'{}'", String::from_utf8_lossy(&bytes[..bytes.len().min(QUOTED_BYTES_MAX)]))
 }
 

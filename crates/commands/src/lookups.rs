@@ -29,13 +29,14 @@ impl Lookups {
         let is_miss = match reply {
             Value::Error(_) => return,
             Value::Null | Value::NullArray => true,
-            Value::Array(values) if command.name == "mget" => {
+            Value::Array(values) if matches!(command.name, "mget" | "json.mget") => {
                 return values.iter().for_each(|value| self.count_read(command, value));
             }
             Value::Array(values) | Value::Set(values) => {
                 values.iter().all(|value| *value == Value::Null)
             }
             Value::Map(pairs) | Value::Pairs(pairs) => pairs.is_empty(),
+            Value::ByProtocol(forms) => return self.count_read(command, &forms.0),
             Value::Simple(kind) => kind == "none",
             Value::Integer(number) => match command.name {
                 "ttl" | "pttl" | "expiretime" | "pexpiretime" => *number == -2,

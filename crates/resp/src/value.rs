@@ -53,6 +53,8 @@ pub enum Value {
     Double(f64),
     /// Verbatim text.
     Verbatim(Bytes),
+    /// A reply that has one form in RESP2 and an unrelated form in RESP3, in this order.
+    ByProtocol(Box<(Value, Value)>),
 }
 
 impl Value {
@@ -79,6 +81,11 @@ impl Value {
         Value::Map(fields.into_iter().map(|(name, value)| (Value::text(name), value)).collect())
     }
 
+    /// Creates a reply that depends on the client's protocol.
+    pub fn by_protocol(resp2: Value, resp3: Value) -> Value {
+        Value::ByProtocol(Box::new((resp2, resp3)))
+    }
+
     /// Returns whether this reply is an error.
     pub fn is_error(&self) -> bool {
         matches!(self, Value::Error(_))
@@ -99,6 +106,9 @@ impl Value {
                     .iter()
                     .map(|(name, value)| name.approximate_bytes() + value.approximate_bytes())
                     .sum(),
+                Value::ByProtocol(forms) => {
+                    forms.0.approximate_bytes().max(forms.1.approximate_bytes())
+                }
                 Value::Integer(_)
                 | Value::Null
                 | Value::NullArray
@@ -146,6 +156,8 @@ impl Value {
             Value::Double(number) => bulk(b'$', &[format_double(*number).as_bytes()], out),
             Value::Verbatim(text) if resp3 => bulk(b'=', &[b"txt:", text], out),
             Value::Verbatim(text) => bulk(b'$', &[text], out),
+            Value::ByProtocol(forms) if resp3 => forms.1.encode(protocol, out),
+            Value::ByProtocol(forms) => forms.0.encode(protocol, out),
         }
     }
 }
@@ -220,6 +232,7 @@ mod tests {
                 "*1\r\n*2\r\n$1\r\na\r\n:-1\r\n",
                 "%1\r\n$1\r\na\r\n:-1\r\n",
             ),
+            (Value::by_protocol(Value::OK, Value::Integer(1)), "+OK\r\n", ":1\r\n"),
             (Value::Set(vec![Value::OK]), "*1\r\n+OK\r\n", "~1\r\n+OK\r\n"),
             (Value::Push(vec![Value::OK]), "*1\r\n+OK\r\n", ">1\r\n+OK\r\n"),
         ] {

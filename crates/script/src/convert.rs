@@ -53,6 +53,7 @@ pub(crate) fn push_reply(lua: &Lua, reply: &Reply, protocol: Protocol) -> Result
                 pairs.iter().try_for_each(|(name, value)| set_pair(name, value))
             })
         }
+        Reply::ByProtocol(forms) => push(if resp3 { &forms.1 } else { &forms.0 }),
         Reply::Pairs(pairs) if resp3 => push_nested(pairs),
         Reply::Named(pairs) => push_nested(pairs),
         Reply::Map(pairs) | Reply::Pairs(pairs) => {

@@ -30,7 +30,7 @@ const WRITES_AND_READS: &str = "
     200000 16 GET k:#";
 
 /// More requests in the same format. The words of a Lua script are joined by `~`.
-const OTHER_COMMANDS: &str = "
+const OTHER_COMMANDS: &str = r#"
     20000 1 EVAL for~i=1,5~do~redis.call('INCR',KEYS[i])~end 5 a b c d e
     10000 8 SET expiring:# VALUE PX 1000
     10000 8 MSET k:# VALUE k:# VALUE
@@ -46,12 +46,15 @@ const OTHER_COMMANDS: &str = "
     10000 8 ZRANK sorted m:#
     20000 8 RPUSH list VALUE
     10000 8 LPOP list
+    5000  8 JSON.SET document $ {"id":1,"name":"a","tags":["a",2.5],"size":{"a":1}}
+    10000 8 JSON.SET document $.size.a 2
+    10000 8 JSON.GET document $.size.a
     20000 8 XADD stream * field #
     40000 1 Q.PUSH queue VALUE
     10000 1 Q.POP queue
     20000 1 EVAL return~redis.call('Q.ACK',KEYS[1],redis.call('Q.TAKE',KEYS[1])[1][2]) 1 queue
     2000  1 Q.TAKE queue
-    10000 8 PUBLISH channel VALUE";
+    10000 8 PUBLISH channel VALUE"#;
 
 /// The commands on whole collections, in the same format. They use a single connection.
 const BULK_COMMANDS: &str = "

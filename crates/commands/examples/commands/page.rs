@@ -86,9 +86,9 @@ concurrently.
 const NOT_SUPPORTED: &str = "
 ## Not supported
 
-Flin reports version 7.4.0, because Redis 8 implies modules such as JSON, search and vector sets. \
-Apart from modules, Flin supports every
-command and option of Redis 8.8 except these:
+Flin reports version 7.4.0, because Redis 8 implies modules such as search, time series and vector \
+sets. Of the modules, Flin only has [JSON](../build/json.md).
+Apart from modules, it supports every command and option of Redis 8.8 except these:
 
 | command or option | reason |
 |---|---|
@@ -121,6 +121,7 @@ pub fn markdown() -> String {
         (CommandCategory::Geo, "Geospatial indexes"),
         (CommandCategory::Bitmap, "Bitmaps"),
         (CommandCategory::HyperLogLog, "HyperLogLog"),
+        (CommandCategory::Json, "JSON documents"),
         (CommandCategory::Scripting, "Scripts and functions"),
         (CommandCategory::PubSub, "Publish and subscribe"),
         (CommandCategory::Queue, "Queues"),

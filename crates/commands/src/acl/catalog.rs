@@ -70,7 +70,7 @@ pub(super) fn find<'a>(subcommands: &'a [CommandInfo], name: &[u8]) -> Option<&'
 }
 
 /// The names of all categories, with Redis's categories first and Flin's own last.
-pub const CATEGORIES: [&str; 23] = [
+pub const CATEGORIES: [&str; 24] = [
     "keyspace",
     "read",
     "write",
@@ -92,6 +92,7 @@ pub const CATEGORIES: [&str; 23] = [
     "connection",
     "transaction",
     "scripting",
+    "json",
     "queue",
     "topic",
 ];

@@ -155,6 +155,8 @@ pub enum CommandCategory {
     Bitmap,
     /// HyperLogLog.
     HyperLogLog,
+    /// JSON documents.
+    Json,
     /// Scripts and functions.
     Scripting,
     /// Publish and subscribe.

@@ -9,6 +9,7 @@ mod generic;
 mod geo;
 mod hashes;
 mod hyperloglog;
+pub mod json;
 mod lists;
 mod long_strings;
 mod pops;
@@ -42,6 +43,7 @@ static COMMANDS: LazyLock<Vec<Command>> = LazyLock::new(|| {
         geo::COMMANDS,
         hashes::COMMANDS,
         hyperloglog::COMMANDS,
+        json::COMMANDS,
         lists::COMMANDS,
         pubsub::COMMANDS,
         queues::COMMANDS,

@@ -100,7 +100,7 @@ const CONFIG: &[Command] = &[
 const MODULE: &[Command] = &[
     command("help", 2, &[Loading], Server).docs("", "Lists the subcommands."),
     command("list", 2, &[Admin, Loading], Server)
-        .docs("", "Returns an empty list, because Flin has no modules."),
+        .docs("", "Lists the JSON module, whose commands are built into Flin."),
 ];
 
 const LATENCY: &[Command] = &[

@@ -89,6 +89,7 @@ fn shown(value: &Value) -> String {
         Value::Array(values) | Value::Push(values) => format!("[{}]", list(values)),
         Value::Set(values) => format!("{{{}}}", list(values)),
         Value::Map(all) | Value::Named(all) => format!("{{{}}}", pairs(all)),
+        Value::ByProtocol(forms) => format!("{}, in RESP3 {}", shown(&forms.0), shown(&forms.1)),
         Value::Pairs(all) => format!("[{}]", pairs(all)),
     }
 }
@@ -114,8 +115,8 @@ macro_rules! scripts {
 }
 
 scripts!(
-    bitmaps databases generic geo hashes hyperloglog jobs lists queues scripting sets sorted_sets
-    streams strings topics
+    bitmaps databases generic geo hashes hyperloglog jobs json lists queues scripting sets
+    sorted_sets streams strings topics
 );
 
 #[test]

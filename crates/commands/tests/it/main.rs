@@ -2,6 +2,7 @@
 
 mod acl;
 mod golden;
+mod json_model;
 #[path = "../../examples/commands/page.rs"]
 mod page;
 mod rows;

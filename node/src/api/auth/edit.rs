@@ -16,11 +16,14 @@ use super::audit::Kind;
 use super::login::Login;
 use super::store::UserStore;
 
-/// The commands that each feature level added. An older node would drop a user whose rules name any
-/// of them.
+/// The commands and categories that each feature level added. A name that ends with a dot stands
+/// for all commands with that prefix. An older node would drop a user whose rules name any of them.
 const NEW_COMMANDS: [(FeatureLevel, &[&str]); 2] = [
     (FeatureLevel::FOURTH, &["q.list", "q.remove", "t.list"]),
-    (FeatureLevel::FIFTH, &["q.add", "q.cancel", "q.find", "t.drain", "t.fetch", "t.mpublish"]),
+    (
+        FeatureLevel::FIFTH,
+        &["q.add", "q.cancel", "q.find", "t.drain", "t.fetch", "t.mpublish", "json.", "@json"],
+    ),
 ];
 
 const NAME_BYTES_MAX: usize = 256;
@@ -172,8 +175,10 @@ impl Edit {
 fn required_level(rule: &str) -> FeatureLevel {
     // A selector contains several rules.
     let words = || rule.split([' ', '(', ')', '|']);
-    let is_named =
-        |command: &&str| words().any(|word| word.strip_prefix(['+', '-']) == Some(*command));
+    let is_named = |new: &&str| {
+        let mut names = words().filter_map(|word| word.strip_prefix(['+', '-']));
+        names.any(|name| name == *new || (new.ends_with('.') && name.starts_with(new)))
+    };
     let newest = NEW_COMMANDS.iter().rev().find(|(_, commands)| commands.iter().any(is_named));
     newest.map_or(FeatureLevel::FIRST, |(level, _)| *level)
 }
@@ -198,6 +203,8 @@ mod tests {
             ("~jobs-q.add", FeatureLevel::FIRST),
             ("-t.list", FeatureLevel::FOURTH),
             ("+t.mpublish", FeatureLevel::FIFTH),
+            ("+json.get", FeatureLevel::FIFTH),
+            ("-@json", FeatureLevel::FIFTH),
             ("+q.find|jobs", FeatureLevel::FIFTH),
             ("(~jobs +q.list -q.cancel)", FeatureLevel::FIFTH),
         ] {

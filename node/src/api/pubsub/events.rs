@@ -54,6 +54,7 @@ fn class(name: &str) -> char {
         b"set" | b"setrange" | b"setbit" | b"append" | b"incrby" | b"incrbyfloat" | b"pfadd" => '$',
         b"rpush" | b"rpop" | b"sortstore" => 'l',
         b"geosearchstore" | b"georadiusstore" => 'z',
+        [b'j', ..] => 'd',
         [b'x', ..] => 't',
         [initial @ (b'l' | b's' | b'h' | b'z'), ..] => char::from(*initial),
         _ => 'g',

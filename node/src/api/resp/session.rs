@@ -10,6 +10,7 @@ use flin_data::database::Database;
 use flin_resp::{Limits, Protocol, Value};
 
 use super::clients::{ConnectionInfo, Labels};
+use super::commands::server::modules;
 use super::monitor::Monitor;
 use super::stale_reads::StaleReads;
 use super::subscriber::Subscriber;
@@ -292,7 +293,7 @@ fn hello_reply(id: u64, protocol: Protocol, options: &RespOptions, is_master: bo
         ("id", Value::Integer(i64::try_from(id).unwrap_or(i64::MAX))),
         ("mode", Value::text(options.redis_mode())),
         ("role", Value::text(if is_master { "master" } else { "replica" })),
-        ("modules", Value::Array(Vec::new())),
+        ("modules", modules()),
     ])
 }
 

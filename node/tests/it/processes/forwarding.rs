@@ -102,7 +102,31 @@ const REQUESTS: &str = "
 ";
 
 /// The commands that the last release does not know.
-const NEW_REQUESTS: [&str; 6] = [
+const NEW_REQUESTS: [&str; 30] = [
+    r#"JSON.SET K:j $ '{"a":[1],"s":"x","n":1,"t":true}'"#,
+    "JSON.ARRAPPEND K:j .a 1",
+    "JSON.ARRINDEX K:j .a 1",
+    "JSON.ARRINSERT K:j .a 0 1",
+    "JSON.ARRLEN K:j .a",
+    "JSON.ARRPOP K:j .a",
+    "JSON.ARRTRIM K:j .a 0 0",
+    "JSON.CLEAR K:j .a",
+    "JSON.DEBUG MEMORY K:j",
+    "JSON.GET K:j",
+    "JSON.MERGE K:j .n 2",
+    "JSON.MGET K:j K:j .s",
+    "JSON.MSET K:j .n 2 K:j .n 2",
+    "JSON.NUMINCRBY K:j .n 1",
+    "JSON.NUMMULTBY K:j .n 2",
+    "JSON.OBJKEYS K:j",
+    "JSON.OBJLEN K:j",
+    "JSON.RESP K:j",
+    r#"JSON.STRAPPEND K:j .s '"x"'"#,
+    "JSON.STRLEN K:j .s",
+    "JSON.TOGGLE K:j .t",
+    "JSON.TYPE K:j",
+    "JSON.DEL K:j $.a",
+    "JSON.FORGET K:j",
     "Q.ADD K:q ID a UNIQUE PAYLOAD a",
     "Q.FIND K:q a",
     "Q.CANCEL K:q a",

@@ -9,6 +9,7 @@ mod databases;
 mod diagnostics;
 mod errors;
 mod jobs;
+mod json;
 mod keys;
 mod memory_limit;
 mod pipeline;

@@ -121,6 +121,7 @@ pub fn shown(value: &Value) -> String {
         Value::Array(items) => format!("[{}]", list(items)),
         Value::Set(items) => format!("~[{}]", list(items)),
         Value::Push(items) => format!(">[{}]", list(items)),
+        Value::ByProtocol(_) => unreachable!("a decoded reply has one form"),
         Value::Boolean(truth) => format!("#{truth}"),
         Value::Double(number) => format!(",{number}"),
         Value::Map(pairs) | Value::Pairs(pairs) | Value::Named(pairs) => {

@@ -82,10 +82,10 @@ pub(in crate::api::resp) fn reply(
         "info" => server::info(port, topology, rest),
         "lastsave" => server::last_save(options),
         "latency" => diagnostics::latency(options, subcommand()?, &rest[1..]),
-        "memory" | "object" | "xgroup" | "xinfo" => {
+        "json.debug" | "memory" | "object" | "xgroup" | "xinfo" => {
             return subcommand().map(|_| Reply::FromLeaders);
         }
-        "module" => subcommand().map(|_| Value::Array(Vec::new()))?,
+        "module" => subcommand().map(|_| server::modules())?,
         "multi" => session.transaction.begin(),
         "ping" => match rest {
             [] => Value::Simple("PONG".into()),

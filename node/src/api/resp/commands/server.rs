@@ -4,6 +4,7 @@ use std::fmt::Display;
 
 use bytes::Bytes;
 use flin_commands::arguments::integer;
+use flin_commands::redis::json;
 use flin_commands::{Mode, errors};
 use flin_groups::routing::requests::Topology;
 use flin_resp::Value;
@@ -72,6 +73,23 @@ pub(super) fn background_save(arguments: &[Bytes]) -> Value {
     )
 }
 
+/// Returns the list of modules for `MODULE LIST` and `HELLO`. The JSON commands are built in, but
+/// clients look for the module before they use them.
+pub(in crate::api::resp) fn modules() -> Value {
+    Value::Array(vec![Value::map([
+        ("name", Value::text(json::MODULE_NAME)),
+        ("ver", Value::Integer(json::MODULE_VERSION)),
+        ("path", Value::text("")),
+        ("args", Value::Array(Vec::new())),
+    ])])
+}
+
+fn module_line() -> String {
+    let name = json::MODULE_NAME;
+    let version = json::MODULE_VERSION;
+    format!("name={name},ver={version},api=1,filters=0,usedby=[],using=[],options=[]")
+}
+
 /// Returns whether INFO with the arguments `sections` includes the section `name`.
 pub(in crate::api::resp) fn is_wanted(name: &str, sections: &[Bytes]) -> bool {
     let is_named =
@@ -87,7 +105,7 @@ pub(super) fn info(port: &Port, topology: &Topology, sections: &[Bytes]) -> Valu
     let cluster_enabled = u8::from(options.mode == Mode::Redirect);
     let error_stat = |(code, count)| (format!("errorstat_{code}"), format!("count={count}"));
 
-    let all: [(&str, &dyn Fn() -> String); 12] = [
+    let all: [(&str, &dyn Fn() -> String); 13] = [
         ("Server", &|| lines(server(port, topology))),
         ("Clients", &|| lines(clients(port))),
         ("Memory", &|| lines(memory(port))),
@@ -95,6 +113,7 @@ pub(super) fn info(port: &Port, topology: &Topology, sections: &[Bytes]) -> Valu
         ("Stats", &|| lines(stats(port))),
         ("Replication", &|| lines(replication(port))),
         ("CPU", &|| lines(cpu().unwrap_or_default())),
+        ("Modules", &|| lines([("module", module_line())])),
         ("Errorstats", &|| lines(options.stats.error_codes().into_iter().map(error_stat))),
         ("Cluster", &|| lines([("cluster_enabled", cluster_enabled.to_string())])),
         ("Flin", &|| lines(flin(port, topology))),

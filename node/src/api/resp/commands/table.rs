@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use flin_commands::acl::{CommandInfo, KeyUse, categories_of};
 use flin_commands::errors::{self, SYNTAX};
-use flin_commands::{Argument, ArgumentKind, Command, Flag, Keys};
+use flin_commands::redis::json;
+use flin_commands::{Argument, ArgumentKind, Command, CommandCategory, Flag, Keys};
 use flin_data::read::matches;
 use flin_resp::Value;
 
@@ -38,7 +39,10 @@ fn list(filter: &[Bytes]) -> Value {
     let filter: Vec<_> = filter.iter().map(|word| word.to_ascii_lowercase()).collect();
     match filter.iter().map(Vec::as_slice).collect::<Vec<_>>()[..] {
         [] => {}
-        [b"filterby", b"module", _] => all.clear(),
+        [b"filterby", b"module", name] => {
+            let is_json = name.eq_ignore_ascii_case(json::MODULE_NAME.as_bytes());
+            all.retain(|info| is_json && info.command.category == CommandCategory::Json);
+        }
         [b"filterby", b"pattern", pattern] => {
             all.retain(|info| matches(pattern, info.name.as_bytes()))
         }

@@ -1,5 +1,5 @@
 //! The content that format 5 adds to the stored data: the keys of stream entries, deletion markers,
-//! draining members, and queues with unique jobs, schedules and the newer settings.
+//! draining members, JSON documents, and queues with unique jobs, schedules and the newer settings.
 
 use redis::Value;
 use redis::aio::MultiplexedConnection;
@@ -37,8 +37,18 @@ const QUEUE_WRITES: [&str; 9] = [
     "Q.CONFIG unique schedule @yearly schedule-payload report",
 ];
 
+/// Requests that store a document with an expiry, and change it with splices.
+const JSON_WRITES: [&str; 4] = [
+    "JSON.SET document $ [1,2.5,[true,null],{}]",
+    "PEXPIREAT document 4102444800000",
+    "JSON.NUMINCRBY document $[*] 0.1",
+    "JSON.DEL document $[2][0]",
+];
+
 /// Read-only requests for the keys that [`write`] creates.
-const STORED_READS: [&str; 5] = [
+const STORED_READS: [&str; 7] = [
+    "JSON.GET document",
+    "PEXPIRETIME document",
     "Q.CONFIG unique",
     "Q.LEN unique",
     "T.FETCH keyed 0",
@@ -49,7 +59,7 @@ const STORED_READS: [&str; 5] = [
 /// Writes the content of format 5 to a cluster that already has the content of format 4.
 pub async fn write(redis: &mut MultiplexedConnection) {
     send(redis, &format!("SELECT {DATABASE}")).await;
-    for request in TOPIC_WRITES.into_iter().chain(QUEUE_WRITES) {
+    for request in TOPIC_WRITES.into_iter().chain(QUEUE_WRITES).chain(JSON_WRITES) {
         send(redis, request).await;
     }
 }

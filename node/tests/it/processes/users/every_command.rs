@@ -18,7 +18,7 @@ const FORBIDDEN: &str = "salary";
 const ALLOWED: &str = "own";
 
 /// For each type's letter, the requests that create the key `KEY` containing `VALUE`.
-const SEEDS: [(&str, &[&str]); 9] = [
+const SEEDS: [(&str, &[&str]); 10] = [
     ("s", &["SET KEY VALUE"]),
     ("p", &["PFADD KEY VALUE"]),
     ("h", &["HSET KEY f VALUE"]),
@@ -27,6 +27,7 @@ const SEEDS: [(&str, &[&str]); 9] = [
     ("e", &["SADD KEY VALUE m"]),
     ("z", &["GEOADD KEY 0 0 VALUE 0 0 m"]),
     ("x", &["XADD KEY 1-1 f VALUE", "XGROUP CREATE KEY g 0"]),
+    ("j", &[r#"JSON.SET KEY . '{"a":["VALUE"],"s":"VALUE","n":1,"t":true}'"#]),
     ("q", &["Q.PUSH KEY VALUE"]),
     ("t", &["T.CREATE KEY 1", "T.PUBLISH KEY k f VALUE", "T.JOIN KEY g m"]),
 ];

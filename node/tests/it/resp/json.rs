@@ -1,0 +1,139 @@
+//! Tests JSON documents together with other features, and at their limits.
+
+use flin_resp::Value;
+
+use super::ports::{follower, proxy};
+use super::wire::{Wire, converse, encode, shown};
+use crate::test_cluster::Layout;
+
+async fn request(wire: &mut Wire, words: &[&str]) -> String {
+    wire.send(encode(words)).await;
+    shown(&wire.reply().await.expect("a reply"))
+}
+
+fn nested_arrays(depth: usize) -> String {
+    "[".repeat(depth) + &"]".repeat(depth)
+}
+
+#[tokio::test]
+async fn replies_follow_the_protocol_of_the_client_or_the_script() {
+    let (_cluster, port) = follower(Layout::MANY_GROUPS).await;
+    let script = r#"
+        JSON.SET a $ [1,0.5,null] => OK
+        JSON.NUMINCRBY a $[*] 1 => "[2,1.5,null]"
+        JSON.TYPE a => "array"
+        EVAL "redis.setresp(3); return redis.call('json.type', KEYS[1])" 1 a => ["array"]
+        MODULE LIST => [["name" "ReJSON" "ver" :80000 "path" "" "args" []]]
+    "#;
+    converse(port.address, script).await;
+
+    let mut wire = Wire::connect(port.address).await;
+    assert!(wire.query("INFO modules").await.contains("module:name=ReJSON,ver=80000"));
+    assert!(wire.query("HELLO 3").await.contains("ReJSON"));
+    assert_eq!(wire.query("JSON.NUMINCRBY a $[*] 1").await, "[:3 ,2.5 nil]");
+    assert_eq!(wire.query("JSON.TYPE a $[0]").await, r#"[["integer"]]"#);
+}
+
+#[tokio::test]
+async fn documents_work_in_transactions_across_groups() {
+    for layout in [Layout::ONE_GROUP, Layout::MANY_GROUPS] {
+        let (_cluster, port) = follower(layout).await;
+        let script = r#"
+            JSON.MSET a $ [1] b $ [2] c $ [3] => OK
+            JSON.MSET a $[0] 9 b $[5] 9 => -ERR index out of bounds
+            WATCH a => OK
+            JSON.SET a $[0] 4 => OK
+            MULTI => OK
+            JSON.DEL b => QUEUED
+            EXEC => [nil]
+            MULTI => OK
+            JSON.ARRAPPEND a $ 5 => QUEUED
+            JSON.ARRAPPEND b $ 6 => QUEUED
+            RENAME c d => QUEUED
+            EXEC => [[:2] [:2] OK]
+            JSON.MGET a b c d . => ["[4,5]" "[2,6]" nil "[3]"]
+        "#;
+        converse(port.address, script).await;
+    }
+}
+
+#[tokio::test]
+async fn document_expires_and_can_be_replaced_by_a_string() {
+    let (cluster, port) = proxy().await;
+    let mut wire = Wire::connect(port.address).await;
+    let script = r#"
+        JSON.MSET a $ [1] b $ [2] => OK
+        EXPIRE a 100 => :1
+        JSON.ARRAPPEND a . 2 => :2
+        SET b text => OK
+        JSON.GET b => -WRONGTYPE*
+        SCAN 0 TYPE ReJSON-RL COUNT 1000 => ["0" ["a"]]
+    "#;
+    wire.check_pipeline(script).await;
+
+    cluster.clock.advance_ms(101_000);
+    assert_eq!(wire.query("JSON.GET a").await, "nil");
+    assert_eq!(
+        wire.query("JSON.SET a $[0] 1").await,
+        "-ERR new objects must be created at the root"
+    );
+    assert_eq!(wire.query("DBSIZE").await, ":1");
+}
+
+#[tokio::test]
+async fn dump_and_restore_preserve_a_document() {
+    let (_cluster, port) = proxy().await;
+    let mut wire = Wire::connect(port.address).await;
+    let document = r#"{"z":[1.0,18446744073709551615],"a":"é"}"#;
+    request(&mut wire, &["JSON.SET", "a", "$", document]).await;
+
+    wire.send("DUMP a\r\n").await;
+    let Some(Value::Bulk(payload)) = wire.reply().await else { panic!("DUMP returns a payload") };
+    wire.send(encode(&[&b"RESTORE"[..], b"b", b"0", &payload])).await;
+    assert_eq!(wire.reply().await, Some(Value::OK));
+
+    wire.send("JSON.GET b\r\n").await;
+    assert_eq!(wire.reply().await, Some(Value::text(document)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn request_beyond_a_limit_fails_and_changes_nothing() {
+    let (_cluster, port) = proxy().await;
+    let mut wire = Wire::connect(port.address).await;
+    let deepest = nested_arrays(128);
+    let large = format!("\"{}\"", "x".repeat(9 << 20));
+    assert_eq!(request(&mut wire, &["JSON.SET", "deep", "$", &deepest]).await, "OK");
+    assert_eq!(request(&mut wire, &["JSON.SET", "pair", "$", "[1,2]"]).await, "OK");
+
+    let innermost = format!("${}", "[0]".repeat(127));
+    for (words, error) in [
+        (&["JSON.SET", "pair", "$", &nested_arrays(129)][..], "nest more than 128"),
+        (&["JSON.SET", "pair", "$", &nested_arrays(1_000_000)], "nest more than 128"),
+        (&["JSON.SET", "pair", "$[0]", &deepest], "nest more than 128"),
+        (&["JSON.ARRAPPEND", "deep", &innermost, "[]"], "nest more than 128"),
+        (&["JSON.MERGE", "deep", &innermost, r#"{"a":{}}"#], "nest more than 128"),
+        (&["JSON.SET", "pair", "$[*]", &large], "cannot exceed 16777216 bytes"),
+        (&["JSON.DEL", "deep", "$..*..*..*..*..*..*"], "too many values"),
+        (&["JSON.GET", "deep", "$..[?@..[?@..[?@..[?@..x]]]]"], "too many values"),
+        (&["JSON.GET", "deep", "INDENT", &large], "reply exceeds"),
+        (&["JSON.GET", "pair", &"[0]".repeat(2_000)], "longer than 4096"),
+    ] {
+        let reply = request(&mut wire, words).await;
+        assert!(reply.starts_with("-ERR") && reply.contains(error), "{error}: {reply:.200}");
+    }
+
+    assert_eq!(wire.query("JSON.GET pair").await, r#""[1,2]""#);
+    assert_eq!(wire.query("JSON.GET deep").await, format!("\"{deepest}\""));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn command_with_many_matches_finishes_outside_the_executor() {
+    let (_cluster, port) = follower(Layout::ONE_GROUP).await;
+    let mut wire = Wire::connect(port.address).await;
+    let ones = format!("[{}]", ["1"; 50_000].join(","));
+    request(&mut wire, &["JSON.SET", "a", "$", &ones]).await;
+
+    assert_eq!(wire.query("JSON.GET a $[*]").await, format!("\"{ones}\""));
+    assert_eq!(wire.query("JSON.CLEAR a $[1:]").await, ":49999");
+    assert_eq!(wire.query("JSON.GET a $[0,1,-1]").await, r#""[1,0,0]""#);
+}
