@@ -38,6 +38,8 @@ pub struct Key {
 pub enum Element {
     /// An entire string.
     String(Bytes),
+    /// The text of an entire JSON document.
+    Json(Bytes),
     /// A list item.
     Item(Bytes),
     /// A set member.
@@ -68,9 +70,11 @@ impl Element {
     pub fn bytes(&self) -> usize {
         let of = |string: &Bytes| size_of::<Bytes>() + string.len();
         match self {
-            Self::String(data) | Self::Item(data) | Self::Member(data) | Self::Scored(data, _) => {
-                of(data)
-            }
+            Self::String(data)
+            | Self::Json(data)
+            | Self::Item(data)
+            | Self::Member(data)
+            | Self::Scored(data, _) => of(data),
             Self::Field { name, value, .. } => of(name) + of(value),
             Self::Entry(_, fields) => fields.iter().map(of).sum(),
             Self::ExpiringHash | Self::StreamState(_) => 0,

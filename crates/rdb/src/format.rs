@@ -20,6 +20,22 @@ pub(crate) const COMPRESSED_STRING: u8 = 0xC3;
 pub(crate) const LENGTH_32: u8 = 0x80;
 pub(crate) const LENGTH_64: u8 = 0x81;
 
+/// The type of a JSON document, as returned by `TYPE`.
+pub const JSON_TYPE: &str = "ReJSON-RL";
+
+/// The data of a module consists of an id, followed by values that each start with an opcode.
+pub(crate) mod module {
+    /// The id of version 3 of [`JSON_TYPE`](super::JSON_TYPE), whose only value is the text.
+    pub(crate) const JSON_ID: u64 = 0x45e2_5238_df91_2c03;
+
+    pub(crate) const END: u64 = 0;
+    pub(crate) const SIGNED: u64 = 1;
+    pub(crate) const UNSIGNED: u64 = 2;
+    pub(crate) const FLOAT: u64 = 3;
+    pub(crate) const DOUBLE: u64 = 4;
+    pub(crate) const STRING: u64 = 5;
+}
+
 /// The type tags, which identify a value's data type and encoding.
 pub(crate) mod tag {
     pub(crate) const STRING: u8 = 0;

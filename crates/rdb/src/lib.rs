@@ -29,5 +29,5 @@ pub use element::{
 };
 pub use encode::{FileWriter, Flavor, Loss, ValueEncoder};
 pub use error::Error;
-pub use format::parse_number;
+pub use format::{JSON_TYPE, parse_number};
 pub use sparse::SparseString;

@@ -8,7 +8,7 @@ use flin_resp::Value;
 use super::reply::{field, items, list, scan_page, string, tuple, unsigned};
 use super::request::Request;
 use crate::element::{Consumer, ConsumerGroup, Element, EntryId, PendingEntry, StreamState};
-use crate::format::parse_number;
+use crate::format::{JSON_TYPE, parse_number};
 use crate::request;
 
 /// The number of elements in the first page. It is small enough that the page fits in a reply even
@@ -62,6 +62,10 @@ impl<'a, S: ValueSource> ValueReader<'a, S> {
             "string" => {
                 let value = reader.query(request!["GET", reader.key], string)?;
                 reader.source.emit(Element::String(value))
+            }
+            JSON_TYPE => {
+                let text = reader.query(request!["JSON.GET", reader.key, "."], string)?;
+                reader.source.emit(Element::Json(text))
             }
             "list" => reader.list(),
             "set" => reader.scan("SSCAN", |reader, members| {

@@ -30,6 +30,7 @@ impl ValueWriter {
     pub fn push(&mut self, element: Element) {
         match element {
             Element::String(value) => self.append("SET", [value]),
+            Element::Json(text) => self.requests.push(request!["JSON.SET", self.key, "$", text]),
             Element::Item(item) => self.append("RPUSH", [item]),
             Element::Member(member) => self.append("SADD", [member]),
             Element::Scored(member, score) => {

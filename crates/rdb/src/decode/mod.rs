@@ -64,7 +64,7 @@ pub fn read_file<E: From<Error>>(
                 let name = input.string()?;
                 emit(Event::Key(Key { database, name, expiry_ms: expiry_ms.take() }))?;
                 match tag {
-                    tag::MODULE => emit(module::skip(input)?)?,
+                    tag::MODULE => emit(module::read_value(input)?)?,
                     tag::ARRAY => emit(array::skip(input)?)?,
                     _ => value::read(reject_foreign_tag(tag, version)?, input, &mut |element| {
                         emit(Event::Element(element))

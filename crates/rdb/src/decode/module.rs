@@ -1,23 +1,36 @@
-//! Skips module data, which only the module that wrote it can interpret.
+//! Reads JSON documents, and skips the data of other modules, which only they can interpret.
 
 use super::input::Input;
-use crate::element::Event;
+use crate::element::{Element, Event};
 use crate::error::Error;
+use crate::format::module::*;
 
 const NAME_ALPHABET: &[u8; 64] =
     b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
-const END: u64 = 0;
-const SIGNED: u64 = 1;
-const UNSIGNED: u64 = 2;
-const FLOAT: u64 = 3;
-const DOUBLE: u64 = 4;
-const STRING: u64 = 5;
-
-/// Skips a module's data, and returns an event that describes what was skipped.
-pub(super) fn skip(input: &mut Input<'_>) -> Result<Event, Error> {
-    // The id consists of nine 6-bit characters and a version.
+/// Reads a key's value. Returns the element of a JSON document, or an event that describes what was
+/// skipped.
+pub(super) fn read_value(input: &mut Input<'_>) -> Result<Event, Error> {
     let id = input.length()?;
+    if id != JSON_ID {
+        return skip_data(id, input);
+    }
+
+    if input.length()? != STRING {
+        return Err(Error::Malformed("a JSON document"));
+    }
+    let text = input.string()?;
+    skip_values(input)?;
+    Ok(Event::Element(Element::Json(text)))
+}
+
+/// Skips a module's data that belongs to no key, and returns an event that describes it.
+pub(super) fn skip(input: &mut Input<'_>) -> Result<Event, Error> {
+    skip_data(input.length()?, input)
+}
+
+fn skip_data(id: u64, input: &mut Input<'_>) -> Result<Event, Error> {
+    // The id consists of nine 6-bit characters and a version.
     let character = |at: u32| char::from(NAME_ALPHABET[(id >> (58 - 6 * at)) as usize & 63]);
     let name: String = (0..9).map(character).collect();
     skip_values(input)?;

@@ -4,8 +4,8 @@ use bytes::Bytes;
 
 use super::input::{Emit, Input};
 use super::packed::Packed;
-use super::stream;
-use crate::element::Element;
+use super::{module, stream};
+use crate::element::{Element, Event};
 use crate::error::Error;
 use crate::format::parse_number;
 use crate::format::tag::*;
@@ -46,6 +46,10 @@ pub(super) fn read<E: From<Error>>(tag: u8, input: &mut Input<'_>, emit: Emit<E>
             (0..input.length()?).try_for_each(|_| emit(valkey_field(input)?))
         }
         STREAM_1 | STREAM_2 | STREAM_3 | STREAM_4 | STREAM_5 => stream::read(tag, input, emit),
+        MODULE => match module::read_value(input)? {
+            Event::Element(document) => emit(document),
+            _ => Err(Error::UnknownType(tag).into()),
+        },
         _ => Err(Error::UnknownType(tag).into()),
     }
 }

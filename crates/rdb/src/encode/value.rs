@@ -6,7 +6,9 @@ use super::flavor::Flavor;
 use super::output::{put_length, put_string, put_trailer};
 use super::stream::StreamEncoder;
 use crate::element::Element;
-use crate::format::{VERSION_REDIS_5, VERSION_REDIS_7, VERSION_REDIS_7_4, VERSION_VALKEY_9, tag};
+use crate::format::{
+    VERSION_REDIS_5, VERSION_REDIS_7, VERSION_REDIS_7_4, VERSION_VALKEY_9, module, tag,
+};
 
 /// Encodes the elements of one value. The default encoder uses the Redis 7.4 format.
 #[derive(Debug, Default)]
@@ -35,6 +37,12 @@ impl ValueEncoder {
             Element::ExpiringHash => return,
             Element::String(data) | Element::Item(data) | Element::Member(data) => {
                 put_string(&data, out)
+            }
+            Element::Json(text) => {
+                put_length(module::JSON_ID, out);
+                put_length(module::STRING, out);
+                put_string(&text, out);
+                put_length(module::END, out);
             }
             Element::Scored(member, score) => {
                 put_string(&member, out);
@@ -87,7 +95,7 @@ impl ValueEncoder {
             // stored unchanged.
             out.put_u64_le(1);
         }
-        if self.tag != tag::STRING {
+        if !matches!(self.tag, tag::STRING | tag::MODULE) {
             put_count(self.count, out);
         }
     }
@@ -105,6 +113,7 @@ impl ValueEncoder {
 fn tag_of(element: &Element, flavor: Flavor) -> u8 {
     match element {
         Element::String(_) => tag::STRING,
+        Element::Json(_) => tag::MODULE,
         Element::Item(_) => tag::LIST,
         Element::Member(_) => tag::SET,
         Element::Scored(..) => tag::SORTED_SET,

@@ -179,8 +179,24 @@ fn foreign_files_are_distinguished_from_corrupted_files() {
 }
 
 #[test]
+fn json_document_is_read_and_written_in_the_encoding_of_redis_stack() {
+    let value = &b"\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03\x05\x0b{\"a\":[1e3]}\x00"[..];
+    let document = Element::Json(r#"{"a":[1e3]}"#.into());
+
+    let file = [&b"REDIS0011\x07\x01j"[..], value, b"\xff", &[0; 8]].concat();
+    let expected = [key(0, "j"), Event::Element(document.clone()), Event::EndOfKey];
+    assert_eq!(read(&file).unwrap(), expected);
+
+    let mut encoder = flin_rdb::ValueEncoder::default();
+    encoder.push(document.clone());
+    let payload = encoder.into_payload().unwrap();
+    assert_eq!(&payload[1..=value.len()], value);
+    assert_eq!(flin_rdb::read_payload(&payload, 1_000).unwrap(), [document]);
+}
+
+#[test]
 fn module_value_is_reported_and_skipped() {
-    let module = b"\x07\x01j\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03\x05\x02{}\x02\x07\x00";
+    let module = b"\x07\x01j\x81\x45\xe2\x52\x38\xdf\x91\x2c\x00\x05\x02{}\x02\x07\x00";
     let file = [&b"REDIS0009"[..], module, b"\x00\x01k\x01v\xff", &[0; 8]].concat();
     let named = Event::Unsupported("data of the module type ReJSON-RL".into());
     assert_eq!(read(&file).unwrap()[..4], [key(0, "j"), named, Event::EndOfKey, key(0, "k")]);

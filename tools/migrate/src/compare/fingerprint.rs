@@ -1,11 +1,11 @@
 //! Key fingerprints, which reduce a key to a few numbers that do not depend on its encoding or on
 //! the element order of a hash or set.
 
-use flin_rdb::{ConsumerGroup, Element, Event, Key};
+use flin_rdb::{ConsumerGroup, Element, Event, JSON_TYPE, Key};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// The type names, as returned by `TYPE`.
-pub(super) const KINDS: [&str; 6] = ["string", "list", "set", "zset", "hash", "stream"];
+pub(super) const KINDS: [&str; 7] = ["string", "list", "set", "zset", "hash", "stream", JSON_TYPE];
 
 /// A summary of a key for comparison. Each hash is the sum of the elements' hashes.
 ///
@@ -61,6 +61,7 @@ impl Fingerprinter {
         let (kind, content, details) = match element {
             Element::String(value) if value.starts_with(b"HYLL") => ("string", 1, hash(0, [value])),
             Element::String(value) => ("string", hash(0, [value]), 0),
+            Element::Json(text) => (JSON_TYPE, document_hash(text), 0),
             Element::Item(item) => ("list", hash(self.elements, [item]), 0),
             Element::Member(member) => ("set", hash(0, [member]), 0),
             // Adding 0.0 turns -0.0 into 0.0, so that both hash the same.
@@ -94,6 +95,16 @@ impl Fingerprinter {
         print.bytes += element.bytes() as u64;
         self.elements += 1;
     }
+}
+
+/// Hashes a JSON document. Servers differ in how they print numbers and escapes, and in the order
+/// of members after a deletion, so the hash ignores these.
+fn document_hash(text: &[u8]) -> u64 {
+    let Ok(mut document) = serde_json::from_slice::<serde_json::Value>(text) else {
+        return hash(0, [text]);
+    };
+    document.sort_all_objects();
+    hash(0, [document.to_string()])
 }
 
 /// Returns the content hash and the details hash of a consumer group.

@@ -125,8 +125,7 @@ impl Splitter {
     }
 }
 
-/// Returns whether this request exceeds a node's limits, which would make the node close the
-/// connection.
+/// Returns whether this request exceeds a node's limits.
 pub(crate) fn exceeds_limits(request: &[Bytes]) -> bool {
     const FRAMING_BYTES: usize = 16;
     let limits = Limits::default();

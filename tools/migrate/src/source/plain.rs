@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use flin_rdb::commands::{Request, reply};
-use flin_rdb::{Element, parse_number, request};
+use flin_rdb::{Element, JSON_TYPE, parse_number, request};
 use flin_resp::Value;
 
 /// Returns the request that reads all of a key's elements, if its type has one.
@@ -13,6 +13,7 @@ pub(super) fn request(kind: &str, name: &Bytes) -> Option<Request> {
         "set" => Some(request!["SMEMBERS", name]),
         "zset" => Some(request!["ZRANGE", name, "0", "-1", "WITHSCORES"]),
         "hash" => Some(request!["HGETALL", name]),
+        JSON_TYPE => Some(request!["JSON.GET", name, "."]),
         _ => None,
     }
 }
@@ -20,6 +21,10 @@ pub(super) fn request(kind: &str, name: &Bytes) -> Option<Request> {
 /// Parses the elements in the reply to [`request()`]. Hash fields are returned without their
 /// expiry.
 pub(super) fn elements(kind: &str, reply: Value) -> Option<Vec<Element>> {
+    if kind == JSON_TYPE {
+        return Some(vec![Element::Json(reply::string(reply)?)]);
+    }
+
     let strings = reply::list(reply, reply::string)?;
     let pairs = strings.as_chunks().0.iter().cloned();
     let scored = |[member, score]: [Bytes; 2]| Some(Element::Scored(member, parse_number(&score)?));

@@ -200,7 +200,9 @@ impl KeyReader<'_> {
         let decode = |(key, reply): (&Description, Value)| match reply {
             Value::Null => Some(Vec::new()),
             Value::Bulk(value) if key.kind == "string" => Some(vec![Element::String(value)]),
-            Value::Bulk(payload) => read_payload(&payload, DECODED_BYTES_MAX).ok(),
+            Value::Bulk(payload) if form == ReadMode::Dump => {
+                read_payload(&payload, DECODED_BYTES_MAX).ok()
+            }
             other => plain::elements(&key.kind, other),
         };
 
