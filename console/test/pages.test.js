@@ -315,6 +315,21 @@ test("the pages of a hash and a sorted set have every element once", async (t) =
   assert.deepEqual(await allPages(zset, "Elements", 1), names);
 });
 
+test("a JSON document is shown as a tree with exact numbers and its own order", async (t) => {
+  const items = JSON.stringify(times(130, (at) => `item ${at}`));
+  const text = `{"z":12345678901234567890,"7":"<b>a\\",]</b>","empty":{},"items":${items}}`;
+  await redis.call("JSON.SET", "document", "$", text);
+  const page = await open(t, "key?name=document");
+  await sees(page, "130 elements");
+  const shown = await page.$eval(".tree", (tree) => tree.textContent);
+  assert.equal(shown, '$ 4 membersz: 123456789012345678907: "<b>a\\",]</b>"empty: {}items 130 elements');
+
+  await page.click(".tree details details summary");
+  await sees(page, '"item 99"');
+  await press(page, "Show more");
+  await sees(page, '"item 129"');
+});
+
 test("an edit does not overwrite the element that has taken its place", async (t) => {
   await redis.rpush("shifting", "first", "second");
   const page = await open(t, "key?name=shifting");

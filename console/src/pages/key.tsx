@@ -9,6 +9,7 @@ import { decode, isEditable, Name, Value } from "../components/text";
 import { bytes, duration } from "../format";
 import { go, href, hrefOf, type Route } from "../route";
 import { AddElement, COLLECTIONS, Elements, type OpenKey, useCommand } from "./collection";
+import { Document } from "./document";
 
 /** The node accepts requests of up to 1 MiB, and an edit also sends the old value. */
 const EDITED_BYTES_MAX = 256 << 10;
@@ -58,6 +59,7 @@ export function KeyPage({ route }: { route: Route }) {
           const collection = COLLECTIONS[type];
           if (collection) return <Elements {...openKey} route={route} collection={collection} />;
           if (type === "string") return <StringValue {...openKey} />;
+          if (type === "ReJSON-RL") return <Document key={openKey.version} {...openKey} />;
           return type === "none" && <Create {...openKey} />;
         }}
       </Loaded>
