@@ -23,6 +23,8 @@ enum Command {
     Elements(loopback::elements::Options),
     /// Measures how long commands on an entire large key block another client, compared with Redis.
     WholeKeys(loopback::whole_keys::Options),
+    /// Benchmarks JSON commands on documents of several sizes, compared with hashes.
+    Json(loopback::redis::json::Options),
     /// Measures a standby's lag under load, and how long its promotion takes.
     Standby(loopback::Options),
     /// Measures the cache hit rate, compared with Redis.
@@ -62,6 +64,7 @@ async fn run(command: Command) -> Result<()> {
         Command::Workers(options) => loopback::workers::run(&options),
         Command::Elements(options) => loopback::elements::run(&options),
         Command::WholeKeys(options) => loopback::whole_keys::run(&options),
+        Command::Json(options) => loopback::redis::json::run(&options),
         Command::Standby(options) => loopback::standby::run(&options),
         Command::Cache(options) => loopback::cache::run(&options),
         Command::LargerThanMemory(options) => loopback::larger_than_memory::run(&options),

@@ -38,6 +38,7 @@ fn main() -> std::io::Result<()> {
         ("cron", CRONS.iter().map(|cron| cron.to_vec()).collect()),
         ("flincluster", FLINCLUSTERS.iter().map(|cluster| cluster.to_vec()).collect()),
         ("history", vec![HISTORY.to_vec()]),
+        ("json", JSON.iter().map(|lines| lines.join("\n").into_bytes()).collect()),
         ("key", keys()),
         ("log", random_bytes(12)),
         ("message", messages()),
@@ -72,6 +73,15 @@ const CRONS: [&[u8]; 5] = [
     b"0 0 29 2 */7",
     b"5/20 4 1,15 ? sat-sun",
     b"@weekly",
+];
+
+/// Documents, each with a path and a value.
+const JSON: [[&str; 3]; 5] = [
+    [r#"{"a":[1,2.5,{"a":[true]}],"b":"x"}"#, "$..a", "[null]"],
+    [r#"[{"n":1,"s":"ab"},{"n":2}]"#, r#"$[?(@.n>=1&&@.s=~"^a")].*"#, r#""c""#],
+    [r#"{"a":{"b":1,"c":2}}"#, ".a", r#"{"b":null,"d":{"e":1}}"#],
+    ["[1,2,3,4]", "$[::-2,0]", "1e3"],
+    [r#"{"a":"b"}"#, "$[?length(@)==count($.*)]", "2"],
 ];
 
 const FLINCLUSTERS: [&[u8]; 6] = [

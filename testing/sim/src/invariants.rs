@@ -90,6 +90,8 @@ pub struct Counts {
     pub topic_entries: u64,
     /// The number of members popped from the sorted set.
     pub sorted_set_members: u64,
+    /// The number of appends to JSON documents that were read.
+    pub document_appends: u64,
     /// The number of hash fields that expired or were removed.
     pub ended_fields: u64,
     /// The number of blocking pops that returned a value.
@@ -131,6 +133,7 @@ impl Counts {
             ("stream entries", self.stream_entries),
             ("topic entries", self.topic_entries),
             ("sorted set members", self.sorted_set_members),
+            ("document appends", self.document_appends),
             ("ended hash fields", self.ended_fields),
             ("blocking pops", self.blocking_pops),
             ("woken pops", self.woken_pops),
@@ -175,6 +178,7 @@ impl Counts {
         self.stream_entries += other.stream_entries;
         self.topic_entries += other.topic_entries;
         self.sorted_set_members += other.sorted_set_members;
+        self.document_appends += other.document_appends;
         self.ended_fields += other.ended_fields;
         self.blocking_pops += other.blocking_pops;
         self.woken_pops += other.woken_pops;

@@ -59,6 +59,8 @@ pub struct Plan {
     pub flushes: bool,
     /// Whether values are renamed page by page. This is ignored if versions are mixed.
     pub renames: bool,
+    /// Whether clients update JSON documents. This has no effect if versions are mixed.
+    pub documents: bool,
     /// Whether clients use a job queue and a schedule. This is ignored if there are no workers.
     pub jobs: bool,
     /// Whether the number of Raft groups keeps changing while faults are being injected.
@@ -130,6 +132,7 @@ impl Plan {
             stalls_coordinators: seed.is_multiple_of(8),
             flushes: seed % 5 == 1,
             renames: seed % 7 == 5,
+            documents: seed % 7 == 2,
             jobs: Prng::new(seed ^ 0x10be).percent(50),
             regroups: !seed.is_multiple_of(3),
             handover_fault_percent: 8,

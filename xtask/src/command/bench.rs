@@ -34,13 +34,14 @@ const RUNNER: &str = "flin-bench";
 const SECONDS: u32 = 5;
 
 /// The benchmarks other than `--scaling`, none of which accept its options.
-const NON_SCALING_BENCHMARKS: [&str; 11] = [
+const NON_SCALING_BENCHMARKS: [&str; 12] = [
     "kind",
     "local",
     "redis",
     "workers",
     "elements",
     "whole_keys",
+    "json",
     "cache",
     "larger_than_memory",
     "scale_out",
@@ -74,6 +75,9 @@ pub(crate) struct Options {
     /// with Redis 8
     #[arg(long, conflicts_with_all = ["peers", "seconds"])]
     whole_keys: bool,
+    /// Benchmark JSON commands on documents of several sizes, compared with hashes
+    #[arg(long, conflicts_with_all = ["peers", "only"])]
+    json: bool,
     /// Measure the cache hit rate, compared with Redis 8
     #[arg(long, conflicts_with_all = ["peers", "only", "seconds"])]
     cache: bool,
@@ -213,6 +217,8 @@ fn on_loopback(workspace: &Workspace, progress: &Progress, options: &Options) ->
         program("elements", SECONDS)
     } else if options.whole_keys {
         program("whole-keys", SECONDS)
+    } else if options.json {
+        program("json", 3).arg("--redis-benchmark").arg(redis.with_file_name("redis-benchmark"))
     } else if options.cache {
         program("cache", SECONDS)
     } else if options.larger_than_memory {
@@ -366,6 +372,7 @@ impl Options {
             workers: false,
             elements: false,
             whole_keys: false,
+            json: false,
             cache: false,
             larger_than_memory: false,
             scaling: false,

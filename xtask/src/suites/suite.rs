@@ -13,7 +13,16 @@ use crate::progress::Step;
 use crate::shell::{Run, run};
 use crate::workspace::{Workspace, files_below, fill_once};
 
-const NAMES: [&str; 6] = ["redis-py", "rq", "asynq", "django-redis", "kombu", "celery"];
+const NAMES: [&str; 8] = [
+    "redis-py",
+    "redis-py-json",
+    "redis-py-json-resp3",
+    "rq",
+    "asynq",
+    "django-redis",
+    "kombu",
+    "celery",
+];
 
 /// The suites' directory, relative to both `e2e` and the cache.
 pub(super) const GROUP: &str = "frameworks/suites";

@@ -2,6 +2,7 @@
 //! One and three Flin nodes are compared with a Redis that syncs every write, and with the
 //! [floor](super::floor). BullMQ is also measured on [PostgreSQL](super::postgres).
 
+pub(crate) mod json;
 mod report;
 mod workload;
 
@@ -155,24 +156,15 @@ fn ensure_slow(store: &Store) -> Result<()> {
 }
 
 fn measure(store: &Store, load: Load, options: &Options) -> Result<Sample> {
-    let port = store.leader_port()?;
     let seconds = options.local.seconds;
     match load {
         Load::Requests { connections, pipeline, command } => {
-            let send = |requests: u64| {
-                let mut generator = Command::new(&options.redis_benchmark);
-                let numbers = [("-c", connections), ("-P", pipeline), ("-r", KEYS)];
-                for (flag, number) in numbers {
-                    generator.args([flag, &number.to_string()]);
-                }
-                generator.args(["-p", &port.to_string(), "-n", &requests.to_string(), "--csv"]);
-                let table = output(generator.args(command))?;
-                rate(&table).with_context(|| format!("redis-benchmark printed {table:?}"))
-            };
-            let min_requests = u64::from(connections * pipeline * 50).max(500);
-            sample(store, || send_for(seconds.into(), min_requests, send))
+            let redis_benchmark = &options.redis_benchmark;
+            let generator = Generator { redis_benchmark, connections, pipeline, keys: KEYS };
+            generator.measure(store, command, seconds)
         }
         Load::Jobs { unfinished } => sample(store, || {
+            let port = store.leader_port()?;
             let backend = match store.system {
                 System::Postgres => Backend::Postgres,
                 _ => Backend::Redis(None),
@@ -180,6 +172,35 @@ fn measure(store: &Store, load: Load, options: &Options) -> Result<Sample> {
             let jobs = options.bullmq.run(port, backend, seconds.into(), unfinished)?;
             Ok((jobs.per_second, jobs.completed))
         }),
+    }
+}
+
+/// The settings of `redis-benchmark`.
+struct Generator<'a> {
+    redis_benchmark: &'a Path,
+    connections: u32,
+    pipeline: u32,
+    /// The number of values that `__rand_int__` can have.
+    keys: u32,
+}
+
+impl Generator<'_> {
+    /// Sends `command` to the store's leader for at least `seconds`.
+    fn measure(&self, store: &Store, command: &[&str], seconds: u32) -> Result<Sample> {
+        let port = store.leader_port()?;
+        let send = |requests: u64| {
+            let mut generator = Command::new(self.redis_benchmark);
+            let numbers = [("-c", self.connections), ("-P", self.pipeline), ("-r", self.keys)];
+            for (flag, number) in numbers {
+                generator.args([flag, &number.to_string()]);
+            }
+            generator.args(["-p", &port.to_string(), "-n", &requests.to_string(), "--csv"]);
+            let table = output(generator.args(command))?;
+            rate(&table).with_context(|| format!("redis-benchmark printed {table:?}"))
+        };
+
+        let min_requests = u64::from(self.connections * self.pipeline * 50).max(500);
+        sample(store, || send_for(seconds.into(), min_requests, send))
     }
 }
 

@@ -23,6 +23,7 @@ impl Run<'_> {
             self.topic_history.anomalies(),
             self.sorted_set_history.anomalies(),
             self.pop_history.anomalies(),
+            self.document_history.anomalies(),
         ];
         // The queue, job and hash histories are only complete after the final drain.
         let is_drained = !self.simulator.invariants.is_violated() && self.has_queues();
@@ -70,6 +71,7 @@ impl Run<'_> {
         counts.stream_entries = self.stream_history.deliveries() as u64;
         counts.topic_entries = self.topic_history.deliveries() as u64;
         counts.sorted_set_members = self.sorted_set_history.deliveries() as u64;
+        counts.document_appends = self.document_history.checked_appends();
         counts.ended_fields = self.field_history.ended() as u64;
         counts.blocking_pops = self.pop_history.deliveries();
         counts.woken_pops = self.pop_history.woken();

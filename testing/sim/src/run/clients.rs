@@ -5,6 +5,7 @@ use super::Run;
 use crate::workload::blocking_pops::PopClient;
 use crate::workload::client::Client;
 use crate::workload::coordinators::Coordinators;
+use crate::workload::documents::DocumentClient;
 use crate::workload::field_expiry::FieldClient;
 use crate::workload::flushes::FlushClient;
 use crate::workload::jobs::JobClient;
@@ -82,6 +83,10 @@ impl Run<'_> {
         let coordinators =
             Coordinators::new(self.coordinators.clone(), self.plan.stalls_coordinators);
         RenameClient { client: self.client(), history: self.rename_history.clone(), coordinators }
+    }
+
+    pub(super) fn document_client(&mut self) -> DocumentClient {
+        DocumentClient { client: self.client(), history: self.document_history.clone() }
     }
 
     pub(super) fn order_client(&mut self) -> OrderClient {

@@ -22,6 +22,7 @@ use crate::workload::blocking_pops::PopHistory;
 use crate::workload::client::Activity;
 use crate::workload::commit_faults::CommitCoverage;
 use crate::workload::coordinators::CoordinatorActivity;
+use crate::workload::documents::DocumentHistory;
 use crate::workload::field_expiry::FieldHistory;
 use crate::workload::flushes::FlushHistory;
 use crate::workload::jobs::JobHistory;
@@ -110,6 +111,7 @@ struct Run<'a> {
     flush_history: FlushHistory,
     rename_history: RenameHistory,
     order_history: OrderHistory,
+    document_history: DocumentHistory,
     coordinators: CoordinatorActivity,
     activity: Activity,
     initial_elections: u64,
@@ -167,6 +169,7 @@ impl<'a> Run<'a> {
             flush_history: FlushHistory::default(),
             rename_history: RenameHistory::default(),
             order_history: OrderHistory::default(),
+            document_history: DocumentHistory::default(),
             coordinators: CoordinatorActivity::default(),
             activity: Activity::default(),
             initial_elections: 0,
@@ -255,6 +258,10 @@ impl<'a> Run<'a> {
         self.plan.renames && !self.plan.mixes_versions
     }
 
+    fn has_documents(&self) -> bool {
+        self.plan.documents && !self.plan.mixes_versions
+    }
+
     /// Runs the workloads while faults are injected.
     fn run_workloads(&mut self) {
         let clients = u32::from(self.plan.clients);
@@ -298,6 +305,10 @@ impl<'a> Run<'a> {
         spawner.spawn(Owner::External, self.order_client().run());
         if self.has_jobs() {
             self.start_job_clients();
+        }
+        if self.has_documents() {
+            spawner.spawn(Owner::External, self.document_client().run());
+            spawner.spawn(Owner::External, self.document_client().run());
         }
 
         self.simulator.schedule_faults(&self.plan.faults);
@@ -389,6 +400,9 @@ impl<'a> Run<'a> {
         }
         if self.has_renames() {
             self.run_to_end("read the renamed streams", |run| run.rename_client().read_all());
+        }
+        if self.has_documents() {
+            self.run_to_end("read the documents", |run| run.document_client().read_all());
         }
         if self.has_queues() {
             self.run_to_end("drain the stream", |run| run.reader(0).drain());

@@ -6,6 +6,7 @@ pub mod client;
 pub mod commit_faults;
 mod connection;
 pub(crate) mod coordinators;
+pub(crate) mod documents;
 pub mod field_expiry;
 pub(crate) mod flushes;
 pub mod jobs;

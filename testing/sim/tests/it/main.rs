@@ -178,6 +178,19 @@ fn collections_have_no_anomalies_under_faults() {
     assert!(checked.iter().all(|count| *count > 20 * SEEDS as u64), "{counts:?}");
 }
 
+#[test]
+fn json_documents_have_no_anomalies_under_faults() {
+    const SEEDS: u64 = 12;
+    let mut appends = 0;
+    for seed in 1..=SEEDS {
+        let plan = Plan { mixes_versions: false, documents: true, ..Plan::from_seed(seed, SMALL) };
+        let outcome = run(&plan, false);
+        assert_eq!(outcome.violations, [""; 0], "seed {seed}");
+        appends += outcome.counts.document_appends;
+    }
+    assert!(appends > 20 * SEEDS, "{appends} appends");
+}
+
 /// Runs small plans with the job workload, and returns their total counts.
 fn run_jobs(seeds: usize, mixes_versions: bool) -> Counts {
     let mut counts = Counts::default();
