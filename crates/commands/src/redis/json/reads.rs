@@ -18,6 +18,9 @@ use crate::{Args, HandlerStop, Result, Tx};
 
 pub(super) fn get(tx: &mut Tx, args: &mut Args) -> Result {
     let key = args.value()?;
+    // Parsing one byte of a path takes about as long as processing an element.
+    tx.expect_elements(args.rest().iter().map(Bytes::len).sum())?;
+
     let mut whitespace = Whitespace::default();
     let mut paths = Vec::new();
     while !args.rest().is_empty() {
