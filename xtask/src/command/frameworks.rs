@@ -54,8 +54,11 @@ pub(super) fn stage(workspace: &Workspace, step: &Step, options: &Options) -> Re
     frameworks::install(workspace, step, &selected)?;
     let mut tests = Tests::default();
     for setup in options.server.map_or(Setup::ALL.to_vec(), |only| vec![only]) {
+        let mut runnable = selected.clone();
+        runnable.retain(|framework| setup != Setup::Redis || !framework.needs_json());
+
         options.servers.build(workspace, step, setup.kind())?;
-        tests += &frameworks::run(workspace, step, &selected, setup, &options.servers)?;
+        tests += &frameworks::run(workspace, step, &runnable, setup, &options.servers)?;
     }
     Ok(tests)
 }

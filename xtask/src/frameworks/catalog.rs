@@ -14,16 +14,19 @@ pub(crate) struct Framework {
     pub(super) program: &'static str,
 }
 
-const FRAMEWORKS: [Framework; 16] = [
-    Framework { name: "asynq", language: Go, program: "frameworks" },
+const FRAMEWORKS: [Framework; 19] = [
+    Framework { name: "asynq", language: Go, program: "asynq" },
     Framework { name: "bull", language: Node, program: "bull.js" },
     Framework { name: "bullmq", language: Node, program: "bullmq.js" },
     Framework { name: "celery", language: Python, program: "celery_app.py" },
     Framework { name: "connect-redis", language: Node, program: "connect-redis.js" },
     Framework { name: "django-redis", language: Python, program: "django_app.py" },
     Framework { name: "dramatiq", language: Python, program: "dramatiq_app.py" },
+    Framework { name: "go-redis-json", language: Go, program: "go-redis-json" },
     Framework { name: "huey", language: Python, program: "huey_app.py" },
+    Framework { name: "jedis-json", language: Java, program: "JedisJsonApp" },
     Framework { name: "laravel", language: Php, program: "laravel.php" },
+    Framework { name: "node-redis-json", language: Node, program: "node-redis-json.js" },
     Framework { name: "redisson", language: Java, program: "RedissonApp" },
     Framework { name: "redlock", language: Node, program: "redlock.js" },
     Framework { name: "rq", language: Python, program: "rq_app.py" },
@@ -45,6 +48,11 @@ impl Framework {
             found.with_context(|| format!("no framework is called `{name}`; there are: {known}"))
         };
         names.iter().map(named).collect()
+    }
+
+    /// Returns whether the program uses the JSON commands, which Redis 7 does not have.
+    pub(crate) fn needs_json(&self) -> bool {
+        self.name.ends_with("-json")
     }
 
     /// Returns the test programs for the framework's language.
