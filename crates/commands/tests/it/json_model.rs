@@ -67,7 +67,7 @@ impl Tree {
             }
             Tree::Object(members) => {
                 let member =
-                    |(name, value): &(_, Tree)| format!("{}:{}", quote(name), value.text());
+                    |(name, value): &(&str, Tree)| format!("{}:{}", quote(name), value.text());
                 format!("{{{}}}", members.iter().map(member).collect::<Vec<_>>().join(","))
             }
         }
@@ -289,7 +289,8 @@ proptest! {
             .with_feature_level(FeatureLevel::NEWEST);
         let mut transaction = database.transaction(&Empty);
         let mut run = |name: &'static str, path: &[Step], rest: Vec<String>| {
-            let words = [name.to_owned(), "key".to_owned(), path_text(path)].into_iter().chain(rest);
+            let start = [name.to_owned(), "key".to_owned(), path_text(path)];
+            let words = start.into_iter().chain(rest);
             let command = Command::find(name.as_bytes()).unwrap();
             let call = Call::new(command, Database::DEFAULT, words.map(Bytes::from).collect());
             let reply = call.run(&mut Tx::new(&mut transaction, &environment)).ok().unwrap();
@@ -302,7 +303,8 @@ proptest! {
         for (path, update) in updates {
             let matches = model.select(&path);
             let values = matches.iter().map(|location| model.at(location).clone()).collect();
-            prop_assert_eq!(run("json.get", &path, Vec::new()), Value::bulk(Tree::Array(values).text()));
+            let expected = Value::bulk(Tree::Array(values).text());
+            prop_assert_eq!(run("json.get", &path, Vec::new()), expected);
             if matches.is_empty() {
                 continue;
             }
