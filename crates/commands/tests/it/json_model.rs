@@ -52,7 +52,7 @@ enum Update {
 type Location = Vec<usize>;
 
 fn quote(text: &str) -> String {
-    serde_json::to_string(text).unwrap()
+    serde_json::Value::from(text).to_string()
 }
 
 impl Tree {
@@ -182,7 +182,7 @@ impl Tree {
             if !members.iter().any(|(own, _)| own == name) {
                 members.push((name, Tree::Null));
             }
-            members.iter_mut().find(|(own, _)| own == name).unwrap().1.merge(change);
+            members.iter_mut().find(|(own, _)| own == name).expect("it was added").1.merge(change);
         }
         *self = Tree::Object(members);
     }

@@ -123,7 +123,8 @@ mod tests {
                 prop_assert_eq!(map.get(&from), model.get(&from));
                 let found = map.range(&from, Some(&range.end)).rev();
                 let expected = model.range(range.clone()).rev();
-                prop_assert!(found.eq(expected.map(|(element, change)| (element, change.as_ref()))));
+                let expected = expected.map(|(element, change)| (element, change.as_ref()));
+                prop_assert!(found.eq(expected));
             }
             prop_assert!(map.into_sorted().eq(model));
         }

@@ -33,7 +33,8 @@ struct OnSnapshot<'a, 'r> {
 }
 
 /// Runs `body` as a transaction at the time `now`. `read` executes the transaction's reads on
-/// `snapshot`. Writes are [declined](Abort::Declined), and so is a transaction that exceeds `slice`.
+/// `snapshot`. Writes are [declined](Abort::Declined), and so is a transaction that exceeds
+/// `slice`.
 ///
 /// # Errors
 /// Returns any error from `read`.

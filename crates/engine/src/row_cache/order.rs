@@ -37,8 +37,8 @@ struct KeySpace {
     sorted: BTreeMap<Bytes, u32>,
     /// The rows that have been added since the last scan.
     unsorted: Vec<u32>,
-    /// The least key among the unsorted rows. A new collection sorts after all older ones, so a scan
-    /// of an older collection does not have to sort the new one.
+    /// The least key among the unsorted rows. A new collection sorts after all older ones, so a
+    /// scan of an older collection does not have to sort the new one.
     least_unsorted: Vec<u8>,
     /// The records that have been added to a hash index since the last scan.
     hashed: Vec<u32>,

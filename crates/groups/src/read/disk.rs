@@ -82,8 +82,8 @@ impl Disk {
         !self.is_fast() && self.hits.load(Relaxed) < HITS_MAX
     }
 
-    /// Calls `read`, and updates the debt based on how long it took. `lookups` is the number of keys
-    /// that it has looked up, which `read` may update.
+    /// Calls `read`, and updates the debt based on how long it took. `lookups` is the number of
+    /// keys that it has looked up, which `read` may update.
     pub(super) fn timed<T>(&self, lookups: &Cell<usize>, read: impl FnOnce() -> T) -> T {
         if self.hits.load(Relaxed) > 0 {
             self.hits.store(0, Relaxed);

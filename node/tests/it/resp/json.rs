@@ -105,6 +105,8 @@ async fn request_beyond_a_limit_fails_and_changes_nothing() {
     assert_eq!(request(&mut wire, &["JSON.SET", "deep", "$", &deepest]).await, "OK");
     assert_eq!(request(&mut wire, &["JSON.SET", "pair", "$", "[1,2]"]).await, "OK");
 
+    assert_eq!(request(&mut wire, &["JSON.SET", "text", "$", &format!("[{large}]")]).await, "OK");
+
     let innermost = format!("${}", "[0]".repeat(127));
     for (words, error) in [
         (&["JSON.SET", "pair", "$", &nested_arrays(129)][..], "nest more than 128"),
@@ -113,8 +115,10 @@ async fn request_beyond_a_limit_fails_and_changes_nothing() {
         (&["JSON.ARRAPPEND", "deep", &innermost, "[]"], "nest more than 128"),
         (&["JSON.MERGE", "deep", &innermost, r#"{"a":{}}"#], "nest more than 128"),
         (&["JSON.SET", "pair", "$[*]", &large], "cannot exceed 16777216 bytes"),
-        (&["JSON.DEL", "deep", "$..*..*..*..*..*..*"], "too many values"),
-        (&["JSON.GET", "deep", "$..[?@..[?@..[?@..[?@..x]]]]"], "too many values"),
+        (&["JSON.DEL", "deep", "$..*..*..*..*..*..*"], "too expensive"),
+        (&["JSON.GET", "deep", "$..[?@..[?@..[?@..[?@..x]]]]"], "too expensive"),
+        (&["JSON.DEL", "text", r#"$[?@ =~ "(x{1,100}){1,30}y"]"#], "too expensive"),
+        (&["JSON.DEL", "text", r#"$[?!search(@, "(x{1000}){1000}")]"#], "too expensive"),
         (&["JSON.GET", "deep", "INDENT", &large], "reply exceeds"),
         (&["JSON.GET", "pair", &"[0]".repeat(2_000)], "longer than 4096"),
     ] {
@@ -136,4 +140,22 @@ async fn command_with_many_matches_finishes_outside_the_executor() {
     assert_eq!(wire.query("JSON.GET a $[*]").await, format!("\"{ones}\""));
     assert_eq!(wire.query("JSON.CLEAR a $[1:]").await, ":49999");
     assert_eq!(wire.query("JSON.GET a $[0,1,-1]").await, r#""[1,0,0]""#);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn filter_that_refers_to_the_root_or_matches_a_pattern_scans_a_large_document_once() {
+    let (_cluster, port) = proxy().await;
+    let mut wire = Wire::connect(port.address).await;
+    let items: Vec<_> = (0..20_000).map(|id| format!(r#"{{"id":{id},"s":"é {id}"}}"#)).collect();
+    let document = format!(r#"{{"items":[{}],"wanted":7}}"#, items.join(","));
+    request(&mut wire, &["JSON.SET", "a", "$", &document]).await;
+
+    for filter in ["@.id == $.wanted", "@.id == value($..wanted)", r#"@.s =~ "^\w 7$""#] {
+        let path = format!("$.items[?{filter}].id");
+        assert_eq!(request(&mut wire, &["JSON.GET", "a", &path]).await, r#""[7]""#, "{filter}");
+    }
+
+    // Only the slower matcher knows word boundaries in text that is not ASCII.
+    let path = r#"$.items[?@.s =~ "é\\b 7\\b"].id"#;
+    assert_eq!(request(&mut wire, &["JSON.GET", "a", path]).await, r#""[7]""#);
 }

@@ -77,7 +77,7 @@ async fn harmless_commands_are_answered() {
         ("LATENCY HISTORY fork", "[]"),
         ("LATENCY RESET fork", ":0"),
         ("LATENCY RESET", ":1"),
-        ("MODULE LIST", "[]"),
+        ("MODULE LIST", r#"[["name" "ReJSON" "ver" :80000 "path" "" "args" []]]"#),
         ("BGSAVE SCHEDULE", "Background saving started"),
         ("BGSAVE NOW", "-ERR syntax error"),
         ("CLIENT PAUSE -1", "-ERR timeout is negative"),

@@ -20,8 +20,9 @@ const WORK_MAX: usize = 256 << 20;
 /// The work that counts as one step of a transaction's time slice.
 pub(super) const STEP_WORK: usize = 256;
 
-const TOO_EXPENSIVE: Value =
-    static_error("ERR the JSON path selects or examines too many values: use a more specific path");
+const TOO_EXPENSIVE: Value = static_error(
+    "ERR the JSON path is too expensive to evaluate: make it simpler or more specific",
+);
 
 /// The work that a command has done, and its limit.
 ///

@@ -10,6 +10,7 @@ mod document;
 mod edits;
 mod node;
 mod path;
+mod pattern;
 mod reads;
 mod scalars;
 mod select;

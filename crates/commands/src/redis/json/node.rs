@@ -95,7 +95,7 @@ impl<'d> Node<'d> {
 
     /// Returns whether this is an array or object that is not empty.
     pub fn has_children(self) -> bool {
-        matches!(self.document[self.start..], [b'[' | b'{', next, ..] if !matches!(next, b']' | b'}'))
+        (self.is_array() || self.is_object()) && !b"]}".contains(&self.document[self.start + 1])
     }
 
     pub fn range(self) -> Range<usize> {

@@ -23,6 +23,8 @@ const FUNCTIONS: [&str; 5] = ["count", "length", "match", "search", "value"];
 const CACHED_PATHS_MAX: usize = 256;
 
 const SYNTAX: &str = "expected a path such as $.a[0], $[\"a b\"] or $..a[?(@.b > 1)]";
+const FILTER_SYNTAX: &str = "expected a filter such as [?(@.a > 1 && @.b =~ \"x\")]. Each side of a \
+    comparison must be a single value, so test an array's elements with [?@.tags[?@ == 1]]";
 
 thread_local! {
     static CACHE: RefCell<AHashMap<Box<[u8]>, Rc<Path>>> = RefCell::default();
@@ -77,7 +79,8 @@ impl Path {
             _ => format!("$.{text}"),
         };
 
-        let query = parse_json_path(&Translator::translate(&from_root)?).map_err(|_| SYNTAX)?;
+        let advice = if text.contains("[?") { FILTER_SYNTAX } else { SYNTAX };
+        let query = parse_json_path(&Translator::translate(&from_root)?).map_err(|_| advice)?;
         Ok(Path { text: text.to_owned(), segments: query.segments, is_legacy })
     }
 
@@ -186,7 +189,7 @@ impl Translator {
             rest = &rest[1..];
         }
 
-        let ends_name = |next: char| next.is_whitespace() || ".[](),=!<>&|*\"'".contains(next);
+        let ends_name = |next: char| next.is_whitespace() || ".[](),=!<>&|*~\"'".contains(next);
         let (name, rest) = rest.split_at(rest.find(ends_name).unwrap_or(rest.len()));
         if !name.is_empty() {
             self.out += &format!("[{}]", serde_json::Value::from(name));
@@ -200,7 +203,7 @@ impl Translator {
         let is_name = |character: char| character.is_ascii_alphabetic() || character == '_';
         let before = self.out.trim_end();
         let function = &before[before.trim_end_matches(is_name).len()..];
-        let is_call = !function.is_empty();
+        let is_call = bracket == '(' && !function.is_empty();
         if is_call && !FUNCTIONS.contains(&function) {
             return Err("a filter can only call count, length, match, search and value");
         }

@@ -11,7 +11,7 @@ use crate::errors::static_error;
 use crate::{Args, Result, Tx};
 
 const INTEGER_OVERFLOW: Value = static_error(
-    "ERR the result would overflow a 64-bit integer: pass a float such as 1.0 to get a rounded result",
+    "ERR the result would overflow a 64-bit integer: pass a float such as 1.0 to round it",
 );
 const FLOAT_OVERFLOW: Value = static_error("ERR the result would overflow a 64-bit float");
 

@@ -2,35 +2,38 @@
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
+use std::collections::BTreeMap;
+use std::ptr;
+use std::rc::Rc;
 
-use ahash::AHashMap;
 use jsonpath_rust::parser::model::{
     Comparable, Comparison, Filter, FilterAtom, FnArg, Literal, Segment, Selector, SingularQuery,
     SingularQuerySegment, Test, TestFunction,
 };
-use regex::bytes::{Regex, RegexBuilder};
 
 use super::budget::STEP_WORK;
 use super::node::{Node, Number, Type};
+use super::pattern::Pattern;
 
 /// The work of selecting a value. It covers the command's work for that value too, and limits a
 /// path to about a million matches.
 const MATCH_WORK: usize = STEP_WORK;
 /// The work of applying a selector or evaluating a condition.
 const EVALUATION_WORK: usize = 8;
-const REGEX_COMPILATION_WORK: usize = 1 << 20;
-const REGEX_BYTES_MAX: usize = 1 << 20;
 
 /// Returns the values below `root` that `segments` select, in the order that RFC 9535 defines.
 pub(super) fn select<'d>(root: Node<'d>, segments: &[Segment]) -> Vec<Node<'d>> {
-    Evaluator { root, regexes: None }.select(root, segments)
+    Evaluator { root, patterns: BTreeMap::new(), absolute_results: BTreeMap::new() }
+        .select(root, segments)
 }
 
 struct Evaluator<'d> {
     root: Node<'d>,
-    /// The compiled regular expressions, or `None` for the invalid ones. The map is created on
-    /// first use.
-    regexes: Option<AHashMap<String, Option<Regex>>>,
+    /// The compiled regular expressions, or `None` for the invalid ones.
+    patterns: BTreeMap<String, Option<Pattern>>,
+    /// The results of the queries in filters that start at `$`, by the address of the query. They
+    /// are the same for every value that a filter tests.
+    absolute_results: BTreeMap<usize, Rc<[Node<'d>]>>,
 }
 
 /// A value that a filter compares.
@@ -125,12 +128,30 @@ impl<'d> Evaluator<'d> {
         }
     }
 
-    fn query(&mut self, query: &Test, current: Node<'d>) -> Vec<Node<'d>> {
+    fn query(&mut self, query: &Test, current: Node<'d>) -> Rc<[Node<'d>]> {
         match query {
-            Test::RelQuery(segments) => self.select(current, segments),
-            Test::AbsQuery(query) => self.select(self.root, &query.segments),
-            Test::Function(_) => Vec::new(),
+            Test::RelQuery(segments) => self.select(current, segments).into(),
+            Test::AbsQuery(absolute) => {
+                self.absolute_result(query, |this| this.select(this.root, &absolute.segments))
+            }
+            Test::Function(_) => Rc::default(),
         }
+    }
+
+    /// Returns the result of a `query` that starts at the root. Only the first call evaluates it.
+    fn absolute_result<Q>(
+        &mut self,
+        query: &Q,
+        evaluate: impl FnOnce(&mut Self) -> Vec<Node<'d>>,
+    ) -> Rc<[Node<'d>]> {
+        let address = ptr::from_ref(query).addr();
+        if let Some(result) = self.absolute_results.get(&address) {
+            return result.clone();
+        }
+
+        let result: Rc<[_]> = evaluate(self).into();
+        self.absolute_results.insert(address, result.clone());
+        result
     }
 
     fn compare(&mut self, comparison: &Comparison, current: Node<'d>) -> bool {
@@ -150,17 +171,17 @@ impl<'d> Evaluator<'d> {
     where
         'd: 'a,
     {
-        let (from, segments) = match comparable {
+        let found = match comparable {
             Comparable::Literal(literal) => return literal.into(),
             Comparable::Function(function) => return self.call(function, current),
-            Comparable::SingularQuery(SingularQuery::Current(segments)) => (current, segments),
-            Comparable::SingularQuery(SingularQuery::Root(segments)) => (self.root, segments),
+            Comparable::SingularQuery(SingularQuery::Current(segments)) => {
+                follow(current, segments)
+            }
+            Comparable::SingularQuery(SingularQuery::Root(segments)) => {
+                let evaluate = |this: &mut Self| follow(this.root, segments).into_iter().collect();
+                self.absolute_result(comparable, evaluate).first().copied()
+            }
         };
-
-        let found = segments.iter().try_fold(from, |node, segment| match segment {
-            SingularQuerySegment::Name(name) => node.member(name.as_bytes()),
-            SingularQuerySegment::Index(index) => node.element(*index),
-        });
         found.map_or(Operand::Nothing, Operand::from)
     }
 
@@ -210,20 +231,22 @@ impl<'d> Evaluator<'d> {
     /// Matches a regular expression. As in Redis, an invalid expression matches nothing.
     fn is_match(&mut self, string: &[u8], pattern: &[u8], is_anchored: bool) -> bool {
         let budget = self.root.budget;
-        budget.spend((string.len() + 1) * (1 + pattern.len() / 4));
-        if budget.is_exhausted() {
-            return false;
-        }
-
         let pattern = String::from_utf8_lossy(pattern);
         let pattern = if is_anchored { format!("^(?:{pattern})$") } else { pattern.into_owned() };
-        let compile = |pattern: &String| {
-            budget.spend(REGEX_COMPILATION_WORK);
-            RegexBuilder::new(pattern).size_limit(REGEX_BYTES_MAX).build().ok()
-        };
-        let regex = self.regexes.get_or_insert_default().entry(pattern).or_insert_with_key(compile);
-        regex.as_ref().is_some_and(|regex| regex.is_match(string))
+        budget.spend(pattern.len());
+
+        let compile = |pattern: &String| Pattern::compile(pattern, budget);
+        let compiled = self.patterns.entry(pattern).or_insert_with_key(compile).as_mut();
+        !budget.is_exhausted() && compiled.is_some_and(|pattern| pattern.is_match(string, budget))
     }
+}
+
+/// Follows a path of names and indexes.
+fn follow<'d>(from: Node<'d>, segments: &[SingularQuerySegment]) -> Option<Node<'d>> {
+    segments.iter().try_fold(from, |node, segment| match segment {
+        SingularQuerySegment::Name(name) => node.member(name.as_bytes()),
+        SingularQuerySegment::Index(index) => node.element(*index),
+    })
 }
 
 /// Returns a predicate for the indexes that the slice `[start:end:step]` selects from an array of

@@ -95,7 +95,7 @@ fn add_member(root: Node<'_>, path: &Path, value: &Json, edits: &mut Edits) -> R
     match (select(root, parent).pop(), last) {
         (Some(parent), Segment::Selector(Selector::Name(name))) if parent.is_object() => {
             check_depth(parent.depth + 1 + value.depth)?;
-            let mut member = Vec::from_iter(parent.has_children().then_some(b','));
+            let mut member = if parent.has_children() { vec![b','] } else { Vec::new() };
             write_string(name, &mut member);
             member.push(b':');
             member.extend_from_slice(&value.text);
