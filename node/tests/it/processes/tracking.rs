@@ -46,6 +46,7 @@ async fn run_scenario(cluster: &Cluster, scenario: &str, key: &str) -> Result<()
 const SCENARIOS: &str = "\
     CLIENT TRACKING ON | MGET Ka Kb | other SET Ka 1 | told Ka | other SET Ka 2 | other INCR Kb | told Kb
     CLIENT TRACKING ON | GET K | SET K 1 | told K | GET K | other MSET K 2 a 1 b 1 c 1 | told K
+    CLIENT TRACKING ON | JSON.SET K $ [1] | JSON.GET K | other JSON.ARRAPPEND K $ 2 | told K
     CLIENT TRACKING ON | SELECT 1 | GET K | SET K 1 | told K
     CLIENT TRACKING ON OPTIN | GET Ka | CLIENT CACHING YES | MULTI | GET Kb | EXEC | GET Kc | other MSET Ka 1 Kc 1 Kb 1 | told Kb
     CLIENT TRACKING ON OPTOUT | CLIENT CACHING NO | GET Ka | GET Kb | other MSET Ka 1 Kb 1 | told Kb

@@ -4,7 +4,7 @@ use flin_resp::Value;
 
 use super::ports::{follower, proxy};
 use super::wire::{Wire, converse, encode, shown};
-use crate::test_cluster::Layout;
+use crate::test_cluster::{Layout, wait_until};
 
 async fn request(wire: &mut Wire, words: &[&str]) -> String {
     wire.send(encode(words)).await;
@@ -158,4 +158,29 @@ async fn filter_that_refers_to_the_root_or_matches_a_pattern_scans_a_large_docum
     // Only the slower matcher knows word boundaries in text that is not ASCII.
     let path = r#"$.items[?@.s =~ "é\\b 7\\b"].id"#;
     assert_eq!(request(&mut wire, &["JSON.GET", "a", path]).await, r#""[7]""#);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn small_updates_of_a_large_document_replicate_only_their_changes() {
+    const PADDING_BYTES: usize = 4 << 20;
+    let (cluster, port) = follower(Layout::ONE_GROUP).await;
+    let mut wire = Wire::connect(port.address).await;
+    let document = format!(r#"{{"padding":"{}","n":1,"list":[]}}"#, "x".repeat(PADDING_BYTES));
+    request(&mut wire, &["JSON.SET", "a", "$", &document]).await;
+
+    // Wait until both followers have received the document.
+    wait_until(async || cluster.network.raft_bytes() > 2 * PADDING_BYTES).await;
+    let before = cluster.network.raft_bytes();
+
+    let script = r#"
+        JSON.SET a $.n 2 => OK
+        JSON.NUMINCRBY a $.n 1 => "[3]"
+        JSON.ARRAPPEND a $.list 7 => [:1]
+        JSON.MERGE a $ '{"n":4}' => OK
+        JSON.DEL a $.list => :1
+    "#;
+    wire.check_pipeline(script).await;
+
+    let replicated = cluster.network.raft_bytes() - before;
+    assert!(replicated < PADDING_BYTES, "{replicated} bytes");
 }

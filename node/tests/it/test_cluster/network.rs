@@ -32,6 +32,7 @@ pub struct Network {
     faults: watch::Sender<BTreeMap<PartitionId, Fault>>,
     forwarded_requests: AtomicUsize,
     held_requests: AtomicUsize,
+    raft_bytes: AtomicUsize,
 }
 
 /// A fault that affects the requests forwarded to a partition's leader. For a request batch, the
@@ -53,6 +54,7 @@ impl Network {
             faults: watch::Sender::new(BTreeMap::new()),
             forwarded_requests: AtomicUsize::new(0),
             held_requests: AtomicUsize::new(0),
+            raft_bytes: AtomicUsize::new(0),
         }
     }
 
@@ -106,6 +108,11 @@ impl Network {
     /// Returns the number of requests that nodes have sent to each other on behalf of clients.
     pub fn forwarded_requests(&self) -> usize {
         self.forwarded_requests.load(Ordering::SeqCst)
+    }
+
+    /// Returns the total size of the Raft messages that nodes have sent.
+    pub fn raft_bytes(&self) -> usize {
+        self.raft_bytes.load(Ordering::SeqCst)
     }
 
     /// Waits until at least one forwarded request has been held back.
@@ -169,6 +176,9 @@ pub(super) struct NetworkOutbox(pub(super) Arc<Network>);
 
 impl Outbox for NetworkOutbox {
     fn post(&self, node: NodeId, messages: Vec<Message>) -> bool {
+        let bytes = messages.iter().map(|message| message.bytes.len()).sum();
+        self.0.raft_bytes.fetch_add(bytes, Ordering::SeqCst);
+
         let mut held = self.0.held_messages.lock().unwrap();
         match held.get_mut(&node) {
             Some(waiting) => {

@@ -46,6 +46,30 @@ async fn intact_file_is_imported_and_redis_loads_the_export() {
     assert_eq!(Server::redis_in(directory).await.content().await, redis.content().await);
 }
 
+/// No Redis with the JSON module is available, so a second Flin plays that role.
+#[tokio::test]
+#[ignore = "needs running nodes"]
+async fn json_documents_are_copied_through_files_and_between_servers() {
+    let directory = tempfile::tempdir().unwrap();
+    let directory = directory.path();
+    let (mut source, from_file, from_server) =
+        tokio::join!(Server::flin(), Server::flin(), Server::flin());
+    let small = r#"{"z":[1e20,18446744073709551615],"a":"é"}"#;
+    let large = format!("[{}]", ["1234567"; 1_000].repeat(700).join(","));
+    source.run(&format!("JSON.MSET small $ {small} large $ {large}")).await;
+    source.run("PEXPIREAT small 4102444800123").await;
+
+    Migration::export(&source, directory, Flavor::Any, false).complete().await;
+    Migration::import(directory, from_file.target()).complete().await;
+    Migration::copy(&source, from_server.target(), Method::Scan).complete().await;
+
+    for mut copy in [from_file, from_server] {
+        for request in ["JSON.MGET small large .", "PEXPIRETIME small"] {
+            assert!(copy.run(request).await == source.run(request).await, "{request}");
+        }
+    }
+}
+
 #[tokio::test]
 #[ignore = "needs a Redis server"]
 async fn server_is_scanned_if_it_denies_replication_even_if_it_also_denies_dump() {
