@@ -35,7 +35,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         "fuzz",
         &[
             "batch", "storage", "data", "meta", "replica", "engine", "resp", "check", "crds",
-            "settings", "tls", "fakes", "commands",
+            "settings", "tls", "fakes", "commands", "proto",
         ],
     ),
     ("replica", &["storage", "meta"]),

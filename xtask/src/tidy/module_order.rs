@@ -28,10 +28,10 @@ const ORDERS: &[(&str, &str)] = &[
     ),
     (
         "data",
-        "codec, glob, key_map, limits, slot, handover, refusal, apply + collection + command + \
-         database + digest + envelope + event + keys + legacy + list + members + operation + \
-         partitioner + queue + read + reply + reply_form + restore + sorted_set + standby + \
-         stream + string + timers + topic + transaction",
+        "arena, codec, glob, key_map, limits, slot, handover, refusal, apply + collection + \
+         command + database + digest + envelope + event + json + keys + legacy + list + members + \
+         operation + partitioner + queue + read + reply + reply_form + restore + sorted_set + \
+         standby + stream + string + timers + topic + transaction",
     ),
     (
         "data",
@@ -63,6 +63,7 @@ const ORDERS: &[(&str, &str)] = &[
 const CYCLIC_IMPORTS: &[(&str, &str, &[&str])] = &[
     ("data", "apply", &["read", "timers"]),
     ("data", "event", &["operation"]),
+    ("data", "json", &["apply", "read"]),
     ("data", "keys", &["database", "restore", "standby", "transaction"]),
     ("data", "list", &["apply", "legacy", "read"]),
     ("data", "members", &["apply", "legacy", "read"]),
