@@ -239,6 +239,21 @@ mod tests {
     }
 
     #[test]
+    fn documents_are_compared_by_value() {
+        for (source, target, expected) in [
+            (r#"{"a":1e3,"b":"\u00e9"}"#, r#"{"b":"é","a":1000.0}"#, None),
+            ("[0.21000000000000002,51.507351000000000]", "[0.21000000000000002,51.507351]", None),
+            ("[9.1999999999999993,989.85999999999990]", "[9.2,989.8599999999999]", None),
+            ("[0.21]", "[0.21000000000000002]", Some(Difference::Content)),
+            ("[1,2]", "[2,1]", Some(Difference::Content)),
+        ] {
+            let document = |text: &'static str| print(None, &[Element::Json(text.into())]);
+            let difference = document(source).difference(Some(&document(target)), CLOCK);
+            assert_eq!(difference, expected, "{source} {target}");
+        }
+    }
+
+    #[test]
     fn only_expired_data_may_be_missing() {
         let missing = |expiry_ms, field_expiry_ms| {
             print(expiry_ms, &[field("f", "v", field_expiry_ms)]).difference(None, CLOCK)

@@ -152,10 +152,8 @@ impl Replayer<'_> {
                 }
 
                 self.expiries.rewrite(&command, request);
-                // `SORT` can read keys that are not among its arguments, and those keys may be
-                // stale.
                 let is_replayable =
-                    other_db.is_none() && command != b"sort" && !exceeds_limits(request);
+                    other_db.is_none() && has_same_effect(&command) && !exceeds_limits(request);
                 Write { written, read, step: is_replayable.then_some(step) }
             }
             _ => Write::unreplayable(self.ask_for_keys(request)?),
@@ -241,6 +239,15 @@ impl Replayer<'_> {
         }
         Ok(())
     }
+}
+
+/// Returns whether a successful replay of `command` has the same effect as it had in the source.
+///
+/// `SORT` can read keys that are not among its arguments, and those keys may be stale. The JSON
+/// commands differ between servers. For example, Valkey keeps a document whose last member is
+/// deleted, and removes the expiry of a document that is replaced.
+fn has_same_effect(command: &[u8]) -> bool {
+    command != b"sort" && !command.starts_with(b"json.")
 }
 
 /// Returns the database that a `MOVE` or `COPY` writes to.

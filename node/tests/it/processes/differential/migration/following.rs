@@ -137,6 +137,19 @@ async fn key_recopied_during_writes_receives_each_write_once() {
     assert_eq!(flin.run("GET counter").await, redis.run("GET counter").await);
 }
 
+/// A renamed command plays the role of a JSON command that has a different effect in Flin.
+#[tokio::test]
+#[ignore = "needs a Redis server"]
+async fn key_of_a_json_write_is_copied_instead_of_replayed() {
+    let source = Server::redis("--rename-command INCR JSON.DEL");
+    let (mut redis, mut flin) = tokio::join!(source, Server::flin());
+    let migration = Migration::follow(&redis, Target { compare: false, ..flin.target() }).await;
+
+    redis.run("JSON.DEL key").await;
+    migration.cut_over().await;
+    assert_eq!(flin.run("GET key").await, Value::text("1"));
+}
+
 #[tokio::test]
 #[ignore = "long: it copies a stream of more entries than Flin trims at once"]
 async fn trim_beyond_the_limit_of_flin_is_complete() {
