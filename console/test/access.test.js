@@ -188,6 +188,7 @@ test("bad requests and those of other sites are refused with the reason", async 
     ["key/command", { words: [] }, {}, /^400 .*one key/],
     ["key/command", { words: ["FLUSHALL"] }, {}, /^400 .*one key/],
     ["key/command", { words: ["DEL", "shop:open", "hr:open"] }, {}, /^400 .*one key/],
+    ["key/command", { words: ["SORT", "shop:list", "GET", "hr:*"] }, {}, /^400 .*one key/],
     ["key/command", { words: ["BLPOP", "list", "0"] }, {}, /^400 .*one key/],
     ["key/command", { words: ["EXPIRE", "shop:open", "soon"] }, {}, /^400 .*not an integer/],
     ["key/command", { words: ["GET", `${hidden}scripts`] }, {}, /^400/],

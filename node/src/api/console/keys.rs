@@ -3,7 +3,7 @@
 
 use axum::http::StatusCode;
 use bytes::Bytes;
-use flin_commands::{Call as CommandCall, Command, CommandCategory, Flag, Procedure};
+use flin_commands::{Call as CommandCall, Command, CommandCategory, Flag, Procedure, Scope};
 use flin_data::database::Database;
 use flin_data::keys::{prefix_end, successor};
 use flin_data::operation::{Browse, BrowsePage, BrowseRow, DatabaseRead, Kind, Read};
@@ -222,8 +222,7 @@ fn authorize_command(
     Ok((command, key))
 }
 
-/// Parses `arguments` as a single non-blocking operation on one key. Returns `None` for any other
-/// command.
+/// Parses `arguments` as a non-blocking command on one key. Returns `None` for any other command.
 fn simple_command(database: Database, arguments: Vec<Bytes>) -> Option<(CommandCall, Bytes)> {
     let command = Command::find(arguments.first()?).filter(|command| {
         // Exclude queues and topics, because they may have several shards.
@@ -241,9 +240,14 @@ fn simple_command(database: Database, arguments: Vec<Bytes>) -> Option<(CommandC
     let [name] = command.keys(&arguments).collect::<Vec<_>>()[..] else { return None };
     let key = database.key(name);
     let call = CommandCall::new(command, database, arguments);
-    // Let invalid arguments through, so that the user gets the command's own error.
-    let procedure = call.procedure(&Partitioner::new(1));
-    matches!(procedure, Ok(Some(Procedure::Operations(_))) | Err(_)).then_some((call, key))
+    let is_simple = match call.procedure(&Partitioner::new(1)) {
+        Ok(Some(procedure)) => matches!(procedure, Procedure::Operations(_)),
+        // The command runs as a transaction. `SORT` could read keys that it does not name.
+        Ok(None) => command.scope == Scope::Key,
+        // Let invalid arguments through, so that the user gets the command's own error.
+        Err(_) => true,
+    };
+    is_simple.then_some((call, key))
 }
 
 fn to_json(value: Resp, strings_left: &mut usize) -> ApiResult {
