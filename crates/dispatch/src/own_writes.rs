@@ -37,7 +37,9 @@ impl OwnWrite {
         let mut keys: BTreeMap<_, _> = declared.into_iter().map(unused).collect();
 
         for access in accesses {
-            let (KeyAccess::Read(key) | KeyAccess::LoggedWrite(key)) = &access;
+            let (KeyAccess::Read(key)
+            | KeyAccess::LoggedWrite(key)
+            | KeyAccess::BufferedWrite(key)) = &access;
             let Some((write, is_read)) = keys.get_mut(key) else { continue };
             match access {
                 KeyAccess::Read(_) => *is_read = true,
@@ -45,6 +47,8 @@ impl OwnWrite {
                     write.count += 1;
                     write.before_read += u64::from(!*is_read);
                 }
+                // This change may include a write that follows a read.
+                KeyAccess::BufferedWrite(_) => write.count += 1,
             }
         }
         keys.into_values().map(|(write, _)| write).filter(|write| write.count > 0).collect()

@@ -324,6 +324,11 @@ impl PartitionBuffer<'_> {
         self.get(key).filter(|buffered| buffered.element_changes.is_cleared())?.current.as_ref()
     }
 
+    /// Returns whether the buffer contains a change to the record of `key`.
+    pub fn has_changed(&self, key: &[u8]) -> bool {
+        self.get(key).is_some_and(|buffered| buffered.changed)
+    }
+
     /// Returns whether `key` has a record, even an expired one. The key is added to the buffer only
     /// if it does.
     pub fn has_record(&mut self, key: &Bytes) -> Result<bool> {

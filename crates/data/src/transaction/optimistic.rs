@@ -25,7 +25,7 @@ use crate::transaction::fetch::{Fetch, Rows};
 use crate::transaction::operation::{Growth, NEVER_REMOVED, Prepare};
 use crate::transaction::paged_copy::{PagedCopy, PagedResult, is_staged};
 use crate::transaction::remote::{Abort, ReadSet, RemoteReader, Source};
-use crate::transaction::scope::{Call, Scope, Transaction};
+use crate::transaction::scope::{Call, KeyAccess, Scope, Transaction};
 use flin_storage::engine::{self, Visit};
 use flin_storage::ids::{FeatureLevel, PartitionId, Timestamp};
 use flin_storage::merge::Direction;
@@ -208,14 +208,26 @@ impl Scope for OptimisticTxn {
         _: PartitionId,
         keys: &[Bytes],
         mut write: Write,
-        call: Call<'_>,
+        mut call: Call<'_>,
     ) -> Result<Reply, Abort> {
-        self.run(keys, write.grows(), call, |context| {
-            match context.skip_if_unchanged(&mut write)? {
-                Some(reply) => Ok(reply),
-                None => context.write(write),
+        let recorded = if call.accesses.is_some() { keys } else { &[] };
+        let mut newly_changed = BTreeSet::new();
+
+        let reply = self.run(keys, write.grows(), call.reborrow(), |context| {
+            if let Some(reply) = context.skip_if_unchanged(&mut write)? {
+                return Ok(reply);
             }
-        })
+
+            newly_changed.extend(recorded.iter().filter(|key| !context.buffer.has_changed(key)));
+            let reply = context.write(write);
+            newly_changed.retain(|key| context.buffer.has_changed(key));
+            reply
+        })?;
+
+        if let Some(accesses) = call.accesses {
+            accesses.extend(newly_changed.into_iter().cloned().map(KeyAccess::BufferedWrite));
+        }
+        Ok(reply)
     }
 
     fn read(&mut self, partition: PartitionId, read: Read, call: Call<'_>) -> Result<Reply, Abort> {

@@ -56,6 +56,8 @@ pub struct Transaction<'a> {
     pub event_log: EventLog,
     /// The keys that the transaction has accessed, in order, or `None` if they are not recorded.
     pub accesses: Option<Vec<KeyAccess>>,
+    /// Whether the requests of several clients run in this transaction.
+    pub is_shared: bool,
     /// Whether a full cache accepts the following writes even if they add data.
     pub may_exceed_cache_limit: bool,
 }
@@ -66,9 +68,11 @@ pub enum KeyAccess {
     /// The key was read.
     Read(Bytes),
     /// A write to the key was added to a leader's entry, and will be reported as one
-    /// [change](crate::event::Changes). The writes of an optimistic transaction are not recorded,
-    /// because its commit merges the writes of several clients.
+    /// [change](crate::event::Changes).
     LoggedWrite(Bytes),
+    /// An optimistic transaction changed the key for the first time. Its commit will be reported as
+    /// one change, which includes the transaction's later writes to the key.
+    BufferedWrite(Bytes),
 }
 
 /// The environment in which a transaction runs. The methods mirror the methods of [`Transaction`].
@@ -147,6 +151,7 @@ impl<'a> Transaction<'a> {
             used_partitions: None,
             event_log: EventLog::default(),
             accesses: None,
+            is_shared: false,
             may_exceed_cache_limit: false,
         }
     }

@@ -236,7 +236,10 @@ impl LocatedRequest {
         let allows_bulk = self.bulk == Bulk::Possible;
         let kind = &|| self.content.kind(partitioner);
         let environment = RunEnvironment { submission, scheduling, allows_bulk, kind };
-        let own_writes = submission.own_writes.as_ref().filter(|_| !self.only_reads);
+
+        // A shared commit merges the writes of several clients, so no change belongs to just one.
+        let counts_writes = !self.only_reads && !transaction.is_shared;
+        let own_writes = submission.own_writes.as_ref().filter(|_| counts_writes);
         transaction.accesses = own_writes.map(|_| Vec::new());
 
         let mut tx = Tx::new(transaction, &environment);

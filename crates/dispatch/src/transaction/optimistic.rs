@@ -20,7 +20,7 @@ use flin_data::operation::Reply;
 use flin_data::transaction::{Abort, Transaction};
 use flin_groups::clock::Clock;
 use flin_groups::routing::requests::{RequestError, Requests};
-use flin_groups::transaction::Coordinator;
+use flin_groups::transaction::{Committed, Coordinator};
 use flin_storage::mutex::lock;
 use futures::future::BoxFuture;
 use tokio::sync::{Semaphore, mpsc, oneshot};
@@ -50,6 +50,9 @@ pub struct Transactions {
 
 /// Requests from one client that can run as an optimistic transaction.
 pub(crate) trait OptimisticBatch: flin_groups::RequestBatch {
+    /// Returns whether the client caches keys, and must learn of its own changes with its replies.
+    fn awaits_invalidations(&self) -> bool;
+
     /// Runs a prefix of the requests and returns its length. This method may be called several
     /// times, so side effects belong in [`flin_groups::RequestBatch::committed`].
     fn run_in_optimistic_txn(
@@ -79,11 +82,6 @@ struct QueuedTxn {
 
 impl QueuedTxn {
     fn reply(self, outcome: Result<(), RequestError>) {
-        // Apply the effects here instead of in the caller. The caller's future is dropped if the
-        // node that forwarded the requests disconnects.
-        if outcome.is_ok() {
-            lock(&self.requests).committed(self.done);
-        }
         let _ = self.sender.send(outcome.map(|()| self.done));
     }
 }
@@ -242,6 +240,7 @@ impl<R: Requests> Runner<R> {
     ) {
         let keys = txns.iter().flat_map(|txn| &txn.keys).cloned().collect();
         let body = |transaction: &mut Transaction<'_>| {
+            transaction.is_shared = txns.len() > 1;
             for position in 0..txns.len() {
                 let run =
                     lock(&txns[position].requests).run_in_optimistic_txn(transaction, scheduling);
@@ -260,15 +259,26 @@ impl<R: Requests> Runner<R> {
         };
 
         match self.coordinator.run(keys, body).await {
-            Ok(((), committed)) => {
-                txns.into_iter().for_each(|txn| txn.reply(Ok(())));
-                self.coordinator.release(committed).await;
-            }
+            Ok(((), committed)) => self.finish(txns, committed).await,
             Err(error) if txns.len() == 1 || matches!(error, RequestError::Unknown(_)) => {
                 txns.into_iter().for_each(|txn| txn.reply(Err(error.clone())));
             }
             // Nothing was committed, and only one transaction may be at fault, so retry each alone.
             Err(_) => txns.into_iter().for_each(run_dedicated),
         }
+    }
+
+    /// Replies to `txns`, which have committed, and releases their locks.
+    async fn finish(&self, txns: Vec<QueuedTxn>, committed: Committed) {
+        // Apply the effects here instead of in the callers. A caller's future is dropped if the
+        // node that forwarded the requests disconnects.
+        txns.iter().for_each(|txn| lock(&txn.requests).committed(txn.done));
+
+        // The leaders report the changed keys only when the release installs them.
+        let (caching, others): (Vec<_>, Vec<_>) =
+            txns.into_iter().partition(|txn| lock(&txn.requests).awaits_invalidations());
+        others.into_iter().for_each(|txn| txn.reply(Ok(())));
+        self.coordinator.release(committed).await;
+        caching.into_iter().for_each(|txn| txn.reply(Ok(())));
     }
 }

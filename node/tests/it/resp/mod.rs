@@ -23,6 +23,7 @@ mod session;
 mod shards;
 mod streams;
 mod topics;
+mod tracking;
 mod transactions;
 mod values;
 pub mod wire;
