@@ -60,12 +60,18 @@ async fn scale_up_keeps_undeclared_keys_together_and_spreads_the_others() {
     write_keys(&mut cluster.redis(0).await, "k", 500).await;
 
     // Reading several keys together does not tie their partitions.
-    let requests = vec![script(&keys), "MGET k1 k2 k3 k4 k5 k6 k7 k8".into()];
-    let _load = repeat(&cluster.redis(1).await, requests);
+    let redis = cluster.redis(1).await;
+    let reads = repeat(&redis, vec!["MGET k1 k2 k3 k4 k5 k6 k7 k8".into()]);
+    let _scripts = repeat(&redis, vec![script(&keys)]);
     cluster.poll_status(0, |answer| !answer.tied_partitions.is_empty()).await;
 
     // A new cluster starts with one group for each partition, so the first scripts may span groups.
     cluster.poll_status(1, |answer| answer.raft_groups.len() == 1).await;
+
+    // A read whose group is split while it runs counts as a spanning transaction too. The last
+    // script waits for the requests that the connection has sent before it.
+    drop(reads);
+    send::<redis::Value>(&redis, &script(&keys)).await;
     let spanning = cluster.metric(1, "flin_spanning_transactions_total").await;
     (0..3).for_each(|_| _ = cluster.add());
 
