@@ -110,6 +110,8 @@ fn open_files(path: &Path, options: &Options, clock: Clock) -> Result<Dependenci
         // they overlap, so let more of them accumulate first.
         level_0_files: 8,
         compaction_bytes_max: Some(COMPACTION_BYTES_MAX),
+        // On a full disk, the unused part of an allocation would take the reserve from deletions.
+        preallocates_files: false,
         open_files_max: open_files_max(),
         free_bytes: values.free_bytes(),
         ..RocksOptions::default()

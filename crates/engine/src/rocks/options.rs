@@ -82,6 +82,9 @@ pub struct RocksOptions {
     /// Compactions of flushed files can exceed this limit. `None` selects RocksDB's default of 25
     /// tables.
     pub compaction_bytes_max: Option<u64>,
+    /// Whether a file's space is allocated before the file is written. A compaction allocates 10%
+    /// more than the size of its input, even if most of that input is garbage.
+    pub preallocates_files: bool,
     /// The free space to assume until [`set_free_space`] is called. It is needed because RocksDB
     /// starts compactions while it is opening.
     ///
@@ -101,6 +104,7 @@ impl Default for RocksOptions {
             uses_zstd: true,
             level_0_files: 4,
             compaction_bytes_max: None,
+            preallocates_files: true,
             free_bytes: u64::MAX,
         }
     }
@@ -121,7 +125,9 @@ pub(super) fn db_options(options: &RocksOptions, cache: &Cache) -> Result<Option
     blocks.set_pin_top_level_index_and_filter(true);
     blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
 
-    let mut db = Options::default();
+    // The bindings have no setter for this option.
+    let preallocation = format!("allow_fallocate={}", options.preallocates_files);
+    let mut db = Options::default().get_options_from_string(preallocation)?;
     db.create_if_missing(true);
     db.set_paranoid_checks(true);
     db.set_block_based_table_factory(&blocks);
