@@ -329,6 +329,11 @@ impl PartitionBuffer<'_> {
         self.get(key).is_some_and(|buffered| buffered.changed)
     }
 
+    /// Returns whether the buffer contains a record for `key` that has timers.
+    pub fn has_timers(&self, key: &[u8]) -> bool {
+        self.get(key).and_then(|buffered| buffered.current.as_ref()?.first_timer()).is_some()
+    }
+
     /// Returns whether `key` has a record, even an expired one. The key is added to the buffer only
     /// if it does.
     pub fn has_record(&mut self, key: &Bytes) -> Result<bool> {

@@ -218,7 +218,11 @@ impl Scope for OptimisticTxn {
                 return Ok(reply);
             }
 
-            newly_changed.extend(recorded.iter().filter(|key| !context.buffer.has_changed(key)));
+            // A write to a key with timers may also remove expired parts, such as hash fields.
+            let buffer = &context.buffer;
+            let is_candidate = |key: &&Bytes| !buffer.has_changed(key) && !buffer.has_timers(key);
+            newly_changed.extend(recorded.iter().filter(is_candidate));
+
             let reply = context.write(write);
             newly_changed.retain(|key| context.buffer.has_changed(key));
             reply

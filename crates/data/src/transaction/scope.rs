@@ -71,7 +71,7 @@ pub enum KeyAccess {
     /// [change](crate::event::Changes).
     LoggedWrite(Bytes),
     /// An optimistic transaction changed the key for the first time. Its commit will be reported as
-    /// one change, which includes the transaction's later writes to the key.
+    /// one change, which includes the transaction's later writes to the key, but no expiry.
     BufferedWrite(Bytes),
 }
 

@@ -10,6 +10,7 @@
 //! blocking threads.
 
 use std::mem;
+use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -18,11 +19,11 @@ use flin_commands::Scheduling;
 use flin_data::database::Database;
 use flin_data::operation::Reply;
 use flin_data::transaction::{Abort, Transaction};
-use flin_groups::clock::Clock;
+use flin_groups::clock::{Clock, with_timeout};
 use flin_groups::routing::requests::{RequestError, Requests};
 use flin_groups::transaction::{Committed, Coordinator};
 use flin_storage::mutex::lock;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, maybe_done};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -36,6 +37,9 @@ const SHARED_COMMIT_TXNS_MAX: usize = 256;
 /// How long a shared commit waits for the previous one to finish. Overlapping commits conflict with
 /// each other, but a commit that takes longer than this is probably waiting for an election.
 const SHARED_COMMIT_TIME: Duration = Duration::from_secs(1);
+/// How long the reply to a caching client waits for the release of its transaction. A participant
+/// that is unavailable must not make the client miss the outcome.
+const RELEASE_WAIT: Duration = Duration::from_secs(1);
 /// The maximum number of concurrent shared commits. The same limit applies separately to dedicated
 /// threads.
 const THREADS_MAX: usize = 16;
@@ -112,8 +116,8 @@ impl<R: Requests> AnyCoordinator for Runner<R> {
 impl Transactions {
     /// Starts a runner, which stops when its last handle is dropped.
     pub fn start(requests: impl Requests, clock: Arc<dyn Clock>) -> Self {
-        let (transactions, runner, waiting) =
-            Self::new(Coordinator::new(requests, clock, rand::random()));
+        let coordinator = Coordinator::new(requests, clock.clone(), rand::random());
+        let (transactions, runner, waiting) = Self::new(coordinator, clock);
         tokio::spawn(runner.dispatch(waiting));
         transactions
     }
@@ -125,8 +129,8 @@ impl Transactions {
         clock: Arc<dyn Clock>,
         seed: u64,
     ) -> (Self, impl Future<Output = ()>) {
-        let (transactions, runner, mut waiting) =
-            Self::new(Coordinator::new(requests, clock, seed).without_blocking());
+        let coordinator = Coordinator::new(requests, clock.clone(), seed).without_blocking();
+        let (transactions, runner, mut waiting) = Self::new(coordinator, clock);
 
         let work = async move {
             let mut queued = Vec::new();
@@ -146,6 +150,7 @@ impl Transactions {
 
     fn new<R: Requests>(
         coordinator: Coordinator<R>,
+        clock: Arc<dyn Clock>,
     ) -> (Self, Arc<Runner<R>>, mpsc::Receiver<QueuedTxn>) {
         let (txns, waiting) = mpsc::channel(WAITING_MAX);
         let tasks = TaskTracker::new();
@@ -153,6 +158,7 @@ impl Transactions {
 
         let runner = Arc::new(Runner {
             coordinator,
+            clock,
             shared_commits: Arc::new(Semaphore::new(THREADS_MAX)),
             dedicated_threads: Semaphore::new(THREADS_MAX),
             tasks: tasks.clone(),
@@ -189,6 +195,7 @@ impl Transactions {
 
 struct Runner<R> {
     coordinator: Coordinator<R>,
+    clock: Arc<dyn Clock>,
     shared_commits: Arc<Semaphore>,
     dedicated_threads: Semaphore,
     tasks: TaskTracker,
@@ -274,11 +281,16 @@ impl<R: Requests> Runner<R> {
         // node that forwarded the requests disconnects.
         txns.iter().for_each(|txn| lock(&txn.requests).committed(txn.done));
 
-        // The leaders report the changed keys only when the release installs them.
         let (caching, others): (Vec<_>, Vec<_>) =
             txns.into_iter().partition(|txn| lock(&txn.requests).awaits_invalidations());
         others.into_iter().for_each(|txn| txn.reply(Ok(())));
-        self.coordinator.release(committed).await;
+
+        // The leaders report the changed keys only when the release installs them.
+        let mut release = pin!(maybe_done(self.coordinator.release(committed)));
+        if !caching.is_empty() {
+            with_timeout(&*self.clock, RELEASE_WAIT, release.as_mut()).await;
+        }
         caching.into_iter().for_each(|txn| txn.reply(Ok(())));
+        release.await;
     }
 }

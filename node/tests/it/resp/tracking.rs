@@ -1,5 +1,7 @@
 //! Tests client-side caching with transactions that span Raft groups.
 
+use std::collections::BTreeSet;
+
 use super::ports::follower;
 use super::wire::{Wire, shown};
 use crate::test_cluster::Layout;
@@ -48,7 +50,8 @@ async fn noloop_hides_own_writes_across_groups() {
 
     for (round, key) in KEYS.into_iter().enumerate() {
         let script = format!("redis.call('SET',KEYS[1],{round});return redis.call('GET',KEYS[1])");
-        cache.query(&format!(r#"EVAL "{script}" 1 {key}"#)).await;
+        let reply = cache.query(&format!(r#"EVAL "{script}" 1 {key}"#)).await;
+        assert_eq!(reply, format!(r#""{round}""#));
         assert_eq!(cache.query(&format!("{} {key} again", set_all(round))).await, "OK");
 
         // This write fetches any invalidation that is still on its way.
@@ -66,21 +69,32 @@ async fn noloop_never_hides_another_clients_write_in_a_shared_commit() {
     let mut cache = Wire::connect(port.address).await;
     let mut writer = Wire::connect(port.address).await;
     let mut bystander = Wire::connect(port.address).await;
-    start_tracking(&mut cache, "NOLOOP").await;
+    start_tracking(&mut cache, "BCAST PREFIX a NOLOOP").await;
 
-    let script = "for _, key in ipairs(KEYS) do redis.call('SET',key,'mine') end";
-    let script = format!("EVAL \"{script}\" {} {}\r\n", KEYS.len(), KEYS.join(" "));
-
-    for round in 0..100 {
+    for round in 0..50 {
         // The other two requests wait for the bystander's commit, and then share the next one.
         bystander.send("MSET s 1 t 1 u 1 v 1 w 1 x 1 y 1 z 1\r\n").await;
-        cache.send(&script).await;
-        writer.query(&set_all(round)).await;
-        next(&mut bystander).await;
-        while next(&mut cache).await.starts_with('>') {}
+        cache.send(set_all(2 * round) + "\r\n").await;
+        assert_eq!(writer.query(&set_all(2 * round + 1)).await, "OK");
+        assert_eq!(next(&mut bystander).await, "OK");
 
-        if writer.query("GET a").await != r#""mine""# {
-            while !next(&mut cache).await.contains(r#""a""#) {}
+        let mut messages = BTreeSet::new();
+        while !messages.contains("OK") || !messages.contains(&invalidation("a")) {
+            messages.insert(next(&mut cache).await);
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn noloop_does_not_hide_a_field_that_expires_during_an_own_write() {
+    let (cluster, port) = follower(Layout::MANY_GROUPS).await;
+    let mut cache = Wire::connect(port.address).await;
+    cache.check_pipeline("HSET hash kept 1 brief 2 => :2").await;
+    cache.check_pipeline("HEXPIRE hash 9 FIELDS 1 brief => [:1]").await;
+    start_tracking(&mut cache, "NOLOOP").await;
+    assert_eq!(cache.query("HGET hash brief").await, r#""2""#);
+
+    cluster.clock.advance_ms(10_000);
+    cache.send(format!("MULTI\r\nHSET hash kept 3\r\n{}\r\nEXEC\r\n", set_all(1))).await;
+    while next(&mut cache).await != invalidation("hash") {}
 }
