@@ -144,10 +144,6 @@ impl RequestBatch {
 }
 
 impl OptimisticBatch for RequestBatch {
-    fn awaits_invalidations(&self) -> bool {
-        self.submission.own_writes.is_some()
-    }
-
     fn run_in_optimistic_txn(
         &mut self,
         transaction: &mut Transaction<'_>,

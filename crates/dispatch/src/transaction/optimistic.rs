@@ -10,7 +10,6 @@
 //! blocking threads.
 
 use std::mem;
-use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -19,11 +18,11 @@ use flin_commands::Scheduling;
 use flin_data::database::Database;
 use flin_data::operation::Reply;
 use flin_data::transaction::{Abort, Transaction};
-use flin_groups::clock::{Clock, with_timeout};
+use flin_groups::clock::Clock;
 use flin_groups::routing::requests::{RequestError, Requests};
-use flin_groups::transaction::{Committed, Coordinator};
+use flin_groups::transaction::Coordinator;
 use flin_storage::mutex::lock;
-use futures::future::{BoxFuture, maybe_done};
+use futures::future::BoxFuture;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -37,9 +36,6 @@ const SHARED_COMMIT_TXNS_MAX: usize = 256;
 /// How long a shared commit waits for the previous one to finish. Overlapping commits conflict with
 /// each other, but a commit that takes longer than this is probably waiting for an election.
 const SHARED_COMMIT_TIME: Duration = Duration::from_secs(1);
-/// How long the reply to a caching client waits for the release of its transaction. A participant
-/// that is unavailable must not make the client miss the outcome.
-const RELEASE_WAIT: Duration = Duration::from_secs(1);
 /// The maximum number of concurrent shared commits. The same limit applies separately to dedicated
 /// threads.
 const THREADS_MAX: usize = 16;
@@ -54,9 +50,6 @@ pub struct Transactions {
 
 /// Requests from one client that can run as an optimistic transaction.
 pub(crate) trait OptimisticBatch: flin_groups::RequestBatch {
-    /// Returns whether the client caches keys, and must learn of its own changes with its replies.
-    fn awaits_invalidations(&self) -> bool;
-
     /// Runs a prefix of the requests and returns its length. This method may be called several
     /// times, so side effects belong in [`flin_groups::RequestBatch::committed`].
     fn run_in_optimistic_txn(
@@ -86,6 +79,11 @@ struct QueuedTxn {
 
 impl QueuedTxn {
     fn reply(self, outcome: Result<(), RequestError>) {
+        // Apply the effects here instead of in the caller. The caller's future is dropped if the
+        // node that forwarded the requests disconnects.
+        if outcome.is_ok() {
+            lock(&self.requests).committed(self.done);
+        }
         let _ = self.sender.send(outcome.map(|()| self.done));
     }
 }
@@ -116,8 +114,8 @@ impl<R: Requests> AnyCoordinator for Runner<R> {
 impl Transactions {
     /// Starts a runner, which stops when its last handle is dropped.
     pub fn start(requests: impl Requests, clock: Arc<dyn Clock>) -> Self {
-        let coordinator = Coordinator::new(requests, clock.clone(), rand::random());
-        let (transactions, runner, waiting) = Self::new(coordinator, clock);
+        let (transactions, runner, waiting) =
+            Self::new(Coordinator::new(requests, clock, rand::random()));
         tokio::spawn(runner.dispatch(waiting));
         transactions
     }
@@ -129,8 +127,8 @@ impl Transactions {
         clock: Arc<dyn Clock>,
         seed: u64,
     ) -> (Self, impl Future<Output = ()>) {
-        let coordinator = Coordinator::new(requests, clock.clone(), seed).without_blocking();
-        let (transactions, runner, mut waiting) = Self::new(coordinator, clock);
+        let (transactions, runner, mut waiting) =
+            Self::new(Coordinator::new(requests, clock, seed).without_blocking());
 
         let work = async move {
             let mut queued = Vec::new();
@@ -150,7 +148,6 @@ impl Transactions {
 
     fn new<R: Requests>(
         coordinator: Coordinator<R>,
-        clock: Arc<dyn Clock>,
     ) -> (Self, Arc<Runner<R>>, mpsc::Receiver<QueuedTxn>) {
         let (txns, waiting) = mpsc::channel(WAITING_MAX);
         let tasks = TaskTracker::new();
@@ -158,7 +155,6 @@ impl Transactions {
 
         let runner = Arc::new(Runner {
             coordinator,
-            clock,
             shared_commits: Arc::new(Semaphore::new(THREADS_MAX)),
             dedicated_threads: Semaphore::new(THREADS_MAX),
             tasks: tasks.clone(),
@@ -195,7 +191,6 @@ impl Transactions {
 
 struct Runner<R> {
     coordinator: Coordinator<R>,
-    clock: Arc<dyn Clock>,
     shared_commits: Arc<Semaphore>,
     dedicated_threads: Semaphore,
     tasks: TaskTracker,
@@ -266,31 +261,15 @@ impl<R: Requests> Runner<R> {
         };
 
         match self.coordinator.run(keys, body).await {
-            Ok(((), committed)) => self.finish(txns, committed).await,
+            Ok(((), committed)) => {
+                txns.into_iter().for_each(|txn| txn.reply(Ok(())));
+                self.coordinator.release(committed).await;
+            }
             Err(error) if txns.len() == 1 || matches!(error, RequestError::Unknown(_)) => {
                 txns.into_iter().for_each(|txn| txn.reply(Err(error.clone())));
             }
             // Nothing was committed, and only one transaction may be at fault, so retry each alone.
             Err(_) => txns.into_iter().for_each(run_dedicated),
         }
-    }
-
-    /// Replies to `txns`, which have committed, and releases their locks.
-    async fn finish(&self, txns: Vec<QueuedTxn>, committed: Committed) {
-        // Apply the effects here instead of in the callers. A caller's future is dropped if the
-        // node that forwarded the requests disconnects.
-        txns.iter().for_each(|txn| lock(&txn.requests).committed(txn.done));
-
-        let (caching, others): (Vec<_>, Vec<_>) =
-            txns.into_iter().partition(|txn| lock(&txn.requests).awaits_invalidations());
-        others.into_iter().for_each(|txn| txn.reply(Ok(())));
-
-        // The leaders report the changed keys only when the release installs them.
-        let mut release = pin!(maybe_done(self.coordinator.release(committed)));
-        if !caching.is_empty() {
-            with_timeout(&*self.clock, RELEASE_WAIT, release.as_mut()).await;
-        }
-        caching.into_iter().for_each(|txn| txn.reply(Ok(())));
-        release.await;
     }
 }
