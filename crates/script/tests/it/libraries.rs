@@ -1,4 +1,4 @@
-//! Tests edge cases of the Lua libraries. The expected values are those of Redis 8.8 on x86-64.
+//! Tests edge cases of the Lua libraries. The expected values come from Redis 8.8 on x86-64.
 
 use flin_resp::Value;
 

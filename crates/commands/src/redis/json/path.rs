@@ -23,8 +23,8 @@ const FUNCTIONS: [&str; 5] = ["count", "length", "match", "search", "value"];
 const CACHED_PATHS_MAX: usize = 256;
 
 const SYNTAX: &str = "expected a path such as $.a[0], $[\"a b\"] or $..a[?(@.b > 1)]";
-const FILTER_SYNTAX: &str = "expected a filter such as [?(@.a > 1 && @.b =~ \"x\")]. Each side of a \
-    comparison must be a single value, so test an array's elements with [?@.tags[?@ == 1]]";
+const FILTER_SYNTAX: &str = "expected a filter such as [?(@.a > 1 && @.b =~ \"x\")]. Each side of \
+    a comparison must be a single value, so test an array's elements with [?@.tags[?@ == 1]]";
 
 thread_local! {
     static CACHE: RefCell<AHashMap<Box<[u8]>, Rc<Path>>> = RefCell::default();
