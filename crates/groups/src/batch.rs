@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use flin_data::partitioner::Partitioner;
-use flin_data::transaction::{Abort, Transaction};
+use flin_data::transaction::{Abort, Slice, Transaction};
 use flin_storage::ids::PartitionId;
 
 use crate::routing::requests::RequestError;
@@ -37,11 +37,11 @@ pub trait RequestBatch: Send {
     /// rolled back and run again, and [`Abort::Declined`] if it must run elsewhere.
     fn run(&mut self, position: usize, transaction: &mut Transaction<'_>) -> Result<usize, Abort>;
 
-    /// Returns whether the request only reads the keys that it names and never waits for another
-    /// node. If such a request is slow, it can stay on its snapshot and
-    /// [run on its own thread](RequestBatch::run_on_own_thread).
-    fn is_self_contained_read(&self, _position: usize) -> bool {
-        false
+    /// Returns the time slice with which a slow request can stay on a snapshot and
+    /// [run on its own thread](RequestBatch::run_on_own_thread). Returns `None` unless the request
+    /// only reads the keys that it names, and never waits for another node.
+    fn slice_on_own_thread(&self, _position: usize) -> Option<Slice> {
+        None
     }
 
     /// Works like [`RequestBatch::run`], but no other client waits for the request.

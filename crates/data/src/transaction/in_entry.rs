@@ -187,7 +187,7 @@ impl Scope for InEntry<'_, '_> {
 
         let removed_rows = match self.slice {
             Some(Slice::Short) => Ok(0),
-            Some(Slice::Bulk) | None => self.entry.estimate_removed_rows(partition, &write),
+            _ => self.entry.estimate_removed_rows(partition, &write),
         };
         let demand = WriteDemand {
             removed_rows: self.check_time_slice(removed_rows)?,

@@ -78,7 +78,7 @@ impl Scope for OnSnapshot<'_, '_> {
             // An optimistic transaction does not limit the total size of intermediate results.
             return match self.slice {
                 Slice::Short => Ok(Refusal::ReplyTooLarge.into()),
-                Slice::Bulk => Err(Abort::Declined),
+                Slice::Forwarded | Slice::Bulk => Err(Abort::Declined),
             };
         }
 

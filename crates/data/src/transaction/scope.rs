@@ -16,6 +16,9 @@ use crate::transaction::remote::{Abort, Source};
 /// The length of a time slice in [steps](crate::apply::MeteredReader). It amounts to a few
 /// milliseconds, during which other requests wait.
 const SLICE_STEPS: usize = 8_000;
+/// The length of a forwarded read's time slice. Even a sort of that many rows ends well before the
+/// forwarding node stops waiting.
+const FORWARDED_SLICE_STEPS: usize = 2_500_000;
 /// The length of a bulk script's time slice, which amounts to a few seconds. The script time limit
 /// usually stops the script first.
 const BULK_SLICE_STEPS: usize = 10_000_000;
@@ -28,6 +31,8 @@ pub(super) const OPERATION_STEPS: usize = 4;
 pub enum Slice {
     /// A few milliseconds.
     Short,
+    /// About a second, for a read that has a thread of its own while another node waits for it.
+    Forwarded,
     /// A few seconds, for a script that uses too many keys for an optimistic transaction, or for a
     /// read that has a thread of its own.
     Bulk,
@@ -37,6 +42,7 @@ impl Slice {
     pub(super) fn steps(self) -> usize {
         match self {
             Slice::Short => SLICE_STEPS,
+            Slice::Forwarded => FORWARDED_SLICE_STEPS,
             Slice::Bulk => BULK_SLICE_STEPS,
         }
     }

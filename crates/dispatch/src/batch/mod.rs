@@ -54,7 +54,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use flin_commands::{Mode, RunReport, Scheduling};
 use flin_data::partitioner::Partitioner;
-use flin_data::transaction::{Abort, Transaction};
+use flin_data::transaction::{Abort, Slice, Transaction};
 use flin_groups::STEP_BYTES_MAX;
 use flin_groups::routing::requests::{RequestError, Topology};
 use flin_groups::routing::router::Attempt;
@@ -271,13 +271,14 @@ impl flin_groups::RequestBatch for RequestBatch {
         self.run_request(position, transaction, scheduling)
     }
 
-    fn is_self_contained_read(&self, position: usize) -> bool {
+    fn slice_on_own_thread(&self, position: usize) -> Option<Slice> {
         // A script or an `EXEC` may ask the client's node, as `INFO` does.
         let LocatedRequest { content, only_reads, .. } = &self.requests[position];
-        *only_reads
-            && matches!(content, Content::Call(_))
-            && !content.has_script()
-            && !self.submission.is_returned_to_origin()
+        let is_self_contained =
+            *only_reads && matches!(content, Content::Call(_)) && !content.has_script();
+
+        let slice = if self.submission.is_forwarded() { Slice::Forwarded } else { Slice::Bulk };
+        (is_self_contained && !self.submission.is_returned_to_origin()).then_some(slice)
     }
 
     fn run_on_own_thread(

@@ -8,6 +8,10 @@
 //! quick](super::disk), and gives up after a few milliseconds of work. The request then runs again
 //! on a thread that has left the loop.
 //!
+//! A request that takes seconds checks its access as soon as it has its snapshot, and then
+//! [detaches](super::partitions::DetachedPartition) from its partitions. It thus delays no
+//! handover, and later writes do not invalidate it.
+//!
 //! The requests of a batch run sequentially, so a request never sees an older state than the
 //! previous one did.
 
@@ -28,7 +32,9 @@ use crate::prefetch::Prefetch;
 use crate::read::local::{
     BudgetedReader, KEYS_MAX, LocalReader, RecordReader, view_insufficient_error,
 };
-use crate::read::partitions::{OpenPartition, Partitions, Role, is_fresh, is_leased};
+use crate::read::partitions::{
+    DetachedPartition, OpenPartition, Partitions, Role, is_fresh, is_leased,
+};
 use crate::read::position::Position;
 use crate::routing::in_flight::LARGE_BYTES;
 use crate::routing::requests::RequestError;
@@ -58,8 +64,8 @@ pub(crate) enum Thread {
     /// A thread that has [left the loop](super::disk::Disk::leave_loop).
     Own,
     /// Like `Own`, but for a single request that was declined because it takes too long, such as a
-    /// large `SINTER`. The request may take a few seconds.
-    Dedicated,
+    /// large `SINTER`. The request may use the given time slice.
+    Dedicated(Slice),
 }
 
 /// The number of requests in a batch that a step answered, and the reason why it stopped.
@@ -153,16 +159,15 @@ impl Partitions {
             outcome = Box::pin(disk.leave_loop(read)).await;
         }
 
-        match outcome {
-            ReadStepOutcome::Declined(0) if batch.is_self_contained_read(0) => {
-                let read = || self.read_on(Thread::Dedicated, batch, 1, access);
-                Box::pin(disk.leave_loop(read)).await
-            }
+        let ReadStepOutcome::Declined(done) = outcome else { return outcome };
+        match batch.slice_on_own_thread(done) {
+            None => outcome,
             // The declined request gets its thread in the next step.
-            ReadStepOutcome::Declined(done) if batch.is_self_contained_read(done) => {
-                ReadStepOutcome::Paused(done)
+            Some(_) if done > 0 => ReadStepOutcome::Paused(done),
+            Some(slice) => {
+                let read = || self.read_on(Thread::Dedicated(slice), batch, 1, access);
+                disk.try_dedicate_thread(read).unwrap_or(outcome)
             }
-            outcome => outcome,
         }
     }
 
@@ -240,29 +245,26 @@ impl Partitions {
         });
 
         let open = |partition| self.open_for(step, partition).ok_or(UnansweredReason::NotAllowed);
-        let (one, many);
+        let (mut one, mut many);
         let open = if others.is_empty() {
             one = open(first)?;
-            slice::from_ref(&one)
+            slice::from_mut(&mut one)
         } else {
             others.push(first);
             others.sort_unstable();
             others.dedup();
             many = others.into_iter().map(open).collect::<Result<Vec<_>, _>>()?;
-            &many[..]
+            &mut many[..]
         };
 
         let access = step.access;
-        let mut reading = RunningRead { batch, position, step, open };
-        let bytes = reading.on_cheapest_view(keys)?;
-
-        // Discard the result if the access was lost while the request was running.
-        let is_valid = |opened: &OpenPartition<'_>| {
-            opened.is_valid() && self.is_at_required_position(opened.partition, access)
+        let bytes = if let Thread::Dedicated(_) = step.thread {
+            self.read_detached(step, batch, position, open)?
+        } else {
+            let bytes = RunningRead { batch, position, step, open }.on_cheapest_view(keys)?;
+            self.check_access(open, access)?;
+            bytes
         };
-        if !open.iter().all(is_valid) || self.differs() {
-            return Err(UnansweredReason::NotAllowed);
-        }
 
         // Do not count keyless polls, which would make an idle partition look busy.
         if keys > 0 && matches!(access, ReadAccess::Lease | ReadAccess::Confirmed(_)) {
@@ -270,6 +272,50 @@ impl Partitions {
             self.of(first).traffic.sample(batch, position);
         }
         Ok(bytes)
+    }
+
+    /// Runs a slow request on a snapshot, without keeping its partitions locked.
+    fn read_detached(
+        &self,
+        step: &mut Step<'_>,
+        batch: &mut dyn RequestBatch,
+        position: usize,
+        open: &mut [OpenPartition<'_>],
+    ) -> Result<usize, UnansweredReason> {
+        let Step { reader, access, .. } = *step;
+        let mut read = |view: &dyn Reader| {
+            self.check_access(open, access)?;
+            let detached: Vec<_> = open.iter_mut().filter_map(OpenPartition::detach).collect();
+
+            let result = RunningRead { batch, position, step, open }.run(view, usize::MAX);
+            if !detached.iter().all(DetachedPartition::is_intact) || self.differs() {
+                return Err(UnansweredReason::NotAllowed);
+            }
+            Ok(result.map_err(|_| UnansweredReason::NeedsExecutor)??)
+        };
+
+        // The request mostly computes, so its time does not count against the disk. If the engine
+        // fails, the request is retried in the executor, which stops the node.
+        let mut result = None;
+        let _ = reader.engine.with_snapshot(&mut |view| {
+            result = Some(read(view));
+            Ok(())
+        });
+        result.unwrap_or(Err(UnansweredReason::NeedsExecutor))
+    }
+
+    /// Fails if `access` has been lost since the partitions were opened. This must be called after
+    /// the view has been taken.
+    fn check_access(
+        &self,
+        open: &[OpenPartition<'_>],
+        access: &ReadAccess,
+    ) -> Result<(), UnansweredReason> {
+        let is_valid = |opened: &OpenPartition<'_>| {
+            opened.is_valid() && self.is_at_required_position(opened.partition, access)
+        };
+        let has_access = open.iter().all(is_valid) && !self.differs();
+        if has_access { Ok(()) } else { Err(UnansweredReason::NotAllowed) }
     }
 
     fn open_for(&self, step: &Step<'_>, partition: PartitionId) -> Option<OpenPartition<'_>> {
@@ -298,7 +344,6 @@ impl RunningRead<'_, '_> {
     fn on_cheapest_view(&mut self, keys: usize) -> Result<usize, UnansweredReason> {
         let Step { reader, thread, .. } = *self.step;
         if keys == 1
-            && thread != Thread::Dedicated
             && let Ok(result) = self.run(&RecordReader(reader), 1)
         {
             return result.map_err(UnansweredReason::from);
@@ -376,8 +421,8 @@ impl RunningRead<'_, '_> {
         };
 
         let partitioner = self.batch.partitioner();
-        let is_dedicated = thread == Thread::Dedicated;
-        let slice = if is_dedicated { Slice::Bulk } else { Slice::Short };
+        let is_dedicated = matches!(thread, Thread::Dedicated(_));
+        let slice = if let Thread::Dedicated(slice) = thread { slice } else { Slice::Short };
         let result = run_on_snapshot(view, &partitioner, now, slice, &mut read, |transaction| {
             bytes = match is_dedicated {
                 true => self.batch.run_on_own_thread(position, transaction)?,

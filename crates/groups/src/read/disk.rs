@@ -44,6 +44,9 @@ pub(crate) struct Disk {
     readers: Mutex<Readers>,
     /// Limits the number of reads that have left their event loop. Each such read holds one permit.
     permits: Semaphore,
+    /// The permits of reads that may take seconds. They are separate, so that no ordinary read
+    /// waits for such a read.
+    dedicated_permits: Semaphore,
 }
 
 /// The pool of reader threads. A reader continues with the next queued load, so under load it only
@@ -67,9 +70,16 @@ impl Disk {
         let clock = deps.clock.clone();
         let blocking = deps.blocking;
         let permits = (deps.answer_bytes_max / (2 * VALUE_BYTES_MAX as u64)).clamp(2, 64) as usize;
-        let readers = Mutex::default();
-        let permits = Semaphore::new(permits);
-        Disk { engine, clock, blocking, debt_us: 0.into(), hits: 0.into(), readers, permits }
+        Disk {
+            engine,
+            clock,
+            blocking,
+            debt_us: 0.into(),
+            hits: 0.into(),
+            readers: Mutex::default(),
+            permits: Semaphore::new(permits),
+            dedicated_permits: Semaphore::new(permits),
+        }
     }
 
     pub(crate) fn is_fast(&self) -> bool {
@@ -162,5 +172,12 @@ impl Disk {
     pub(crate) async fn leave_loop<T>(&self, read: impl FnOnce() -> T) -> T {
         let _permit = self.permits.acquire().await;
         self.blocking.run(read)
+    }
+
+    /// Works like [`Disk::leave_loop`] for a `read` that may take seconds. Returns `None` without
+    /// calling it if too many such reads are running.
+    pub(super) fn try_dedicate_thread<T>(&self, read: impl FnOnce() -> T) -> Option<T> {
+        let _permit = self.dedicated_permits.try_acquire().ok()?;
+        Some(self.blocking.run(read))
     }
 }

@@ -19,6 +19,9 @@ use crate::read::position::Position;
 use crate::routing::requests::RequestError;
 use crate::routing::roles::ClusterRole;
 
+/// The group and the lease of the local replica that serves a partition, if there is one.
+type ServingReplica = Option<(GroupId, Arc<Lease>)>;
+
 /// The local state of every partition that a cluster can have.
 pub(crate) struct Partitions {
     partitions: Vec<LocalPartition>,
@@ -32,8 +35,10 @@ pub(crate) struct Partitions {
 #[derive(Default)]
 pub(crate) struct LocalPartition {
     /// The local replica that serves the partition. Reads hold the lock, so no read is still
-    /// running once the partition has been released.
-    replica: RwLock<Option<(GroupId, Arc<Lease>)>>,
+    /// running once the partition has been released, unless it has [detached](DetachedPartition).
+    replica: RwLock<ServingReplica>,
+    /// The number of times that the partition has been released.
+    releases: AtomicU64,
     /// The partition's position in the engine, or `None` while it is changing.
     position: Mutex<Option<Position>>,
     /// See [`PartitionState::last_time`].
@@ -64,7 +69,9 @@ impl LocalPartition {
 
     /// Stops serving the partition.
     pub(crate) fn release(&self) {
-        *self.replica.write().unwrap_or_else(PoisonError::into_inner) = None;
+        let mut replica = self.replica.write().unwrap_or_else(PoisonError::into_inner);
+        *replica = None;
+        self.releases.fetch_add(1, Ordering::SeqCst);
     }
 
     /// Publishes `state` to readers. Must be called before sending any reply that depends on that
@@ -110,7 +117,7 @@ impl LocalPartition {
         (lease.revocations(), self.invalidations.load(Ordering::Acquire))
     }
 
-    fn replica(&self) -> RwLockReadGuard<'_, Option<(GroupId, Arc<Lease>)>> {
+    fn replica(&self) -> RwLockReadGuard<'_, ServingReplica> {
         self.replica.read().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -226,6 +233,7 @@ impl Partitions {
 
         let last_time = Timestamp(local.last_time.load(Ordering::Acquire));
         let has_locks = local.has_locks.load(Ordering::Acquire);
+        let replica = Some(replica);
         Some(OpenPartition { partition, local, replica, changes, last_time, has_locks })
     }
 
@@ -248,17 +256,39 @@ impl Role {
     }
 }
 
-/// A partition that is being read. Its replica cannot be released while this value exists.
+/// A partition that is being read. Its replica cannot be released until this value is dropped or
+/// [detached](OpenPartition::detach).
 pub(super) struct OpenPartition<'a> {
     pub(super) partition: PartitionId,
     local: &'a LocalPartition,
-    replica: RwLockReadGuard<'a, Option<(GroupId, Arc<Lease>)>>,
+    replica: Option<RwLockReadGuard<'a, ServingReplica>>,
     changes: (u64, u64),
     last_time: Timestamp,
     has_locks: bool,
 }
 
-impl OpenPartition<'_> {
+/// A partition that a slow read continues to read from a snapshot, without holding its lock.
+///
+/// An executor that waits for the lock blocks all other users of the partition, including the Raft
+/// thread. A read that takes seconds therefore lets the replica go, and checks afterwards that the
+/// rows under its snapshot cannot have been replaced.
+pub(super) struct DetachedPartition<'a> {
+    local: &'a LocalPartition,
+    releases: u64,
+    lease: Arc<Lease>,
+    revocations: u64,
+}
+
+impl DetachedPartition<'_> {
+    /// Returns whether the replica has kept the partition and its role since it was opened.
+    pub(super) fn is_intact(&self) -> bool {
+        fence(Ordering::Acquire);
+        self.local.releases.load(Ordering::SeqCst) == self.releases
+            && self.lease.revocations() == self.revocations
+    }
+}
+
+impl<'a> OpenPartition<'a> {
     /// Returns the partition's time, which is the only part of its record that key reads need.
     /// Returns `None` while the partition has locks, because checking those requires the full
     /// record.
@@ -269,7 +299,23 @@ impl OpenPartition<'_> {
     /// Returns whether the data read since the partition was opened may be returned to the client.
     pub(super) fn is_valid(&self) -> bool {
         fence(Ordering::Acquire);
-        self.replica.as_ref().is_some_and(|(_, lease)| self.local.changes(lease) == self.changes)
+        self.lease().is_some_and(|lease| self.local.changes(lease) == self.changes)
+    }
+
+    /// Unlocks the replica. Returns `None` if the partition is already detached.
+    pub(super) fn detach(&mut self) -> Option<DetachedPartition<'a>> {
+        let detached = DetachedPartition {
+            local: self.local,
+            releases: self.local.releases.load(Ordering::SeqCst),
+            lease: self.lease()?.clone(),
+            revocations: self.changes.0,
+        };
+        self.replica = None;
+        Some(detached)
+    }
+
+    fn lease(&self) -> Option<&Arc<Lease>> {
+        self.replica.as_deref()?.as_ref().map(|(_, lease)| lease)
     }
 }
 

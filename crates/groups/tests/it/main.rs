@@ -17,6 +17,7 @@ mod rare_faults;
 mod request_batches;
 mod rounds;
 mod routing;
+mod slow_reads;
 mod snapshots;
 mod test_batch;
 mod test_cluster;
