@@ -28,7 +28,7 @@ pub struct OwnWrite {
 
 /// The committed changes of one pipeline. Clones share the same list.
 #[derive(Clone, Default)]
-pub(crate) struct OwnWrites(Arc<Mutex<Vec<OwnWrite>>>);
+pub struct OwnWrites(Arc<Mutex<Vec<OwnWrite>>>);
 
 impl OwnWrite {
     /// Counts the writes to the `declared` keys among one request's `accesses`.

@@ -28,6 +28,7 @@ pub use wait::Deadline;
 use crate::batch::request::{Content, LocatedRequest};
 use crate::batch::typed::TypedRequest;
 use crate::batch::{ClientReply, RequestBatch};
+use crate::own_writes::OwnWrites;
 use crate::transaction::submission::{Origin, Submission};
 use crate::{Services, errors};
 
@@ -43,6 +44,8 @@ pub struct Keyspace<'a> {
     /// The only database that operations may use, or `None` if the caller has already checked the
     /// keys.
     pub database: Option<Database>,
+    /// The list that records the changes, if the client caches keys.
+    pub own_writes: Option<&'a OwnWrites>,
 }
 
 /// The result of a keyspace operation.
@@ -109,7 +112,7 @@ impl<'a> Keyspace<'a> {
     /// Returns a linearizable view of the keyspace.
     pub fn new(services: &'a Arc<Services>) -> Self {
         let partitions = services.router.topology().partitions();
-        Keyspace { services, partitions, route: Route::LEADER, database: None }
+        Keyspace { services, partitions, route: Route::LEADER, database: None, own_writes: None }
     }
 
     /// Executes a single write and returns its reply.
@@ -251,7 +254,8 @@ impl<'a> Keyspace<'a> {
         let requests = contents.into_iter().enumerate().map(request).collect();
 
         let mode = if forward { Mode::Proxy } else { Mode::Redirect };
-        let submission = Submission::new(self.services.clone(), Origin::Client(None), mode);
+        let mut submission = Submission::new(self.services.clone(), Origin::Client(None), mode);
+        submission.own_writes = self.own_writes.cloned();
 
         // Each caller charges the replies to its own client's memory, so do not count them here.
         let uncounted = self.services.memory.reservation_above(u64::MAX);

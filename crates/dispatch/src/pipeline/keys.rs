@@ -19,18 +19,18 @@ const REMEMBERED_KEYS_MAX: usize = 256;
 
 impl Pipeline {
     /// Makes the pipeline record the changes that its requests make, and returns the keys that they
-    /// may change. A procedure's changes are not recorded.
+    /// may change. The changes of a procedure that waits or loops are not recorded.
     pub fn record_writes(&mut self) -> Vec<Bytes> {
         let writers = self.requests.iter().filter(|request| !request.only_reads);
         let mut keys: Vec<_> = writers.flat_map(|request| request.content.keys()).collect();
-        self.own_writes = (!keys.is_empty()).then(OwnWrites::default);
-
         if let Some(LastRequest::Procedure {
             procedure: Procedure::Operations(operations), ..
         }) = self.last_request.as_deref()
         {
             keys.extend(operations.iter().flat_map(written_by));
         }
+
+        self.own_writes = (!keys.is_empty()).then(OwnWrites::default);
         keys
     }
 

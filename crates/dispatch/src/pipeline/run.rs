@@ -4,7 +4,7 @@ use std::mem;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use flin_commands::{Lookups, Mode};
+use flin_commands::{Lookups, Mode, Procedure};
 use flin_resp::Value;
 
 use super::{LastRequest, Pipeline, PipelineReply};
@@ -77,7 +77,10 @@ impl Pipeline {
                 statistics::info(&context(command, false, self.mode), &sections).await
             }
             LastRequest::Procedure { call, procedure, stale_reads, mode } => {
-                let context = context(call.command, stale_reads, mode);
+                let mut context = context(call.command, stale_reads, mode);
+                if let Procedure::Operations(_) = procedure {
+                    context.keyspace.own_writes = self.own_writes.as_ref();
+                }
                 let reply = context.run(&call, procedure, watched).await;
 
                 let mut lookups = Lookups::default();

@@ -64,6 +64,23 @@ async fn noloop_hides_own_writes_across_groups() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn noloop_hides_a_deletion_that_is_split_across_groups() {
+    let (_cluster, port) = follower(Layout::MANY_GROUPS).await;
+    let mut cache = Wire::connect(port.address).await;
+    let mut writer = Wire::connect(port.address).await;
+    writer.query(&set_all(1)).await;
+    start_tracking(&mut cache, "BCAST NOLOOP").await;
+
+    for (command, deleted) in [("DEL", ":8"), ("UNLINK", ":0")] {
+        assert_eq!(cache.query(&format!("{command} {}", KEYS.join(" "))).await, deleted);
+        assert_eq!(cache.query("PING").await, "PONG");
+    }
+
+    writer.query("SET a theirs").await;
+    assert_eq!(next(&mut cache).await, invalidation("a"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn noloop_never_hides_another_clients_write_in_a_shared_commit() {
     let (_cluster, port) = follower(Layout::MANY_GROUPS).await;
     let mut cache = Wire::connect(port.address).await;
