@@ -8,8 +8,9 @@ use crate::limits::Limits;
 use crate::request::number;
 use crate::value::Value;
 
-/// The maximum nesting depth of a reply.
-const DEPTH_MAX: usize = 16;
+/// The maximum nesting depth of a reply. A JSON document or a script's result can have 128 levels,
+/// and the replies of its command and of `EXEC` add a few more.
+const DEPTH_MAX: usize = 136;
 /// An array is checked for completeness before it is decoded if the input has at least this many
 /// bytes.
 const PRECHECK_BYTES_MIN: usize = 64 << 10;
@@ -85,7 +86,7 @@ struct Cursor<'a> {
 impl<'a> Cursor<'a> {
     fn value(&mut self, depth: usize) -> Parsed<Value> {
         if depth > DEPTH_MAX {
-            return Err(ReplyError::TooBig("the depth of 16"));
+            return Err(ReplyError::TooBig("the depth of 136"));
         }
         self.items += 1;
         if self.items > self.limits.arguments_max {

@@ -53,17 +53,11 @@ const FREE_REPLY_BYTES: u64 = 16 << 10;
 const RETURNED_TO_ORIGIN: Reply = Reply::Nil;
 
 impl RequestBatch {
-    /// Returns how many of the first `count` requests can be forwarded to another node.
-    ///
-    /// Oversized requests stay on this node. So does an `EXEC` that contains both a script and
-    /// steps that the connection has already answered. This node would have to decode the leader's
-    /// reply to merge in those steps, and a script's reply may be nested too deeply to decode.
+    /// Returns how many of the first `count` requests can be forwarded to another node. Oversized
+    /// requests stay on this node.
     pub(super) fn forwardable(&self, count: usize) -> usize {
-        let stays = |request: &LocatedRequest| {
-            request.location.bytes > REQUEST_BYTES_MAX
-                || (partly_answered_steps(request).is_some() && request.content.has_script())
-        };
-        self.requests.iter().take(count).take_while(|request| !stays(request)).count()
+        let fits = |request: &&LocatedRequest| request.location.bytes <= REQUEST_BYTES_MAX;
+        self.requests.iter().take(count).take_while(fits).count()
     }
 
     /// Forwards the first `count` requests to `leader`, which runs some or all of them.
