@@ -22,7 +22,7 @@ use rows::{Empty, NOW, PARTITIONS, Standalone};
 /// The requests, without their key. `PATH` and `VALUE` stand for the lines of the input.
 const REQUESTS: [&str; 17] = [
     "json.get INDENT > NEWLINE ; PATH",
-    "json.get PATH .",
+    "json.get INDENT > PATH $",
     "json.resp PATH",
     "json.type PATH",
     "json.objkeys PATH",

@@ -122,9 +122,6 @@ impl Tree {
         let mut locations = self.select(path);
         locations.sort();
         locations.dedup();
-        if let Update::Merge(_) = update {
-            locations.dedup_by(|inner, outer| inner.starts_with(outer));
-        }
 
         for location in locations.iter().rev() {
             match (update, location.split_last()) {

@@ -104,10 +104,11 @@ async fn request_beyond_a_limit_fails_and_changes_nothing() {
     let large = format!("\"{}\"", "x".repeat(9 << 20));
     assert_eq!(request(&mut wire, &["JSON.SET", "deep", "$", &deepest]).await, "OK");
     assert_eq!(request(&mut wire, &["JSON.SET", "pair", "$", "[1,2]"]).await, "OK");
-
+    assert_eq!(request(&mut wire, &["JSON.SET", "brackets", "$", r#"["]]]]"]"#]).await, "OK");
     assert_eq!(request(&mut wire, &["JSON.SET", "text", "$", &format!("[{large}]")]).await, "OK");
 
     let innermost = format!("${}", "[0]".repeat(127));
+    let many_paths = [&["JSON.GET", "missing"][..], &[&*innermost; 1_000]].concat();
     for (words, error) in [
         (&["JSON.SET", "pair", "$", &nested_arrays(129)][..], "nest more than 128"),
         (&["JSON.SET", "pair", "$", &nested_arrays(1_000_000)], "nest more than 128"),
@@ -119,7 +120,11 @@ async fn request_beyond_a_limit_fails_and_changes_nothing() {
         (&["JSON.GET", "deep", "$..[?@..[?@..[?@..[?@..x]]]]"], "too expensive"),
         (&["JSON.DEL", "text", r#"$[?@ =~ "(x{1,100}){1,30}y"]"#], "too expensive"),
         (&["JSON.DEL", "text", r#"$[?!search(@, "(x{1000}){1000}")]"#], "too expensive"),
-        (&["JSON.GET", "deep", "INDENT", &large], "reply exceeds"),
+        // The exhausted budget leaves unbalanced quotes in the text that would be indented.
+        (&["JSON.GET", "brackets", "INDENT", " ", r#"$[0,?@=~"a{999999}"]"#, "$"], "too expensive"),
+        (&["JSON.GET", "deep", "INDENT", &large[..200_000]], "reply exceeds"),
+        (&["JSON.GET", "deep", "INDENT", &large], "cannot exceed 262144 bytes"),
+        (&many_paths, "cannot exceed 262144 bytes"),
         (&["JSON.GET", "pair", &"[0]".repeat(2_000)], "longer than 4096"),
     ] {
         let reply = request(&mut wire, words).await;
@@ -128,6 +133,21 @@ async fn request_beyond_a_limit_fails_and_changes_nothing() {
 
     assert_eq!(wire.query("JSON.GET pair").await, r#""[1,2]""#);
     assert_eq!(wire.query("JSON.GET deep").await, format!("\"{deepest}\""));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn forwarded_transaction_returns_the_most_deeply_nested_document() {
+    let (_cluster, port) = follower(Layout::ONE_GROUP).await;
+    let mut wire = Wire::connect(port.address).await;
+    let deepest = "[".repeat(128) + "7" + &"]".repeat(128);
+    request(&mut wire, &["JSON.SET", "a", "$", &deepest]).await;
+    let expected = wire.query("JSON.RESP a $").await;
+    assert!(expected.contains(":7"), "{expected}");
+
+    // The connection answers `PING` itself, so it has to take the leader's reply apart.
+    wire.check_pipeline("MULTI => OK \n PING => QUEUED \n INCR {a}n => QUEUED").await;
+    assert_eq!(wire.query("JSON.RESP a $").await, "QUEUED");
+    assert_eq!(wire.query("EXEC").await, format!("[PONG :1 {expected}]"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

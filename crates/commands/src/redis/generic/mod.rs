@@ -179,7 +179,7 @@ pub(super) const COMMANDS: &[Command] = {
             .docs(
                 "key",
                 "Returns the type of a key's value: string, hash, set, zset, list, queue, stream, \
-                 topic or none.",
+                 topic, ReJSON-RL or none.",
             ),
         command("unlink", -2, &[Write, Fast], Generic)
             .handler(del)

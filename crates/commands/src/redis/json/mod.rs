@@ -8,7 +8,9 @@ mod arrays;
 mod budget;
 mod document;
 mod edits;
+mod merge;
 mod node;
+mod number;
 mod path;
 mod pattern;
 mod reads;
@@ -106,7 +108,7 @@ pub(super) const COMMANDS: &[Command] = {
                 "Returns values as JSON text.",
             ),
         command("json.merge", 4, &[Write, DenyOom], Json)
-            .handler(writes::merge)
+            .handler(merge::merge)
             .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key path value",

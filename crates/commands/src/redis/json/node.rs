@@ -3,7 +3,6 @@
 //! duplicate names.
 
 use std::borrow::Cow;
-use std::cmp::Ordering;
 use std::iter;
 use std::ops::Range;
 
@@ -12,6 +11,7 @@ use jiter::Jiter;
 use strum::{IntoStaticStr, VariantArray};
 
 use super::budget::Budget;
+use super::number::{Number, is_integer};
 use crate::arguments::from_text;
 
 /// The work of scanning a value, in addition to its length.
@@ -31,29 +31,6 @@ pub(super) enum Type {
     Object,
 }
 
-/// A number. Integers beyond the range of `i128` saturate, although their text is stored exactly.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Number {
-    Integer(i128),
-    Float(f64),
-}
-
-impl Number {
-    pub fn to_f64(self) -> f64 {
-        match self {
-            Number::Integer(integer) => integer as f64,
-            Number::Float(float) => float,
-        }
-    }
-
-    pub fn compare(self, other: Number) -> Option<Ordering> {
-        match (self, other) {
-            (Number::Integer(left), Number::Integer(right)) => Some(left.cmp(&right)),
-            _ => self.to_f64().partial_cmp(&other.to_f64()),
-        }
-    }
-}
-
 /// A value in a document. Its end is only computed on demand, so following a path scans each byte
 /// at most once.
 #[derive(Clone, Copy)]
@@ -71,6 +48,17 @@ pub(super) struct Node<'d> {
 impl<'d> Node<'d> {
     pub fn root(document: &'d [u8], budget: &'d Budget) -> Self {
         Node { document, budget, member_start: 0, start: 0, depth: 0 }
+    }
+
+    /// Returns this value as a part of the document `text`, which is the text of its `ancestor`.
+    pub fn within(self, ancestor: Node<'_>, text: &'d [u8]) -> Self {
+        Node {
+            document: text,
+            budget: self.budget,
+            member_start: self.member_start - ancestor.start,
+            start: self.start - ancestor.start,
+            depth: self.depth - ancestor.depth,
+        }
     }
 
     pub fn value_type(self) -> Type {
@@ -115,16 +103,9 @@ impl<'d> Node<'d> {
         (self.document[self.start] == b'"').then(|| unescape(self.text()))
     }
 
-    pub fn number(self) -> Option<Number> {
-        match self.value_type() {
-            Type::Integer => {
-                let text = self.text();
-                let saturated = if text[0] == b'-' { i128::MIN } else { i128::MAX };
-                Some(Number::Integer(from_text(text).unwrap_or(saturated)))
-            }
-            Type::Float => from_text(self.text()).map(Number::Float),
-            _ => None,
-        }
+    pub fn number(self) -> Option<Number<'d>> {
+        matches!(self.document[self.start], b'-' | b'0'..=b'9')
+            .then(|| Number::parse(self.text()))?
     }
 
     /// Returns the quoted name of an object's member.
@@ -215,11 +196,6 @@ impl<'d> Node<'d> {
         self.budget.spend(SCAN_WORK + parser.current_index());
         offset + parser.current_index()
     }
-}
-
-/// Returns whether the text of a number has neither a fraction nor an exponent.
-pub(super) fn is_integer(number: &[u8]) -> bool {
-    !number.iter().any(|byte| matches!(byte, b'.' | b'e' | b'E'))
 }
 
 fn unescape(quoted: &[u8]) -> Cow<'_, [u8]> {

@@ -9,6 +9,7 @@ use flin_resp::Value;
 use jsonpath_rust::parser::model::{Segment, Selector};
 use jsonpath_rust::parser::parse_json_path;
 
+use super::number::Number;
 use crate::errors::quoted;
 use crate::{Args, Result, Tx};
 
@@ -19,6 +20,8 @@ const NESTING_MAX: usize = 16;
 /// number.
 const CALL_NESTING_MAX: usize = 3;
 const FUNCTIONS: [&str; 5] = ["count", "length", "match", "search", "value"];
+/// The largest number that the standard allows before a fraction or an exponent.
+const STANDARD_INTEGER_MAX: u64 = (1 << 53) - 1;
 /// The number of parsed paths that a thread keeps. Parsing costs more than the rest of a request.
 const CACHED_PATHS_MAX: usize = 256;
 
@@ -104,6 +107,7 @@ impl Path {
 /// | `.[0]` | `[0]` |
 /// | `@.a =~ "x"` | `search(@.a, "x")` |
 /// | `"\d"` | `"\\d"` |
+/// | `9007199254740993` | `value("9007199254740993")`, which the evaluator reads as a number |
 #[derive(Default)]
 struct Translator {
     out: String,
@@ -140,9 +144,8 @@ impl Translator {
     fn token<'a>(&mut self, first: char, rest: &'a str) -> Result<&'a str, &'static str> {
         match first {
             '"' | '\'' => return self.string(first, rest),
-            '.' if !self.out.ends_with(|last: char| last.is_ascii_digit()) => {
-                return Ok(self.dot_segment(rest));
-            }
+            '.' => return Ok(self.dot_segment(rest)),
+            '-' | '0'..='9' => return Ok(self.number(first, rest)),
             '=' if rest.starts_with('~') && !self.current.is_search => {
                 self.out.insert_str(self.current.condition_start, "search(");
                 self.out.push(',');
@@ -163,6 +166,10 @@ impl Translator {
     }
 
     fn string<'a>(&mut self, quote: char, rest: &'a str) -> Result<&'a str, &'static str> {
+        if self.out.trim_end().ends_with("value(") {
+            return Err("the argument of value must be a path");
+        }
+
         self.out.push(quote);
         let mut characters = rest.chars();
         loop {
@@ -180,6 +187,23 @@ impl Translator {
                 self.out.push(escaped);
             }
         }
+    }
+
+    fn number<'a>(&mut self, first: char, rest: &'a str) -> &'a str {
+        let ends_number = |next: char| !next.is_ascii_digit() && !".eE+-".contains(next);
+        let (tail, rest) = rest.split_at(rest.find(ends_number).unwrap_or(rest.len()));
+        let number = format!("{first}{tail}");
+
+        let whole =
+            number.trim_start_matches('-').split(['.', 'e', 'E']).next().unwrap_or_default();
+        let is_large = whole.starts_with(|digit| matches!(digit, '1'..='9'))
+            && !whole.parse().is_ok_and(|whole: u64| whole <= STANDARD_INTEGER_MAX);
+        if is_large && Number::parse(number.as_bytes()).is_some() {
+            self.out += &format!("value(\"{number}\")");
+        } else {
+            self.out += &number;
+        }
+        rest
     }
 
     fn dot_segment<'a>(&mut self, mut rest: &'a str) -> &'a str {
@@ -249,6 +273,8 @@ mod tests {
             ("$.[0]..a.*", r#"$[0]..["a"].*"#),
             ("$[?(@.a>1.5)]", r#"$[?(@["a"]>1.5)]"#),
             (r#"$[?(@.a=~"\d"&&@.b)]"#, r#"$[?(search(@["a"],"\\d")&&@["b"])]"#),
+            ("$[:9007199254740991]", "$[:9007199254740991]"),
+            ("$[?@>-9007199254740992]", r#"$[?@>value("-9007199254740992")]"#),
             ("$[?@=~@.b]", r#"$[?search(@,@["b"])]"#),
             (r#"$['a.b=~\'']"#, r#"$['a.b=~\'']"#),
         ] {

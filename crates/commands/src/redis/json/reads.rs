@@ -9,17 +9,30 @@ use strum::VariantArray;
 
 use super::budget::STEP_WORK;
 use super::document::{inspect, no_key_reply, no_match, read_matches};
-use super::node::{Node, Number, Type};
+use super::node::{Node, Type};
+use super::number::Number;
 use super::path::Path;
 use super::select::select;
 use super::text::{Whitespace, write_string};
+use crate::errors::static_error;
 use crate::reply::check_size;
 use crate::{Args, HandlerStop, Result, Tx};
 
+/// The maximum total size of the paths and options of a `JSON.GET`. A parsed path takes about 30
+/// times the memory of its text.
+const GET_ARGUMENT_BYTES_MAX: usize = 256 << 10;
+const TOO_MANY_PATHS: Value = static_error(
+    "ERR the paths and options of JSON.GET cannot exceed 262144 bytes: get a common parent instead",
+);
+
 pub(super) fn get(tx: &mut Tx, args: &mut Args) -> Result {
     let key = args.value()?;
+    let argument_bytes = args.rest().iter().map(|argument| argument.len().max(1)).sum();
+    if argument_bytes > GET_ARGUMENT_BYTES_MAX {
+        return Ok(TOO_MANY_PATHS);
+    }
     // Parsing one byte of a path takes about as long as processing an element.
-    tx.expect_elements(args.rest().iter().map(Bytes::len).sum())?;
+    tx.expect_elements(argument_bytes)?;
 
     let mut whitespace = Whitespace::default();
     let mut paths = Vec::new();
@@ -40,8 +53,8 @@ pub(super) fn get(tx: &mut Tx, args: &mut Args) -> Result {
         paths.push(Path::next_or_root(tx, args)?);
     }
 
-    let text = inspect(tx, key, |root| Ok(whitespace.format(serialize(root, &paths)?)?))?;
-    Ok(text.map_or(Value::Null, Value::bulk))
+    let format = |root: Node<'_>| Ok(whitespace.format(serialize(root, &paths)?, root.budget)?);
+    Ok(inspect(tx, key, format)?.map_or(Value::Null, Value::bulk))
 }
 
 /// Serializes the result of one path, or an object with the result of each path.

@@ -4,7 +4,8 @@ use flin_resp::Value;
 
 use super::budget::metered;
 use super::document::update_matches;
-use super::node::{Node, Number, Type};
+use super::node::{Node, Type};
+use super::number::Number;
 use super::path::Path;
 use super::text::{Json, write_float};
 use crate::errors::static_error;
@@ -30,7 +31,7 @@ fn calculate(tx: &mut Tx, args: &mut Args, (on_integers, on_floats): Operation) 
     let key = args.value()?;
     let path = Path::parse(tx, args.value()?)?;
     let operand = Json::parse(tx, args.value()?)?;
-    let operand = read_operand(tx, &operand, Type::Float, |node| node.number())?;
+    let operand = read_operand(tx, &operand, Type::Float, |_| Number::parse(&operand.text))?;
 
     let numbers = &[Type::Float, Type::Integer];
     let reply = update_matches(tx, key, &path, args.name, numbers, |node, edits| {
@@ -40,10 +41,11 @@ fn calculate(tx: &mut Tx, args: &mut Args, (on_integers, on_floats): Operation) 
                 let result = on_integers(left, right).and_then(|result| result.try_into().ok());
                 Value::Integer(result.ok_or(INTEGER_OVERFLOW)?)
             }
-            (Some(left), right) => {
+            (Some(left @ Number::Float(_)), right) | (Some(left), right @ Number::Float(_)) => {
                 let result = Some(on_floats(left.to_f64(), right.to_f64()));
                 Value::Double(result.filter(|result| result.is_finite()).ok_or(FLOAT_OVERFLOW)?)
             }
+            (Some(_), _) => return Err(INTEGER_OVERFLOW.into()),
         };
         edits.splice(node.range(), to_json(&result));
         Ok(result)

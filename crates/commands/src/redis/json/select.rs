@@ -12,7 +12,8 @@ use jsonpath_rust::parser::model::{
 };
 
 use super::budget::STEP_WORK;
-use super::node::{Node, Number, Type};
+use super::node::{Node, Type};
+use super::number::Number;
 use super::pattern::Pattern;
 
 /// The work of selecting a value. It covers the command's work for that value too, and limits a
@@ -42,7 +43,7 @@ enum Operand<'a> {
     Nothing,
     Null,
     Boolean(bool),
-    Number(Number),
+    Number(Number<'a>),
     String(Cow<'a, [u8]>),
     Container(Node<'a>),
 }
@@ -191,6 +192,10 @@ impl<'d> Evaluator<'d> {
     {
         let count = |count: usize| Operand::Number(Number::Integer(count as i128));
         match function {
+            // The translator of paths writes a large number in this way.
+            TestFunction::Value(FnArg::Literal(Literal::String(text))) => {
+                Number::parse(text.as_bytes()).map_or(Operand::Nothing, Operand::Number)
+            }
             TestFunction::Value(argument) => self.argument(argument, current),
             TestFunction::Count(FnArg::Test(query)) => count(self.query(query, current).len()),
             TestFunction::Length(argument) => match self.argument(argument, current) {

@@ -9,8 +9,8 @@ use flin_resp::Value;
 use indexmap::IndexMap;
 use jiter::{Jiter, JiterError, Peek};
 
-use super::budget::STEP_WORK;
-use super::node::is_integer;
+use super::budget::{Budget, STEP_WORK};
+use super::number::is_integer;
 use crate::arguments::from_text;
 use crate::errors::static_error;
 use crate::reply::check_size;
@@ -171,8 +171,9 @@ pub(super) struct Whitespace<'a> {
 }
 
 impl Whitespace<'_> {
-    /// Inserts the whitespace into a compact `text`.
-    pub fn format(&self, text: Vec<u8>) -> Result<Vec<u8>, Refusal> {
+    /// Inserts the whitespace into a compact `text`. The text is not read once the `budget` is
+    /// exhausted, because it may then be malformed.
+    pub fn format(&self, text: Vec<u8>, budget: &Budget) -> Result<Vec<u8>, Refusal> {
         if [self.indent, self.newline, self.space].iter().all(|option| option.is_empty()) {
             return Ok(text);
         }
@@ -180,7 +181,8 @@ impl Whitespace<'_> {
         let mut out = Vec::with_capacity(2 * text.len());
         let mut depth = 0;
         let mut rest = &text[..];
-        while !rest.is_empty() {
+        while !rest.is_empty() && !budget.is_exhausted() {
+            let written = out.len();
             let (token, after) = rest.split_at(token_length(rest));
             if let b"]" | b"}" = token {
                 depth -= 1;
@@ -198,6 +200,7 @@ impl Whitespace<'_> {
                 _ => {}
             }
             check_size(out.len())?;
+            budget.spend(out.len() - written);
             rest = after;
         }
         Ok(out)

@@ -1,4 +1,4 @@
-//! The commands that set, merge, delete and clear values of any type.
+//! The commands that set, delete and clear values of any type.
 
 use ahash::AHashMap;
 use bytes::Bytes;
@@ -48,7 +48,7 @@ fn parse_set_options(args: &mut Args) -> Result<Condition, Value> {
     Ok(condition)
 }
 
-fn store_if_planned(
+pub(super) fn store_if_planned(
     tx: &mut Tx,
     key: &Bytes,
     write: Option<JsonWrite>,
@@ -63,7 +63,7 @@ fn store_if_planned(
 
 /// Returns the write that sets `path` to `value`. Returns `None` if the condition is not met, or if
 /// the path has no match and cannot be created.
-fn plan_set(
+pub(super) fn plan_set(
     document: Option<&[u8]>,
     path: &Path,
     value: &Json,
@@ -142,76 +142,6 @@ pub(super) fn mset(tx: &mut Tx, args: &mut Args) -> Result {
         store(tx, key, write, args.name).map_err(|stop| stop.rollback_if_changed(position > 0))?;
     }
     Ok(Value::OK)
-}
-
-pub(super) fn merge(tx: &mut Tx, args: &mut Args) -> Result {
-    let key = args.value()?;
-    let path = Path::parse(tx, args.value()?)?;
-    let value = Json::parse(tx, args.value()?)?;
-
-    let write = metered(tx, |tx, budget| {
-        budget.add_input(value.text.len());
-        let patch = Node::root(&value.text, budget);
-        let document = load(tx, key, budget)?;
-        let root = document.as_ref().map(|document| Node::root(document, budget));
-        let matches = root.map(|root| select(root, &path.segments)).unwrap_or_default();
-
-        let Some(root) = root.filter(|_| !matches.is_empty()) else {
-            let value = Json { text: without_nulls(patch).into(), depth: value.depth };
-            return plan_set(document.as_deref(), &path, &value, Condition::Always, budget);
-        };
-
-        let mut edits = Edits::default();
-        for target in outermost(matches).into_iter().take_while(|_| !budget.is_exhausted()) {
-            check_depth(target.depth + value.depth)?;
-            budget.spend(value.text.len());
-            merge_into(target, patch, &mut edits);
-        }
-        Ok(Some(JsonWrite::Edit { splices: edits.into_splices(root)? }))
-    })?;
-    store_if_planned(tx, key, write, args.name)
-}
-
-/// Applies a merge patch (RFC 7396) to `target`.
-fn merge_into(target: Node<'_>, patch: Node<'_>, edits: &mut Edits) {
-    if !target.is_object() || !patch.is_object() {
-        return edits.splice(target.range(), without_nulls(patch));
-    }
-
-    let members = target.members();
-    let mut remaining = members.len();
-    let mut added = Vec::new();
-    for change in patch.children() {
-        match (members.get(&*change.name()), change.value_type()) {
-            (Some(member), Type::Null) => {
-                edits.remove(*member);
-                remaining = remaining.saturating_sub(1);
-            }
-            (Some(member), _) => merge_into(*member, change, edits),
-            (None, Type::Null) => {}
-            (None, _) => added.push(member_without_nulls(change)),
-        }
-    }
-
-    if !added.is_empty() {
-        let separator: &[u8] = if remaining > 0 { b"," } else { b"" };
-        edits.append(target, [separator, &added.join(&b',')].concat());
-    }
-}
-
-/// Returns the result of applying `patch` to a value that is not an object.
-fn without_nulls(patch: Node<'_>) -> Vec<u8> {
-    if !patch.is_object() {
-        return patch.text().to_vec();
-    }
-
-    let members = patch.children().filter(|member| member.value_type() != Type::Null);
-    let members: Vec<_> = members.map(member_without_nulls).collect();
-    [b"{", &members.join(&b',')[..], b"}"].concat()
-}
-
-fn member_without_nulls(member: Node<'_>) -> Vec<u8> {
-    [member.quoted_name(), b":", &without_nulls(member)].concat()
 }
 
 /// Implements `JSON.DEL` and `JSON.FORGET`.
