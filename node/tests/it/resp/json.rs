@@ -107,6 +107,10 @@ async fn request_beyond_a_limit_fails_and_changes_nothing() {
     assert_eq!(request(&mut wire, &["JSON.SET", "brackets", "$", r#"["]]]]"]"#]).await, "OK");
     assert_eq!(request(&mut wire, &["JSON.SET", "text", "$", &format!("[{large}]")]).await, "OK");
 
+    let zeros = format!("[{}0]", "0,".repeat(100_000));
+    assert_eq!(request(&mut wire, &["JSON.SET", "zeros", "$", &zeros]).await, "OK");
+
+    let nines = "9".repeat(4_000);
     let innermost = format!("${}", "[0]".repeat(127));
     let many_paths = [&["JSON.GET", "missing"][..], &[&*innermost; 1_000]].concat();
     for (words, error) in [
@@ -120,6 +124,8 @@ async fn request_beyond_a_limit_fails_and_changes_nothing() {
         (&["JSON.GET", "deep", "$..[?@..[?@..[?@..[?@..x]]]]"], "too expensive"),
         (&["JSON.DEL", "text", r#"$[?@ =~ "(x{1,100}){1,30}y"]"#], "too expensive"),
         (&["JSON.DEL", "text", r#"$[?!search(@, "(x{1000}){1000}")]"#], "too expensive"),
+        (&["JSON.GET", "zeros", &format!("$[?@=={nines}]")], "too expensive"),
+        (&["JSON.GET", "zeros", &format!("$[?@==length('{nines}')]")], "too expensive"),
         // The exhausted budget leaves unbalanced quotes in the text that would be indented.
         (&["JSON.GET", "brackets", "INDENT", " ", r#"$[0,?@=~"a{999999}"]"#, "$"], "too expensive"),
         (&["JSON.GET", "deep", "INDENT", &large[..200_000]], "reply exceeds"),
@@ -133,6 +139,16 @@ async fn request_beyond_a_limit_fails_and_changes_nothing() {
 
     assert_eq!(wire.query("JSON.GET pair").await, r#""[1,2]""#);
     assert_eq!(wire.query("JSON.GET deep").await, format!("\"{deepest}\""));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn merge_ignores_the_depth_of_matches_that_it_discards() {
+    let (_cluster, port) = proxy().await;
+    let mut wire = Wire::connect(port.address).await;
+    request(&mut wire, &["JSON.SET", "deep", "$", &nested_arrays(128)]).await;
+
+    assert_eq!(wire.query("JSON.MERGE deep $..* [[1]]").await, "OK");
+    assert_eq!(wire.query("JSON.GET deep").await, r#""[[[1]]]""#);
 }
 
 #[tokio::test(flavor = "multi_thread")]

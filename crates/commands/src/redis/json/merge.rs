@@ -4,7 +4,7 @@ use flin_data::operation::{Condition, JsonWrite};
 
 use super::budget::metered;
 use super::document::load;
-use super::edits::{Edits, check_depth};
+use super::edits::{Edits, check_depth, outermost};
 use super::node::{Node, Type};
 use super::path::Path;
 use super::select::select;
@@ -29,17 +29,26 @@ pub(super) fn merge(tx: &mut Tx, args: &mut Args) -> Result {
             return plan_set(document.as_deref(), &path, &value, Condition::Always, budget);
         };
 
+        if patch.is_object() {
+            matches.sort_by_key(|target| target.start);
+            matches.dedup_by_key(|target| target.start);
+        } else {
+            // Any other patch replaces its target, including the matches inside it.
+            matches = outermost(matches);
+        }
+
         matches.iter().try_for_each(|target| check_depth(target.depth + value.depth))?;
-        matches.sort_by_key(|target| target.start);
-        matches.dedup_by_key(|target| target.start);
-        plan_merge(root, &matches, patch).map(Some)
+        plan_merge(root, &mut matches, patch).map(Some)
     })?;
     store_if_planned(tx, key, write, args.name)
 }
 
 /// Returns the write that applies `patch` to the `targets`, which must be distinct and in document
 /// order. A target inside another one is patched first.
-fn plan_merge(root: Node<'_>, mut targets: &[Node<'_>], patch: Node<'_>) -> Result<JsonWrite> {
+///
+/// The inner targets are modified in place, because a copy at each level of a deep document would
+/// take up to 128 times their memory.
+fn plan_merge(root: Node<'_>, mut targets: &mut [Node<'_>], patch: Node<'_>) -> Result<JsonWrite> {
     let budget = root.budget;
     let mut edits = Edits::default();
 
@@ -50,8 +59,9 @@ fn plan_merge(root: Node<'_>, mut targets: &[Node<'_>], patch: Node<'_>) -> Resu
 
         // Finding the end of a target scans it, which is unnecessary for the last one.
         let end = if rest.is_empty() { target.start } else { target.end() };
+        let inner_count = rest.partition_point(|next| next.start < end);
         let inner;
-        (inner, targets) = rest.split_at(rest.partition_point(|next| next.start < end));
+        (inner, targets) = rest.split_at_mut(inner_count);
         if inner.is_empty() {
             merge_into(*target, patch, &mut edits);
             continue;
@@ -59,10 +69,10 @@ fn plan_merge(root: Node<'_>, mut targets: &[Node<'_>], patch: Node<'_>) -> Resu
 
         // The outer patch depends on the results of the inner ones, so both are applied to a copy.
         let text = target.text();
-        let inner: Vec<_> = inner.iter().map(|node| node.within(*target, text)).collect();
-        let text = plan_merge(Node::root(text, budget), &inner, patch)?.applied_to(Some(text))?;
+        inner.iter_mut().for_each(|node| *node = node.within(*target, text));
+        let text = plan_merge(Node::root(text, budget), inner, patch)?.applied_to(Some(text))?;
         let copy = Node::root(&text, budget);
-        let text = plan_merge(copy, &[copy], patch)?.applied_to(Some(&text))?;
+        let text = plan_merge(copy, &mut [copy], patch)?.applied_to(Some(&text))?;
         budget.spend(text.len());
         edits.splice(target.start..end, text);
     }

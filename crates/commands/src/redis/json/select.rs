@@ -194,6 +194,7 @@ impl<'d> Evaluator<'d> {
         match function {
             // The translator of paths writes a large number in this way.
             TestFunction::Value(FnArg::Literal(Literal::String(text))) => {
+                current.budget.spend(text.len());
                 Number::parse(text.as_bytes()).map_or(Operand::Nothing, Operand::Number)
             }
             TestFunction::Value(argument) => self.argument(argument, current),
@@ -221,7 +222,12 @@ impl<'d> Evaluator<'d> {
         'd: 'a,
     {
         match argument {
-            FnArg::Literal(literal) => literal.into(),
+            FnArg::Literal(literal) => {
+                if let Literal::String(text) = literal {
+                    current.budget.spend(text.len());
+                }
+                literal.into()
+            }
             FnArg::Filter(filter) => Operand::Boolean(self.holds(filter, current)),
             FnArg::Test(test) => match &**test {
                 Test::Function(function) => self.call(function, current),
