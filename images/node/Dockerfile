@@ -1,7 +1,7 @@
 # Builds the flin-node image using base images from a container registry. `cargo xtask up` builds
 # the same image without a registry. Run this from the repository root:
 #
-#     docker build -f images/node/Dockerfile -t flin-node:0.5.0 .
+#     docker build -f images/node/Dockerfile -t flin-node:0.6.0 .
 #
 # The build needs BuildKit (for `RUN --mount`), which is the default since Docker 23.0. On older
 # versions, set DOCKER_BUILDKIT=1.
