@@ -23,7 +23,7 @@ pub struct Level {
 
 /// All levels that this version supports, starting at level 1. A level never changes after it is
 /// released.
-pub const LEVELS: [Level; 5] = [
+pub const LEVELS: [Level; 6] = [
     Level { version: "0.1.0", adds: "everything in the first release" },
     Level {
         version: "0.2.0",
@@ -45,6 +45,11 @@ pub const LEVELS: [Level; 5] = [
                copy of a cluster; the successor of a demoted cluster; unique jobs, time limits, \
                pausing and schedules of queues; keys of topic entries",
     },
+    Level {
+        version: "0.6.0",
+        adds: "clusters that are founded at their level, with their final raft groups; embedded \
+               databases whose log has entries of level 5",
+    },
 ];
 
 impl FeatureLevel {
@@ -60,9 +65,11 @@ impl FeatureLevel {
     /// The level that added key families, ties, the successor of a demoted cluster, unique jobs,
     /// queue schedules and the keys of topic entries.
     pub const FIFTH: FeatureLevel = FeatureLevel(5);
+    /// The level that added clusters that are founded with their final Raft groups.
+    pub const SIXTH: FeatureLevel = FeatureLevel(6);
     /// The oldest level at which this version serves clients. This version can still apply log
     /// entries from older levels.
-    pub const OLDEST_SERVED: FeatureLevel = FeatureLevel::THIRD;
+    pub const OLDEST_SERVED: FeatureLevel = FeatureLevel::FIFTH;
     /// The level that every other node must support, regardless of the cluster's level. A rolling
     /// upgrade must start from at least the version that introduced this level.
     pub const OLDEST_PEER: FeatureLevel = FeatureLevel::FOURTH;
@@ -100,10 +107,8 @@ mod tests {
 
     #[test]
     fn data_level_is_the_last_level_that_changed_the_data_unless_it_is_unknown() {
-        assert_eq!(
-            [1, 2, 3, 4, 5].map(|level| FeatureLevel(level).data_level().0),
-            [1, 2, 3, 4, 5]
-        );
+        let data_levels = [1, 2, 3, 4, 5, 6].map(|level| FeatureLevel(level).data_level().0);
+        assert_eq!(data_levels, [1, 2, 3, 4, 5, 5]);
         let unknown = FeatureLevel(FeatureLevel::NEWEST.0 + 1);
         assert_eq!(unknown.data_level(), unknown);
     }
