@@ -34,7 +34,7 @@ const RUNTIME_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 const EXIT_CODES: &str = "\
 Exit codes:
    0  the node was asked to stop and shut down cleanly
-  64  a flag, setting, secret or bootstrap file is invalid, or an upgrade skips 0.4.0
+  64  a flag, setting, secret or bootstrap file is invalid, or an upgrade skips a release
   70  the node or its host failed
   73  the data volume is full
   78  the data directory is not this node's, or is corrupted and cannot be repaired yet
@@ -42,6 +42,7 @@ Exit codes:
 
 const MARKDOWN: &str = "markdown";
 const END_WITH_PARENT: &str = "end_with_parent";
+const LISTEN_WHEN_READY: &str = "listen_when_ready";
 
 /// Runs the command line and returns the exit code.
 pub fn main() -> ExitCode {
@@ -80,6 +81,13 @@ fn command() -> Command {
                 .action(ArgAction::SetTrue)
                 .hide(true),
         );
+    let server = server.arg(
+        Arg::new(LISTEN_WHEN_READY)
+            .long("listen-when-ready")
+            .help("Keep the RESP ports closed until the node is ready for the first time")
+            .action(ArgAction::SetTrue)
+            .hide(true),
+    );
     let server = server.after_help(EXIT_CODES);
 
     let dev = DevOptions::augment_args(Command::new("dev"))
@@ -194,7 +202,8 @@ fn serve(flags: &ArgMatches) -> Result<(), Failure> {
 
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let mut signals = runtime.block_on(async { Signals::listen() })?;
-    let ended = runtime.block_on(server::run(settings, &mut signals));
+    let listens_when_ready = flags.get_flag(LISTEN_WHEN_READY);
+    let ended = runtime.block_on(server::run(settings, listens_when_ready, &mut signals));
     runtime.shutdown_timeout(RUNTIME_SHUTDOWN_TIMEOUT);
 
     if matches!(ended, Err(ServerError::Recovering | ServerError::Restarting)) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use flin_groups::Groups;
 use flin_groups::clock::{Clock, with_timeout};
-use flin_groups::membership::feature_level::check_versions;
+use flin_groups::membership::feature_level::UnsupportedUpgrade;
 use flin_groups::routing::cluster_view::{ClusterView, LIVENESS_TIMEOUT_MS};
 use flin_groups::routing::requests::RequestError;
 use flin_groups::routing::router::Router;
@@ -25,8 +25,8 @@ use crate::network::encode_state;
 /// How long to wait for a committed change to reach this node.
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The reply to a corrupted node that runs 0.4.0. Without this reply, that node would delete its
-/// data without a proof.
+/// The reply to `checks_quorum`. A node of the last release joins only through a member that
+/// replies. The reply must not be empty, or a corrupted node of 0.4.0 would delete its data.
 const UPGRADE_TO_REPAIR_MESSAGE: &str =
     "the other nodes are newer: upgrade this node to let it repair itself";
 
@@ -117,7 +117,12 @@ impl Responder {
     async fn admit(&self, request: JoinRequest) -> Result<JoinResponse, Refusal> {
         let state = self.cluster_view.topology().cluster.clone().filter(|state| state.formed);
         let state = state.ok_or(Refusal::Unavailable("the cluster is still forming".into()))?;
-        self.check_version(&state, &request)?;
+
+        // The meta group rejects a caller that is too old for the cluster's level, but that level
+        // may have yet to be raised.
+        if FeatureLevel(request.feature_level) < FeatureLevel::OLDEST_SERVED {
+            return Err(Refusal::Rejected(UnsupportedUpgrade { name: request.name }.to_string()));
+        }
         self.check_not_a_copy(&state, &request)?;
 
         let predecessor = predecessor(&state, &request);
@@ -132,7 +137,7 @@ impl Responder {
             peer_address,
             client_address,
             zone,
-            feature_level: state.allows(FeatureLevel(2)).then_some(FeatureLevel(feature_level)),
+            feature_level: Some(FeatureLevel(feature_level)),
         };
         self.router
             .change(change)
@@ -142,7 +147,7 @@ impl Responder {
         // The new node only starts once it gets the reply, so no replica can move to it before it
         // is marked as draining.
         let (node, state) = self.await_member(&nonce).await?;
-        if drains && state.allows(FeatureLevel::FOURTH) {
+        if drains {
             self.drain(node).await?;
         }
 
@@ -151,28 +156,8 @@ impl Responder {
         Ok(JoinResponse { formed: true, node_id: node.0, state, ..JoinResponse::default() })
     }
 
-    /// Checks that a joining node's version is compatible with all members
-    /// (docs/internals/formats.md). At higher feature levels, the meta group itself rejects a
-    /// caller that is too old.
-    fn check_version(&self, state: &ClusterState, request: &JoinRequest) -> Result<(), Refusal> {
-        if state.allows(FeatureLevel::OLDEST_PEER) {
-            return Ok(());
-        }
-
-        if FeatureLevel(request.feature_level) < FeatureLevel::OLDEST_PEER {
-            return Err(Refusal::Rejected(format!(
-                "{} runs a version before 0.4.0, which is incompatible with Flin {}; start it \
-                 with 0.4.0 or later",
-                request.name,
-                env!("CARGO_PKG_VERSION")
-            )));
-        }
-        check_versions(&self.cluster_view, state, self.clock.monotonic_ms())
-            .map_err(|unsupported| Refusal::Rejected(unsupported.to_string()))
-    }
-
-    /// Repeats the checks in [`crate::copy`], to catch copies that run 0.4.0 or that cannot reach
-    /// the node that they were copied from.
+    /// Repeats the checks in [`crate::copy`], to catch copies that cannot reach the node that they
+    /// were copied from.
     fn check_not_a_copy(&self, state: &ClusterState, request: &JoinRequest) -> Result<(), Refusal> {
         if is_active(Bug::AdmitCopies) {
             return Ok(());

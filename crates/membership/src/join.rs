@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use flin_data::partitioner::KeyFamilies;
 use flin_groups::clock::Clock;
-use flin_groups::membership::feature_level::upgrade_advice;
+use flin_groups::membership::feature_level::UnsupportedUpgrade;
 use flin_meta::{ClusterState, Member, MemberState};
-use flin_proto::peer::{JoinRequest, JoinResponse};
+use flin_proto::peer::JoinRequest;
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::NodeId;
 use futures::future::join_all;
@@ -127,14 +127,16 @@ async fn join_at(
     request: &mut JoinRequest,
     key_families: Option<&KeyFamilies>,
 ) -> Result<Joined, Failure> {
-    let probe = JoinRequest { probe: true, checks_quorum: true, ..JoinRequest::default() };
+    let probe = JoinRequest { probe: true, ..JoinRequest::default() };
     let probed = network.ask(address, probe, PROBE_TIMEOUT).await?;
     if !probed.formed {
         return Err(Failure::Retry("the cluster is still forming".into()));
     }
 
     let state = decode_state(&probed)?;
-    check_seed_version(&probed, state.feature_level)?;
+    if !state.allows(FeatureLevel::OLDEST_SERVED) {
+        check_seed_version(network, address).await?;
+    }
 
     // With mismatched key families, the node would exit right after joining and leave a dead member
     // behind.
@@ -180,20 +182,15 @@ pub(crate) fn predecessor<'a>(
     members.find(|(_, member)| member.name == request.name && member.state != MemberState::Replaced)
 }
 
-/// Checks a seed's version, based on its response to a probe with `checks_quorum` set.
-///
-/// Versions before 0.4.0 do not report on the quorum. They would admit this node, which would then
-/// exit and leave a dead member behind (docs/internals/formats.md).
-fn check_seed_version(probed: &JoinResponse, level: FeatureLevel) -> Result<(), String> {
-    if probed.lacking_quorum.is_some() {
-        return Ok(());
+/// Checks that the node at `address` is not older than the last release. An older node would admit
+/// this one, which would then exit and leave a dead member behind.
+async fn check_seed_version(network: &impl Network, address: &str) -> Result<(), String> {
+    // The response has no version, but older nodes ignore the request for a proof.
+    let probe = JoinRequest { probe: true, wants_proof: true, ..JoinRequest::default() };
+    match network.ask(address, probe, JOIN_TIMEOUT).await?.proof {
+        Some(_) => Ok(()),
+        None => Err(UnsupportedUpgrade { name: "the node".into() }.to_string()),
     }
-
-    Err(format!(
-        "it runs a version before 0.4.0, which is incompatible with this version. Start this node \
-         with the version of the others. To use this version, {}",
-        upgrade_advice(level)
-    ))
 }
 
 /// Returns whether any seed reports that the cluster has formed.
@@ -217,16 +214,13 @@ mod tests {
     }
 
     #[test]
-    fn node_does_not_join_through_a_node_older_than_0_4_0() {
-        let older = JoinResponse { formed: true, ..Default::default() };
-        for (level, advice) in [(2, "to 0.3.0, run `flin cluster finalize`"), (3, "to 0.4.0 first")]
-        {
-            let error = check_seed_version(&older, FeatureLevel(level)).unwrap_err();
-            assert!(error.contains(advice), "{error}");
-        }
+    fn node_does_not_join_through_a_node_older_than_the_last_release() {
+        let mut network = TestNetwork::with_three_members();
+        network.state.feature_level = FeatureLevel::FOURTH;
 
-        let newer = JoinResponse { lacking_quorum: Some(String::new()), ..older };
-        assert!(check_seed_version(&newer, FeatureLevel::THIRD).is_ok());
+        let joined = run_ready_future(join_at(&network, "n1:1", &mut request("n4"), None));
+        assert!(matches!(joined, Err(Failure::Retry(reason)) if reason.contains("before 0.5.0")));
+        assert!(network.requests.borrow().iter().all(|request| request.probe));
     }
 
     #[test]

@@ -78,11 +78,6 @@ pub async fn prove_redundant(network: &impl Network, name: &str) -> Result<(), S
     let proven: BTreeSet<u32> = proofs.flat_map(|proof| &proof.groups).copied().collect();
     match state.groups().find(|group| !proven.contains(&group.0.into())) {
         None => Ok(()),
-        Some(_) if answers.iter().any(|answer| answer.proof.is_none()) => {
-            Err("other nodes run 0.4.0, which cannot prove that they have all data: run 0.4.0 on \
-                 this node too, or replace its volume"
-                .into())
-        }
         Some(group) => Err(format!(
             "Raft group {group} has no intact leader with a majority that is up to date"
         )),
@@ -195,10 +190,10 @@ mod tests {
     }
 
     #[test]
-    fn response_from_0_4_0_does_not_count_as_proof() {
+    fn response_without_a_proof_does_not_count_as_proof() {
         let lacking = run_ready_future(prove_redundant(&TestNetwork::with_three_members(), "n2"))
             .unwrap_err();
-        assert!(lacking.contains("0.4.0"), "{lacking}");
+        assert!(lacking.contains("has no intact leader"), "{lacking}");
     }
 
     #[test]

@@ -70,7 +70,6 @@ impl Network for TestNetwork {
             formed: true,
             node_id: 0,
             state: Some(encode_state(&self.state)),
-            lacking_quorum: Some(String::new()),
             proof: self.proofs.get(address).cloned(),
         })
     }

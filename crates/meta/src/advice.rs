@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use flin_storage::ids::{FeatureLevel, PartitionId};
+use flin_storage::ids::PartitionId;
 
 use crate::adapt::capacity_bytes;
 use crate::{ClusterState, PartitionUsage, Plan, Separation, Usage};
@@ -78,7 +78,7 @@ fn has_one_busy_leader(state: &ClusterState, usage: &Usage) -> bool {
 /// lower case.
 pub fn advice(state: &ClusterState, usage: &Usage) -> Vec<String> {
     let all = [
-        advise_on_separated_ties(state, usage),
+        advise_on_separated_ties(state),
         advise_on_hot_key(state, usage),
         advise_on_oversized_key(state, usage),
         advise_more_groups(state, usage),
@@ -87,16 +87,7 @@ pub fn advice(state: &ClusterState, usage: &Usage) -> Vec<String> {
     all.into_iter().flatten().collect()
 }
 
-fn advise_on_separated_ties(state: &ClusterState, usage: &Usage) -> Option<String> {
-    if !state.allows(FeatureLevel::FIFTH) {
-        return (!usage.steady.is_empty()).then(|| {
-            "transactions and scripts use keys of several partitions, and become slower if they \
-             span Raft groups: finalize the upgrade before you add nodes, so that Flin keeps \
-             these keys together"
-                .to_owned()
-        });
-    }
-
+fn advise_on_separated_ties(state: &ClusterState) -> Option<String> {
     let groups: BTreeSet<_> = state.workload.tied().iter().map(|id| state.group_of(*id)).collect();
     let remedy = match state.workload.separation {
         _ if groups.len() < 2 => return None,

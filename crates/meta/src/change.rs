@@ -26,6 +26,13 @@ pub enum Change {
     Form {
         /// The cluster's initial members and settings.
         genesis: Genesis,
+        /// The feature level at which the cluster is founded. Entries from before level 6 have
+        /// none, and found the cluster at level 1.
+        ///
+        /// The level is not a field of the genesis, because an older version would ignore it there
+        /// and compute a different state. An unknown field of a change stops that version instead.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        feature_level: Option<FeatureLevel>,
     },
     /// Confirms that the bootstrap has been recorded as complete. This change is idempotent.
     ConfirmFormed {
@@ -277,6 +284,7 @@ impl Change {
     /// Returns the feature level that a node must support to read this change.
     pub fn feature_level(&self) -> FeatureLevel {
         match self {
+            Change::Form { feature_level: Some(level), .. } => *level,
             Change::SetBackupId { .. }
             | Change::SetKeyFamilies { .. }
             | Change::ConfirmKeyFamilies { .. }
@@ -289,7 +297,7 @@ impl Change {
             Change::Join { feature_level: Some(_), .. }
             | Change::SetFeatureLevel { .. }
             | Change::SetUser { .. } => FeatureLevel(2),
-            Change::Form { .. }
+            Change::Form { feature_level: None, .. }
             | Change::ConfirmFormed { .. }
             | Change::DescribeMember { .. }
             | Change::Join { feature_level: None, .. }
@@ -317,15 +325,20 @@ impl Change {
     /// Decodes a change that was encoded by [`Change::encode`].
     ///
     /// # Errors
-    /// Returns [`Malformed`] for an unknown version, change or field. That error stops the node,
-    /// because it means that a newer build wrote the change.
+    /// Returns [`Malformed`] for an unknown version, change, field or feature level. That error
+    /// stops the node, because it means that a newer build wrote the change.
     pub fn decode(bytes: &[u8]) -> Result<Change, Malformed> {
         let malformed = |what, offset| Malformed { what, offset };
-        match bytes.split_first() {
-            Some((&CHANGE_VERSION, json)) => serde_json::from_slice(json)
-                .map_err(|error| malformed("change of the cluster", error.column())),
-            _ => Err(malformed("version", 0)),
+        let Some((&CHANGE_VERSION, json)) = bytes.split_first() else {
+            return Err(malformed("version", 0));
+        };
+
+        let change: Change = serde_json::from_slice(json)
+            .map_err(|error| malformed("change of the cluster", error.column()))?;
+        if change.feature_level() > FeatureLevel::NEWEST {
+            return Err(malformed("feature level", 0));
         }
+        Ok(change)
     }
 }
 
@@ -340,6 +353,13 @@ mod tests {
         let change = Change::SetReplicationFactor { replication_factor: 3 };
         let json = br#"{"setReplicationFactor":{"replicationFactor":3}}"#;
         assert_eq!(change.encode()[1..], json[..]);
+    }
+
+    #[test]
+    fn founding_at_an_unknown_level_is_malformed() {
+        let genesis = crate::genesis::tests::genesis(1, 1, &[""]);
+        let feature_level = Some(FeatureLevel(FeatureLevel::NEWEST.0 + 1));
+        assert!(Change::decode(&Change::Form { genesis, feature_level }.encode()).is_err());
     }
 
     proptest! {

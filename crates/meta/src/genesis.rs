@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::placement::place;
+use crate::apply::groups::create_first;
 use crate::state::first_handover_id;
 use crate::{
     ClusterState, DataGroups, FIRST_POST_GENESIS_GROUP, Member, MemberState, MoveTotals, Placement,
-    RebalanceSettings, Regrouped, Workload,
+    RebalanceSettings, Regrouped, Workload, legacy,
 };
 use flin_data::partitioner::KeyFamilies;
 use flin_data::slot::PARTITIONS_MAX;
@@ -115,33 +115,49 @@ impl Genesis {
         check_members(&self.members)
     }
 
-    /// Returns the cluster's initial state, at revision 1. The same genesis produces the same state
-    /// on every node, regardless of the node's version.
+    /// Returns the initial state of a cluster that is founded at the newest feature level.
     ///
     /// # Errors
     /// Fails if [`Genesis::validate`] fails.
     pub fn begin(&self) -> Result<ClusterState, BadGenesis> {
+        self.begin_at(FeatureLevel::NEWEST)
+    }
+
+    /// Returns the initial state, at revision 1, of a cluster that is founded at `level`. The same
+    /// genesis and level produce the same state on every node, regardless of the node's version.
+    ///
+    /// Versions before level 6 founded every cluster at level 1, with one Raft group per partition.
+    /// Any `level` below 6 yields that state.
+    ///
+    /// # Errors
+    /// Fails if [`Genesis::validate`] fails.
+    pub fn begin_at(&self, level: FeatureLevel) -> Result<ClusterState, BadGenesis> {
         self.validate()?;
 
-        let mut next_replica_id = ReplicaId(1);
-        let mut place_replica = |node| {
-            let replica = next_replica_id;
-            next_replica_id = ReplicaId(replica.0 + 1);
-            Placement { replica, node }
-        };
-        let first = self.members.iter().take(usize::from(self.replication_factor));
-        let meta = first.map(|member| place_replica(member.node_id)).collect();
+        let mut cluster = self.state_without_data_groups();
+        if level >= FeatureLevel::SIXTH {
+            cluster.feature_level = level;
+            create_first(&mut cluster);
+        } else {
+            legacy::create_group_per_partition(&mut cluster, self);
+        }
+        Ok(cluster)
+    }
 
-        let nodes: Vec<_> =
-            self.members.iter().map(|member| (member.node_id, &member.zone[..])).collect();
-        let placement = place(&nodes, self.partitions, self.replication_factor)
-            .into_iter()
-            .map(|nodes| nodes.into_iter().map(&mut place_replica).collect())
-            .collect();
+    fn state_without_data_groups(&self) -> ClusterState {
+        let mut meta = Vec::new();
+        for (id, member) in (1..=u64::from(self.replication_factor)).zip(&self.members) {
+            meta.push(Placement { replica: ReplicaId(id), node: member.node_id });
+        }
+
+        // The ids of one group per partition are reserved in every cluster, because
+        // `ClusterState::initial_replica_state` derives the meta group's first replicas from them.
+        let reserved_ids = u64::from(self.replication_factor) * (1 + u64::from(self.partitions));
+        let next_replica_id = ReplicaId(1 + reserved_ids);
 
         let next_node_id =
             self.members.iter().map(|member| member.node_id.0).max().unwrap_or(0) + 1;
-        Ok(ClusterState {
+        ClusterState {
             cluster_id: self.cluster_id,
             partitions: self.partitions,
             replication_factor: self.replication_factor,
@@ -150,7 +166,7 @@ impl Genesis {
             members: self.members.iter().map(|m| (m.node_id, m.to_member())).collect(),
             next_node_id: NodeId(next_node_id),
             next_replica_id,
-            placement: DataGroups::from_genesis(placement),
+            placement: DataGroups::unowned(self.partitions),
             meta,
             first_later_replica: next_replica_id,
             begun_anew: BTreeMap::new(),
@@ -171,7 +187,7 @@ impl Genesis {
             has_unconfirmed_families: false,
             workload: Workload::default(),
             scale_up: None,
-        })
+        }
     }
 }
 
@@ -229,7 +245,11 @@ fn check_members(members: &[GenesisMember]) -> Result<(), BadGenesis> {
 
 #[cfg(test)]
 pub(super) mod tests {
+    use proptest::prelude::*;
+
     use super::*;
+    use crate::Change;
+    use crate::apply::tests::run;
 
     /// Returns a genesis in which member `i` is in zone `zones[i]`.
     pub fn genesis(partitions: u16, replication_factor: u8, zones: &[&str]) -> Genesis {
@@ -249,18 +269,50 @@ pub(super) mod tests {
         let state = genesis(64, 3, &[""; 4]).begin().expect("valid");
         assert!(!state.formed);
         assert_eq!((state.revision, state.next_node_id), (1, NodeId(5)));
-        assert_eq!(state.next_replica_id, ReplicaId(1 + 3 + 64 * 3));
+        assert_eq!(state.feature_level, FeatureLevel::NEWEST);
         let meta: Vec<_> = state.meta.iter().map(|p| (p.replica.0, p.node.0)).collect();
         assert_eq!(meta, [(1, 1), (2, 2), (3, 3)]);
     }
 
     #[test]
     fn replica_ids_are_never_shared() {
-        let state = genesis(100, 3, &["a", "b", "c", "a"]).begin().expect("valid");
-        let all = state.groups().flat_map(|group| state.replicas_of(group));
-        let ids: BTreeSet<_> = all.map(|placement| placement.replica).collect();
-        assert_eq!(ids.len(), 303);
-        assert!(ids.iter().all(|id| *id < state.next_replica_id));
+        for level in [FeatureLevel::FIRST, FeatureLevel::NEWEST] {
+            let state = genesis(100, 3, &["a", "b", "c", "a"]).begin_at(level).expect("valid");
+            let all = state.groups().flat_map(|group| state.replicas_of(group));
+            let ids: BTreeSet<_> = all.map(|placement| placement.replica).collect();
+            assert_eq!(ids.len(), 3 * state.groups().count());
+            assert!(ids.iter().all(|id| *id < state.next_replica_id));
+        }
+    }
+
+    #[test]
+    fn three_nodes_are_founded_with_one_data_group_whose_replicas_can_start() {
+        let state = genesis(64, 3, &[""; 3]).begin().expect("valid");
+        assert_eq!(state.data_groups().collect::<Vec<_>>(), [FIRST_POST_GENESIS_GROUP]);
+        assert_eq!(state.partitions_of(FIRST_POST_GENESIS_GROUP).len(), 64);
+
+        for group in state.groups() {
+            for placed in state.replicas_of(group) {
+                assert!(state.initial_replica_state(group, placed.replica).is_some(), "{placed:?}");
+            }
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn new_cluster_has_the_groups_that_an_older_one_had_once_it_was_formed(
+            partitions in 1_u16..200,
+            factor in prop::sample::select(vec![1_u8, 3, 5]),
+            zones in prop::collection::vec(prop::sample::select(vec!["", "a", "b", "c"]), 5..14),
+        ) {
+            let genesis = genesis(partitions, factor, &zones);
+            let mut older = genesis.begin_at(FeatureLevel::FIRST).unwrap();
+            let prepared = older.members.keys().copied().collect();
+            run(&mut older, Change::SetFeatureLevel { level: FeatureLevel::NEWEST, prepared })
+                .unwrap();
+
+            prop_assert_eq!(genesis.begin().unwrap(), ClusterState { revision: 1, ..older });
+        }
     }
 
     #[test]

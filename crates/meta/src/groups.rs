@@ -12,7 +12,8 @@ use crate::partition_ranges;
 use flin_data::slot::PARTITIONS_MAX;
 use flin_storage::ids::{GroupId, HandoverId, NodeId, PartitionId, ReplicaId};
 
-/// The id of the first group that is created after the genesis.
+/// The id of a cluster's first data group. Lower ids belong to clusters that were founded with one
+/// group per partition.
 pub const FIRST_POST_GENESIS_GROUP: GroupId = GroupId(PARTITIONS_MAX + 1);
 
 /// An id that is never assigned to a group.
@@ -20,9 +21,8 @@ pub(super) const NO_GROUP: GroupId = GroupId(u16::MAX);
 
 /// All groups except the meta group. Each partition belongs to exactly one of them.
 ///
-/// As long as all groups come from the genesis, they are serialized as a JSON list of each
-/// partition's replicas, which is the format that version 0.2.0 reads. Only changes at feature
-/// level 3 can alter the set of groups, and from then on the JSON is a map of groups.
+/// The groups are serialized as a JSON map. The exception is an old cluster that still has the one
+/// group per partition that it was founded with, whose JSON is a list of each partition's replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DataGroups {
     by_id: BTreeMap<GroupId, DataGroup>,
@@ -79,6 +79,11 @@ impl DataGroup {
 }
 
 impl DataGroups {
+    /// Returns a table without groups, whose partitions have yet to be given to their first owners.
+    pub(super) fn unowned(partitions: u16) -> DataGroups {
+        DataGroups { by_id: BTreeMap::new(), owners: vec![NO_GROUP; usize::from(partitions)] }
+    }
+
     /// Creates one group per partition, with the given replicas. Group `p + 1` owns partition `p`.
     pub(super) fn from_genesis(placement: Vec<Vec<Placement>>) -> DataGroups {
         let group = |(replicas, id): (_, u16)| {

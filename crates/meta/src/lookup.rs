@@ -323,7 +323,7 @@ mod tests {
     use crate::genesis::tests::genesis;
 
     fn moving() -> ClusterState {
-        let mut state = genesis(2, 3, &[""; 4]).begin().expect("valid");
+        let mut state = genesis(2, 3, &[""; 4]).begin_at(FeatureLevel::FIRST).expect("valid");
         let placed: Vec<_> =
             state.replicas_of(GroupId(1)).iter().map(|p| (p.replica.0, p.node.0)).collect();
         assert_eq!(placed, [(4, 1), (5, 2), (6, 3)]);
@@ -337,7 +337,7 @@ mod tests {
     #[test]
     fn added_and_removed_replicas_both_count_until_the_move_finishes() {
         let state = moving();
-        let before = genesis(2, 3, &[""; 4]).begin().expect("valid");
+        let before = genesis(2, 3, &[""; 4]).begin_at(FeatureLevel::FIRST).expect("valid");
         assert_eq!(state.holds(NodeId(4)), before.holds(NodeId(4)) + 1);
         assert_eq!(state.holds(NodeId(1)), before.holds(NodeId(1)));
         assert!(state.groups_on(NodeId(4)).any(|here| here == (GroupId(1), ReplicaId(10))));
@@ -388,7 +388,7 @@ mod tests {
 
     #[test]
     fn only_a_removed_or_replaced_node_has_a_removal_reason() {
-        let mut state = genesis(1, 1, &[""; 3]).begin().expect("valid");
+        let mut state = genesis(1, 1, &[""; 3]).begin_at(FeatureLevel::FIRST).expect("valid");
         let holder = state.meta[0].node;
         let idle = (1..=3).map(NodeId).find(|node| state.holds(*node) == 0).expect("an idle node");
         assert_eq!(state.removal_reason(holder), None);

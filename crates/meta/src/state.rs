@@ -43,9 +43,8 @@ pub struct ClusterState {
     pub placement: DataGroups,
     /// The replicas of the meta group.
     pub meta: Vec<Placement>,
-    /// The first replica id that was assigned after the genesis. A replica with a lower id can
-    /// start with the genesis configuration, while a later replica starts empty and waits for a
-    /// snapshot.
+    /// The first replica id after those that the genesis reserves for the meta group and for one
+    /// group per partition. A replica with a lower id can start with the genesis configuration.
     pub first_later_replica: ReplicaId,
     /// The groups that were recreated below feature level 3 after losing all their replicas, each
     /// with its new first replica.
@@ -365,7 +364,8 @@ mod tests {
     );
 
     fn at_level_3(partitions: u16, members: usize) -> ClusterState {
-        let mut state = genesis(partitions, 3, &vec![""; members]).begin().unwrap();
+        let mut state =
+            genesis(partitions, 3, &vec![""; members]).begin_at(FeatureLevel::FIRST).unwrap();
         let prepared = state.members.keys().copied().collect();
         run(&mut state, Change::SetFeatureLevel { level: FeatureLevel::THIRD, prepared }).unwrap();
         state

@@ -64,7 +64,7 @@ const EXIT_CODES: &str = "
 | Code | Meaning | What to do |
 |---|---|---|
 | 0 | The node was stopped. | |
-| 64 | A flag, setting, secret or bootstrap file is invalid, or an upgrade skips 0.4.0. | Fix the problem that the message describes. Restarting does not help. |
+| 64 | A flag, setting, secret or bootstrap file is invalid, or an upgrade skips a release. | Fix the problem that the message describes. Restarting does not help. |
 | 70 | The node or its host failed, for example because of a disk error or a port that is in use. | Restart the node. |
 | 73 | The data volume is full. Its data is intact. | Grow the volume, or delete other files on it, and restart the node. |
 | 78 | The data directory cannot be used: another process has it open, it belongs to another cluster or node, other software wrote it, or its files are corrupted and the other nodes cannot currently replace them. | Give the node its own data directory. If the files are corrupted, restart the node once the other nodes are running, and it will repair itself. |

@@ -6,9 +6,8 @@
 //! The level is raised once every node runs a version that supports it and has recorded it in its
 //! data directory. From then on, older versions will not start on that directory.
 //!
-//! [`LEVELS`] has one entry per level. A cluster below [`FeatureLevel::OLDEST_SERVED`] raises its
-//! level before it serves clients, and every member must support [`FeatureLevel::OLDEST_PEER`]
-//! (docs/internals/formats.md).
+//! [`LEVELS`] has one entry per level. A cluster below [`FeatureLevel::OLDEST_SERVED`] is raised to
+//! that level before this version serves clients (docs/internals/formats.md).
 
 pub use crate::ids::FeatureLevel;
 
@@ -53,7 +52,7 @@ pub const LEVELS: [Level; 6] = [
 ];
 
 impl FeatureLevel {
-    /// The level of the first release, at which every cluster starts.
+    /// The level of the first release.
     pub const FIRST: FeatureLevel = FeatureLevel(1);
     /// The level that added cross-partition transactions, sorted sets and databases.
     pub const SECOND: FeatureLevel = FeatureLevel(2);
@@ -67,12 +66,9 @@ impl FeatureLevel {
     pub const FIFTH: FeatureLevel = FeatureLevel(5);
     /// The level that added clusters that are founded with their final Raft groups.
     pub const SIXTH: FeatureLevel = FeatureLevel(6);
-    /// The oldest level at which this version serves clients. This version can still apply log
-    /// entries from older levels.
+    /// The level of the last release. This version serves clients only at this level or above, and
+    /// every other node must support it. This version can still apply log entries of older levels.
     pub const OLDEST_SERVED: FeatureLevel = FeatureLevel::FIFTH;
-    /// The level that every other node must support, regardless of the cluster's level. A rolling
-    /// upgrade must start from at least the version that introduced this level.
-    pub const OLDEST_PEER: FeatureLevel = FeatureLevel::FOURTH;
     /// The newest level that this version supports.
     pub const NEWEST: FeatureLevel = FeatureLevel(LEVELS.len() as u32);
     /// The newest level that extended the format of log entries or rows.

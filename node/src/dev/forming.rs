@@ -15,7 +15,7 @@ use crate::api::listener::PortKind;
 use crate::bootstrap::Phase;
 
 /// How often the nodes are polled.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long a node may take to respond.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 

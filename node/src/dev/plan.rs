@@ -181,7 +181,8 @@ impl Plan {
         let own = own.into_iter().filter(|(flag, _)| !is_given(flag));
         let own = own.map(|(flag, value)| format!("--{flag}={value}"));
 
-        ["server".to_owned(), "--end-with-parent".to_owned()]
+        ["server", "--end-with-parent", "--listen-when-ready"]
+            .map(str::to_owned)
             .into_iter()
             .chain(own)
             .chain(self.tls_dir.iter().map(|path| format!("--tls-dir={}", path.display())))

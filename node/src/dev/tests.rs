@@ -138,7 +138,10 @@ async fn cluster_is_formed_once_every_partition_has_a_leader_and_stops_on_reques
     stop.send(()).await.unwrap();
     running.await.unwrap();
     let log = read_log();
-    assert!(log.starts_with("server --end-with-parent --node-name=node-0 "), "{log}");
+    assert!(
+        log.starts_with("server --end-with-parent --listen-when-ready --node-name=node-0 "),
+        "{log}"
+    );
     assert!(log.ends_with("told\n"), "{log}");
     end.cancel();
 }

@@ -178,9 +178,10 @@ impl LockedDataDir {
         }
     }
 
-    /// Writes the identity of one of the cluster's initial members.
+    /// Writes the identity of one of the cluster's initial members. The cluster is founded at the
+    /// newest feature level, so older versions must not start on this directory.
     pub(super) fn form_cluster(&mut self, cluster: ClusterId, node: NodeId) -> Result<()> {
-        self.write_identity(cluster, node, FeatureLevel::FIRST)?;
+        self.write_identity(cluster, node, FeatureLevel::NEWEST)?;
         info!(%cluster, %node, "created the data of an initial member");
         Ok(())
     }

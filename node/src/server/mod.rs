@@ -65,12 +65,16 @@ const CATCH_UP_BYTES: u64 = 4 << 20;
 
 /// Runs a node until it receives `SIGTERM` or `SIGINT`, then transfers its leaderships and returns.
 /// The HTTP port is served the whole time, even before the node has joined its cluster or read its
-/// log.
+/// log. If `listens_when_ready` is set, the RESP ports stay closed until the node is ready.
 ///
 /// # Errors
 /// Returns a [`ServerError`] if the node stopped on its own. All acknowledged writes are still on
 /// stable storage.
-pub(crate) async fn run(mut settings: Settings, signals: &mut Signals) -> Result<(), ServerError> {
+pub(crate) async fn run(
+    mut settings: Settings,
+    listens_when_ready: bool,
+    signals: &mut Signals,
+) -> Result<(), ServerError> {
     let bootstrap = Bootstrap::read(&settings.bootstrap_file, &settings.node_name)?;
     let Some(data_dir) = signals.unless_received(startup::lock(&settings, &bootstrap)).await else {
         return Ok(());
@@ -79,6 +83,7 @@ pub(crate) async fn run(mut settings: Settings, signals: &mut Signals) -> Result
 
     fit_log_budget(&mut settings);
     let context = NodeContext::new(settings, bootstrap);
+    context.readiness.set_resp_closed(listens_when_ready);
     let result = run_with_context(&context, data_dir, signals).await;
     shutdown::drain(&context.http_tasks, &context.stop_http).await;
 
@@ -355,7 +360,7 @@ impl Node {
             unsupported = self.upgrade.upgrade_old_cluster() => Err(unsupported.into()),
             Some(fatal) = self.threads.fatal.recv() => Err(fatal.into()),
             failed = log_budget => failed.map_err(ServerError::from),
-            Some(port) = ports.ended() => Err(ServerError::Port(port)),
+            failure = ports.failed() => Err(failure),
         }
     }
 

@@ -15,7 +15,9 @@ use flin_membership::answer::Responder;
 use flin_proto::peer::peer_server::PeerServer;
 use flin_resp::Limits;
 use tokio::net::{TcpListener, TcpSocket};
+use tokio::runtime::Handle;
 use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
 use tonic::service::InterceptorLayer;
 use tonic::transport::Server;
 use tonic::{Request, Status};
@@ -50,17 +52,52 @@ const CLIENT_STALL_TIMEOUT: Duration = Duration::from_secs(30);
 const ARGUMENTS_MAX: usize = 1 << 20;
 /// How long a stopping node may take to finish answering its clients.
 const CLIENTS_DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often a node whose RESP ports are closed checks whether it is ready.
+const READY_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// A node's running servers.
 pub(super) struct Ports {
     servers: JoinSet<&'static str>,
+    /// The RESP ports, while they are waiting for the node to become ready.
+    closed: Option<RespPorts>,
+}
+
+/// Everything that is needed to open and serve the two RESP ports.
+struct RespPorts {
+    context: Arc<NodeContext>,
+    services: Arc<Services>,
+    options: [(PortKind, RespOptions); 2],
+    loops: Handle,
+    stop: CancellationToken,
+}
+
+impl RespPorts {
+    fn open(self, servers: &mut JoinSet<&'static str>) -> Result<(), ServerError> {
+        for (kind, options) in self.options {
+            let listener = listen(kind, &self.context)?;
+            let serving = resp::serve(listener, self.services.clone(), options, self.stop.clone());
+            servers.spawn_on(run(kind.name(), serving), &self.loops);
+        }
+        self.context.readiness.set_resp_closed(false);
+        Ok(())
+    }
 }
 
 impl Ports {
-    /// Waits until a server exits, and returns its name. Servers normally only exit when they are
-    /// told to.
-    pub(super) async fn ended(&mut self) -> Option<&'static str> {
-        self.servers.join_next().await.map(|ended| ended.unwrap_or("panicked"))
+    /// Opens the RESP ports once the node is ready, if they are still closed. Then waits until a
+    /// server exits. Servers normally only exit when they are told to.
+    pub(super) async fn failed(&mut self) -> ServerError {
+        if let Some(closed) = self.closed.take() {
+            while closed.context.readiness.check_serving().is_err() {
+                tokio::time::sleep(READY_POLL_INTERVAL).await;
+            }
+            if let Err(error) = closed.open(&mut self.servers) {
+                return error;
+            }
+        }
+
+        let ended = self.servers.join_next().await.expect("the servers were started");
+        ServerError::Port(ended.unwrap_or("panicked"))
     }
 
     /// Waits until the servers have stopped, for at most [`CLIENTS_DRAIN_TIMEOUT`].
@@ -94,8 +131,6 @@ pub(super) fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports, Serv
     let settings = &node.settings;
     let peer = listen(PortKind::Peer, node)?;
     let rpc = listen(PortKind::Grpc, node)?;
-    let resp = listen(PortKind::Resp, node)?;
-    let cluster = listen(PortKind::ClusterResp, node)?;
 
     let engine = node.data.engine.clone();
     let log = node.data.log.clone();
@@ -123,18 +158,26 @@ pub(super) fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports, Serv
     let followed = services.clone();
     node.spawn(async move { broker.event_setting.follow(followed).await });
 
-    let mut servers = JoinSet::new();
-    let stop_clients = &node.stop_clients;
-    for (name, mode, listener) in
-        [("RESP", Mode::Proxy, resp), ("cluster RESP", Mode::Redirect, cluster)]
-    {
-        let options = resp_options(node, mode);
-        let serving = resp::serve(listener, services.clone(), options, stop_clients.clone());
-        servers.spawn_on(run(name, serving), &node.threads.loops.handle);
+    let resp_ports = RespPorts {
+        context: node.context.clone(),
+        services: services.clone(),
+        options: [
+            (PortKind::Resp, resp_options(node, Mode::Proxy)),
+            (PortKind::ClusterResp, resp_options(node, Mode::Redirect)),
+        ],
+        loops: node.threads.loops.handle.clone(),
+        stop: node.stop_clients.clone(),
+    };
+    let mut ports = Ports { servers: JoinSet::new(), closed: None };
+    if node.readiness.is_resp_closed() {
+        ports.closed = Some(resp_ports);
+    } else {
+        resp_ports.open(&mut ports.servers)?;
     }
 
     let admin_handler = Arc::new(AdminHandler {
         name: settings.node_name.clone(),
+        genesis: node.bootstrap.genesis.clone(),
         cluster_view: node.cluster_view.clone(),
         groups: node.groups.clone(),
         router: node.router.clone(),
@@ -165,9 +208,10 @@ pub(super) fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports, Serv
         memory: node.metrics.client_memory.clone(),
     };
     let health = node.readiness.clone();
-    let serving = grpc::serve(rpc, services, admin_handler, health, options, stop_clients.clone());
-    servers.spawn(run("gRPC", serving));
-    Ok(Ports { servers })
+    let serving =
+        grpc::serve(rpc, services, admin_handler, health, options, node.stop_clients.clone());
+    ports.servers.spawn(run("gRPC", serving));
+    Ok(ports)
 }
 
 /// Starts the console backend. It runs even if the web console is disabled, because `flin top`
@@ -252,7 +296,7 @@ fn resp_options(node: &Node, mode: Mode) -> RespOptions {
         broker: node.peers.broker.clone(),
         stats: node.metrics.resp.clone(),
         raft_metrics: node.metrics.core.clone(),
-        handshakes: tokio::runtime::Handle::current(),
+        handshakes: Handle::current(),
     }
 }
 

@@ -17,6 +17,8 @@ pub(super) struct Readiness {
     leaderless: Mutex<Leaderless>,
     /// Whether the node is unable to connect to any of the leaders that it hears from.
     is_cut_off: AtomicBool,
+    /// Whether the RESP ports are waiting for the node to become ready.
+    is_resp_closed: AtomicBool,
     /// When the node's replicas were first seen to be ready.
     replicas_ready: OnceLock<Instant>,
 }
@@ -60,14 +62,20 @@ impl Readiness {
     pub(super) fn set_leaderless(&self, count: usize, partitions: usize) {
         *self.leaderless.lock().expect(POISON) = Leaderless { count, partitions };
     }
-}
 
-impl Health for Readiness {
-    /// Checks whether the node is ready. It is not ready while no partition has a leader, since it
-    /// cannot serve any key. It stays ready while at least one partition has a leader, because no
-    /// other node can serve the leaderless partitions either, and failing readiness would cut all
-    /// clients off from the working partitions.
-    fn ready(&self) -> Result<(), String> {
+    pub(super) fn set_resp_closed(&self, is_closed: bool) {
+        self.is_resp_closed.store(is_closed, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_resp_closed(&self) -> bool {
+        self.is_resp_closed.load(Ordering::Relaxed)
+    }
+
+    /// Checks whether the node could serve a client. It cannot while no partition has a leader. It
+    /// can while at least one partition has a leader, because no other node can serve the
+    /// leaderless partitions either, and failing readiness would cut all clients off from the
+    /// working partitions.
+    pub(super) fn check_serving(&self) -> Result<(), String> {
         match &*self.stage.read().expect(POISON) {
             Stage::Opening => return Err("the node is opening its data".into()),
             Stage::Joining => return Err("the node is joining the cluster".into()),
@@ -86,6 +94,13 @@ impl Health for Readiness {
             return Err("the node cannot connect to any leader".into());
         }
         self.leaderless.lock().expect(POISON).is_serving()
+    }
+}
+
+impl Health for Readiness {
+    fn ready(&self) -> Result<(), String> {
+        self.check_serving()?;
+        if self.is_resp_closed() { Err("the node is opening its ports".into()) } else { Ok(()) }
     }
 
     fn warning(&self) -> Option<String> {

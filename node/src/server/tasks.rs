@@ -4,6 +4,7 @@ use flin_groups::membership::form::form;
 use flin_groups::membership::rebalance::rebalance;
 use flin_groups::transaction::resolve_abandoned;
 use flin_meta::RemovalReason;
+use flin_storage::ids::FeatureLevel;
 use tokio::sync::mpsc;
 
 use super::log_budget::mark_log_end;
@@ -28,7 +29,9 @@ impl Node {
         self.tasks.spawn(cluster::distribute(peers(), cache, removal_reasons, stop()));
         self.spawn(cluster::follow(genesis(), self.network.clone(), peers()));
         let clock = || self.clock.clone();
-        self.tasks.spawn(form(genesis(), self.groups.clone(), cluster_view(), clock(), stop()));
+        let groups = self.groups.clone();
+        let level = FeatureLevel::NEWEST;
+        self.tasks.spawn(form(genesis(), level, groups, cluster_view(), clock(), stop()));
 
         let description = match self.bootstrap.own_genesis_member().filter(|_| self.is_copy) {
             Some(listed) => AdvertisedMember::of(&self.settings).for_copy(listed, &genesis()),

@@ -299,7 +299,7 @@ fn changes() -> Vec<Vec<u8>> {
     let begun = Move { group, add: Some(node), remove: Some(replica) };
 
     let changes = [
-        Change::Form { genesis },
+        Change::Form { genesis, feature_level: Some(FeatureLevel::NEWEST) },
         Change::ConfirmFormed { cluster_id: ClusterId(7) },
         Change::DescribeMember {
             node: NodeId(1),

@@ -68,7 +68,7 @@ struct ClusterTest {
 
 impl ClusterTest {
     fn begin(genesis: Genesis, level: FeatureLevel) -> Self {
-        let state = genesis.begin().expect("a genesis within the rules");
+        let state = genesis.begin_at(level).expect("a genesis within the rules");
         let group = GroupState::initial(Configuration::default());
         let mut test = ClusterTest { group, state, replicas_seen: BTreeMap::new() };
         test.upgrade(level);

@@ -243,6 +243,7 @@ impl Simulator {
 
         let forming = form(
             self.genesis.clone(),
+            machine.feature_level,
             process.groups.clone(),
             process.cluster_view.clone(),
             clock(),

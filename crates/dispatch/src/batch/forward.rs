@@ -152,7 +152,11 @@ impl RequestBatch {
         while !self.requests.is_empty() && !self.submission.is_returned_to_origin() {
             self.locate(services.router.topology());
             let partition = self.requests[0].location.partition;
-            let Some(partition) = partition.filter(|id| self.topology.leads(*id)) else {
+
+            // A leader that does not serve at the cluster's feature level is about to hand over.
+            let is_serving = self.topology.serving.is_ok();
+            let Some(partition) = partition.filter(|id| is_serving && self.topology.leads(*id))
+            else {
                 return Err(RequestError::NotLeader { leader: None });
             };
 

@@ -5,7 +5,7 @@ use std::mem;
 
 use flin_data::apply::{ExecutedEntry, MeteredReader, OpenEntry};
 use flin_data::operation::PREPARE_BYTES_MAX;
-use flin_storage::ids::{FeatureLevel, GroupId};
+use flin_storage::ids::GroupId;
 use flin_storage::mutant::{Bug, is_active};
 
 use super::Executor;
@@ -92,11 +92,8 @@ impl Executor {
     /// Returns whether this node leads `group` and all of the group's replicas are known to
     /// understand this version's entries.
     pub(super) fn may_execute(&self, group: GroupId) -> bool {
-        self.groups.get(&group).is_some_and(|machine| {
-            machine.leader.permit.is_some()
-                && (machine.state.is_separate
-                    || self.cluster_view.topology().allows(FeatureLevel::OLDEST_SERVED))
-        })
+        self.cluster_view.has_served_level()
+            && self.groups.get(&group).is_some_and(|machine| machine.leader.permit.is_some())
     }
 
     /// Runs requests until the entry is full. Returns whether more requests could run immediately.

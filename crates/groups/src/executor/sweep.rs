@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use flin_data::operation::{DatabaseWrite, Write};
 use flin_data::read::has_due_work;
-use flin_storage::ids::{FeatureLevel, GroupId, PartitionId};
+use flin_storage::ids::{GroupId, PartitionId};
 
 use crate::error::Result;
 use crate::executor::Executor;
@@ -52,13 +52,11 @@ impl Executor {
     /// Continues indexing the timers of queues and streams from before feature level 4, in a
     /// limited number of partitions.
     fn index_timers(&self, led: &[LedPartition<'_>]) {
-        if self.cluster_view.topology().allows(FeatureLevel::FOURTH) {
-            let unfinished = led.iter().filter(|(_, state)| {
-                state.keys > 0 && state.timers_indexed_until < u64::MAX && state.is_writable()
-            });
-            for (partition, _) in unfinished.take(ESTIMATES_PER_SWEEP) {
-                self.propose(*partition, vec![Write::IndexTimers]);
-            }
+        let unfinished = led.iter().filter(|(_, state)| {
+            state.keys > 0 && state.timers_indexed_until < u64::MAX && state.is_writable()
+        });
+        for (partition, _) in unfinished.take(ESTIMATES_PER_SWEEP) {
+            self.propose(*partition, vec![Write::IndexTimers]);
         }
     }
 

@@ -42,9 +42,13 @@ pub enum NotUpgraded {
 /// Returns the feature level to which the cluster can be raised, or `None` if it is already at the
 /// newest level that its nodes support.
 ///
+/// A cluster below [`FeatureLevel::OLDEST_SERVED`] is raised to exactly that level, even if its
+/// members run different versions. The last release supports that level, so the nodes can still be
+/// downgraded afterwards.
+///
 /// # Errors
-/// Returns [`NotUpgraded`] if the members do not all run the same version, or if a member is not
-/// responding.
+/// Returns [`NotUpgraded`] if a member is not responding, or if its version is too old for the
+/// level.
 pub fn next_raise(
     cluster_view: &ClusterView,
     state: &ClusterState,
@@ -58,48 +62,32 @@ pub fn next_raise(
         builds.push((build, &member.name));
     }
 
-    let oldest = builds.iter().min_by_key(|(build, _)| build.feature_level);
-    let Some((oldest, name)) = oldest else { return Ok(None) };
-    let level = oldest.feature_level;
-    if builds.iter().any(|(build, _)| build.feature_level > level) {
-        let name = (*name).clone();
-        let version = oldest.version.clone();
-        return Err(NotUpgraded::Older { name, version });
+    let mut level = FeatureLevel::OLDEST_SERVED;
+    if state.allows(level) {
+        level = builds.iter().map(|(build, _)| build.feature_level).fold(level, Ord::max);
+    }
+    if let Some((build, name)) = builds.into_iter().find(|(build, _)| build.feature_level < level) {
+        return Err(NotUpgraded::Older { name: name.clone(), version: build.version });
     }
 
     let members = members.map(|(node, _)| *node).collect();
     Ok((level > state.feature_level).then_some(FeatureLevelRaise { level, members }))
 }
 
-/// The error for a member whose version is too old to run in the same cluster as this version.
+/// The error for a node whose version is older than the last release.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{name} runs Flin {version}, and a rolling upgrade to this version begins at 0.4.0. Start the \
-     earlier version here again, and {}",
-    upgrade_advice(*level)
+    "{name} runs a version before {release}, and a rolling upgrade to this version begins at \
+     {release}. Upgrade all nodes to {release} and run `flin cluster finalize` first. Or stop all \
+     nodes, and start them all with this version",
+    release = FeatureLevel::OLDEST_SERVED.version().unwrap_or_default()
 )]
 pub struct UnsupportedUpgrade {
-    /// The member's name.
+    /// The node's name.
     pub name: String,
-    /// The member's version.
-    pub version: String,
-    /// The feature level of the cluster.
-    pub level: FeatureLevel,
 }
 
-/// Returns instructions for upgrading a cluster at `level` whose nodes are too old for a rolling
-/// upgrade.
-pub fn upgrade_advice(level: FeatureLevel) -> String {
-    let steps = if level < FeatureLevel::THIRD {
-        "upgrade all nodes to 0.3.0, run `flin cluster finalize`, and then upgrade to 0.4.0"
-    } else {
-        "upgrade all nodes to 0.4.0 first"
-    };
-    format!("{steps}. Or stop all nodes, and start them all with this version")
-}
-
-/// Checks that every live member supports [`FeatureLevel::OLDEST_PEER`]. An older member cannot run
-/// the requests that this node forwards.
+/// Checks that every live member supports [`FeatureLevel::OLDEST_SERVED`].
 ///
 /// # Errors
 /// Returns the first member that is too old.
@@ -111,11 +99,9 @@ pub fn check_versions(
     let members = state.members.iter().filter(|(_, m)| m.state != MemberState::Replaced);
     for (node, member) in members.filter(|(node, _)| cluster_view.is_alive(**node, now_ms)) {
         if let Some(build) = cluster_view.build(*node)
-            && build.feature_level < FeatureLevel::OLDEST_PEER
+            && build.feature_level < FeatureLevel::OLDEST_SERVED
         {
-            let name = member.name.clone();
-            let level = state.feature_level;
-            return Err(UnsupportedUpgrade { name, version: build.version, level });
+            return Err(UnsupportedUpgrade { name: member.name.clone() });
         }
     }
     Ok(())
@@ -133,7 +119,7 @@ mod tests {
 
     const NOW_MS: u64 = 100_000;
 
-    fn state() -> ClusterState {
+    fn state(level: u32) -> ClusterState {
         let members = (1..=3).map(|id| GenesisMember {
             name: format!("n{id}"),
             node_id: NodeId(id),
@@ -143,7 +129,8 @@ mod tests {
         });
         let cluster_id = ClusterId(7);
         let members = members.collect();
-        Genesis { cluster_id, partitions: 1, replication_factor: 3, members }.begin().unwrap()
+        let genesis = Genesis { cluster_id, partitions: 1, replication_factor: 3, members };
+        ClusterState { feature_level: FeatureLevel(level), ..genesis.begin().unwrap() }
     }
 
     /// Returns node 1's view after the nodes have reported these levels. The first release reports
@@ -158,63 +145,63 @@ mod tests {
         cluster_view
     }
 
-    fn decide(state: &ClusterState, levels: &[u32]) -> Result<Option<FeatureLevelRaise>, String> {
-        next_raise(&view_with_levels(levels), state, NOW_MS).map_err(|error| error.to_string())
-    }
-
-    /// Checks the versions of nodes that support `levels`, in a cluster at `level`.
-    fn check(level: u32, levels: &[u32], now_ms: u64) -> Result<(), String> {
-        let mut state = state();
-        state.feature_level = FeatureLevel(level);
-        check_versions(&view_with_levels(levels), &state, now_ms).map_err(|error| error.to_string())
+    fn decide(state: &ClusterState, levels: &[u32]) -> Result<Option<u32>, String> {
+        match next_raise(&view_with_levels(levels), state, NOW_MS) {
+            Ok(raise) => Ok(raise.map(|raise| raise.level.0)),
+            Err(error) => Err(error.to_string()),
+        }
     }
 
     #[test]
-    fn upgrade_that_skips_0_4_0_is_rejected_with_both_remedies() {
-        let message = "n3 runs Flin 0.3.0, and a rolling upgrade to this version begins at 0.4.0. \
-                       Start the earlier version here again, and upgrade all nodes to 0.4.0 first. \
-                       Or stop all nodes, and start them all with this version";
-        assert_eq!(check(3, &[4, 4, 3], NOW_MS), Err(message.to_owned()));
-    }
-
-    #[test]
-    fn cluster_below_level_3_is_told_to_finalize_0_3_0_first() {
-        let message = check(2, &[4, 2, 2], NOW_MS).unwrap_err();
-        let steps = "to 0.3.0, run `flin cluster finalize`, and then upgrade to 0.4.0";
-        assert!(message.starts_with("n2 runs Flin 0.2.0") && message.contains(steps), "{message}");
-    }
-
-    #[test]
-    fn upgrade_to_0_4_0_need_not_be_finalized() {
-        assert_eq!(check(3, &[4, 4, 4], NOW_MS), Ok(()));
+    fn upgrade_that_skips_the_last_release_is_rejected_with_both_remedies() {
+        let message = "n3 runs a version before 0.5.0, and a rolling upgrade to this version \
+                       begins at 0.5.0. Upgrade all nodes to 0.5.0 and run `flin cluster finalize` \
+                       first. Or stop all nodes, and start them all with this version";
+        for level in [0, 2, 3, 4] {
+            let checked = check_versions(&view_with_levels(&[6, 5, level]), &state(1), NOW_MS);
+            assert_eq!(checked.unwrap_err().to_string(), message);
+        }
+        assert_eq!(check_versions(&view_with_levels(&[6, 5, 5]), &state(3), NOW_MS), Ok(()));
     }
 
     #[test]
     fn stopped_old_member_does_not_block_the_upgrade() {
-        assert_eq!(check(3, &[4, 4, 3], 2 * NOW_MS), Ok(()));
+        assert_eq!(check_versions(&view_with_levels(&[6, 6, 4]), &state(3), 2 * NOW_MS), Ok(()));
+    }
+
+    #[test]
+    fn older_cluster_is_raised_to_the_level_of_the_last_release_and_no_further() {
+        for level in 1..5 {
+            for supported in [[6, 5, 5], [6, 6, 6], [7, 7, 7]] {
+                assert_eq!(decide(&state(level), &supported), Ok(Some(5)), "{supported:?}");
+            }
+        }
     }
 
     #[test]
     fn level_rises_once_every_member_supports_it() {
-        let mut state = state();
+        let raise = next_raise(&view_with_levels(&[6, 6, 6]), &state(5), NOW_MS).unwrap();
         let members = [1, 2, 3].map(NodeId).into();
-        let raise = FeatureLevelRaise { level: FeatureLevel(2), members };
-        assert_eq!(decide(&state, &[2, 2, 2]), Ok(Some(raise)));
-        assert_eq!(decide(&state, &[0, 0, 0]), Ok(None));
-        state.feature_level = FeatureLevel(2);
-        assert_eq!(decide(&state, &[2, 2, 2]), Ok(None));
+        assert_eq!(raise, Some(FeatureLevelRaise { level: FeatureLevel(6), members }));
+
+        assert_eq!(decide(&state(5), &[5, 5, 5]), Ok(None));
+        assert_eq!(decide(&state(6), &[6, 6, 6]), Ok(None));
     }
 
     #[test]
     fn outdated_or_unresponsive_members_are_reported() {
-        let mut state = state();
-        let older = "n2 runs Flin 0.1.0, which is older than others; upgrade it first";
-        assert_eq!(decide(&state, &[2, 0, 2]), Err(older.to_owned()));
+        let older = |version| {
+            Err(format!("n2 runs Flin {version}, which is older than others; upgrade it first"))
+        };
+        assert_eq!(decide(&state(5), &[6, 5, 6]), older("0.5.0"));
+        assert_eq!(decide(&state(3), &[6, 4, 6]), older("0.4.0"));
+
+        let mut state = state(5);
         let silent = "n3 does not respond; bring it back, or remove it from the cluster";
-        assert_eq!(decide(&state, &[2, 2]), Err(silent.to_owned()));
+        assert_eq!(decide(&state, &[6, 6]), Err(silent.to_owned()));
 
         // A replaced member never comes back, so it is ignored.
         state.members.get_mut(&NodeId(3)).unwrap().state = MemberState::Replaced;
-        assert!(decide(&state, &[2, 2]).unwrap().is_some());
+        assert_eq!(decide(&state, &[6, 6]), Ok(Some(6)));
     }
 }

@@ -289,7 +289,13 @@ impl RaftGroup {
     /// leader, so that the group need not wait for an election timeout. Called on every tick,
     /// because the other replicas may not exist yet.
     pub(crate) fn campaign_if_new(&mut self) {
-        if self.preferred_leader == Some(self.id) && self.replica.term() == INITIAL_TERM {
+        // Until the meta group has elected a leader, there is no placement that prefers a replica.
+        let mut preferred = self.preferred_leader;
+        if preferred.is_none() && self.replica.group() == GroupId::META {
+            preferred = self.configuration.voters.first().copied();
+        }
+
+        if preferred == Some(self.id) && self.replica.term() == INITIAL_TERM {
             self.replica.campaign();
         }
     }

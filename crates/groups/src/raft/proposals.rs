@@ -162,7 +162,9 @@ impl RaftGroup {
             CatchUp::UpTo { since, .. } => tick.saturating_sub(since) >= CAUGHT_UP_TICKS_MAX,
             CatchUp::Done => false,
         };
-        if is_due && self.replica.leader().is_some() && self.replica.read_index(context).is_ok() {
+
+        // A leader silently drops the request until it has committed an entry in its term.
+        if is_due && self.replica.has_commit_in_term() && self.replica.read_index(context).is_ok() {
             self.catch_up = CatchUp::Requested { context, since: tick };
         }
     }

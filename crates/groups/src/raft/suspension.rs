@@ -10,7 +10,7 @@ use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
 
 use flin_data::keys::GroupState;
 use flin_replica::{Message, Ready};
-use flin_storage::ids::{FeatureLevel, GroupId};
+use flin_storage::ids::GroupId;
 use tokio::sync::oneshot;
 use tracing::{info, warn};
 
@@ -80,8 +80,11 @@ impl Worker {
         done: oneshot::Sender<()>,
     ) -> Result<()> {
         let group = message.group;
-        let is_allowed = self.deps.cluster_view.topology().allows(FeatureLevel::FOURTH);
-        let hosted = self.groups.get(&group).filter(|_| is_allowed);
+        if !self.deps.cluster_view.has_served_level() {
+            return Ok(());
+        }
+
+        let hosted = self.groups.get(&group);
         let Some(needed) = hosted.and_then(|hosted| hosted.replica.missing_snapshot(message))
         else {
             return Ok(());

@@ -89,6 +89,9 @@ impl Worker {
         if self.stepping_down {
             self.transfer_all_leaders();
         }
+        if self.is_below_served_level() {
+            self.transfer_leaders_to_last_release();
+        }
 
         if self.tick.is_multiple_of(REPORT_TICKS) || !self.unborn.is_empty() {
             self.sync_placement()?;
@@ -101,11 +104,13 @@ impl Worker {
         // A handover starts only once the leaders of both groups have reported their groups as
         // healthy.
         self.report_due |= self.has_handovers();
+        self.report_due |= self.is_forming();
         self.report_due |= self.deps.cluster_view.log_holds.take_report_due();
         let is_short = self.deps.cluster_view.disk(self.deps.cluster_view.node()).is_short;
         self.report_due |= is_short != std::mem::replace(&mut self.reported_short, is_short);
         let was_behind = self.is_behind;
-        self.is_behind = self.groups.values().any(RaftGroup::is_behind);
+        self.is_behind =
+            self.is_below_served_level() || self.groups.values().any(RaftGroup::is_behind);
         self.report_due |= self.is_behind && !was_behind;
 
         if self.report_due || self.tick.is_multiple_of(REPORT_TICKS) {
@@ -224,7 +229,7 @@ impl Worker {
     }
 
     /// Publishes whether this node is ready and, if not, why. Kubernetes queries this status.
-    fn publish_readiness(&self) {
+    pub(crate) fn publish_readiness(&self) {
         // Ignore replicas that are waiting for their first snapshot. They have no vote, and no
         // client depends on them.
         let is_behind = |hosted: &&RaftGroup| {

@@ -90,8 +90,13 @@ pub(crate) struct Worker {
     pub(crate) report_due: bool,
     /// Whether the last report said that this node's disk is nearly full.
     pub(crate) reported_short: bool,
-    /// Whether a replica [was behind](RaftGroup::is_behind) at the last tick.
+    /// Whether writes would have had to wait for this node at the last tick, because a replica
+    /// [was behind](RaftGroup::is_behind) or the cluster's feature level was too low.
     pub(crate) is_behind: bool,
+    /// Whether the node has yet to become ready for the first time.
+    pub(crate) is_starting: bool,
+    /// Whether the first report has been sent.
+    has_reported: bool,
     last_context: u64,
     pub(crate) is_stopped: bool,
 }
@@ -110,8 +115,9 @@ impl Worker {
         deps: Dependencies,
         progress: Arc<ExecutorProgress>,
         shared: Groups,
-        groups: BTreeMap<GroupId, RaftGroup>,
+        mut groups: BTreeMap<GroupId, RaftGroup>,
     ) -> Self {
+        groups.values_mut().for_each(RaftGroup::campaign_if_new);
         let dirty = groups.keys().copied().collect();
         let next_tick_ms = deps.clock.monotonic_ms() + tick_ms(deps.timing);
 
@@ -143,6 +149,8 @@ impl Worker {
             report_due: true,
             reported_short: false,
             is_behind: false,
+            is_starting: true,
+            has_reported: false,
             last_context: 0,
             is_stopped: false,
         }
@@ -151,6 +159,11 @@ impl Worker {
     /// Runs one turn of the event loop: handles inputs, collects the executors' progress, ticks if
     /// a tick is due, and runs a round.
     pub(crate) fn turn(&mut self, inputs: impl IntoIterator<Item = Input>) -> Result<()> {
+        // Peers need this node's version and lease length before its first Raft message.
+        if !std::mem::replace(&mut self.has_reported, true) {
+            self.report();
+        }
+
         inputs.into_iter().try_for_each(|input| self.handle(input))?;
         self.take_progress();
         self.take_proposals();
@@ -167,6 +180,9 @@ impl Worker {
 
         self.deferred.end_round();
         self.round()?;
+        if self.is_starting {
+            self.advance_startup();
+        }
         if self.has_handovers() {
             self.drive_handovers();
         }
@@ -258,6 +274,10 @@ impl Worker {
     }
 
     fn receive(&mut self, message: Message) -> Result<()> {
+        if self.withholds_pre_vote(&message) {
+            return Ok(());
+        }
+
         if self.deps.is_copy
             && !message.is_append()
             && let Some(hosted) = self.groups.get_mut(&message.group)

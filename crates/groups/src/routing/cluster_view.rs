@@ -42,6 +42,8 @@ pub struct ClusterView {
     /// Whether any node is low on disk space. It is updated together with `topology`, and is kept
     /// separately because the worker checks it for every write.
     space_is_short: AtomicBool,
+    /// See [`ClusterView::has_served_level`]. The executors check it for every request.
+    has_served_level: AtomicBool,
     cluster: watch::Sender<Option<Arc<ClusterState>>>,
     report: watch::Sender<LeaderReport>,
 }
@@ -68,6 +70,7 @@ impl ClusterView {
             topology: RwLock::new(Arc::new(topology)),
             topology_changed: Notify::new(),
             space_is_short: AtomicBool::new(false),
+            has_served_level: AtomicBool::new(false),
             cluster: watch::Sender::new(None),
             report: watch::Sender::new(LeaderReport::default()),
         })
@@ -100,6 +103,12 @@ impl ClusterView {
     /// Returns the current topology as known to this node. This call is cheap.
     pub fn topology(&self) -> Arc<Topology> {
         self.topology.read().expect(POISON).clone()
+    }
+
+    /// Returns whether the cluster is known to have reached [`FeatureLevel::OLDEST_SERVED`]. This
+    /// call is cheap.
+    pub(crate) fn has_served_level(&self) -> bool {
+        self.has_served_level.load(Relaxed)
     }
 
     /// Returns a future that resolves once the topology changes after this call, even if the change
@@ -436,6 +445,10 @@ impl ClusterView {
             observed.disks.iter().any(|(node, disk)| disk.is_short && !is_gone(*node));
         self.space_is_short.store(space_is_short, Relaxed);
 
+        if cluster.as_ref().is_some_and(|state| state.allows(FeatureLevel::OLDEST_SERVED)) {
+            self.has_served_level.store(true, Relaxed);
+        }
+
         let node = self.node;
         let partitioner = cluster.as_ref().map_or(Partitioner::new(1), |state| state.partitioner());
         *topology = Arc::new(Topology { node, cluster, partitioner, groups, leaders, serving });
@@ -465,7 +478,7 @@ const FORMING: &str = "the cluster is still forming; try again in a moment";
 /// The reason that clients are given when a cluster below [`FeatureLevel::OLDEST_SERVED`] rejects
 /// them.
 pub const UPGRADING: &str =
-    "the cluster has the data of an older version, and serves once all its nodes run this one";
+    "the cluster's feature level is being raised for this version, which needs all nodes to be up";
 const POISON: &str = "no thread panics while it holds the cluster view";
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use flin_data::Malformed;
 use flin_data::operation::{Read, Reply, Write};
+use flin_meta::Change;
 pub use flin_proto::peer::forward_request::Request as Run;
 use flin_proto::peer::forward_result::Result as Outcome;
 use flin_storage::guarded_bytes::attach_guard;
@@ -66,14 +67,12 @@ pub async fn serve<F: Future<Output = BatchResult>>(
         }
         (None, Some(Run::Change(json))) if group == Some(GroupId::META) => {
             match serde_json::from_slice(&json) {
+                // A founding at an unknown level would stop every replica that applies it.
+                Ok(Change::Form { .. }) => malformed("only the leader founds a cluster".into()),
                 Ok(change) => outcome(groups.change(change).await.map(|()| vec![Reply::Ok])),
                 Err(error) => malformed(error.to_string()),
             }
         }
-        // Below feature level 4, a node running 0.4.0 falls back to a retired request type until it
-        // has received a report from this node. This reply makes it retry, and it then sends a
-        // request batch.
-        (Some(_), None) => outcome(Err(RequestError::NotLeader { leader: None })),
         _ => malformed("no operation of a known kind".into()),
     }
 }

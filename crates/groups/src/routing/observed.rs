@@ -209,7 +209,7 @@ impl Observed {
                 cannot_evict: led.cannot_evict,
             };
             roles.apply_report(led);
-            self.set_loads(group, led);
+            self.set_loads(led);
             self.set_transfers(group, node, led);
             if node != own {
                 self.forget_sizes(led);
@@ -219,18 +219,8 @@ impl Observed {
         changed
     }
 
-    /// Sets the load of each partition in a group. Older versions report only the load of the
-    /// group, which is then attributed to its first partition.
-    fn set_loads(&mut self, group: GroupId, led: &LedGroup) {
-        let LedGroup { bytes, reads_per_second, writes_per_second, .. } = *led;
-        if let Some(first) =
-            group.first_partition().filter(|_| led.partitions.is_empty() && led.resolved.is_none())
-        {
-            let partition = first.0.into();
-            let load = PartitionLoad { partition, bytes, reads_per_second, writes_per_second };
-            self.partitions.insert(first, load);
-        }
-
+    /// Sets the load of each partition in a group.
+    fn set_loads(&mut self, led: &LedGroup) {
         let numbered =
             |load: &PartitionLoad| Some((PartitionId(load.partition.try_into().ok()?), *load));
         self.partitions.extend(led.partitions.iter().filter_map(numbered));

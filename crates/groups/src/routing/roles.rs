@@ -120,8 +120,7 @@ pub struct Roles {
 
 #[derive(Default)]
 struct KnownRoles {
-    /// The role that each partition's leader last reported. It is unknown if the leader runs a
-    /// version that reports no roles.
+    /// The role that each partition's leader last reported.
     reported: BTreeMap<PartitionId, ClusterRole>,
     /// The roles in this node's replicas.
     local: BTreeMap<PartitionId, ClusterRole>,
@@ -153,11 +152,11 @@ impl Roles {
 
     /// Applies the latest report about a group.
     pub(crate) fn apply_report(&self, led: &LedGroup) {
-        let role = match led.role.as_ref().map(ClusterRole::from_report) {
-            // A new leader does not know the role yet, so the previous leader's report stands.
-            Some(ClusterRole::Unknown) => return,
-            role => role.unwrap_or_default(),
-        };
+        // A new leader does not know the role yet, so the previous leader's report stands.
+        let role = led.role.as_ref().map(ClusterRole::from_report).unwrap_or_default();
+        if role == ClusterRole::Unknown {
+            return;
+        }
 
         let ids = led.partitions.iter().filter_map(|load| u16::try_from(load.partition).ok());
         lock(&self.known).reported.extend(ids.map(|id| (PartitionId(id), role)));
@@ -176,10 +175,7 @@ impl Roles {
         let known = lock(&self.known);
         let role_of = |partition: &PartitionId| {
             let local = known.local.get(partition).filter(|_| is_caught_up);
-            match known.reported.get(partition) {
-                Some(ClusterRole::Unknown) => Some(local.copied().unwrap_or_default()),
-                reported => reported.or(local).copied(),
-            }
+            known.reported.get(partition).or(local).copied()
         };
         let roles = || (0..partitions).map(|id| role_of(&PartitionId(id)));
 
@@ -193,7 +189,7 @@ impl Roles {
         };
 
         let appears_primary = match combined {
-            ClusterRole::Unknown if known.local.is_empty() => !known.reported.is_empty(),
+            ClusterRole::Unknown if known.local.is_empty() => false,
             ClusterRole::Unknown => known.local.values().all(|role| *role == ClusterRole::Primary),
             _ => combined == ClusterRole::Primary,
         };
@@ -214,10 +210,10 @@ mod tests {
 
     const DEMOTED: ClusterRole = Demoted { successor: None };
 
-    /// Applies a report about `partition`. A `role` of `None` stands for a leader of version 0.4.0.
-    fn report(roles: &Roles, partition: u32, role: Option<ClusterRole>) {
+    /// Applies a report about `partition`.
+    fn report(roles: &Roles, partition: u32, role: ClusterRole) {
         let partitions = vec![PartitionLoad { partition, ..PartitionLoad::default() }];
-        let role = role.map(ClusterRole::to_report);
+        let role = Some(role.to_report());
         roles.apply_report(&LedGroup { partitions, role, ..LedGroup::default() });
     }
 
@@ -230,13 +226,13 @@ mod tests {
     fn cluster_is_closed_only_once_all_partitions_are_known_to_be_closed() {
         let roles = Roles::default();
         assert_eq!(status(&roles, true), (Unknown, false));
-        report(&roles, 0, Some(DEMOTED));
+        report(&roles, 0, DEMOTED);
         assert_eq!(status(&roles, true), (Unknown, false));
-        report(&roles, 1, Some(Primary));
+        report(&roles, 1, Primary);
         assert_eq!(status(&roles, true), (Changing, false));
 
         let superseded = Demoted { successor: Some(ClusterId(7)) };
-        report(&roles, 1, Some(superseded));
+        report(&roles, 1, superseded);
         assert_eq!(status(&roles, true), (superseded, false));
     }
 
@@ -247,27 +243,17 @@ mod tests {
         assert_eq!(status(&roles, false), (Unknown, true));
         assert_eq!(status(&roles, true), (Primary, true));
 
-        report(&roles, 0, Some(DEMOTED));
-        report(&roles, 1, Some(DEMOTED));
+        report(&roles, 0, DEMOTED);
+        report(&roles, 1, DEMOTED);
         assert_eq!(status(&roles, true), (DEMOTED, false));
     }
 
     #[test]
     fn election_does_not_change_the_role() {
         let roles = Roles::default();
-        report(&roles, 0, Some(Standby));
-        report(&roles, 1, Some(Standby));
-        report(&roles, 1, Some(Unknown));
-        assert_eq!(status(&roles, true), (Standby, false));
-    }
-
-    #[test]
-    fn own_replicas_give_the_role_if_the_leaders_report_none() {
-        let roles = Roles::default();
-        report(&roles, 0, None);
-        report(&roles, 1, None);
-        assert_eq!(status(&roles, true), (Unknown, true));
-        roles.set_local([(PartitionId(1), Standby)].into());
+        report(&roles, 0, Standby);
+        report(&roles, 1, Standby);
+        report(&roles, 1, Unknown);
         assert_eq!(status(&roles, true), (Standby, false));
     }
 
@@ -277,7 +263,7 @@ mod tests {
         assert_eq!(roles.updated().now_or_never(), None);
 
         let updated = roles.updated();
-        report(&roles, 0, Some(DEMOTED));
+        report(&roles, 0, DEMOTED);
         assert_eq!(updated.now_or_never(), Some(()));
     }
 }

@@ -7,7 +7,7 @@ use flin_groups::routing::requests::{Operations, Requests, Route};
 use flin_meta::Change;
 use flin_replica::Message;
 use flin_storage::engine::Reader;
-use flin_storage::ids::{FeatureLevel, GroupId};
+use flin_storage::ids::GroupId;
 use tokio::sync::oneshot;
 
 use crate::test_cluster::node::{TestNode, poll};
@@ -80,13 +80,10 @@ fn node_that_stops_in_a_handover_catches_up_from_a_snapshot() {
     test.catch_up(node);
 }
 
-/// Sets up a merged group at `level` with a follower that is missing entries that the leader has
+/// Sets up a merged group with a follower that is missing entries that the leader has
 /// compacted away. Returns the test, the leader and the follower.
-fn cluster_needing_snapshot(level: FeatureLevel) -> (HandoverTest, usize, usize) {
+fn cluster_needing_snapshot() -> (HandoverTest, usize, usize) {
     let mut test = HandoverTest::merged();
-    test.state.feature_level = level;
-    test.state.revision += 1;
-    test.cluster.nodes.iter().for_each(|node| node.set_cluster(&test.state));
     test.learn_health();
     let leader = test.leader(GROUP).expect("a leader");
     let follower = (leader + 1) % 3;
@@ -116,7 +113,7 @@ fn has_counter(test: &HandoverTest, node: usize) -> bool {
 
 #[test]
 fn follower_without_space_discards_its_data_serves_no_reads_and_installs_snapshot() {
-    let (mut test, leader, follower) = cluster_needing_snapshot(FeatureLevel::FOURTH);
+    let (mut test, leader, follower) = cluster_needing_snapshot();
     let transfer = await_transfer(&mut test.cluster, leader);
     assert!(request_discard(&mut test, follower, transfer.message.clone()));
     assert!(!has_counter(&test, follower));
@@ -130,13 +127,8 @@ fn follower_without_space_discards_its_data_serves_no_reads_and_installs_snapsho
 }
 
 #[test]
-fn follower_keeps_its_data_below_level_4_or_if_it_already_has_the_snapshot() {
-    let (mut test, leader, follower) = cluster_needing_snapshot(FeatureLevel::THIRD);
-    let transfer = await_transfer(&mut test.cluster, leader);
-    assert!(!request_discard(&mut test, follower, transfer.message));
-    assert!(has_counter(&test, follower));
-
-    let (mut test, leader, follower) = cluster_needing_snapshot(FeatureLevel::FOURTH);
+fn follower_keeps_its_data_if_it_already_has_the_snapshot() {
+    let (mut test, leader, follower) = cluster_needing_snapshot();
     let transfer = await_transfer(&mut test.cluster, leader);
     deliver(&mut test.cluster, &transfer, leader, follower);
     assert!(!request_discard(&mut test, follower, transfer.message));
@@ -145,7 +137,7 @@ fn follower_keeps_its_data_below_level_4_or_if_it_already_has_the_snapshot() {
 
 #[test]
 fn follower_that_has_discarded_its_data_elects_a_leader_and_gets_a_snapshot_from_it() {
-    let (mut test, leader, follower) = cluster_needing_snapshot(FeatureLevel::FOURTH);
+    let (mut test, leader, follower) = cluster_needing_snapshot();
     // The other follower has the last entry, but does not learn that it is committed.
     test.cluster.isolated = Some(follower);
     assert_eq!(test.increment(OTHER), 3);

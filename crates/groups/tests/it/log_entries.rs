@@ -66,9 +66,9 @@ fn has_row(node: &TestNode, key: &[u8]) -> bool {
 }
 
 #[test]
-fn leader_below_level_3_applies_old_entries_and_logs_neither_writes_nor_expiry() {
-    for level in [FeatureLevel::FIRST, FeatureLevel::SECOND] {
-        let mut node = node_with_old_entry(level);
+fn leader_below_the_served_level_applies_old_entries_and_logs_neither_writes_nor_expiry() {
+    for level in 1..FeatureLevel::OLDEST_SERVED.0 {
+        let mut node = node_with_old_entry(FeatureLevel(level));
         assert!(node.leads(GROUP));
         assert_eq!(query(&mut node, increment()), Err(RequestError::NotLeader { leader: None }));
 
@@ -89,7 +89,7 @@ fn leader_continues_from_old_entries_once_the_level_is_raised() {
 }
 
 #[test]
-fn followers_apply_sections_before_they_learn_of_level_3() {
+fn followers_apply_sections_before_they_learn_of_their_level() {
     let node = |id| {
         let mut node = TestNode::member_of(NodeId(id), 3);
         node.feature_level = FeatureLevel::SECOND;
@@ -97,12 +97,12 @@ fn followers_apply_sections_before_they_learn_of_level_3() {
     };
     let (mut cluster, leader, follower) = TestCluster::of((1..=3).map(node).collect(), 1);
 
-    cluster.nodes[leader].set_feature_level(FeatureLevel::THIRD);
+    cluster.nodes[leader].set_feature_level(FeatureLevel::OLDEST_SERVED);
     log_increment(&mut cluster, leader);
     let Envelope { level, sections, .. } =
         Envelope::decode(log_increment(&mut cluster, leader).data).unwrap();
 
-    assert_eq!(level, FeatureLevel::THIRD);
+    assert_eq!(level, FeatureLevel::OLDEST_SERVED);
     assert_eq!(
         sections,
         [Section::new(PARTITION, sections[0].index, sections[0].digest, &[increment()])]
@@ -114,10 +114,16 @@ fn followers_apply_sections_before_they_learn_of_level_3() {
 }
 
 #[test]
-fn level_4_cluster_logs_level_4_entries() {
-    let (mut cluster, leader, _) = TestCluster::start();
-    cluster.nodes[leader].set_feature_level(FeatureLevel::FOURTH);
-    assert_eq!(Envelope::level_of(&log_increment(&mut cluster, leader).data), FeatureLevel::FOURTH);
+fn leader_whose_group_has_newer_entries_logs_nothing_while_it_knows_only_an_older_level() {
+    let mut node = node_with_old_entry(FeatureLevel::NEWEST);
+    assert_eq!(query(&mut node, increment()), Ok(Reply::Int(2)));
+
+    let mut node = TestNode::with(NodeId(1), 1, node.log.clone(), node.engine.clone());
+    node.feature_level = FeatureLevel::FOURTH;
+    node.set_cluster(&node.state());
+    node.run_seconds(3);
+    assert!(node.leads(GROUP));
+    assert_eq!(query(&mut node, increment()), Err(RequestError::NotLeader { leader: None }));
 }
 
 #[test]

@@ -12,6 +12,7 @@ mod handovers;
 mod large_removals;
 mod log_entries;
 mod log_holds;
+mod old_level;
 mod processes;
 mod rare_faults;
 mod request_batches;
@@ -19,6 +20,7 @@ mod rounds;
 mod routing;
 mod slow_reads;
 mod snapshots;
+mod startup;
 mod test_batch;
 mod test_cluster;
 

@@ -27,14 +27,14 @@ pub(super) fn create(
 }
 
 /// Allocates the next replica id for a new replica on `node`.
-pub(super) fn place_replica(cluster: &mut ClusterState, node: NodeId) -> Placement {
+pub(crate) fn place_replica(cluster: &mut ClusterState, node: NodeId) -> Placement {
     let replica = cluster.next_replica_id;
     cluster.next_replica_id = ReplicaId(replica.0 + 1);
     Placement { replica, node }
 }
 
 /// Dissolves a group if it owns no partitions.
-pub(super) fn dissolve_if_empty(cluster: &mut ClusterState, group: GroupId) {
+pub(crate) fn dissolve_if_empty(cluster: &mut ClusterState, group: GroupId) {
     if cluster.placement.remove_if_empty(group) {
         cluster.jobs.remove(&group);
         cluster.known.remove(&group);
@@ -42,12 +42,9 @@ pub(super) fn dissolve_if_empty(cluster: &mut ClusterState, group: GroupId) {
     }
 }
 
-/// Replaces the groups from the genesis with the layout that the balancer wants. No handovers are
-/// needed, because the cluster has no data yet.
-pub(super) fn replace_genesis(cluster: &mut ClusterState) {
-    let genesis: Vec<_> = cluster.data_groups().collect();
+/// Creates the groups of a cluster that has no data yet, in the layout that the balancer wants.
+pub(crate) fn create_first(cluster: &mut ClusterState) {
     for (nodes, partitions) in first_layout(cluster) {
         create(cluster, &nodes, &partitions);
     }
-    genesis.into_iter().for_each(|group| dissolve_if_empty(cluster, group));
 }

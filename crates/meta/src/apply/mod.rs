@@ -1,6 +1,6 @@
 //! Applies changes to the cluster state.
 
-mod groups;
+pub(crate) mod groups;
 mod handovers;
 mod loss;
 mod members;
@@ -54,8 +54,8 @@ pub fn apply_cluster(
 
 /// Applies one change in full, or rejects it without any effect.
 pub(super) fn apply_change(cluster: &mut Option<ClusterState>, change: &Change) -> Result<()> {
-    if let Change::Form { genesis } = change {
-        return form(cluster, genesis);
+    if let Change::Form { genesis, feature_level } = change {
+        return form(cluster, genesis, feature_level.unwrap_or(FeatureLevel::FIRST));
     }
     let cluster = cluster.as_mut().ok_or(Rejected::NotBegun)?;
     if apply_to(cluster, change)? == Effect::Changed {
@@ -88,7 +88,7 @@ fn set<T: PartialEq>(place: &mut T, value: T) -> Effect {
 /// Applies a change to an existing cluster. Every change is validated before it modifies anything.
 fn apply_to(cluster: &mut ClusterState, change: &Change) -> Result {
     // Changes of feature level 2 are exempt from this check, because one of them is the change that
-    // raises the level, and replicas that run 0.2.0 apply them at any level.
+    // raises the level, and logs of level 1 contain them.
     let needed = change.feature_level();
     let actual = cluster.feature_level;
     if needed >= FeatureLevel::THIRD && actual < needed {
@@ -96,7 +96,7 @@ fn apply_to(cluster: &mut ClusterState, change: &Change) -> Result {
     }
 
     match change {
-        Change::Form { genesis } => Err(Rejected::BegunOtherwise(genesis.cluster_id)),
+        Change::Form { genesis, .. } => Err(Rejected::BegunOtherwise(genesis.cluster_id)),
         Change::ConfirmFormed { cluster_id } => confirm_formed(cluster, *cluster_id),
         Change::DescribeMember { node, peer_address, client_address, zone } => {
             members::describe(cluster, *node, &Description { peer_address, client_address, zone })
@@ -154,8 +154,8 @@ fn apply_to(cluster: &mut ClusterState, change: &Change) -> Result {
     }
 }
 
-fn form(cluster: &mut Option<ClusterState>, genesis: &Genesis) -> Result<()> {
-    let begun = genesis.begin()?;
+fn form(cluster: &mut Option<ClusterState>, genesis: &Genesis, level: FeatureLevel) -> Result<()> {
+    let begun = genesis.begin_at(level)?;
     match cluster {
         Some(existing) if evolved_from(existing, &begun) => Ok(()),
         Some(existing) => Err(Rejected::BegunOtherwise(existing.cluster_id)),
@@ -190,10 +190,11 @@ pub(super) mod tests {
     use flin_storage::ids::{LogIndex, NodeId, Term};
     use flin_storage::membership::Configuration;
 
-    /// Returns a formed cluster with the given number of members, at revision 1.
+    /// Returns a formed cluster with the given number of members, at revision 1 and feature level
+    /// 1. Each partition has a group of its own.
     pub fn begun(partitions: u16, replication_factor: u8, members: usize) -> ClusterState {
         let genesis = genesis(partitions, replication_factor, &vec![""; members]);
-        ClusterState { formed: true, ..genesis.begin().expect("valid") }
+        ClusterState { formed: true, ..genesis.begin_at(FeatureLevel::FIRST).expect("valid") }
     }
 
     /// Applies `change` and returns whether it had an effect. Checks that the revision increases by
@@ -227,7 +228,7 @@ pub(super) mod tests {
     }
 
     fn form() -> Change {
-        Change::Form { genesis: genesis(8, 3, &[""; 3]) }
+        Change::Form { genesis: genesis(8, 3, &[""; 3]), feature_level: Some(FeatureLevel::NEWEST) }
     }
 
     #[test]
@@ -242,8 +243,21 @@ pub(super) mod tests {
         other.cluster_id = ClusterId(7);
         let existing = ClusterId(0xC0FFEE);
         let rejected = Err(Rejected::BegunOtherwise(existing));
-        assert_eq!(apply_as_entry(&mut cluster, Change::Form { genesis: other }), rejected);
+        let other = Change::Form { genesis: other, feature_level: None };
+        assert_eq!(apply_as_entry(&mut cluster, other), rejected);
         assert_eq!(cluster, first);
+    }
+
+    #[test]
+    fn entry_that_names_no_level_founds_the_cluster_at_level_1() {
+        let genesis = serde_json::to_string(&genesis(8, 3, &[""; 3])).unwrap();
+        let entry = format!("\x01{{\"form\":{{\"genesis\":{genesis}}}}}");
+        let mut cluster = None;
+        apply_as_entry(&mut cluster, Change::decode(entry.as_bytes()).unwrap()).unwrap();
+
+        let cluster = cluster.unwrap();
+        assert_eq!(cluster.feature_level, FeatureLevel::FIRST);
+        assert_eq!(cluster.data_groups().count(), 8);
     }
 
     #[test]

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::apply::{Effect, Result, groups, set};
+use crate::apply::{Effect, Result, set};
 use crate::genesis::REPLICATION_FACTORS;
-use crate::{ClusterState, MOVES_MAX, MemberState, RebalanceSettings, Rejected};
+use crate::{ClusterState, MOVES_MAX, MemberState, RebalanceSettings, Rejected, legacy};
 use flin_data::partitioner::KeyFamilies;
 use flin_storage::ids::{FeatureLevel, NodeId};
 
@@ -51,7 +51,7 @@ pub(super) fn set_feature_level(
     let reaches_third =
         cluster.feature_level < FeatureLevel::THIRD && raised >= FeatureLevel::THIRD;
     if reaches_third && !cluster.formed {
-        groups::replace_genesis(cluster);
+        legacy::replace_groups(cluster);
     }
     Ok(set(&mut cluster.feature_level, raised))
 }

@@ -16,8 +16,7 @@ use flin_storage::ids::{NodeId, PartitionId};
 /// Returns the nodes and partitions of each group, with the preferred leader first. All nodes get
 /// equal shares, so the balancer has nothing to improve unless a zone has too many nodes.
 ///
-/// The state machine uses this result, so every version must compute the same layout once feature
-/// level 3 is released.
+/// The state machine uses this result, so every version must compute the same layout.
 pub(crate) fn first_layout(state: &ClusterState) -> Vec<(Vec<NodeId>, BTreeSet<PartitionId>)> {
     let mut candidates = Candidates::serving(state);
     if candidates.replicas < usize::from(state.replication_factor) {

@@ -6,7 +6,7 @@ use super::cycle::minimize_cost;
 use super::layout::{Layout, PartitionReplicas, ReplicaPhase};
 use crate::ClusterState;
 use flin_shares::{Shares, zone_numbers};
-use flin_storage::ids::{FeatureLevel, GroupId, NodeId};
+use flin_storage::ids::{GroupId, NodeId};
 
 /// The nodes that each group should end up on.
 pub(super) type Goals = BTreeMap<GroupId, BTreeSet<NodeId>>;
@@ -21,10 +21,6 @@ pub(super) struct Candidates {
     /// The number of nodes per group. This is the replication factor, or the number of nodes if
     /// that is lower.
     pub(super) replicas: usize,
-    /// Whether spreading replicas across zones takes priority over equal shares. This depends on
-    /// the feature level, because older nodes would move the replicas back whenever they lead the
-    /// meta group.
-    zones_first: bool,
 }
 
 impl Candidates {
@@ -34,7 +30,6 @@ impl Candidates {
             zones: zone_numbers(&nodes.iter().map(zone).collect::<Vec<_>>()),
             numbers: nodes.iter().enumerate().map(|(number, node)| (*node, number)).collect(),
             replicas: usize::from(state.replication_factor).min(nodes.len()),
-            zones_first: state.feature_level >= FeatureLevel::FOURTH,
             nodes,
         }
     }
@@ -46,10 +41,7 @@ impl Candidates {
     /// Returns each node's share of the given number of partitions, or of equally sized groups.
     /// There must be at least one node.
     pub(super) fn shares(&self, partitions: usize) -> Shares {
-        match self.zones_first {
-            true => Shares::by_zones(&self.zones, partitions, self.replicas),
-            false => Shares::equal(self.nodes.len(), partitions, self.replicas),
-        }
+        Shares::by_zones(&self.zones, partitions, self.replicas)
     }
 
     pub(super) fn named(&self, set: &[usize]) -> BTreeSet<NodeId> {

@@ -33,7 +33,9 @@ pub(super) struct Simulation {
 
 impl Simulation {
     pub(super) fn new(partitions: u16, replication_factor: u8, zones: &[&str], seed: u64) -> Self {
-        let mut state = genesis(partitions, replication_factor, zones).begin().expect("valid");
+        let mut state = genesis(partitions, replication_factor, zones)
+            .begin_at(FeatureLevel::FIRST)
+            .expect("valid");
         state.formed = true;
         Simulation {
             state,

@@ -57,6 +57,19 @@ impl Replica {
             && self.configuration_settled()
     }
 
+    /// Returns the number of ticks since this replica last responded to a leader, or since it
+    /// started.
+    pub fn ticks_without_leader(&self) -> u64 {
+        let election_ticks = u64::from(self.options.election_ticks);
+        self.ticks - self.leader_stickiness.until.saturating_sub(election_ticks)
+    }
+
+    /// Lets this replica campaign and vote immediately. The caller must know that no other replica
+    /// can hold a lease.
+    pub fn forget_leader(&mut self) {
+        self.leader_stickiness.until = 0;
+    }
+
     /// Records that this replica is about to respond to a leader.
     pub(super) fn record_leader_contact(&mut self, message: &eraftpb::Message) {
         let leads = matches!(

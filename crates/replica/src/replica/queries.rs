@@ -44,6 +44,11 @@ impl Replica {
         LogIndex(self.raft.raft.raft_log.committed)
     }
 
+    /// Returns whether this replica knows that an entry of the current term is committed.
+    pub fn has_commit_in_term(&self) -> bool {
+        self.raft.raft.commit_to_current_term()
+    }
+
     /// Returns the configuration as of the last applied entry.
     pub fn configuration(&self) -> &Configuration {
         &self.raft.store().configuration

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use super::authenticator::Auth;
@@ -54,9 +54,11 @@ async fn follow_secrets(auth: &Auth) {
 }
 
 async fn monitor_connectivity(auth: &Auth, store: &UserStore) {
+    let mut states = store.cluster_view.cluster();
     loop {
         while !(store.is_connected() && store.catch_up().await) {
-            sleep(RETRY_INTERVAL).await;
+            // Retry early if a state arrives, such as the first state of a new cluster.
+            let _ = timeout(RETRY_INTERVAL, states.changed()).await;
         }
         auth.set_stale(false);
         info!("the users are up to date");

@@ -11,12 +11,13 @@ use std::time::Duration;
 use flin_data::operation::{DatabaseWrite, Reply, Write};
 use flin_groups::agreed_clock::PARTITION_TOLERANCE_MS;
 use flin_groups::clock::Clock;
+use flin_groups::membership::form::check_members;
 use flin_groups::membership::rebalance::RebalanceMetrics;
 use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::routing::requests::Requests as _;
 use flin_groups::routing::router::Router;
 use flin_groups::{Groups, Input};
-use flin_meta::{Change, ClusterState};
+use flin_meta::{Change, ClusterState, Genesis};
 use flin_proto::admin::{
     Cluster, ListPartitionsResponse, Node, RecoverResponse, ResetTimeResponse,
 };
@@ -34,13 +35,14 @@ use crate::peer::recovery::RecoveryCoordinator;
 use overview::Overview;
 
 /// How long `ConfirmFormed` waits for the cluster to become healthy, measured from the start of the
-/// call. Nodes report every second, and `flin-node dev` times out a call after 3 s.
+/// call. `flin-node dev` times out a call after 3 s.
 const FORMING_TIMEOUT: Duration = Duration::from_millis(1_500);
-const FORMING_INTERVAL: Duration = Duration::from_millis(20);
+const FORMING_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The handler that serves administrative requests from this node's view of the cluster.
 pub(crate) struct AdminHandler {
     pub(crate) name: String,
+    pub(crate) genesis: Genesis,
     pub(crate) cluster_view: Arc<ClusterView>,
     pub(crate) groups: Groups,
     pub(crate) router: Router,
@@ -88,24 +90,16 @@ impl Administration for AdminHandler {
 
         let deadline = Instant::now() + FORMING_TIMEOUT;
         self.check_all_have_leaders(&state)?;
-        self.upgrade.finalize_new_cluster(&state).await?;
-
-        // Raising the feature level replaces the genesis groups, so wait until the new groups also
-        // have leaders and replicas.
         self.wait_until(deadline, is_ready_to_serve).await;
-        self.check_all_have_leaders(&*self.state()?)?;
-        if should_wait_for_replicas(&self.get_cluster().await?) {
+        let state = self.state()?;
+        self.upgrade.check_new_cluster(&state).await?;
+        if !is_ready_to_serve(&self.get_cluster().await?) {
             return Err(AdminError::TryLater("the replicas are still starting".into()));
         }
 
-        // Nodes running 0.4.0 may have raised the forming cluster's feature level. Such a cluster
-        // has no key families.
-        if self.state()?.allows(FeatureLevel::FIFTH) {
-            let families =
-                self.key_families.clone().unwrap_or_else(KeyFamilies::default_for_new_cluster);
-            self.change(Change::SetKeyFamilies { families, is_standby: false }).await?;
-        }
-
+        let families =
+            self.key_families.clone().unwrap_or_else(KeyFamilies::default_for_new_cluster);
+        self.change(Change::SetKeyFamilies { families, is_standby: false }).await?;
         self.change(Change::ConfirmFormed { cluster_id }).await?;
         self.wait_until(deadline, |cluster| cluster.formed).await;
         Ok(())
@@ -114,7 +108,6 @@ impl Administration for AdminHandler {
     async fn apply(&self, cluster_id: ClusterId, changes: Vec<Change>) -> AdminResult<()> {
         let state = self.state_of(cluster_id)?;
         for change in changes {
-            check_feature_level(&state, &change)?;
             if let Change::RemoveMember { node } = change
                 && self.overview(&state).waits_for_backup(node)
             {
@@ -146,14 +139,6 @@ impl Administration for AdminHandler {
 
     async fn reset_time(&self, cluster_id: ClusterId) -> AdminResult<ResetTimeResponse> {
         let state = self.state_of(cluster_id)?;
-        if !state.allows(FeatureLevel::FOURTH) {
-            return Err(AdminError::Refused(format!(
-                "this needs feature level 4, and the cluster has {}: upgrade all nodes, then \
-                 finalize the upgrade",
-                state.feature_level
-            )));
-        }
-
         let partitions = (0..state.partitions).map(PartitionId);
         let reset =
             Write::Database(DatabaseWrite::ResetTime { tolerance_ms: PARTITION_TOLERANCE_MS });
@@ -181,9 +166,16 @@ impl Administration for AdminHandler {
 
 impl AdminHandler {
     fn state(&self) -> AdminResult<Arc<ClusterState>> {
-        self.cluster_view.topology().cluster.clone().ok_or_else(|| {
-            AdminError::TryLater("this node does not know the cluster's state yet".into())
-        })
+        if let Some(state) = self.cluster_view.topology().cluster.clone() {
+            return Ok(state);
+        }
+
+        let mut message = "this node does not know the cluster's state yet".to_owned();
+        if let Err(reason) = check_members(&self.genesis, FeatureLevel::NEWEST, &self.cluster_view)
+        {
+            message += &format!(" ({reason})");
+        }
+        Err(AdminError::TryLater(message))
     }
 
     /// Returns the cluster state, after checking that `cluster_id` identifies this cluster.
@@ -229,40 +221,18 @@ impl AdminHandler {
     }
 }
 
-/// Returns whether a new cluster has its final Raft groups, each with a leader and all of its
-/// replicas.
+/// Returns whether a new cluster has a feature level at which it serves, all its members are up,
+/// and each Raft group has a leader and all of its replicas.
 fn is_ready_to_serve(cluster: &Cluster) -> bool {
     cluster.feature_level >= FeatureLevel::OLDEST_SERVED.0
         && cluster.leaderless == 0
         && cluster.under_replicated == 0
-}
-
-/// Returns whether some replicas are missing but will appear on their own. They only appear if all
-/// nodes are alive, which has to be checked because a node may have left since the feature level
-/// was raised.
-fn should_wait_for_replicas(cluster: &Cluster) -> bool {
-    cluster.under_replicated > 0 && cluster.members.iter().all(|member| member.alive)
-}
-
-/// Rejects updates to individual settings as long as older nodes would be unable to decode them.
-/// The error names the method to call instead.
-fn check_feature_level(state: &ClusterState, change: &Change) -> AdminResult<()> {
-    let instead = match change {
-        _ if state.allows(FeatureLevel::FOURTH) => return Ok(()),
-        Change::UpdateDraining { .. } => "SetDraining",
-        Change::UpdateRebalance { .. } => "Configure",
-        _ => return Ok(()),
-    };
-    Err(AdminError::Refused(format!(
-        "this needs feature level 4, and the cluster has {}: finalize the upgrade, or call \
-         {instead}",
-        state.feature_level
-    )))
+        && cluster.members.iter().all(|member| member.alive)
 }
 
 #[cfg(test)]
 mod tests {
-    use flin_meta::{Genesis, GenesisMember};
+    use flin_meta::GenesisMember;
 
     use super::*;
 
@@ -292,20 +262,11 @@ mod tests {
     }
 
     #[test]
-    fn new_cluster_is_not_ready_while_its_first_groups_are_replaced() {
+    fn new_cluster_is_not_ready_without_its_level_its_leaders_and_its_replicas() {
         let ready = || Cluster { feature_level: FeatureLevel::NEWEST.0, ..Cluster::default() };
         assert!(is_ready_to_serve(&ready()));
         assert!(!is_ready_to_serve(&Cluster { feature_level: 1, ..ready() }));
         assert!(!is_ready_to_serve(&Cluster { leaderless: 64, ..ready() }));
         assert!(!is_ready_to_serve(&Cluster { under_replicated: 64, ..ready() }));
-    }
-
-    #[test]
-    fn forming_waits_for_replicas_only_while_all_nodes_are_alive() {
-        let waits = |under_replicated, alive| {
-            let members = vec![flin_proto::admin::Member { alive, ..Default::default() }];
-            should_wait_for_replicas(&Cluster { under_replicated, members, ..Cluster::default() })
-        };
-        assert_eq!([waits(64, true), waits(64, false), waits(0, true)], [true, false, false]);
     }
 }

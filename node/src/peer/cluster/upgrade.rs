@@ -10,10 +10,10 @@ use flin_groups::membership::feature_level::{
 };
 use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::routing::router::Router;
-use flin_meta::{Change, ClusterState};
+use flin_meta::{Change, ClusterState, MemberState};
 use flin_proto::peer::PrepareFeatureLevelRequest;
 use flin_storage::feature_level::FeatureLevel;
-use flin_storage::ids::{GroupId, NodeId};
+use flin_storage::ids::NodeId;
 use futures::future::try_join_all;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
@@ -25,14 +25,11 @@ use crate::peer::transport::peers::Peers;
 /// How long a node may take to mark its data directory.
 const PREPARE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long a new cluster waits for its nodes' reports, which arrive every second.
-const FIRST_REPORTS_TIMEOUT: Duration = Duration::from_secs(2);
-/// The length of the period, starting when a node first learns of a meta group leader, during which
-/// the node exits if it finds a member that is too old. Every live member reports well within this
-/// time.
-const VERSION_CHECK_PERIOD: Duration = Duration::from_secs(10);
-/// The interval between checks of a feature level that still needs to be raised.
-const INTERVAL: Duration = Duration::from_millis(250);
+/// The interval between checks of the members' reports.
+const INTERVAL: Duration = Duration::from_millis(50);
+/// How long the feature level may stay too low before the node logs the reason. The members need
+/// some time to connect.
+const QUIET_PERIOD: Duration = Duration::from_secs(3);
 
 /// The component that raises the cluster's feature level and marks this node's data directory with
 /// a level.
@@ -45,8 +42,8 @@ pub(crate) struct UpgradeCoordinator {
 }
 
 impl UpgradeCoordinator {
-    /// Raises the feature level to the newest level that all nodes support, and returns the
-    /// cluster's level.
+    /// Raises the feature level to the one that [`next_raise`] chooses, and returns the cluster's
+    /// level.
     ///
     /// # Errors
     /// Returns [`AdminError::Refused`] while a node is unresponsive or runs an older version than
@@ -59,94 +56,67 @@ impl UpgradeCoordinator {
             return Ok(state.feature_level);
         };
 
-        try_join_all(members.iter().map(|node| async move {
-            self.prepare_member(*node, level).await.map_err(|status| {
-                let name = state.members.get(node).map_or("", |member| &member.name);
-                AdminError::TryLater(format!("cannot prepare {name}: {}", status.message()))
-            })
-        }))
-        .await?;
-
+        self.prepare_members(state, level).await?;
         let change = Change::SetFeatureLevel { level, prepared: members };
         let changed = self.router.change(change).await;
         changed.map_err(|error| AdminError::from(error).with_node_names(state))?;
-        info!(%level, "the upgrade is finalized: older versions can no longer start");
+        info!(%level, "raised the feature level; versions that do not support it cannot start");
         Ok(level)
     }
 
-    /// Raises the feature level of a cluster that is still forming. Such a cluster has no earlier
-    /// version to roll back to.
+    /// Checks that all members of a forming cluster are up and run the same version, and that no
+    /// older version can start on their data.
     ///
     /// # Errors
     /// Returns [`AdminError::TryLater`] while an initial member is unresponsive, and
     /// [`AdminError::Refused`] if the members' versions differ.
-    pub(crate) async fn finalize_new_cluster(&self, state: &ClusterState) -> AdminResult<()> {
-        if state.allows(FeatureLevel::OLDEST_SERVED) {
-            return Ok(());
-        }
-
-        let obstacle = || next_raise(&self.cluster_view, state, self.clock.monotonic_ms()).err();
-        let deadline = Instant::now() + FIRST_REPORTS_TIMEOUT;
-        while let Some(NotUpgraded::NoResponse(name)) = obstacle() {
-            if Instant::now() >= deadline {
+    pub(crate) async fn check_new_cluster(&self, state: &ClusterState) -> AdminResult<()> {
+        match next_raise(&self.cluster_view, state, self.clock.monotonic_ms()) {
+            Ok(_) => {}
+            Err(NotUpgraded::NoResponse(name)) => {
                 let message =
                     format!("{name} does not respond, and a new cluster needs all its nodes");
                 return Err(AdminError::TryLater(message));
             }
-            sleep(INTERVAL).await;
+            Err(older) => return Err(AdminError::Refused(older.to_string())),
         }
-        self.finalize(state).await.map(drop)
+
+        // The last release may have created a member's data directory.
+        self.prepare_members(state, state.feature_level).await
     }
 
-    /// Checks the members' versions until the cluster's feature level is high enough to exclude old
-    /// versions. If the level is below [`FeatureLevel::OLDEST_SERVED`], raises it once all members
-    /// support a newer level.
+    /// Raises a cluster that is below [`FeatureLevel::OLDEST_SERVED`] to that level, as soon as all
+    /// members are up. Every node of this version does so, because the meta group's leader may run
+    /// the last release.
     ///
     /// Returns only if this node must exit because another member is too old.
     pub(crate) async fn upgrade_old_cluster(&self) -> UnsupportedUpgrade {
-        // This node may have stopped in the middle of a finalization, in which case its cluster
-        // state is outdated.
-        let format = self.directory.identity().map(|identity| identity.format);
-        let is_prepared = format.is_some_and(|format| format >= FeatureLevel::OLDEST_PEER);
-        let view = &self.cluster_view;
-        let mut connected_at = None;
+        let started = Instant::now();
         let mut logged = String::new();
 
-        while !view.topology().allows(FeatureLevel::OLDEST_PEER) {
-            let state = view.topology().cluster.clone();
-            if let Some(state) =
-                state.filter(|state| state.formed && !state.allows(FeatureLevel::OLDEST_PEER))
-            {
-                let leader = view.leadership(GroupId::META).leader;
-                connected_at = connected_at.or_else(|| leader.map(|_| Instant::now()));
+        loop {
+            if let Some(state) = self.cluster_view.topology().cluster.clone() {
+                // Decide and raise based on the same state. With a later state, `finalize` could go
+                // on to the newest level.
+                if state.allows(FeatureLevel::OLDEST_SERVED) {
+                    return std::future::pending().await;
+                }
 
-                // An old node that starts late must not take down nodes that are already serving
-                // clients.
-                let is_served = state.allows(FeatureLevel::OLDEST_SERVED);
-                let is_established = is_served
-                    && connected_at.is_some_and(|at| at.elapsed() >= VERSION_CHECK_PERIOD);
+                let now_ms = self.clock.monotonic_ms();
+                if let Err(unsupported) = check_versions(&self.cluster_view, &state, now_ms) {
+                    return unsupported;
+                }
 
-                let obstacle = match check_versions(view, &state, self.clock.monotonic_ms()) {
-                    Err(unsupported) if !is_prepared && !is_established => return unsupported,
-                    Err(UnsupportedUpgrade { name, version, .. }) => Some(format!(
-                        "{name} runs Flin {version}, which is too old for this version; upgrade it"
-                    )),
-                    Ok(()) if !is_served && leader == Some(view.node()) => {
-                        self.finalize(&state).await.err().map(|error| error.to_string())
-                    }
-                    Ok(()) => None,
-                };
-                if let Some(reason) = obstacle.filter(|reason| *reason != logged) {
-                    warn!(
-                        reason,
-                        "the data is from an older version, and upgrading it requires all nodes"
-                    );
-                    logged = reason;
+                if let Err(error) = self.finalize(&state).await
+                    && started.elapsed() >= QUIET_PERIOD
+                    && error.to_string() != logged
+                {
+                    logged = error.to_string();
+                    warn!(reason = logged, "cannot serve until the feature level is raised");
                 }
             }
             sleep(INTERVAL).await;
         }
-        std::future::pending().await
     }
 
     /// Durably marks this node's data directory with a feature level.
@@ -165,6 +135,18 @@ impl UpgradeCoordinator {
         let marked = tokio::task::spawn_blocking(move || directory.raise_format(level)).await;
         let marked = marked.map_err(|error| Status::internal(error.to_string()))?;
         marked.map_err(|error| Status::internal(error.to_string()))
+    }
+
+    /// Marks the data directory of every member with `level`.
+    async fn prepare_members(&self, state: &ClusterState, level: FeatureLevel) -> AdminResult<()> {
+        let members = state.members.iter().filter(|(_, m)| m.state != MemberState::Replaced);
+        let prepared = members.map(|(node, member)| async move {
+            self.prepare_member(*node, level).await.map_err(|status| {
+                let name = &member.name;
+                AdminError::TryLater(format!("cannot prepare {name}: {}", status.message()))
+            })
+        });
+        try_join_all(prepared).await.map(drop)
     }
 
     async fn prepare_member(&self, node: NodeId, level: FeatureLevel) -> Result<(), Status> {

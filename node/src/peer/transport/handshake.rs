@@ -195,7 +195,7 @@ mod tests {
         };
         let here = pod(1, Some("production"));
         assert_eq!(call(&pod(2, Some("production")), &here, 1), Ok(NodeId(2)));
-        assert_eq!(call(&pod(2, None), &here, 1), Ok(NodeId(2)), "0.4.0 sends no namespace");
+        assert_eq!(call(&pod(2, None), &here, 1), Ok(NodeId(2)), "a node outside Kubernetes");
         assert_eq!(call(&pod(2, Some("drill")), &here, 1), Err(Code::FailedPrecondition));
     }
 

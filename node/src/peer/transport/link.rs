@@ -12,8 +12,8 @@
 //! The token is a random number from the metadata of the gRPC call, which has already authenticated
 //! the sender. The link uses TLS if the call does, and closes when the call ends, so the call's
 //! keep-alive pings cover both. Reports are still sent through the call, because they must arrive
-//! even while the Raft thread is waiting for its disk. If there is no link, for example to a node
-//! running 0.2.0, the call carries the messages too.
+//! even while the Raft thread is waiting for its disk. While there is no link, the call carries
+//! the messages too.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use flin_groups::Input;
 use flin_proto::peer::{LeaderReport, RaftBatch};
-use flin_storage::feature_level::FeatureLevel;
 use futures::StreamExt;
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
@@ -128,18 +127,12 @@ async fn stream(
     }
 }
 
-/// Maintains a link alongside the call identified by `token`, if the peer supports links.
+/// Maintains a link alongside the call identified by `token`.
 async fn maintain_link(context: PeerContext, destination: Destination, token: u128) {
     let peer = &context.peer;
     let mut pause = LINK_BACKOFF_MIN;
     loop {
         tokio::time::sleep(pause).await;
-        let build = context.cluster_view.build(peer.node);
-        if build.is_none_or(|build| build.feature_level < FeatureLevel::THIRD) {
-            pause = RECONNECT_DELAY;
-            continue;
-        }
-
         let error = match LinkSender::open(&destination, token).await {
             Ok(stream) => {
                 debug!(peer = %peer.node, "opened a link to peer");

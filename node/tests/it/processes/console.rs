@@ -46,16 +46,6 @@ async fn console_writes_before_the_upgrade_is_finalized() {
 
     let response = call(&cluster, "key/command", r#"{"database":3,"words":["SET","k","v"]}"#).await;
     assert!(response.starts_with("HTTP/1.1 200"), "{response}");
-
-    // A queue's page loads, but its newer actions say what they are waiting for.
-    let request = r#"{"name":"jobs","paused":true,"jobId":"a"}"#;
-    let response = call(&cluster, "queue", request).await;
-    assert!(response.contains(r#""isPaused":false"#), "{response}");
-    for name in ["queue/pause", "job", "job/cancel"] {
-        let response = call(&cluster, name, request).await;
-        assert!(response.starts_with("HTTP/1.1 400"), "{name}: {response}");
-        assert!(response.contains("finalize"), "{name}: {response}");
-    }
 }
 
 #[tokio::test]

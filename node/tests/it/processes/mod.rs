@@ -15,6 +15,7 @@ mod damage;
 mod differential;
 mod exporter;
 mod families;
+mod first_start;
 mod followers;
 mod forwarded_transactions;
 mod forwarding;

@@ -63,13 +63,13 @@ impl Layout {
         };
         let mut state = genesis.begin().expect("the genesis is valid");
 
-        // A cluster keeps the Raft groups from its genesis if it is formed before its feature level
-        // is raised.
+        // A cluster that was formed at level 1 keeps its Raft groups when it is upgraded.
         if self.has_group_per_partition {
+            state = genesis.begin_at(FeatureLevel::FIRST).expect("the genesis is valid");
             apply(&mut state, Change::ConfirmFormed { cluster_id: CLUSTER_ID });
+            let prepared = state.members.keys().copied().collect();
+            apply(&mut state, Change::SetFeatureLevel { level: FeatureLevel::NEWEST, prepared });
         }
-        let prepared = state.members.keys().copied().collect();
-        apply(&mut state, Change::SetFeatureLevel { level: FeatureLevel::NEWEST, prepared });
         if self.is_formed {
             apply(&mut state, Change::ConfirmFormed { cluster_id: CLUSTER_ID });
         }

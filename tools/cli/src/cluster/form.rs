@@ -91,8 +91,6 @@ fn next_step(cluster: &Cluster) -> Step {
         return if problems.is_empty() { Step::Done } else { Step::Wait(problems.join("; ")) };
     }
 
-    // Wait for all nodes, because a cluster that is confirmed while a node is missing starts at the
-    // first feature level.
     let silent = cluster.members.iter().filter(|member| !member.alive);
     let names: Vec<_> = silent.map(|member| member.name.as_str()).collect();
     if names.is_empty() {

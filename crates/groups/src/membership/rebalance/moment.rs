@@ -1,7 +1,6 @@
 //! A node's view of the cluster at the time when it checks the progress of moves.
 
 use flin_meta::{ClusterState, MoveJob};
-use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{GroupId, NodeId};
 
 use super::move_rate::Copied;
@@ -47,15 +46,16 @@ impl Moment<'_> {
     }
 
     /// Returns whether the group's leader reports a transfer to a node that is up or is being added
-    /// by a move. Also returns true if the leader's version is too old to report transfers.
+    /// by a move.
     pub(super) fn may_be_copying(&self, group: GroupId) -> bool {
-        let Some(leader) = self.leader(group) else { return false };
-        let build = self.cluster_view.build(leader);
+        if self.leader(group).is_none() {
+            return false;
+        }
+
         let added = self.state.jobs.get(&group).and_then(added_node);
         let reports = self.cluster_view.transfers(group).map(|reported| reported.reports);
         let mut nodes = reports.into_iter().flatten().map(|report| NodeId(report.node));
-        build.is_none_or(|build| build.feature_level < FeatureLevel::FOURTH)
-            || nodes.any(|node| added == Some(node) || self.is_alive(node))
+        nodes.any(|node| added == Some(node) || self.is_alive(node))
     }
 }
 

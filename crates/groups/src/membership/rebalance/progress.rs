@@ -259,7 +259,6 @@ mod tests {
     use crate::membership::rebalance::decide::tests::cluster;
     use crate::membership::rebalance::{RebalanceMetrics, describe_stalls};
     use crate::routing::cluster_view::ClusterView;
-    use flin_storage::feature_level::FeatureLevel;
 
     const GROUP: GroupId = GroupId(3);
     const MIB: u64 = 1 << 20;
@@ -272,7 +271,6 @@ mod tests {
         metrics: RebalanceMetrics,
         now_ms: u64,
         down: Vec<u64>,
-        feature_level: FeatureLevel,
         disk_free_bytes: u64,
         /// The report about [`GROUP`], or `None` if the group has no leader.
         led: Option<LedGroup>,
@@ -295,7 +293,6 @@ mod tests {
                 metrics: RebalanceMetrics::register(&mut Registry::default()),
                 now_ms: 0,
                 down: Vec::new(),
-                feature_level: FeatureLevel::FOURTH,
                 disk_free_bytes: 9_000 * MIB,
                 led: Some(led(GROUP)),
             }
@@ -341,7 +338,6 @@ mod tests {
             let report = LeaderReport {
                 node_id,
                 groups: others.chain(self.led.clone()).filter(|_| node_id == 2).collect(),
-                feature_level: self.feature_level.0,
                 disk_total_bytes: 10_000 * MIB,
                 disk_free_bytes: self.disk_free_bytes,
                 ..Default::default()
@@ -414,9 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn move_without_a_transfer_is_stalled_unless_its_leader_is_too_old_to_report_one() {
-        let mut old = Fixture { feature_level: FeatureLevel::THIRD, ..Fixture::moving() };
-        assert_eq!(old.stalled_after(600), "");
+    fn move_without_a_transfer_is_stalled() {
         assert!(
             Fixture::moving().stalled_after(31).contains("its membership change is not completing")
         );

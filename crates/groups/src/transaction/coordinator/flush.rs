@@ -16,7 +16,7 @@ use crate::transaction::participants::has_committed;
 
 impl<R: Requests> Coordinator<R> {
     /// Empties `database`, or all client databases if it is `None`. Replies with `Ok` or
-    /// [`Refusal::Restoring`]. Requires feature level 3.
+    /// [`Refusal::Restoring`].
     ///
     /// # Errors
     /// Fails in the same ways as [`Coordinator::run`].

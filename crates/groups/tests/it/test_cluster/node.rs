@@ -255,9 +255,10 @@ impl TestNode {
         }
     }
 
-    /// Returns the initial cluster state.
+    /// Returns the initial cluster state. Its only partition belongs to group 1, as in a cluster
+    /// that was founded at level 1 and has been upgraded.
     pub fn state(&self) -> ClusterState {
-        let mut state = self.genesis.begin().expect("a valid genesis");
+        let mut state = self.genesis.begin_at(FeatureLevel::FIRST).expect("a valid genesis");
         state.formed = true;
         state.feature_level = self.feature_level;
         state

@@ -162,10 +162,9 @@ async fn read_stored(directory: &TempDir, format: u32, is_killed: bool) -> Vec<S
         format_5::check(&mut cluster.redis().await).await;
     }
 
-    // Nodes only raise the feature level if they cannot serve clients at the stored level. Any
-    // other level is left unchanged, so that a rollback to the release remains possible.
-    let is_served = FeatureLevel(format) >= FeatureLevel::OLDEST_SERVED;
-    let level = if is_served { format } else { FeatureLevel::NEWEST.0 };
+    // Nodes raise the feature level only as far as they must to serve clients, so that a rollback
+    // to the last release remains possible.
+    let level = format.max(FeatureLevel::OLDEST_SERVED.0);
     assert_eq!(cluster.overview().await.feature_level, level);
     cluster.stop();
     assert_eq!(format_of(&data), level);

@@ -6,10 +6,13 @@
 //! the feature level, the release must no longer start. Otherwise, all nodes roll back to the
 //! release.
 
+mod founding;
 mod keys;
 mod old_data;
+mod old_levels;
 mod queues;
 mod snapshots;
+mod stored_nodes;
 mod streams;
 
 use std::collections::BTreeMap;
@@ -115,15 +118,9 @@ impl Upgrade {
         let reply = wire.query("ACL SETUSER ada").await;
         assert_eq!(reply, "OK");
 
-        // Workers keep running, and the queue features of level 5 say what to do.
         wire.check_pipeline(
-            "Q.PUSH probe a => :*
-            Q.TAKE probe WAIT 10000 ONCE worker 1 RETRY => [[:*
-            Q.CONFIG probe paused 0 schedule '' => OK
-            Q.CONFIG probe paused 1 => -ERR this needs version 0.5.0 on all nodes*
-            Q.ADD probe PAYLOAD a => -ERR this needs version 0.5.0 on all nodes*
-            Q.FIND probe a => -ERR this needs version 0.5.0 on all nodes*
-            Q.NACK probe DEAD RECEIPTS 1-1 => -ERR this needs version 0.5.0 on all nodes*
+            "Q.ADD probe ID a PAYLOAD a => *
+            Q.CANCEL probe a => :1
             Q.DELETE probe => :1",
         )
         .await;

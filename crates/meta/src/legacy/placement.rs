@@ -1,4 +1,5 @@
-//! Computes the replica placement of a new cluster, as a pure function of its initial members.
+//! Computes the placement of a cluster with one Raft group per partition, as a pure function of
+//! its initial members.
 //!
 //! The goals, in order of importance, are:
 //!

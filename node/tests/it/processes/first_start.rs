@@ -1,0 +1,39 @@
+//! Tests the first moments of a cluster that `flin-node dev` starts.
+
+use std::net::SocketAddr;
+use std::process::Command;
+
+use flin_kit::{Process, node};
+use tokio::net::TcpStream;
+
+use crate::processes::cluster::TIMEOUT;
+use crate::processes::stored_data::dev_cluster::{FIRST_PORT, PORTS};
+use crate::resp::wire::Wire;
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn first_connection_that_the_port_accepts_can_write() {
+    let _ports = PORTS.lock().await;
+    let address = SocketAddr::from(([127, 0, 0, 1], FIRST_PORT));
+
+    for nodes in ["1", "3"] {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+
+        // The second start finds the data of the first.
+        for start in 1..=2 {
+            let mut command = Command::new(env!("CARGO_BIN_EXE_flin-node"));
+            command.args(node::dev_args(FIRST_PORT, directory.path())).args(["--nodes", nodes]);
+            let log = directory.path().join(format!("start-{start}.log"));
+            let mut process = Process::start(&mut command, &log).expect("flin-node starts");
+
+            // Try without pauses, which could hide a port that opens too early.
+            let connected = async { while TcpStream::connect(address).await.is_err() {} };
+            tokio::time::timeout(TIMEOUT, connected).await.expect("the port opens");
+            let reply = Wire::connect(address).await.query("INCR starts").await;
+            assert_eq!(reply, format!(":{start}"), "with {nodes} nodes");
+
+            process.wait_for_log(node::READY, TIMEOUT).expect("the cluster is ready");
+            process.stop(TIMEOUT).expect("it ends");
+        }
+    }
+}
