@@ -178,7 +178,7 @@ func (m *member) attend(ctx context.Context) {
 
 // drain keeps the session alive until every reader has finished its entry and released its shard.
 func (m *member) drain(graceful context.Context) {
-	// A cluster whose upgrade has not been finalized rejects T.DRAIN, which only slows the handover.
+	// If T.DRAIN fails, the shutdown goes ahead, and only the handover is slower.
 	if _, err := m.send(graceful, "T.DRAIN", m.name); isTransient(err) {
 		m.unreachable.Store(true)
 	}

@@ -7,7 +7,7 @@ import (
 
 // nack describes how a job returns to its queue with Q.NACK.
 type nack struct {
-	// "POSTPONE", "DELAY" or "DEAD", or "" for an ordinary failure.
+	// "POSTPONE" or "DEAD", or "" for an ordinary failure.
 	mode  string
 	delay time.Duration
 	// Whether the delay comes from a [RetryAfter].
@@ -21,8 +21,6 @@ func (n nack) args(receipt string) []any {
 	switch n.mode {
 	case "POSTPONE":
 		options = []any{n.mode, milliseconds(n.delay)}
-	case "DELAY":
-		options = []any{n.mode, milliseconds(n.delay), "REASON", n.reason}
 	case "DEAD":
 		options = []any{n.mode, "REASON", n.reason}
 	default:
@@ -33,14 +31,8 @@ func (n nack) args(receipt string) []any {
 
 // fallback returns the closest alternative to try after the server has rejected n.
 func (n nack) fallback(rejection error) nack {
-	switch {
-	case n.delayRequested && strings.Contains(rejection.Error(), "would expire before"):
+	if n.delayRequested && strings.Contains(rejection.Error(), "would expire before") {
 		return nack{mode: "DEAD", reason: n.reason + ", but the job would expire before then"}
-	case n.delayRequested && n.mode == "POSTPONE":
-		// A cluster whose upgrade has not been finalized can only delay a job by counting an attempt.
-		n.mode = "DELAY"
-		return n
-	default:
-		return nack{reason: n.reason}
 	}
+	return nack{reason: n.reason}
 }

@@ -110,7 +110,7 @@ func (q *Queue) Push(ctx context.Context, message Message) (int64, error) {
 		return 0, wrap(err, "push to", q.name)
 	}
 
-	// Unlike Q.ADD, Q.PUSH also works before an upgrade has been finalized.
+	// A plain message uses Q.PUSH, so that a user who may only run that command can push it.
 	args := append(message.optionArgs(), "ID", cmp.Or(message.ID, rand.Text()), "VALUES", string(message.Payload))
 	reply, err := q.client.do(ctx, newRequest(idempotent, "Q.PUSH", q.name, args...))
 	return toInt(at(reply, 0)), wrap(err, "push to", q.name)

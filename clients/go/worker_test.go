@@ -126,11 +126,12 @@ func TestPostponementBeyondTheTimeToLiveMakesADeadLetter(t *testing.T) {
 	equal(t, runs.Load(), 1)
 }
 
-func TestPostponementKeepsItsDelayBeforeAnUpgradeIsFinalized(t *testing.T) {
+func TestRejectedPostponementIsLoggedAndUsesAnAttempt(t *testing.T) {
 	t.Parallel()
 	proxy := newProxy(t)
-	client, _ := proxy.connect()
+	client, log := proxy.connect()
 	queue := client.Queue(newName(t, "Q.DELETE"))
+	succeed(t, queue.Configure(t.Context(), flin.SettingsUpdate{MaxDeliveries: new(1)}))
 	push(t, queue, flin.Message{})
 	proxy.on("Q.NACK", func(args []string, forward func() string) string {
 		if args[2] == "POSTPONE" {
@@ -140,8 +141,8 @@ func TestPostponementKeepsItsDelayBeforeAnUpgradeIsFinalized(t *testing.T) {
 	})
 
 	work(t, queue, flin.WorkOptions{}, func(context.Context, flin.Job) error { return flin.RetryAfter(time.Hour) })
-	awaitLengths(t, queue, flin.Lengths{Delayed: 1})
-	contain(t, proxy.seen("Q.NACK")[1], "DELAY 3600000")
+	awaitLengths(t, queue, flin.Lengths{Dead: 1})
+	contain(t, log, "this needs version 0.5.0")
 }
 
 func TestShortPostponementIsRaisedToTheMinimum(t *testing.T) {

@@ -54,18 +54,18 @@ def test_postponement_beyond_the_time_to_live_makes_a_dead_letter(queue: flin.Qu
     assert "would expire" in queue.find("a").reason
 
 
-def test_postponement_keeps_its_delay_before_an_upgrade_is_finalized(
-    name: str, connect: Callable[..., Any], relay: Relay
+def test_rejected_postponement_is_logged_and_uses_an_attempt(
+    name: str, connect: Callable[..., Any], relay: Relay, caplog: pytest.LogCaptureFixture
 ) -> None:
     queue = connect(relay.url).queue(name)
-    queue.configure(retry_delay=0)
+    queue.configure(max_deliveries=1)
     queue.push("job")
     relay.reject = lambda request: b"-ERR this needs version 0.5.0\r\n" if b"POSTPONE" in request else None
 
     with Running(queue.work, lambda _: flin.RetryAfter(3600)):
-        eventually(lambda: queue.lengths().delayed)
+        eventually(lambda: queue.lengths().dead)
 
-    assert relay.count(b"DELAY\r\n$7\r\n3600000") == 1
+    assert "this needs version 0.5.0" in caplog.text
 
 
 def test_short_postponement_is_raised_to_the_minimum() -> None:

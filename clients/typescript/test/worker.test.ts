@@ -75,17 +75,17 @@ describe("a worker", SUITE, () => {
     assert.match(found?.reason ?? "", /would expire/);
   });
 
-  test("keeps the delay of a postponement before an upgrade is finalized", async (context) => {
+  test("reports a rejected postponement, which uses an attempt", async (context) => {
     const fixture = new Fixture(context);
     const { relay, queue } = await fixture.relayed();
-    await queue.configure({ retryDelayMs: 0 });
+    await queue.configure({ maxDeliveries: 1 });
     await queue.push("x");
     relay.intercept = (request) =>
       request.includes("POSTPONE") ? "-ERR this needs version 0.5.0\r\n" : undefined;
 
     fixture.work(() => new RetryAfter(3_600_000), {}, queue);
-    await until(async () => (await fixture.queue.lengths()).delayed === 1);
-    assert.deepEqual([relay.count("DELAY"), relay.count("3600000")], [1, 2]);
+    await until(async () => (await fixture.queue.lengths()).dead === 1);
+    assert.match(fixture.reports.join(), /this needs version 0\.5\.0/);
   });
 
   test("raises a short postponement to the minimum", () => {

@@ -190,24 +190,9 @@ impl Stream {
     }
 }
 
-/// Reads like [`read`], and includes the entries' keys if the node supports that.
-pub(crate) async fn read_with_keys(
-    client: &Client,
-    places: &[(Bytes, EntryId)],
-    wait: Duration,
-) -> Result<EntriesByStream> {
-    match read(client, places, wait, true).await {
-        // Nodes before 0.5.0 do not know the option.
-        Err(Error::Refused(message)) if message == "ERR syntax error" => {
-            read(client, places, wait, false).await
-        }
-        result => result,
-    }
-}
-
 /// Reads the entries that follow the given position in each stream. If there are none, blocks for
 /// up to `wait` until one arrives.
-async fn read(
+pub(crate) async fn read(
     client: &Client,
     places: &[(Bytes, EntryId)],
     wait: Duration,

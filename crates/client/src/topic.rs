@@ -161,8 +161,7 @@ impl Topic {
     /// entry. Consumers recognize it with [`Delivery::is_deleted`](crate::Delivery::is_deleted).
     ///
     /// # Errors
-    /// Returns [`Error::Refused`] if the key is empty, or if the cluster's upgrade to 0.5.0 has not
-    /// been finalized.
+    /// Returns [`Error::Refused`] if the key is empty.
     pub async fn delete_key(&self, key: impl AsRef<[u8]>) -> Result<Place> {
         let request = self.request("T.MPUBLISH", Effect::NotIdempotent);
         let [(stream, id)] = self.client.ask(request.arg("ENTRY").arg(key.as_ref()).arg(0)).await?;

@@ -174,7 +174,7 @@ class Consumer(Service):
         try:
             await self._send_membership("T.DRAIN", [])
         except RedisError as error:
-            # A cluster that is not fully upgraded rejects the command, and the stop goes ahead.
+            # If the command is rejected, for example because the topic is gone, the stop goes ahead.
             if is_transient(error):
                 return
         self._drained = True

@@ -103,7 +103,7 @@ class Lengths:
 
 
 def needs_add(message: Message) -> bool:
-    """Returns whether `message` needs Q.ADD, which a cluster rejects until it is fully upgraded."""
+    """Returns whether `message` needs Q.ADD. Other messages only need the permission for Q.PUSH."""
     return message.unique is not False or message.replace is not False or message.timeout is not None
 
 

@@ -26,7 +26,6 @@ class Publication:
 
     entries: list[Words]
     bytes: int
-    deletes: bool
     deadline: float
     done: Event
     error: Exception | None = None
@@ -46,12 +45,10 @@ class Producer:
         self._waiting: deque[Publication] = deque()
         self._sending = False
 
-    async def publish(self, entries: list[Words], *, deletes: bool = False) -> None:
+    async def publish(self, entries: list[Words]) -> None:
         self._connection.check_open()
         runtime = self._connection.runtime
-        publication = Publication(
-            entries, sum(map(size, entries)), deletes, self._connection.deadline(), runtime.event()
-        )
+        publication = Publication(entries, sum(map(size, entries)), self._connection.deadline(), runtime.event())
 
         with self._lock:
             self._waiting.append(publication)
@@ -90,8 +87,7 @@ class Producer:
                     entries += len(publication.entries)
                     batch_bytes += publication.bytes
                     is_full = entries > BATCH_ITEMS_MAX or batch_bytes > BATCH_BYTES_MAX
-                    # A cluster that is not fully upgraded rejects deletions, so they travel apart.
-                    if batch and (is_full or publication.deletes != batch[0].deletes):
+                    if batch and is_full:
                         break
                     batch.append(publication)
                 self._waiting.popleft()

@@ -52,7 +52,7 @@ class TopicCommands:
             published += len(batch)
 
     async def delete_key(self, key: object) -> None:
-        await self._producer.get().publish([["ENTRY", self._encoder.name("key", key), 0]], deletes=True)
+        await self._producer.get().publish([["ENTRY", self._encoder.name("key", key), 0]])
 
     def _entry_words(self, key: object, fields: object) -> Words:
         pairs = self._encoder.pairs("fields", fields)

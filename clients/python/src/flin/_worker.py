@@ -12,7 +12,7 @@ import math
 import time
 import uuid
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any
 
 from redis import RedisError
@@ -54,9 +54,6 @@ class Outcome:
         """Returns the closest outcome to try after the server has rejected this one."""
         if self.delay_requested and outlasts_ttl(rejection):
             return Outcome("Q.NACK", ("DEAD",), f"{self.reason}, but the job would expire before then")
-        if self.delay_requested and self.mode[0] == "POSTPONE":
-            # A cluster that is not fully upgraded can only delay a job by counting an attempt.
-            return replace(self, mode=("DELAY", self.mode[1]))
         return Outcome("Q.NACK", reason=self.reason)
 
 

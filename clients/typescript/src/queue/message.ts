@@ -66,7 +66,7 @@ export const MESSAGE_OPTIONS = [
   "headers",
 ] satisfies (keyof MessageOptions)[];
 
-/** Q.PUSH is preferred, because Q.ADD is unavailable until a cluster's upgrade is finalized. */
+/** Returns whether a message needs Q.ADD. Other messages only need the permission for Q.PUSH. */
 export function needsAdd({ unique, replace, timeoutMs }: MessageOptions): boolean {
   return Boolean(unique || replace || timeoutMs);
 }

@@ -17,12 +17,12 @@ const BATCH_WINDOW_MS = 100;
 
 /**
  * A job is "postponed" by its handler, or "returned" by a stopping worker, and neither uses an
- * attempt. A "delayed" job does use one.
+ * attempt.
  */
 export type Outcome =
   | { kind: "done" }
   | { kind: "failed" | "lost" | "dead"; reason: string }
-  | { kind: "postponed" | "returned" | "delayed"; reason: string; delayMs: number };
+  | { kind: "postponed" | "returned"; reason: string; delayMs: number };
 
 export const DONE: Outcome = { kind: "done" };
 
@@ -117,11 +117,9 @@ export class Outcomes {
 function toFallback(outcome: Outcome, rejection: Error): Outcome | undefined {
   if (outcome.kind === "done" || outcome.kind === "failed" || outcome.kind === "lost") return undefined;
 
-  if ((outcome.kind === "postponed" || outcome.kind === "delayed") && outlastsTtl(rejection)) {
+  if (outcome.kind === "postponed" && outlastsTtl(rejection)) {
     return { kind: "dead", reason: `${outcome.reason}, but the job would expire before then` };
   }
-  // A cluster whose upgrade is not finalized can only delay a job by counting an attempt.
-  if (outcome.kind === "postponed") return { ...outcome, kind: "delayed" };
   return { kind: "failed", reason: outcome.reason };
 }
 
@@ -133,6 +131,5 @@ function toArguments(outcome: Outcome): Argument[] {
   }
 
   const args = ["REASON", outcome.reason.slice(0, REASON_CHARS_MAX), "RECEIPTS"];
-  if (outcome.kind === "delayed") return ["DELAY", outcome.delayMs, ...args];
   return outcome.kind === "dead" ? ["DEAD", ...args] : args;
 }

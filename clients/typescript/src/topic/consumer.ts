@@ -139,8 +139,8 @@ export class Consumer {
     const heartbeats = this.#sendHeartbeats(released.signal);
     await new Promise<void>((resolve) => onAbort(stop, resolve));
 
-    // Without T.DRAIN, the remaining heartbeats would win back the released shards. A cluster whose
-    // upgrade is not finalized rejects the command, which only makes the handover slower.
+    // Without T.DRAIN, the remaining heartbeats would win back the released shards. If the command
+    // fails, the handover is only slower.
     const limit = { signal: this.#giveUp.signal };
     this.#connection.send("T.DRAIN", this.#member, limit).catch(() => {});
     for (const assignment of this.#assignments.values()) this.#end(assignment);

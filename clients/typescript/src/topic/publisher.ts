@@ -15,7 +15,6 @@ import { Alarm, nextTurn, onAbort } from "../waiting.js";
 export interface EncodedEntry {
   args: Argument[];
   bytes: number;
-  isTombstone: boolean;
 }
 
 interface Publication {
@@ -64,18 +63,13 @@ export class Publisher {
     this.#alarm.clear();
   }
 
-  /**
-   * One bad entry must not fail the others. Sizes are checked in advance, but a cluster rejects
-   * tombstones until its upgrade is finalized, so they never share a request with other entries.
-   */
+  /** Entries are validated before they are queued, so one bad entry cannot fail its batch. */
   #nextBatch(): Publication[] {
     const batch: Publication[] = [];
     let bytes = 0;
     for (const publication of this.#publications) {
-      const { entry } = publication;
-      const first = batch[0]?.entry;
-      bytes += entry.bytes;
-      if (first && (bytes > BATCH_BYTES_MAX || entry.isTombstone !== first.isTombstone)) break;
+      bytes += publication.entry.bytes;
+      if (batch.length > 0 && bytes > BATCH_BYTES_MAX) break;
 
       batch.push(publication);
       if (batch.length === BATCH_LENGTH_MAX) break;

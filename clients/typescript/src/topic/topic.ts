@@ -99,7 +99,7 @@ export class Topic {
   async deleteKey(key: string, options: CallOptions = {}): Promise<void> {
     const limit = this.#cluster.beginCall(options);
     const args = ["ENTRY", checkKey(checkName("the key", key)), 0];
-    await this.#publisher.publish({ args, bytes: checkSize("the key", args), isTombstone: true }, limit);
+    await this.#publisher.publish({ args, bytes: checkSize("the key", args) }, limit);
   }
 
   /**
@@ -132,7 +132,7 @@ function encodeEntry(key: string, fields: Fields): EncodedEntry {
 
   const args: Argument[] = ["ENTRY", checkKey(key), pairs.length];
   for (const [name, value] of pairs) args.push(name, encodePayload(`field ${name}`, value));
-  return { args, bytes: checkSize("the entry", args), isTombstone: false };
+  return { args, bytes: checkSize("the entry", args) };
 }
 
 function checkKey(key: string): string {

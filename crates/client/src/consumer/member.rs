@@ -16,7 +16,7 @@ use super::assignments::{Assignments, Finished, Grant, Position};
 use super::{Delivery, HELD_MAX, Membership, Start};
 use crate::error::{Error, Result};
 use crate::request::{Effect, Request, WAIT_MAX, ms};
-use crate::stream::{KeyedEntry, read_with_keys};
+use crate::stream::{KeyedEntry, read};
 use crate::topic::{NO_TOPIC, Topic};
 
 /// The maximum interval between heartbeats. Heartbeat replies carry the shard assignments, so a
@@ -182,11 +182,11 @@ impl Member {
                 if !places.is_empty() {
                     let client = client.clone();
                     let places = places.clone();
-                    let read = async move {
+                    let fetch = async move {
                         sleep(pause).await;
-                        read_with_keys(&client, &places, WAIT_MAX).await
+                        read(&client, &places, WAIT_MAX, true).await
                     };
-                    reading = read.boxed().fuse();
+                    reading = fetch.boxed().fuse();
                 }
             }
 

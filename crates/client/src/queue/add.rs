@@ -167,8 +167,7 @@ impl NewMessage {
     }
 }
 
-/// These methods require feature level 5. They retry if a reply is lost, and a retry never adds a
-/// message twice.
+/// These methods retry if a reply is lost, and a retry never adds a message twice.
 impl Queue {
     /// Adds a message, and returns whether it was new, a duplicate or a replacement.
     pub async fn add(&self, message: NewMessage) -> Result<Added> {

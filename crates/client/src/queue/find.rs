@@ -44,8 +44,8 @@ pub enum MessageState {
     Dead,
 }
 
-/// These methods require feature level 5. The queue knows a unique id until its message is gone,
-/// and any other id for the duration of its deduplication window.
+/// The queue knows a unique id until its message is gone, and any other id for the duration of its
+/// deduplication window.
 impl Queue {
     /// Returns the message that was pushed with `id`, without leasing it.
     pub async fn find(&self, id: impl AsRef<[u8]>) -> Result<Option<Found>> {

@@ -72,14 +72,13 @@ impl Message {
     }
 
     /// Returns the message to the queue, to be redelivered after `delay`, without counting this
-    /// delivery as an attempt. Requires feature level 5. A worker's job uses
-    /// [`Message::retry_after`] instead.
+    /// delivery as an attempt. A worker's job uses [`Message::retry_after`] instead.
     pub async fn postpone(&self, delay: Duration) -> Result<bool> {
         self.settle(Settlement::Postpone { delay }).await
     }
 
-    /// Turns the message into a dead letter, even if it has attempts left. Requires feature level
-    /// 5. A worker's job uses [`Message::permanent`] instead.
+    /// Turns the message into a dead letter, even if it has attempts left. A worker's job uses
+    /// [`Message::permanent`] instead.
     pub async fn reject(&self, reason: &str) -> Result<bool> {
         self.settle(Settlement::Reject { reason }).await
     }

@@ -115,8 +115,6 @@ impl Queue {
     }
 }
 
-/// These settings require feature level 5. An older cluster rejects them with
-/// [`Error::Refused`](crate::Error::Refused).
 impl Queue {
     /// Stops deliveries to all workers. Running jobs continue, and the queue still accepts
     /// messages.

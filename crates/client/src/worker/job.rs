@@ -86,13 +86,12 @@ pub(super) enum Ending {
 impl Message {
     /// Returns an error that makes the worker retry the job after `delay`, without counting this
     /// delivery as an attempt. The delay is at least 100 ms. If the message would expire during the
-    /// delay, it becomes a dead letter. Below feature level 5, the delivery counts as an attempt.
+    /// delay, it becomes a dead letter.
     pub fn retry_after(&self, delay: Duration) -> JobError {
         self.job.register(Verdict::RetryAfter(delay.max(RETRY_AFTER_MIN)))
     }
 
     /// Returns an error that makes the worker turn the message into a dead letter immediately.
-    /// Below feature level 5, it counts as an ordinary failure.
     pub fn permanent(&self, reason: impl Display) -> JobError {
         self.job.register(Verdict::Permanent(reason.to_string()))
     }

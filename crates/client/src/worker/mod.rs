@@ -80,7 +80,7 @@ impl Worker {
     /// receive its jobs after this time. A job may run for longer, because the worker renews its
     /// lease.
     ///
-    /// The default is the queue's setting, or 30 seconds on nodes older than 0.5.0.
+    /// The default is the queue's setting.
     pub fn lease(self, lease: Duration) -> Worker {
         Worker { lease: Some(lease.max(Duration::from_secs(1))), ..self }
     }

@@ -155,14 +155,13 @@ impl Supervisor {
         let nack = |reason| Settlement::Nack { delay: Duration::ZERO, reason };
         let postpone = |delay| Settlement::Postpone { delay };
 
-        // The queue rejects postponing and dead-lettering below feature level 5, and rejects any
-        // delay that exceeds the message's time to live. The later settlements cover these cases.
+        // The queue rejects any delay that exceeds the message's time to live. If a settlement is
+        // rejected, the next one is tried, and an ordinary failure is the last resort.
         let settlements = match ending {
             Ending::Succeeded => vec![Settlement::Ack],
             Ending::Failed { reason } => vec![nack(reason)],
             Ending::Postponed { delay, reason } => vec![
                 postpone(*delay),
-                Settlement::Nack { delay: *delay, reason },
                 Settlement::Reject { reason: "the job would expire before its retry" },
                 nack(reason),
             ],

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use redis::{Value, from_redis_value};
 use tokio::time::{Instant, timeout};
-use tracing::debug;
 
 use crate::error::{Error, Result};
 use crate::queue::{MESSAGES_MAX, MessageFields, Queue, Take};
@@ -16,11 +15,6 @@ const REPLY_TIMEOUT_MIN: Duration = Duration::from_millis(3_500);
 /// The timeout doubles up to this limit while replies are late, so that large messages still arrive
 /// over a slow network.
 const REPLY_TIMEOUT_MAX: Duration = Duration::from_secs(20);
-
-/// The lease duration on nodes older than 0.5.0, which do not report the queue's setting.
-const OLD_NODE_LEASE: Duration = Duration::from_secs(30);
-/// How often to check whether such nodes have been upgraded.
-const OLD_NODE_RECHECK: Duration = Duration::from_secs(60);
 
 /// The lease of a message that has just arrived.
 #[derive(Clone, Copy, Debug)]
@@ -42,8 +36,6 @@ pub(super) struct Taker {
     sequence: u64,
     has_lost_reply: bool,
     reply_timeout: Duration,
-    /// The time at which a node last rejected the `ONCE` option.
-    once_rejected_at: Option<Instant>,
 }
 
 impl Taker {
@@ -57,13 +49,12 @@ impl Taker {
             sequence: 1,
             has_lost_reply: false,
             reply_timeout: REPLY_TIMEOUT_MIN,
-            once_rejected_at: None,
         }
     }
 
     /// Returns whether the next request may recover messages that are already leased.
     pub(super) fn has_lost_reply(&self) -> bool {
-        self.has_lost_reply && self.supports_once()
+        self.has_lost_reply
     }
 
     /// Leases up to `count` messages, waiting for at most `wait` if none is ready.
@@ -74,30 +65,10 @@ impl Taker {
     ) -> Result<Vec<(MessageFields, Lease)>> {
         // The client must not retry these requests automatically, because a retry needs `RETRY`.
         let count = count.min(MESSAGES_MAX);
-        let request = |queue: &Queue, lease| {
-            queue.take_request(count, Take { lease, wait }, Effect::NotIdempotent)
-        };
-
-        if self.supports_once() {
-            let once = ("ONCE", &self.name, self.sequence, self.has_lost_reply.then_some("RETRY"));
-            let request = request(&self.queue, self.lease).arg(once);
-            match self.send(request).await {
-                Err(Error::Refused(reason)) if reason.starts_with("ERR") => {
-                    debug!(reason, "the node may be older than 0.5.0; retrying without ONCE");
-                    self.once_rejected_at = Some(Instant::now());
-                }
-                result => return result,
-            }
-        }
-        self.send(request(&self.queue, Some(self.fallback_lease()))).await
-    }
-
-    fn supports_once(&self) -> bool {
-        self.once_rejected_at.is_none_or(|time| time.elapsed() > OLD_NODE_RECHECK)
-    }
-
-    fn fallback_lease(&self) -> Duration {
-        self.lease.unwrap_or(OLD_NODE_LEASE)
+        let take = Take { lease: self.lease, wait };
+        let once = ("ONCE", &self.name, self.sequence, self.has_lost_reply.then_some("RETRY"));
+        let request = self.queue.take_request(count, take, Effect::NotIdempotent).arg(once);
+        self.send(request).await
     }
 
     async fn send(&mut self, request: Request) -> Result<Vec<(MessageFields, Lease)>> {
@@ -123,14 +94,17 @@ impl Taker {
     ) -> Result<(MessageFields, Lease)> {
         const MESSAGE_FIELDS: usize = 5;
 
-        // The lease duration and the time limit follow the message, but only in a reply to `ONCE`.
+        // The lease duration and the time limit follow the message.
         let durations = values.split_off(MESSAGE_FIELDS.min(values.len()));
         let duration = |index: usize| match durations.get(index) {
             Some(&Value::Int(ms @ 1..)) => Some(Duration::from_millis(ms.unsigned_abs())),
             _ => None,
         };
+        let Some(lease_duration) = duration(0) else {
+            return Err(Error::Unknown("the reply to Q.TAKE has no lease duration".into()));
+        };
         let lease = Lease {
-            duration: duration(0).unwrap_or(self.fallback_lease()).min(DURATION_MAX),
+            duration: lease_duration.min(DURATION_MAX),
             requested_at,
             received_at: Instant::now(),
             timeout: duration(1).or(self.timeout),

@@ -1,5 +1,5 @@
 //! A mock server with one topic and one consumer group, used to test group members. It follows the
-//! rules in docs/build/topics.md, but like version 0.4.0 it supports neither keys nor draining.
+//! rules in docs/build/topics.md, but it stores no keys, and its user may not call `T.DRAIN`.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -109,20 +109,16 @@ impl Topics {
             b"T.COMMIT" => state.commit(&request[3..], false),
             b"T.RELEASE" => state.commit(&request[3..], true),
             b"T.LEAVE" => Value::Integer(state.leave(&text(&request[3])).into()),
-            b"T.DRAIN" => Value::error("ERR unknown command 'T.DRAIN'"),
+            b"T.DRAIN" => Value::error("NOPERM this user may not run 't.drain'"),
             _ => Value::Null,
         }
     }
 
-    /// Handles `T.READ COUNT count BLOCK ms STREAMS stream ... id ...`.
+    /// Handles `T.READ COUNT count BLOCK ms WITHKEYS STREAMS stream ... id ...`.
     fn read(&self, request: &[Bytes]) -> Value {
-        if request[5] == "WITHKEYS" {
-            return Value::error("ERR syntax error");
-        }
-
         let count: usize = number(&request[2]);
         let deadline = Instant::now() + Duration::from_millis(number(&request[4]));
-        let (streams, places) = request[6..].split_at((request.len() - 6) / 2);
+        let (streams, places) = request[7..].split_at((request.len() - 7) / 2);
 
         loop {
             let state = self.0.lock().unwrap();

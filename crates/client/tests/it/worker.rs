@@ -1,12 +1,11 @@
-//! Tests the worker against nodes that lose replies, stop replying or are older than the client.
+//! Tests the worker against nodes that lose replies, stop replying or reject requests.
 
 use std::cell::Cell;
 use std::future::{pending, ready};
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use flin_client::{Cancellation, Client, Message, Queue};
+use flin_client::{Cancellation, Client, Error, Message, Queue};
 use flin_resp::Value;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
@@ -151,30 +150,12 @@ async fn after_a_slow_take_only_jobs_that_are_still_leased_start() {
 }
 
 #[tokio::test]
-async fn worker_falls_back_to_the_commands_that_an_old_node_knows() {
-    let takes = AtomicUsize::new(0);
-    let (server, queue) = serve(move |request| match request {
-        _ if ["ONCE", "POSTPONE", "DEAD"].iter().any(|option| request.contains(option)) => {
-            Action::Reply(Value::error("ERR syntax error"))
-        }
-        "Q.TAKE q COUNT 2 VISIBLE 30000 WAIT 1000" if takes.fetch_add(1, Ordering::SeqCst) == 0 => {
-            taken(&[7, 8], &[])
-        }
-        _ => idle(request),
-    })
-    .await;
+async fn worker_stops_with_the_error_of_a_node_that_rejects_its_take() {
+    let (server, queue) = serve(|_| Action::Reply(Value::error("ERR syntax error"))).await;
 
-    let job = |message: Message| {
-        ready(Err::<(), _>(match message.id {
-            7 => message.permanent("invalid"),
-            _ => message.retry_after(Duration::from_secs(5)),
-        }))
-    };
-    let returned = async {
-        until_received(&server, "Q.NACK q DELAY 0 REASON invalid RECEIPTS 7-1").await;
-        until_received(&server, "Q.NACK q DELAY 5000 REASON the job asked to be retried").await;
-    };
-    queue.worker().concurrency(2).run_until(returned, job).await.unwrap();
+    let result = timeout(TIMEOUT, queue.worker().run_until(pending(), succeed)).await.unwrap();
+    assert!(matches!(result, Err(Error::Refused(reason)) if reason == "ERR syntax error"));
+    assert_eq!(server.count("Q.TAKE"), 1);
 }
 
 #[tokio::test]
