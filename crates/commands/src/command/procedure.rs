@@ -11,7 +11,6 @@ use flin_data::operation::{
     EntryId, Kind, Position, Producer, QueueRead, QueueWrite, Read, Refusal, Reply, STREAM_LIMITS,
     StartPosition, WaitFor, Write,
 };
-use flin_storage::ids::FeatureLevel;
 
 /// A placeholder for the id of the stream's last entry at the time when the command starts. No
 /// entry has a greater id.
@@ -148,24 +147,6 @@ pub struct Filter {
     pub kind: Option<Kind>,
 }
 
-impl Procedure {
-    /// Returns the single operation that is equivalent to this procedure inside a transaction, if
-    /// there is one.
-    pub fn into_operation(self) -> Option<Operation> {
-        match self {
-            Procedure::Operations(mut operations) if operations.len() == 1 => operations.pop(),
-            Procedure::Queue(key, action) if action.fits_one_shard() => match action {
-                QueueAction::Write(write) | QueueAction::Take(write, _) => {
-                    Some(Operation::Write(Write::Queue { key, write }))
-                }
-                QueueAction::Read(read) => Some(Operation::Read(Read::Queue { key, read })),
-                QueueAction::Settle(_) | QueueAction::Delete => None,
-            },
-            _ => None,
-        }
-    }
-}
-
 impl Operation {
     pub(crate) fn check(&self) -> Result<(), Refusal> {
         match self {
@@ -176,13 +157,6 @@ impl Operation {
 }
 
 impl Source {
-    /// Adapts the operation to the cluster's feature level.
-    pub fn adapt_to(&mut self, level: FeatureLevel) {
-        if let Operation::Read(Read::Stream { read, .. }) = &mut self.operation {
-            read.adapt_to(level);
-        }
-    }
-
     /// Returns whether `reply`, the result of this source's operation, contains anything to return
     /// to the client.
     pub fn has_data(&self, reply: &Reply) -> bool {
@@ -199,9 +173,8 @@ impl QueueAction {
     /// Returns whether the action amounts to a single operation on a queue that has only one shard.
     pub fn fits_one_shard(&self) -> bool {
         match self {
-            // These actions depend on the feature level, or have to ask all shards.
-            QueueAction::Take(QueueWrite::Lease { taker: Some(_), .. }, _)
-            | QueueAction::Read(QueueRead::Configuration | QueueRead::Find { .. }) => false,
+            // This read asks all shards, however many the cache knows.
+            QueueAction::Read(QueueRead::Find { .. }) => false,
             QueueAction::Take(_, wait) => wait.is_zero(),
             QueueAction::Write(write) => matches!(
                 write,

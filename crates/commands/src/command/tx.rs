@@ -354,10 +354,9 @@ impl<'a, 't> Tx<'a, 't> {
 
     /// Waits until a source has data. Inside a transaction, the sources are only tried once.
     /// Returns the key name and the reply for each source that was used.
-    pub(crate) fn wait(&mut self, mut wait: Wait) -> Result<Vec<(Value, Reply)>> {
+    pub(crate) fn wait(&mut self, wait: Wait) -> Result<Vec<(Value, Reply)>> {
         wait.sources.iter().try_for_each(|source| source.operation.check())?;
-        if let Rows::Of(_, environment) = self.rows {
-            wait.sources.iter_mut().for_each(|source| source.adapt_to(environment.feature_level()));
+        if let Rows::Of(..) = self.rows {
             return self.take_now(wait.sources, wait.uses_all);
         }
 

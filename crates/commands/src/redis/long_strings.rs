@@ -62,8 +62,7 @@ impl Tx<'_, '_> {
             return Err(Refusal::StringTooLong.into());
         }
 
-        // Write the last bit first to give the string its full length. Unlike writing a range, this
-        // also works below feature level 4.
+        // Write the last bit first to give the string its full length.
         let last_bit = BitField::bit((string.length() * 8 - 1) as u32);
         let write =
             StringWrite::BitFields(vec![(last_bit, BitFieldAction::Set(0, Overflow::Wrap))]);

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use flin_data::UnexpectedReply;
-use flin_data::operation::{QueueRead, QueueSettings, Read, Refusal, Reply, Write};
+use flin_data::operation::{QueueRead, QueueSettings, Read, Refusal, Reply, Write, check_level};
 use flin_storage::ids::{FeatureLevel, Timestamp};
 
 /// Executes operations on keys. A rejected operation returns an error.
@@ -30,6 +30,15 @@ pub trait Store {
     /// Returns the cluster's feature level, as far as this node knows it. A node that runs an older
     /// version cannot decode an operation of a higher level.
     fn feature_level(&self) -> FeatureLevel;
+
+    /// Rejects an operation that requires a feature level that the cluster has not reached.
+    fn check_level(&self, required: FeatureLevel) -> Result<(), Refusal> {
+        // Looking up the cluster's level is not free, and most operations need no such lookup.
+        if required <= FeatureLevel::OLDEST_SERVED {
+            return Ok(());
+        }
+        check_level(self.feature_level(), required)
+    }
 
     /// Executes a write.
     async fn write(&self, write: Write) -> Result<Reply, Self::Error>;

@@ -2,9 +2,8 @@
 
 use bytes::Bytes;
 use flin_data::database::Database;
-use flin_data::operation::{Reply, STREAM_LIMITS, TopicGroupWrite, TopicRead, check_level};
+use flin_data::operation::{Reply, STREAM_LIMITS, TopicGroupWrite, TopicRead};
 use flin_resp::Value;
-use flin_storage::ids::FeatureLevel;
 
 use super::publishing::{Entry, PublishOptions, Published};
 use super::store::Store;
@@ -42,10 +41,6 @@ impl<S: Store> Topics<S> {
                 places.pop().map_or(Value::Null, place)
             }
             Action::PublishMany { entries, producer } => {
-                // Below level 5, a deletion marker would reach consumers without its key.
-                if entries.iter().any(|entry| entry.fields.is_empty()) {
-                    check_level(self.store.feature_level(), FeatureLevel::FIFTH)?;
-                }
                 let options = PublishOptions { producer, must_exist: true, spreads: true };
                 let places = self.publish(name, entries, &options).await?;
                 Value::Array(places.into_iter().map(place).collect())

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use flin_data::operation::{
     AssignedShard, EntryId, GroupDescription, Position, Read, Refusal, Reply, SHARDS_MAX,
     STREAM_LIMITS, Start, StartPosition, StreamRead, StreamSummary, StreamWrite, TopicGroupWrite,
-    TopicRead, TopicWrite, Write, check_level, shard_key,
+    TopicRead, TopicWrite, Write, shard_key,
 };
 use futures::future::{join_all, try_join_all};
 
@@ -158,7 +158,7 @@ impl<S: Store> Topics<S> {
         write: TopicGroupWrite,
     ) -> Result<Reply, S::Error> {
         let write = TopicWrite::Group { name: group.clone(), write };
-        check_level(self.store.feature_level(), write.required_level())?;
+        self.store.check_level(write.required_level())?;
         self.store.write(Write::Topic { key: topic.clone(), write }).await
     }
 

@@ -107,12 +107,6 @@ impl Job {
 }
 
 impl ScheduleChange {
-    /// Returns whether the change leaves a queue without a schedule as it is.
-    pub fn adds_nothing(&self) -> bool {
-        self.cron.iter().all(|cron| cron.text().is_empty())
-            && self.payload.iter().all(Bytes::is_empty)
-    }
-
     pub(super) fn check(&self) -> Result<(), Refusal> {
         if self.payload.as_ref().is_some_and(|payload| payload.len() > SCHEDULE_PAYLOAD_BYTES_MAX) {
             return Err(Refusal::SchedulePayloadTooLong);

@@ -46,7 +46,7 @@ pub struct LeaseTerms {
 
 impl LeaseTerms {
     /// Appends the terms to a message's reply.
-    pub fn append_to(self, message: &mut Reply) {
+    pub(super) fn append_to(self, message: &mut Reply) {
         if let Reply::Array(fields) = message {
             fields.extend([Reply::of(self.lease_ms), Reply::of(self.timeout_ms)]);
         }

@@ -160,7 +160,7 @@ impl QueueSettings {
     }
 
     /// Returns the lease duration for a worker that does not ask for a specific one.
-    pub fn worker_lease_ms(&self) -> u64 {
+    pub(super) fn worker_lease_ms(&self) -> u64 {
         self.get(QueueSetting::VisibilityMs).max(WORKER_LEASE_MS_MIN)
     }
 

@@ -88,7 +88,7 @@ impl OptimisticTxn {
         OptimisticTxn {
             partitioner,
             now,
-            level: FeatureLevel::FIRST,
+            level: FeatureLevel::OLDEST_SERVED,
             shares: BTreeMap::new(),
             bytes: 0,
             fetched_keys: 0,
@@ -105,12 +105,11 @@ impl OptimisticTxn {
         OptimisticTxn { page_elements: Some(elements), ..self }
     }
 
-    /// Declares that the cluster has reached feature level `level`. Level 3 only takes effect in
-    /// partitions whose fetched rows confirm it, because a leader running 0.3.0 may still log the
-    /// commit at level 2.
+    /// Executes the transaction at feature level `level`, which must not exceed the level of the
+    /// log entries that will commit it. The default is [`FeatureLevel::OLDEST_SERVED`].
     #[must_use]
     pub fn with_feature_level(self, level: FeatureLevel) -> Self {
-        if level > FeatureLevel::THIRD { OptimisticTxn { level, ..self } } else { self }
+        OptimisticTxn { level, ..self }
     }
 
     /// Returns the copy that must be staged before the transaction can prepare, if any.
@@ -181,8 +180,7 @@ impl OptimisticTxn {
 
             // Each partition has only one staging key per transaction, and a paged copy takes
             // precedence.
-            let may_stage = read_set.level.max(self.level) >= FeatureLevel::THIRD
-                && copied_to != Some(partition);
+            let may_stage = copied_to != Some(partition);
             if let Some(page_elements) = self.page_elements.filter(|_| may_stage) {
                 results.extend(PagedResult::take(&mut prepare.changes, page_elements));
             }
@@ -410,12 +408,9 @@ impl OptimisticTxn {
 
     /// Returns the limits that apply to a write that adds data to `keys`. A full cache always
     /// accepts the nodes' internal data, such as scripts.
-    fn growth_of(&self, keys: &[Bytes], call: &Call<'_>) -> Growth {
+    fn growth_of(keys: &[Bytes], call: &Call<'_>) -> Growth {
         let is_exempt = call.may_exceed_cache_limit || Database::of(&keys[0]) == Database::SYSTEM;
-        match is_exempt && self.level >= FeatureLevel::FIFTH {
-            true => Growth::BeyondCacheLimit,
-            false => Growth::WithinCacheLimit,
-        }
+        if is_exempt { Growth::BeyondCacheLimit } else { Growth::WithinCacheLimit }
     }
 
     /// Runs `work` in the state machine on `keys`, which must all belong to one partition.
@@ -430,7 +425,7 @@ impl OptimisticTxn {
             self.fetch_pages(copy, call.reborrow())?;
         }
 
-        let growth = if grows { self.growth_of(keys, &call) } else { Growth::None };
+        let growth = if grows { Self::growth_of(keys, &call) } else { Growth::None };
         let Call { source, event_log, .. } = call;
         let partition = self.partitioner.partition_of(&keys[0]);
         keys.iter().try_for_each(|key| self.fetch(partition, key, source))?;
@@ -442,14 +437,13 @@ impl OptimisticTxn {
         // it are greater than all ids that these keys already contain.
         let index = share.read_set.indexes.1.next();
         let time = share.read_set.time;
-        let level = share.read_set.level.max(self.level);
         let mut state = PartitionState::blank();
         state.restore.index_offset = share.read_set.index_offset;
         let reader = RemoteReader::new(source, &mut share.read_set);
         let mut run = PartitionRun::new(partition, state);
         let mut events = EventLog::default();
         let mut context = run.context(&reader, &mut share.buffered, &mut events);
-        context.begin_command(level, index, time);
+        context.begin_command(self.level, index, time);
         context.command.ids_given = share.ids_given;
         context.buffer.ledger.is_optimistic = true;
         context.buffer.version_all_kinds();

@@ -14,7 +14,7 @@ use crate::refusal::Refusal;
 use crate::reply::{PairPage, Reply};
 use crate::transaction::fetch::{Fetch, Rows};
 use flin_storage::engine::{self, EngineError, Reader, Visit};
-use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Timestamp};
+use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
 use flin_storage::merge::Direction;
 
 /// The number of elements in a scan's first page, which is small because most scans stop after a
@@ -80,8 +80,6 @@ pub(super) struct ReadSet {
     pub records: KeyMap<Option<Record>>,
     /// The versions of the absent keys, at feature level 3 and above.
     pub absent_marks: KeyMap<u64>,
-    /// The minimum feature level of the entry that will commit the transaction.
-    pub level: FeatureLevel,
     /// The lowest and highest applied indexes at which a record was read.
     pub indexes: (LogIndex, LogIndex),
     /// The time at which the transaction runs in this partition.
@@ -98,7 +96,6 @@ impl ReadSet {
     /// Creates an empty read set for the partition that returned `first`.
     pub fn new(first: &Rows, now: Timestamp) -> Self {
         ReadSet {
-            level: FeatureLevel::FIRST,
             indexes: (first.applied, first.applied),
             time: first.time.max(now),
             partition_time: first.time,
@@ -108,11 +105,11 @@ impl ReadSet {
 
     pub fn insert(&mut self, key: Bytes, rows: Rows) {
         let Rows { applied, index_offset, time, record, absent_mark, .. } = rows;
-        if let Some(mark) = absent_mark {
-            self.level = FeatureLevel::THIRD;
-            if record.is_none() && !self.records.contains_key(&key) {
-                self.absent_marks.insert(key.clone(), mark);
-            }
+        if let Some(mark) = absent_mark
+            && record.is_none()
+            && !self.records.contains_key(&key)
+        {
+            self.absent_marks.insert(key.clone(), mark);
         }
 
         // The replica found the key alive, so keep the transaction's time before the key's expiry.

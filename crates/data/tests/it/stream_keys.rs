@@ -137,13 +137,3 @@ fn keys_count_towards_the_size_of_a_reply() {
     }
     assert_eq!(keys(&mut partition).len(), 70, "the last one exceeds 4 MiB");
 }
-
-#[test]
-fn read_does_not_ask_an_older_node_for_keys() {
-    let after = |with_keys| StreamRead::After { id: START, count: 0, with_keys };
-    let mut read = after(true);
-    read.adapt_to(FeatureLevel::FIFTH);
-    assert_eq!(read, after(true));
-    read.adapt_to(FeatureLevel::FOURTH);
-    assert_eq!(read, after(false));
-}

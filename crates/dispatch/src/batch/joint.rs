@@ -4,7 +4,7 @@
 use flin_groups::routing::requests::{Requests, Topology};
 use flin_groups::routing::router::Router;
 use flin_resp::Value;
-use flin_storage::ids::{FeatureLevel, PartitionId};
+use flin_storage::ids::PartitionId;
 
 /// The partitions that one run of a request used together. The list is either empty or has at least
 /// two partitions.
@@ -53,8 +53,8 @@ impl JointWork {
         router.count_joint_work(&self.partitions, (keys / self.partitions.len()) as u64);
         router.require_tie(&self.partitions);
 
-        let is_automatic = topology.allows(FeatureLevel::FIFTH)
-            && topology.cluster.as_ref().is_some_and(|state| state.raft_groups.is_none());
+        let is_automatic =
+            topology.cluster.as_ref().is_some_and(|state| state.raft_groups.is_none());
         let remedy = match is_automatic {
             true => "Flin will gather them in one if it can: try again in a minute",
             false => "give them one hash tag, or use fewer Raft groups",

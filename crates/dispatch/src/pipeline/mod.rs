@@ -34,7 +34,7 @@ use crate::usage::Bucket;
 const UNSPLIT_KEYS_MAX: usize = 1_024;
 
 /// The error for an oversized transaction. The executor would reject the transaction too, but with
-/// a different message than version 0.3.0 returns.
+/// a different message.
 const TOO_LARGE: Value =
     static_error("ERR the transaction writes more than 64 MiB to one partition, use smaller ones");
 

@@ -10,7 +10,6 @@ use flin_commands::shards::publishing::{next_turn, shard_of};
 use flin_commands::shards::queues::pick_shard;
 use flin_commands::{CommandCategory, Mode, Procedure};
 use flin_data::operation::{QueueWrite, queue_shard_key, shard_key, split_shard};
-use flin_storage::ids::FeatureLevel;
 
 use super::Pipeline;
 use crate::batch::ClientReply;
@@ -30,16 +29,15 @@ impl Pipeline {
             self.topology.group_of(partition) == request.location.group
         };
 
-        self.topology.allows(FeatureLevel::FOURTH)
-            && match procedure {
-                Procedure::Queue(key, QueueAction::Settle(writes)) => {
-                    writes.keys().all(|shard| is_in_same_group(queue_shard_key(key, *shard)))
-                }
-                Procedure::Topic(key, TopicAction::Commit { positions, .. }) => positions
-                    .iter()
-                    .all(|position| is_in_same_group(shard_key(key, position.shard))),
-                _ => false,
+        match procedure {
+            Procedure::Queue(key, QueueAction::Settle(writes)) => {
+                writes.keys().all(|shard| is_in_same_group(queue_shard_key(key, *shard)))
             }
+            Procedure::Topic(key, TopicAction::Commit { positions, .. }) => {
+                positions.iter().all(|position| is_in_same_group(shard_key(key, position.shard)))
+            }
+            _ => false,
+        }
     }
 
     /// Returns whether `procedure` involves only one shard, which this node can choose up front. No
@@ -50,20 +48,18 @@ impl Pipeline {
             && !request.location.has_family
             && !request.location.partition.is_some_and(|partition| self.topology.leads(partition));
 
-        self.topology.allows(FeatureLevel::FOURTH)
-            && match procedure {
-                Procedure::Queue(..) if is_redirected => false,
-                Procedure::Queue(_, QueueAction::Write(QueueWrite::Push { .. }))
-                | Procedure::Topic(
-                    _,
-                    TopicAction::Publish { .. } | TopicAction::PublishBatch { .. },
-                ) => true,
-                Procedure::Queue(_, QueueAction::Write(QueueWrite::Add { jobs, .. })) => {
-                    jobs.len() == 1
-                }
-                Procedure::Queue(_, QueueAction::Settle(writes)) => writes.len() == 1,
-                _ => false,
+        match procedure {
+            Procedure::Queue(..) if is_redirected => false,
+            Procedure::Queue(_, QueueAction::Write(QueueWrite::Push { .. }))
+            | Procedure::Topic(_, TopicAction::Publish { .. } | TopicAction::PublishBatch { .. }) => {
+                true
             }
+            Procedure::Queue(_, QueueAction::Write(QueueWrite::Add { jobs, .. })) => {
+                jobs.len() == 1
+            }
+            Procedure::Queue(_, QueueAction::Settle(writes)) => writes.len() == 1,
+            _ => false,
+        }
     }
 
     /// Removes the longest prefix of requests that can run together, chooses their shards, and

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use flin_commands::procedure::{LAST_ENTRY, Source, Wait};
-use flin_commands::shards::Store as _;
 use flin_commands::{Mode, Operation};
 use flin_data::operation::{
     ConsumerGroupWrite, EntryId, ListWrite, Read, Refusal, Reply, SortedSetWrite, StreamRead,
@@ -43,8 +42,6 @@ struct Run<'a> {
 /// times out, its final reply is returned as the error.
 pub(super) async fn run(context: &Context<'_>, mut wait: Wait) -> Result<Vec<Reply>, Value> {
     let keyspace = context.redirecting();
-    wait.sources.iter_mut().for_each(|source| source.adapt_to(keyspace.feature_level()));
-
     let mut run = Run { keyspace, context, is_blocked: false, waiter: None, served_by: None };
     let result = run.run(&mut wait).await;
 

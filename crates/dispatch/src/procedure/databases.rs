@@ -2,9 +2,7 @@
 
 use flin_commands::Mode;
 use flin_commands::procedure::DatabaseAction;
-use flin_data::keys::Kind;
 use flin_resp::Value;
-use flin_storage::ids::FeatureLevel;
 
 use super::{Context, export};
 use crate::keyspace::partitions::VisiblePartitions;
@@ -19,12 +17,6 @@ pub(super) async fn run(context: &Context<'_>, action: DatabaseAction) -> Result
             let reply = context.keyspace.services.transactions.coordinator.flush(database).await;
             reply.map_err(|error| OperationError::Failed { error, is_write: true })?.accepted()?;
             Ok(Value::OK)
-        }
-        // An older leader would reject the filter, and no document can exist yet.
-        DatabaseAction::Scan { filter, .. }
-            if filter.kind == Some(Kind::Json) && !context.topology.allows(FeatureLevel::FIFTH) =>
-        {
-            Ok(Value::Array(vec![Value::text("0"), Value::Array(Vec::new())]))
         }
         action => {
             // On port 6384, a client queries each node for that node's own keys. The commands that

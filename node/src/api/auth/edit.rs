@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use flin_commands::acl::{RuleError, User};
-use flin_data::operation::check_level;
 use flin_groups::routing::cluster_view::UPGRADING;
 use flin_groups::routing::requests::RequestError;
 use flin_meta::{Change, ClusterState, Rejected, StoredUser};
@@ -15,16 +14,6 @@ use super::accounts::{Account, RESERVED_USERS};
 use super::audit::Kind;
 use super::login::Login;
 use super::store::UserStore;
-
-/// The commands and categories that each feature level added. A name that ends with a dot stands
-/// for all commands with that prefix. An older node would drop a user whose rules name any of them.
-const NEW_COMMANDS: [(FeatureLevel, &[&str]); 2] = [
-    (FeatureLevel::FOURTH, &["q.list", "q.remove", "t.list"]),
-    (
-        FeatureLevel::FIFTH,
-        &["q.add", "q.cancel", "q.find", "t.drain", "t.fetch", "t.mpublish", "json.", "@json"],
-    ),
-];
 
 const NAME_BYTES_MAX: usize = 256;
 /// The maximum number of attempts at an edit that keeps conflicting with concurrent edits.
@@ -98,11 +87,6 @@ impl Login {
         let expected = state.users.get(name);
         let user = edit.apply(name, manager, account(expected))?;
 
-        for rule in user.iter().flat_map(|user| &user.rules) {
-            check_level(state.feature_level, required_level(rule))
-                .map_err(|refusal| RequestError::Refused(refusal.to_string()))?;
-        }
-
         let edited =
             Edited { has_changed: user.as_ref() != expected, account: account(user.as_ref()) };
         // Commit the change even if it appears to have no effect, because this node's state may be
@@ -171,44 +155,11 @@ impl Edit {
     }
 }
 
-/// Returns the feature level at which every node can parse `rule`.
-fn required_level(rule: &str) -> FeatureLevel {
-    // A selector contains several rules.
-    let words = || rule.split([' ', '(', ')', '|']);
-    let is_named = |new: &&str| {
-        let mut names = words().filter_map(|word| word.strip_prefix(['+', '-']));
-        names.any(|name| name == *new || (new.ends_with('.') && name.starts_with(new)))
-    };
-    let newest = NEW_COMMANDS.iter().rev().find(|(_, commands)| commands.iter().any(is_named));
-    newest.map_or(FeatureLevel::FIRST, |(level, _)| *level)
-}
-
 fn parse_name(name: &[u8]) -> Result<&str, EditError> {
     let is_visible = |name: &str| !name.contains(|c: char| c.is_whitespace() || c.is_control());
     match str::from_utf8(name) {
         Ok(name) if RESERVED_USERS.contains(&name) => Err(EditError::Reserved(name.to_owned())),
         Ok(name) if (1..=NAME_BYTES_MAX).contains(&name.len()) && is_visible(name) => Ok(name),
         _ => Err(EditError::BadName),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn rule_needs_the_level_of_the_newest_command_that_it_names() {
-        for (rule, level) in [
-            ("+@topic", FeatureLevel::FIRST),
-            ("~jobs-q.add", FeatureLevel::FIRST),
-            ("-t.list", FeatureLevel::FOURTH),
-            ("+t.mpublish", FeatureLevel::FIFTH),
-            ("+json.get", FeatureLevel::FIFTH),
-            ("-@json", FeatureLevel::FIFTH),
-            ("+q.find|jobs", FeatureLevel::FIFTH),
-            ("(~jobs +q.list -q.cancel)", FeatureLevel::FIFTH),
-        ] {
-            assert_eq!(required_level(rule), level, "{rule}");
-        }
     }
 }

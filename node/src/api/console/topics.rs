@@ -1,7 +1,6 @@
 //! API calls about topics and streams. A stream is presented as a topic with one shard.
 
 use bytes::Bytes;
-use flin_commands::shards::Store as _;
 use flin_data::operation::{
     EntryId, Kind, Read, Refusal, STREAM_LIMITS, StreamEntry, StreamRead, StreamSummary,
 };
@@ -153,12 +152,9 @@ async fn read_shard(
 
     let Position(first, _) = Position(first, own).ordered(oldest_first);
     let (from, to) = if oldest_first { (first, EntryId::MAX) } else { (EntryId::default(), first) };
-    let level = reader.keyspace()?.feature_level();
     let range = |count: u64| {
         let count = Some(count as u32);
-        let mut read =
-            StreamRead::Range { from, to, count, reversed: !oldest_first, with_keys: true };
-        read.adapt_to(level);
+        let read = StreamRead::Range { from, to, count, reversed: !oldest_first, with_keys: true };
         reader.read(Read::Stream { key: stream.clone(), read })
     };
     let count = (READ_BYTES * summary.entries / summary.bytes.max(1)).clamp(1, count);

@@ -6,7 +6,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use flin_batch::Batch;
 use flin_commands::procedure::Limits;
-use flin_commands::shards::Store as _;
 use flin_commands::shards::publishing::{ENTRIES_MAX, Entry, PublishOptions};
 use flin_commands::shards::topics::{self, ConsumerGroup, GroupMember, SESSION_MS, Topics};
 use flin_data::operation::{
@@ -176,11 +175,10 @@ impl Streams for StreamsService {
             let has_entries = keyspace.wait_for_any(None, [source], slice).await?.is_some();
             caller.check_request(&needed)?;
             if has_entries {
-                let mut read = match batches {
+                let read = match batches {
                     true => StreamRead::Batches { id, count, with_keys: true },
                     false => StreamRead::After { id, count, with_keys: true },
                 };
-                read.adapt_to(keyspace.feature_level());
                 let read = Read::Stream { key: stream.clone(), read };
                 let found = array(keyspace.read(read).await?)?;
                 if !found.is_empty() {

@@ -101,8 +101,8 @@ const REQUESTS: &str = "
     Q.LIST none | T.LIST none | Q.REMOVE K:q 1
 ";
 
-/// The commands that the last release does not know.
-const NEW_REQUESTS: [&str; 30] = [
+/// The requests for JSON documents, jobs and keyed entries.
+const MORE_REQUESTS: [&str; 30] = [
     r#"JSON.SET K:j $ '{"a":[1],"s":"x","n":1,"t":true}'"#,
     "JSON.ARRAPPEND K:j .a 1",
     "JSON.ARRINDEX K:j .a 1",
@@ -189,9 +189,11 @@ async fn query(wire: &mut Wire, words: &[Bytes]) -> String {
 }
 
 /// Sends every command to every partition through every node, and compares the replies.
-async fn assert_replies_are_the_same_through_every_node(cluster: &Cluster, new_requests: &[&str]) {
+async fn assert_replies_are_the_same_through_every_node(cluster: &Cluster) {
     let mut requests: Vec<&str> =
         REQUESTS.split(['|', '\n']).map(str::trim).filter(|request| !request.is_empty()).collect();
+    requests.extend(MORE_REQUESTS);
+
     for command in Command::all().iter().filter(|command| command.scope != Scope::Connection) {
         let is_asked = |request: &&str| {
             request.split(' ').next().is_some_and(|name| name.eq_ignore_ascii_case(command.name))
@@ -200,10 +202,9 @@ async fn assert_replies_are_the_same_through_every_node(cluster: &Cluster, new_r
         // separately below. One script represents all scripting commands.
         let is_elsewhere = ["flushall", "flushdb", "t.batch"].contains(&command.name)
             || matches!(command.category, CommandCategory::Scripting | CommandCategory::PubSub);
-        let is_tried = is_elsewhere || requests.iter().chain(&NEW_REQUESTS).any(is_asked);
+        let is_tried = is_elsewhere || requests.iter().any(is_asked);
         assert!(is_tried, "{} is not tested", command.name);
     }
-    requests.extend(new_requests);
 
     for partition in 0..PARTITIONS {
         let mut expected: Option<Vec<(String, String)>> = None;
@@ -270,7 +271,7 @@ async fn replies(
 async fn reply_of_every_command_is_the_same_through_every_node() {
     let cluster = Cluster::start(NODES, PARTITIONS, &[]).await;
     cluster.ready().await;
-    assert_replies_are_the_same_through_every_node(&cluster, &NEW_REQUESTS).await;
+    assert_replies_are_the_same_through_every_node(&cluster).await;
 }
 
 /// Starts a cluster in which node 0 runs the current version and the other nodes run the last
@@ -299,7 +300,7 @@ async fn cluster_of_two_versions() -> Cluster {
 #[ignore = "needs the last release"]
 async fn reply_of_every_command_is_the_same_through_nodes_of_two_versions() {
     let cluster = cluster_of_two_versions().await;
-    assert_replies_are_the_same_through_every_node(&cluster, &[]).await;
+    assert_replies_are_the_same_through_every_node(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -322,35 +323,6 @@ async fn nodes_of_two_versions_run_each_others_pipelines_with_the_same_results()
     for node in 0..NODES {
         let mismatches = cluster.metric(node, "flin_raft_digest_mismatches_total").await;
         assert_eq!(mismatches, 0.0, "node {node}");
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the last release"]
-async fn new_topic_commands_send_an_older_leader_only_what_it_can_decode() {
-    let cluster = cluster_of_two_versions().await;
-    let mut wire = connect(&cluster, 0).await;
-    for partition in 0..PARTITIONS {
-        let stream = format!("{}:events", hash_tag_for(partition, 0));
-        wire.query(&format!("XADD {stream} 9999999999999-0 n 0")).await;
-        let place = format!(r#"[["{stream}" "9999999999999-1"]]"#);
-        assert_eq!(wire.query(&format!("T.MPUBLISH {stream} ENTRY ada 1 n 1")).await, place);
-
-        let fetch = format!("T.FETCH {stream} 9999999999999-0");
-        let entries = r#"[["9999999999999-1" nil ["n" "1"]]]"#;
-        assert_eq!(wire.query(&fetch).await, entries);
-        assert_eq!(wire.query("MULTI").await, "OK");
-        assert_eq!(wire.query(&fetch).await, "QUEUED");
-        assert_eq!(wire.query("EXEC").await, format!("[{entries}]"));
-
-        for request in [
-            format!("T.MPUBLISH {stream} ENTRY ada 0"),
-            format!("T.DRAIN {stream} g one"),
-            "ACL SETUSER reader +t.fetch".to_owned(),
-        ] {
-            let reply = wire.query(&request).await;
-            assert!(reply.contains("needs version 0.5.0"), "{request}: {reply}");
-        }
     }
 }
 

@@ -2,9 +2,7 @@
 
 use std::cell::Cell;
 
-use flin_data::operation::check_level;
 use flin_resp::Value;
-use flin_storage::ids::FeatureLevel;
 
 use crate::errors::static_error;
 use crate::{Result, Tx};
@@ -54,8 +52,6 @@ pub(super) fn metered<T>(
     tx: &mut Tx,
     work: impl FnOnce(&mut Tx, &Budget) -> Result<T>,
 ) -> Result<T> {
-    check_level(tx.environment()?.feature_level(), FeatureLevel::FIFTH)?;
-
     let allows_slow_work = tx.expect_elements(WORK_MAX / STEP_WORK);
     let limit = if allows_slow_work.is_ok() { WORK_MAX } else { SHARED_WORK };
     let budget = Budget { spent: Cell::new(0), limit: Cell::new(limit) };

@@ -50,7 +50,7 @@ fn parse_cron(text: &[u8]) -> Result<Cron, Value> {
 }
 
 /// Lists a queue's settings. The settings of feature level 5 are only listed if they are in use,
-/// because programs that were written for 0.4.0 expect exactly nine numbers.
+/// as the manual says, because programs may expect exactly nine numbers.
 fn describe(configuration: QueueConfiguration) -> Value {
     let QueueConfiguration { settings, schedule, schedule_payload } = configuration;
     let defaults = QueueSettings::default();

@@ -3,38 +3,17 @@
 use bytes::Bytes;
 use flin_data::operation::{
     QueueConfiguration, QueueRead, QueueSetting, QueueWrite, Read, Refusal, Reply, ScheduleChange,
-    TtlUnit, Write, check_level, queue_shard_key,
+    TtlUnit, Write, queue_shard_key,
 };
-use flin_storage::ids::FeatureLevel;
 use futures::future::try_join_all;
 
 use super::Queues;
 use crate::shards::Store;
 
-/// A queue's configuration, along with the read and the reply that detect a change to it.
-struct StoredConfiguration {
-    read: QueueRead,
-    reply: Reply,
-    parsed: QueueConfiguration,
-}
-
 impl<S: Store> Queues<S> {
     /// Returns the queue's settings and schedule.
     pub async fn configuration(&self, queue: &Bytes) -> Result<QueueConfiguration, S::Error> {
-        Ok(self.read_configuration(queue).await?.parsed)
-    }
-
-    /// Reads the settings that apply at the cluster's feature level.
-    async fn read_configuration(&self, queue: &Bytes) -> Result<StoredConfiguration, S::Error> {
-        let has_schedules = self.store.feature_level() >= FeatureLevel::FIFTH;
-        let read = if has_schedules { QueueRead::Configuration } else { QueueRead::Settings };
-        let reply = self.read_shard(queue, 0, read.clone()).await?;
-
-        let parsed = match has_schedules {
-            true => reply.clone().parse()?,
-            false => QueueConfiguration { settings: reply.clone().parse()?, ..Default::default() },
-        };
-        Ok(StoredConfiguration { read, reply, parsed })
+        Ok(self.read_shard(queue, 0, QueueRead::Configuration).await?.parse()?)
     }
 
     /// Changes the settings of all shards in one transaction. New shards inherit every setting of
@@ -42,7 +21,7 @@ impl<S: Store> Queues<S> {
     pub(super) async fn configure(
         &self,
         queue: &Bytes,
-        mut settings: Vec<(QueueSetting, u64)>,
+        settings: Vec<(QueueSetting, u64)>,
         schedule: Option<Box<ScheduleChange>>,
     ) -> Result<Reply, S::Error> {
         let write = |shard, settings, schedule| Write::Queue {
@@ -50,23 +29,13 @@ impl<S: Store> Queues<S> {
             write: QueueWrite::Configure { settings, schedule },
         };
         let read = |shard, read| Read::Queue { key: queue_shard_key(queue, shard), read };
-        write(0, settings.clone(), schedule.clone()).check()?;
-
-        let level = self.store.feature_level();
-        let mut stored = self.read_configuration(queue).await?;
-
-        // A request may name settings of a higher feature level, provided that it leaves them as
-        // they are. The operator and the clients always send every setting.
-        settings.retain(|(setting, value)| {
-            setting.required_level() <= level || *value != stored.parsed.settings.get(*setting)
-        });
-        let schedule =
-            schedule.filter(|change| level >= FeatureLevel::FIFTH || !change.adds_nothing());
         let first_write = write(0, settings.clone(), schedule);
-        check_level(level, first_write.required_level())?;
+        first_write.check()?;
+        self.store.check_level(first_write.required_level())?;
 
+        let mut stored = self.read_shard(queue, 0, QueueRead::Configuration).await?;
         let replies = loop {
-            let before = stored.parsed.settings;
+            let before = stored.clone().parse::<QueueConfiguration>()?.settings;
             let mut wanted = before;
             settings.iter().for_each(|(setting, value)| wanted.set(*setting, *value));
             if wanted.shards() <= 1 || wanted.shards() < before.shards() {
@@ -75,7 +44,7 @@ impl<S: Store> Queues<S> {
             wanted.check()?;
             self.check_growth(queue, before.shards(), wanted.shards()).await?;
 
-            let whole = wanted.up_to(level);
+            let whole = wanted.up_to(self.store.feature_level());
             let of_shard = |shard| if shard < before.shards() { &settings } else { &whole };
             let mut writes = vec![first_write.clone()];
             writes.extend(
@@ -85,7 +54,7 @@ impl<S: Store> Queues<S> {
             // Adding shards would reassign FIFO groups and unique ids, so the existing shards must
             // have none.
             let divided = if wanted.shards() > before.shards() { before.shards() } else { 0 };
-            let mut conditions = vec![(read(0, stored.read.clone()), stored.reply.clone())];
+            let mut conditions = vec![(read(0, QueueRead::Configuration), stored.clone())];
             conditions
                 .extend((0..divided).map(|shard| (read(shard, QueueRead::Pinned), Reply::Int(0))));
             if let Some(replies) = self.store.write_if(conditions, writes).await? {
@@ -94,8 +63,8 @@ impl<S: Store> Queues<S> {
 
             // A condition failed. If no other client changed the settings in the meantime, then a
             // shard has such messages.
-            let current = self.read_configuration(queue).await?;
-            if current.reply == stored.reply && divided > 0 {
+            let current = self.read_shard(queue, 0, QueueRead::Configuration).await?;
+            if current == stored && divided > 0 {
                 return Err(Refusal::GroupsFixShards.into());
             }
             stored = current;

@@ -2,8 +2,7 @@
 
 use bytes::Bytes;
 use flin_data::operation::{
-    LeaseTerms, QueueLengths, QueueMessage, QueueRead, QueueWrite, Read, Refusal, Reply,
-    queue_shard_key,
+    QueueLengths, QueueMessage, QueueRead, QueueWrite, Read, Reply, queue_shard_key,
 };
 
 use super::{Queues, pick_shard};
@@ -42,45 +41,13 @@ impl<S: Store> Queues<S> {
         shard: u32,
         lease: &QueueWrite,
     ) -> Result<Vec<Reply>, S::Error> {
-        let mut taken = match (self.write_shard(queue, shard, lease.clone()).await, lease) {
-            (Err(error), QueueWrite::Lease { count, visible_ms, .. })
-                if S::as_rejection(&error) == Some(Refusal::NeedsLevel5) =>
-            {
-                self.lease_without_taker(queue, shard, *count, *visible_ms).await?
-            }
-            (reply, _) => reply?.into_array()?,
-        };
+        let mut taken = self.write_shard(queue, shard, lease.clone()).await?.into_array()?;
 
         // Receipts from the first shard have no suffix.
         if shard > 0 {
             for receipt in taken.iter_mut().filter_map(QueueMessage::note_mut) {
                 *receipt = [&receipt[..], format!("-{shard}").as_bytes()].concat().into();
             }
-        }
-        Ok(taken)
-    }
-
-    /// Serves a taker below feature level 5, so that workers run before an upgrade is finalized.
-    /// The reply has the usual form, but a retry does not recover the messages of a lost reply.
-    async fn lease_without_taker(
-        &self,
-        queue: &Bytes,
-        shard: u32,
-        count: u32,
-        visible_ms: Option<u64>,
-    ) -> Result<Vec<Reply>, S::Error> {
-        if count == 0 {
-            return Ok(Vec::new());
-        }
-        let lease_ms = match visible_ms {
-            Some(ms) => ms,
-            None => self.settings(queue, shard).await?.worker_lease_ms(),
-        };
-
-        let lease = QueueWrite::Lease { count, visible_ms: Some(lease_ms), taker: None };
-        let mut taken = self.write_shard(queue, shard, lease).await?.into_array()?;
-        for message in &mut taken {
-            LeaseTerms { lease_ms, timeout_ms: 0 }.append_to(message);
         }
         Ok(taken)
     }

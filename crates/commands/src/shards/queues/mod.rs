@@ -17,10 +17,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use flin_data::operation::{
     Job, MESSAGES_MAX, Message, MessageDescription, MessageState, QueueLengths, QueueRead,
-    QueueSettings, QueueWrite, RUN_REPLY_BYTES, Read, Redriven, Refusal, Reply, Write, check_level,
+    QueueSettings, QueueWrite, RUN_REPLY_BYTES, Read, Redriven, Refusal, Reply, Write,
     queue_shard_key,
 };
-use flin_storage::ids::FeatureLevel;
 use futures::future::{join_all, try_join_all};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -73,10 +72,7 @@ impl<S: Store> Queues<S> {
         shard: u32,
         write: QueueWrite,
     ) -> Result<Reply, S::Error> {
-        // Looking up the cluster's level is not free, and most writes need no particular level.
-        if write.required_level() > FeatureLevel::OLDEST_SERVED {
-            check_level(self.store.feature_level(), write.required_level())?;
-        }
+        self.store.check_level(write.required_level())?;
         self.store.write(Write::Queue { key: queue_shard_key(queue, shard), write }).await
     }
 
@@ -191,7 +187,6 @@ impl<S: Store> Queues<S> {
         queue: &Bytes,
         job_id: &Bytes,
     ) -> Result<Vec<(u32, MessageDescription)>, S::Error> {
-        check_level(self.store.feature_level(), FeatureLevel::FIFTH)?;
         let shards = self.count_shards(queue).await?;
         let find =
             |shard| self.read_shard(queue, shard, QueueRead::Find { job_id: job_id.clone() });

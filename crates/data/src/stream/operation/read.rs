@@ -1,7 +1,6 @@
 //! The read operations on streams.
 
 use bytes::Bytes;
-use flin_storage::ids::FeatureLevel;
 
 use super::EntryId;
 use crate::codec::wire;
@@ -10,7 +9,7 @@ use crate::refusal::{Refusal, check_key};
 /// A read operation on a stream. A missing stream is treated as empty.
 ///
 /// With `with_keys`, each [`StreamEntry`](crate::operation::StreamEntry) in the reply includes its
-/// key. Such a read needs feature level 5 (see [`StreamRead::adapt_to`]).
+/// key.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StreamRead {
@@ -92,17 +91,6 @@ impl StreamRead {
 
     /// The fields that describe a consumer.
     pub const CONSUMER: &'static [&'static str] = &["name", "pending", "idle"];
-
-    /// Stops asking for keys below feature level 5, where the leader may run a version that cannot
-    /// decode such a read.
-    pub fn adapt_to(&mut self, level: FeatureLevel) {
-        if let StreamRead::Range { with_keys, .. }
-        | StreamRead::After { with_keys, .. }
-        | StreamRead::Batches { with_keys, .. } = self
-        {
-            *with_keys &= level >= FeatureLevel::FIFTH;
-        }
-    }
 
     pub(crate) fn check(&self) -> Result<(), Refusal> {
         match self {
