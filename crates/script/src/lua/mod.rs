@@ -16,9 +16,10 @@
 //! 4. **Lua code only runs inside a protected call**, which is either [`Lua::call`] or
 //!    [`Lua::compile`].
 //! 5. **Rust code only raises an error where it has no destructors to run.** These places are the
-//!    trampoline, after the native function has returned, the hook, and the C functions `index` and
-//!    `raise_own_error`, which only call Lua. Panics are caught in the trampoline and the hook. A
-//!    panic stops the script, and is resumed once no C frames are left on the stack.
+//!    trampoline, after the native function has returned, the hook, and the C functions `index`,
+//!    `pcall`, `xpcall` and `raise_own_error`, which only call Lua. Panics are caught in the
+//!    trampoline and the hook. A panic stops the script, and is resumed once no C frames are left
+//!    on the stack.
 //! 6. **A borrowed value stays on the stack**, where the garbage collector can see it. A [`Value`]
 //!    borrows from an argument or from a guard, and only the slots above those can be popped.
 //!

@@ -59,6 +59,15 @@ impl State {
             }
         }
 
+        for (name, function) in [(c"pcall", pcall as ffi::lua_CFunction), (c"xpcall", xpcall)] {
+            // SAFETY: Both functions accept any arguments. The globals have no metatable, and no
+            // allocation fails (rule 1).
+            unsafe {
+                lua.push_c_function(function)?;
+                ffi::lua_setfield(main, ffi::LUA_GLOBALSINDEX, name.as_ptr());
+            }
+        }
+
         for text in PREINTERNED_STRINGS {
             lua.push(text)?;
             // SAFETY: The value was just pushed, and the registry may allocate (rule 1).
@@ -199,6 +208,44 @@ unsafe extern "C-unwind" fn raise_own_error(thread: *mut lua_State) -> c_int {
         let results = function(thread);
         is_own_error.set(false);
         results
+    }
+}
+
+/// Replaces Lua's `pcall`, which pushes its status after the call, when the results may have filled
+/// the frame. That fails Lua's API check in debug builds. This function pushes the status first.
+unsafe extern "C-unwind" fn pcall(thread: *mut lua_State) -> c_int {
+    // SAFETY: A new frame has free slots, and this one owns nothing (rule 5).
+    unsafe {
+        ffi::luaL_checkany(thread, 1);
+        ffi::lua_pushboolean(thread, 1);
+        ffi::lua_insert(thread, 1);
+
+        let arguments = ffi::lua_gettop(thread) - 2;
+        if ffi::lua_pcall(thread, arguments, ffi::LUA_MULTRET, 0) != ffi::LUA_OK {
+            // Only the status and the error are left in the frame.
+            ffi::lua_pushboolean(thread, 0);
+            ffi::lua_replace(thread, 1);
+        }
+        ffi::lua_gettop(thread)
+    }
+}
+
+/// Replaces Lua's `xpcall`, for the same reason as [`pcall`].
+unsafe extern "C-unwind" fn xpcall(thread: *mut lua_State) -> c_int {
+    // SAFETY: A new frame has free slots, and this one owns nothing (rule 5).
+    unsafe {
+        ffi::luaL_checkany(thread, 2);
+        ffi::lua_settop(thread, 2);
+        // The frame becomes: function, handler, status, function.
+        ffi::lua_pushboolean(thread, 1);
+        ffi::lua_pushvalue(thread, 1);
+
+        if ffi::lua_pcall(thread, 0, ffi::LUA_MULTRET, 2) != ffi::LUA_OK {
+            // Only the error follows the status.
+            ffi::lua_pushboolean(thread, 0);
+            ffi::lua_replace(thread, 3);
+        }
+        ffi::lua_gettop(thread) - 2
     }
 }
 

@@ -143,3 +143,20 @@ fn keys_that_lua_rejects_are_errors() {
 fn an_error_passes_through_gsub_unchanged() {
     assert_fails("string.gsub('a', 'a', function() error({err = 'MY own'}) end)", "MY own");
 }
+
+/// A debug build of Lua aborts the process if a C function pushes a value into a full frame.
+#[test]
+fn protected_calls_and_scripts_return_thousands_of_results() {
+    for count in (1..=45).chain([1_000, 7_000]) {
+        let values = format!("local t = {{}} for i = 1, {count} do t[i] = i end");
+        for call in ["pcall(unpack, t)", "xpcall(function() return unpack(t) end, error)"] {
+            let script =
+                format!("{values} local r = {{{call}}} return {{#r, tostring(r[1]), r[#r]}}");
+            let expected = [Value::Integer(count + 1), Value::text("true"), Value::Integer(count)];
+            assert_eq!(run(&script), Ok(Value::Array(expected.into())), "{script}");
+        }
+
+        // The sandbox calls each script with `xpcall`.
+        assert_eq!(run(&format!("{values} return unpack(t)")), Ok(Value::Integer(1)));
+    }
+}
