@@ -19,7 +19,7 @@ var (
 	ErrUnknownOutcome = errors.New("the write may or may not have been applied")
 	// ErrQueueFull means that a message was not added because its queue has reached MaxLength.
 	ErrQueueFull = errors.New("the queue is full")
-	// ErrNoTopic means that a topic has not been created.
+	// ErrNoTopic means that a topic has not been created, or has been deleted.
 	ErrNoTopic = errors.New("the topic does not exist; call Create first")
 	// ErrClosed means that the client has been closed.
 	ErrClosed = redis.ErrClosed

@@ -141,6 +141,27 @@ func TestGroupStartsAtTheLatestEntryAndResumesAtItsCommit(t *testing.T) {
 	equal(t, receive(t, entries).Fields["number"], "2")
 }
 
+func TestConsumerStopsWhenItsTopicIsRecreated(t *testing.T) {
+	t.Parallel()
+	proxy := newProxy(t)
+	client, _ := proxy.connect()
+	topic, name := newTopic(t, client, 1, flin.Limits{})
+	result := make(chan error, 1)
+	go func() {
+		options := flin.ConsumeOptions{IgnoreSignals: true}
+		result <- topic.ConsumeWithOptions(t.Context(), "readers", options, func(context.Context, flin.Entry) error {
+			return nil
+		})
+	}()
+
+	// The fetch must have reached the node before the deletion.
+	eventually(t, "the consumer has joined", func() bool { return len(proxy.seen("T.FETCH")) > 0 })
+	time.Sleep(300 * time.Millisecond)
+	succeed(t, client.Redis.Do(t.Context(), "T.DELETE", name).Err())
+	succeed(t, topic.Create(t.Context(), 1, flin.Limits{}))
+	failWith(t, receive(t, result), flin.ErrNoTopic)
+}
+
 func TestFailedEntryIsRetriedBeforeTheNext(t *testing.T) {
 	t.Parallel()
 	client, log := connect(t, flin.Options{})

@@ -1,4 +1,5 @@
 import threading
+import time
 from collections.abc import Callable
 from typing import Any
 
@@ -105,6 +106,27 @@ def test_new_group_can_start_at_the_latest_entry(
         eventually(lambda: entries)
 
     assert [entry.key for entry in entries] == [b"new"]
+
+
+def test_first_entry_of_a_recreated_topic_is_handled_once(
+    name: str, connect: Callable[..., Any], relay: Relay, node: Callable[..., Any]
+) -> None:
+    topic = connect(relay.url).topic(name)
+    topic.create(1)
+    entries: list[flin.Entry] = []
+
+    with Running(topic.consume, "billing", entries.append):
+        # The fetch must have reached the node before the deletion.
+        eventually(lambda: relay.count(b"T.FETCH"))
+        time.sleep(0.3)
+        node("T.DELETE", name)
+        topic.create(1)
+        topic.publish("first", {"n": 1})
+        eventually(lambda: entries)
+        topic.publish("second", {"n": 2})
+        eventually(lambda: entries[-1].key == b"second")
+
+    assert [entry.key for entry in entries] == [b"first", b"second"]
 
 
 def test_consumer_reads_more_shards_than_a_pool_has_connections(

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { EventEmitter, once } from "node:events";
 import { describe, test } from "node:test";
+import { setTimeout } from "node:timers/promises";
 import { type Entry, Permanent, RetryAfter } from "flin-client";
 import { Fixture, range, SUITE, until } from "./fixture.js";
 
@@ -163,6 +164,26 @@ describe("a consumer", SUITE, () => {
     await topic.publish("a", { n: 1 });
     await until(() => seen.length > 0);
     assert.deepEqual(seen, [1]);
+  });
+
+  test("handles the first entry of a recreated topic once", async (context) => {
+    const fixture = new Fixture(context);
+    const { relay, topic } = await fixture.relayed();
+    await topic.create(1);
+    const seen: number[] = [];
+
+    // The fetch must have reached the node before the deletion.
+    fixture.consume((entry) => seen.push(numberOf(entry)), {}, topic);
+    await until(() => relay.count("T.FETCH") > 0);
+    await setTimeout(300);
+    await fixture.client.redis.call("T.DELETE", topic.name);
+
+    await topic.create(1);
+    await topic.publish("a", { n: 1 });
+    await until(() => seen.length > 0);
+    await topic.publish("a", { n: 2 });
+    await until(() => seen.includes(2));
+    assert.deepEqual(seen, [1, 2]);
   });
 
   test("hands over its idle shards while it finishes a slow entry", async (context) => {

@@ -57,6 +57,10 @@ impl Reply {
     /// available, so that the time to wait is 0 ms.
     pub const AVAILABLE: Reply = Reply::Int(0);
 
+    /// The reply to [`Read::Await`](crate::operation::Read::Await) when the awaited stream was
+    /// deleted during the wait. The key may already hold a new stream.
+    pub const DELETED: Reply = Reply::Int(-1);
+
     /// Encodes a list of replies.
     pub fn encode_all(replies: &[Reply]) -> Bytes {
         codec::encode_all(replies)

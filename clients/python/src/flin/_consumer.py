@@ -266,8 +266,11 @@ class Consumer(Service):
         try:
             reply = await self._connection.send(command, math.inf, share.ending.is_set)
         except RedisError as error:
-            # A topic's shards are created after the topic, and deleted before it.
-            if not is_transient(error) and not is_missing_topic(error):
+            if is_missing_topic(error):
+                # The shard has been deleted, so its position means nothing in a new topic.
+                share.ending.set()
+                self._changed.set()
+            elif not is_transient(error):
                 raise
             await self._runtime.wait(share.ending, RETRY_SECONDS)
             return []

@@ -48,7 +48,9 @@ class Producer:
     async def publish(self, entries: list[Words]) -> None:
         self._connection.check_open()
         runtime = self._connection.runtime
-        publication = Publication(entries, sum(map(size, entries)), self._connection.deadline(), runtime.event())
+        publication = Publication(
+            entries, sum(map(size, entries)), self._connection.deadline(), runtime.event()
+        )
 
         with self._lock:
             self._waiting.append(publication)

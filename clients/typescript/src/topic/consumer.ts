@@ -285,8 +285,8 @@ export class Consumer {
       }
       if (retryMs > 0) await pause(retryMs, signal);
     } catch (error) {
-      // The topic is being created or deleted, and the next heartbeat will tell which.
-      if (isMissingTopic(error)) await pause(RETRY_PAUSE_MS, signal);
+      // The shard has been deleted, so its position means nothing in a new topic.
+      if (isMissingTopic(error)) this.#end(assignment);
       else if (isMissingGroup(error)) this.#lose(assignment);
       else if (!signal.aborted) throw error;
     }

@@ -62,6 +62,8 @@ pub struct Source {
     pub operation: Operation,
     /// Whether the operation produces a reply even if there is no new data.
     pub replies_always: bool,
+    /// Whether the command fails if the stream that the operation reads is deleted during the wait.
+    pub ends_on_deletion: bool,
 }
 
 /// An action on a queue.

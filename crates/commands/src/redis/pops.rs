@@ -94,6 +94,7 @@ pub(super) fn sources(
         awaited: awaited.clone(),
         operation: Operation::Write(pop(key.clone())),
         replies_always: false,
+        ends_on_deletion: false,
     };
     keys.iter().map(source).collect()
 }

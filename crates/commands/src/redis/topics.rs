@@ -81,7 +81,8 @@ pub(super) const COMMANDS: &[Command] = {
             .docs(
                 "stream id|$ [COUNT count] [BLOCK ms]",
                 "Returns the entries of a stream or shard after an id, each as its id, its key and \
-                 its fields. The key is nil if it is empty or unknown.",
+                 its fields. The key is nil if it is empty or unknown. Fails if the stream is \
+                 deleted while the command waits.",
             ),
         command("t.forget", 3, &[Write, Fast], Topic)
             .handler(t_forget)
@@ -155,7 +156,8 @@ pub(super) const COMMANDS: &[Command] = {
                 "Like `XREAD`, but returns batches still compressed, each as an id, the number of \
                  entries to skip, and the batch. The id belongs to the first entry that is not \
                  skipped. The reply may contain more than `COUNT` entries. With `WITHKEYS`, an \
-                 entry outside a batch has its key as a third element, if the key is known.",
+                 entry outside a batch has its key as a third element, if the key is known. \
+                 Fails if a shard is deleted while the command waits.",
             ),
         command("t.release", -6, &[Write, Fast], Topic)
             .handler(|tx, args| commit(tx, args, true))

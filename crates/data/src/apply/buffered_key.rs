@@ -182,6 +182,9 @@ impl KeyEntry<'_> {
         match &old {
             Some(old) => {
                 *self.memory_bytes = self.memory_bytes.saturating_sub(old.value.len());
+                if old.kind == Kind::Stream && new.kind != Kind::Stream {
+                    self.note_deleted_stream();
+                }
                 if old.kind != new.kind || (old.header().has_elements() && !new.has_elements()) {
                     self.key.element_changes.clear();
                 }
@@ -199,6 +202,9 @@ impl KeyEntry<'_> {
 
         let old = self.key.current.take()?;
         self.ledger.note_removal(self.name, old.expires);
+        if old.kind == Kind::Stream {
+            self.note_deleted_stream();
+        }
         self.key.note_change();
         *self.memory_bytes = self.memory_bytes.saturating_sub(old.value.len());
         *self.key_count = self.key_count.saturating_sub(1);
@@ -207,6 +213,11 @@ impl KeyEntry<'_> {
             self.key.element_changes.clear();
         }
         Some(old)
+    }
+
+    /// Records that the stream at this key has been deleted or replaced.
+    pub(super) fn note_deleted_stream(&mut self) {
+        self.ledger.deleted_streams.keys.push(Bytes::copy_from_slice(self.name));
     }
 
     /// Works like [`KeyEntry::set`], but removes the key if `record` has already expired at `now`.

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::apply::buffered_key::{KeyEntry, KeyEntryWithoutValue};
 use crate::apply::collection::Collection;
-use crate::apply::ledger::Ledger;
+use crate::apply::ledger::{DeletedStreams, Ledger};
 use crate::apply::unique_ids::UniqueIds;
 use crate::apply::write_buffer::{PartitionBuffer, PartitionKeys, WriteBuffer};
 use crate::digest::Digest;
@@ -94,6 +94,8 @@ pub struct CommandEffects {
     pub installed: Vec<Bytes>,
     /// Whether a transaction has removed keys that are not listed in `installed`.
     pub has_flushed: bool,
+    /// The streams that no longer exist, although their keys may hold new ones.
+    pub deleted_streams: DeletedStreams,
     /// The expiration events, if events are being recorded.
     pub expirations: Vec<KeyEvent>,
     /// The number of keys that expired.

@@ -5,6 +5,9 @@ use std::mem;
 use bytes::Bytes;
 
 use crate::apply::write_buffer::PartitionBuffer;
+use crate::collection::Stored as _;
+use crate::keys::{Kind, Record};
+use crate::stream::layout::StreamState;
 use crate::transaction::change::KeyChange;
 use flin_storage::engine::Result;
 use flin_storage::ids::Timestamp;
@@ -25,6 +28,10 @@ impl PartitionBuffer<'_> {
             }
             return Ok(());
         };
+
+        if clears && entry.record().is_some_and(|old| is_another_stream(old, &record)) {
+            entry.note_deleted_stream();
+        }
 
         let header = record.header();
         let had_elements =
@@ -64,4 +71,19 @@ impl PartitionBuffer<'_> {
         source.key.element_changes = replaced;
         Ok(())
     }
+}
+
+/// Returns whether the stream `new`, which keeps no element of the stream `old`, has replaced it.
+/// The alternative is that the transaction has trimmed `old` completely and then added entries, in
+/// which case `new` counts all entries of `old` as removed.
+fn is_another_stream(old: &Record, new: &Record) -> bool {
+    let (Some(old), Some(new)) = (stream_state(old), stream_state(new)) else { return false };
+    new.last < old.last || new.added.saturating_sub(new.entries) < old.added
+}
+
+fn stream_state(record: &Record) -> Option<StreamState> {
+    if record.kind != Kind::Stream {
+        return None;
+    }
+    StreamState::decode(record.metadata()?).ok()
 }

@@ -44,7 +44,11 @@ impl ApplyContext<'_> {
             return Ok(Reply::Ok);
         }
 
-        buffer.entry_without_value(to, now)?.set(record.clone());
+        let mut target = buffer.entry_without_value(to, now)?;
+        if record.kind == Kind::Stream && target.kind() == Some(Kind::Stream) {
+            target.0.note_deleted_stream();
+        }
+        target.set(record.clone());
         buffer.move_elements(from, to, now)?;
 
         buffer.event_log.record(from, "rename_from");

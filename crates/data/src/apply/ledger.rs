@@ -15,6 +15,15 @@ use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Timestamp};
 /// within the entry.
 const WRITE_BITS: u32 = 20;
 
+/// The streams that a command has deleted or replaced, whose blocked readers must be told.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct DeletedStreams {
+    /// The keys that held these streams.
+    pub keys: Vec<Bytes>,
+    /// Whether the command has removed all keys of its partition, without listing them.
+    pub all: bool,
+}
+
 #[derive(Default)]
 pub(crate) struct Ledger {
     /// The feature level of the current command.
@@ -30,6 +39,8 @@ pub(crate) struct Ledger {
     pub(super) now: Timestamp,
     /// The removal stamps that the run has written, by bucket.
     pub removals: BTreeMap<u16, u64>,
+    /// The streams that the current command has deleted. They are tracked at every level.
+    pub deleted_streams: DeletedStreams,
 }
 
 impl Ledger {
@@ -41,6 +52,7 @@ impl Ledger {
     pub fn begin_command(&mut self, level: FeatureLevel, index: LogIndex, keys: u64) {
         self.version = (level >= FeatureLevel::THIRD).then_some(index.0 << WRITE_BITS);
         (self.level, self.namespaces) = (level, (index, 0));
+        self.deleted_streams = DeletedStreams::default();
         if !self.is_enabled() {
             self.size = DataSize::default();
         } else if keys == 0 {
@@ -76,6 +88,7 @@ impl Ledger {
     }
 
     pub fn note_flush(&mut self) {
+        self.deleted_streams.all = true;
         if let Some(version) = self.version {
             self.removals.insert(ALL_KEYS, version);
             self.size = DataSize::EMPTY;

@@ -60,6 +60,7 @@ use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Term, Timestamp};
 
 pub use context::CommandEffects;
 pub use expiry::resolve_expiry;
+pub use ledger::DeletedStreams;
 pub use meter::MeteredReader;
 pub use open_entry::{ExecutedEntry, ExecutedSection, OpenEntry, PartitionStates};
 pub use replace::replace_record;
@@ -254,6 +255,10 @@ impl ApplyContext<'_> {
         let expirations = log.events[earlier..].iter().filter(|event| event.is_expiration());
         effects.expirations.extend(expirations.cloned());
         effects.expired_keys += mem::take(&mut log.expired_keys);
+
+        let deleted = &mut self.buffer.ledger.deleted_streams;
+        effects.deleted_streams.keys.append(&mut deleted.keys);
+        effects.deleted_streams.all |= deleted.all;
         Ok(reply)
     }
 

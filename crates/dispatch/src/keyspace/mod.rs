@@ -23,7 +23,7 @@ use flin_groups::routing::requests::{
 use flin_resp::{Protocol, Value};
 use flin_storage::ids::PartitionId;
 
-pub use wait::Deadline;
+pub use wait::{Deadline, SeenStreams, WaitOutcome};
 
 use crate::batch::request::{Content, LocatedRequest};
 use crate::batch::typed::TypedRequest;

@@ -12,7 +12,7 @@ use flin_groups::routing::requests::RequestError;
 use futures::future::{FutureExt as _, join_all};
 use tokio::time::{sleep, timeout};
 
-use super::{Deadline, Keyspace, OperationError, Result};
+use super::{Deadline, Keyspace, OperationError, Result, WaitOutcome};
 
 /// How long each shard of a multi-shard queue is asked to wait per round. The time is short because
 /// a client waits on all shards concurrently. When a new message arrives, a shard may wake only
@@ -140,6 +140,9 @@ impl Keyspace<'_> {
                 Err(OperationError::Failed { error, is_write: false })
             }),
         };
-        Ok(found?.map(|position| among.start + position as u32))
+        Ok(match found? {
+            WaitOutcome::Available(position) => Some(among.start + position as u32),
+            WaitOutcome::Deleted(_) | WaitOutcome::Nothing => None,
+        })
     }
 }

@@ -4,15 +4,20 @@
 //! therefore first asks the leaders of its keys to reply once data is available, and only then
 //! tries to pop it. If another client got there first, the command waits again.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_data::operation::{Read, Reply, WaitFor, WaiterId, WaiterRequest, WaiterStep};
+use flin_data::operation::{
+    Kind, Read, Refusal, Reply, WaitFor, WaiterId, WaiterRequest, WaiterStep,
+};
 use flin_groups::clock::Clock;
+use flin_groups::routing::requests::Operations;
+use flin_storage::mutex::lock;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 
-use super::{Keyspace, Result};
+use super::{Keyspace, Result, reply};
 
 /// The maximum time that a leader is asked to wait per request. If the leader misses a change, the
 /// command sees it after this time at the latest.
@@ -23,6 +28,49 @@ pub struct Deadline {
     clock: Arc<dyn Clock>,
     start_us: u64,
     limit: Duration,
+}
+
+/// The reason why a wait has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WaitOutcome {
+    /// The source at this position has the awaited data.
+    Available(usize),
+    /// The stream of the source at this position has been deleted.
+    Deleted(usize),
+    /// No source had data in time.
+    Nothing,
+}
+
+/// The streams that a blocking read has found. The read fails if one of them is deleted, because
+/// its position means nothing in a new stream with the same name. It keeps waiting for a stream
+/// that has not been created yet.
+///
+/// The leader reports a deletion, even if the key already holds a new stream. That report is lost
+/// if the leader changes, so each attempt also checks that the stream still exists.
+#[derive(Default)]
+pub struct SeenStreams(Mutex<BTreeSet<Bytes>>);
+
+impl SeenStreams {
+    /// Executes `read`, which reads the stream at `key`. Fails if an earlier call has found the
+    /// stream and it no longer exists.
+    pub async fn read(&self, keyspace: &Keyspace<'_>, key: &Bytes, read: Read) -> Result<Reply> {
+        read.check()?;
+        let reads = vec![read, Read::Type { key: key.clone() }];
+        let replies = keyspace.run(Operations::Reads(reads)).await?;
+        let [found, kind] = replies.try_into().map_err(|_| reply::unexpected())?;
+
+        if kind.accepted()? == Reply::Type(Some(Kind::Stream)) {
+            lock(&self.0).insert(key.clone());
+        } else {
+            self.report_deleted(key)?;
+        }
+        Ok(found.accepted()?)
+    }
+
+    /// Handles the news that the stream at `key` is gone. Fails if that stream has been seen.
+    pub fn report_deleted(&self, key: &Bytes) -> Result<()> {
+        if lock(&self.0).contains(key) { Err(Refusal::NoTopic.into()) } else { Ok(()) }
+    }
 }
 
 impl Deadline {
@@ -46,8 +94,7 @@ impl Deadline {
 }
 
 impl Keyspace<'_> {
-    /// Waits until one of `sources` has the awaited data, and returns its position. Returns `None`
-    /// if no source has data within `time`.
+    /// Waits until one of `sources` has the awaited data or is deleted, for at most `time`.
     ///
     /// If `waiter` is given, it joins the wait queue of each key, and the caller must remove it
     /// from these queues when it is done.
@@ -59,7 +106,7 @@ impl Keyspace<'_> {
         waiter: Option<WaiterId>,
         sources: impl IntoIterator<Item = (Bytes, WaitFor)>,
         time: Duration,
-    ) -> Result<Option<usize>> {
+    ) -> Result<WaitOutcome> {
         let ms = u32::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(u32::MAX);
         let look = |(position, (key, what)): (usize, (Bytes, WaitFor))| async move {
             let partition = self.partition_of(&key);
@@ -72,11 +119,12 @@ impl Keyspace<'_> {
         };
 
         let mut looks: FuturesUnordered<_> = sources.into_iter().enumerate().map(look).collect();
-        let mut outcome = Ok(None);
+        let mut outcome = Ok(WaitOutcome::Nothing);
 
         while let Some((position, found)) = looks.next().await {
             match found {
-                Ok(Reply::AVAILABLE) => return Ok(Some(position)),
+                Ok(Reply::AVAILABLE) => return Ok(WaitOutcome::Available(position)),
+                Ok(Reply::DELETED) => return Ok(WaitOutcome::Deleted(position)),
                 // The waiter may have been removed from this key's wait queue.
                 Ok(_) if waiter.is_some() => break,
                 Ok(_) => {}

@@ -18,7 +18,7 @@ use futures::future::{FutureExt as _, join_all, try_join_all};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 
 use super::Context;
-use crate::keyspace::{Deadline, Keyspace, OperationError, Result};
+use crate::keyspace::{Deadline, Keyspace, OperationError, Result, SeenStreams, WaitOutcome};
 
 /// How long to wait for the remaining keys once one key has returned data.
 const GRACE: Duration = Duration::from_millis(100);
@@ -36,13 +36,16 @@ struct Run<'a> {
     waiter: Option<WaiterId>,
     /// The key that provided the reply.
     served_by: Option<Bytes>,
+    /// The streams whose deletion ends the command.
+    seen: SeenStreams,
 }
 
 /// Runs a blocking command and returns one reply per source. If the command fails, or if a pop
 /// times out, its final reply is returned as the error.
 pub(super) async fn run(context: &Context<'_>, mut wait: Wait) -> Result<Vec<Reply>, Value> {
     let keyspace = context.redirecting();
-    let mut run = Run { keyspace, context, is_blocked: false, waiter: None, served_by: None };
+    let seen = SeenStreams::default();
+    let mut run = Run { keyspace, context, is_blocked: false, waiter: None, served_by: None, seen };
     let result = run.run(&mut wait).await;
 
     run.leave(&wait.sources).await;
@@ -95,7 +98,7 @@ impl Run<'_> {
             tokio::select! {
                 biased;
                 () = self.context.client.gone() => return Ok(None),
-                () = self.wait(&wait.sources, &deadline) => {}
+                waited = self.wait(&wait.sources, &deadline) => waited?,
             }
         }
     }
@@ -132,8 +135,8 @@ impl Run<'_> {
         let _ = with_timeout(self.clock(), GRACE, join_all(requests)).await;
     }
 
-    /// Waits until it is worth trying the sources again.
-    async fn wait(&self, sources: &[Source], deadline: &Deadline) {
+    /// Waits until it is worth trying the sources again. Fails if a deletion ends the command.
+    async fn wait(&self, sources: &[Source], deadline: &Deadline) -> Result<(), KeyError> {
         // `XREADGROUP CLAIM` also has to wake up when a pending entry has been idle for long
         // enough.
         let mut slice = deadline.next_slice();
@@ -145,9 +148,15 @@ impl Run<'_> {
 
         let awaited: Vec<_> =
             sources.iter().map(|source| (source.key.clone(), source.awaited.clone())).collect();
-        if self.keyspace.wait_for_any(self.waiter, awaited, slice).await.is_err() {
-            self.clock().sleep(RETRY_PAUSE.min(deadline.next_slice())).await;
+        match self.keyspace.wait_for_any(self.waiter, awaited, slice).await {
+            Ok(WaitOutcome::Available(_) | WaitOutcome::Nothing) => {}
+            Ok(WaitOutcome::Deleted(position)) => {
+                let key = &sources[position].key;
+                self.seen.report_deleted(key).map_err(|error| (key.clone(), error))?;
+            }
+            Err(_) => self.clock().sleep(RETRY_PAUSE.min(deadline.next_slice())).await,
         }
+        Ok(())
     }
 
     /// Tries every source once.
@@ -247,6 +256,9 @@ impl Run<'_> {
     async fn execute(&self, source: &Source) -> Result<Reply> {
         match source.operation.clone() {
             Operation::Write(write) => self.keyspace.write(write).await,
+            Operation::Read(read) if source.ends_on_deletion => {
+                self.seen.read(&self.keyspace, &source.key, read).await
+            }
             Operation::Read(read) => self.keyspace.read(read).await,
         }
     }

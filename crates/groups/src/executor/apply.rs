@@ -100,7 +100,7 @@ impl Executor {
             progress.push((group, GroupProgress { applied, configurations, ownership: None }));
         }
 
-        let Effects { mismatches, batch, changed, added, requests, changes } = effects;
+        let Effects { mismatches, batch, changed, deleted, added, requests, changes } = effects;
         mismatches
             .into_iter()
             .for_each(|(partition, index)| self.report_mismatch(partition, index));
@@ -133,6 +133,7 @@ impl Executor {
 
         // Wake blocked clients before replying, because a push returns only after they have been
         // served.
+        self.worker.wait_queues.notify_deleted(deleted);
         self.worker.wait_queues.notify_added(added);
         let sink = self.worker.event_sink();
         requests.into_iter().for_each(|request| request.complete(sink));

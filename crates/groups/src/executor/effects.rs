@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_data::apply::CommandEffects;
+use flin_data::apply::{CommandEffects, DeletedStreams};
 use flin_storage::engine::WriteBatch;
 use flin_storage::ids::{GroupId, LogIndex, PartitionId};
 
@@ -22,6 +22,8 @@ pub(super) struct Effects {
     pub batch: WriteBatch,
     /// The partitions whose records are in the batch.
     pub changed: Vec<(GroupId, PartitionId)>,
+    /// The deleted streams that clients may be waiting on.
+    pub deleted: Vec<(PartitionId, DeletedStreams)>,
     /// The keys that blocked clients may be waiting on.
     pub added: Vec<AddedItems>,
     pub requests: Vec<ExecutedRequest>,
@@ -56,6 +58,10 @@ impl Effects {
         if let Some(FeedRecord { feed, written }) = record {
             let written = written.filter(|_| !command.has_flushed);
             feed.record(index, written, &command.installed, &command.expirations);
+        }
+
+        if command.deleted_streams != DeletedStreams::default() {
+            self.deleted.push((partition, command.deleted_streams));
         }
 
         let installed = command.installed.into_iter().map(|key| (key, usize::MAX));

@@ -13,7 +13,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use flin_data::operation::{WaitFor, WaiterId};
+use flin_data::apply::DeletedStreams;
+use flin_data::operation::{Kind, WaitFor, WaiterId};
 use flin_storage::ids::{NodeId, PartitionId, Timestamp};
 use flin_storage::mutex::lock;
 use tokio::sync::Notify;
@@ -60,6 +61,8 @@ struct Waiter {
     /// The time at which the waiter is removed unless its node renews the request.
     expires_ms: u64,
     turn: Option<Turn>,
+    /// Whether the awaited stream has been deleted since the waiter's last request arrived.
+    is_deleted: bool,
     wake: Arc<Notify>,
 }
 
@@ -147,6 +150,28 @@ impl WaitQueues {
         }
     }
 
+    /// Wakes the clients that are waiting on streams that have been deleted from the engine.
+    pub(crate) fn notify_deleted(&self, deleted: Vec<(PartitionId, DeletedStreams)>) {
+        if deleted.is_empty() {
+            return;
+        }
+
+        let mut queues = lock(&self.queues);
+        for (partition, streams) in deleted {
+            if streams.all {
+                let from_partition = queues.range_mut((partition, Bytes::new())..);
+                for (_, queue) in from_partition.take_while(|((of, _), _)| *of == partition) {
+                    queue.stream_deleted();
+                }
+            }
+            for key in streams.keys {
+                if let Some(queue) = queues.get_mut(&(partition, key)) {
+                    queue.stream_deleted();
+                }
+            }
+        }
+    }
+
     /// Removes expired waiters, unless the last sweep was recent.
     pub(crate) fn sweep(&self, now_ms: u64) {
         if now_ms < self.next_sweep_ms.load(Ordering::Relaxed) {
@@ -177,14 +202,34 @@ impl WaitQueue {
         // and must not consume this request's notification.
         let wake = Arc::<Notify>::default();
         let turn = self.waiters.get(&id).and_then(|waiter| waiter.turn);
-        let waiter =
-            Waiter { what: what.clone(), is_watcher, expires_ms, turn, wake: wake.clone() };
+        let waiter = Waiter {
+            what: what.clone(),
+            is_watcher,
+            expires_ms,
+            turn,
+            is_deleted: false,
+            wake: wake.clone(),
+        };
         self.waiters.insert(id, waiter);
         wake
     }
 
     pub(crate) fn contains(&self, id: WaiterId) -> bool {
         self.waiters.contains_key(&id)
+    }
+
+    /// Returns whether the stream that a waiter awaits has been deleted during its request.
+    pub(super) fn is_deleted(&self, id: WaiterId) -> bool {
+        self.waiters.get(&id).is_some_and(|waiter| waiter.is_deleted)
+    }
+
+    fn stream_deleted(&mut self) {
+        for waiter in self.waiters.values_mut() {
+            if waiter.what.kind() == Kind::Stream {
+                waiter.is_deleted = true;
+                waiter.wake.notify_one();
+            }
+        }
     }
 
     fn pushed(&mut self, push: u64, count: usize) {

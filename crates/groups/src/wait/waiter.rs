@@ -66,7 +66,8 @@ impl Groups {
         self.wait(&mut place, what, ms).await
     }
 
-    /// Replies with 0 once the key has `what`, or with nil after `ms` milliseconds.
+    /// Replies with 0 once the key has `what`, or with nil after `ms` milliseconds. Replies
+    /// with [`Reply::DELETED`] if the key's stream is deleted first.
     async fn wait(&self, place: &mut Place<'_>, what: &WaitFor, ms: u32) -> BatchResult {
         let clock = self.partitions.clock()?;
         place.queues.sweep(clock.monotonic_ms());
@@ -80,6 +81,11 @@ impl Groups {
         {
             let peek = Read::Await { key: place.key.clone(), what: what.clone(), ms: 0 };
             let found = self.read_as_leader(place.partition, vec![peek]).await?;
+            // Whatever the read has found after a deletion belongs to another stream.
+            if place.with(|queue| queue.is_deleted(id)) {
+                return Ok(vec![Reply::DELETED]);
+            }
+
             let due_in_ms = match found[..] {
                 [Reply::Nil] => u64::MAX,
                 [Reply::Refused(Refusal::WrongType)] if what.keeps_waiting_on_wrong_type() => {

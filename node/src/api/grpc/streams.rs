@@ -14,7 +14,7 @@ use flin_data::operation::{
 };
 use flin_dispatch::Services;
 use flin_dispatch::keyspace::reply::{array, number, parse};
-use flin_dispatch::keyspace::{Deadline, Keyspace, OperationError};
+use flin_dispatch::keyspace::{Deadline, Keyspace, OperationError, SeenStreams, WaitOutcome};
 use flin_proto::keys::fetch_response::Entry as Fetched;
 use flin_proto::keys::join_response::Share;
 use flin_proto::keys::publish_response::Place;
@@ -169,25 +169,26 @@ impl Streams for StreamsService {
         let id = id(&after)?;
         let keyspace = keyspace(&self.0)?;
         let deadline = Deadline::after(self.0.clock(), Duration::from_millis(wait_ms));
+        let read = match batches {
+            true => StreamRead::Batches { id, count, with_keys: true },
+            false => StreamRead::After { id, count, with_keys: true },
+        };
+        let read = Read::Stream { key: stream.clone(), read };
+        let seen = SeenStreams::default();
+
         let found = loop {
-            let source = (stream.clone(), WaitFor::Entry { after: id });
+            let found = array(seen.read(&keyspace, &stream, read.clone()).await?)?;
             let slice = deadline.next_slice();
-            let has_entries = keyspace.wait_for_any(None, [source], slice).await?.is_some();
-            caller.check_request(&needed)?;
-            if has_entries {
-                let read = match batches {
-                    true => StreamRead::Batches { id, count, with_keys: true },
-                    false => StreamRead::After { id, count, with_keys: true },
-                };
-                let read = Read::Stream { key: stream.clone(), read };
-                let found = array(keyspace.read(read).await?)?;
-                if !found.is_empty() {
-                    let entries = found.into_iter().map(fetched).collect::<Result<_, _>>()?;
-                    break FetchResponse { entries };
-                }
+            if !found.is_empty() || slice.is_zero() {
+                let entries = found.into_iter().map(fetched).collect::<Result<_, _>>()?;
+                break FetchResponse { entries };
             }
-            if slice.is_zero() {
-                break FetchResponse::default();
+
+            let source = (stream.clone(), WaitFor::Entry { after: id });
+            let outcome = keyspace.wait_for_any(None, [source], slice).await?;
+            caller.check_request(&needed)?;
+            if let WaitOutcome::Deleted(_) = outcome {
+                seen.report_deleted(&stream)?;
             }
         };
 

@@ -1,6 +1,7 @@
 //! Streams and topics over gRPC.
 
 use std::io::Write as _;
+use std::time::Duration;
 
 use bytes::Bytes;
 use flin_proto::keys::publish_request::{Entry, Producer};
@@ -106,6 +107,21 @@ async fn waiting_fetch_receives_a_later_entry() {
     streams.publish(publish).await.unwrap();
     let entries = waiting.await.unwrap().unwrap().into_inner().entries;
     assert_eq!(entries[0].fields[0].value, bytes("1"));
+    server.close().await;
+}
+
+#[tokio::test]
+async fn waiting_fetch_fails_when_its_topic_is_deleted() {
+    let server = TestServer::open().await;
+    let mut streams = StreamsClient::new(server.authenticated());
+    streams.create_topic(create(1)).await.unwrap();
+    let fetch = FetchRequest { stream: bytes("orders[0]"), wait_ms: 60_000, ..Default::default() };
+    let mut fetcher = streams.clone();
+    let mut waiting = Box::pin(fetcher.fetch(fetch));
+    assert!(tokio::time::timeout(Duration::from_millis(500), &mut waiting).await.is_err());
+
+    streams.delete_topic(TopicRequest { name: bytes("orders") }).await.unwrap();
+    assert_eq!(waiting.await.unwrap_err().code(), Code::NotFound);
     server.close().await;
 }
 

@@ -1,10 +1,33 @@
 //! Tests topics from a client's point of view.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use flin_batch::{Batch, Entry, Field};
+use tokio::time::timeout;
 
-use super::ports::proxy;
+use super::ports::{Port, follower, proxy};
 use super::wire::{Wire, converse, encode, shown};
+use crate::test_cluster::{Layout, partition};
+
+const NO_TOPIC: &str = "-ERR no such topic, create it first";
+
+/// Sends a blocking `request`, and checks that it gets no reply at first.
+async fn blocked(port: &Port, request: &str) -> Wire {
+    let mut wire = Wire::connect(port.address).await;
+    wire.send(format!("{request}\r\n")).await;
+    assert_stays_blocked(&mut wire).await;
+    wire
+}
+
+async fn assert_stays_blocked(wire: &mut Wire) {
+    let reply = timeout(Duration::from_millis(250), wire.reply()).await;
+    assert!(reply.is_err(), "the command does not wait: {reply:?}");
+}
+
+async fn next_reply(wire: &mut Wire) -> String {
+    shown(&wire.reply().await.expect("a reply"))
+}
 
 #[tokio::test]
 async fn entries_of_one_key_are_in_one_shard_and_are_added_once() {
@@ -107,6 +130,100 @@ async fn blocked_fetch_returns_a_new_entry_with_its_key_or_an_empty_array() {
         producer.query("T.PUBLISH prices gold eur 71"),
     );
     assert_eq!(fetched, r#"[["1700000000000-0" "gold" ["eur" "71"]]]"#);
+}
+
+#[tokio::test]
+async fn blocked_readers_of_a_shard_never_get_the_entries_of_a_recreated_topic() {
+    for (_cluster, port) in [proxy().await, follower(Layout::MANY_GROUPS).await] {
+        let mut wire = Wire::connect(port.address).await;
+        wire.query("T.CREATE prices 2").await;
+        let mut fetch = blocked(&port, "T.FETCH prices[0] 0 BLOCK 0").await;
+        let mut read = blocked(&port, "T.READ BLOCK 0 STREAMS prices[0] prices[1] 0 0").await;
+
+        assert_eq!(wire.query("T.DELETE prices").await, ":1");
+        wire.query("T.CREATE prices 2").await;
+        wire.query("T.PUBLISH prices[0] gold eur 71").await;
+        assert_eq!(next_reply(&mut fetch).await, NO_TOPIC);
+        assert_eq!(next_reply(&mut read).await, NO_TOPIC);
+    }
+}
+
+#[tokio::test]
+async fn blocked_fetch_ends_however_its_stream_is_deleted() {
+    assert_ne!(partition("s"), partition("far"));
+    let (cluster, port) = follower(Layout::MANY_GROUPS).await;
+    let mut wire = Wire::connect(port.address).await;
+
+    // A new stream with a later entry takes the key's place, so the fetch cannot rely on finding
+    // that the key is missing.
+    for deletion in [
+        "DEL s",
+        "UNLINK s",
+        "T.DELETE s",
+        "FLUSHALL",
+        "FLUSHDB",
+        "SELECT 1|SET {s}:other 1|SELECT 0|FLUSHDB",
+        "PEXPIREAT s 1",
+        "PEXPIRE s 10",
+        "SET s text|DEL s",
+        "RENAME s {s}:new",
+        "RENAME s far",
+        "XADD {s}:new 5 n 5|RENAME {s}:new s",
+        "XADD far 5 n 5|RENAME far s",
+        "XADD far 5 n 5|COPY far s REPLACE",
+        "MULTI|DEL s|XADD s 5 n 5|EXEC",
+        "MULTI|DEL s|XADD s 5 n 5|SET far 1|EXEC",
+    ] {
+        wire.query("FLUSHALL").await;
+        wire.query("XADD s 1 n 1").await;
+        let mut fetch = blocked(&port, "T.FETCH s 1 BLOCK 0").await;
+
+        for request in deletion.split('|') {
+            let reply = wire.query(request).await;
+            assert!(!reply.starts_with('-'), "{request}: {reply}");
+        }
+        cluster.clock.advance_ms(20);
+        assert_eq!(wire.query("XADD s 9 n 9").await, r#""9-0""#, "{deletion}");
+        assert_eq!(next_reply(&mut fetch).await, NO_TOPIC, "{deletion}");
+    }
+}
+
+#[tokio::test]
+async fn blocked_fetch_outlasts_changes_that_keep_its_stream() {
+    let (_cluster, port) = follower(Layout::MANY_GROUPS).await;
+    let mut wire = Wire::connect(port.address).await;
+
+    // A stream that does not exist yet cannot be deleted.
+    wire.query("SET {s}:other 1").await;
+    let mut fetch = blocked(&port, "T.FETCH s 0 BLOCK 0").await;
+    wire.query("FLUSHALL").await;
+    wire.query("XADD s 1 n 1").await;
+    assert_eq!(next_reply(&mut fetch).await, r#"[["1-0" nil ["n" "1"]]]"#);
+
+    let mut fetch = blocked(&port, "T.FETCH s 1 BLOCK 0").await;
+    let changes = "SELECT 1|XADD s 1 n 1|FLUSHDB|SELECT 0|RENAME s s|\
+        MULTI|XTRIM s MAXLEN 0|XADD s 2 n 2|SET far 1|EXEC";
+    for request in changes.split('|') {
+        wire.query(request).await;
+    }
+    assert_eq!(next_reply(&mut fetch).await, r#"[["2-0" nil ["n" "2"]]]"#);
+}
+
+#[tokio::test]
+async fn deleting_a_stream_ends_xreadgroup_but_not_xread() {
+    let (_cluster, port) = proxy().await;
+    let mut wire = Wire::connect(port.address).await;
+    wire.query("XGROUP CREATE s g $ MKSTREAM").await;
+    let mut group = blocked(&port, "XREADGROUP GROUP g ada BLOCK 0 STREAMS s >").await;
+    let mut plain = blocked(&port, "XREAD BLOCK 0 STREAMS s $").await;
+    let mut batches = blocked(&port, "T.READ BLOCK 0 STREAMS s $").await;
+
+    wire.query("DEL s").await;
+    assert!(next_reply(&mut group).await.starts_with("-NOGROUP"));
+    assert_stays_blocked(&mut plain).await;
+    wire.query("XADD s 1 n 1").await;
+    assert_eq!(next_reply(&mut plain).await, r#"[["s" [["1-0" ["n" "1"]]]]]"#);
+    assert_eq!(next_reply(&mut batches).await, r#"[["s" [["1-0" ["n" "1"]]]]]"#);
 }
 
 #[tokio::test]

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use flin_data::operation::{
     ConsumerGroupWrite, EntryId, Read, StreamEntry, StreamRead, StreamWrite, WaitFor, Write,
+    split_shard,
 };
 use flin_resp::Value;
 
@@ -36,7 +37,10 @@ pub(crate) fn t_read(tx: &mut Tx, args: &mut Args) -> Result {
     read_streams(tx, args, options.timeout, |key, id| {
         let id = last_seen(id)?;
         let read = StreamRead::Batches { id, count: options.count, with_keys: options.with_keys };
-        Ok(stream_source(key, id, read))
+
+        // A plain stream is followed by its name, as in `XREAD`.
+        let ends_on_deletion = split_shard(key).is_some();
+        Ok(Source { ends_on_deletion, ..stream_source(key, id, read) })
     })
 }
 
@@ -55,7 +59,8 @@ pub(crate) fn t_fetch(tx: &mut Tx, args: &mut Args) -> Result {
         }
     }
 
-    let source = stream_source(key, id, StreamRead::After { id, count: limit, with_keys: true });
+    let read = StreamRead::After { id, count: limit, with_keys: true };
+    let source = Source { ends_on_deletion: true, ..stream_source(key, id, read) };
     let wait = Wait { sources: vec![source], timeout: wait, uses_all: true };
     let found: Vec<StreamEntry> = match tx.wait(wait)?.pop() {
         Some((_, reply)) => reply.parse()?,
@@ -97,6 +102,8 @@ pub(super) fn xreadgroup(tx: &mut Tx, args: &mut Args) -> Result {
             awaited: WaitFor::Delivery { group: group.clone() },
             operation: Operation::Write(Write::Stream { key: key.clone(), write }),
             replies_always: after != ">",
+            // The write itself is rejected once the consumer group is gone.
+            ends_on_deletion: false,
         })
     })
 }
@@ -128,6 +135,7 @@ fn stream_source(key: &Bytes, after: EntryId, read: StreamRead) -> Source {
         awaited: WaitFor::Entry { after },
         operation: Operation::Read(Read::Stream { key: key.clone(), read }),
         replies_always: false,
+        ends_on_deletion: false,
     }
 }
 
