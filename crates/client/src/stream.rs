@@ -11,7 +11,7 @@ use redis::cluster_routing::Slot;
 use redis::{FromRedisValue, ParsingError, Value, from_redis_value};
 
 use crate::client::Client;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::request::{Effect, Request, WAIT_MAX};
 
 /// The number of entries to read per request, across all streams. A reply can contain more if the

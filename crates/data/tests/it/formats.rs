@@ -204,7 +204,8 @@ impl Generator {
 
 /// Executes writes in an optimistic transaction, where a rename is a copy, and commits them.
 fn transact(partition: &mut Partition, writes: &[Write]) -> Vec<Reply> {
-    let mut txn = OptimisticTxn::new(Partitioner::new(1), partition.state.last_time);
+    let mut txn = OptimisticTxn::new(Partitioner::new(1), partition.state.last_time)
+        .with_feature_level(partition.level);
     let mut transaction = txn.transaction(partition);
     let replies = writes.iter().map(|write| match write {
         Write::Rename { key, to } => transaction

@@ -57,7 +57,8 @@ impl Step {
             Step::Write(write) => return Some(write),
             Step::Prepare(nonce, writes, is_alone) => (nonce, writes, is_alone),
         };
-        let mut txn = OptimisticTxn::new(Partitioner::new(1), Timestamp(NOW));
+        let mut txn = OptimisticTxn::new(Partitioner::new(1), Timestamp(NOW))
+            .with_feature_level(partition.level);
         let mut running = txn.transaction(partition);
         writes.into_iter().try_for_each(|write| running.write(write).map(drop)).ok()?;
         let (_, mut prepare) = txn.into_commit().ok()?.prepares.pop_first()?;

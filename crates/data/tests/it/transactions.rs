@@ -39,7 +39,8 @@ impl Source for Partition {
 /// Runs `writes` in a transaction that has a second participant. Returns the replies and the
 /// transaction's `Prepare`.
 pub fn run(partition: &Partition, writes: Vec<Write>) -> (Vec<Reply>, TransactionWrite) {
-    let mut txn = OptimisticTxn::new(Partitioner::new(1), Timestamp(NOW));
+    let mut txn =
+        OptimisticTxn::new(Partitioner::new(1), Timestamp(NOW)).with_feature_level(partition.level);
     let mut transaction = txn.transaction(partition);
     let replies =
         writes.into_iter().map(|write| transaction.write(write).expect("a valid reply")).collect();
