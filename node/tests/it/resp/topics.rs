@@ -150,7 +150,7 @@ async fn blocked_readers_of_a_shard_never_get_the_entries_of_a_recreated_topic()
 
 #[tokio::test]
 async fn blocked_fetch_ends_however_its_stream_is_deleted() {
-    assert_ne!(partition("s"), partition("far"));
+    assert_ne!(partition("s"), partition("top"));
     let (cluster, port) = follower(Layout::MANY_GROUPS).await;
     let mut wire = Wire::connect(port.address).await;
 
@@ -167,12 +167,12 @@ async fn blocked_fetch_ends_however_its_stream_is_deleted() {
         "PEXPIRE s 10",
         "SET s text|DEL s",
         "RENAME s {s}:new",
-        "RENAME s far",
+        "RENAME s top",
         "XADD {s}:new 5 n 5|RENAME {s}:new s",
-        "XADD far 5 n 5|RENAME far s",
-        "XADD far 5 n 5|COPY far s REPLACE",
+        "XADD top 5 n 5|RENAME top s",
+        "XADD top 5 n 5|COPY top s REPLACE",
         "MULTI|DEL s|XADD s 5 n 5|EXEC",
-        "MULTI|DEL s|XADD s 5 n 5|SET far 1|EXEC",
+        "MULTI|DEL s|XADD s 5 n 5|SET top 1|EXEC",
     ] {
         wire.query("FLUSHALL").await;
         wire.query("XADD s 1 n 1").await;
@@ -202,7 +202,7 @@ async fn blocked_fetch_outlasts_changes_that_keep_its_stream() {
 
     let mut fetch = blocked(&port, "T.FETCH s 1 BLOCK 0").await;
     let changes = "SELECT 1|XADD s 1 n 1|FLUSHDB|SELECT 0|RENAME s s|\
-        MULTI|XTRIM s MAXLEN 0|XADD s 2 n 2|SET far 1|EXEC";
+        MULTI|XTRIM s MAXLEN 0|XADD s 2 n 2|SET top 1|EXEC";
     for request in changes.split('|') {
         wire.query(request).await;
     }
