@@ -223,9 +223,12 @@ impl Executor {
                     }
                 }
                 Task::Resume { group } => _ = commits.entry(group).or_default(),
-                Task::RetireGroup { group } => {
+                Task::RetireGroup { group, is_dissolved } => {
                     self.apply_and_read(mem::take(&mut commits))?;
                     self.release_group(group, UNKNOWN_AFTER_REMOVAL);
+                    if is_dissolved {
+                        self.release_frozen_partitions(group)?;
+                    }
                 }
                 Task::RemoveGroup { group, done } => {
                     self.apply_and_read(mem::take(&mut commits))?;

@@ -143,10 +143,28 @@ impl Executor {
         Ok(Some(gained))
     }
 
+    /// Releases the partitions that the retired replica of a dissolved group has frozen. The
+    /// replica missed the outcome of its last handover, and will never apply another entry.
+    ///
+    /// A partition is kept while another replica on this node serves it or has yet to take it over.
+    /// The group's record is unchanged, so the release is repeated after a restart.
+    pub(super) fn release_frozen_partitions(&self, group: GroupId) -> Result<()> {
+        let mut table = self.worker.ownership.lock();
+        if table.groups.get(&group).is_none_or(|ownership| ownership.frozen.is_none()) {
+            return Ok(());
+        }
+
+        table.dissolved.insert(group);
+        let mut batch = WriteBatch::default();
+        table.collect_garbage(&*self.engine, &mut batch)?;
+        Ok(self.engine.write_unthrottled(batch)?)
+    }
+
     pub(super) fn remove_group(&mut self, group: GroupId) -> Result<()> {
         self.release_group(group, UNKNOWN_AFTER_REMOVAL);
         let mut table = self.worker.ownership.lock();
         table.groups.remove(&group);
+        table.dissolved.remove(&group);
         let mut batch = WriteBatch { edits: vec![Edit::delete_range(group_range(group))] };
         table.collect_garbage(&*self.engine, &mut batch)?;
         self.engine.write_unthrottled(batch)?;

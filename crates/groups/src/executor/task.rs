@@ -37,7 +37,8 @@ pub(crate) enum Task {
     /// state was replaced.
     AddGroup { group: GroupId, state: Box<GroupState>, lease: Arc<Lease> },
     /// Stop applying the entries of a group whose replica has left it, and serving its partitions.
-    RetireGroup { group: GroupId },
+    /// If the group is dissolved, also release the partitions that the replica has frozen.
+    RetireGroup { group: GroupId, is_dissolved: bool },
     /// Delete the state of a group whose replica was removed from this node.
     RemoveGroup { group: GroupId, done: SyncSender<()> },
     /// Look for expired keys in groups that this node leads, plan their evictions, and estimate
@@ -56,7 +57,7 @@ impl Task {
             | Task::Revoke { group, .. }
             | Task::Replace(Replacement { group, .. })
             | Task::AddGroup { group, .. }
-            | Task::RetireGroup { group }
+            | Task::RetireGroup { group, .. }
             | Task::RemoveGroup { group, .. } => Some(*group),
             Task::Sweep { .. } => None,
         }

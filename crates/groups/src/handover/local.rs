@@ -23,6 +23,9 @@ pub(crate) struct OwnershipTable {
     /// The partitions that each replica owns in the engine. Replicas that are waiting for their
     /// first snapshot are not listed.
     pub(crate) groups: BTreeMap<GroupId, Ownership>,
+    /// The dissolved groups whose retired replica is still on this node. A group is dissolved only
+    /// after it has lost all its partitions, so these replicas need none of their frozen ones.
+    pub(crate) dissolved: BTreeSet<GroupId>,
     /// The partitions reserved for snapshots that may be installed.
     pub(crate) reserved: BTreeMap<GroupId, BTreeSet<PartitionId>>,
     /// The deleted partitions whose rows the [installer](crate::installer) has not dropped yet.
@@ -138,13 +141,17 @@ impl OwnershipTable {
             || self.reserved.values().any(|reserved| reserved.contains(&partition))
     }
 
-    /// Returns the partitions that no replica serves, has frozen, or is about to install.
+    /// Returns the partitions that no replica serves, may get back from a handover, or is about to
+    /// install.
     fn unlisted(&self) -> Vec<PartitionId> {
         let mut listed: BTreeSet<_> = self.reserved.values().flatten().collect();
-        for Ownership { partitions, frozen, .. } in self.groups.values() {
-            listed.extend(
-                partitions.iter().chain(frozen.iter().flat_map(|frozen| &frozen.partitions)),
-            );
+        for (group, ownership) in &self.groups {
+            listed.extend(&ownership.partitions);
+            if let Some(frozen) = &ownership.frozen
+                && !self.dissolved.contains(group)
+            {
+                listed.extend(&frozen.partitions);
+            }
         }
         (0..PARTITIONS_MAX).map(PartitionId).filter(|id| !listed.contains(id)).collect()
     }

@@ -14,7 +14,8 @@
 //! The replica's handovers must also be durable in the engine, because the group that received its
 //! partitions may still need to find them frozen. Finally, no backup may [hold](super::log_holds)
 //! the replica's log. A replica that waits for either of these is *retired*: it takes no part in
-//! Raft and serves no clients.
+//! Raft and serves no clients. If its group is dissolved, the replica also releases its frozen
+//! partitions, because the dissolution proves that another group has taken them over.
 //!
 //! A tombstone is made durable in the log before the state is deleted, and prevents the replica
 //! from ever coming back. Otherwise, a replica that had forgotten its vote could vote twice. If the
@@ -144,9 +145,9 @@ impl Worker {
         self.dirty.remove(&group);
         self.deps.cluster_view.forget_leaderless_term(group);
 
-        let is_merged = state.is_dissolved(group)
-            && hosted.ownership.partitions.is_empty()
-            && hosted.ownership_index.0 > 0;
+        let is_dissolved = state.is_dissolved(group);
+        let is_merged =
+            is_dissolved && hosted.ownership.partitions.is_empty() && hosted.ownership_index.0 > 0;
         let has_writes = state.formed && group != GroupId::META && !hosted.is_uninitialized();
         let revision = has_writes.then_some(state.revision);
         let retired = RetiredReplica { id: hosted.id, since: self.tick, is_merged, revision };
@@ -157,7 +158,7 @@ impl Worker {
         hosted.fail_requests(&RequestError::NotLeader { leader: None });
         self.report_due = true;
         revoked.map_or(Ok(()), |task| self.shared.executors.push(group, task))?;
-        self.shared.executors.push(group, Task::RetireGroup { group })
+        self.shared.executors.push(group, Task::RetireGroup { group, is_dissolved })
     }
 
     fn is_durable(&self, group: GroupId) -> Result<bool> {

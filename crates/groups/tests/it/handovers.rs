@@ -4,12 +4,13 @@ use flin_data::keys::{EngineKey, GroupState};
 use flin_data::operation::{Reply, Write};
 use flin_groups::Input;
 use flin_groups::routing::requests::{Operations, Requests, Route};
-use flin_meta::Change;
+use flin_meta::{Change, Placement};
 use flin_replica::Message;
 use flin_storage::engine::Reader;
-use flin_storage::ids::GroupId;
+use flin_storage::ids::{GroupId, NodeId, ReplicaId};
 use tokio::sync::oneshot;
 
+use crate::report_without;
 use crate::test_cluster::node::{TestNode, poll};
 use crate::test_cluster::regrouping::{HandoverTest, OTHER, OTHER_GROUP, RETIRED_TICKS};
 use crate::test_cluster::transfers::{await_transfer, deliver};
@@ -77,6 +78,77 @@ fn node_that_stops_in_a_handover_catches_up_from_a_snapshot() {
     test.crash(node);
     test.cluster.starved = None;
     test.send_snapshot(node);
+    test.catch_up(node);
+}
+
+/// Merges the groups while one follower confirms the freeze, but receives neither the takeover nor
+/// the outcome. The follower then learns that the source is dissolved. Returns the follower's node.
+fn retire_frozen_source(test: &mut HandoverTest) -> usize {
+    let node = test.follower();
+    test.cluster.starved = Some((node, GROUP));
+    let id = test.begin(Some(GROUP));
+    test.run_until(|test| !test.cluster.nodes[node].report().confirmations.is_empty());
+
+    test.cluster.isolated = Some(node);
+    let confirmation = test.cluster.nodes[node].report();
+    test.cluster.nodes.iter().for_each(|other| other.apply_report(&confirmation));
+    assert!(test.finish(id));
+
+    test.cluster.nodes[node].set_cluster(&test.state);
+    test.learn_health();
+    let follower = &test.cluster.nodes[node];
+    assert!(follower.replicas().iter().all(|(group, _)| *group != OTHER_GROUP));
+    assert!(follower.ownership(OTHER_GROUP).expect("a retired replica").frozen.is_some());
+    assert!(!follower.ownership(GROUP).expect("a replica").lists(OTHER));
+    node
+}
+
+/// Moves an isolated node's replica of [`GROUP`] to another node, and waits until it is removed.
+fn move_target_away(test: &mut HandoverTest, node: usize) {
+    let replicas = test.state.replicas_mut(GROUP).expect("the group exists");
+    let own = replicas.iter_mut().find(|placed| placed.node == NodeId(node as u64 + 1));
+    let own = own.expect("a replica");
+    let mut report = report_without(own.replica);
+    report.node_id = 4;
+    report.groups[0].members.retain(|member| member.replica == 20);
+
+    *own = Placement { replica: ReplicaId(20), node: NodeId(4) };
+    test.state.next_replica_id = ReplicaId(21);
+    test.state.revision += 1;
+    test.cluster.isolated = Some(node);
+    test.cluster.nodes[node].set_cluster(&test.state);
+    test.run_until(|test| {
+        let follower = &test.cluster.nodes[node];
+        follower.apply_report(&report);
+        follower.flush_if_needed();
+        follower.ownership(GROUP).is_none()
+    });
+}
+
+#[test]
+fn retired_source_keeps_no_copy_of_a_partition_that_has_left_the_node() {
+    for has_taken_over in [true, false] {
+        let mut test = HandoverTest::start();
+        let node = retire_frozen_source(&mut test);
+        if has_taken_over {
+            test.catch_up(node);
+        }
+
+        move_target_away(&mut test, node);
+        assert!(test.cluster.nodes[node].ownership(OTHER_GROUP).is_some(), "the log is kept");
+        assert_eq!(test.record(node), None, "taken over on the node: {has_taken_over}");
+    }
+}
+
+#[test]
+fn retired_source_leaves_its_frozen_partition_to_a_lagging_target_even_after_a_crash() {
+    let mut test = HandoverTest::start();
+    let node = retire_frozen_source(&mut test);
+    test.crash(node);
+    test.cluster.nodes[node].set_cluster(&test.state);
+    test.learn_health();
+
+    assert!(test.record(node).is_some() && has_counter(&test, node));
     test.catch_up(node);
 }
 

@@ -88,7 +88,7 @@ impl HandoverTest {
     }
 
     /// Returns a node that leads neither of the initial groups.
-    fn follower(&self) -> usize {
+    pub fn follower(&self) -> usize {
         (0..3)
             .find(|at| [GROUP, OTHER_GROUP].iter().all(|group| self.leader(*group) != Some(*at)))
             .expect("there are three")
