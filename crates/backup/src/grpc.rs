@@ -169,13 +169,10 @@ impl<I: Interceptor + Clone + Send> Source for GrpcCluster<I> {
 
     fn users(&self) -> Result<Option<Vec<User>>> {
         let user = |StoredUser { name, rules, managed_by }| User { name, rules, managed_by };
-        match self.call(RETRY_TIMEOUT, async |channel| {
+        let response = self.call(RETRY_TIMEOUT, async |channel| {
             client(channel).read_users(ReadUsersRequest {}).await
-        }) {
-            Ok(response) => Ok(Some(response.users.into_iter().map(user).collect())),
-            Err(status) if status.code() == Code::Unimplemented => Ok(None),
-            Err(status) => Err(status.into()),
-        }
+        })?;
+        Ok(Some(response.users.into_iter().map(user).collect()))
     }
 }
 
@@ -191,7 +188,7 @@ impl<I: Interceptor + Clone + Send> Target for GrpcCluster<I> {
             tied_partitions: backup.tied_partitions.clone(),
         };
         let adopt = async |channel| client(channel).adopt_ties(request.clone()).await;
-        ignore_unimplemented(self.call(RETRY_TIMEOUT, adopt))
+        Ok(self.call(RETRY_TIMEOUT, adopt).map(drop)?)
     }
 
     fn user_names(&self) -> Result<Vec<String>> {
@@ -228,7 +225,7 @@ impl<I: Interceptor + Clone + Send> StandbyTarget for GrpcCluster<I> {
     fn adopt_key_families(&self, families: &KeyFamilies) -> Result<()> {
         let request = AdoptKeyFamiliesRequest { key_families: families.patterns() };
         let adopt = async |channel| client(channel).adopt_key_families(request.clone()).await;
-        ignore_unimplemented(self.call(RETRY_TIMEOUT, adopt))
+        Ok(self.call(RETRY_TIMEOUT, adopt).map(drop)?)
     }
 
     fn delete_user(&self, name: &str) -> Result<()> {
@@ -240,15 +237,6 @@ impl<I: Interceptor + Clone + Send> StandbyTarget for GrpcCluster<I> {
 
 fn client<I: Interceptor>(channel: Connection<I>) -> BackupClient<Connection<I>> {
     BackupClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
-}
-
-/// Treats an unimplemented call as a success, because nodes before 0.5.0 have neither key families
-/// nor ties.
-fn ignore_unimplemented<T>(answer: GrpcResult<T>) -> Result<()> {
-    match answer {
-        Err(status) if status.code() != Code::Unimplemented => Err(status.into()),
-        _ => Ok(()),
-    }
 }
 
 fn is_transient(status: &Status) -> bool {
@@ -265,9 +253,9 @@ fn is_transient(status: &Status) -> bool {
 impl From<Status> for Error {
     fn from(status: Status) -> Error {
         match status.code() {
-            Code::Unimplemented => {
-                Error::Refused("backups need version 0.2.0 or later on all nodes".into())
-            }
+            Code::Unimplemented => Error::Refused(
+                "a node is too old for this program: upgrade it to 0.5.0 or later".into(),
+            ),
             Code::Unauthenticated => Error::Denied(format!(
                 "the cluster rejected the password: {}\nstart again with the current one; a \
                  changed password can take a minute to reach all nodes",

@@ -155,7 +155,7 @@ fn check_compatible(backup: &Manifest, standby: &Partitions<'_>) -> Result<()> {
     } else if backup.key_families != *families && !standby.layout.may_adopt_key_families {
         format!(
             "a standby needs the same key families as its source, {}, but this cluster has \
-             {families}: create it with version 0.5.0 or later, and leave its key families unset",
+             {families}: create it again, and leave its key families unset",
             backup.key_families
         )
     } else if backup.feature_level < FeatureLevel::THIRD {

@@ -63,14 +63,10 @@ impl<'a> Partitions<'a> {
     }
 
     pub fn send(&self, partition: PartitionId, step: StandbyWrite) -> Result<StandbyStatus> {
-        let level = step.feature_level();
         let write = Write::Restore { id: self.id, write: RestoreWrite::Standby(step) };
         let reply = match self.target.restore_in(partition, write)? {
-            Reply::Refused(Refusal::NeedsUpgrade) => {
-                let version = level.version().expect("this version knows its own steps");
-                return Err(Error::Refused(format!(
-                    "this needs version {version} on all nodes: finish the upgrade, and finalize it"
-                )));
+            Reply::Refused(Refusal::NeedsUpgrade | Refusal::NeedsLevel5) => {
+                return Err(Error::Refused(Refusal::NeedsLevel5.to_string()));
             }
             Reply::Refused(refusal) => return Err(Error::Unavailable(refusal.to_string())),
             reply => reply,

@@ -47,14 +47,10 @@ impl<'a> Follower<'a> {
     /// Asks the source to let this standby take over. Call this after each round until it returns
     /// [`Switchover::Ready`].
     ///
-    /// A source below feature level 5 cannot record its consent, so its demotion alone suffices.
-    /// That demotion must have been in effect after `since_ms`, because an earlier one may have
-    /// been undone.
-    ///
     /// # Errors
     /// Returns [`Error::Refused`] if another cluster has taken over, or any error from the store
     /// or the cluster.
-    pub fn request_takeover(&mut self, since_ms: u64) -> Result<Switchover> {
+    pub fn request_takeover(&mut self) -> Result<Switchover> {
         let Some((partitions, cursor)) = self.current.clone() else {
             return Ok(Switchover::AwaitsDemotion);
         };
@@ -76,26 +72,29 @@ impl<'a> Follower<'a> {
         };
         self.check_no_other_successor(&partitions, &demotion)?;
 
-        if progress == Switchover::Ready {
-            Ok(Switchover::Ready)
-        } else if can_consent(&cursor) {
+        if progress == Switchover::AwaitsConsent {
             self.send_request(&partitions, &cursor, demotion.role.demotion_token());
-            Ok(Switchover::AwaitsConsent)
-        } else if cursor.time_ms >= since_ms {
-            Ok(Switchover::Ready)
-        } else {
-            Ok(Switchover::AwaitsDemotion)
         }
+        Ok(progress)
     }
 
-    /// Returns the reason why the store did not accept this follower's last request, if any.
+    /// Returns the reason why the source cannot receive or grant this follower's request, if any.
     pub fn request_problem(&self) -> Option<&str> {
-        self.sent_request.as_ref()?.problem.as_deref()
+        let request = self.sent_request.as_ref()?;
+        let (_, cursor) = self.current.as_ref()?;
+
+        // A level of 0 is unknown, and the next round corrects it.
+        if (1..FeatureLevel::OLDEST_SERVED.0).contains(&cursor.feature_level) {
+            return Some(
+                "the source is too old to hand over: finalize its upgrade to 0.5.0 or later, or \
+                 force the promotion",
+            );
+        }
+        request.problem.as_deref()
     }
 
     /// Returns how far the source had progressed at the point in time that the standby has reached.
-    /// Unlike [`Follower::request_takeover`], this does not access the store, and the result is
-    /// only [`Switchover::Ready`] if the source has recorded its consent.
+    /// Unlike [`Follower::request_takeover`], this does not access the store.
     ///
     /// # Errors
     /// Returns any error from the cluster.
@@ -171,7 +170,7 @@ impl<'a> Follower<'a> {
         let path = Request::path(&cursor.cluster_id, partitions.cluster_id);
         let request = Request::read(&*self.repository.store, &path)?;
         let was_requested = request.is_some_and(|request| request.token == role.demotion_token());
-        let is_ready = was_requested && self.request_takeover(0)? == Switchover::Ready;
+        let is_ready = was_requested && self.request_takeover()? == Switchover::Ready;
         Ok(is_ready.then_some(Round::Promoted))
     }
 
@@ -233,14 +232,9 @@ impl<'a> Follower<'a> {
         Err(Error::Refused(message))
     }
 
-    /// Writes the standby's request, unless the source cannot answer it or the same request was
-    /// written recently. A failure does not stop the promotion, because the user can also name the
-    /// successor in the source.
+    /// Writes the standby's request, unless the same request was written recently. A failure does
+    /// not stop the promotion, because the user can also name the successor in the source.
     fn send_request(&mut self, standby: &Partitions<'_>, cursor: &Cursor, token: Option<u64>) {
-        if !can_consent(cursor) {
-            return;
-        }
-
         let request = Request { time_ms: now_ms(), token };
         let is_recent = |sent: &SentRequest| {
             sent.request.token == token
@@ -260,11 +254,6 @@ impl<'a> Follower<'a> {
         });
         self.sent_request = Some(SentRequest { request, problem });
     }
-}
-
-/// Returns whether the source's feature level allows it to record a successor.
-fn can_consent(cursor: &Cursor) -> bool {
-    cursor.feature_level >= FeatureLevel::FIFTH.0
 }
 
 fn first_source_role(partitions: &Partitions<'_>) -> Result<Role> {

@@ -147,7 +147,7 @@ pub fn check_successor(source: &dyn StandbyTarget, standby: ClusterId) -> Result
     if positions.cluster_id == standby.to_string() {
         return Err(Error::Refused("that is this cluster's own id: give the standby's id".into()));
     }
-    if positions.feature_level < FeatureLevel::FIFTH {
+    if positions.feature_level < FeatureLevel::OLDEST_SERVED {
         return Err(Error::Refused("a handover needs a finalized upgrade to 0.5.0".into()));
     }
     Ok(())

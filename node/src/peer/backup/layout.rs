@@ -8,7 +8,7 @@ use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::routing::router::Router;
 use flin_meta::{Change, ClusterState, MemberState, Tie, TiePeriod};
 use flin_proto::admin::AdoptTiesRequest;
-use flin_storage::ids::{FeatureLevel, PartitionId};
+use flin_storage::ids::PartitionId;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 use tracing::info;
@@ -28,10 +28,6 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    pub(super) fn may_adopt_families(&self, state: &ClusterState) -> bool {
-        !self.has_fixed_families && state.allows(FeatureLevel::FIFTH)
-    }
-
     /// Replaces the key families. The caller must have checked that no partition holds keys or
     /// serves clients.
     pub(super) async fn set_families(&self, families: &KeyFamilies) -> Result<(), Status> {
@@ -92,7 +88,7 @@ impl Layout {
         source: &AdoptTiesRequest,
         now_s: u64,
     ) -> Result<(), Status> {
-        if source.tied_partitions.is_empty() || !state.allows(FeatureLevel::FIFTH) {
+        if source.tied_partitions.is_empty() {
             return Ok(());
         }
 

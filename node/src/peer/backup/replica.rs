@@ -200,9 +200,9 @@ impl LocalReplicas {
              backup fell too far behind"
         } else {
             "the partition has moved to other nodes or to another Raft group, and its earlier log \
-             is gone. Nodes keep such a log only for an archiver of version 0.5.0 or later that \
-             has been active in the last 5 minutes, and only within log_budget_bytes and while \
-             their disks have free space"
+             is gone. Nodes keep such a log only for an archiver that has been active in the \
+             last 5 minutes, and only within log_budget_bytes and while their disks have free \
+             space"
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use flin_data::operation::{Refusal, Reply, Write, check_level};
+use flin_data::operation::{Refusal, Reply, Write};
 use flin_data::partitioner::{KeyFamilies, Partitioner};
 use flin_data::restore::{RestoreWrite, Row};
 use flin_data::standby::{Role, StandbyPhase, StandbyStatus, StandbyWrite};
@@ -88,6 +88,19 @@ impl BackupService {
         self.router.topology().cluster.clone().ok_or_else(|| unavailable("the node is starting"))
     }
 
+    /// Returns the cluster's state, provided that the cluster is ready to receive a restore.
+    fn writable_cluster(&self) -> Result<Arc<ClusterState>, Status> {
+        // The key families are not final until the cluster has formed.
+        let cluster = self.cluster()?;
+        if !cluster.formed {
+            return Err(unavailable("the cluster is still forming"));
+        }
+        if !cluster.allows(FeatureLevel::OLDEST_SERVED) {
+            return Err(unavailable("the cluster is still raising its feature level"));
+        }
+        Ok(cluster)
+    }
+
     /// Returns the id under which the backups of `cluster` are stored.
     fn backup_id(&self, cluster: &ClusterState) -> Result<ClusterId, Status> {
         let own = cluster.members.get(&self.router.topology().node);
@@ -145,23 +158,7 @@ impl BackupService {
         write: RestoreWrite,
         only: Option<u32>,
     ) -> Result<Vec<Reply>, Status> {
-        // The key families are not final until the cluster has formed.
-        let cluster = self.cluster()?;
-        if !cluster.formed {
-            return Err(unavailable("the cluster is still forming"));
-        }
-
-        // A leader that runs an older version would be unable to decode newer steps.
-        let required = match &write {
-            RestoreWrite::Standby(step) => step.feature_level(),
-            RestoreWrite::InquireFormat4 => FeatureLevel::FOURTH,
-            RestoreWrite::InquireFormat5 => FeatureLevel::FIFTH,
-            _ => FeatureLevel::FIRST,
-        };
-        if let Err(refusal) = check_level(cluster.feature_level, required) {
-            return Ok(vec![refusal.into()]);
-        }
-
+        let cluster = self.writable_cluster()?;
         let shares = match only {
             None => by_partition(write, &cluster.partitioner())?,
             Some(number) if number < cluster.partitions.into() => {
@@ -207,7 +204,7 @@ impl Backup for BackupService {
             cluster_id: self.backup_id(&cluster)?.to_string(),
             feature_level: cluster.feature_level.data_level().0,
             key_families: cluster.key_families.patterns(),
-            may_adopt_key_families: self.layout.may_adopt_families(&cluster),
+            may_adopt_key_families: !self.layout.has_fixed_families,
             tied_partitions: cluster.workload.tied().iter().map(|id| id.0.into()).collect(),
             time_ms,
             revision: cluster.revision,
@@ -278,19 +275,17 @@ impl Backup for BackupService {
 
     async fn restore(&self, request: Request<RestoreRequest>) -> GrpcResult<RestoreResponse> {
         let RestoreRequest { write, partition, checks_key_families } = request.into_inner();
+        // Every tool from 0.5.0 on sets this field.
+        if !checks_key_families {
+            return Err(Status::invalid_argument("this needs version 0.5.0 or later of `flin`"));
+        }
+
         let writes = Write::decode_all(write).unwrap_or_default();
         let Ok([Write::Restore { id: id @ 1.., write }]) = <[Write; 1]>::try_from(writes) else {
             return Err(Status::invalid_argument(
                 "this is not a step of a restore that the node knows",
             ));
         };
-
-        let begins_standby = matches!(write, RestoreWrite::Standby(StandbyWrite::Begin { .. }));
-        if begins_standby && !checks_key_families && !self.cluster()?.key_families.is_empty() {
-            return Err(Status::invalid_argument(
-                "this cluster has key families, so its follower must be of version 0.5.0 or later",
-            ));
-        }
 
         let replies = Reply::encode_all(&self.send(id, write, partition).await?);
         Ok(Response::new(RestoreResponse { replies }))
@@ -324,9 +319,9 @@ impl Backup for BackupService {
         let families = KeyFamilies::new(&request.get_ref().key_families)
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
 
-        let cluster = self.cluster()?;
+        let cluster = self.writable_cluster()?;
         if cluster.key_families != families {
-            if !self.layout.may_adopt_families(&cluster) || !self.is_loading().await? {
+            if self.layout.has_fixed_families || !self.is_loading().await? {
                 return Err(Status::invalid_argument(format!(
                     "this cluster keeps its key families, {}: only an empty standby whose \
                      key_families is unset can take {families}",
@@ -345,7 +340,7 @@ impl Backup for BackupService {
         request: Request<AdoptTiesRequest>,
     ) -> GrpcResult<AdoptTiesResponse> {
         let now_s = self.clock.now().0 / 1_000;
-        self.layout.adopt_ties(&*self.cluster()?, request.get_ref(), now_s).await?;
+        self.layout.adopt_ties(&*self.writable_cluster()?, request.get_ref(), now_s).await?;
         Ok(Response::new(AdoptTiesResponse {}))
     }
 }
@@ -354,7 +349,7 @@ impl Backup for BackupService {
 /// reason if the partition has rejected the change.
 fn check_demotion(reply: Reply, is_demoted: bool) -> Result<(), String> {
     match StandbyStatus::from_reply(reply).map(|status| status.role) {
-        None => Err(Refusal::NeedsUpgrade.to_string()),
+        None => Err("a partition has sent no status".into()),
         Some(Role::Standby(_)) => Err(Refusal::Standby.to_string()),
         Some(Role::Primary | Role::Promoted { .. }) if is_demoted => {
             Err(Refusal::Restoring.to_string())

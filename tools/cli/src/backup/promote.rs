@@ -40,13 +40,12 @@ pub(super) enum Shortfall {
 
 /// Waits until the source has handed over to the standby.
 struct Consent {
-    started_ms: u64,
     progress: Switchover,
 }
 
 impl Goal for &mut Consent {
     fn is_reached(&mut self, follower: &mut Follower<'_>) -> flin_backup::Result<bool> {
-        self.progress = follower.request_takeover(self.started_ms)?;
+        self.progress = follower.request_takeover()?;
         Ok(self.progress == Switchover::Ready)
     }
 
@@ -109,9 +108,8 @@ impl BackupJob {
             return promoted(&mut follower, Shortfall::Skipped);
         }
 
-        let started_ms = Timestamp::now().as_millisecond().unsigned_abs();
         if !options.force {
-            let mut consent = Consent { started_ms, progress: Switchover::AwaitsDemotion };
+            let mut consent = Consent { progress: Switchover::AwaitsDemotion };
             self.follow_until(&mut follower, &cluster, &mut consent)?;
 
             let is_ready = consent.progress == Switchover::Ready;
@@ -119,6 +117,7 @@ impl BackupJob {
             return promoted(&mut follower, shortfall);
         }
 
+        let started_ms = Timestamp::now().as_millisecond().unsigned_abs();
         if follower.recover().is_err() || follower.moment().is_none() {
             self.follow_until(&mut follower, &cluster, Loaded)?;
         }

@@ -34,7 +34,7 @@ fn archive(repository: &Repository, source: &Cluster) {
 /// Follows the archive to its end, and asks to take over.
 fn request(follower: &mut Follower<'_>) -> flin_backup::Result<Switchover> {
     while follower.round()? == Round::Advanced {}
-    follower.request_takeover(0)
+    follower.request_takeover()
 }
 
 /// Returns regions whose source is demoted, and whose standby has asked to take over.
@@ -240,7 +240,7 @@ fn recreated_successor_does_not_take_over_again_with_the_old_data() {
 }
 
 #[test]
-fn source_at_level_4_needs_only_a_recent_demotion_and_no_other_successor() {
+fn source_at_level_4_is_only_succeeded_by_force() {
     let source = Cluster::new(2);
     source.set_levels(4, 4);
     let regions = Regions::of(source);
@@ -252,12 +252,12 @@ fn source_at_level_4_needs_only_a_recent_demotion_and_no_other_successor() {
         [&regions.standby, &second].map(|standby| follower(&regions.repository, standby));
     follow(&mut late);
     follow(&mut first);
-    assert_eq!(first.request_takeover(11).unwrap(), Switchover::AwaitsDemotion);
-    assert_eq!(first.request_takeover(10).unwrap(), Switchover::Ready);
+    assert_eq!(first.request_takeover().unwrap(), Switchover::AwaitsConsent);
+    assert!(first.request_problem().unwrap().contains("finalize its upgrade"));
 
     first.promote().unwrap();
     regions.repository.create(regions.standby.at(20), None).unwrap();
-    for error in [late.round().unwrap_err(), late.request_takeover(10).unwrap_err()] {
+    for error in [late.round().unwrap_err(), late.request_takeover().unwrap_err()] {
         assert!(error.to_string().contains("has taken over"), "{error}");
     }
 }
