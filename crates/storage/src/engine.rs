@@ -322,6 +322,12 @@ pub trait Engine: Reader + Send + Sync + 'static {
     /// now is skipped.
     fn reclaim(&self, from: &[u8], to: &[u8]);
 
+    /// Returns whether the engine is running a compaction, or is about to start one. The free space
+    /// on the disk may drop until that compaction has removed its input files.
+    fn is_compacting(&self) -> bool {
+        false
+    }
+
     /// Returns whether installs have left behind space that can only be freed by a
     /// [reclaim](Engine::reclaim) of all partitions. If so, the caller must run that reclaim.
     fn take_reclaim_request(&self) -> bool {

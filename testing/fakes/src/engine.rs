@@ -30,6 +30,10 @@ struct State {
     unflushed: Vec<WriteBatch>,
     stages: BTreeMap<String, StagedPairs>,
     failing: bool,
+    /// The number of further calls to `is_compacting` that return true.
+    compacting_polls: u32,
+    /// For each reclaim, whether a compaction was running.
+    reclaims: Vec<bool>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -62,6 +66,18 @@ impl MemoryEngine {
         state.pairs = Arc::new(state.flushed.clone());
         state.stages.retain(|_, stage| stage.finished);
         state.failing = false;
+    }
+
+    /// Simulates a compaction that ends after [`Engine::is_compacting`] has reported it `polls`
+    /// times.
+    pub fn begin_compaction(&self, polls: u32) {
+        self.state().compacting_polls = polls;
+    }
+
+    /// Returns one item for each [reclaim](Engine::reclaim) so far, which is true if a compaction
+    /// was running at the time.
+    pub fn reclaims(&self) -> Vec<bool> {
+        self.state().reclaims.clone()
     }
 
     /// Returns an independent engine with a copy of this engine's flushed data, like a volume
@@ -215,7 +231,18 @@ impl Engine for MemoryEngine {
         self.with_snapshot(read).map(|()| true)
     }
 
-    fn reclaim(&self, _from: &[u8], _to: &[u8]) {}
+    fn reclaim(&self, _from: &[u8], _to: &[u8]) {
+        let mut state = self.state();
+        let is_compacting = state.compacting_polls > 0;
+        state.reclaims.push(is_compacting);
+    }
+
+    fn is_compacting(&self) -> bool {
+        let mut state = self.state();
+        let is_compacting = state.compacting_polls > 0;
+        state.compacting_polls = state.compacting_polls.saturating_sub(1);
+        is_compacting
+    }
 
     fn disk_bytes(&self, (from, to): &KeyRange) -> DiskBytes {
         let pairs = self.pairs();

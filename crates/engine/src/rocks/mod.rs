@@ -279,6 +279,12 @@ impl Engine for RocksEngine {
         self.blob_gc.set_cutoff(&self.db, blob_gc::AGE_CUTOFF);
     }
 
+    fn is_compacting(&self) -> bool {
+        // A compaction is pending before it runs, so this order cannot miss one that is starting.
+        property(&self.db, "rocksdb.compaction-pending") > 0
+            || property(&self.db, "rocksdb.num-running-compactions") > 0
+    }
+
     fn take_reclaim_request(&self) -> bool {
         self.blob_gc.should_run_pass(&self.db)
     }

@@ -431,6 +431,10 @@ impl<E: Engine> Engine for RowCache<E> {
         self.shared.engine.reclaim(from, to);
     }
 
+    fn is_compacting(&self) -> bool {
+        self.shared.engine.is_compacting()
+    }
+
     fn take_reclaim_request(&self) -> bool {
         self.shared.engine.take_reclaim_request()
     }

@@ -1,6 +1,7 @@
 //! Compacts RocksDB to free space. On its own, RocksDB compacts only when new data fills its
 //! levels.
 
+use std::thread;
 use std::time::{Duration, Instant};
 
 use flin_data::keys::partition_range;
@@ -10,7 +11,7 @@ use flin_storage::engine::Engine as _;
 use super::Census;
 use crate::batch::PARTITION;
 use crate::database::Database;
-use crate::database::space::COMPACTION_BYTES_MAX;
+use crate::database::space::{AMPLE_BYTES, COMPACTION_BYTES_MAX};
 use crate::error::Result;
 use crate::value_log::ValueDisk;
 
@@ -24,6 +25,10 @@ const CHANGE_DIVISOR: u64 = 32;
 /// snapshot may have kept the garbage alive.
 const RETRY_PAUSE_MIN: Duration = Duration::from_secs(30);
 const RETRY_PAUSE_MULTIPLE: u32 = 20;
+
+/// How long the collector waits for RocksDB's own compactions before it skips its compaction.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The scheduler that decides when to compact RocksDB.
 pub(super) struct Compactor {
@@ -41,12 +46,17 @@ impl Compactor {
         &mut self,
         database: &Database<D>,
         census: &mut Census,
+        is_cancelled: &dyn Fn() -> bool,
     ) -> Result<bool> {
         if !self.is_due(database, census) {
             return Ok(false);
         }
 
+        // The checkpoint's flush may itself start a compaction.
         database.checkpoint()?;
+        if !wait_for_compactions(database, is_cancelled) {
+            return Ok(false);
+        }
 
         // The new SST files must fit alongside the old ones. Blobs are copied only as far as the
         // remaining space allows.
@@ -82,4 +92,21 @@ impl Compactor {
             || disk_bytes > ENGINE_MARGIN_BYTES && database.needs_space();
         is_wanted && !is_futile
     }
+}
+
+/// Waits until RocksDB runs no compaction of its own, unless there is ample free space. The reserve
+/// covers only one compaction, and a compaction that follows another one can start before the
+/// earlier one has removed its input files. Returns false if the wait timed out or was cancelled.
+fn wait_for_compactions<D: ValueDisk>(
+    database: &Database<D>,
+    is_cancelled: &dyn Fn() -> bool,
+) -> bool {
+    let deadline = Instant::now() + WAIT_TIMEOUT;
+    while database.values.free_bytes() < AMPLE_BYTES && database.engine.is_compacting() {
+        if is_cancelled() || Instant::now() >= deadline {
+            return false;
+        }
+        thread::sleep(POLL_INTERVAL);
+    }
+    true
 }

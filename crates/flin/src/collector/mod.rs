@@ -184,7 +184,8 @@ impl Collector {
         let stored = Census::load(&database.engine)?;
         census.futile_disk_bytes = stored.futile_disk_bytes;
         census.futile_engine_bytes = stored.futile_engine_bytes;
-        let has_compacted = !is_cancelled() && self.compactor.run(database, &mut census)?;
+        let has_compacted =
+            !is_cancelled() && self.compactor.run(database, &mut census, is_cancelled)?;
 
         census.store(&database.engine)?;
         debug!(census.live_bytes, released, has_compacted, "collected garbage");

@@ -106,7 +106,7 @@ impl ValueDisk for MemoryDisk {
     }
 
     fn free_bytes(&self, _: &Path) -> io::Result<u64> {
-        Ok(u64::MAX)
+        Ok(self.reported_free_bytes())
     }
 }
 

@@ -273,3 +273,17 @@ fn corruption_in_the_last_flushed_write_does_not_pass_for_a_torn_end() {
     machine.disk.damage(&path, |bytes| bytes[offset] ^= 1);
     assert!(matches!(machine.open(Relaxed), Err(Error::Unusable(_))));
 }
+
+#[test]
+fn collector_waits_for_a_running_compaction_when_the_disk_is_nearly_full() {
+    let machine = Machine::default();
+    let database = machine.open(Relaxed).unwrap();
+    for number in 0..1_200_u32 {
+        database.put(set(&format!("{number:01000}"), "")).unwrap();
+    }
+
+    machine.disk.set_free_bytes(3 << 20);
+    machine.engine.begin_compaction(3);
+    collect(&database).unwrap();
+    assert_eq!(machine.engine.reclaims(), [false]);
+}

@@ -51,7 +51,7 @@ pub(crate) const COMPACTION_BYTES_MAX: u64 = 384 << 20;
 /// The maximum free space that a flush is expected to need.
 const FLUSH_BYTES_MAX: u64 = 16 << 20;
 /// An amount of free space that exceeds any reserve.
-const AMPLE_BYTES: u64 = 1 << 30;
+pub(crate) const AMPLE_BYTES: u64 = 1 << 30;
 
 /// The free space is measured whenever this many bytes have been logged, and before any single
 /// write of at least this size.

@@ -56,6 +56,7 @@ struct State {
     operations: u64,
     is_off: bool,
     full: bool,
+    free_bytes: Option<u64>,
     sync_fails: bool,
     write_fails: bool,
     is_unreadable: bool,
@@ -129,6 +130,16 @@ impl MemoryDisk {
     /// Makes the next write fail with an I/O error.
     pub fn fail_next_write(&self) {
         self.state().write_fails = true;
+    }
+
+    /// Sets the free space that the disk reports. This does not limit any write.
+    pub fn set_free_bytes(&self, bytes: u64) {
+        self.state().free_bytes = Some(bytes);
+    }
+
+    /// Returns the free space, which is unlimited unless it has been set.
+    pub fn reported_free_bytes(&self) -> u64 {
+        self.state().free_bytes.unwrap_or(u64::MAX)
     }
 
     /// Sets whether the disk is full. While it is, creating, allocating or extending a file fails
