@@ -4,12 +4,17 @@ use bytes::{Buf, Bytes};
 
 use crate::codec::{Decoder, Malformed, Wire, put_bytes, put_varint};
 use crate::operation::{Condition, Expiry, Write};
-use flin_storage::ids::{LogIndex, Term, Timestamp};
+use flin_storage::ids::{FeatureLevel, LogIndex, Term, Timestamp};
 use flin_storage::membership::Configuration;
 
 /// The first byte of an entry that is a bare command. Bare commands are used below feature level 3
-/// and in embedded databases.
+/// and in embedded databases before format 6.
 pub(crate) const VERSION: u8 = 1;
+/// The flag in the first byte of an embedded database's entry. The other bits are the entry's
+/// feature level, and a bare command follows.
+const EMBEDDED: u8 = 0x80;
+/// The first byte of the entries that embedded databases write.
+const EMBEDDED_VERSION: u8 = EMBEDDED | FeatureLevel::NEWEST_DATA_LEVEL.0 as u8;
 /// The maximum size of the header, which consists of the version, the timestamp and the number of
 /// writes.
 const HEADER_BYTES_MAX: usize = 21;
@@ -31,9 +36,18 @@ pub struct Command {
 impl Command {
     /// Encodes the command as an entry without sections.
     pub fn encode(&self) -> Bytes {
+        self.encode_as(VERSION)
+    }
+
+    /// Encodes the command as an embedded database's entry at the newest level.
+    pub fn encode_embedded(&self) -> Bytes {
+        self.encode_as(EMBEDDED_VERSION)
+    }
+
+    fn encode_as(&self, version: u8) -> Bytes {
         let write_bytes: usize = self.writes.iter().map(Write::size_bytes).sum();
         let mut out = Vec::with_capacity(HEADER_BYTES_MAX + write_bytes);
-        out.push(VERSION);
+        out.push(version);
         put_varint(&mut out, self.stamp.0);
         self.writes.append_to(&mut out);
         out.into()
@@ -53,9 +67,32 @@ impl Command {
         let (stamp, writes) = input.take_last()?;
         Ok(Command { stamp, writes })
     }
+
+    /// Decodes an entry that an embedded database of any version has logged. Returns the feature
+    /// level at which the command must be [applied](crate::apply::Apply::embedded_entry).
+    ///
+    /// # Errors
+    /// Returns [`Malformed`] for an unknown level or operation, or for corrupted data.
+    pub fn decode_embedded(bytes: Bytes) -> Result<(FeatureLevel, Command), Malformed> {
+        let mut input = Decoder::new(bytes);
+        let level = input.take_as("feature level", embedded_level)?;
+        let (stamp, writes) = input.take_last()?;
+        Ok((level, Command { stamp, writes }))
+    }
 }
 
-/// An incremental encoder for a [`Command`] that consists of unconditional sets and deletes. It
+/// Returns the feature level of an embedded database's entry, or `None` if this version does not
+/// know the entry's first byte.
+fn embedded_level(first_byte: u8) -> Option<FeatureLevel> {
+    if first_byte == VERSION {
+        return Some(FeatureLevel::FIRST);
+    }
+
+    let level = FeatureLevel(first_byte.checked_sub(EMBEDDED)?.into());
+    (FeatureLevel::FIFTH..=FeatureLevel::NEWEST_DATA_LEVEL).contains(&level).then_some(level)
+}
+
+/// An incremental version of [`Command::encode_embedded`] for unconditional sets and deletes. It
 /// copies each key and value only once.
 #[derive(Clone, Debug, Default)]
 pub struct CommandBuilder {
@@ -90,7 +127,7 @@ impl CommandBuilder {
         self.bytes.resize(end, 0);
 
         // Encode the header at the end of the buffer, then move it to just before the first write.
-        (VERSION, stamp, self.count).append_to(&mut self.bytes);
+        (EMBEDDED_VERSION, stamp, self.count).append_to(&mut self.bytes);
         let start = HEADER_BYTES_MAX - (self.bytes.len() - end);
         self.bytes.copy_within(end.., start);
         self.bytes.truncate(end);
@@ -145,7 +182,7 @@ mod tests {
             let value = Bytes::from(vec![7; 200]);
             assert_eq!(
                 builder.clone().finish(stamp).0,
-                Command { stamp, writes: Vec::new() }.encode()
+                Command { stamp, writes: Vec::new() }.encode_embedded()
             );
 
             builder.delete(b"a");
@@ -160,7 +197,24 @@ mod tests {
                 return_old: false,
             };
             let writes = vec![Write::Delete { keys: vec!["a".into()] }, set];
-            assert_eq!(encoded, Command { stamp, writes }.encode());
+            assert_eq!(encoded, Command { stamp, writes }.encode_embedded());
+        }
+    }
+
+    #[test]
+    fn first_byte_of_an_embedded_entry_determines_its_level() {
+        let command = Command { stamp: Timestamp(7), writes: vec![Write::Flush] };
+        let body = command.encode().slice(1..);
+        let decode = |first: u8| Command::decode_embedded([&[first][..], &body].concat().into());
+
+        assert_eq!(decode(1).unwrap(), (FeatureLevel::FIRST, command.clone()));
+        assert_eq!(decode(133).unwrap(), (FeatureLevel::FIFTH, command.clone()));
+        assert_eq!(
+            Command::decode_embedded(command.encode_embedded()).unwrap().0,
+            FeatureLevel::NEWEST_DATA_LEVEL
+        );
+        for unknown in [0, 5, 129, 132, EMBEDDED_VERSION + 1] {
+            assert!(decode(unknown).is_err(), "{unknown}");
         }
     }
 }

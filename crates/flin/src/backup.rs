@@ -5,8 +5,6 @@ use std::sync::OnceLock;
 
 use flin_backup::{DirectoryStore, Passphrase, Repository, Selection, Target, Until};
 use flin_data::operation::{Reply, Write};
-use flin_data::restore::RestoreWrite;
-use flin_storage::ids::FeatureLevel;
 
 use crate::batch::PARTITION;
 use crate::database::Database;
@@ -52,8 +50,8 @@ impl Flin {
         // their values.
         self.database.engine.recount(PARTITION)?;
 
-        // Read the format after taking the snapshot, because a restore raises the format before it
-        // stores any rows.
+        // Read the format after taking the snapshot, because the first write raises the format
+        // before it stores any rows.
         let created = self.database.with_lasting_snapshot(|view| {
             let now = self.database.clock.now();
             Ok(backups.0.create_embedded(view, self.database.format_of_rows()?, now.0))
@@ -71,9 +69,7 @@ impl Flin {
     pub fn restore(&self, backups: &Backups, name: Option<&str>) -> Result<()> {
         self.database.reset_count_if_empty()?;
         let selection = Selection { cluster_id: None, name: name.map(str::to_owned) };
-        let format = OnceLock::new();
-        let error = OnceLock::new();
-        let target = DatabaseTarget { database: &self.database, format, error };
+        let target = DatabaseTarget { database: &self.database, error: OnceLock::new() };
         let restored = backups.0.restore(&selection, Until::Backup, &target, &std::env::temp_dir());
         restored.map_err(|error| {
             target.error.into_inner().unwrap_or_else(|| from_backup_error(error))
@@ -85,37 +81,12 @@ impl Flin {
 /// A database that is being restored, along with the first error that it returned.
 struct DatabaseTarget<'a> {
     database: &'a Database,
-    /// The backup's format, if it is newer than format 3. The directory is not raised to this
-    /// format if the restore is rejected.
-    format: OnceLock<FeatureLevel>,
     error: OnceLock<Error>,
 }
 
 impl Target for DatabaseTarget<'_> {
-    fn restore(&self, mut write: Write) -> flin_backup::Result<Vec<Reply>> {
-        let ready = match &mut write {
-            Write::Restore {
-                write: inquiry @ (RestoreWrite::InquireFormat4 | RestoreWrite::InquireFormat5),
-                ..
-            } => {
-                self.format.get_or_init(|| match inquiry {
-                    RestoreWrite::InquireFormat4 => FeatureLevel::FOURTH,
-                    _ => FeatureLevel::FIFTH,
-                });
-                *inquiry = RestoreWrite::InquireFormat3;
-                self.database.raise_format(FeatureLevel::THIRD)
-            }
-            Write::Restore {
-                write: RestoreWrite::Inquire | RestoreWrite::InquireFormat3, ..
-            } => self.database.raise_format(FeatureLevel::THIRD),
-            Write::Restore { write: RestoreWrite::Begin { .. }, .. } => {
-                self.format.get().map_or(Ok(()), |format| self.database.raise_format(*format))
-            }
-            _ => Ok(()),
-        };
-
-        let reply = ready.and_then(|()| self.database.write(write));
-        reply.map(|reply| vec![reply]).map_err(|error| {
+    fn restore(&self, write: Write) -> flin_backup::Result<Vec<Reply>> {
+        self.database.write(write).map(|reply| vec![reply]).map_err(|error| {
             flin_backup::Error::Unavailable(self.error.get_or_init(|| error).to_string())
         })
     }

@@ -57,6 +57,8 @@ pub(crate) struct NewValue {
     pub range: Range<usize>,
     pub expiry: Expiry,
     pub checksum: u32,
+    /// The write's position within the command, from which the record's version is derived.
+    pub position: u32,
 }
 
 impl Batch {
@@ -109,7 +111,9 @@ impl Batch {
 
         let value = value.map(|value| {
             let start = self.command.set(key, value, expiry);
-            NewValue { range: start..start + value.len(), expiry, checksum: crc32fast::hash(value) }
+            let range = start..start + value.len();
+            let position = self.writes.len() as u32;
+            NewValue { range, expiry, checksum: crc32fast::hash(value), position }
         });
         if value.is_none() {
             self.command.delete(key);

@@ -130,11 +130,6 @@ impl Queue {
         self.write(QueueWrite::Acknowledge { receipts: vec![message.receipt] }).map(parse)
     }
 
-    /// Acknowledges a message. This is the older name of [`Queue::ack`].
-    pub fn acknowledge(&self, message: &Message) -> Result<bool> {
-        self.ack(message)
-    }
-
     /// Ends the lease of a message that could not be processed, so that it is redelivered after
     /// `delay`. Returns false if the lease has already expired.
     pub fn nack(
@@ -146,17 +141,6 @@ impl Queue {
         let delay_ms = if delay.is_zero() { 0 } else { ttl_ms(delay).unsigned_abs() };
         let receipts = vec![message.receipt];
         self.write(QueueWrite::Return { receipts, delay_ms, reason: bytes(reason) }).map(parse)
-    }
-
-    /// Ends the lease of a message that could not be processed. This is the older name of
-    /// [`Queue::nack`].
-    pub fn give_back(
-        &self,
-        message: &Message,
-        delay: Duration,
-        reason: impl AsRef<[u8]>,
-    ) -> Result<bool> {
-        self.nack(message, delay, reason)
     }
 
     /// Extends the lease of a message so that it expires `lease` from now. Returns false if the

@@ -44,7 +44,7 @@ pub struct Manifest {
     pub(crate) id: String,
     /// The feature level of the backup's rows and log. Versions that do not know this level reject
     /// the backup.
-    pub(crate) feature_level: FeatureLevel,
+    pub feature_level: FeatureLevel,
     /// The number of PBKDF2 iterations, or `None` if the backup is not encrypted.
     pub(crate) key_iterations: Option<NonZeroU32>,
     pub(crate) snapshots: Vec<Snapshot>,

@@ -170,7 +170,7 @@ impl KeyEntry<'_> {
     }
 
     fn set_with_version(&mut self, record: Record) -> Option<Record> {
-        if self.ledger.is_enabled() {
+        if self.ledger.tracks_size() {
             self.ledger.size.replace(self.name, self.key.data_bytes(), Some(record.data_bytes()));
         }
 
@@ -196,7 +196,7 @@ impl KeyEntry<'_> {
 
     /// Removes the record with its elements, and returns it.
     pub fn remove(&mut self) -> Option<Record> {
-        if self.ledger.is_enabled() {
+        if self.ledger.tracks_size() {
             self.ledger.size.replace(self.name, self.key.data_bytes(), None);
         }
 

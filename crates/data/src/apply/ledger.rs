@@ -24,6 +24,12 @@ pub struct DeletedStreams {
     pub all: bool,
 }
 
+/// Returns the version that the write at `position` in an entry gives to the records that it
+/// changes. `index` is the entry's index, including the offset of a restore.
+pub(super) fn version_at(index: LogIndex, position: u32) -> u64 {
+    (index.0 << WRITE_BITS).wrapping_add(u64::from(position) + 1)
+}
+
 #[derive(Default)]
 pub(crate) struct Ledger {
     /// The feature level of the current command.
@@ -33,6 +39,8 @@ pub(crate) struct Ledger {
     pub size: DataSize,
     /// Whether the changes belong to an optimistic transaction, which does not use namespaces.
     pub is_optimistic: bool,
+    /// Whether the [rules of embedded databases](super::Apply::embedded_entry) apply.
+    pub is_embedded: bool,
     /// The index of the current log entry, and the number of namespaces that it has created.
     namespaces: (LogIndex, u32),
     /// The partition's time.
@@ -53,7 +61,7 @@ impl Ledger {
         self.version = (level >= FeatureLevel::THIRD).then_some(index.0 << WRITE_BITS);
         (self.level, self.namespaces) = (level, (index, 0));
         self.deleted_streams = DeletedStreams::default();
-        if !self.is_enabled() {
+        if !self.tracks_size() {
             self.size = DataSize::default();
         } else if keys == 0 {
             self.size = DataSize::EMPTY;
@@ -70,6 +78,11 @@ impl Ledger {
         self.version.is_some()
     }
 
+    /// Returns whether the current command keeps the partition's size up to date.
+    pub fn tracks_size(&self) -> bool {
+        self.is_enabled() && !self.is_embedded
+    }
+
     /// Returns a namespace that the partition has never used. It has the form of a key that neither
     /// clients nor nodes ever write.
     pub fn new_namespace(&mut self) -> Bytes {
@@ -80,7 +93,9 @@ impl Ledger {
     }
 
     pub fn note_removal(&mut self, key: &[u8], expires: Option<Timestamp>) {
-        if let Some(version) = self.version {
+        if let Some(version) = self.version
+            && !self.is_embedded
+        {
             let expired = expires.filter(|at| *at <= self.now);
             self.removals
                 .insert(bucket_of(key), expired.map_or(version, |at| expiry_stamp(key, at)));
@@ -89,7 +104,9 @@ impl Ledger {
 
     pub fn note_flush(&mut self) {
         self.deleted_streams.all = true;
-        if let Some(version) = self.version {
+        if let Some(version) = self.version
+            && !self.is_embedded
+        {
             self.removals.insert(ALL_KEYS, version);
             self.size = DataSize::EMPTY;
         }

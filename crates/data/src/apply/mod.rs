@@ -63,7 +63,7 @@ pub use expiry::resolve_expiry;
 pub use ledger::DeletedStreams;
 pub use meter::MeteredReader;
 pub use open_entry::{ExecutedEntry, ExecutedSection, OpenEntry, PartitionStates};
-pub use replace::replace_record;
+pub use replace::{begin_replacing, record_version, replace_record};
 pub use standby::replay::finishing_writes;
 pub use standby::staged::{append_staged_entry, cursor_key};
 
@@ -149,6 +149,26 @@ impl<'a> Apply<'a> {
 
         context.end_entry(entry.index, entry.term);
         Ok(replies)
+    }
+
+    /// Works like [`Apply::entry`] for an entry of an embedded database, which differs from a
+    /// node's entry of the same level in two ways (docs/internals/embedded.md):
+    ///
+    /// - It maintains neither the partition's size nor the removal stamps.
+    /// - Its queues keep the behaviour that the library documents for failed messages.
+    ///
+    /// Entries of the first level predate these rules.
+    ///
+    /// # Errors
+    /// Returns the same errors as [`Apply::entry`].
+    pub fn embedded_entry(
+        &mut self,
+        partition: PartitionId,
+        level: FeatureLevel,
+        entry: Committed<Command>,
+    ) -> Result<Vec<Reply>> {
+        self.context(partition).buffer.ledger.is_embedded = level > FeatureLevel::FIRST;
+        self.entry(partition, level, entry)
     }
 
     /// Applies a partition's next section, taken from an envelope with feature level `level` and

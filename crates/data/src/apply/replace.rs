@@ -4,6 +4,7 @@
 use bytes::Bytes;
 
 use crate::apply::element_changes::ElementChanges;
+use crate::apply::ledger::version_at;
 use crate::database::Database;
 use crate::keys::{
     EngineKey, PartitionState, Record, RecordHeader, indexes, unreadable_record,
@@ -13,11 +14,25 @@ use crate::queue::state::has_several_shards;
 use crate::refusal::Refusal;
 use crate::reply::Reply;
 use flin_storage::engine::{Edit, Engine, IndexEntry, Result, WriteBatch};
-use flin_storage::ids::PartitionId;
+use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
+
+/// Advances `state` to the next log entry, which has the timestamp `stamp` and only replaces
+/// records.
+pub fn begin_replacing(state: &mut PartitionState, stamp: Timestamp) {
+    state.separate();
+    state.applied = state.applied.next();
+    state.last_time = state.last_time.max(stamp);
+}
+
+/// Returns the version for the record that the write at `position` in the current entry stores.
+pub fn record_version(state: &PartitionState, position: u32) -> u64 {
+    version_at(LogIndex(state.applied.0.wrapping_add(state.restore.index_offset)), position)
+}
 
 /// Stores the string `record` at the engine key `key`, or deletes the key if `record` is `None`.
-/// The effect and the reply are the same as for a `Set` or `Delete` at the first feature level,
-/// except for the key count after a blind write. `out` must not contain an edit for this key yet.
+/// The effect and the reply are the same as for a `Set` or `Delete` in an
+/// [embedded entry](super::Apply::embedded_entry), except for the key count after a blind write.
+/// `out` must not contain an edit for this key yet.
 ///
 /// # Errors
 /// Returns the engine's errors.

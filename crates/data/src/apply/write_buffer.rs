@@ -403,7 +403,7 @@ impl PartitionBuffer<'_> {
 
         // Load the value after all if the caller needs it, or if the ledger needs a size that the
         // index does not have.
-        let needs_size = self.ledger.is_enabled() && buffered.stored_length.is_none();
+        let needs_size = self.ledger.tracks_size() && buffered.stored_length.is_none();
         if buffered.without_value && (with_value || needs_size) {
             buffered.current = load(reader, partition, key, scratch)?;
             buffered.without_value = false;

@@ -34,8 +34,8 @@
 //! positions (8 bytes, big endian).
 //!
 //! Every `D` row has exactly one `H` or `I` row, and has one `T` row if and only if it has an
-//! expiry. The engine maintains these [indexes], although an embedded database in format 4 has only
-//! `T`. A partition is one contiguous range, no matter which Raft group owns it.
+//! expiry. The engine maintains these [indexes], although from format 4 an embedded database has
+//! only `T`. A partition is one contiguous range, no matter which Raft group owns it.
 
 mod group_state;
 pub mod indexes;

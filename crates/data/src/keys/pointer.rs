@@ -1,4 +1,4 @@
-//! Pointers to values in the log. Only embedded databases in format 4 use them
+//! Pointers to values in the log. Only embedded databases use them, from format 4
 //! (docs/internals/embedded.md).
 
 use bytes::{Buf, BufMut};

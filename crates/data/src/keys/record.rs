@@ -162,11 +162,21 @@ impl RecordHeader {
         }
     }
 
-    /// Returns the encoded header, with spare capacity for a value of size `value_bytes`.
-    pub fn begin_record(self, value_bytes: usize) -> Vec<u8> {
-        let mut record = Vec::with_capacity(self.size_bytes() + value_bytes);
-        self.write(0, &mut record);
+    /// Returns the encoded header and `version`, with spare capacity for a value of size
+    /// `value_bytes`.
+    pub fn begin_record(self, version: Option<u64>, value_bytes: usize) -> Vec<u8> {
+        let version_bytes = version.map_or(0, |_| size_of::<u64>());
+        let mut record = Vec::with_capacity(self.size_bytes() + version_bytes + value_bytes);
+        self.write(version.map_or(0, |_| HAS_VERSION), &mut record);
+        if let Some(version) = version {
+            record.put_u64(version);
+        }
         record
+    }
+
+    /// Returns the version of the stored `record` from which this header was parsed.
+    pub fn version_in(self, record: &[u8]) -> Option<u64> {
+        RecordHeader::has_version(record).then(|| (&record[self.size_bytes()..]).get_u64())
     }
 
     /// Parses a record's header and returns it with the offset of the value. Returns `None` for

@@ -39,6 +39,9 @@ struct Queue<'o> {
     elements: Collection<'o>,
     state: QueueState,
     now: u64,
+    /// Whether the queue belongs to an embedded database, whose library documents its own rules for
+    /// failed messages.
+    is_embedded: bool,
     /// The number of timers that may still fire, or of messages that may still be dropped or
     /// examined.
     budget: usize,
@@ -77,6 +80,7 @@ fn update<T>(
     let now = context.now().0;
     let allows_format_4 = context.allows_format_4();
     let allows_format_5 = context.allows_format_5();
+    let is_embedded = context.buffer.ledger.is_embedded;
     let Some((elements, mut ids)) = context.collection_with_ids(key, Kind::Queue)? else {
         return Ok(None);
     };
@@ -89,7 +93,8 @@ fn update<T>(
         state.upgrade_to_format_5();
     }
     let leasable_before = state.leasable_count();
-    let mut queue = Queue { elements, state, now, budget, vacated: Vec::new(), wakeups: 0 };
+    let mut queue =
+        Queue { elements, state, now, is_embedded, budget, vacated: Vec::new(), wakeups: 0 };
 
     queue.fire_timers(&mut ids)?;
     let result = change(&mut queue, &mut ids)?;

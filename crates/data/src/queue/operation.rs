@@ -120,8 +120,8 @@ pub enum QueueWrite {
         reason: Bytes,
     } = 6,
     /// Like [`QueueWrite::Redrive`], but for a single message. Returns `Int`: 1, or 0 if the
-    /// message is not a dead letter. Below feature level 4, an expired message stays a dead letter
-    /// and the result is -1, because redriving the message would remove it.
+    /// message is not a dead letter. Below feature level 4 and in embedded databases, an expired
+    /// message stays a dead letter and the result is -1.
     RedriveOne { id: u64 } = 11,
     /// Removes a dead letter. Returns `Int`: 1, or 0 if the message is not a dead letter.
     RemoveDead { id: u64 } = 12,

@@ -65,7 +65,7 @@ const LEVEL_3_SETTING_COUNT: usize = 7;
 const LEVEL_4_SETTING_COUNT: usize = 9;
 
 /// The default retry delay from feature level 5. It is 0 at lower levels.
-const RETRY_DELAY_MS: u64 = 1_000;
+pub(super) const RETRY_DELAY_MS: u64 = 1_000;
 /// The shortest default lease that a worker gets, so that it has time to renew the lease.
 const WORKER_LEASE_MS_MIN: u64 = 1_000;
 

@@ -301,7 +301,7 @@ fn compare(kind: Kind, seed: u64) {
         );
     }
 
-    // An embedded database restores format 3 rows, but then modifies them with level 1 entries.
+    // Before 0.6.0, an embedded database modified restored format 3 rows with level 1 entries.
     let mut embedded = restored(&replicas[0], FeatureLevel::FIRST);
     for now in NOW + 40..NOW + 60 {
         let write = generator.write();

@@ -69,8 +69,8 @@ fn entries_that_become_pending_again_are_found_however_old_they_are() {
     let mut old = Partition::default();
     let mut new = Partition::default();
     for round in 0..240_u64 {
-        // An embedded database may restore such a consumer group and then modify it with level 1
-        // entries.
+        // Before 0.6.0, an embedded database could restore such a consumer group and then modify it
+        // with level 1 entries.
         new.level =
             if (20..200).contains(&round) { FeatureLevel::THIRD } else { FeatureLevel::FIRST };
         let last = 5 * round + 5;

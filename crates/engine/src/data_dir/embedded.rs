@@ -12,9 +12,12 @@ use super::{
 };
 use crate::disk::sync_dir;
 
-/// The format that a directory has once this version has written to it. In this format, values may
-/// be stored in the log and there is no hash index.
-const FORMAT: FeatureLevel = FeatureLevel::FOURTH;
+/// The format that a directory has once this version has written to it. From format 4, values may
+/// be stored in the log and there is no hash index. From format 6, log entries state their level.
+const FORMAT: FeatureLevel = FeatureLevel::SIXTH;
+/// The format of the rows that this version writes.
+const ROW_FORMAT: FeatureLevel = FeatureLevel::NEWEST_DATA_LEVEL;
+const _: () = assert!(FORMAT.0 >= ROW_FORMAT.0, "older versions must reject newer rows");
 
 /// An embedded database's directory, locked by this process. Dropping the value unlocks the
 /// directory.
@@ -40,7 +43,7 @@ impl EmbeddedDir {
         match read_owner(&path)? {
             Some(Owner::Embedded(_)) => {}
             Some(Owner::Node(_)) => return Err(DataDirError::NodeData { path }),
-            None => write_identity(&path, FeatureLevel::FIRST)?,
+            None => write_identity(&path)?,
         }
 
         create_subdirs(&path)?;
@@ -68,8 +71,7 @@ impl EmbeddedDir {
             && has_file(&self.path, IDENTITY).is_ok_and(|exists| !exists)
     }
 
-    /// Returns the newest format that the database's rows may have in a backup. Only a restore
-    /// raises this format.
+    /// Returns the newest format that the database's rows may have in a backup.
     ///
     /// # Errors
     /// Fails if the identity file cannot be read.
@@ -77,19 +79,19 @@ impl EmbeddedDir {
         Ok(self.formats()?[1])
     }
 
-    /// Marks the directory with this version's format, so that older versions reject it. Also
-    /// raises the recorded format of the rows to at least `rows`.
+    /// Marks the directory and its rows with this version's formats, so that older versions reject
+    /// the directory.
     ///
     /// # Errors
     /// Fails if the identity file cannot be written.
-    pub fn raise_format(&self, rows: FeatureLevel) -> Result<()> {
+    pub fn raise_format(&self) -> Result<()> {
         match self.formats()? {
             // Sync anyway, because an earlier process may have been killed before the identity file
             // was durable.
-            [format, marked] if format >= FORMAT && marked >= rows => {
+            [format, rows] if format >= FORMAT && rows >= ROW_FORMAT => {
                 sync_dir(&self.path).map_err(io_error("sync", &self.path))
             }
-            [_, marked] => write_identity(&self.path, marked.max(rows)),
+            _ => write_identity(&self.path),
         }
     }
 
@@ -110,9 +112,8 @@ impl EmbeddedDir {
     }
 }
 
-fn write_identity(path: &Path, rows: FeatureLevel) -> Result<()> {
-    // An older version must not open rows that it cannot read.
-    let format = FORMAT.max(rows);
-    let text = format!("{TITLE}\nformat = {format}\n{EMBEDDED_LINE}\n{ROW_FORMAT_PREFIX}{rows}\n");
+fn write_identity(path: &Path) -> Result<()> {
+    let text =
+        format!("{TITLE}\nformat = {FORMAT}\n{EMBEDDED_LINE}\n{ROW_FORMAT_PREFIX}{ROW_FORMAT}\n");
     write_atomically(path, IDENTITY, &text, "write the identity in")
 }

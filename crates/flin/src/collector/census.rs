@@ -7,8 +7,8 @@ use flin_storage::engine::{Edit, Engine, Reader, WriteBatch};
 
 use crate::error::Result;
 
-/// The key of the row that stores the census. Version 0.4.0 reads and writes only the first number
-/// in that row.
+/// The key of the row that stores the census. In a row that version 0.4.0 wrote, only the first
+/// number is present.
 const KEY: &[u8] = b"\0\0V";
 
 /// The overhead of a queue or stream element on top of its data: its key prefix and index rows.

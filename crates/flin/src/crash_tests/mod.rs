@@ -3,6 +3,7 @@
 
 mod machine;
 mod processes;
+mod queues;
 mod replay;
 mod steps;
 mod time;

@@ -9,7 +9,8 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use flin_data::keys::Space;
 use flin_data::operation::{
-    ExpireCondition, ExpireTime, QueueSetting, QueueWrite, Read, Refusal, Reply, StreamWrite, Write,
+    ExpireCondition, ExpireTime, Message, QueueSetting, QueueWrite, Read, Refusal, Reply,
+    StreamWrite, Write,
 };
 use flin_data::restore::RestoreWrite;
 use flin_fakes::{Crash, MemoryEngine};
@@ -50,7 +51,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         },
     );
 
-    let operation = (key(), 0..8_u8).prop_map(|(key, choice)| match choice {
+    let operation = (key(), 0..9_u8).prop_map(|(key, choice)| match choice {
         0 => Write::Expire { key, at: ExpireTime::In(3), condition: ExpireCondition::Always },
         1 => Write::Persist { key },
         2 => Write::Increment { key, by: 1 },
@@ -63,6 +64,14 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
                 schedule: None,
             },
         },
+        8 => {
+            // The message's time to live gives the queue a row in the timer index.
+            let messages = vec![Message::default()];
+            let ttl_ms = Some(2);
+            let write =
+                QueueWrite::Push { messages, priority: 0, delay_ms: 0, ttl_ms, to_shard: false };
+            Write::Queue { key, write }
+        }
         _ => {
             let entries =
                 vec![(Bytes::new(), vec![Bytes::new(); 2]); if choice == 6 { 1 } else { 70 }];

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use flin_data::apply::{Apply, replace_record, resolve_expiry};
+use flin_data::apply::{Apply, begin_replacing, record_version, replace_record, resolve_expiry};
 use flin_data::command::{Command, Committed, Content};
 use flin_data::keys::{
     Kind, Layout, PartitionState, RecordHeader, Space, ValuePointer, space_range,
@@ -48,8 +48,8 @@ pub(super) struct LoggedBatch {
 }
 
 impl<D: ValueDisk> Database<D> {
-    /// Replays the entries that the engine is missing. Their values are stored in the engine, not
-    /// as pointers.
+    /// Replays the entries that the engine is missing, each at the level at which it was written.
+    /// Their values are stored in the engine, not as pointers.
     pub(super) fn recover(&self, writer: &mut Writer) -> Result<()> {
         let log = &self.values.log;
         let PartitionState { applied, applied_term: term, .. } = writer.state.clone();
@@ -71,16 +71,16 @@ impl<D: ValueDisk> Database<D> {
         }
 
         if applied < last {
-            self.upgrade(writer, FeatureLevel::FIRST)?;
+            self.upgrade(writer)?;
         }
         while writer.state.applied < last {
             let page = log.entries(GROUP, writer.state.applied.next(), last.next(), PAGE_BYTES);
             for entry in page.map_err(Error::from_open_error)? {
-                let command = Command::decode(entry.data).map_err(|error| {
+                let (level, command) = Command::decode_embedded(entry.data).map_err(|error| {
                     let index = entry.index;
                     Error::unusable(format!("write {index} in the log cannot be decoded: {error}"))
                 })?;
-                self.apply_command(&mut writer.state, command)
+                self.apply_command(&mut writer.state, level, command)
                     .map_err(Error::from_engine_open_error)?;
             }
         }
@@ -91,11 +91,11 @@ impl<D: ValueDisk> Database<D> {
 
     /// Prevents older versions from opening the directory, and removes the hash index that they
     /// maintained. Must run before the first new record is written.
-    pub(super) fn upgrade(&self, writer: &mut Writer, rows: FeatureLevel) -> Result<()> {
-        self.directory
-            .iter()
-            .try_for_each(|directory| directory.raise_format(rows))
-            .map_err(Error::try_later)?;
+    pub(super) fn upgrade(&self, writer: &mut Writer) -> Result<()> {
+        if let Some(directory) = &self.directory {
+            directory.raise_format().map_err(Error::try_later)?;
+        }
+
         for range in [Space::Hash, Space::DatabaseHash].map(|space| space_range(PARTITION, space)) {
             if self.engine.has_any(&range.0, &range.1)? {
                 self.engine.write(WriteBatch { edits: vec![Edit::delete_range(range)] })?;
@@ -109,34 +109,41 @@ impl<D: ValueDisk> Database<D> {
     pub(super) fn apply(&self, writer: &mut Writer, logged: LoggedWrite) -> Result<Reply> {
         Ok(match logged {
             LoggedWrite::Batch(batch) => self.apply_batch(&mut writer.state, batch)?,
-            LoggedWrite::Command(command) => self.apply_command(&mut writer.state, command)?,
+            LoggedWrite::Command(command) => {
+                self.apply_command(&mut writer.state, FeatureLevel::NEWEST_DATA_LEVEL, command)?
+            }
         })
     }
 
-    fn apply_command(&self, state: &mut PartitionState, command: Command) -> engine::Result<Reply> {
+    fn apply_command(
+        &self,
+        state: &mut PartitionState,
+        level: FeatureLevel,
+        command: Command,
+    ) -> engine::Result<Reply> {
         let reader = WithHashRows(&self.engine);
         let mut rows = WriteBatch::default();
         let content = Content::Command(command);
         let entry = Committed { index: state.applied.next(), term: INITIAL_TERM, content };
 
         let mut run = Apply::begin(&reader, PARTITION, state.clone());
-        let reply = run.entry(PARTITION, FeatureLevel::FIRST, entry)?.pop();
+        let reply = run.embedded_entry(PARTITION, level, entry)?.pop();
         run.finish(&mut rows, |_, after| *state = after)?;
         self.engine.write_with_state(rows, (PARTITION, state)).map(|()| reply.unwrap_or(Reply::Nil))
     }
 
     fn apply_batch(&self, state: &mut PartitionState, batch: LoggedBatch) -> engine::Result<Reply> {
         let LoggedBatch { writes, data, start, stamp } = batch;
-        let index = state.applied.next();
-        let now = state.last_time.max(stamp);
-        (state.applied, state.last_time) = (index, now);
+        begin_replacing(state, stamp);
+        let index = state.applied;
+        let now = state.last_time;
 
         let is_cached = self.durability == Durability::Fsync && state.keys < self.cached_keys_max;
         let logged_bytes_min =
             if is_cached { CACHED_VALUE_BYTES_MAX } else { LOGGED_VALUE_BYTES_MIN };
 
         let mut place = None;
-        let mut record = |NewValue { range, expiry, checksum }| {
+        let mut record = |NewValue { range, expiry, checksum, .. }, version| {
             let expires = resolve_expiry(expiry, None, now).expect("a batch has valid times");
             let value = &data[range.start - start..range.end - start];
             let is_long = value.len() >= logged_bytes_min;
@@ -148,8 +155,8 @@ impl<D: ValueDisk> Database<D> {
                 ValuePointer { segment, offset, length, checksum }.encode()
             });
             expires.is_none_or(|expires| expires > now).then(|| match pointer {
-                Some(pointer) => string_record(Layout::Pointer, expires, &pointer),
-                None => string_record(Layout::Plain, expires, value),
+                Some(pointer) => string_record(Layout::Pointer, expires, version, &pointer),
+                None => string_record(Layout::Plain, expires, version, value),
             })
         };
 
@@ -162,7 +169,10 @@ impl<D: ValueDisk> Database<D> {
         let mut rows = WriteBatch { edits: Vec::with_capacity(writes.len()) };
         let mut reply = Reply::Nil;
         for KeyWrite { key, value } in writes {
-            let record = value.and_then(&mut record);
+            let record = value.and_then(|value| {
+                let version = record_version(state, value.position);
+                record(value, version)
+            });
             reply = replace_record(&self.engine, (PARTITION, state), key, record, &mut rows)?;
         }
 
@@ -175,8 +185,9 @@ impl<D: ValueDisk> Database<D> {
     }
 }
 
-fn string_record(layout: Layout, expires: Option<Timestamp>, value: &[u8]) -> Bytes {
-    let mut record = RecordHeader { kind: Kind::String, expires, layout }.begin_record(value.len());
+fn string_record(layout: Layout, expires: Option<Timestamp>, version: u64, value: &[u8]) -> Bytes {
+    let header = RecordHeader { kind: Kind::String, expires, layout };
+    let mut record = header.begin_record(Some(version), value.len());
     record.extend_from_slice(value);
     record.into()
 }

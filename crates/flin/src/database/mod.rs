@@ -167,11 +167,6 @@ impl<D: ValueDisk> Database<D> {
         })
     }
 
-    /// Records that the database is about to receive rows in the format `rows`.
-    pub fn raise_format(&self, rows: FeatureLevel) -> Result<()> {
-        self.with_writer(|writer| self.upgrade(writer, rows))
-    }
-
     /// Returns the newest format that the database's rows can have in a backup.
     pub fn format_of_rows(&self) -> Result<FeatureLevel> {
         let directory = self.directory.as_ref();

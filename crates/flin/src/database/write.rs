@@ -12,7 +12,7 @@ use flin_data::command::Command;
 use flin_data::keys::{RecordHeader, ValuePointer, user_key_from_data_key};
 use flin_data::operation::{Expiry, Read, Refusal, Reply, Write};
 use flin_storage::engine::{Engine, Reader};
-use flin_storage::ids::{FeatureLevel, LogIndex};
+use flin_storage::ids::LogIndex;
 use flin_storage::log::{Entry, EntryKind, INITIAL_TERM, Log, LogEdit};
 
 use super::apply::{LoggedBatch, LoggedWrite};
@@ -228,7 +228,7 @@ impl<D: ValueDisk> Database<D> {
         let (data, logged, reply) = match request {
             Request::Operation(write) => {
                 let command = Command { stamp, writes: vec![write] };
-                (command.encode(), LoggedWrite::Command(command), None)
+                (command.encode_embedded(), LoggedWrite::Command(command), None)
             }
             Request::Batch(..) if writer.state.restore.is_running => {
                 return Err(Refusal::Restoring.into());
@@ -245,7 +245,7 @@ impl<D: ValueDisk> Database<D> {
         };
 
         if !writer.is_upgraded {
-            self.upgrade(writer, FeatureLevel::FIRST)?;
+            self.upgrade(writer)?;
         }
         writer.unmeasured_bytes += data.len() + ENTRY_OVERHEAD_BYTES;
         if writer.unmeasured_bytes >= MEASURE_INTERVAL_BYTES {

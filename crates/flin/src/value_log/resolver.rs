@@ -101,8 +101,8 @@ impl Resolver<'_> {
     /// Returns a copy of `record` in which `pointer` is replaced by the value that it points to.
     fn resolve(&self, key: &[u8], record: &[u8], pointer: ValuePointer) -> Result<Bytes> {
         let (header, _) = RecordHeader::parse(record).expect("it has a pointer");
-        let head =
-            RecordHeader { layout: Layout::Plain, ..header }.begin_record(pointer.length as usize);
+        let plain = RecordHeader { layout: Layout::Plain, ..header };
+        let head = plain.begin_record(header.version_in(record), pointer.length as usize);
         self.files.read(key, pointer, head)
     }
 

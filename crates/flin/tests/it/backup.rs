@@ -1,8 +1,11 @@
 //! Tests for backing up an embedded database and for restoring a cluster's backup into one.
 
+use std::process::Command;
 use std::time::Duration;
 
 use flin::{Backups, Error, Flin};
+use flin_backup::{DirectoryStore, Repository, Selection};
+use flin_storage::ids::FeatureLevel;
 
 #[test]
 fn backup_restores_keys_and_leases_and_new_messages_get_greater_ids() {
@@ -36,11 +39,34 @@ fn backup_of_a_cluster_is_restored() {
 
     assert_eq!(db.get("text").unwrap().unwrap(), "hello");
     assert_eq!(db.queue("jobs").lengths().unwrap().ready, 2);
+}
 
-    // The database has no rows in a later format, so a cluster at feature level 3 can still restore
-    // its backups.
-    let identity = std::fs::read_to_string(dir.path().join("identity")).unwrap();
-    assert!(identity.contains("rows = 3\n"), "{identity}");
+#[test]
+fn backup_of_an_old_database_has_the_newest_level_only_after_the_first_write() {
+    let dir = tempfile::tempdir().unwrap();
+    let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stored-data/format-4.tar.zst");
+    let mut tar = Command::new("tar");
+    tar.args(["--extract", "--file", sample, "--directory"]).arg(dir.path());
+    assert!(tar.status().unwrap().success());
+    let db = Flin::open(dir.path().join("closed")).unwrap();
+
+    let level_of_new_backup = |name: &str| {
+        let path = dir.path().join(name);
+        db.backup(&Backups::folder(&path)).unwrap();
+        let catalog = Repository::new(DirectoryStore::new(&path)).list(&Selection::default());
+        catalog.unwrap().backups[0].feature_level
+    };
+    assert_eq!(level_of_new_backup("before"), FeatureLevel::THIRD);
+    db.queue("mails").push("hello").unwrap();
+    assert_eq!(level_of_new_backup("after"), FeatureLevel::NEWEST_DATA_LEVEL);
+
+    // The backup has a queue in the old format and a queue in the new one.
+    let copy = Flin::open(dir.path().join("copy")).unwrap();
+    copy.restore(&Backups::folder(dir.path().join("after")), None).unwrap();
+    for (queue, payload) in [("jobs", "first"), ("mails", "hello")] {
+        let message = copy.queue(queue).take(Duration::from_secs(60)).unwrap();
+        assert_eq!(message.unwrap().payload, payload);
+    }
 }
 
 #[test]

@@ -135,9 +135,8 @@ fn queues_retry_and_keep_dead_letters() {
 
         let first = jobs.take(Duration::from_secs(60))?.expect("there are two");
         assert_eq!(first.payload, "high");
-        // The older names of `nack` and `ack`.
-        assert!(jobs.give_back(&first, Duration::ZERO, "broken")?);
-        assert!(!jobs.acknowledge(&first)?, "the nack has ended its lease");
+        assert!(jobs.nack(&first, Duration::ZERO, "broken")?);
+        assert!(!jobs.ack(&first)?, "the nack has ended its lease");
         assert_eq!(jobs.dead()?[0].reason.as_deref(), Some(&b"broken"[..]));
 
         drop((jobs, db));

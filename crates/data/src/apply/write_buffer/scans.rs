@@ -154,7 +154,7 @@ impl PartitionBuffer<'_> {
         for (_, key, header) in &due {
             // The expiry index saves a read, but it has no information about a key's size or its
             // elements.
-            if !self.ledger.is_enabled() && !header.header().has_elements() {
+            if !self.ledger.tracks_size() && !header.header().has_elements() {
                 self.position(key, |_| Ok(BufferedKey::from_index_entry(header)))?;
             }
             // Looking up an expired key removes it.

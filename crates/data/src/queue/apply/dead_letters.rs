@@ -101,7 +101,8 @@ impl Queue<'_> {
 
     pub(super) fn redrive_one(&mut self, id: u64) -> Result<Reply> {
         let Some(reason) = self.elements.get(&dead(id))? else { return Ok(Reply::Int(0)) };
-        if !self.state.is_format_4()
+        let renews_expiry = self.state.is_format_4() && !self.is_embedded;
+        if !renews_expiry
             && load_status(&self.elements, id)?.is_some_and(|status| status.has_expired(self.now))
         {
             return Ok(Reply::Int(-1));

@@ -14,7 +14,7 @@ use crate::queue::layout::{
 };
 use crate::queue::operation::Receipt;
 use crate::queue::results::LeaseTerms;
-use crate::queue::settings::QueueSetting;
+use crate::queue::settings::{QueueSetting, RETRY_DELAY_MS};
 use crate::refusal::Refusal;
 use crate::reply::Reply;
 use flin_storage::engine::{EngineError, Result};
@@ -165,7 +165,7 @@ impl Queue<'_> {
         delay_ms: u64,
         reason: &[u8],
     ) -> WriteResult {
-        if self.state.is_format_4() {
+        if self.state.is_format_4() && !self.is_embedded {
             self.check_retry_delay(receipts, delay_ms, |status| !self.is_last_delivery(status))?;
         }
 
@@ -257,6 +257,11 @@ impl Queue<'_> {
     }
 
     fn retry_delay_ms(&self, status: Status) -> u64 {
+        // The library redelivers immediately. It cannot store that as a setting, because a queue
+        // with custom settings remains a key when it is empty.
+        if self.is_embedded && self.setting(QueueSetting::RetryDelayMs) == RETRY_DELAY_MS {
+            return 0;
+        }
         self.state.settings.retry_delay_ms(status.counted_deliveries())
     }
 

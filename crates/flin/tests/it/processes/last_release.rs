@@ -6,7 +6,7 @@ use std::process::Command;
 use flin::Flin;
 
 /// The version of the previous release.
-const VERSION: &str = "0.4.0";
+const VERSION: &str = "0.5.0";
 
 /// A bootstrap file for the node, which exits before it uses these addresses.
 const BOOTSTRAP: &str = r#"{
@@ -32,25 +32,15 @@ fn rejection_message(directory: &Path) -> String {
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
 }
 
-/// Versions before 0.4.0 keep all values in RocksDB and reject this format.
-#[test]
-fn directory_with_values_in_its_log_is_marked_with_format_4() {
-    let directory = tempfile::tempdir().unwrap();
-    Flin::open(directory.path()).unwrap().set("key", vec![7; 400_000]).unwrap();
-
-    let identity = std::fs::read_to_string(directory.path().join("identity")).unwrap();
-    assert!(identity.lines().any(|line| line == "format = 4"), "{identity}");
-}
-
 #[test]
 #[ignore = "needs the last release"]
-fn last_release_accepts_the_format_of_a_directory_with_values_in_its_log() {
+fn last_release_rejects_a_directory_whose_log_it_cannot_replay() {
     let directory = tempfile::tempdir().unwrap();
     Flin::open(directory.path()).unwrap().set("key", vec![7; 400_000]).unwrap();
 
-    // The node checks the format before the owner, so this error shows that it accepted the format.
+    // The node checks the format before the owner, so it would otherwise report the owner.
     let refusal = rejection_message(directory.path());
-    assert!(refusal.contains("has the data of an embedded database"), "{refusal}");
+    assert!(refusal.contains("format 6"), "{refusal}");
     assert_eq!(
         Flin::open(directory.path()).unwrap().get("key").unwrap().unwrap(),
         vec![7; 400_000]

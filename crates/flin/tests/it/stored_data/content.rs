@@ -1,6 +1,6 @@
 //! The contents of the stored databases, which cover every feature of the library.
 //!
-//! This module uses only the API of version 0.1.0, which wrote the first of these databases.
+//! Version 0.1.0 wrote the first of these databases, so the contents must not change.
 
 use std::time::Duration;
 
@@ -38,10 +38,10 @@ pub fn write(db: &Flin) -> flin::Result<()> {
     }
 
     let done = jobs.take(TEN_YEARS)?.expect("a message");
-    assert!(jobs.acknowledge(&done)?);
+    assert!(jobs.ack(&done)?);
     for reason in ["no paper", "no ink"] {
         let failed = jobs.take(TEN_YEARS)?.expect("a message");
-        assert!(jobs.give_back(&failed, Duration::ZERO, reason)?);
+        assert!(jobs.nack(&failed, Duration::ZERO, reason)?);
     }
     jobs.take(TEN_YEARS)?.expect("a message");
 

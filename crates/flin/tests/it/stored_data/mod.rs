@@ -4,8 +4,7 @@
 //!
 //! - a database that was closed, and one whose process was killed after writing more;
 //! - from format 2, a database that was restored from a backup;
-//! - from format 3, a database that was restored from a cluster's backup, which is the only way to
-//!   get rows in that format;
+//! - from format 3, a database that was restored from a cluster's backup;
 //! - from format 4, one such database per feature level, plus a closed and a killed database with
 //!   [`value_files`].
 //!
@@ -20,6 +19,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use flin::{Backups, EntryId, Flin};
+use flin_storage::ids::FeatureLevel;
 
 /// The number of keys that are written just before the process exits without closing the database.
 /// `late/0` has the value `0`, and so on.
@@ -157,7 +157,7 @@ fn databases_of_every_format_are_fully_readable() {
         if format >= 2 {
             check_restored(directory.path());
         }
-        check_from_clusters(directory.path(), format);
+        check_from_clusters(directory.path(), FeatureLevel(format).data_level().0);
         if format >= 4 {
             check_value_files(directory.path());
         }
@@ -177,7 +177,7 @@ fn first_write_upgrades_the_format_and_old_keys_are_still_counted() {
     let db = Flin::open(&path).unwrap();
     let keys: Vec<_> = db.scan_prefix("").take(20).map(|pair| pair.unwrap().0).collect();
     keys.iter().for_each(|key| db.set(key, [7; 5_000]).unwrap());
-    assert!(identity().contains("format = 4\n"));
+    assert!(identity().contains("format = 6\nembedded\nrows = 5\n"));
     drop(db);
 
     let db = Flin::open(&path).unwrap();
