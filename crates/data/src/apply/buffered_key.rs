@@ -237,6 +237,11 @@ impl KeyEntryWithoutValue<'_> {
         self.0.record().map(Record::key_expiry)
     }
 
+    /// Returns the size of the key's value and elements, or `None` if it is absent or unknown.
+    pub fn data_bytes(&self) -> Option<u64> {
+        self.0.key.data_bytes()
+    }
+
     /// Works like [`KeyEntry::set`].
     pub fn set(&mut self, record: Record) {
         self.0.set(record);

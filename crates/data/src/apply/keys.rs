@@ -69,7 +69,7 @@ impl ApplyContext<'_> {
             }
             DatabaseWrite::CountBytes => {
                 if self.buffer.ledger.is_enabled() {
-                    self.buffer.count_bytes()?;
+                    self.buffer.backfill_size()?;
                 }
                 Ok(Reply::Ok)
             }

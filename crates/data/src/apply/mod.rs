@@ -290,24 +290,12 @@ impl ApplyContext<'_> {
                 Ok(self.add_to_digest(reply))
             }
             Write::Atomic(writes) => self.apply_batch(writes),
-            Write::IfUnchanged { marks, writes } => {
-                // Check the role first, because reading a key's version removes the key if it has
-                // expired.
-                if let Some(refusal) = self.state.role.refusal() {
-                    return Ok(refusal.into());
-                }
-                for (key, mark) in marks {
-                    if self.mark(&key)? != mark {
-                        return Ok(Reply::Nil);
-                    }
-                }
-                self.apply_batch(writes)
-            }
+            Write::IfUnchanged { marks, writes } => self.apply_if_unchanged(marks, writes),
             write => self.apply_single(write),
         }
     }
 
-    fn apply_batch(&mut self, writes: Vec<Write>) -> Result<Reply> {
+    pub(crate) fn apply_batch(&mut self, writes: Vec<Write>) -> Result<Reply> {
         let replies = writes.into_iter().map(|write| match write.is_batch() {
             true => Ok(Refusal::NestedBatch.into()),
             false => self.apply_single(write),
@@ -395,7 +383,7 @@ impl ApplyContext<'_> {
                 return Ok(standby::apply(self, id, write)?);
             }
             Write::Restore { id, write } => restore::apply::apply(self, id, write)?,
-            Write::IndexTimers => timers::apply::index_legacy_keys(self).map(|()| Reply::Ok)?,
+            Write::IndexTimers => self.backfill_timers().map(|()| Reply::Ok)?,
             Write::Database(write) => self.change_databases(write)?,
             Write::Flush => {
                 self.buffer.flush();

@@ -12,6 +12,7 @@ use crate::collection::{ReversibleElements, continue_if};
 use crate::limits::COMMAND_BYTES_MAX;
 use crate::list::operation::End;
 use crate::list::sequence::{Sequence, SequenceMut, VisitValue};
+use crate::list::tree::ListTree;
 use crate::refusal::Refusal;
 use flin_storage::engine::{EngineError, Result};
 
@@ -24,9 +25,30 @@ const CONVERTED_BYTES_MAX: u64 = 64 << 10;
 const CONVERTED_AFTER_MOVE_BYTES_MAX: u64 = 32 << 20;
 
 pub(crate) struct PositionalList<E> {
-    pub rows: E,
+    rows: E,
     /// The number of values that the write has moved.
     moved: u64,
+}
+
+/// Runs `change` on the list in `rows`, and then converts the list to a tree if that is cheap
+/// enough.
+pub(crate) fn update<T>(
+    rows: Collection<'_>,
+    change: impl FnOnce(&mut dyn SequenceMut) -> Result<T>,
+) -> Result<T> {
+    let mut old = PositionalList::new(rows);
+    let result = change(&mut old)?;
+
+    if old.rows.is_changed && old.rows.allows_format_3() && old.is_worth_converting() {
+        let values = old.values(0..old.length(), usize::MAX)?.expect("there is no limit");
+        old.clear();
+        let mut tree = ListTree::open(Bytes::new(), old.rows)?;
+        tree.push(values, End::Back)?;
+        tree.finish();
+    } else {
+        old.rows.finish();
+    }
+    Ok(result)
 }
 
 impl<E: ReversibleElements> PositionalList<E> {
@@ -36,7 +58,7 @@ impl<E: ReversibleElements> PositionalList<E> {
 
     /// Returns whether converting the list is cheap, or not much more expensive than the write
     /// itself was.
-    pub fn is_worth_converting(&self) -> bool {
+    fn is_worth_converting(&self) -> bool {
         let has_moved_much = self.moved > self.length() / 16;
         self.rows.extent().bytes
             <= if has_moved_much { CONVERTED_AFTER_MOVE_BYTES_MAX } else { CONVERTED_BYTES_MAX }

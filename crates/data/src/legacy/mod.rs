@@ -1,5 +1,14 @@
-//! Code that is kept only for rows in formats 1 and 2 and for log entries below feature level 3. It
-//! must not change, because it has to compute the same results as versions 0.1.0 and 0.2.0.
+//! Code that only old data needs. It must not change, because replaying an old log has to produce
+//! the same rows as the version that wrote the log.
+//!
+//! | module | needed for |
+//! |---|---|
+//! | [`backfill`] | keys that predate the partition's size (level 3) or the timer index (level 4) |
+//! | [`conditional`] | a write that only old logs contain |
+//! | [`list`] | lists in formats 1 and 2 |
+//! | [`random`] | `SPOP` below level 3 |
 
+mod backfill;
+mod conditional;
 pub(crate) mod list;
 pub(crate) mod random;

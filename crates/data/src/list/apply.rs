@@ -5,7 +5,7 @@ use bytes::Bytes;
 use crate::apply::context::{ApplyContext, WriteResult, result_to_reply};
 use crate::collection::continue_if;
 use crate::keys::Kind;
-use crate::legacy::list::PositionalList;
+use crate::legacy;
 use crate::limits::REPLY_BYTES_MAX;
 use crate::list::operation::{End, ListWrite};
 use crate::list::sequence::{Sequence, SequenceMut};
@@ -35,20 +35,7 @@ fn with_list<T>(
         return Ok(change(&mut tree).inspect(|_| tree.finish())?);
     }
 
-    // The list is in the legacy layout. Apply the change there, and then convert it to a tree if
-    // that is cheap enough.
-    let mut old = PositionalList::new(collection);
-    let result = change(&mut old)?;
-    if old.rows.is_changed && old.rows.allows_format_3() && old.is_worth_converting() {
-        let values = old.values(0..old.length(), usize::MAX)?.expect("there is no limit");
-        old.clear();
-        let mut tree = ListTree::open(Bytes::new(), old.rows)?;
-        tree.push(values, End::Back)?;
-        tree.finish();
-    } else {
-        old.rows.finish();
-    }
-    Ok(result)
+    Ok(legacy::list::update(collection, change)?)
 }
 
 fn move_value(

@@ -5,4 +5,4 @@ mod node;
 pub(crate) mod operation;
 pub(crate) mod read;
 pub(crate) mod sequence;
-mod tree;
+pub(crate) mod tree;

@@ -24,7 +24,7 @@ use flin_storage::engine::Result;
 use flin_storage::merge::Direction;
 
 /// A list's tree for the duration of one operation.
-pub(super) struct ListTree<E> {
+pub(crate) struct ListTree<E> {
     rows: E,
     length: u64,
     last_id: u64,

@@ -34,18 +34,4 @@ impl Record {
             _ => self.field_expiries().map(|expiries| expiries.earliest),
         }
     }
-
-    /// Returns whether this is a queue or stream that predates feature level 4 and still needs to
-    /// be added to the timer index.
-    pub(crate) fn has_unindexed_timers(&self) -> bool {
-        let is_unindexed = || match self.kind {
-            Kind::Queue => Some(!QueueState::decode(&self.metadata()?).ok()?.is_format_4()),
-            Kind::Stream => {
-                let stream = StreamState::decode(self.metadata()?).ok()?;
-                Some(stream.timer_ms.is_none() && stream.end_of_retention().is_some())
-            }
-            _ => None,
-        };
-        is_unindexed() == Some(true)
-    }
 }

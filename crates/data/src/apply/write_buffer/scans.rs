@@ -10,15 +10,10 @@ use crate::apply::buffered_key::BufferedKey;
 use crate::collection::continue_if;
 use crate::database::Database;
 use crate::keys::{
-    DataSize, EngineKey, PartitionState, Record, expiry_range, hash_of, hash_range, timer_range,
+    EngineKey, PartitionState, Record, expiry_range, hash_of, hash_range, timer_range,
 };
 use flin_storage::engine::Result;
 use flin_storage::ids::Timestamp;
-
-/// The limits on one counting step: the number of keys, and the size of the values that the step
-/// may have had to read. The step ends when either limit is reached.
-const COUNTED_KEYS_MAX: usize = 128;
-const COUNTED_BYTES_MAX: u64 = 4 << 20;
 
 impl PartitionBuffer<'_> {
     /// Returns the databases that have records, each with its record count.
@@ -39,53 +34,6 @@ impl PartitionBuffer<'_> {
             remaining.clear();
         }
         remaining
-    }
-
-    /// Returns the first non-empty database that may have keys at or after this
-    /// [position](DataSize::position).
-    pub fn database_from(&self, position: u64) -> Option<Database> {
-        self.key_counts()
-            .map(|(database, _)| database)
-            .find(|candidate| DataSize::end_of(*candidate) > position)
-    }
-
-    /// Counts the bytes of the next batch of keys. See [`DataSize`].
-    pub fn count_bytes(&mut self) -> Result<()> {
-        let from = self.ledger.size.counted_until;
-        let end = DataSize::end_of;
-        let Some(database) = self.database_from(from) else {
-            self.ledger.size.counted_until = u64::MAX;
-            return Ok(());
-        };
-
-        // Keys with the same hash are always counted in the same step, no matter how many there
-        // are.
-        let first = from.saturating_sub(DataSize::position(database, 0));
-        let mut limit = COUNTED_KEYS_MAX;
-        let mut keys = self.keys_by_hash(database, first, limit)?;
-        while keys.len() == limit && keys[0].0 == keys[limit - 1].0 {
-            limit *= 2;
-            keys = self.keys_by_hash(database, first, limit)?;
-        }
-        let incomplete = keys.get(limit - 1).map(|(hash, _)| *hash);
-
-        let mut bytes = 0;
-        let mut until = end(database);
-        for same in keys.chunk_by(|a, b| a.0 == b.0) {
-            if Some(same[0].0) == incomplete || bytes >= COUNTED_BYTES_MAX {
-                until = DataSize::position(database, same[0].0);
-                break;
-            }
-            for (_, key) in same.iter().filter(|(_, key)| !Database::is_staging_key(key)) {
-                let entry = self.find(key, Timestamp(0), false)?;
-                bytes += entry.key.data_bytes().map_or(0, |value| value + key.len() as u64);
-            }
-        }
-
-        let is_done = self.key_counts().all(|(database, _)| end(database) <= until);
-        self.ledger.size.bytes += bytes;
-        self.ledger.size.counted_until = if is_done { u64::MAX } else { until };
-        Ok(())
     }
 
     /// Returns the first `limit` keys in `database` whose hash is at least `position`, together
