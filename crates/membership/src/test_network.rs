@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use flin_meta::{ClusterState, Genesis, GenesisMember};
 use flin_proto::peer::{JoinRequest, JoinResponse, QuorumProof};
-use flin_storage::ids::{ClusterId, NodeId};
+use flin_storage::ids::{ClusterId, FeatureLevel, NodeId};
 use futures::FutureExt as _;
 
 use crate::network::{Network, Seeds, encode_state};
@@ -40,7 +40,7 @@ pub(crate) struct TestNetwork {
 impl TestNetwork {
     /// Creates a network of three running members. Only the first member is a seed.
     pub(crate) fn with_three_members() -> Self {
-        let state = genesis_at(&["n1:1", "n2:1", "n3:1"]).begin().unwrap();
+        let state = genesis_at(&["n1:1", "n2:1", "n3:1"]).begin_at(FeatureLevel::FIRST).unwrap();
         Self {
             state: ClusterState { formed: true, ..state },
             down: BTreeSet::new(),
@@ -70,6 +70,7 @@ impl Network for TestNetwork {
             formed: true,
             node_id: 0,
             state: Some(encode_state(&self.state)),
+            lacking_quorum: None,
             proof: self.proofs.get(address).cloned(),
         })
     }

@@ -244,7 +244,7 @@ mod tests {
     use flin_meta::{Genesis, GenesisMember};
     use flin_replica::{Options, Replica};
     use flin_storage::engine::Reader as _;
-    use flin_storage::ids::{ClusterId, Timestamp};
+    use flin_storage::ids::{ClusterId, FeatureLevel, Timestamp};
     use flin_storage::log::{Entry, EntryKind};
 
     use super::*;
@@ -272,7 +272,7 @@ mod tests {
             replication_factor: 3,
             members: members.collect(),
         };
-        ClusterState { formed: true, ..genesis.begin().unwrap() }
+        ClusterState { formed: true, ..genesis.begin_at(FeatureLevel::FIRST).unwrap() }
     }
 
     fn own_replica(group: GroupId) -> ReplicaId {

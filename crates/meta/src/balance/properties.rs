@@ -37,7 +37,7 @@ fn any_event() -> impl Strategy<Value = Event> {
     ]
 }
 
-fn any_event_of_level_3() -> impl Strategy<Value = Event> {
+fn any_event_with_regrouping() -> impl Strategy<Value = Event> {
     prop_oneof![
         12 => any_event(),
         2 => prop::option::of(prop_oneof![1_u16..8, 1_u16..70]).prop_map(Event::FixGroups),
@@ -163,14 +163,14 @@ proptest! {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(48))]
+    #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
     fn splits_and_merges_settle_after_any_history(
         partitions in 1_u16..70,
         factor in prop::sample::select(vec![1_u8, 3, 3, 5]),
         zones in prop::collection::vec(prop::sample::select(ZONES.to_vec()), 3..9),
-        events in prop::collection::vec(any_event_of_level_3(), 0..20),
+        events in prop::collection::vec(any_event_with_regrouping(), 0..20),
         fresh: bool,
         seed: u64,
     ) {
@@ -188,35 +188,23 @@ proptest! {
     }
 
     #[test]
-    fn layout_settles_after_any_history_when_zones_take_priority(
-        partitions in 1_u16..70,
-        zones in prop::collection::vec(prop::sample::select(ZONES.to_vec()), 5..9),
-        events in prop::collection::vec(any_event_of_level_3(), 0..20),
-        seed: u64,
-    ) {
-        let mut simulation = Simulation::fresh(partitions, 3, &zones, seed);
-        simulation.finalize();
-        simulation.called_off_percent = 25;
-        let events = events.into_iter().filter(|event| !matches!(event, Event::Upgrade));
-        events.for_each(|event| simulation.happen(event));
-        simulation.recover();
-        simulation.assert_no_work_left();
-    }
-
-    #[test]
     fn a_new_cluster_is_balanced_with_about_a_group_for_each_node(
         partitions in 1_u16..200,
         factor in prop::sample::select(vec![1_u8, 3, 5]),
         zones in prop::collection::vec(prop::sample::select(ZONES.to_vec()), 5..14),
     ) {
         let simulation = Simulation::fresh(partitions, factor, &zones, 0);
+        prop_assert!(simulation.sizes().len() <= zones.len() * 2, "{:?}", simulation.sizes());
+
+        // The first layout has equal shares, which the planner corrects if the zones require it.
+        let (_, are_equal) = simulation.shares();
+        prop_assume!(are_equal);
         let plan = simulation.plan();
         prop_assert!(plan.moves.iter().all(|planned| planned.group == GroupId::META), "{:?}", plan);
         // If the partitions do not divide evenly, a group may still be split to balance the
         // leaders.
         let only_splits = plan.handovers.iter().all(|planned| planned.target.is_none());
         prop_assert!(plan.leaders.is_empty() && only_splits, "{:?}", plan);
-        prop_assert!(simulation.sizes().len() <= zones.len() * 2, "{:?}", simulation.sizes());
     }
 
     #[test]

@@ -231,7 +231,8 @@ fn the_largest_new_clusters_have_about_a_group_for_each_node() {
     assert_eq!(simulation.sizes().len(), 100);
 
     let zones: Vec<_> = (0..100).map(|node| ["a", "b", "c"][node % 3]).collect();
-    let simulation = Simulation::fresh(1024, 3, &zones, 7);
+    let mut simulation = Simulation::fresh(1024, 3, &zones, 7);
+    simulation.settle();
     simulation.assert_regrouped();
     assert!(simulation.sizes().len() <= 140, "{}", simulation.sizes().len());
 }

@@ -3,10 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::goals::Candidates;
 use super::*;
 use crate::apply::apply_change;
 use crate::genesis::tests::genesis;
 use crate::{Change, Member, MemberState, Placement, Position, RebalanceSettings, Rejected};
+use flin_shares::Shares;
 use flin_storage::ids::{FeatureLevel, NodeId, PartitionId};
 
 /// A deterministic, seeded random number generator.
@@ -32,6 +34,7 @@ pub(super) struct Simulation {
 }
 
 impl Simulation {
+    /// Creates a cluster at feature level 1, in which each partition has a group of its own.
     pub(super) fn new(partitions: u16, replication_factor: u8, zones: &[&str], seed: u64) -> Self {
         let mut state = genesis(partitions, replication_factor, zones)
             .begin_at(FeatureLevel::FIRST)
@@ -46,35 +49,20 @@ impl Simulation {
         }
     }
 
-    /// Creates a cluster that reached feature level 3 before it was formed.
+    /// Creates a cluster that was founded at the newest feature level.
     pub(super) fn fresh(
         partitions: u16,
         replication_factor: u8,
         zones: &[&str],
         seed: u64,
     ) -> Self {
-        let mut simulation = Simulation::new(partitions, replication_factor, zones, seed);
-        simulation.state.formed = false;
-        simulation.upgrade();
-        simulation.state.formed = true;
-        simulation
+        let state = genesis(partitions, replication_factor, zones).begin().expect("valid");
+        let state = ClusterState { formed: true, ..state };
+        Simulation { state, ..Simulation::new(partitions, replication_factor, zones, seed) }
     }
 
+    /// Raises the feature level to the newest one.
     pub(super) fn upgrade(&mut self) {
-        let prepared = self.state.members.keys().copied().collect();
-        self.change(Change::SetFeatureLevel { level: FeatureLevel::THIRD, prepared })
-            .expect("prepared");
-    }
-
-    /// Raises the feature level to the one at which zones take priority over equal shares.
-    pub(super) fn finalize(&mut self) {
-        let prepared = self.state.members.keys().copied().collect();
-        self.change(Change::SetFeatureLevel { level: FeatureLevel::FOURTH, prepared })
-            .expect("prepared");
-    }
-
-    /// Raises the feature level to the one at which the layout adapts to the workload.
-    pub(super) fn finalize_newest(&mut self) {
         let prepared = self.state.members.keys().copied().collect();
         self.change(Change::SetFeatureLevel { level: FeatureLevel::NEWEST, prepared })
             .expect("prepared");
@@ -327,18 +315,34 @@ impl Simulation {
         groups.sum()
     }
 
+    /// Returns the shares of the serving nodes, and whether their zones allow equal shares.
+    pub(super) fn shares(&self) -> (Shares, bool) {
+        let candidates = Candidates::serving(&self.state);
+        let partitions = usize::from(self.state.partitions);
+        let shares = candidates.shares(partitions);
+        let equal = Shares::equal(candidates.nodes.len(), partitions, candidates.replicas);
+        let are_equal = shares == equal && shares.min_same_zone_pairs(&candidates.zones) == 0;
+        (shares, are_equal)
+    }
+
     pub(super) fn assert_settled(&self) {
         let within_one = |counts: Vec<usize>, what: &str| {
             let least = counts.iter().min().copied();
             let most = counts.iter().max().copied();
             assert!(most <= least.map(|l| l + 1), "{what}: {counts:?}");
         };
-        within_one(self.held(), "replicas");
-        within_one(self.count(|placed, node| placed[0].node == node), "leaders");
+
+        let (shares, are_equal) = self.shares();
+        for (node, held) in self.held().into_iter().enumerate() {
+            assert!((0..=1).contains(&shares.excess(node, held)), "{:?} {shares:?}", self.held());
+        }
+        if are_equal {
+            within_one(self.count(|placed, node| placed[0].node == node), "leaders");
+        }
         self.assert_no_work_left();
     }
 
-    /// Checks the groups of a cluster at feature level 3 that has nothing left to do.
+    /// Checks the groups of a cluster above feature level 2 that has nothing left to do.
     pub(super) fn assert_regrouped(&self) {
         self.assert_no_work_left();
         let sizes = self.sizes();
@@ -361,9 +365,10 @@ impl Simulation {
             assert!(alike.len() > 1 && sizes.len() <= shares + 1, "too many groups: {alike:?}");
         }
 
-        let all = held.iter().sum::<usize>();
-        let nodes = held.len();
-        assert!(held.iter().all(|held| (held * nodes).abs_diff(all) < 2 * nodes), "{held:?}");
+        let (shares, _) = self.shares();
+        for (node, load) in held.iter().enumerate() {
+            assert!(shares.tolerated_loads(node).contains(load), "{held:?} {shares:?}");
+        }
     }
 
     /// Checks that all replicas are on serving nodes, and that the plan has no work left.

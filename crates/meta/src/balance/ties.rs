@@ -30,7 +30,6 @@ impl Loaded {
     fn new(partitions: u16, nodes: usize, seed: u64) -> Self {
         let zones: Vec<_> = ZONES.into_iter().cycle().take(nodes).collect();
         let mut simulation = Simulation::fresh(partitions, 3, &zones, seed);
-        simulation.finalize_newest();
         simulation.settle();
 
         let partition = PartitionUsage { bytes: 1 << 20, operations: 10.0, ..Default::default() };

@@ -66,9 +66,7 @@ mod tests {
     const ZONES: [&str; 3] = ["a", "b", "c"];
 
     fn three_zones(partitions: u16, seed: u64) -> Simulation {
-        let mut simulation = Simulation::fresh(partitions, 3, &ZONES, seed);
-        simulation.finalize();
-        simulation
+        Simulation::fresh(partitions, 3, &ZONES, seed)
     }
 
     /// Scales the cluster, assigning zones round-robin, and checks after each step that no zone has
@@ -135,15 +133,12 @@ mod tests {
     }
 
     #[test]
-    fn shares_are_equal_until_the_upgrade_is_final_and_the_status_names_the_zone() {
+    fn status_names_an_exposed_zone_until_the_planner_has_corrected_the_first_layout() {
         let mut simulation = Simulation::fresh(64, 3, &["a", "b", "c", "a"], 7);
-        simulation.settle();
         let message = "32 of 64 partitions have their majority in zone a and are unavailable while \
             that zone is down";
         assert_eq!(exposed_to_zone(&simulation.state).as_deref(), Some(message));
-        assert_eq!(uneven_zones(&simulation.state), None);
 
-        simulation.finalize();
         simulation.settle();
         assert_eq!((exposed_to_zone(&simulation.state), simulation.crowded()), (None, 0));
     }
@@ -185,7 +180,6 @@ mod tests {
         ) {
             let zones = [&["a", "b", "c", "a", "b"][..], &more].concat();
             let mut simulation = Simulation::fresh(partitions, factor, &zones, seed);
-            simulation.finalize();
             simulation
                 .set_group_count(count.map(|count| 1 + count % partitions))
                 .expect("at most the partitions");

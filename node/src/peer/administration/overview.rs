@@ -269,7 +269,7 @@ mod tests {
     use flin_groups::routing::cluster_view::LIVENESS_TIMEOUT_MS;
     use flin_meta::{Genesis, GenesisMember, MoveJob, Placement};
     use flin_proto::peer::{LeaderReport, LedGroup};
-    use flin_storage::ids::{ClusterId, ReplicaId};
+    use flin_storage::ids::{ClusterId, FeatureLevel, ReplicaId};
 
     use super::*;
     use crate::metrics::Metrics;
@@ -289,7 +289,9 @@ mod tests {
         let cluster_id = ClusterId(7);
         let partitions = 8;
         let replication_factor = 3;
-        Genesis { cluster_id, partitions, replication_factor, members }.begin().unwrap()
+        Genesis { cluster_id, partitions, replication_factor, members }
+            .begin_at(FeatureLevel::FIRST)
+            .unwrap()
     }
 
     fn led(group: GroupId) -> LedGroup {

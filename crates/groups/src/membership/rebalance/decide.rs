@@ -201,7 +201,7 @@ fn remove_empty_members(state: &ClusterState) -> Vec<Change> {
 #[cfg(test)]
 pub(super) mod tests {
     use flin_meta::{Genesis, GenesisMember, Move, RebalanceSettings};
-    use flin_storage::ids::{ClusterId, LogIndex, ReplicaId, Term};
+    use flin_storage::ids::{ClusterId, FeatureLevel, LogIndex, ReplicaId, Term};
 
     use super::*;
 
@@ -222,7 +222,11 @@ pub(super) mod tests {
             members: (1..=nodes).map(member).collect(),
         };
         let rebalance = RebalanceSettings { replace_after_seconds: 10, ..Default::default() };
-        ClusterState { formed: true, rebalance, ..genesis.begin().expect("a valid genesis") }
+        ClusterState {
+            formed: true,
+            rebalance,
+            ..genesis.begin_at(FeatureLevel::FIRST).expect("a valid genesis")
+        }
     }
 
     fn plan() -> Plan {
