@@ -63,6 +63,16 @@ impl Message {
             && decode(self).is_ok_and(|message| !message.reject)
     }
 
+    /// Returns the index up to which the sender promises that its log is durable, if this message
+    /// acknowledges an append.
+    pub(crate) fn acknowledged_index(&self) -> Option<LogIndex> {
+        if self.bytes.get(1) != Some(&(MessageType::MsgAppendResponse as u8)) {
+            return None;
+        }
+        let response = decode(self).ok()?;
+        (!response.reject).then_some(LogIndex(response.index))
+    }
+
     /// Returns the name of the message type, for logs and metrics.
     pub fn kind(&self) -> &'static str {
         let kind = self.bytes.get(1).and_then(|kind| MessageType::from_i32(i32::from(*kind)));

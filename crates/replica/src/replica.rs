@@ -1,5 +1,6 @@
 //! The replica, which drives raft-rs while following the rules that raft-rs expects of its callers.
 
+mod durability;
 mod leader_stickiness;
 mod membership;
 mod queries;
@@ -17,6 +18,7 @@ use flin_storage::membership::Configuration;
 use raft::eraftpb::{self, MessageType};
 use raft::{ProgressState, RawNode, SnapshotStatus};
 
+use self::durability::Synced;
 use self::leader_stickiness::LeaderStickiness;
 use self::read_contexts::ReadContexts;
 use crate::catch_up::CatchUpMessages;
@@ -37,6 +39,8 @@ pub struct Replica {
     read_contexts: ReadContexts,
     /// The hard state in the log, which is used to detect changes to the term or vote.
     persisted: HardState,
+    /// The durable state that outgoing messages and committed entries are checked against.
+    synced: Synced,
     /// The minimum commit index that the next ready has to persist.
     required_commit: LogIndex,
     /// The [`crate::Ready`] that the caller is currently processing.
@@ -65,6 +69,7 @@ pub struct Replica {
 struct PendingReady {
     ready: raft::Ready,
     snapshot: Option<SnapshotHead>,
+    must_sync: bool,
 }
 
 impl Replica {
@@ -92,6 +97,8 @@ impl Replica {
         let state = restore::hard_state(&options, &*log, &configuration, applied)?;
         let conf_changes = restore::conf_changes(&options, &*log, applied, persisted.commit)?;
         let leader_stickiness = LeaderStickiness::after_restart(state.term, options.election_ticks);
+        let synced =
+            Synced { term: state.term, vote: state.vote, last_index: log.last_index(group) };
 
         let storage = GroupLog {
             group,
@@ -110,6 +117,7 @@ impl Replica {
             read_contexts: ReadContexts::new(options.replica, options.seed),
             options,
             persisted,
+            synced,
             required_commit: LogIndex(0),
             pending: None,
             handed_out: applied,
@@ -122,6 +130,7 @@ impl Replica {
             newest_replica: ReplicaId(0),
             leader_stickiness,
         };
+        replica.assert_vote_restored();
         replica.update_newest_replica();
         replica.settle()?;
         Ok(replica)

@@ -46,6 +46,8 @@ pub(crate) fn validate(
         MessageType::MsgHeartbeatResponse => check_commit(&inner, raft)?,
         MessageType::MsgHeartbeat => check_heartbeat(&inner, raft)?,
         MessageType::MsgReadIndex => check_read(&inner, raft)?,
+        MessageType::MsgRequestVoteResponse => check_vote(&inner, raft)?,
+        MessageType::MsgTimeoutNow => check_timeout_now(raft)?,
         MessageType::MsgSnapshot => {
             let head = message::decode_head(inner.snapshot.as_ref(), inner.term)?;
             if let Some(snapshot) = &mut inner.snapshot {
@@ -172,6 +174,11 @@ fn check_append(inner: &eraftpb::Message) -> Result<(), StepError> {
 /// Checks an append response. An acknowledgement beyond the end of the leader's log would be
 /// mistaken for progress and never be corrected.
 fn check_append_response(inner: &eraftpb::Message, raft: &Raft<GroupLog>) -> Result<(), StepError> {
+    // Raft reports term zero for indexes outside its log, and would commit up to such an index.
+    if inner.request_snapshot != 0 && inner.commit_term == 0 {
+        return reject_as_impossible("a request for a snapshot without a term");
+    }
+
     // A snapshot request carries the end of the follower's log as its hint, which is not used.
     let hint = if inner.request_snapshot == 0 { inner.reject_hint } else { 0 };
     if is_leader_in_term(inner, raft) && inner.index.max(hint) > raft.raft_log.last_index() {
@@ -200,6 +207,28 @@ fn check_heartbeat(inner: &eraftpb::Message, raft: &Raft<GroupLog>) -> Result<()
         return Err(StepError::LostLog { commit, last });
     }
     Ok(())
+}
+
+/// Checks the response to a vote request. Raft panics if it wins an election before its log is
+/// synced. Its requests wait for the sync, so no genuine response can arrive that early.
+fn check_vote(inner: &eraftpb::Message, raft: &Raft<GroupLog>) -> Result<(), StepError> {
+    if raft.state == StateRole::Candidate && inner.term == raft.term && has_unsynced_log(raft) {
+        return reject_as_impossible("a vote that has not been requested yet");
+    }
+    Ok(())
+}
+
+/// Checks the request to take over the leadership. A sole voter would win immediately, even before
+/// its log is synced. A leader sends this request only after the whole log has been acknowledged.
+fn check_timeout_now(raft: &Raft<GroupLog>) -> Result<(), StepError> {
+    if raft.prs().is_singleton() && has_unsynced_log(raft) {
+        return reject_as_impossible("a leadership transfer ahead of the acknowledgement");
+    }
+    Ok(())
+}
+
+fn has_unsynced_log(raft: &Raft<GroupLog>) -> bool {
+    raft.raft_log.persisted < raft.raft_log.last_index()
 }
 
 /// Checks a read index request. Raft silently drops requests that arrive too early, and could

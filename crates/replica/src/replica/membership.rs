@@ -48,6 +48,7 @@ impl Replica {
             return Err(ProposeError::ConfigurationPending);
         }
         self.configuration().after(change)?;
+        assert!(self.unapplied.is_empty(), "membership changes must happen one at a time");
 
         let raft_change = conf_change::to_raft(change);
         self.raft.propose_conf_change(Vec::new(), raft_change).map_err(|_| ProposeError::Busy)?;

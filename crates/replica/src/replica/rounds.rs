@@ -64,6 +64,7 @@ impl Replica {
             (true, true) => (Vec::new(), join(immediate, after_sync)),
             (true, false) => (immediate, after_sync),
         };
+        self.assert_sendable(&messages);
 
         let role_changed = ready.ss().map(|soft| RoleChange {
             role: Role::from(soft.raft_state),
@@ -82,7 +83,7 @@ impl Replica {
             committed: self.record_returned_entries(ready.take_committed_entries()),
             reads: reads.filter_map(|state| self.read_contexts.decode(state)).collect(),
         };
-        self.pending = Some(PendingReady { ready, snapshot });
+        self.pending = Some(PendingReady { ready, snapshot, must_sync });
         Ok(Some(handed_out))
     }
 
@@ -93,10 +94,14 @@ impl Replica {
     /// Returns [`Error::Log`] in the same cases as [`Replica::ready`].
     ///
     /// # Panics
-    /// Panics if `number` does not belong to the last [`Replica::ready`].
+    /// Panics if `number` does not belong to the last [`Replica::ready`], or if that ready's edits
+    /// are not in the log.
     pub fn advance(&mut self, number: u64) -> Result<Advanced, Error> {
         let pending = self.pending.take().expect("advance follows ready");
         assert_eq!(pending.ready.number(), number, "another ready was handed out");
+        if pending.must_sync {
+            self.record_sync();
+        }
 
         let mut light = self.raft.advance_append(pending.ready);
         self.conf_changes.set_persisted_commit(self.persisted.commit);
@@ -118,6 +123,7 @@ impl Replica {
         if self.must_persist_commit() {
             self.delayed_messages = std::mem::take(&mut messages);
         }
+        self.assert_sendable(&messages);
 
         let committed = self.record_returned_entries(light.take_committed_entries());
         self.settle()?;
@@ -181,13 +187,15 @@ impl Replica {
         }
 
         let entries = ready.take_entries();
-        if !entries.is_empty() {
+        if let Some(first) = entries.first() {
+            assert!(first.index > self.handed_out.0, "a committed entry must never be replaced");
             let entries = entries.into_iter().map(convert::entry_from_raft).collect();
             edits.push(LogEdit::Append { group, entries });
         }
 
         let state = convert::hard_state_from_raft(&self.raft.raft.hard_state());
         if state != self.persisted {
+            assert!(state.commit >= self.persisted.commit, "the commit index must never decrease");
             if !is_active(Bug::ForgetHardState) {
                 edits.push(LogEdit::HardState { group, state });
             }
@@ -200,9 +208,15 @@ impl Replica {
         let entries: Vec<Entry> = entries.into_iter().map(convert::entry_from_raft).collect();
         let changes = entries.iter().filter(|entry| entry.kind == EntryKind::Configuration);
         self.unapplied.extend(changes.map(|change| (change.index, change.data.clone())));
-        if let Some(last) = entries.last() {
-            self.handed_out = last.index;
+
+        for entry in &entries {
+            assert_eq!(entry.index, self.handed_out.next(), "entries commit in order and once");
+            self.handed_out = entry.index;
         }
+        assert!(
+            self.handed_out <= self.synced.last_index,
+            "an entry must be synced on this node before it is applied"
+        );
         entries
     }
 

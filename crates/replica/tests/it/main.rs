@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod arbitrary_messages;
 mod cluster;
 mod invalid_messages;
 mod membership;

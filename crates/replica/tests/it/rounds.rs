@@ -107,3 +107,25 @@ fn log_may_be_compacted_before_its_entries_are_reported_as_applied() {
     assert!(replica.leading());
     assert_eq!(replica.status().applied_to, LogIndex(6));
 }
+
+#[test]
+#[should_panic(expected = "the term, vote and commit index must be in the log")]
+fn advancing_without_writing_the_vote_panics() {
+    let (log, mut replica) = sole_voter();
+    replica.campaign();
+    let mut ready = replica.ready().unwrap().unwrap();
+    ready.edits.retain(|edit| !matches!(edit, LogEdit::HardState { .. }));
+    log.write(&ready.edits).unwrap();
+    let _ = replica.advance(ready.number);
+}
+
+#[test]
+#[should_panic(expected = "all entries must be in the log")]
+fn advancing_without_writing_the_entries_panics() {
+    let (log, mut replica) = sole_voter();
+    replica.campaign();
+    let mut ready = replica.ready().unwrap().unwrap();
+    ready.edits.retain(|edit| !matches!(edit, LogEdit::Append { .. }));
+    log.write(&ready.edits).unwrap();
+    let _ = replica.advance(ready.number);
+}
