@@ -237,7 +237,9 @@ impl<D: Disk> Log for SharedLog<D> {
             let writer = self.writer();
             (Arc::clone(&writer.active), writer.position)
         };
-        self.sync_segment(&segment, position)
+        self.sync_segment(&segment, position)?;
+        assert!(segment.synced() >= position, "a sync must cover everything written before it");
+        Ok(())
     }
 
     fn groups(&self) -> Vec<(GroupId, GroupRecord)> {

@@ -64,6 +64,11 @@ impl<D: Disk> SharedLog<D> {
             // The records that made the entries obsolete must be durable before the entries are
             // deleted.
             self.sync_segment(&writer.active, writer.position)?;
+            assert_eq!(
+                writer.active.synced(),
+                writer.position,
+                "the records that make a segment obsolete must be synced before it is dropped"
+            );
             self.index_mut().take_dead_segments()
         };
         if dead.is_empty() {
@@ -150,6 +155,14 @@ impl<F> Index<F> {
             && oldest.get().live_entries == 0
         {
             dead.push(oldest.remove().segment);
+        }
+
+        if let Some(dropped) = dead.last() {
+            let mut locations = self.groups.values().flat_map(|group| group.locations.iter());
+            debug_assert!(
+                locations.all(|location| location.segment > dropped.sequence),
+                "a segment must not be dropped while it holds a live entry"
+            );
         }
         dead
     }

@@ -120,6 +120,11 @@ impl<F> Writer<F> {
                 };
                 index.push(*id, location, has_cache.then(|| (entry.kind, entry.data.clone())));
             }
+            assert_eq!(
+                index.groups[id].locations.len(),
+                metadata.last.0 - metadata.base.0,
+                "every entry in the log must have a location"
+            );
 
             if has_cache {
                 index.eviction.evict(&mut index.groups, *id, metadata.last);
@@ -177,6 +182,7 @@ impl<D: Disk> SharedLog<D> {
 
         let active = &writer.active;
         let offset = writer.position;
+        assert!(offset >= active.synced(), "a synced record must never be overwritten");
         seal(&mut writer.record.bytes, active.sequence, offset, active.synced());
 
         // The kernel has to read an uncached page from disk before it can write part of that page.
@@ -202,6 +208,7 @@ impl<D: Disk> SharedLog<D> {
     /// Syncs the active segment and replaces it with a new one.
     pub(super) fn rotate(&self, writer: &mut Writer<D::File>, length: SegmentLength) -> Result<()> {
         self.sync_segment(&writer.active, writer.position)?;
+        assert_eq!(writer.active.synced(), writer.position, "only the newest segment may be torn");
 
         let header = Header::after(writer.active.sequence, writer.position);
         let stop = |error| self.stop(error);

@@ -67,7 +67,21 @@ impl<'a> FlushedRows<'a> {
 
         sort_by_heads(&mut flushed.rows, |position| content.histories()[*position].last().key());
         sort_by_heads(&mut flushed.index_rows, |row| row.pair(&flushed.index_bytes).0);
+        debug_assert!(flushed.has_newest_values(), "a flush must write each key's newest value");
         flushed
+    }
+
+    /// Returns whether the flush writes every value that a reader of the dirty rows can see.
+    fn has_newest_values(&self) -> bool {
+        let histories = self.content.histories();
+        let mut written = vec![None; histories.len()];
+        for (_, position) in &self.rows {
+            written[*position] = histories[*position].last().value();
+        }
+
+        histories.iter().zip(written).all(|(history, value)| {
+            value == self.content.row(history, Sequence::LATEST).and_then(|row| row.value())
+        })
     }
 
     /// Adds the [overcount](super::overcount) row. This must be called before the rows are written

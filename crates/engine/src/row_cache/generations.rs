@@ -35,6 +35,8 @@ pub(super) struct Generations {
     /// otherwise the allocator would retain this much memory for every thread that has ever sealed
     /// rows.
     pub(super) spare: Vec<History>,
+    /// The sequence number of the last edit of the last batch.
+    pub(super) last_edit: Sequence,
     /// A scratch buffer for assembling rows.
     scratch: Vec<u8>,
 }
@@ -50,6 +52,7 @@ impl Generations {
         if self.sealed.is_some() || self.active.read().is_empty() {
             return false;
         }
+        assert!(last >= self.last_edit, "sealing must never split a batch");
         let next = Arc::new(self.active.successor(last, mem::take(&mut self.spare)));
         self.sealed = Some(mem::replace(&mut self.active, next));
         self.sealed_at = self.sealed_at.map(|_| Instant::now());
@@ -59,6 +62,7 @@ impl Generations {
     /// Adds a batch after the edit `last`, and returns the sequence number of the batch's last
     /// edit.
     pub(super) fn write(&mut self, index: &Index, batch: WriteBatch, last: Sequence) -> Sequence {
+        assert!(last >= self.last_edit, "a batch must be published before the next one begins");
         let has_snapshots = Arc::strong_count(&self.active) > 1;
         let mut writer = Writer { index, last, has_snapshots };
         let mut edits = batch.edits.into_iter();
@@ -79,6 +83,8 @@ impl Generations {
                 self.edit(&mut writer, hash, edit);
             }
         }
+
+        self.last_edit = writer.last;
         writer.last
     }
 

@@ -299,6 +299,7 @@ impl<E: Engine> RowCache<E> {
         if is_active(Bug::PublishPartOfBatch) {
             as_of.0 = as_of.0.saturating_sub(2);
         }
+        assert!(as_of >= locked.last_edit, "a snapshot must never see part of a batch");
 
         // Hold the lock until the engine view has been taken. If the active rows were sealed before
         // that, the view might contain edits after `as_of`. It does not matter whether the view

@@ -1,9 +1,11 @@
 //! The row cache state that readers, writers and the flusher thread share, along with the lookup
 //! and flush logic.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{
-    Arc, Condvar, Mutex, MutexGuard, OnceLock, RwLock, RwLockReadGuard, RwLockWriteGuard,
+    Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard,
+    RwLockWriteGuard,
 };
 use std::task::{Context, Poll, Waker};
 use std::thread::{self, Thread};
@@ -255,6 +257,19 @@ impl<E: Engine> Shared<E> {
     /// Runs the flusher thread until the row cache is closed. It flushes the sealed rows, and also
     /// the active rows if their deletions slow down reads.
     pub(super) fn run(&self) {
+        if catch_unwind(AssertUnwindSafe(|| self.flush_until_closed())).is_ok() {
+            return;
+        }
+
+        // Fail the writers, which would otherwise wait forever for this thread.
+        let mut flushes = self.flushes.lock().unwrap_or_else(PoisonError::into_inner);
+        let _ = self.failure.set("the thread that flushes the row cache panicked".to_owned());
+        *flushes += 1;
+        self.flushed.notify_all();
+        self.waiting.lock().expect(POISONED).drain(..).for_each(Waker::wake);
+    }
+
+    fn flush_until_closed(&self) {
         let mut next_loan = Instant::now();
         while !self.closed.load(Ordering::Acquire) {
             if Instant::now() >= next_loan {

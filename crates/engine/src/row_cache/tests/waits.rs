@@ -97,3 +97,13 @@ fn end_of_a_flush_wakes_the_task_that_waits_while_the_row_cache_is_behind() {
     engine.flush().unwrap();
     assert_eq!((poll(), task.0.load(Ordering::SeqCst)), (Poll::Ready(()), true));
 }
+
+#[test]
+fn panic_of_the_flusher_fails_the_writers_that_wait_for_it() {
+    let engine = RowCache::with_flusher(MemoryEngine::new(), options_sealing_at(1 << 20));
+    let engine = engine.expect("a thread").before_each_flush(|| panic!("a bug"));
+    write(&engine, vec![put("a", "1")]);
+
+    assert!(engine.flush().is_err());
+    assert!(engine.write(WriteBatch { edits: vec![put("b", "1")] }).is_err());
+}
