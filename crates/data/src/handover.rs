@@ -110,6 +110,17 @@ impl Ownership {
             | HandoverStep::CallOff { .. }
             | HandoverStep::Resolve(_) => {}
         }
+
+        debug_assert!(
+            next.resolved.id >= self.resolved.id
+                && (next.decided.id > self.decided.id || next.decided == self.decided),
+            "a handover's outcome must never change"
+        );
+        debug_assert!(
+            self.frozen.is_some()
+                || next.frozen.as_ref().is_none_or(|frozen| frozen.id > self.resolved.id),
+            "a handover that has been resolved must not freeze its partitions again"
+        );
         next
     }
 }

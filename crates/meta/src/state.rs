@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use flin_data::keys::CLUSTER_KEY;
 use flin_data::partitioner::KeyFamilies;
+use flin_data::slot::PARTITIONS_MAX;
 use flin_storage::engine::{EngineError, Reader};
 use flin_storage::ids::{
     ClusterId, FeatureLevel, GroupId, HandoverId, LogIndex, NodeId, PartitionId, ReplicaId, Term,
@@ -340,7 +341,16 @@ impl ClusterState {
     /// # Errors
     /// Fails if the JSON is not a valid cluster state.
     pub fn from_json(json: &[u8]) -> Result<ClusterState, serde_json::Error> {
-        serde_json::from_slice(json)
+        let state: ClusterState = serde_json::from_slice(json)?;
+
+        // Nodes use partition ids as indexes, and a state can come from a peer or a disk.
+        let mut handed_over = state.handovers.values().flat_map(|handover| &handover.partitions);
+        if !(1..=PARTITIONS_MAX).contains(&state.partitions)
+            || handed_over.any(|partition| partition.0 >= state.partitions)
+        {
+            return Err(serde::de::Error::custom("a partition is out of range"));
+        }
+        Ok(state)
     }
 }
 
@@ -388,6 +398,18 @@ mod tests {
     fn state_with_a_partition_in_two_groups_is_rejected() {
         let json = String::from_utf8(at_level_3(64, 4).to_json()).unwrap();
         assert!(ClusterState::from_json(json.replace("0-15", "0-16").as_bytes()).is_err());
+    }
+
+    #[test]
+    fn state_with_a_partition_out_of_range_is_rejected() {
+        let too_many = ClusterState { partitions: PARTITIONS_MAX + 1, ..begun(8, 1, 1) };
+        assert!(ClusterState::from_json(&too_many.to_json()).is_err());
+
+        let mut state = begun(8, 1, 1);
+        let partitions = [PartitionId(8)].into();
+        let handover = Handover { source: GroupId(1), target: GroupId(2), partitions };
+        state.handovers.insert(HandoverId(1), handover);
+        assert!(ClusterState::from_json(&state.to_json()).is_err());
     }
 
     #[test]

@@ -110,6 +110,7 @@ impl<'a> Apply<'a> {
         if position >= self.partitions.len() {
             self.partitions.resize_with((position + 1).next_multiple_of(64), || None);
         }
+        assert!(self.partitions[position].is_none(), "a run must not lose a partition's changes");
         self.partitions[position] = Some(Box::new(PartitionRun::new(partition, state)));
     }
 

@@ -347,6 +347,9 @@ impl<'a> OpenEntry<'a> {
             sections.push(Section { partition, index, link, digest, writes: Bytes::new() });
         }
 
+        let logged: usize = sections.iter().map(|section| writes_of(section.partition).len()).sum();
+        assert_eq!(logged, self.writes.len(), "every write that ran must be in a section");
+
         let envelope = Envelope { level: self.level, stamp: self.stamp, sections, step: None };
         let data = envelope.encode_with(self.encoded.len(), |section, out| {
             let writes = writes_of(section.partition);

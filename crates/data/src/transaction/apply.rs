@@ -23,6 +23,7 @@ pub(crate) fn apply(
     let table = &mut context.state.transactions;
     let phase = table.entries.get(&id).map(|entry| entry.phase);
     let was_staging = table.last_page(id).is_some();
+    let is_inquiry = matches!(write, TransactionWrite::Inquire { .. });
 
     let status = match (write, phase) {
         (TransactionWrite::Forget { by_coordinator }, Some(Phase::Committed)) => {
@@ -58,6 +59,19 @@ pub(crate) fn apply(
             if table.expired > after { Status::Forgotten } else { Status::Aborted }
         }
     };
+
+    // Other partitions decide the outcome from this status, so the table must back it up. These
+    // conditions hold for any write and any stored table.
+    let table = &context.state.transactions;
+    let recorded = table.entries.get(&id).map(|entry| entry.phase);
+    debug_assert!(
+        status != Status::Committed || recorded == Some(Phase::Committed),
+        "a partition must remember a commit until it is told to forget it"
+    );
+    debug_assert!(
+        !is_inquiry || status != Status::Aborted || (recorded.is_none() && table.fence >= index),
+        "a transaction that was reported as not prepared must never prepare"
+    );
 
     if was_staging && context.state.transactions.last_page(id).is_none() {
         staging::discard(context, id)?;
@@ -130,6 +144,10 @@ fn prepare(context: &mut ApplyContext<'_>, id: TransactionId, share: Prepare) ->
         (Status::Prepared, Participation { locked, changed, intent_rows, last_page, ..prepared })
     };
 
+    debug_assert!(
+        status != Status::Prepared || share.marks.iter().all(|(key, _)| entry.locked.contains(key)),
+        "a prepared transaction must lock every key that it has validated"
+    );
     context.state.transactions.entries.insert(id, entry);
     Ok(status)
 }

@@ -95,6 +95,10 @@ impl OpenEntry<'_> {
             Ok(()) => self.link(savepoint),
             Err(_) => self.undo(savepoint)?,
         }
+        assert!(
+            result.is_ok() || self.savepoint() == savepoint,
+            "a request that was rolled back must leave no write in the log"
+        );
         Ok(result)
     }
 }

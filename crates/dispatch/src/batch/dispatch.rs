@@ -24,6 +24,7 @@ impl RequestBatch {
     /// no particular order, and grows `reservation` by their size.
     pub(crate) async fn run_all(mut self, reservation: &MemoryReservation) -> Vec<FinishedRequest> {
         self.report_enqueues();
+        let replies_due = self.finished.len() + self.requests.len();
 
         while let Some(first) = self.requests.front().map(|request| request.location.group) {
             // A request that spans several groups is a barrier, so it runs alone. Otherwise, take
@@ -40,6 +41,8 @@ impl RequestBatch {
                 self.finished.extend(finished);
             }
         }
+
+        assert_eq!(self.finished.len(), replies_due, "each request must get exactly one reply");
         self.finished
     }
 
@@ -48,6 +51,14 @@ impl RequestBatch {
     async fn run_by_group(self, reservation: &MemoryReservation) -> Vec<FinishedRequest> {
         let mut finished = Vec::with_capacity(self.requests.len());
         for round in self.into_rounds() {
+            // The batches of a round run concurrently. They are sorted by group.
+            assert!(
+                round.is_sorted_by(
+                    |a, b| a.requests[0].location.group < b.requests[0].location.group
+                ),
+                "the requests for one Raft group must not run concurrently"
+            );
+
             let batches = round.into_iter().map(|mut batch| async move {
                 batch.run_first(batch.requests.len(), reservation).await;
                 batch.finished
@@ -139,8 +150,20 @@ impl RequestBatch {
             }
         }
 
+        debug_assert!(
+            self.finishes_in_order(earlier),
+            "a request must not finish before an earlier request of its batch"
+        );
+
         self.deliver_messages().await;
         charge_replies(&mut self.finished[earlier..], reservation);
+    }
+
+    /// Returns whether the finished requests from position `first` on are in pipeline order, and
+    /// precede the next unfinished request.
+    fn finishes_in_order(&self, first: usize) -> bool {
+        let finished = self.finished[first..].iter().map(|request| request.place);
+        finished.chain(self.requests.front().map(|request| request.place)).is_sorted()
     }
 
     /// Makes one attempt to run the requests at the front of the batch, on the node that is best

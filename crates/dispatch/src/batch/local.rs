@@ -75,11 +75,13 @@ impl RequestBatch {
 
     /// Runs some of the first `count` requests in this node's executor.
     async fn execute(&mut self, count: usize) -> Result<BatchProgress, StepError> {
+        let unfinished = self.requests.len();
         let submitted = Arc::new(Mutex::new(self.split_front(count)));
         let shared: SharedBatch = submitted.clone();
         let attempt = self.submission.services.router.execute_batch(&shared).await;
 
         self.take_back(&submitted, matches!(attempt, Attempt::Done(Err(RequestError::Unknown(_)))));
+        assert_eq!(self.requests.len(), unfinished, "an executor must return every request");
         StepError::of(attempt, count).inspect(|progress| self.finish_first(progress.done))
     }
 

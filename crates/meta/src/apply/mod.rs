@@ -2,6 +2,7 @@
 
 pub(crate) mod groups;
 mod handovers;
+mod invariants;
 mod loss;
 mod members;
 mod moves;
@@ -58,10 +59,17 @@ pub(super) fn apply_change(cluster: &mut Option<ClusterState>, change: &Change) 
         return form(cluster, genesis, feature_level.unwrap_or(FeatureLevel::FIRST));
     }
     let cluster = cluster.as_mut().ok_or(Rejected::NotBegun)?;
-    if apply_to(cluster, change)? == Effect::Changed {
+    let before = cfg!(debug_assertions).then(|| cluster.clone());
+
+    let result = apply_to(cluster, change);
+    if result == Ok(Effect::Changed) {
         cluster.revision += 1;
     }
-    Ok(())
+
+    if let Some(before) = before {
+        invariants::assert_kept(&before, change, cluster);
+    }
+    result.map(drop)
 }
 
 /// The result of a change or of one of its checks.

@@ -117,6 +117,13 @@ impl Queue<'_> {
                 self.begin_wait(id, state, until);
             }
         }
+
+        // A queue can be above a limit that was lowered, but it then grants nothing.
+        let limit = self.setting(QueueSetting::MaxLeased);
+        debug_assert!(
+            leased.is_empty() || limit == 0 || self.state.leased <= limit,
+            "a queue must not grant more leases than its limit allows"
+        );
         Ok(leased)
     }
 
