@@ -136,6 +136,13 @@ impl Installer {
     }
 
     fn install(&self, group: GroupId, partitions: &BTreeSet<PartitionId>) -> Result<GroupState> {
+        let table = self.ownership.lock();
+        assert!(
+            partitions.iter().all(|partition| table.is_free(*partition, group)),
+            "a snapshot must not replace a partition that another replica owns"
+        );
+        drop(table);
+
         self.engine.install(&stage_name(group), &state_ranges(group, partitions))?;
         let state = self.load(group)?;
 

@@ -36,14 +36,14 @@ fn removal_of_a_replica_before_the_flush_is_detected() {
 }
 
 #[test]
-#[should_panic(expected = "two owners")]
+#[should_panic(expected = "must not replace a partition that another replica owns")]
 fn snapshot_over_the_partition_of_another_group_is_detected() {
     activate(Some(Bug::InstallOverOtherGroup));
     rare_faults::snapshot_waits_until_a_replica_that_has_missed_the_handover_is_removed();
 }
 
 #[test]
-#[should_panic(expected = "Freeze")]
+#[should_panic(expected = "must not freeze its partitions again")]
 fn late_freeze_that_takes_effect_is_detected() {
     activate(Some(Bug::FreezeAgain));
     rare_faults::steps_that_come_late_or_twice_change_nothing();

@@ -19,7 +19,7 @@ use tracing::error;
 
 use super::change_feed::ChangeFeeds;
 use super::decoding::EntryDecoder;
-use super::effects::{Effects, FeedRecord};
+use super::effects::{Effects, FeedRecord, write_rows};
 use super::follower::Follower;
 use super::progress::GroupProgress;
 use super::task::ChangeSender;
@@ -71,6 +71,7 @@ impl Executor {
 
         for (group, mut commits) in commits {
             let Some(machine) = self.groups.get_mut(&group) else { continue };
+            machine.assert_next_entries(&commits.entries);
             machine.defer_steps(group, &mut commits.entries);
             self.metrics.entries_applied.inc_by(commits.entries.len() as u64);
             machine.decide(&commits.entries, &mut effects);
@@ -136,7 +137,10 @@ impl Executor {
         self.worker.wait_queues.notify_deleted(deleted);
         self.worker.wait_queues.notify_added(added);
         let sink = self.worker.event_sink();
-        requests.into_iter().for_each(|request| request.complete(sink));
+        for request in requests {
+            let applied = self.groups[&request.seen.group].state.applied;
+            request.complete(applied, sink);
+        }
         changes.into_iter().for_each(|(answer, result)| drop(answer.send(result)));
         Ok(())
     }
@@ -160,13 +164,22 @@ impl Executor {
         }
         if is_active(Bug::SplitApplyBatch) {
             let mut batches = batch.edits.into_iter().map(|edit| WriteBatch { edits: vec![edit] });
-            return Ok(batches.try_for_each(|batch| self.engine.write(batch))?);
+            return batches.try_for_each(|batch| write_rows(&*self.engine, batch, self.blocking));
         }
-        Ok(self.engine.write_on_loop(batch, self.blocking)?)
+        write_rows(&*self.engine, batch, self.blocking)
     }
 }
 
 impl StateMachine {
+    /// Asserts that `entries` continue the log where the applied and the deferred entries end.
+    fn assert_next_entries(&self, entries: &[Entry]) {
+        let mut last = self.deferred.last().map_or(self.state.applied, |entry| entry.index);
+        for entry in entries {
+            assert_eq!(entry.index, last.next(), "entries must be applied in order and once");
+            last = entry.index;
+        }
+    }
+
     /// Moves the first handover step in `entries`, and every entry that follows a step, to the
     /// deferred entries.
     fn defer_steps(&mut self, group: GroupId, entries: &mut Vec<Entry>) {
@@ -184,6 +197,10 @@ impl StateMachine {
         }
         for entry in entries {
             let decided = self.leader.executed.decide(entry.index, entry.term);
+            assert!(
+                decided.committed.iter().all(|request| request.seen.term == entry.term),
+                "a request must not succeed through another leader's entry"
+            );
             effects.requests.extend(decided.committed);
             let error = RequestError::NotLeader { leader: None };
             decided.replaced.into_iter().for_each(|request| request.fail(&error));
@@ -224,7 +241,12 @@ impl StateMachine {
                 effects.add_command(partition, state.applied, command, record);
 
                 self.state.is_separate = state.is_separate();
-                self.partitions.insert(partition, state);
+                let applied = state.applied;
+                let previous = self.partitions.insert(partition, state);
+                assert!(
+                    previous.is_some_and(|previous| previous.applied.next() == applied),
+                    "a section must continue the index of a partition that its group owns"
+                );
                 changed.push(partition);
             }
 

@@ -1,15 +1,19 @@
 //! The effects of applying committed entries.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use flin_data::apply::{CommandEffects, DeletedStreams};
-use flin_storage::engine::WriteBatch;
+use flin_data::keys::{PartitionState, partition_of_row};
+use flin_storage::blocking::Blocking;
+use flin_storage::engine::{Edit, Engine, WriteBatch};
 use flin_storage::ids::{GroupId, LogIndex, PartitionId};
 
 use super::change_feed::ChangeFeed;
 use super::leader::ExecutedRequest;
 use super::task::ChangeSender;
+use crate::error::Result;
 use crate::routing::requests::RequestError;
 use crate::wait::queue::AddedItems;
 
@@ -68,5 +72,49 @@ impl Effects {
         for (key, count) in command.filled.into_iter().chain(installed) {
             self.added.push(AddedItems { partition, key, count });
         }
+    }
+}
+
+/// Writes the rows of committed entries to the engine.
+pub(super) fn write_rows(engine: &dyn Engine, batch: WriteBatch, blocking: Blocking) -> Result<()> {
+    debug_assert!(
+        has_applied_indexes(&batch),
+        "an entry's effects must be written in the same batch as its index"
+    );
+    Ok(engine.write_on_loop(batch, blocking)?)
+}
+
+/// Returns whether `batch` saves the record of every partition whose rows it changes. That record
+/// contains the partition's applied index.
+fn has_applied_indexes(batch: &WriteBatch) -> bool {
+    // A partition's record follows its rows, so the last edit of each partition must save it.
+    let mut last_edits = BTreeMap::new();
+    for edit in &batch.edits {
+        if let Some(partition) = partition_of_row(edit.key()) {
+            last_edits.insert(partition, edit);
+        }
+    }
+
+    last_edits.into_iter().all(|(partition, edit)| {
+        matches!(edit, Edit::Put { key, .. } if *key == PartitionState::key(partition))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn batch_lacks_an_index_unless_each_partitions_record_follows_its_rows() {
+        let mut batch = WriteBatch::default();
+        let [first, second] = [0, 1].map(PartitionId);
+        PartitionState::initial().save(first, &mut batch);
+        assert!(has_applied_indexes(&batch));
+
+        batch.edits.push(Edit::delete_range(flin_data::keys::partition_range(second)));
+        assert!(!has_applied_indexes(&batch));
+
+        PartitionState::initial().save(second, &mut batch);
+        assert!(has_applied_indexes(&batch));
     }
 }

@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::mem;
 
 use flin_data::apply::{ExecutedEntry, MeteredReader, OpenEntry};
+use flin_data::keys::GroupState;
 use flin_data::operation::PREPARE_BYTES_MAX;
 use flin_storage::ids::GroupId;
 use flin_storage::mutant::{Bug, is_active};
@@ -105,6 +106,11 @@ impl Executor {
         is_out_of_memory: &Cell<bool>,
     ) -> Result<bool> {
         let machine = &self.groups[&group];
+        let GroupState { applied, applied_term, .. } = machine.state;
+        let term = permit.term;
+        assert_eq!(applied_term, term, "a leader must apply all earlier terms before it executes");
+        assert!(machine.deferred.is_empty(), "no request may run ahead of a handover step");
+
         let Leader { waiting, parked, expiring, eviction, uncommitted, .. } = leader;
 
         // Requests read the uncommitted rows of earlier entries, layered over the engine.
@@ -114,7 +120,7 @@ impl Executor {
         let before =
             |partition| uncommitted.state(partition).or_else(|| machine.partitions.get(&partition));
 
-        let index = uncommitted.last_index().unwrap_or(machine.state.applied).next();
+        let index = uncommitted.last_index().unwrap_or(applied).next();
         let level = self.cluster_view.topology().entry_feature_level();
         let mut entry = OpenEntry::new(&reader, &before, level, self.clock.now());
         let has_events = self.worker.change_feeds.is_used() || self.worker.event_sink().is_some();
@@ -125,6 +131,8 @@ impl Executor {
             group,
             machine,
             entry,
+            index,
+            term,
             is_first: uncommitted.len() == 0,
             waiting,
             parked,
@@ -137,7 +145,6 @@ impl Executor {
         let has_more = execution.fill()?;
         let Execution { entry, executed, step, .. } = execution;
 
-        let term = permit.term;
         if let Some(ExecutedEntry { data, batch, sections }) = entry.finish(group, index)? {
             if data.len() > ENTRY_BYTES_MAX {
                 fail_oversized_entry(executed);
@@ -162,7 +169,7 @@ impl Executor {
             };
             leader.uncommitted.push(entry);
         } else if is_active(Bug::ReplyBeforeCommit) {
-            executed.into_iter().for_each(|request| request.complete(None));
+            executed.into_iter().for_each(|request| request.complete(applied, None));
             return Ok(has_more);
         }
 
@@ -172,7 +179,7 @@ impl Executor {
             Some(last) => leader.executed.insert(last, term, executed),
             // These requests wrote nothing and read only committed rows, so their replies can be
             // sent immediately.
-            None => executed.into_iter().for_each(|request| request.complete(None)),
+            None => executed.into_iter().for_each(|request| request.complete(applied, None)),
         }
         Ok(has_more)
     }

@@ -10,7 +10,7 @@ use flin_data::apply::OpenEntry;
 use flin_data::event::KeyEvent;
 use flin_data::operation::Write;
 use flin_data::transaction::{Abort, Transaction};
-use flin_storage::ids::{GroupId, PartitionId};
+use flin_storage::ids::{GroupId, LogIndex, PartitionId, Term};
 use flin_storage::mutant::{Bug, is_active};
 use flin_storage::mutex::lock;
 use tokio::sync::oneshot;
@@ -18,7 +18,7 @@ use tokio::sync::oneshot;
 use super::admission::{AdmissionStop, BatchAdmission};
 use super::batch::{BatchOutcome, OtherPartitions, SubmittedBatch};
 use super::eviction::{Eviction, EvictionOutcome};
-use super::leader::{ExecutedRequest, ExpiryQueue, HeldReply, WaitingRequest};
+use super::leader::{ExecutedRequest, ExpiryQueue, HeldReply, SeenState, WaitingRequest};
 use super::progress::TransactionStep;
 use super::sweep::EXPIRED_PER_COMMAND;
 use super::task::Request;
@@ -36,6 +36,9 @@ pub(super) struct Execution<'a> {
     pub group: GroupId,
     pub machine: &'a StateMachine,
     pub entry: OpenEntry<'a>,
+    /// The index and the term that the entry gets if it is logged.
+    pub index: LogIndex,
+    pub term: Term,
     /// Whether all earlier entries are committed.
     pub is_first: bool,
     pub waiting: &'a mut VecDeque<WaitingRequest>,
@@ -339,7 +342,11 @@ impl Execution<'_> {
 
     fn hold(&mut self, reply: HeldReply, events: Vec<KeyEvent>, memory: InFlightGuard) {
         self.executor.metrics.proposals.inc();
-        self.executed.push(ExecutedRequest { events, reply, _memory: memory });
+
+        let is_open = self.entry.is_required();
+        let index = if is_open { self.index } else { LogIndex(self.index.0 - 1) };
+        let seen = SeenState { group: self.group, term: self.term, index, is_open };
+        self.executed.push(ExecutedRequest { seen, events, reply, _memory: memory });
     }
 
     fn park(&mut self, request: Request, since_ms: u64) {

@@ -19,7 +19,7 @@ use flin_storage::membership::Configuration;
 
 use super::change_feed::ChangeFeeds;
 use super::decoding::{EntryDecoder, Logged};
-use super::effects::{Effects, FeedRecord};
+use super::effects::{Effects, FeedRecord, write_rows};
 use crate::clock::Clock;
 use crate::error::{Fatal, Result};
 use crate::prefetch::Prefetch;
@@ -80,7 +80,7 @@ impl Follower<'_> {
         self.state.save(self.group, &mut batch);
 
         match writes_now {
-            true => self.engine.write_on_loop(batch, self.blocking)?,
+            true => write_rows(self.engine, batch, self.blocking)?,
             false => self.effects.add_rows(batch),
         }
         Ok(())

@@ -6,7 +6,7 @@ use std::mem;
 
 use flin_data::event::KeyEvent;
 use flin_data::operation::{Refusal, Reply};
-use flin_storage::ids::{LogIndex, PartitionId};
+use flin_storage::ids::{GroupId, LogIndex, PartitionId, Term};
 use flin_storage::mutant::{Bug, is_active};
 use flin_storage::mutex::lock;
 
@@ -58,10 +58,24 @@ pub(super) struct WaitingRequest {
 
 /// A request that has run, along with everything that must be held back until the commit.
 pub(super) struct ExecutedRequest {
+    pub(super) seen: SeenState,
     pub(super) events: Vec<KeyEvent>,
     pub(super) reply: HeldReply,
     /// The memory reservation that accounts for large writes until they are committed.
     pub(super) _memory: InFlightGuard,
+}
+
+/// The newest state that a request may have seen. It is recorded when the request runs, so that
+/// assertions can check the separate bookkeeping that decides when the reply is sent.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SeenState {
+    pub(super) group: GroupId,
+    /// The term in which the request ran.
+    pub(super) term: Term,
+    /// The last entry whose effects the request may have seen.
+    pub(super) index: LogIndex,
+    /// Whether that entry was still open, and may therefore contain the request's writes.
+    pub(super) is_open: bool,
 }
 
 pub(super) enum HeldReply {
@@ -75,11 +89,22 @@ impl Leader {
         !self.waiting.is_empty() || !self.expiring.partitions.is_empty() || self.eviction.is_due
     }
 
+    /// Starts executing requests under `permit`.
+    pub(super) fn grant(&mut self, permit: Permit) {
+        assert!(self.permit.is_none(), "a permit must be revoked before the next one is granted");
+        assert!(self.uncommitted.is_empty(), "uncommitted rows must not outlive their permit");
+        self.permit = Some(permit);
+    }
+
     /// Revokes the permit. The entries after `proposed` will never reach the log.
     pub(super) fn revoke(&mut self, proposed: LogIndex, error: &RequestError) {
         let Some(permit) = self.permit.take() else { return };
         self.uncommitted.clear();
         for request in self.executed.withdraw(proposed, permit.term) {
+            assert!(
+                !request.seen.is_open || request.seen.index > proposed,
+                "a request may be retried only if its writes were never proposed"
+            );
             request.fail(error);
         }
         self.fail_waiting(error);
@@ -126,8 +151,10 @@ impl ExecutedRequest {
     }
 
     /// Sends the reply. Call this only after every entry that the request read from is committed
-    /// and written to the engine.
-    pub(super) fn complete(self, sink: Option<&dyn EventSink>) {
+    /// and written to the engine. `applied` is the group's last entry in the engine.
+    pub(super) fn complete(self, applied: LogIndex, sink: Option<&dyn EventSink>) {
+        assert!(self.seen.index <= applied, "nothing uncommitted may leave an executor");
+
         if let Some(sink) = sink.filter(|_| !self.events.is_empty()) {
             sink.notify(self.events);
         }
@@ -148,5 +175,41 @@ impl ExecutedRequest {
             HeldReply::Writes { answer, .. } => drop(answer.send(Err(error.clone()))),
             HeldReply::Batch { submitted, .. } => submitted.end(Err(error.clone())),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::oneshot;
+
+    use super::*;
+    use crate::routing::in_flight::InFlightBytes;
+
+    const PERMIT: Permit = Permit { id: 1, term: Term(6), after: LogIndex(7) };
+
+    /// Returns a request that has written to entry 8.
+    fn executed_write() -> ExecutedRequest {
+        let index = LogIndex(8);
+        ExecutedRequest {
+            seen: SeenState { group: GroupId(1), term: PERMIT.term, index, is_open: true },
+            events: Vec::new(),
+            reply: HeldReply::Writes { answer: oneshot::channel().0, replies: Vec::new() },
+            _memory: InFlightBytes::new(0).reserve(0).expect("a small item always fits"),
+        }
+    }
+
+    #[test]
+    #[should_panic(expected = "nothing uncommitted may leave an executor")]
+    fn reply_before_the_commit_panics() {
+        executed_write().complete(LogIndex(7), None);
+    }
+
+    #[test]
+    #[should_panic(expected = "may be retried only if its writes were never proposed")]
+    fn retry_of_a_proposed_write_panics() {
+        let mut leader = Leader::default();
+        leader.grant(PERMIT);
+        leader.executed.insert(LogIndex(9), PERMIT.term, vec![executed_write()]);
+        leader.revoke(LogIndex(8), &RequestError::NotLeader { leader: None });
     }
 }

@@ -202,7 +202,7 @@ impl Executor {
                 }
                 Task::Permit { group, permit } => {
                     if let Some(machine) = self.groups.get_mut(&group) {
-                        machine.leader.permit = Some(permit);
+                        machine.leader.grant(permit);
                     }
                 }
                 Task::Revoke { group, proposed, error } => {

@@ -44,6 +44,13 @@ impl Executor {
                 let what = format!("the state of partition {partition} is missing");
                 Fatal::Entry { group, index: state.applied, what }
             })?;
+            if let Some(other) = self.worker.partitions.group_of(*partition)
+                && other != group
+            {
+                let what = format!("its partition {partition} also belongs to group {other}");
+                return Err(Fatal::Entry { group, index: state.applied, what });
+            }
+
             self.worker.partitions.of(*partition).serve(group, &lease, &record);
             partitions.insert(*partition, record);
         }

@@ -70,6 +70,15 @@ impl Uncommitted {
         self.entries.len()
     }
 
+    /// Returns whether there are neither entries nor rows.
+    pub(super) fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+            && self.records.is_empty()
+            && self.rows.is_empty()
+            && self.deleted.is_empty()
+            && self.bytes == 0
+    }
+
     pub(super) fn is_full(&self) -> bool {
         self.bytes >= BYTES_MAX
     }
@@ -88,6 +97,14 @@ impl Uncommitted {
     }
 
     pub(super) fn push(&mut self, entry: UncommittedEntry) {
+        if let Some(last) = self.entries.back() {
+            assert_eq!(
+                (entry.index, entry.term),
+                (last.index.next(), last.term),
+                "uncommitted entries must be consecutive and from one term"
+            );
+        }
+
         self.bytes += entry.size_bytes();
         self.entries.push_back(entry);
     }
@@ -113,6 +130,10 @@ impl Uncommitted {
         self.records.retain(|_, (index, _)| *index > committed);
         self.rows.retain(|_, (index, _)| *index > committed);
         self.deleted.retain(|(index, _)| *index > committed);
+        assert!(
+            !self.entries.is_empty() || self.is_empty(),
+            "uncommitted rows must not outlive their entries"
+        );
     }
 
     /// Drops all entries and rows.

@@ -59,7 +59,9 @@ impl ApplyBacklog {
     /// Removes `bytes` from the backlog. Returns whether the backlog was full, in which case the
     /// worker may be waiting for it to shrink.
     pub(crate) fn remove(&self, bytes: u64) -> bool {
-        self.bytes.fetch_sub(bytes, SeqCst) >= self.bytes_max
+        let before = self.bytes.fetch_sub(bytes, SeqCst);
+        assert!(before >= bytes, "the backlog must count every entry until it is applied");
+        before >= self.bytes_max
     }
 }
 
@@ -97,6 +99,7 @@ impl DeferredAppends {
         let position = self.messages.iter().position(|message| takes(message.group))?;
         let message = self.messages.remove(position)?;
         self.bytes -= size_bytes(&message);
+        assert_eq!(self.messages.is_empty(), self.bytes == 0, "the queue must count every message");
         self.round_bytes += size_bytes(&message);
         Some(message)
     }

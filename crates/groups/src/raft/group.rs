@@ -247,6 +247,7 @@ impl RaftGroup {
     /// Records that the state machine has reached `index`, either by applying entries or by
     /// installing a snapshot.
     pub(crate) fn set_applied(&mut self, index: LogIndex) {
+        assert!(index >= self.applied, "a replica's state must never move backwards");
         self.applied = index;
         if matches!(self.catch_up, CatchUp::UpTo { index: target, .. } if index >= target) {
             self.catch_up = CatchUp::Done;

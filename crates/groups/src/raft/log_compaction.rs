@@ -128,7 +128,13 @@ impl Worker {
             let is_in_log = is_hosted && index >= log.first_index(group);
             is_in_log.then_some(LogEdit::Compact { group, index })
         });
-        log.write(&edits.collect::<Vec<_>>())?;
+        let edits: Vec<_> = edits.collect();
+        debug_assert!(
+            drops_only_flushed_entries(&*self.deps.engine, &edits),
+            "an entry must stay in the log until the engine has flushed its effects"
+        );
+
+        log.write(&edits)?;
         log.reclaim_within(limit)?;
         info!(before, after = log.size_bytes(), limit, "compacted the log");
         Ok(())
@@ -155,6 +161,18 @@ impl Worker {
         let peers = hosted.replica.status().peers;
         peers.iter().filter(|peer| peer.matched < index).map(lagging).max()
     }
+}
+
+/// Returns whether the engine has flushed every entry that `edits` compact. A state that cannot be
+/// read proves nothing, so it does not count against the edits.
+fn drops_only_flushed_entries(engine: &dyn Engine, edits: &[LogEdit]) -> bool {
+    edits.iter().all(|edit| {
+        let LogEdit::Compact { group, index } = edit else { return true };
+        match GroupState::load_persisted(engine, *group) {
+            Ok(Some(state)) => *index <= state.applied,
+            Ok(None) | Err(_) => true,
+        }
+    })
 }
 
 /// Returns the maximum size of the log. When the log exceeds its budget, it may use at most 25% of

@@ -80,9 +80,15 @@ impl RaftGroup {
     /// permit is revoked.
     pub(crate) fn propose_entries(&mut self, now: Timestamp) -> Option<Task> {
         self.choose_eager_commit(now);
+        let executed_as = self.proposals.last().map(|proposal| proposal.index);
         let entries = self.proposals.drain(..).map(|proposal| proposal.data).collect();
         match (self.replica.propose_all(entries), &mut self.permit) {
             (Ok(last), Some(permit)) => {
+                assert_eq!(
+                    (Some(last), self.replica.term()),
+                    (executed_as, permit.term),
+                    "an entry must get the index and the term that it was executed for"
+                );
                 (permit.after, self.uncommitted) = (last, Some(last));
                 None
             }

@@ -137,8 +137,10 @@ impl Worker {
         let edits: Vec<_> =
             readies.iter_mut().flat_map(|(_, ready)| ready.edits.drain(..)).collect();
         if !edits.is_empty() {
+            let must_sync = readies.iter().any(|(_, ready)| ready.must_sync);
+            assert!(must_sync, "a round must sync its edits before it sends acknowledgements");
             self.wake_executors();
-            self.persist(&edits, readies.iter().any(|(_, ready)| ready.must_sync))?;
+            self.persist(&edits)?;
         }
 
         let mut elected = Vec::new();
@@ -195,14 +197,13 @@ impl Worker {
         Ok(())
     }
 
-    fn persist(&self, edits: &[LogEdit], must_sync: bool) -> Result<()> {
+    fn persist(&self, edits: &[LogEdit]) -> Result<()> {
         self.deps.log.write(edits)?;
-        if must_sync {
-            let begun_us = self.deps.clock.monotonic_us();
-            self.deps.log.sync()?;
-            let took_us = self.deps.clock.monotonic_us().saturating_sub(begun_us);
-            self.deps.metrics.log_synced(took_us as f64 / 1e6);
-        }
+
+        let begun_us = self.deps.clock.monotonic_us();
+        self.deps.log.sync()?;
+        let took_us = self.deps.clock.monotonic_us().saturating_sub(begun_us);
+        self.deps.metrics.log_synced(took_us as f64 / 1e6);
         Ok(())
     }
 

@@ -11,6 +11,7 @@ use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
 use flin_data::keys::GroupState;
 use flin_replica::{Message, Ready};
 use flin_storage::ids::GroupId;
+use flin_storage::log::GroupRecord;
 use tokio::sync::oneshot;
 use tracing::{info, warn};
 
@@ -121,6 +122,12 @@ impl Worker {
 
     /// Starts deleting the state of a group whose replica was removed.
     pub(crate) fn begin_deletion(&mut self, group: GroupId) -> Result<()> {
+        let record = self.deps.log.groups().into_iter().find(|(id, _)| *id == group);
+        assert!(
+            matches!(record, Some((_, GroupRecord::Removed(_)))),
+            "a replica must leave a tombstone before its state is deleted"
+        );
+
         let (done, deleted) = sync_channel(1);
         self.suspended.insert(group, Suspended::Deleting(deleted));
         self.shared.executors.push(group, Task::RemoveGroup { group, done })
@@ -171,6 +178,10 @@ impl Worker {
                 "the staged snapshot is of {}, but Raft accepted {}",
                 state.applied, head.index
             );
+            return Err(Fatal::Entry { group, index: head.index, what });
+        }
+        if state.configuration != head.configuration {
+            let what = "the staged snapshot has other members than Raft accepted".to_owned();
             return Err(Fatal::Entry { group, index: head.index, what });
         }
 

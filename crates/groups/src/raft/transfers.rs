@@ -96,7 +96,13 @@ impl Worker {
 
     fn begin_due_transfers(&mut self, group: GroupId, now_ms: u64) {
         let Some(hosted) = self.groups.get_mut(&group) else { return };
+        let led_term = hosted.is_leader().then(|| hosted.replica.term());
         for recipient in hosted.recipients.values_mut() {
+            assert_eq!(
+                Some(recipient.term),
+                led_term,
+                "a transfer must end with its leader's term"
+            );
             let Some(mut transfer) = recipient.begin_due(self.next_transfer, now_ms) else {
                 continue;
             };

@@ -278,6 +278,13 @@ impl Worker {
             return Ok(());
         }
 
+        // A snapshot arrives as `Input::Staged`, with its data. Raft would accept a bare message
+        // too, and the node would then have nothing to install.
+        if message.is_snapshot() {
+            self.deps.metrics.messages_refused.inc();
+            return Ok(());
+        }
+
         if self.deps.is_copy
             && !message.is_append()
             && let Some(hosted) = self.groups.get_mut(&message.group)

@@ -62,6 +62,12 @@ impl LocalPartition {
     /// Makes the replica of `group` serve the partition. `state` is the partition's current state
     /// in the engine.
     pub(crate) fn serve(&self, group: GroupId, lease: &Arc<Lease>, state: &PartitionState) {
+        let previous = self.replica().as_ref().map(|(group, _)| *group);
+        assert!(
+            previous.is_none_or(|previous| previous == group),
+            "only one replica on a node may serve a partition"
+        );
+
         self.publish(state);
         *self.replica.write().unwrap_or_else(PoisonError::into_inner) =
             Some((group, lease.clone()));

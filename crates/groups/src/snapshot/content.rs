@@ -67,10 +67,18 @@ impl ContentReader {
         true
     }
 
-    /// Returns the content, or `None` if a record cannot be decoded or any rows belong to a
-    /// partition that the group's record does not list.
+    /// Returns the content. Returns `None` if a record cannot be decoded, if any rows belong to a
+    /// partition that the group's record does not list, or if a partition that the group serves has
+    /// no record.
     pub(super) fn finish(self) -> Option<SnapshotContent> {
         let state = self.state.map(GroupState::decode).transpose().ok()?;
+
+        // Only the partitions that have rows are reserved, so the group must not claim any others.
+        for served in state.iter().flat_map(|state| &state.ownership.partitions) {
+            let (.., record) = self.records.iter().find(|(partition, ..)| partition == served)?;
+            record.as_ref()?;
+        }
+
         let version = |(partition, _, record): (PartitionId, Bytes, Option<Bytes>)| {
             let is_first = self.group.first_partition() == Some(partition);
             let is_listed =
@@ -81,5 +89,29 @@ impl ContentReader {
         };
         let partitions = self.records.into_iter().map(version).collect::<Option<_>>()?;
         Some(SnapshotContent { partitions })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use flin_data::handover::Ownership;
+
+    use super::*;
+
+    #[test]
+    fn snapshot_that_claims_a_partition_without_its_record_is_rejected() {
+        let group = GroupId(2_000);
+        let partition = PartitionId(3);
+        let ownership = Ownership { partitions: [partition].into(), ..Ownership::default() };
+        let state = GroupState { ownership, is_separate: true, ..GroupState::default() };
+
+        for has_record in [true, false] {
+            let mut reader = ContentReader::new(group);
+            if has_record {
+                reader.add(&PartitionState::key(partition), &PartitionState::initial().encode());
+            }
+            reader.add(&group_key(group), &state.encode());
+            assert_eq!(reader.finish().is_some(), has_record);
+        }
     }
 }

@@ -46,6 +46,17 @@ fn transfer_stops_with_its_term_and_its_report_does_not_stop_the_next_one() {
 }
 
 #[test]
+fn snapshot_message_without_its_data_is_dropped() {
+    let (mut cluster, leader, follower) = cluster_with_lag(3 * LOG_BUDGET_BYTES);
+    let transfer = await_transfer(&mut cluster, leader);
+    cluster.nodes[follower].send(Input::Messages(vec![transfer.message.clone()]));
+    run_seconds(&mut cluster, 1);
+
+    deliver(&mut cluster, &transfer, leader, follower);
+    assert_catches_up(&mut cluster, leader, follower);
+}
+
+#[test]
 fn failed_or_ignored_attempts_are_retried_with_backoff() {
     for result in [Err("no room"), Ok(())] {
         let (mut cluster, leader, _) = cluster_with_lag(3 * LOG_BUDGET_BYTES);
