@@ -12,6 +12,7 @@ use tracing_subscriber::EnvFilter;
 
 use crate::dev::{self, DevError, DevOptions};
 use crate::error_chain::error_chain;
+use crate::panics;
 use crate::peer::cluster::JoinError;
 use crate::server::{self, ServerError, Signals};
 use crate::settings::{self, Given, Settings, SettingsError};
@@ -199,6 +200,7 @@ fn serve(flags: &ArgMatches) -> Result<(), Failure> {
     let mut settings = Settings::load(&gather_settings(flags)?)?;
     init_tracing(&settings);
     server::fit_open_files(&mut settings);
+    panics::install()?;
 
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let mut signals = runtime.block_on(async { Signals::listen() })?;

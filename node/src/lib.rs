@@ -16,6 +16,7 @@ pub mod command;
 pub(crate) mod dev;
 pub(crate) mod error_chain;
 pub mod metrics;
+pub(crate) mod panics;
 pub(crate) mod peer;
 pub(crate) mod procfs;
 pub(crate) mod self_repair;

@@ -73,7 +73,8 @@ pub(super) async fn enforce_log_budget(
         match flushed.await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => return Err(error),
-            Err(error) => error!(%error, "the engine flush panicked"),
+            Err(error) if error.is_panic() => crate::panics::report("log compaction"),
+            Err(error) => error!(%error, "the engine flush was cancelled"),
         }
     }
 }

@@ -359,6 +359,7 @@ impl Node {
             () = repair_due => Err(ServerError::RepairDue),
             unsupported = self.upgrade.upgrade_old_cluster() => Err(unsupported.into()),
             Some(fatal) = self.threads.fatal.recv() => Err(fatal.into()),
+            name = crate::panics::first() => Err(flin_groups::Fatal::Panicked(name).into()),
             failed = log_budget => failed.map_err(ServerError::from),
             failure = ports.failed() => Err(failure),
         }

@@ -151,7 +151,7 @@ pub(super) fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports, Serv
         transactions: Transactions::start(node.router.clone(), node.clock.clone()),
     });
 
-    node.tasks.spawn(serve_peers(node, peer, replicas.clone(), services.clone()));
+    node.spawn_stoppable(serve_peers(node, peer, replicas.clone(), services.clone()));
     follow_users(node);
     node.spawn(report_standby_progress(node.cluster_view.clone(), node.data.engine.clone()));
     let broker = node.peers.broker.clone();

@@ -9,13 +9,19 @@ use tokio::sync::mpsc;
 
 use super::log_budget::mark_log_end;
 use super::{Node, disk_space, leaders};
+use crate::panics::essential;
 use crate::peer::cluster::{self, AdvertisedMember};
 use crate::self_repair::{BadBlockWatch, Scrubber, delete_set_aside, save_marks};
 
 impl Node {
-    /// Runs `task` in the background until the node stops.
+    /// Runs `task` in the background until the node stops. If the task panics, the node stops.
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.tasks.spawn(self.stop.clone().run_until_cancelled_owned(task));
+        self.tasks.spawn(self.stop.clone().run_until_cancelled_owned(essential(task)));
+    }
+
+    /// Works like [`Node::spawn`] for a task that watches the stop signal itself.
+    pub(super) fn spawn_stoppable(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.tasks.spawn(essential(task));
     }
 
     /// Starts the tasks that follow the cluster state and report this node's state.
@@ -26,12 +32,12 @@ impl Node {
         let peers = || self.peers.clone();
         let cache = self.data.cluster_cache.clone();
 
-        self.tasks.spawn(cluster::distribute(peers(), cache, removal_reasons, stop()));
+        self.spawn_stoppable(cluster::distribute(peers(), cache, removal_reasons, stop()));
         self.spawn(cluster::follow(genesis(), self.network.clone(), peers()));
         let clock = || self.clock.clone();
         let groups = self.groups.clone();
         let level = FeatureLevel::NEWEST;
-        self.tasks.spawn(form(genesis(), level, groups, cluster_view(), clock(), stop()));
+        self.spawn_stoppable(form(genesis(), level, groups, cluster_view(), clock(), stop()));
 
         let description = match self.bootstrap.own_genesis_member().filter(|_| self.is_copy) {
             Some(listed) => AdvertisedMember::of(&self.settings).for_copy(listed, &genesis()),
@@ -40,8 +46,14 @@ impl Node {
         self.spawn(description.advertise(cluster_view(), self.router.clone()));
 
         let metrics = self.metrics.rebalance.clone();
-        self.tasks.spawn(rebalance(cluster_view(), self.router.clone(), clock(), metrics, stop()));
-        self.tasks.spawn(resolve_abandoned(self.router.clone(), clock(), stop()));
+        self.spawn_stoppable(rebalance(
+            cluster_view(),
+            self.router.clone(),
+            clock(),
+            metrics,
+            stop(),
+        ));
+        self.spawn_stoppable(resolve_abandoned(self.router.clone(), clock(), stop()));
         let readiness = self.readiness.clone();
         let gauge = self.metrics.leaderless.clone();
         self.spawn(leaders::watch(cluster_view(), peers(), clock(), readiness, gauge));

@@ -46,7 +46,7 @@ const ORDERS: &[(&str, &str)] = &[
     ),
     (
         "node",
-        "answer, bootstrap, clock, error_chain, procfs, settings, api + metrics + peer + \
+        "answer, bootstrap, clock, error_chain, panics, procfs, settings, api + metrics + peer + \
          self_repair, dev, server, command",
     ),
     (

@@ -7,7 +7,7 @@ use flin_storage::membership::Configuration;
 use prost::Message as _;
 use raft::eraftpb::{self, ConfChangeSingle, ConfChangeV2, MessageType};
 
-use crate::cluster::{Cluster, Event, GROUP, InFlight, State};
+use crate::cluster::{Cluster, Event, GROUP, InFlight};
 
 /// Returns a cluster of three replicas in which replica 1 leads term 6 and all replicas have
 /// entries 6 and 7.

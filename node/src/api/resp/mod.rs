@@ -51,6 +51,7 @@ pub use stats::{CommandCounts, LATENCY_BOUNDS_US, LatencyCounts, Stats};
 use crate::api::auth::Auth;
 use crate::api::listener::{Incoming, Listener};
 use crate::api::pubsub::Broker;
+use crate::panics::essential;
 use clients::Connections;
 use flin_dispatch::client_memory::ClientMemory;
 use rates::Rates;
@@ -156,8 +157,8 @@ pub async fn serve(
     let mut background = JoinSet::new();
     let tracker = port.tracker.clone();
     let requests = services.router().clone();
-    background.spawn(async move { tracker.run(requests).await });
-    background.spawn(access::close_revoked(port.clone()));
+    background.spawn(essential(async move { tracker.run(requests).await }));
+    background.spawn(essential(access::close_revoked(port.clone())));
     let measured = port.clone();
     background.spawn(async move { measured.rates.measure(&measured.options.stats).await });
     if port.options.mode == Mode::Proxy {

@@ -28,6 +28,7 @@ use super::link::Links;
 use super::peer::{Peer, PeerContext, Round};
 use super::{pubsub, raft};
 use crate::api::pubsub::Broker;
+use crate::panics::essential;
 
 /// The maximum number of rounds of Raft messages queued for one peer. If the queue is full,
 /// messages are dropped and Raft resends them.
@@ -121,10 +122,11 @@ impl Peers {
                 groups: self.groups.clone(),
                 links: self.links.clone(),
             };
-            self.tasks.spawn_on(raft::send_loop(context.clone(), messages), &self.runtime);
-            self.tasks
-                .spawn_on(pubsub::send_loop(context.clone(), self.broker.clone()), &self.runtime);
-            self.tasks.spawn_on(forward::send_loop(context, requests), &self.loops);
+            let raft = raft::send_loop(context.clone(), messages);
+            let pubsub = pubsub::send_loop(context.clone(), self.broker.clone());
+            self.tasks.spawn_on(essential(raft), &self.runtime);
+            self.tasks.spawn_on(essential(pubsub), &self.runtime);
+            self.tasks.spawn_on(essential(forward::send_loop(context, requests)), &self.loops);
         }
     }
 
