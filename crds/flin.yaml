@@ -155,7 +155,7 @@ spec:
                         description: Where the backup is stored.
                         properties:
                           azure:
-                            description: A container in Azure Blob Storage. Requires nodes of version 0.5.0 or later.
+                            description: A container in Azure Blob Storage.
                             nullable: true
                             properties:
                               account:
@@ -216,7 +216,7 @@ spec:
                             nullable: true
                             type: string
                           gcs:
-                            description: A bucket in Google Cloud Storage. Requires nodes of version 0.5.0 or later.
+                            description: A bucket in Google Cloud Storage.
                             nullable: true
                             properties:
                               bucket:
@@ -526,7 +526,7 @@ spec:
                   Key prefixes in which one `*` matches a name, such as `bull:*:`. Keys with the same prefix
                   share a partition, so scripts on them stay fast on any number of nodes. If unset, a new
                   cluster uses `bull:*:`, a standby inherits its source's families, and an existing cluster
-                  keeps its own. Cannot be changed. Requires version 0.5.0.
+                  keeps its own. Cannot be changed.
                 items:
                   maxLength: 64
                   type: string
@@ -898,7 +898,7 @@ spec:
                       enabled. The standby writes to the store only during a planned promotion.
                     properties:
                       azure:
-                        description: A container in Azure Blob Storage. Requires nodes of version 0.5.0 or later.
+                        description: A container in Azure Blob Storage.
                         nullable: true
                         properties:
                           account:
@@ -959,7 +959,7 @@ spec:
                         nullable: true
                         type: string
                       gcs:
-                        description: A bucket in Google Cloud Storage. Requires nodes of version 0.5.0 or later.
+                        description: A bucket in Google Cloud Storage.
                         nullable: true
                         properties:
                           bucket:
@@ -1155,7 +1155,7 @@ spec:
                     description: |-
                       The name of a Secret with `tls.crt` and `tls.key` for public names, such as one from an ACME
                       issuer. Clients that connect by one of those names receive this certificate, and all other
-                      connections are unaffected. Requires version 0.5.0.
+                      connections are unaffected.
                     maxLength: 253
                     nullable: true
                     pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
@@ -1191,13 +1191,13 @@ spec:
                     type: integer
                   finalizeVersion:
                     description: |-
-                      Finalizes the upgrade to this version, such as `0.2.0`, as soon as all nodes run it and are
+                      Finalizes the upgrade to this version, such as `0.6.0`, as soon as all nodes run it and are
                       healthy. Has no effect on upgrades to other versions.
                     maxLength: 64
                     nullable: true
                     type: string
                     x-kubernetes-validations:
-                    - message: upgrade.finalizeVersion must be a version such as 0.2.0
+                    - message: upgrade.finalizeVersion must be a version such as 0.6.0
                       rule: self.matches('^[0-9]+[.][0-9]+[.][0-9]+(-[-.0-9A-Za-z]+)?$')
                 type: object
             required:
@@ -2680,7 +2680,7 @@ spec:
                 description: Where the backup is stored.
                 properties:
                   azure:
-                    description: A container in Azure Blob Storage. Requires nodes of version 0.5.0 or later.
+                    description: A container in Azure Blob Storage.
                     nullable: true
                     properties:
                       account:
@@ -2741,7 +2741,7 @@ spec:
                     nullable: true
                     type: string
                   gcs:
-                    description: A bucket in Google Cloud Storage. Requires nodes of version 0.5.0 or later.
+                    description: A bucket in Google Cloud Storage.
                     nullable: true
                     properties:
                       bucket:
@@ -3098,7 +3098,7 @@ spec:
                 description: Where the backups are stored.
                 properties:
                   azure:
-                    description: A container in Azure Blob Storage. Requires nodes of version 0.5.0 or later.
+                    description: A container in Azure Blob Storage.
                     nullable: true
                     properties:
                       account:
@@ -3159,7 +3159,7 @@ spec:
                     nullable: true
                     type: string
                   gcs:
-                    description: A bucket in Google Cloud Storage. Requires nodes of version 0.5.0 or later.
+                    description: A bucket in Google Cloud Storage.
                     nullable: true
                     properties:
                       bucket:

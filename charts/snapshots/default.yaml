@@ -9,9 +9,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.5.0"
+    helm.sh/chart: "flin-0.6.0"
 automountServiceAccountToken: false
 
 ---
@@ -24,9 +24,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.5.0"
+    helm.sh/chart: "flin-0.6.0"
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -180,7 +180,7 @@ spec:
                         description: Where the backup is stored.
                         properties:
                           azure:
-                            description: A container in Azure Blob Storage. Requires nodes of version 0.5.0 or later.
+                            description: A container in Azure Blob Storage.
                             nullable: true
                             properties:
                               account:
@@ -241,7 +241,7 @@ spec:
                             nullable: true
                             type: string
                           gcs:
-                            description: A bucket in Google Cloud Storage. Requires nodes of version 0.5.0 or later.
+                            description: A bucket in Google Cloud Storage.
                             nullable: true
                             properties:
                               bucket:
@@ -551,7 +551,7 @@ spec:
                   Key prefixes in which one `*` matches a name, such as `bull:*:`. Keys with the same prefix
                   share a partition, so scripts on them stay fast on any number of nodes. If unset, a new
                   cluster uses `bull:*:`, a standby inherits its source's families, and an existing cluster
-                  keeps its own. Cannot be changed. Requires version 0.5.0.
+                  keeps its own. Cannot be changed.
                 items:
                   maxLength: 64
                   type: string
@@ -923,7 +923,7 @@ spec:
                       enabled. The standby writes to the store only during a planned promotion.
                     properties:
                       azure:
-                        description: A container in Azure Blob Storage. Requires nodes of version 0.5.0 or later.
+                        description: A container in Azure Blob Storage.
                         nullable: true
                         properties:
                           account:
@@ -984,7 +984,7 @@ spec:
                         nullable: true
                         type: string
                       gcs:
-                        description: A bucket in Google Cloud Storage. Requires nodes of version 0.5.0 or later.
+                        description: A bucket in Google Cloud Storage.
                         nullable: true
                         properties:
                           bucket:
@@ -1180,7 +1180,7 @@ spec:
                     description: |-
                       The name of a Secret with `tls.crt` and `tls.key` for public names, such as one from an ACME
                       issuer. Clients that connect by one of those names receive this certificate, and all other
-                      connections are unaffected. Requires version 0.5.0.
+                      connections are unaffected.
                     maxLength: 253
                     nullable: true
                     pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
@@ -1216,13 +1216,13 @@ spec:
                     type: integer
                   finalizeVersion:
                     description: |-
-                      Finalizes the upgrade to this version, such as `0.2.0`, as soon as all nodes run it and are
+                      Finalizes the upgrade to this version, such as `0.6.0`, as soon as all nodes run it and are
                       healthy. Has no effect on upgrades to other versions.
                     maxLength: 64
                     nullable: true
                     type: string
                     x-kubernetes-validations:
-                    - message: upgrade.finalizeVersion must be a version such as 0.2.0
+                    - message: upgrade.finalizeVersion must be a version such as 0.6.0
                       rule: self.matches('^[0-9]+[.][0-9]+[.][0-9]+(-[-.0-9A-Za-z]+)?$')
                 type: object
             required:
@@ -1858,9 +1858,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.5.0"
+    helm.sh/chart: "flin-0.6.0"
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -2169,9 +2169,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.5.0"
+    helm.sh/chart: "flin-0.6.0"
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -2401,9 +2401,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.5.0"
+    helm.sh/chart: "flin-0.6.0"
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -2646,9 +2646,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.5.0"
+    helm.sh/chart: "flin-0.6.0"
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -2741,7 +2741,7 @@ spec:
                 description: Where the backup is stored.
                 properties:
                   azure:
-                    description: A container in Azure Blob Storage. Requires nodes of version 0.5.0 or later.
+                    description: A container in Azure Blob Storage.
                     nullable: true
                     properties:
                       account:
@@ -2802,7 +2802,7 @@ spec:
                     nullable: true
                     type: string
                   gcs:
-                    description: A bucket in Google Cloud Storage. Requires nodes of version 0.5.0 or later.
+                    description: A bucket in Google Cloud Storage.
                     nullable: true
                     properties:
                       bucket:
@@ -3049,9 +3049,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.5.0"
+    helm.sh/chart: "flin-0.6.0"
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -3168,7 +3168,7 @@ spec:
                 description: Where the backups are stored.
                 properties:
                   azure:
-                    description: A container in Azure Blob Storage. Requires nodes of version 0.5.0 or later.
+                    description: A container in Azure Blob Storage.
                     nullable: true
                     properties:
                       account:
@@ -3229,7 +3229,7 @@ spec:
                     nullable: true
                     type: string
                   gcs:
-                    description: A bucket in Google Cloud Storage. Requires nodes of version 0.5.0 or later.
+                    description: A bucket in Google Cloud Storage.
                     nullable: true
                     properties:
                       bucket:
@@ -3466,9 +3466,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.5.0"
+    helm.sh/chart: "flin-0.6.0"
 rules:
   # The resources that the operator reconciles, and their status.
   - apiGroups: [flin.io]
@@ -3546,9 +3546,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.5.0"
+    helm.sh/chart: "flin-0.6.0"
 rules:
   # The operator reads the zones of Kubernetes nodes, and checks whether volumes can be expanded.
   - apiGroups: [""]
@@ -3572,9 +3572,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.5.0"
+    helm.sh/chart: "flin-0.6.0"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
 rules:
   - apiGroups: [flin.io]
@@ -3590,9 +3590,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.5.0"
+    helm.sh/chart: "flin-0.6.0"
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
   - apiGroups: [flin.io]
@@ -3609,9 +3609,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.5.0"
+    helm.sh/chart: "flin-0.6.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -3630,9 +3630,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.5.0"
+    helm.sh/chart: "flin-0.6.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -3652,9 +3652,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.5.0"
+    helm.sh/chart: "flin-0.6.0"
 rules:
   # The leader election Lease, which the active operator holds.
   - apiGroups: [coordination.k8s.io]
@@ -3675,9 +3675,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.5.0"
+    helm.sh/chart: "flin-0.6.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -3698,9 +3698,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.5.0"
+    helm.sh/chart: "flin-0.6.0"
 spec:
   replicas: 1
   selector:
@@ -3715,8 +3715,8 @@ spec:
         app.kubernetes.io/instance: flin
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: flin
-        app.kubernetes.io/version: 0.5.0
-        helm.sh/chart: flin-0.5.0
+        app.kubernetes.io/version: 0.6.0
+        helm.sh/chart: flin-0.6.0
       annotations:
         prometheus.io/path: /metrics
         prometheus.io/port: "8080"
@@ -3734,7 +3734,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: operator
-          image: "flin-operator:0.5.0"
+          image: "flin-operator:0.6.0"
           imagePullPolicy: IfNotPresent
           env:
             - name: FLIN_OPERATOR_NAMESPACE
@@ -3751,7 +3751,7 @@ spec:
                 fieldRef:
                   fieldPath: status.podIPs
             - name: FLIN_OPERATOR_NODE_IMAGE
-              value: "flin-node:0.5.0"
+              value: "flin-node:0.6.0"
             - name: FLIN_OPERATOR_WATCH_NAMESPACE
               value: ""
             - name: FLIN_OPERATOR_CLUSTER_DOMAIN
@@ -3802,9 +3802,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.5.0"
+    helm.sh/chart: "flin-0.6.0"
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -3828,9 +3828,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.5.0"
+    helm.sh/chart: "flin-0.6.0"
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -3856,9 +3856,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.5.0"
+    helm.sh/chart: "flin-0.6.0"
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -3876,9 +3876,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.5.0"
+    helm.sh/chart: "flin-0.6.0"
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false

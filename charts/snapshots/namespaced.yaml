@@ -9,9 +9,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.5.0"
+    helm.sh/chart: "flin-0.6.0"
 spec:
   podSelector:
     matchLabels:
@@ -36,9 +36,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.5.0"
+    helm.sh/chart: "flin-0.6.0"
 spec:
   podSelector:
     matchLabels: {app.kubernetes.io/name: flin, app.kubernetes.io/component: node}
@@ -79,9 +79,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.5.0"
+    helm.sh/chart: "flin-0.6.0"
 spec:
   podSelector:
     matchLabels: {app.kubernetes.io/name: flin, app.kubernetes.io/component: node}
@@ -123,9 +123,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.5.0"
+    helm.sh/chart: "flin-0.6.0"
   annotations:
     example.com/role: flin
 automountServiceAccountToken: false
@@ -141,9 +141,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.5.0"
+    helm.sh/chart: "flin-0.6.0"
 rules:
   # The resources that the operator reconciles, and their status.
   - apiGroups: [flin.io]
@@ -225,9 +225,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.5.0"
+    helm.sh/chart: "flin-0.6.0"
 rules:
   # The resources that the operator reconciles, and their status.
   - apiGroups: [flin.io]
@@ -309,9 +309,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.5.0"
+    helm.sh/chart: "flin-0.6.0"
 rules:
   # The leader election Lease, which the active operator holds.
   - apiGroups: [coordination.k8s.io]
@@ -332,9 +332,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.5.0"
+    helm.sh/chart: "flin-0.6.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -354,9 +354,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.5.0"
+    helm.sh/chart: "flin-0.6.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -376,9 +376,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.5.0"
+    helm.sh/chart: "flin-0.6.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -399,9 +399,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.5.0"
+    helm.sh/chart: "flin-0.6.0"
 spec:
   replicas: 2
   selector:
@@ -416,8 +416,8 @@ spec:
         app.kubernetes.io/instance: flin
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: flin
-        app.kubernetes.io/version: 0.5.0
-        helm.sh/chart: flin-0.5.0
+        app.kubernetes.io/version: 0.6.0
+        helm.sh/chart: flin-0.6.0
         team: storage
       annotations:
         example.com/team: storage
@@ -528,8 +528,8 @@ metadata:
     app.kubernetes.io/instance: flin
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: flin
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: flin-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: flin-0.6.0
     release: prometheus
 spec:
   selector:
@@ -554,8 +554,8 @@ metadata:
     app.kubernetes.io/instance: flin
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: flin
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: flin-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: flin-0.6.0
     release: prometheus
 spec:
   groups:
@@ -691,7 +691,7 @@ spec:
             summary: '{{ $labels.namespace }}/{{ $labels.pod }} has a replica whose data differs
               from its leader''s.'
           expr: |
-            flin_replica_differs == 1 or flin_raft_digest_mismatches_total > 0
+            flin_replica_differs == 1
           labels:
             severity: critical
             team: storage

@@ -148,14 +148,10 @@ tests:
   - name: FlinReplicasDiffer
     interval: 1m
     input_series:
-      - {series: 'flin_raft_digest_mismatches_total{pod="once"}', values: 0x2 1x27}
-      - {series: 'flin_raft_digest_mismatches_total{pod="from-its-start"}', values: 3x30}
-      - {series: 'flin_raft_digest_mismatches_total{pod="replaced"}', values: 3x10 0x19}
-      - {series: 'flin_raft_digest_mismatches_total{pod="healthy"}', values: 0x30}
+      - {series: 'flin_replica_differs{pod="from-its-start"}', values: 1x30}
       - {series: 'flin_replica_differs{pod="healthy"}', values: 0x30}
       - {series: 'flin_replica_differs{pod="once"}', values: 0x2 1x27}
       - {series: 'flin_replica_differs{pod="replaced"}', values: 1x10 0x19}
-      - {series: 'flin_raft_digest_mismatches_total{pod="restarted"}', values: 3x10 0x19}
       - {series: 'flin_replica_differs{pod="restarted"}', values: 1x30}
     promql_expr_test:
       - expr: count by (pod) (ALERTS{alertname="FlinReplicasDiffer", alertstate="firing"})

@@ -110,9 +110,10 @@ pub mod reason {
     pub const STORAGE_RESIZE_NOT_SUPPORTED: &str = "StorageResizeNotSupported";
     /// The data does not fit on the remaining nodes.
     pub const INSUFFICIENT_CAPACITY: &str = "InsufficientCapacity";
-    /// The image's Flin version is older than the cluster's data requires.
+    /// The image or a node has an older Flin version than the operator or the cluster's data
+    /// requires.
     pub const VERSION_TOO_OLD: &str = "VersionTooOld";
-    /// The cluster must be upgraded to an intermediate version before it can run this image.
+    /// A missing StatefulSet is not created, because its image would finalize an earlier upgrade.
     pub const VERSION_TOO_NEW: &str = "VersionTooNew";
     /// The nodes rejected the change. The message contains their reason.
     pub const REFUSED_BY_NODES: &str = "RefusedByNodes";
@@ -242,8 +243,8 @@ pub mod reason {
     pub const NEW_CA_PUBLISHED: &str = "NewCAPublished";
     /// The Secret named in `spec.tls.secretName` is missing, or the nodes could not use it.
     pub const CERTIFICATE_UNUSABLE: &str = "CertificateUnusable";
-    /// Required TLS or a queue's setting has to wait until the cluster can no longer be downgraded
-    /// to a version that lacks it.
+    /// A new image waits until the upgrade to the last release is finalized. The message explains
+    /// what the finalization is waiting for.
     pub const UPGRADE_NOT_FINAL: &str = "UpgradeNotFinal";
     /// A password rotation is waiting for the previous rotation to finish.
     pub const ROTATION_WAITING: &str = "RotationWaiting";
@@ -254,6 +255,8 @@ pub mod reason {
 pub mod gate {
     /// The number of nodes or replicas is not being changed.
     pub const NO_SCALE_UNDER_WAY: &str = "NoScaleUnderWay";
+    /// The cluster has the feature level that the new image needs.
+    pub const LAST_UPGRADE_FINAL: &str = "LastUpgradeFinal";
     /// Every pod exists and is ready.
     pub const ALL_PODS_READY: &str = "AllPodsReady";
     /// At least one node responds to the operator.

@@ -38,10 +38,7 @@ pub use external_access::ExternalAccess;
 pub use manifest::{chart_template, definitions, manifest};
 pub use node_settings::{NodeSettings, SettingValue};
 pub use quantity::Quantity;
-pub use queue::{
-    DEFAULT_RETRY_DELAY_SECONDS, FlinQueue, FlinQueueSpec, FlinQueueStatus, MessagesStatus,
-    QueueSchedule,
-};
+pub use queue::{FlinQueue, FlinQueueSpec, FlinQueueStatus, MessagesStatus, QueueSchedule};
 pub use spec::{
     Auth, Maintenance, NodePorts, PodTemplate, Rebalance, Resources, RetainPolicy, Scheduling,
     SecretAnnotations, Service, ServiceType, Storage, TrafficPolicy, Upgrade,

@@ -9,7 +9,7 @@ use crate::defaults::number;
 use crate::spec::RetainPolicy;
 
 /// The default of [`FlinQueueSpec::retry_delay_seconds`].
-pub const DEFAULT_RETRY_DELAY_SECONDS: i32 = 1;
+const DEFAULT_RETRY_DELAY_SECONDS: i32 = 1;
 
 /// The desired state of a queue. Unset fields use their defaults.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]

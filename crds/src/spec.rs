@@ -293,7 +293,7 @@ pub struct Upgrade {
     #[schemars(range(min = 0, max = 31536000))]
     pub finalize_after_seconds: i32,
 
-    /// Finalizes the upgrade to this version, such as `0.2.0`, as soon as all nodes run it and are
+    /// Finalizes the upgrade to this version, such as `0.6.0`, as soon as all nodes run it and are
     /// healthy. Has no effect on upgrades to other versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
@@ -301,7 +301,7 @@ pub struct Upgrade {
         validation = Rule::new(
             "self.matches('^[0-9]+[.][0-9]+[.][0-9]+(-[-.0-9A-Za-z]+)?$')"
         ).message(
-            "upgrade.finalizeVersion must be a version such as 0.2.0"
+            "upgrade.finalizeVersion must be a version such as 0.6.0"
         )
     )]
     pub finalize_version: Option<String>,

@@ -28,7 +28,7 @@ pub struct Tls {
 
     /// The name of a Secret with `tls.crt` and `tls.key` for public names, such as one from an ACME
     /// issuer. Clients that connect by one of those names receive this certificate, and all other
-    /// connections are unaffected. Requires version 0.5.0.
+    /// connections are unaffected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253), regex(pattern = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$"))]
     pub public_secret_name: Option<String>,

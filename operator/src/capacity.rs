@@ -7,7 +7,7 @@ use flin_proto::admin::Member;
 use flin_proto::admin::member::State;
 use flin_shares::{Shares, zone_numbers};
 
-use crate::nodes::{Report, ZONE_PRIORITY_FEATURE_LEVEL};
+use crate::nodes::Report;
 use crate::units::approximate_bytes;
 
 /// The percentage of each disk that is kept free, because a node stops when its disk is full.
@@ -18,6 +18,9 @@ const RESERVE_BYTES_MAX: u64 = 10 << 30;
 /// The nominal number of partitions that shares are computed with. It is divisible by most node
 /// counts.
 const NOMINAL_PARTITIONS: usize = 5_040;
+/// The feature level from which the nodes spread replicas across zones even if their shares become
+/// unequal.
+const ZONE_PRIORITY_FEATURE_LEVEL: u32 = 4;
 
 /// A node without enough space for its share of the data.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,8 +56,6 @@ pub(crate) struct Distribution {
     /// The fixed number of Raft groups, if there is one. A share then consists of whole groups, and
     /// any node may get the largest share.
     pub(crate) raft_groups: Option<u32>,
-    /// Whether spreading replicas across zones takes priority over equal shares.
-    pub(crate) zones_first: bool,
 }
 
 impl Distribution {
@@ -63,7 +64,6 @@ impl Distribution {
         Self {
             replication_factor: report.replication_factor,
             raft_groups: report.raft_groups.fixed,
-            zones_first: report.prioritizes_zones(),
         }
     }
 
@@ -73,10 +73,7 @@ impl Distribution {
         let zones: Vec<_> = members.iter().map(|member| member.zone.as_str()).collect();
         match zone_numbers(&zones) {
             zones if zones.is_empty() => Vec::new(),
-            zones if self.zones_first => {
-                Shares::by_zones(&zones, NOMINAL_PARTITIONS, replicas).each
-            }
-            zones => Shares::equal(zones.len(), NOMINAL_PARTITIONS, replicas).each,
+            zones => Shares::by_zones(&zones, NOMINAL_PARTITIONS, replicas).each,
         }
     }
 
@@ -120,17 +117,22 @@ pub(crate) fn check(
     worst.map_or(Ok(()), Err)
 }
 
-/// Returns the node that would run out of space once an upgrade to 0.4.0 is finalized and spreading
-/// replicas across zones takes priority.
+/// Returns the node that would run out of space if the upgrade were finalized. Below
+/// [`ZONE_PRIORITY_FEATURE_LEVEL`] all nodes have equal shares, so finalizing can move replicas.
 pub(crate) fn shortage_after_upgrade(report: &Report) -> Option<DiskShortage> {
     let serving: Vec<_> =
         report.members.iter().filter(|node| node.state() == State::Serving).collect();
-    let current = Distribution::of(report);
-    let after = Distribution { zones_first: true, ..current };
-    let changes_shares =
-        serving.iter().all(|member| member.feature_level >= ZONE_PRIORITY_FEATURE_LEVEL)
-            && after.shares(&serving) != current.shares(&serving);
-    check(report, &serving, after).err().filter(|_| changes_shares)
+    if report.feature_level >= ZONE_PRIORITY_FEATURE_LEVEL || serving.is_empty() {
+        return None;
+    }
+
+    let distribution = Distribution::of(report);
+    let replicas = report.replication_factor as usize;
+    let equal_shares = Shares::equal(serving.len(), NOMINAL_PARTITIONS, replicas).each;
+    if distribution.shares(&serving) == equal_shares {
+        return None;
+    }
+    check(report, &serving, distribution).err()
 }
 
 #[cfg(test)]
@@ -155,15 +157,10 @@ mod tests {
         remaining: &[&Member],
         (current, desired): (u32, u32),
         raft_groups: Option<u32>,
-        zones_first: bool,
     ) -> Result<(), DiskShortage> {
         let report =
             Report { members: members.to_vec(), replication_factor: current, ..Report::default() };
-        super::check(
-            &report,
-            remaining,
-            Distribution { replication_factor: desired, raft_groups, zones_first },
-        )
+        super::check(&report, remaining, Distribution { replication_factor: desired, raft_groups })
     }
 
     /// Checks a scale-down from four nodes with 3 GiB of data each to three nodes. The first node
@@ -175,7 +172,7 @@ mod tests {
             node("c", 3, 0, 0),
             node("d", 3, 10, 6),
         ];
-        check(&members, &members[..3].iter().collect::<Vec<_>>(), (3, 3), None, true)
+        check(&members, &members[..3].iter().collect::<Vec<_>>(), (3, 3), None)
     }
 
     #[test]
@@ -199,11 +196,8 @@ mod tests {
     fn more_replicas_need_more_space_and_fewer_need_less() {
         let members = [node("a", 2, 10, 4), node("b", 2, 10, 4), node("c", 2, 10, 4)];
         let all: Vec<_> = members.iter().collect();
-        assert!(
-            check(&members, &all, (1, 3), None, true).is_err(),
-            "each would have to take in 4 GiB"
-        );
-        assert_eq!(check(&members, &all[..1], (3, 1), None, true), Ok(()));
+        assert!(check(&members, &all, (1, 3), None).is_err(), "each would have to take in 4 GiB");
+        assert_eq!(check(&members, &all[..1], (3, 1), None), Ok(()));
     }
 
     #[test]
@@ -211,15 +205,13 @@ mod tests {
         let members = ["a", "b", "c", "a", "b", "c"]
             .map(|zone| Member { zone: zone.to_owned(), ..node(zone, 3, 10, 3) });
         let five: Vec<_> = members[..5].iter().collect();
-        let shortage = check(&members, &five, (3, 3), None, true).expect_err("the data has 6 GiB");
+        let shortage = check(&members, &five, (3, 3), None).expect_err("the data has 6 GiB");
         assert_eq!((shortage.node.as_str(), shortage.needed_bytes), ("c", 3 * GIB));
-        assert_eq!(check(&members, &five, (3, 3), None, false), Ok(()));
     }
 
     #[test]
     fn upgrade_waits_for_the_space_that_zones_need() {
-        let member =
-            |zone: &str| Member { zone: zone.to_owned(), feature_level: 4, ..node(zone, 3, 10, 2) };
+        let member = |zone: &str| Member { zone: zone.to_owned(), ..node(zone, 3, 10, 2) };
         let of = |zones: &[&str], feature_level| {
             let members = zones.iter().copied().map(member).collect();
             let report =
@@ -249,9 +241,8 @@ mod tests {
     fn one_raft_group_needs_space_for_all_data_on_a_node() {
         let members = ["a", "b", "c", "d", "e", "f"].map(|name| node(name, 3, 10, 3));
         let all: Vec<_> = members.iter().collect();
-        let shortage =
-            check(&members, &all, (3, 3), Some(1), true).expect_err("the data has 6 GiB");
+        let shortage = check(&members, &all, (3, 3), Some(1)).expect_err("the data has 6 GiB");
         assert_eq!(shortage.needed_bytes, 3 * GIB);
-        assert_eq!(check(&members, &all, (3, 3), Some(2), true), Ok(()));
+        assert_eq!(check(&members, &all, (3, 3), Some(2)), Ok(()));
     }
 }

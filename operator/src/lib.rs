@@ -58,6 +58,6 @@ pub mod tls;
 mod units;
 pub mod user;
 pub mod validate;
-mod version;
+pub mod version;
 
 pub use run::run;

@@ -4,45 +4,7 @@
 use flin_crds::reason;
 
 use crate::capacity::DiskShortage;
-
-/// The steps that a rolling upgrade would skip.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum SkippedUpgrade {
-    /// The upgrade to 0.3.0, or its finalization.
-    To030,
-    /// The upgrade to 0.4.0, which does not have to be finalized.
-    To040,
-    /// Both upgrades.
-    Both,
-}
-
-impl SkippedUpgrade {
-    /// Returns the version that the rolling upgrade must start from.
-    fn start(self) -> &'static str {
-        match self {
-            Self::To030 => "a finalized 0.3.0",
-            Self::To040 | Self::Both => "0.4.0",
-        }
-    }
-
-    /// Returns instructions for reaching that version.
-    fn advice(self) -> &'static str {
-        match self {
-            Self::To030 => {
-                "Set spec.image to version 0.3.0 and spec.upgrade.finalizeVersion to 0.3.0, and \
-                 set this image when status.upgrade.featureLevel is 3"
-            }
-            Self::To040 => {
-                "Set spec.image to version 0.4.0, and set this image when all nodes run 0.4.0"
-            }
-            Self::Both => {
-                "Set spec.image to version 0.3.0 and spec.upgrade.finalizeVersion to 0.3.0. When \
-                 status.upgrade.featureLevel is 3, set spec.image to version 0.4.0, and set this \
-                 image when all nodes run 0.4.0"
-            }
-        }
-    }
-}
+use crate::version::{LAST_RELEASE, Version};
 
 /// A rejected change to the spec.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -81,27 +43,22 @@ pub enum Rejection {
     /// A cluster that is not formed yet would need different volumes, but its current volumes may
     /// hold data.
     VolumesExist,
-    /// The image's version cannot read the data.
+    /// The image's version cannot read the data, or is older than the last release.
     VersionTooOld {
         /// The rejected image.
         image: String,
-        /// The oldest version that can read the data.
-        oldest: String,
+        /// The oldest version that the cluster may run.
+        oldest: Version,
     },
-    /// The image's version can read the data, but is too old for a rolling downgrade.
-    SkippedDowngrade {
-        /// The rejected image.
-        image: String,
+    /// A node runs a version that is older than the last release.
+    NodesTooOld {
+        /// The version of the oldest node.
+        version: Version,
     },
-    /// The image's version is too new for a rolling upgrade.
-    VersionTooNew {
-        /// The rejected image.
-        image: String,
-        /// Whether a StatefulSet exists that shows which image the nodes should keep. The status
-        /// does not record the image.
-        has_statefulset: bool,
-        /// The upgrade steps that must come first.
-        skipped: SkippedUpgrade,
+    /// The StatefulSet is missing, and the image would skip the checks for finalizing an upgrade.
+    ImageRequired {
+        /// The version that the nodes ran before.
+        version: Version,
     },
 }
 
@@ -122,8 +79,8 @@ impl Rejection {
             Self::ByNodes(_) => reason::REFUSED_BY_NODES,
             Self::StorageResize { .. } => reason::STORAGE_RESIZE_NOT_SUPPORTED,
             Self::VolumesExist => reason::FOUND_EXISTING_DATA,
-            Self::VersionTooOld { .. } | Self::SkippedDowngrade { .. } => reason::VERSION_TOO_OLD,
-            Self::VersionTooNew { .. } => reason::VERSION_TOO_NEW,
+            Self::VersionTooOld { .. } | Self::NodesTooOld { .. } => reason::VERSION_TOO_OLD,
+            Self::ImageRequired { .. } => reason::VERSION_TOO_NEW,
         }
     }
 
@@ -151,27 +108,21 @@ impl Rejection {
                 its PersistentVolumeClaims, and create it again"
                 .to_owned(),
             Self::VersionTooOld { image, oldest } => format!(
-                "the image {image} is older than version {oldest}, which this cluster's data has \
-                 required since its last upgrade was finalized: no node was changed. Set \
-                 spec.image to version {oldest} or newer"
+                "the image {image} is older than version {oldest}, which is the oldest that this \
+                 operator and this cluster's data allow: no node was changed. Set spec.image to \
+                 version {oldest} or newer"
             ),
-            Self::SkippedDowngrade { image } => format!(
-                "a rolling downgrade to the image {image} must start from 0.4.0: no node was \
-                 changed. Set spec.image to version 0.4.0, and set this image when all nodes run \
-                 0.4.0"
+            Self::NodesTooOld { version } => format!(
+                "a node runs Flin {version}, and this operator needs {LAST_RELEASE} or newer: \
+                 changes to the spec are not applied. Upgrade the cluster to {LAST_RELEASE} with \
+                 the operator of that version, and finalize the upgrade. Or take a backup, stop \
+                 all nodes with spec.hibernated, and wake them with the new version in spec.image"
             ),
-            Self::VersionTooNew { image, has_statefulset, skipped } => {
-                let effect = match has_statefulset {
-                    true => "no node was changed",
-                    false => "the missing StatefulSet will not be created",
-                };
-                let start = skipped.start();
-                let advice = skipped.advice();
-                format!(
-                    "a rolling upgrade to the image {image} must start from {start}: {effect}. \
-                     {advice}"
-                )
-            }
+            Self::ImageRequired { version } => format!(
+                "the missing StatefulSet will not be created with another version while an \
+                 earlier upgrade is not finalized. Set spec.image to version {version}, which the \
+                 nodes ran before, and change it once they are running"
+            ),
         }
     }
 }

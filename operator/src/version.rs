@@ -1,12 +1,19 @@
 //! Parses Flin versions, as reported by nodes and as used in image tags.
 
+/// The last release, which is the oldest version that the operator manages.
+pub(crate) const LAST_RELEASE: Version = Version([0, 5, 0]);
+/// The feature level of [`LAST_RELEASE`]. Newer nodes do not serve clients below this level.
+pub(crate) const LAST_RELEASE_LEVEL: u32 = 5;
+
 /// A version of the form `x.y.z`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Version([u64; 3]);
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("{}.{}.{}", _0[0], _0[1], _0[2])]
+pub struct Version([u64; 3]);
 
 impl Version {
-    pub(crate) const fn new(major: u64, minor: u64, patch: u64) -> Self {
-        Self([major, minor, patch])
+    /// Returns whether this version is newer than [`LAST_RELEASE`] and all of its patch releases.
+    pub(crate) fn is_after_last_release(self) -> bool {
+        self.0[..2] > LAST_RELEASE.0[..2]
     }
 
     /// Parses `x.y.z`, ignoring a leading `v` and any suffix such as `-alpine`.
@@ -34,19 +41,19 @@ mod tests {
     #[test]
     fn version_is_parsed_only_from_version_tags() {
         let known = [
-            "flin-node:0.2.0",
-            "flin-node:v0.2.0",
-            "localhost:5000/flin/flin-node:0.2.0-alpine",
-            "flin-node:0.2.0@sha256:0123",
+            "flin-node:0.5.0",
+            "flin-node:v0.5.0",
+            "localhost:5000/flin/flin-node:0.5.0-alpine",
+            "flin-node:0.5.0@sha256:0123",
         ];
         for image in known {
-            assert_eq!(Version::from_image(image), Some(Version([0, 2, 0])), "{image}");
+            assert_eq!(Version::from_image(image), Some(Version([0, 5, 0])), "{image}");
         }
         let unknown = [
             "flin-node",
             "flin-node:latest",
             "flin-node:0.2",
-            "flin-node:0.2.0.1",
+            "flin-node:0.5.0.1",
             "flin-node@sha256:0123",
             "registry:5000/flin-node",
         ];

@@ -88,11 +88,10 @@
   annotations:
     summary: "The event loops of {{ $labels.namespace }}/{{ $labels.pod }} are saturated."
 - alert: FlinReplicasDiffer
-  # This is not a rate, because the replicas still differ even if no further entry reveals a
-  # mismatch. It uses both metrics because only the gauge survives a restart, and versions before
-  # 0.4.0 only have the counter.
+  # This uses the gauge rather than the counter of mismatches, because the replicas still differ
+  # after a restart, and even if no further entry reveals a mismatch.
   expr: |
-    flin_replica_differs == 1 or flin_raft_digest_mismatches_total > 0
+    flin_replica_differs == 1
   labels: {severity: critical}
   annotations:
     summary: "{{ $labels.namespace }}/{{ $labels.pod }} has a replica whose data differs from its leader's."

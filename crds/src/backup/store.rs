@@ -19,11 +19,11 @@ pub struct BackupStore {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub s3: Option<S3Store>,
 
-    /// A bucket in Google Cloud Storage. Requires nodes of version 0.5.0 or later.
+    /// A bucket in Google Cloud Storage.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gcs: Option<GcsStore>,
 
-    /// A container in Azure Blob Storage. Requires nodes of version 0.5.0 or later.
+    /// A container in Azure Blob Storage.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub azure: Option<AzureStore>,
 

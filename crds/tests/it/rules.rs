@@ -256,11 +256,11 @@ fn finalize_version_must_be_a_valid_version() {
         let upgrade = json!({"finalizeVersion": version});
         validation_error(&cluster(json!({"storage": {"size": "2Gi"}, "upgrade": upgrade})), None)
     };
-    for version in ["latest", "0.2", "v0.2.0", "0.2.0 "] {
+    for version in ["latest", "0.2", "v0.6.0", "0.6.0 "] {
         let message = with(version).expect("refused");
-        assert!(message.contains("must be a version such as 0.2.0"), "{version}: {message}");
+        assert!(message.contains("must be a version such as 0.6.0"), "{version}: {message}");
     }
-    assert_eq!(with("0.2.0"), None);
+    assert_eq!(with("0.6.0"), None);
     assert_eq!(with("0.3.0-rc.1"), None);
 }
 
@@ -292,7 +292,7 @@ fn external_access_needs_an_address_for_each_node() {
         (json!({"type": "LoadBalancer", "host": "example.com"}), false),
         (json!({"type": "NodePort", "host": "example.com"}), true),
         (json!({"type": "NodePort", "port": 30000}), false),
-        (json!({"type": "NodePort", "loadBalancerSourceRanges": ["192.0.2.0/24"]}), false),
+        (json!({"type": "NodePort", "loadBalancerSourceRanges": ["192.0.6.0/24"]}), false),
         (json!({"type": "ClusterIP"}), false),
         (json!({"type": "ClusterIP", "host": "{node}.example.com"}), true),
     ] {

@@ -37,7 +37,7 @@ fn creations() -> Vec<(&'static str, Value, &'static str)> {
         ("/spec/service", json!({"nodePorts": {"resp": 30_999}}), "service.nodePorts needs"),
         ("/spec/service", json!({"type": "Pigeon"}), "Unsupported value: \"Pigeon\""),
         ("/spec/auth", json!({}), "spec.auth.secretName"),
-        ("/spec/upgrade", json!({"finalizeVersion": "latest"}), "must be a version such as 0.2.0"),
+        ("/spec/upgrade", json!({"finalizeVersion": "latest"}), "must be a version such as 0.6.0"),
         ("/spec/replica", json!(3), "field not declared in schema"),
         ("/metadata/name", json!(long_name), "at most 40 characters"),
         ("/metadata/name", json!("1st"), "must begin with a letter"),

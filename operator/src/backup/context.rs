@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use flin_crds::{BackupStore, FlinCluster, Phase, names, reason};
+use flin_crds::{FlinCluster, Phase, names, reason};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::core::object::HasStatus;
 
-use super::pod::{FEATURE_LEVEL_MIN, PodBuilder};
+use super::pod::PodBuilder;
 use crate::apply::Applier;
 use crate::not_ready::NotReady;
 use crate::observe::read;
@@ -42,13 +42,11 @@ impl Context {
         publish(&self.operator, object, ClusterEvent::warning(reason, message)).await;
     }
 
-    /// Returns the pod builder for a cluster, or the reason why the cluster cannot be backed up to
-    /// `store`.
+    /// Returns the pod builder for a cluster, or the reason why the cluster cannot be backed up.
     pub(super) async fn find_cluster(
         &self,
         namespace: &str,
         name: &str,
-        store: &BackupStore,
     ) -> Result<Result<PodBuilder, NotReady>> {
         let at = (&self.operator.client, namespace);
         let cluster = read::<FlinCluster>(at, name.to_owned()).await?;
@@ -64,25 +62,23 @@ impl Context {
             nodes.and_then(|nodes| PodBuilder::new(&cluster, &nodes)).ok_or("has no nodes")
         });
         let builder = builder.map_err(|problem| format!("FlinCluster {name} {problem}"));
-        let builder = builder.and_then(|pods| Ok(pods.check_store(store).map(|()| pods)?));
         Ok(builder.map_err(|message| NotReady::new(reason::CLUSTER_NOT_AVAILABLE, message)))
     }
 }
 
 fn check_cluster(cluster: &FlinCluster) -> Result<(), &'static str> {
     let status = cluster.status.as_ref();
-    let level =
-        status.and_then(|status| status.upgrade.as_ref()).map(|upgrade| upgrade.feature_level);
-
-    match level {
-        _ if cluster.metadata.deletion_timestamp.is_some() => Err("is being deleted"),
-        _ if cluster.is_restoring() => Err("is being restored"),
-        _ if cluster.is_standby() => Err("is a standby"),
-        _ if status.and_then(|status| status.phase) == Some(Phase::Hibernated) => {
-            Err("is hibernated")
-        }
-        None => Err("is not formed yet, or its nodes are older than 0.2.0"),
-        Some(..FEATURE_LEVEL_MIN) => Err("needs a finalized upgrade to 0.2.0 or later"),
-        Some(_) => Ok(()),
+    if cluster.metadata.deletion_timestamp.is_some() {
+        Err("is being deleted")
+    } else if cluster.is_restoring() {
+        Err("is being restored")
+    } else if cluster.is_standby() {
+        Err("is a standby")
+    } else if status.and_then(|status| status.phase) == Some(Phase::Hibernated) {
+        Err("is hibernated")
+    } else if status.is_none_or(|status| status.upgrade.is_none()) {
+        Err("is not formed yet")
+    } else {
+        Ok(())
     }
 }

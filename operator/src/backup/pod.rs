@@ -24,12 +24,7 @@ use crate::object_parts::{
 };
 use crate::pod_template::PodPatch;
 use crate::tls::connect_pod;
-use crate::version::Version;
 
-/// The minimum feature level at which a cluster can be backed up and restored.
-pub(super) const FEATURE_LEVEL_MIN: i32 = 2;
-/// The first version whose `flin backup` supports Google Cloud Storage and Azure Blob Storage.
-const GCS_AND_AZURE_VERSION_MIN: Version = Version::new(0, 5, 0);
 pub(super) const CONTAINER: &str = "flin";
 /// The pod label that holds the name of the pod's Job or Deployment.
 pub(super) const LABEL_TASK: &str = "flin.io/backup-task";
@@ -88,24 +83,6 @@ impl PodBuilder {
             .find(|container| container.name == names::CONTAINER_NODE)?
             .clone();
         Some(Self { cluster: cluster.clone(), node_pod, node })
-    }
-
-    /// Returns whether the nodes' image, which the pod runs too, is known to be older than
-    /// `version`. If the image's tag is not a version, the version that the nodes report decides.
-    pub(super) fn is_older_than(&self, version: Version) -> bool {
-        let tagged = self.node.image.as_deref().and_then(Version::from_image);
-        let reported = || Version::parse(self.cluster.status.as_ref()?.version.as_ref()?);
-        tagged.or_else(reported).is_some_and(|own| own < version)
-    }
-
-    /// Checks that the pod's image supports the store.
-    pub(super) fn check_store(&self, store: &BackupStore) -> Result<(), &'static str> {
-        let is_too_old = self.is_older_than(GCS_AND_AZURE_VERSION_MIN);
-        if is_too_old && (store.gcs.is_some() || store.azure.is_some()) {
-            return Err("gcs and azure stores need nodes of version 0.5.0 or later: upgrade the \
-                        cluster's image, or use an s3 or volume store");
-        }
-        Ok(())
     }
 
     pub(super) fn build(&self, task: Task<'_>) -> apply::Result<PodTemplateSpec> {

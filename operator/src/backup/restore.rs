@@ -14,9 +14,7 @@ use serde_json::json;
 use super::cluster_step::ClusterStep;
 pub use super::job::Error;
 use super::job::Result;
-use super::pod::{
-    FEATURE_LEVEL_MIN, PodBuilder, Scratch, Task, short_hash, task_metadata, unique_name,
-};
+use super::pod::{PodBuilder, Scratch, Task, short_hash, task_metadata, unique_name};
 use super::{ClientBlock, guards, job, output};
 use crate::object_parts::string_map;
 use crate::observe::read;
@@ -86,8 +84,7 @@ async fn advance(step: ClusterStep<'_>, from: &RestoreFrom) -> Result<TransferSt
             return Ok(TransferStatus::new(Failed, message));
         }
     };
-    let pods = match pod_builder(step).and_then(|pods| pods.check_store(&from.store).map(|()| pods))
-    {
+    let pods = match pod_builder(step) {
         Ok(pods) => pods,
         Err(waiting) => return Ok(TransferStatus::new(Pending, waiting)),
     };
@@ -118,11 +115,10 @@ fn pod_builder(step: ClusterStep<'_>) -> Result<PodBuilder, &'static str> {
     if state.mode != Mode::Active {
         return Err("the cluster is paused or hibernated");
     }
-    if observed.ready() < state.scale.replicas as usize {
+
+    // The feature level is 0 until the nodes have reported that the cluster is formed.
+    if observed.ready() < state.scale.replicas as usize || state.upgrade.status.feature_level == 0 {
         return Err(NOT_READY);
-    }
-    if state.upgrade.status.feature_level < FEATURE_LEVEL_MIN {
-        return Err("waiting for feature level 2, which needs nodes of version 0.2.0 or later");
     }
     step.pod_builder().ok_or(NOT_READY)
 }

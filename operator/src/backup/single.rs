@@ -103,14 +103,7 @@ async fn advance(
         };
     };
 
-    let status = job::track(applier, &job, Some(prior)).await?;
-    // Jobs created by operator 0.2.0 have no deadline of their own, so enforce it here.
-    let has_deadline = job.spec.as_ref().is_some_and(|spec| spec.active_deadline_seconds.is_some());
-    if is_overdue && !has_deadline && status.phase == Running {
-        applier.delete_observed::<Job>(&job.metadata).await?;
-        return Ok(job::deadline_exceeded_status(deadline_seconds, status.problem));
-    }
-    Ok(status)
+    Ok(job::track(applier, &job, Some(prior)).await?)
 }
 
 async fn start(
@@ -124,11 +117,10 @@ async fn start(
         Ok(patch) => patch,
         Err(invalid) => return Ok(TransferStatus::new(Failed, format!("spec.{invalid}"))),
     };
-    let pods =
-        match context.find_cluster(namespace, &backup.spec.cluster, &backup.spec.store).await? {
-            Ok(pods) => pods,
-            Err(problem) => return Ok(TransferStatus::new(Pending, problem.message)),
-        };
+    let pods = match context.find_cluster(namespace, &backup.spec.cluster).await? {
+        Ok(pods) => pods,
+        Err(problem) => return Ok(TransferStatus::new(Pending, problem.message)),
+    };
 
     let is_extra = backup.annotations().contains_key(history::ANNOTATION_EXTRA)
         || history::may_have_applied_retention(applier.client, backup, &pods.cluster).await?;

@@ -43,14 +43,6 @@ impl NotReady {
         Self { reason: reason::CLAIMED_TWICE, message }
     }
 
-    pub(super) fn upgrade_not_final(cluster: &str, field: &str, version: &str) -> Self {
-        let message = format!(
-            "spec.{field} needs version {version}: upgrade FlinCluster {cluster} and finalize the \
-             upgrade, or remove the field"
-        );
-        Self { reason: reason::UPGRADE_NOT_FINAL, message }
-    }
-
     fn refused_by_nodes(reference: &CollectionRef<'_>, status: &Status) -> Self {
         let message = format!("FlinCluster {} refused: {}", reference.cluster, status.message());
         Self { reason: reason::REFUSED_BY_NODES, message }

@@ -107,11 +107,7 @@ async fn delete_collection<K: Collection>(
         Err(not_ready) if not_ready.reason == reason::KEY_IN_USE => None,
         observed => observed.map_err(NotReady::while_deleting)?,
     };
-    let is_manageable = |observed| match resource.plan(Some(observed)) {
-        Ok(_) => true,
-        Err(not_ready) => not_ready.reason == reason::UPGRADE_NOT_FINAL,
-    };
-    if observed.is_some_and(is_manageable) {
+    if observed.is_some_and(|observed| resource.plan(Some(observed)).is_ok()) {
         let deleted = context.collections.delete(&endpoint, reference.key).await;
         deleted.map_err(|error| NotReady::from_call(&reference, &error).while_deleting())?;
         let CollectionRef { cluster, key, .. } = reference;

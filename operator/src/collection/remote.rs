@@ -71,13 +71,13 @@ impl Collections<FlinTopic> for RemoteNodes {
 
 /// Fetches a queue, after first applying `settings` if they are given.
 async fn queue(at: &ClusterEndpoint, key: &str, settings: Option<QueueSettings>) -> Result<Queue> {
-    let (connection, feature_level) = at.connect_with_level().await?;
+    let connection = at.connect().await?;
     let mut queues = QueuesClient::new(connection.channel());
     let request = ConfigureQueueRequest { queue: key.to_owned().into(), settings };
     let settings = connection.check("configure queue", queues.configure(request).await)?;
     let request = QueueRequest { queue: key.to_owned().into() };
     let lengths = connection.check("get lengths", queues.get_lengths(request).await)?;
-    Ok(Queue { settings, lengths, feature_level })
+    Ok(Queue { settings, lengths })
 }
 
 async fn topic(connection: &NodeConnection, key: &str) -> Result<Topic> {

@@ -6,14 +6,14 @@ use std::time::Duration;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use flin_crds::{TlsMode, names};
+use flin_proto::admin::GetClusterRequest;
 use flin_proto::admin::admin_client::AdminClient;
-use flin_proto::admin::{GetClusterRequest, GetNodeRequest};
 use flin_tls::{Connector, grpc_endpoint};
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
-use tonic::{Code, Request, Response, Status};
+use tonic::{Request, Response, Status};
 
 use super::{NodeError, Result};
 
@@ -28,7 +28,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Credentials {
     /// The password of the operator's own user, which users cannot change.
     pub operator_password: Option<String>,
-    /// The client password, for 0.1.0 nodes, which accept no other password.
+    /// The client password, which is used while the operator's own password is missing.
     pub client_password: String,
     /// The nodes' TLS mode.
     pub tls_mode: TlsMode,
@@ -41,12 +41,12 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// Returns the values for the `authorization` header, in the order in which to try them.
-    pub(super) fn authorizations(&self) -> impl Iterator<Item = String> {
-        let own = self.operator_password.iter().map(|password| {
-            format!("Basic {}", BASE64_STANDARD.encode(format!("{}:{password}", names::OPERATOR)))
-        });
-        own.chain([format!("Bearer {}", self.client_password)])
+    /// Returns the value for the `authorization` header.
+    fn authorization(&self) -> String {
+        let Some(password) = &self.operator_password else {
+            return format!("Bearer {}", self.client_password);
+        };
+        format!("Basic {}", BASE64_STANDARD.encode(format!("{}:{password}", names::OPERATOR)))
     }
 
     pub(super) fn connector(&self) -> Result<Connector, flin_tls::Error> {
@@ -73,11 +73,6 @@ pub struct ClusterEndpoint {
 impl ClusterEndpoint {
     /// Connects to the cluster and verifies its id.
     pub(crate) async fn connect(&self) -> Result<NodeConnection> {
-        self.connect_with_level().await.map(|(connection, _)| connection)
-    }
-
-    /// Like [`ClusterEndpoint::connect`], but also returns the cluster's feature level.
-    pub(crate) async fn connect_with_level(&self) -> Result<(NodeConnection, u32)> {
         let connection =
             NodeConnection::connect(&self.address, &self.credentials, CALL_TIMEOUT).await?;
         let response = connection.admin().get_cluster(GetClusterRequest {}).await;
@@ -85,7 +80,7 @@ impl ClusterEndpoint {
         if cluster.cluster_id != self.cluster_id {
             return Err(NodeError::WrongCluster { address: self.address.clone() });
         }
-        Ok((connection, cluster.feature_level))
+        Ok(connection)
     }
 }
 
@@ -128,27 +123,10 @@ impl NodeConnection {
             NodeError::Connect { address: address.to_owned(), source: Box::new(source) }
         })?;
 
-        let authorization = MetadataValue::from_static("");
-        let mut connection = Self { address: address.to_owned(), channel, authorization };
-        for authorization in credentials.authorizations() {
-            let reason = "the client password has characters that are not allowed in a header";
-            connection.authorization =
-                authorization.try_into().map_err(|_| invalid(address, reason))?;
-            if connection.is_password_accepted().await? {
-                break;
-            }
-        }
-        Ok(connection)
-    }
-
-    /// Returns whether the node accepts the password.
-    async fn is_password_accepted(&self) -> Result<bool> {
-        match self.admin().get_node(GetNodeRequest {}).await {
-            Err(status) if status.code() == Code::Unauthenticated => Ok(false),
-            // The call timed out. Fail here, because the next call would wait just as long.
-            Err(status) if status.code() == Code::Cancelled => self.check("log in", Err(status)),
-            _ => Ok(true),
-        }
+        let reason = "the client password has characters that are not allowed in a header";
+        let authorization =
+            credentials.authorization().try_into().map_err(|_| invalid(address, reason))?;
+        Ok(Self { address: address.to_owned(), channel, authorization })
     }
 
     /// Returns the authenticated channel, for creating clients of the node's services.

@@ -23,9 +23,8 @@ pub struct LoadedTls {
     /// The fingerprint of the node's certificate and trust bundle, or an empty string if it has
     /// none.
     pub fingerprint: String,
-    /// The fingerprint of the node's public certificate, or an empty string if it has none. This is
-    /// `None` if the node's version does not support a public certificate.
-    pub public_fingerprint: Option<String>,
+    /// The fingerprint of the node's public certificate, or an empty string if it has none.
+    pub public_fingerprint: String,
     /// The number of unencrypted connections between this node and other nodes.
     pub plain_peer_connections: u64,
 }
@@ -44,7 +43,7 @@ fn parse(headers: &HeaderMap) -> Option<LoadedTls> {
     Some(LoadedTls {
         mode: header("flin-tls-mode")?.parse().ok()?,
         fingerprint: header("flin-tls-fingerprint").unwrap_or_default().to_owned(),
-        public_fingerprint: header("flin-tls-public-fingerprint").map(str::to_owned),
+        public_fingerprint: header("flin-tls-public-fingerprint").unwrap_or_default().to_owned(),
         plain_peer_connections: header("flin-plain-peer-connections")?.parse().ok()?,
     })
 }

@@ -50,8 +50,7 @@ pub struct Report {
     pub key_families: Vec<String>,
     /// The version of the reporting node.
     pub version: String,
-    /// The cluster's feature level. A node running the first release reports 0, although that
-    /// release has level 1.
+    /// The cluster's feature level.
     pub feature_level: u32,
     /// The oldest version that can read the cluster's data, or an empty string if it is unknown.
     pub oldest_version: String,
@@ -75,17 +74,7 @@ pub enum Role {
     Standby,
 }
 
-/// The feature level from which spreading replicas across zones takes priority over balancing them
-/// evenly.
-pub(crate) const ZONE_PRIORITY_FEATURE_LEVEL: u32 = 4;
-
 impl Report {
-    /// Returns whether the nodes keep replicas in different zones even if that makes their shares
-    /// unequal.
-    pub fn prioritizes_zones(&self) -> bool {
-        self.feature_level >= ZONE_PRIORITY_FEATURE_LEVEL
-    }
-
     /// Describes what is stalled or, if nothing is, the slowest of the nodes that are receiving
     /// data slowly.
     pub fn transfer_problem(&self) -> Option<String> {
@@ -155,7 +144,7 @@ pub struct RaftGroups {
     /// Why the data is spread unevenly across the nodes, or why keys that are used together are
     /// stored apart.
     pub uneven: Option<String>,
-    /// The cause of `uneven`, in the form of a condition reason. Nodes before 0.5.0 do not send it.
+    /// The cause of `uneven`, in the form of a condition reason.
     pub uneven_reason: String,
     /// The size of the Raft group that holds the most tied partitions, or 0 if no partitions are
     /// tied.
@@ -166,9 +155,6 @@ pub struct RaftGroups {
     pub advice: Vec<String>,
 }
 
-/// The minimum feature level at which a cluster accepts [`AdminCommand::UpdateDraining`].
-pub const PARTIAL_UPDATES_FEATURE_LEVEL: u32 = 4;
-
 /// A command to the cluster, which any node accepts. Commands are idempotent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AdminCommand {
@@ -178,10 +164,7 @@ pub enum AdminCommand {
     SetRaftGroups(Option<u32>),
     /// Changes the rebalancing settings.
     SetRebalance(RebalanceSettings),
-    /// Drains exactly these nodes. All other nodes get their share of replicas.
-    SetDraining(BTreeSet<u64>),
-    /// Starts and cancels individual drains without affecting any other node. Requires
-    /// [`PARTIAL_UPDATES_FEATURE_LEVEL`].
+    /// Starts and cancels individual drains without affecting any other node.
     UpdateDraining {
         /// The nodes to drain.
         drain: BTreeSet<u64>,
@@ -257,8 +240,8 @@ pub trait Nodes: Send + Sync {
     /// Fetches the state of the cluster from the node at `address`.
     async fn report(&self, address: &str, credentials: &Credentials) -> Result<Report>;
 
-    /// Asks the node at `ip` which TLS files it has loaded. Returns `None` if its version does not
-    /// support TLS.
+    /// Asks the node at `ip` which TLS files it has loaded. Returns `None` if its response does
+    /// not say.
     async fn loaded_tls(&self, ip: &str) -> io::Result<Option<LoadedTls>>;
 
     /// Checks that one of the nodes' DNS names resolves.

@@ -87,11 +87,6 @@ async fn send(
             let request = admin::ConfigureRequest { cluster_id, replication_factor: 0, rebalance };
             connection.check("configure", node.configure(request).await).map(drop)
         }
-        AdminCommand::SetDraining(nodes) => {
-            let node_ids = nodes.iter().copied().collect();
-            let request = admin::SetDrainingRequest { cluster_id, node_ids };
-            connection.check("set draining", node.set_draining(request).await).map(drop)
-        }
         AdminCommand::UpdateDraining { drain, undo } => {
             let request = admin::UpdateDrainingRequest {
                 cluster_id,

@@ -21,9 +21,6 @@ const EXIT_DATA_DIR: i32 = 78;
 const EXIT_DISK_FULL: i32 = 73;
 /// The start of the message from a node whose volume is full.
 const DISK_FULL_MESSAGE: &str = "the data volume is full";
-/// The message that a 0.3.0 node logs instead when its volume is full. It exits with
-/// [`EXIT_DATA_DIR`].
-const LEGACY_DISK_FULL_MESSAGE: &str = "No space left on device";
 /// The exit code of a node that rejects its settings, for example because its version does not know
 /// one of them.
 const EXIT_SETTINGS: i32 = 64;
@@ -44,6 +41,8 @@ pub struct Pod {
     pub uid: String,
     /// The revision of the pod template that the pod was created from.
     pub revision: Option<String>,
+    /// The image of the node container.
+    pub image: Option<String>,
     /// Whether the pod is being deleted.
     pub terminating: bool,
     /// The time by which the pod should be gone, if it is being deleted.
@@ -97,9 +96,7 @@ impl Pod {
 
     /// Returns whether a full volume is the only reason why the node cannot start.
     pub fn has_full_disk(&self) -> bool {
-        self.disk_error.as_deref().is_some_and(|error| {
-            error.contains(DISK_FULL_MESSAGE) || error.contains(LEGACY_DISK_FULL_MESSAGE)
-        })
+        self.disk_error.as_deref().is_some_and(|error| error.contains(DISK_FULL_MESSAGE))
     }
 
     /// Returns whether the data directory was written by a newer version that this version cannot
@@ -167,11 +164,15 @@ fn parse(cluster: &str, pod: &KubePod) -> Option<Pod> {
         .and_then(waiting_reason)
         .or_else(|| unschedulable.map(|_| "Unschedulable".to_owned()));
 
+    let mut containers = pod.spec.iter().flat_map(|spec| &spec.containers);
+    let node = containers.find(|candidate| candidate.name == names::CONTAINER_NODE);
+
     Some(Pod {
         name,
         ordinal,
         uid: pod.metadata.uid.clone().unwrap_or_default(),
         revision: pod.annotations().get(names::ANNOTATION_REVISION).cloned(),
+        image: node.and_then(|node| node.image.clone()),
         terminating,
         deletion_deadline: pod.metadata.deletion_timestamp.as_ref().map(|time| time.0),
         is_pending: status.is_some_and(|status| status.phase.as_deref() == Some("Pending")),

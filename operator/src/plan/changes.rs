@@ -9,8 +9,10 @@ use super::maintenance::Maintenance;
 use super::mode::Mode;
 use super::rollout::{self, Rollout};
 use super::scale::{self, Scale};
+use super::versions::ImagePlan;
 use crate::nodes::Report;
 use crate::observe::{Observed, Pod};
+use crate::rejection::Rejection;
 use crate::validate::ValidatedCluster;
 
 /// How long a new pod is expected to take to join the cluster on its own.
@@ -21,6 +23,7 @@ pub(super) fn plan(
     input: PlanInput<'_>,
     bootstrap: &Bootstrap,
     revision: &str,
+    image: &ImagePlan,
     maintenance: &Maintenance,
 ) -> (Scale, Rollout) {
     let PlanInput { cluster, observed, report, now } = input;
@@ -33,6 +36,7 @@ pub(super) fn plan(
         is_forming_with_mixed_versions: (observed.report.as_ref())
             .is_some_and(|report| !report.formed && has_mixed_versions(report)),
         scale_under_way: false,
+        awaits_feature_level: image.blocks_restarts,
         prior: &cluster.recorded.rollout,
         now,
     };
@@ -56,6 +60,9 @@ pub(super) fn plan(
     };
 
     let hold = match Mode::of(cluster, observed) {
+        Mode::Paused if matches!(image.rejection, Some(Rejection::NodesTooOld { .. })) => {
+            Some("the nodes' version is too old")
+        }
         Mode::Paused => Some("spec.paused is set"),
         Mode::Hibernated => Some("spec.hibernated is set"),
         Mode::Active => {

@@ -16,3 +16,11 @@ pub(super) struct PlanInput<'a> {
     pub(super) report: Option<&'a Report>,
     pub(super) now: Timestamp,
 }
+
+impl<'a> PlanInput<'a> {
+    /// Returns the report, once it shows the feature level of the formed cluster. A new cluster of
+    /// the last release raises its level when it is told that it is formed.
+    pub(super) fn report_after_forming(self) -> Option<&'a Report> {
+        self.report.filter(|_| self.observed.is_published_as_formed())
+    }
+}

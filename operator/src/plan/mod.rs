@@ -47,8 +47,8 @@ use crate::observe::{Observed, ObservedPasswords, SecretProblem};
 use crate::pod_config::{self, HTTP_AUTH_SETTING, Origin, PodConfig, VolumeTemplate};
 use crate::rejection::Rejection;
 use crate::validate::{PasswordSource, ValidatedCluster};
-use crate::version::Version;
 use input::PlanInput;
+use versions::ImagePlan;
 
 /// The action that a pass takes.
 #[derive(Clone, Debug, PartialEq)]
@@ -92,6 +92,8 @@ pub struct DesiredState {
     pub pod_config: PodConfig,
     /// The node image to use if the spec names none.
     pub default_image: String,
+    /// Whether the pod configuration has an image that the nodes are allowed to run.
+    pub has_image: bool,
     /// The template for the volume claims.
     pub volume: VolumeTemplate,
     /// The StatefulSet's origin.
@@ -159,10 +161,7 @@ impl DesiredState {
     /// Returns whether the pass writes the StatefulSet. That requires passwords and an image that
     /// the nodes are allowed to run.
     pub fn writes_statefulset(&self) -> bool {
-        let lacks_image = |rejection: &Rejection| {
-            matches!(rejection, Rejection::VersionTooNew { has_statefulset: false, .. })
-        };
-        self.has_passwords() && !self.rejections.iter().any(lacks_image)
+        self.has_passwords() && self.has_image
     }
 }
 
@@ -222,24 +221,34 @@ pub fn plan(
         return step;
     }
 
+    // Nodes that are too old may not understand the operator's commands and settings, so their
+    // cluster is treated as paused. It may still hibernate, which is the way to upgrade it.
+    if versions::unsupported_version(input).is_some() && !cluster.spec.hibernated {
+        let mut paused = cluster.clone();
+        paused.spec.paused = true;
+        let input = PlanInput { cluster: &paused, ..input };
+        return Plan::Apply(Box::new(desired_state(input, bootstrap)));
+    }
+
     Plan::Apply(Box::new(desired_state(input, bootstrap)))
 }
 
 fn desired_state(input: PlanInput<'_>, bootstrap: &Bootstrap) -> DesiredState {
-    let PlanInput { cluster, observed, report, now } = input;
+    let PlanInput { cluster, observed, report, .. } = input;
     let set = observed.statefulset.as_ref();
 
     // Keep the default image only once the cluster is formed, so that a wrong default can still be
     // corrected before that.
     let kept_image = set.and_then(pod_config::default_image).filter(|_| cluster.is_formed());
     let default_image = kept_image.unwrap_or(&cluster.defaults.node_image);
-    let (pod_config, image_rejection) = plan_pod_config(input, default_image);
+    let (pod_config, image) = plan_pod_config(input, default_image);
     let volume = set.and_then(VolumeTemplate::of).unwrap_or_else(|| cluster.volume.clone());
     let origin = Origin::of(set, &cluster.volume);
     let mode = Mode::of(cluster, observed);
 
     let maintenance = maintenance::plan(input);
-    let (scale, rollout) = changes::plan(input, bootstrap, &pod_config.revision(), &maintenance);
+    let (scale, rollout) =
+        changes::plan(input, bootstrap, &pod_config.revision(), &image, &maintenance);
     let volumes = volumes::plan(input, &bootstrap.cluster_id, scale.replicas);
     let is_taking_node_out = rollout.status.current.is_some() || maintenance.node.is_some();
     let raft_groups = raft_groups::plan(input, is_taking_node_out);
@@ -247,44 +256,30 @@ fn desired_state(input: PlanInput<'_>, bootstrap: &Bootstrap) -> DesiredState {
     let mut rejections: Vec<_> = volumes.rejection.clone().into_iter().collect();
     rejections.extend(scale.rejection.clone());
     rejections.extend(raft_groups.rejection.clone());
-    rejections.extend(image_rejection.clone());
+    rejections.extend(image.rejection.clone());
     rejections.extend(cluster.rejection.clone());
     let needs_other_volumes = !cluster.is_formed() && origin.excludes(&cluster.volume);
     rejections.extend(needs_other_volumes.then_some(Rejection::VolumesExist));
     rejections.sort();
 
-    let mut commands: Vec<_> = rebalance_command(input, &rollout).into_iter().collect();
+    let (generate_passwords, passwords_problem) = check_passwords(input);
+
+    // Below the last release's level, a change may itself be waiting for a higher level, so
+    // finalization does not wait for changes.
+    let is_idle = versions::is_below_last_release_level(input)
+        || !(scale.is_under_way() || rollout.is_under_way() || is_taking_node_out);
+    let is_settled = mode == Mode::Active
+        && is_idle
+        && maintenance.node.is_none()
+        && report.is_some_and(is_healthy);
+    let upgrade = plan_upgrade(input, &image, is_settled);
+
+    // Finalize first, because the nodes may reject the other commands at the current level.
+    let mut commands = Vec::new();
+    commands.extend(upgrade.finalize.then_some(AdminCommand::FinalizeUpgrade));
+    commands.extend(rebalance_command(input, &rollout));
     commands.extend(raft_groups.command.clone());
     commands.extend(scale.commands.iter().cloned());
-
-    let (generate_passwords, passwords_problem) = check_passwords(input);
-    let is_idle = !scale.is_under_way() && !rollout.is_under_way();
-    let is_settled =
-        mode == Mode::Active && is_idle && !is_taking_node_out && report.is_some_and(is_healthy);
-
-    // An image that is too new can only be used once the current upgrade is finalized, so rejecting
-    // that image must not block finalization.
-    let wants_older_image = matches!(
-        image_rejection,
-        Some(Rejection::VersionTooOld { .. } | Rejection::SkippedDowngrade { .. })
-    );
-    let mut upgrade = upgrade::plan(&upgrade::Input {
-        settings: &cluster.spec.upgrade,
-        // A cluster raises its feature level automatically when it is told that it is formed, and a
-        // report from before that does not show the new level.
-        report: report.filter(|_| observed.is_published_as_formed()),
-        is_settled: is_settled && !wants_older_image,
-        prior: &cluster.recorded.upgrade,
-        now,
-    });
-    if let Some(shortage) =
-        report.filter(|_| upgrade.finalize).and_then(capacity::shortage_after_upgrade)
-    {
-        upgrade.finalize = false;
-        upgrade
-            .refuse(&format!("replicas would then be spread across zones first, and {shortage}"));
-    }
-    commands.extend(upgrade.finalize.then_some(AdminCommand::FinalizeUpgrade));
 
     DesiredState {
         restore: None,
@@ -294,6 +289,7 @@ fn desired_state(input: PlanInput<'_>, bootstrap: &Bootstrap) -> DesiredState {
         published_phase: bootstrap::published_phase(bootstrap, observed),
         needs_confirmation: bootstrap::needs_confirmation(bootstrap, observed.report.as_ref()),
         default_image: default_image.to_owned(),
+        has_image: image.image.is_some(),
         disruptions: disruptions::plan(input, &scale, is_taking_node_out),
         advertisements: advertise::plan(input, scale.replicas),
         leader_selection: leader_service::plan(input, &rollout, &maintenance),
@@ -320,9 +316,9 @@ fn desired_state(input: PlanInput<'_>, bootstrap: &Bootstrap) -> DesiredState {
     }
 }
 
-/// Returns the pod configuration and, if it does not use the image from the spec, the reason why.
-fn plan_pod_config(input: PlanInput<'_>, default_image: &str) -> (PodConfig, Option<Rejection>) {
-    let PlanInput { cluster, observed, report, .. } = input;
+/// Returns the pod configuration, and the plan that chose its image.
+fn plan_pod_config(input: PlanInput<'_>, default_image: &str) -> (PodConfig, ImagePlan) {
+    let PlanInput { cluster, observed, .. } = input;
     let set = observed.statefulset.as_ref();
     let mut pod_config = cluster.pod_config.clone();
     pod_config.http_auth = http_auth(cluster, observed);
@@ -336,68 +332,36 @@ fn plan_pod_config(input: PlanInput<'_>, default_image: &str) -> (PodConfig, Opt
         pod_config.adopt_restart_request(set, &Origin::of(Some(set), &cluster.volume));
     }
 
-    // No node would start with a rejected image, so all nodes keep their current image.
-    let current_image = set.and_then(pod_config::image);
-    let oldest_version = oldest_version(input);
-    let mut image_rejection =
-        versions::check_image(&pod_config.image, current_image, oldest_version);
-    if image_rejection.is_some() {
-        current_image.unwrap_or(&cluster.defaults.node_image).clone_into(&mut pod_config.image);
+    let plan = versions::plan(input, &pod_config.image);
+    if let Some(image) = &plan.image {
+        pod_config.image.clone_from(image);
     }
-
-    // Fall back to the recorded version, because a deleted StatefulSet may have left its pods
-    // running. Even if the pods are gone, starting all nodes with a newer version could finalize
-    // the upgrade immediately, with no way back.
-    let recorded_version = cluster.recorded.version.as_deref().and_then(Version::parse);
-    let versions = versions::ClusterVersions {
-        current: current_image.map_or(recorded_version, Version::from_image),
-        oldest_running: report.and_then(oldest_running_version).or(recorded_version),
-        feature_level: feature_level(cluster, report),
-    };
-
-    let image = pod_config.image.clone();
-    let skipping = match versions.skipped_upgrade(&image) {
-        Some(skipped) => {
-            Some(Rejection::VersionTooNew { image, has_statefulset: set.is_some(), skipped })
-        }
-        None => versions.skips_downgrade(&image).then_some(Rejection::SkippedDowngrade { image }),
-    };
-    if cluster.is_formed() && skipping.is_some() {
-        image_rejection = skipping;
-        if let Some(current) = current_image {
-            current.clone_into(&mut pod_config.image);
-        }
-    }
-
-    // Older nodes do not start with this setting, and all nodes share the configuration file.
-    let in_use = [Version::from_image(&pod_config.image), versions.oldest_running];
-    if in_use.into_iter().flatten().any(|version| version < Version::new(0, 5, 0)) {
-        pod_config.config.remove("public_certificate_without_sni");
-    }
-    (pod_config, image_rejection)
+    (pod_config, plan)
 }
 
-/// Returns the oldest version that any member is known to run.
-fn oldest_running_version(report: &Report) -> Option<Version> {
-    let members = report.members.iter().filter(|member| member.state() != State::Replaced);
-    let versions = members.map(|member| &member.version).chain([&report.version]);
-    versions.filter_map(|version| Version::parse(version)).min()
-}
+/// Plans the finalization of an upgrade, which also needs enough disk space.
+fn plan_upgrade(input: PlanInput<'_>, image: &ImagePlan, is_settled: bool) -> Upgrade {
+    let PlanInput { cluster, report, now, .. } = input;
+    let mut upgrade = upgrade::plan(&upgrade::Input {
+        settings: &cluster.spec.upgrade,
+        report: input.report_after_forming(),
+        // A user whose image is rejected may want to roll back, which finalizing would rule out.
+        is_settled: is_settled && image.rejection.is_none(),
+        is_awaited: image.awaits_level,
+        prior: &cluster.recorded.upgrade,
+        now,
+    });
 
-/// Returns the oldest version that can read the cluster's data. Falls back to the recorded value,
-/// because nodes must not get an older image just because they are not responding.
-fn oldest_version(input: PlanInput<'_>) -> Option<&str> {
-    let recorded = input.cluster.recorded.upgrade.oldest_version.as_deref();
-    let reported = input.report.map(|report| report.oldest_version.as_str());
-    reported.filter(|version| !version.is_empty()).or(recorded)
-}
-
-/// Returns the cluster's feature level as reported or recorded, or `None` if it is unknown. Nodes
-/// running the first release report 0, which means level 1.
-fn feature_level(cluster: &ValidatedCluster, report: Option<&Report>) -> Option<u32> {
-    let recorded = u32::try_from(cluster.recorded.upgrade.feature_level).ok();
-    let reported = report.map(|report| report.feature_level.max(1));
-    reported.max(recorded.filter(|level| *level > 0))
+    if upgrade.finalize
+        && let Some(shortage) = report.and_then(capacity::shortage_after_upgrade)
+    {
+        upgrade.finalize = false;
+        upgrade.refuse(&format!(
+            "replicas would then be spread across zones first, and {shortage}. Use larger \
+             volumes, or add nodes to that node's zone"
+        ));
+    }
+    upgrade
 }
 
 /// Returns the command that applies `spec.rebalance`, if the nodes' settings differ. Replacement is

@@ -2,7 +2,6 @@
 //! their own.
 
 use flin_proto::admin::member::State;
-use flin_proto::raft_groups::FEATURE_LEVEL;
 
 use super::input::PlanInput;
 use crate::capacity::{self, Distribution};
@@ -32,9 +31,6 @@ pub(super) fn plan(input: PlanInput<'_>, is_taking_node_out: bool) -> RaftGroups
         RaftGroupsPlan { waiting, ..RaftGroupsPlan::default() }
     };
 
-    if report.feature_level < FEATURE_LEVEL {
-        return waiting("an upgrade of the nodes to version 0.3.0 or newer to be finalized");
-    }
     if is_taking_node_out {
         return waiting("a node's restart or maintenance to finish");
     }

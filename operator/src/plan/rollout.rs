@@ -32,9 +32,9 @@ const PATIENT_REASONS: [&str; 2] = ["Unschedulable", "CreateContainerConfigError
 /// How long a restarted pod may stay unready before it blocks the rollout. This matches the time
 /// that the startup probe allows.
 const STARTING_SECONDS_MAX: i64 = 600;
-/// How long a restarted pod may stay unready if its node is up and catching up. Leaders before
-/// 0.4.0, and leaders that send only their log, do not report catching up as a transfer. A transfer
-/// that is making progress has no time limit.
+/// How long a restarted pod may stay unready if its node is up and catching up. Leaders that
+/// send only their log do not report catching up as a transfer. A transfer that is making progress
+/// has no time limit.
 const CATCHING_UP_SECONDS_MAX: i64 = 3_600;
 /// How long an outdated pod must be unready before it may be restarted without the gates.
 const BROKEN_SECONDS_MIN: i64 = 60;
@@ -55,6 +55,8 @@ pub struct Input<'a> {
     pub is_forming_with_mixed_versions: bool,
     /// Whether the number of nodes or replicas is being changed.
     pub scale_under_way: bool,
+    /// Whether the pod template's image needs a higher feature level than the cluster has.
+    pub awaits_feature_level: bool,
     /// The status after the last pass.
     pub prior: &'a RolloutStatus,
     /// The current time.
@@ -375,6 +377,11 @@ impl Input<'_> {
                 "waiting for the change of nodes or replicas to \
                 finish",
             );
+        }
+
+        if self.awaits_feature_level {
+            let reason = "the new image needs a higher feature level (see status.upgrade.message)";
+            return unmet(gate::LAST_UPGRADE_FINAL, reason);
         }
 
         let pods = self.pods.iter().filter(|pod| pod.ordinal < self.replicas);

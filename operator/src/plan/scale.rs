@@ -25,7 +25,7 @@ use flin_proto::admin::Member;
 use flin_proto::admin::member::State;
 
 use super::zones::{self, SharedZones};
-use crate::nodes::{AdminCommand, PARTIAL_UPDATES_FEATURE_LEVEL, Report};
+use crate::nodes::{AdminCommand, Report};
 use crate::observe::Pod;
 use crate::rejection::Rejection;
 use crate::units::{self, join_names, saturating_i32, saturating_i64};
@@ -294,9 +294,7 @@ impl<'a> Planner<'a> {
         if desired == current {
             return None;
         }
-        if self.report.feature_level < PARTIAL_UPDATES_FEATURE_LEVEL {
-            return Some(AdminCommand::SetDraining(desired));
-        }
+
         // Send only the differences, because the full list would cancel a drain that a user has
         // started since the report.
         Some(AdminCommand::UpdateDraining { drain: &desired - &current, undo: &current - &desired })
@@ -343,8 +341,7 @@ impl<'a> Planner<'a> {
         let all_hold = self.report.raft_groups.uneven.is_none();
         let holders: Vec<_> =
             self.remaining_members().filter(|member| all_hold || member.replicas > 0).collect();
-        let zones_first = self.report.prioritizes_zones();
-        zones::shared(&holders, self.report.partitions, self.input.replication_factor, zones_first)
+        zones::shared(&holders, self.input.replication_factor)
     }
 
     /// Adds the progress to the status. `before` is the number of nodes before the change, which is

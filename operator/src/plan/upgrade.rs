@@ -5,6 +5,10 @@
 //! ```text
 //! versions differ -> all nodes run one version (the operator records when) -> finalized
 //! ```
+//!
+//! A cluster that runs the last release may still be below that release's feature level, where
+//! newer nodes do not serve clients. A newer image therefore finalizes the earlier upgrade
+//! immediately, whatever `spec.upgrade` says. The new upgrade then has its own delay.
 
 use std::collections::BTreeMap;
 
@@ -16,10 +20,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::nodes::Report;
 use crate::units::saturating_i32;
-use crate::version::Version;
-
-/// The feature level of the first release, whose nodes do not report it.
-const FEATURE_LEVEL_MIN: i32 = 1;
+use crate::version::{LAST_RELEASE, LAST_RELEASE_LEVEL, Version};
 
 /// The input for planning an upgrade.
 #[derive(Clone, Copy, Debug)]
@@ -30,6 +31,8 @@ pub struct Input<'a> {
     pub report: Option<&'a Report>,
     /// Whether all nodes are healthy and no change is in progress.
     pub is_settled: bool,
+    /// Whether a newer image waits for the cluster to reach the last release's feature level.
+    pub is_awaited: bool,
     /// The status after the last pass.
     pub prior: &'a UpgradeStatus,
     /// The current time.
@@ -43,9 +46,25 @@ pub struct Upgrade {
     pub status: UpgradeStatus,
     /// Whether to finalize the upgrade in this pass.
     pub finalize: bool,
+    /// Whether a newer image waits for the cluster to reach the last release's feature level.
+    pub is_awaited: bool,
 }
 
 impl Upgrade {
+    /// Returns a plan that only records `status`.
+    fn recording(status: UpgradeStatus) -> Self {
+        Self { status, ..Self::default() }
+    }
+
+    /// Describes what a newer image is waiting for, if it is waiting.
+    pub fn waiting(&self) -> Option<String> {
+        let cause = self.status.message.as_ref().filter(|_| self.is_awaited)?;
+        Some(format!(
+            "no node restarts with the new image until the cluster has feature level \
+             {LAST_RELEASE_LEVEL}; {cause}"
+        ))
+    }
+
     /// Records why the upgrade cannot be finalized.
     pub fn refuse(&mut self, reason: &str) {
         self.status.message = Some(format!("the upgrade cannot be finalized: {reason}"));
@@ -54,21 +73,29 @@ impl Upgrade {
 
 /// Plans the upgrade.
 pub fn plan(input: &Input<'_>) -> Upgrade {
-    let unchanged = Upgrade { status: input.prior.clone(), finalize: false };
-    let Some(report) = input.report else { return unchanged };
-    let members: Vec<_> =
-        report.members.iter().filter(|member| member.state() != State::Replaced).collect();
+    let members = input.report.into_iter().flat_map(|report| &report.members);
+    let members: Vec<_> = members.filter(|member| member.state() != State::Replaced).collect();
     let nodes_by_version = count_by_version(&members);
-    if nodes_by_version.is_empty() && report.feature_level > 0 {
-        // The reporting node has just started and does not know about any other node yet.
-        return unchanged;
+
+    // A node that has just started does not know the versions of any nodes yet.
+    let status = match input.report {
+        Some(report) if !nodes_by_version.is_empty() => {
+            status_with_feature_level(report, input.prior)
+        }
+        _ if input.is_awaited => return input.below_last_release(input.prior.clone(), &[]),
+        _ => return Upgrade::recording(input.prior.clone()),
+    };
+
+    let has_newer_node = members.iter().any(|member| member.feature_level > LAST_RELEASE_LEVEL);
+    if status.feature_level < saturating_i32(LAST_RELEASE_LEVEL)
+        && (input.is_awaited || has_newer_node)
+    {
+        return input.below_last_release(status, &members);
     }
 
-    let status = status_with_feature_level(report, input.prior);
     match nodes_by_version.keys().collect::<Vec<_>>().as_slice() {
-        [] => Upgrade { status, finalize: false },
         [(_, version)] => input.with_one_version(status, version, &members),
-        _ => Upgrade { status: with_versions(status, &nodes_by_version), finalize: false },
+        _ => Upgrade::recording(with_versions(status, &nodes_by_version)),
     }
 }
 
@@ -90,7 +117,7 @@ fn status_with_feature_level(report: &Report, prior: &UpgradeStatus) -> UpgradeS
     let reported = saturating_i32(report.feature_level);
     let oldest_version = Some(report.oldest_version.clone()).filter(|version| !version.is_empty());
     UpgradeStatus {
-        feature_level: reported.max(prior.feature_level).max(FEATURE_LEVEL_MIN),
+        feature_level: reported.max(prior.feature_level),
         oldest_version: oldest_version.or_else(|| prior.oldest_version.clone()),
         ..UpgradeStatus::default()
     }
@@ -111,6 +138,31 @@ fn with_versions(
 }
 
 impl Input<'_> {
+    /// Plans the step to the last release's feature level, which newer nodes need.
+    fn below_last_release(&self, status: UpgradeStatus, members: &[&Member]) -> Upgrade {
+        // Finalizing goes to the highest level that all nodes support, so the operator finalizes
+        // only while that is the last release's level. Newer nodes raise the level themselves, and
+        // a command that arrived just afterwards would finalize their own upgrade too.
+        let has_newer_node = members.iter().any(|member| member.feature_level > LAST_RELEASE_LEVEL);
+        let finalize = self.is_settled
+            && !members.is_empty()
+            && members.iter().all(|member| member.feature_level == LAST_RELEASE_LEVEL);
+
+        let message = if finalize {
+            format!("the upgrade to {LAST_RELEASE} is being finalized")
+        } else if has_newer_node {
+            format!("the nodes will finalize the upgrade to {LAST_RELEASE} once all of them are up")
+        } else {
+            format!(
+                "the upgrade to {LAST_RELEASE} will be finalized once all nodes are up and \
+                 healthy, and none is in maintenance"
+            )
+        };
+
+        let status = UpgradeStatus { message: Some(message), ..status };
+        Upgrade { status, finalize, is_awaited: self.is_awaited }
+    }
+
     /// Plans the upgrade when all nodes whose version is known run `version`.
     fn with_one_version(
         &self,
@@ -123,7 +175,7 @@ impl Input<'_> {
             .map(|member| saturating_i32(member.feature_level))
             .filter(|level| *level > 0);
         if known.min().is_none_or(|level| level <= status.feature_level) {
-            return Upgrade { status, finalize: false };
+            return Upgrade::recording(status);
         }
 
         let is_ready = self.is_settled && members.iter().all(|member| !member.version.is_empty());
@@ -158,7 +210,7 @@ impl Input<'_> {
             message: Some(message),
             ..status
         };
-        Upgrade { status, finalize: is_due && is_ready }
+        Upgrade { status, finalize: is_due && is_ready, is_awaited: false }
     }
 
     /// Returns when to finalize an upgrade that has been healthy from the time `since`, or `None`

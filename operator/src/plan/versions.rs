@@ -1,119 +1,151 @@
-//! Checks that the cluster can move from its current version to the version of a new image.
+//! Decides which image the nodes get, given the versions that they run.
+//!
+//! A rolling upgrade starts from the last release, at that release's feature level:
+//!
+//! | The nodes | What the operator does |
+//! |---|---|
+//! | run an older version | Leaves the cluster as it is, but lets it hibernate |
+//! | ran an older version, and are all stopped | Starts them with the new image. They raise the level themselves |
+//! | run the last release at a lower level | Keeps their image until [`super::upgrade`] has raised the level |
+//! | are at that level or a higher one | Rolls out the new image |
+//!
+//! The new image stays out of the pod template while it waits, because the StatefulSet would give
+//! it to any pod that is recreated or added. Such a node would raise the level without the
+//! operator's check of disk space.
 
-use crate::rejection::{Rejection, SkippedUpgrade};
-use crate::version::Version;
+use flin_proto::admin::member::State;
 
-/// The first version that supports feature level 3.
-const V0_3_0: Version = Version::new(0, 3, 0);
-/// The first version that does not serve clients below feature level 3.
-const V0_4_0: Version = Version::new(0, 4, 0);
-/// The first version that cannot share a cluster with versions before 0.4.0, at any feature level.
-const V0_5_0: Version = Version::new(0, 5, 0);
+use super::input::PlanInput;
+use crate::nodes::Report;
+use crate::pod_config;
+use crate::rejection::Rejection;
+use crate::units::saturating_i32;
+use crate::version::{LAST_RELEASE, LAST_RELEASE_LEVEL, Version};
 
-/// Rejects an image whose tag names a version older than `oldest`. The `current` image is never
-/// rejected, because the nodes already run it regardless of its tag.
-pub(super) fn check_image(
-    image: &str,
-    current: Option<&str>,
-    oldest: Option<&str>,
-) -> Option<Rejection> {
-    let oldest = oldest?;
-    let is_older = Version::from_image(image)? < Version::parse(oldest)?;
-    (is_older && current != Some(image))
-        .then(|| Rejection::VersionTooOld { image: image.to_owned(), oldest: oldest.to_owned() })
+/// The image for the pod template.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct ImagePlan {
+    /// The image, or `None` if no image is acceptable, so that no StatefulSet may be created.
+    pub(super) image: Option<String>,
+    /// Why the requested image is not used.
+    pub(super) rejection: Option<Rejection>,
+    /// Whether the requested image waits for the cluster to reach [`LAST_RELEASE_LEVEL`].
+    pub(super) awaits_level: bool,
+    /// Whether the pod template already has such an image, so that restarts must wait too.
+    pub(super) blocks_restarts: bool,
 }
 
-/// The versions of a formed cluster, as far as they are known.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct ClusterVersions {
-    /// The version in the pod template, or in the status if there is no StatefulSet.
-    pub(super) current: Option<Version>,
-    /// The oldest version that any node runs. During a rollout it may differ from `current`.
-    pub(super) oldest_running: Option<Version>,
-    pub(super) feature_level: Option<u32>,
-}
-
-impl ClusterVersions {
-    /// Returns the upgrade steps that a rollout of `image` would skip. If the feature level is
-    /// unknown, the decision is based on the versions.
-    pub(super) fn skipped_upgrade(self, image: &str) -> Option<SkippedUpgrade> {
-        let target = Version::from_image(image)?;
-        // Never reject a version that the cluster has already reached, because its nodes may all
-        // have started with that version together.
-        let reaches = |version| target >= version && self.current < Some(version);
-        let is_before = |known: Option<Version>, limit| known.is_some_and(|known| known < limit);
-
-        let lacks_level_3 =
-            self.feature_level.map_or(is_before(self.current, V0_3_0), |level| level < 3);
-        let has_node_before_0_4_0 = self.feature_level < Some(4)
-            && (is_before(self.current, V0_4_0) || is_before(self.oldest_running, V0_4_0));
-
-        if lacks_level_3 && reaches(V0_4_0) {
-            Some(if target >= V0_5_0 { SkippedUpgrade::Both } else { SkippedUpgrade::To030 })
-        } else {
-            (has_node_before_0_4_0 && reaches(V0_5_0)).then_some(SkippedUpgrade::To040)
-        }
-    }
-
-    /// Returns whether a rollout of `image` would downgrade past 0.4.0 in one step. That is allowed
-    /// while a node still runs a version before 0.4.0, because it is the way to back out of an
-    /// upgrade that skipped 0.4.0.
-    pub(super) fn skips_downgrade(self, image: &str) -> bool {
-        Version::from_image(image).is_some_and(|target| target < V0_4_0)
-            && self.current >= Some(V0_5_0)
-            && self.oldest_running >= Some(V0_4_0)
+impl ImagePlan {
+    fn new(image: Option<&str>, rejection: Option<Rejection>) -> Self {
+        let image = image.map(str::to_owned);
+        Self { image, rejection, awaits_level: false, blocks_restarts: false }
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::SkippedUpgrade::{Both, To030, To040};
-    use super::*;
+/// Plans the image. `requested` is the image from the spec, or the default image.
+pub(super) fn plan(input: PlanInput<'_>, requested: &str) -> ImagePlan {
+    let PlanInput { cluster, observed, .. } = input;
+    let current = observed.statefulset.as_ref().and_then(pod_config::image);
 
-    fn versions(current: &str, running: &str, feature_level: Option<u32>) -> ClusterVersions {
-        let current = Version::parse(current);
-        let oldest_running = Version::parse(running);
-        ClusterVersions { current, oldest_running, feature_level }
+    if let Some(version) = unsupported_version(input) {
+        return ImagePlan::new(current, Some(Rejection::NodesTooOld { version }));
     }
 
-    #[test]
-    fn only_upgrades_that_skip_a_required_release_are_rejected() {
-        for (current, running, level, image, skipped) in [
-            ("0.2.0", "0.2.0", Some(2), "flin:0.4.0", Some(To030)),
-            ("0.3.0", "0.3.0", Some(2), "flin:1.0.0", Some(Both)),
-            ("stable", "", Some(1), "flin:0.4.0", Some(To030)),
-            ("0.2.0", "", None, "flin:0.4.0", Some(To030)),
-            ("0.3.0", "", None, "flin:0.4.0", None),
-            ("0.3.0", "0.3.0", Some(3), "flin:0.4.0", None),
-            ("0.1.0", "0.1.0", Some(1), "flin:0.3.0", None),
-            ("0.2.0", "0.2.0", Some(2), "flin:stable", None),
-            ("0.4.0", "0.4.0", Some(2), "flin:0.4.1", None),
-            ("0.3.0", "0.3.0", Some(3), "flin:0.5.0", Some(To040)),
-            ("0.3.0", "", None, "flin:0.5.0", Some(To040)),
-            ("stable", "0.3.0", Some(3), "flin:0.5.0", Some(To040)),
-            ("0.4.0", "0.3.0", Some(3), "flin:0.5.0", Some(To040)),
-            ("0.4.0", "0.4.0", Some(3), "flin:0.5.0", None),
-            ("0.4.0", "0.4.0", Some(4), "flin:0.5.0", None),
-            ("stable", "0.4.0", Some(3), "flin:0.5.0", None),
-            ("0.5.0", "0.3.0", Some(3), "flin:0.5.1", None),
-        ] {
-            let versions = versions(current, running, level);
-            assert_eq!(versions.skipped_upgrade(image), skipped, "{versions:?} to {image}");
+    // A cluster with old data may always start with the version that it ran before.
+    let version = oldest_node_version(input);
+    let tagged = Version::from_image(requested);
+    let is_unchanged = match current {
+        Some(current) => current == requested,
+        None => tagged.is_some() && tagged == version,
+    };
+    let oldest = oldest_allowed_version(input);
+    if !is_unchanged && tagged.is_some_and(|tagged| tagged < oldest) {
+        let rejection = Rejection::VersionTooOld { image: requested.to_owned(), oldest };
+        return ImagePlan::new(current, Some(rejection));
+    }
+
+    let Some(version) = version.filter(|_| is_below_last_release_level(input)) else {
+        return ImagePlan::new(Some(requested), None);
+    };
+
+    // A deleted StatefulSet may have left its pods running, and the operator sees them only once a
+    // new StatefulSet has adopted them. That StatefulSet must not change the version.
+    let Some(current) = current else {
+        let is_chosen_by_user = tagged.is_none() && cluster.spec.image.is_some();
+        if is_unchanged || is_chosen_by_user {
+            return ImagePlan::new(Some(requested), None);
         }
+        return ImagePlan::new(None, Some(Rejection::ImageRequired { version }));
+    };
+
+    // Old nodes are all stopped. Their image is kept until they wake up, so that the user can still
+    // decide against the upgrade.
+    if version < LAST_RELEASE {
+        let image = if cluster.spec.hibernated { current } else { requested };
+        return ImagePlan::new(Some(image), None);
     }
 
-    #[test]
-    fn only_downgrades_that_skip_0_4_0_are_rejected() {
-        for (current, running, image, is_rejected) in [
-            ("0.5.0", "0.5.0", "flin:0.3.0", true),
-            ("0.5.0", "0.4.0", "flin:0.3.0", true),
-            ("0.5.0", "0.3.0", "flin:0.3.0", false),
-            ("0.5.0", "0.5.0", "flin:0.4.0", false),
-            ("0.4.0", "0.4.0", "flin:0.3.0", false),
-            ("0.5.0", "0.5.0", "flin:stable", false),
-        ] {
-            let versions = versions(current, running, Some(3));
-            assert_eq!(versions.skips_downgrade(image), is_rejected, "{versions:?} to {image}");
-        }
+    // A changed image whose tag is not a version may be of any release.
+    let awaits_level = tagged.map_or(!is_unchanged, Version::is_after_last_release);
+    if !awaits_level {
+        return ImagePlan::new(Some(requested), None);
     }
+
+    // The last release's operator may already have put a newer image in the template.
+    let blocks_restarts = Version::from_image(current).is_some_and(Version::is_after_last_release);
+    let image = if blocks_restarts { requested } else { current };
+    ImagePlan { awaits_level, blocks_restarts, ..ImagePlan::new(Some(image), None) }
+}
+
+/// Returns the version of a formed cluster's oldest node, if that node is older than the last
+/// release and is running or about to start.
+pub(super) fn unsupported_version(input: PlanInput<'_>) -> Option<Version> {
+    let PlanInput { cluster, observed, report, .. } = input;
+    if !cluster.is_formed() {
+        return None;
+    }
+
+    let mut images: Vec<_> = observed.pods.iter().map(|pod| pod.image.as_deref()).collect();
+    if observed.statefulset_replicas().is_some_and(|replicas| replicas > 0) {
+        images.push(observed.statefulset.as_ref().and_then(pod_config::image));
+    }
+
+    // The nodes know their versions best. If none responds, a tag is more recent than the status.
+    let reported = report.and_then(oldest_reported_version);
+    let versions = images.into_iter().filter_map(|image| {
+        reported.or(image.and_then(Version::from_image)).or(recorded_version(input))
+    });
+    versions.min().filter(|version| *version < LAST_RELEASE)
+}
+
+/// Returns whether the cluster's feature level is known to be lower than the last release's level.
+pub(super) fn is_below_last_release_level(input: PlanInput<'_>) -> bool {
+    let reported = input.report_after_forming().map_or(0, |report| report.feature_level);
+    let level = saturating_i32(reported).max(input.cluster.recorded.upgrade.feature_level);
+    (1..saturating_i32(LAST_RELEASE_LEVEL)).contains(&level)
+}
+
+/// Returns the oldest version that any node runs, or ran when the nodes last responded.
+fn oldest_node_version(input: PlanInput<'_>) -> Option<Version> {
+    input.report.and_then(oldest_reported_version).or(recorded_version(input))
+}
+
+fn oldest_reported_version(report: &Report) -> Option<Version> {
+    let members = report.members.iter().filter(|member| member.state() != State::Replaced);
+    let versions = members.map(|member| &member.version).chain([&report.version]);
+    versions.filter_map(|version| Version::parse(version)).min()
+}
+
+fn recorded_version(input: PlanInput<'_>) -> Option<Version> {
+    input.cluster.recorded.version.as_deref().and_then(Version::parse)
+}
+
+/// Returns the oldest version that the operator supports and that can read the cluster's data. The
+/// recorded value counts too, because nodes must not get an older image just because they are not
+/// responding.
+fn oldest_allowed_version(input: PlanInput<'_>) -> Version {
+    let recorded = input.cluster.recorded.upgrade.oldest_version.as_deref();
+    let reported = input.report.map(|report| report.oldest_version.as_str());
+    let for_data = reported.and_then(Version::parse).or(recorded.and_then(Version::parse));
+    for_data.map_or(LAST_RELEASE, |version| version.max(LAST_RELEASE))
 }

@@ -10,8 +10,8 @@ use std::fmt;
 
 use flin_proto::admin::Member;
 
-/// A description of nodes that are in too few zones, or are spread too unevenly, so that some
-/// partitions have several replicas in one zone.
+/// A description of nodes that are in too few zones, so that some partitions have several replicas
+/// in one zone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SharedZones {
     /// The number of nodes.
@@ -39,15 +39,9 @@ impl fmt::Display for SharedZones {
 
 /// Checks the zones of `remaining_members`. Returns `None` if every partition can have its replicas
 /// in different zones, or if a node does not know its zone.
-///
-/// Without `zones_first`, the balancer gives each node the same number of replicas before it
-/// considers zones. A zone whose nodes hold more replicas than there are partitions must then hold
-/// two replicas of some partition.
 pub(super) fn shared(
     remaining_members: &[&Member],
-    partitions: u32,
     replication_factor: u32,
-    zones_first: bool,
 ) -> Option<SharedZones> {
     let mut count = BTreeMap::<&str, usize>::new();
     for member in remaining_members {
@@ -60,10 +54,8 @@ pub(super) fn shared(
 
     let nodes = remaining_members.len();
     let zones = count.len();
-    let least_held = u64::from(partitions) * u64::from(replication_factor) / nodes as u64;
     let too_few = (zones as u64) < u64::from(replication_factor);
-    let too_full = !zones_first && fullest as u64 * least_held > u64::from(partitions);
-    (too_few || too_full).then_some(SharedZones { nodes, zones, fullest, replication_factor })
+    too_few.then_some(SharedZones { nodes, zones, fullest, replication_factor })
 }
 
 #[cfg(test)]
@@ -75,13 +67,13 @@ mod tests {
         let member = |zone: &&str| Member { zone: (*zone).to_owned(), ..Member::default() };
         let members: Vec<_> = zones.iter().map(member).collect();
         let remaining_members: Vec<_> = members.iter().collect();
-        shared(&remaining_members, 64, replication_factor, false).map(|shared| shared.to_string())
+        shared(&remaining_members, replication_factor).map(|shared| shared.to_string())
     }
 
     #[test]
-    fn one_equal_sized_zone_per_replica_is_sufficient() {
+    fn one_zone_per_replica_is_sufficient() {
         assert_eq!(shared_zones_message(&["a", "b", "c"], 3), None);
-        assert_eq!(shared_zones_message(&["a", "b", "c", "a", "b", "c"], 3), None);
+        assert_eq!(shared_zones_message(&["a", "b", "c", "a"], 3), None);
         assert_eq!(shared_zones_message(&["a"], 1), None, "a single replica cannot share a zone");
     }
 
@@ -93,18 +85,6 @@ mod tests {
         assert!(message.contains("each partition has 3 replicas"), "{message}");
         let message = shared_zones_message(&["a", "a", "a"], 3).expect("all share one");
         assert!(message.starts_with("3 nodes are in 1 zone, 3 of them in one"), "{message}");
-    }
-
-    #[test]
-    fn zone_with_too_many_nodes_has_two_replicas_of_some_partition() {
-        let message = shared_zones_message(&["a", "b", "c", "a"], 3)
-            .expect("a holds 96 replicas of 64 partitions");
-        assert!(message.starts_with("4 nodes are in 3 zones, 2 of them in one"), "{message}");
-        assert_eq!(
-            shared_zones_message(&["a", "b", "c", "d", "a", "b"], 3),
-            None,
-            "a holds 64 at most"
-        );
     }
 
     #[test]

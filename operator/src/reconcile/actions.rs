@@ -29,9 +29,6 @@ use crate::validate::{RecordedProgress, ValidatedCluster};
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often to poll the node for its remaining leaderships.
 const TRANSFER_POLL: Duration = Duration::from_millis(250);
-/// How long a Service may keep sending clients to a node that has stepped down. Two readiness
-/// probes must fail first, and kube-proxy updates its rules once per second.
-const ENDPOINT_REMOVAL_DELAY: Duration = Duration::from_secs(6);
 
 /// Sends the planned commands to the nodes. Returns whether there were commands and all of them
 /// took effect, in which case `observed` has been updated and the caller must plan again. Commands
@@ -92,9 +89,7 @@ pub(super) async fn execute(
 
 fn trigger_command_failpoint(context: &Context, command: &AdminCommand) {
     let failpoint = match command {
-        AdminCommand::SetDraining(_) | AdminCommand::UpdateDraining { .. } => {
-            Failpoint::AfterDrainIntent
-        }
+        AdminCommand::UpdateDraining { .. } => Failpoint::AfterDrainIntent,
         AdminCommand::RemoveMember(_) => Failpoint::AfterRemove,
         AdminCommand::SetRebalance(_) => Failpoint::AfterPace,
         AdminCommand::SetReplicationFactor(_) => Failpoint::AfterFactor,
@@ -122,10 +117,7 @@ fn apply_to_report(command: &AdminCommand, report: &mut Report) {
             report.rebalance.balanced = false;
         }
         AdminCommand::SetRebalance(settings) => report.rebalance.settings = Some(*settings),
-        AdminCommand::SetDraining(nodes) => change_drains(report, nodes, |id| !nodes.contains(&id)),
-        AdminCommand::UpdateDraining { drain, undo } => {
-            change_drains(report, drain, |id| undo.contains(&id))
-        }
+        AdminCommand::UpdateDraining { drain, undo } => change_drains(report, drain, undo),
         AdminCommand::RemoveMember(node) => report.members.retain(|member| member.node_id != *node),
         AdminCommand::SetDemoted(_) => {}
         AdminCommand::FinalizeUpgrade => {
@@ -140,12 +132,12 @@ fn apply_to_report(command: &AdminCommand, report: &mut Report) {
     }
 }
 
-fn change_drains(report: &mut Report, drain: &BTreeSet<u64>, is_undone: impl Fn(u64) -> bool) {
+fn change_drains(report: &mut Report, drain: &BTreeSet<u64>, undo: &BTreeSet<u64>) {
     report.rebalance.balanced = false;
     for member in &mut report.members {
         match member.state() {
             State::Serving if drain.contains(&member.node_id) => member.set_state(State::Draining),
-            State::Draining if is_undone(member.node_id) => member.set_state(State::Serving),
+            State::Draining if undo.contains(&member.node_id) => member.set_state(State::Serving),
             _ => {}
         }
     }
@@ -176,10 +168,6 @@ impl Pass<'_> {
         match action {
             PodAction::Restart(target) => {
                 self.transfer_leaderships(target).await;
-                let report = self.observed.report.as_ref();
-                if report.is_some_and(|report| closes_ports_early(report, &target.pod)) {
-                    sleep(ENDPOINT_REMOVAL_DELAY).await;
-                }
                 self.delete_pod(target).await?;
                 status.step = Some(RolloutStep::Restarting);
                 status.message = Some(format!("waiting for {} to restart", target.pod));
@@ -305,14 +293,6 @@ pub(super) fn recorded_step(
         }
         _ => None,
     }
-}
-
-/// Returns whether a node runs version 0.1.0, which closes its ports before the Service learns that
-/// its pod was deleted. Reports from that version do not include the members' versions.
-fn closes_ports_early(report: &Report, pod: &str) -> bool {
-    let member = report.members.iter().find(|member| member.name == pod);
-    let version = member.map(|member| &member.version).filter(|version| !version.is_empty());
-    version.unwrap_or(&report.version) == "0.1.0"
 }
 
 #[cfg(test)]

@@ -11,10 +11,13 @@ use flin_crds::{Demotion, StandbyPhase};
 
 use super::Pass;
 use super::actions::execute;
-use crate::backup::standby::FEATURE_LEVEL_MIN;
 use crate::nodes::{AdminCommand, Role};
 use crate::plan::{DesiredState, Mode};
 use crate::rejection::Rejection;
+
+/// The lowest feature level at which the nodes can make or revert a demotion. A cluster of the last
+/// release may be below it, and could then not get rid of a recorded demotion.
+const FEATURE_LEVEL_MIN: i32 = 4;
 
 impl Pass<'_> {
     /// Demotes the cluster or reverts its demotion, and returns how far the demotion has
@@ -52,7 +55,7 @@ impl Pass<'_> {
             return recorded;
         }
         if state.upgrade.status.feature_level < FEATURE_LEVEL_MIN {
-            let message = "spec.demoted needs a finalized upgrade to 0.4.0";
+            let message = "spec.demoted needs a finalized upgrade";
             state.rejections.push(Rejection::ByNodes(message.to_owned()));
             return recorded;
         }

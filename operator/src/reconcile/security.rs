@@ -25,8 +25,6 @@ use crate::status::{ConditionStatus, StatusInput, with_stalled};
 use crate::tls::{self, InternalSecret, StoredPublicCertificate, TlsState};
 use crate::validate::PasswordSource;
 
-/// The first feature level at which all nodes support TLS.
-const FEATURE_LEVEL_TLS: i32 = 2;
 /// The nodes' built-in user that may only read metrics.
 const METRICS_USER: &str = "flin-metrics";
 /// The annotation that is changed to make the kubelet update a pod's files immediately.
@@ -190,7 +188,6 @@ impl Pass<'_> {
             names: &tls::host_names(self.cluster),
             given: given.as_ref().and_then(|given| given.as_ref().ok()),
             has_nodes: self.observed.statefulset.is_some() || feature_level > 0,
-            is_upgrade_final: feature_level >= FEATURE_LEVEL_TLS,
             now: Timestamp::now(),
         };
         let waiting = tls::advance(state, &input)?;

@@ -12,6 +12,7 @@ use super::conditions::ConditionStatus::{False, True};
 use super::conditions::{ConditionState, ConditionStates};
 use crate::observe::Observed;
 use crate::plan::{DesiredState, Mode};
+use crate::rejection::Rejection;
 
 /// How long a cluster may take to wake up before the wake-up counts as failed. The alert for an
 /// unavailable cluster uses the same delay.
@@ -41,7 +42,12 @@ pub(super) fn amend(conditions: &mut ConditionStates, state: &DesiredState, obse
         }
         Mode::Paused => {
             let message = "spec.paused is set: changes to the spec are not applied";
-            conditions.progressing = False.because(reason::PAUSED, message);
+            let mut rejections = state.rejections.iter();
+            conditions.progressing =
+                match rejections.find(|found| matches!(found, Rejection::NodesTooOld { .. })) {
+                    Some(too_old) => False.because(too_old.reason(), too_old.message()),
+                    None => False.because(reason::PAUSED, message),
+                };
         }
         Mode::Active => {
             let is_settled = conditions.progressing.reason == reason::SETTLED;
@@ -57,6 +63,7 @@ pub(super) fn amend(conditions: &mut ConditionStates, state: &DesiredState, obse
 
 fn pending_change(state: &DesiredState) -> Option<ConditionState> {
     [
+        (reason::UPGRADE_NOT_FINAL, &state.upgrade.waiting()),
         (reason::MAINTENANCE_WAITING, &state.maintenance.waiting),
         (reason::RAFT_GROUPS_WAITING, &state.raft_groups.waiting),
         (reason::VOLUMES_GROWING, &state.volumes.progress),

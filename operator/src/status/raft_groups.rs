@@ -2,11 +2,11 @@
 //! groups.
 
 use flin_crds::{FlinClusterStatus, RaftGroupsStatus, reason};
-use flin_proto::raft_groups::WORKLOAD_FEATURE_LEVEL;
 
 use super::event::{ClusterEvent, truncated};
 use crate::nodes::{RaftGroups, Report};
 use crate::units::saturating_i32;
+use crate::version::LAST_RELEASE_LEVEL;
 
 /// Returns the status of the Raft groups as last reported.
 pub(super) fn status(
@@ -29,12 +29,12 @@ pub(super) fn status(
 
 /// Returns the key families as last reported. Reports from below the feature level that introduces
 /// key families are ignored. At such a level, a standby cannot yet report the families that it will
-/// have, and older nodes would not start with the setting.
+/// have.
 pub(super) fn key_families(
     prior: Option<&FlinClusterStatus>,
     report: Option<&Report>,
 ) -> Option<Vec<String>> {
-    match report.filter(|report| report.formed && report.feature_level >= WORKLOAD_FEATURE_LEVEL) {
+    match report.filter(|report| report.formed && report.feature_level >= LAST_RELEASE_LEVEL) {
         Some(report) => Some(report.key_families.clone()),
         None => prior?.key_families.clone(),
     }
@@ -45,8 +45,7 @@ pub(super) fn uneven_reason(groups: &RaftGroups) -> &'static str {
     known_reason(&groups.uneven_reason)
 }
 
-/// Maps a reported reason to a known one. Nodes before 0.5.0 report no reason, because they only
-/// know one cause.
+/// Maps a reported reason to a known one.
 fn known_reason(name: &str) -> &'static str {
     let known = [reason::KEYS_USED_TOGETHER, reason::SPLIT_FOR_SPACE, reason::SPLIT_FOR_LOAD];
     known.into_iter().find(|reason| *reason == name).unwrap_or(reason::TOO_FEW_RAFT_GROUPS)

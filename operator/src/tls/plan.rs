@@ -35,8 +35,6 @@ pub struct Input<'a> {
     pub given: Option<&'a Pem>,
     /// Whether the cluster has nodes. A new cluster without nodes can skip the intermediate steps.
     pub has_nodes: bool,
-    /// Whether the cluster is past the point of downgrading to a version without TLS.
-    pub is_upgrade_final: bool,
     /// The current time.
     pub now: Timestamp,
 }
@@ -52,7 +50,7 @@ pub fn advance(state: &mut TlsState, input: &Input<'_>) -> Result<Option<NotRead
         Some(ca) => input.advance_certificate(state, ca)?,
         None => None,
     };
-    let waiting_for_upgrade = input.advance_mode(state);
+    input.advance_mode(state);
 
     state.is_loading |= state.files() != files;
     state.is_available = match state.mode {
@@ -60,7 +58,7 @@ pub fn advance(state: &mut TlsState, input: &Input<'_>) -> Result<Option<NotRead
         TlsMode::Optional => state.is_available || !state.is_loading,
         TlsMode::Required => true,
     };
-    Ok(expired_issuer(state, input.now).or(waiting_for_upgrade).or(waiting_for_clients))
+    Ok(expired_issuer(state, input.now).or(waiting_for_clients))
 }
 
 /// Reports a CA that has expired. The nodes still accept each other, but most clients reject them.
@@ -177,7 +175,7 @@ impl Input<'_> {
         Ok(())
     }
 
-    fn advance_mode(&self, state: &mut TlsState) -> Option<NotReady> {
+    fn advance_mode(&self, state: &mut TlsState) {
         let desired = self.spec.mode;
         state.mode = match state.mode {
             current if current == desired || !state.has_certificate() => current,
@@ -186,14 +184,8 @@ impl Input<'_> {
             // to wait.
             TlsMode::Off | TlsMode::Required => TlsMode::Optional,
             TlsMode::Optional if state.is_loading => TlsMode::Optional,
-            TlsMode::Optional if desired == TlsMode::Required && !self.is_upgrade_final => {
-                let message = "TLS stays optional while the cluster can still be rolled back to a \
-                    version without it: set spec.upgrade.finalizeVersion";
-                return Some(NotReady::new(reason::UPGRADE_NOT_FINAL, message));
-            }
             TlsMode::Optional => desired,
         };
-        None
     }
 }
 
@@ -202,7 +194,7 @@ impl Input<'_> {
 pub fn lagging_node(state: &TlsState, loaded: Option<&LoadedTls>) -> Option<&'static str> {
     let is_off = state.mode == TlsMode::Off;
     let Some(loaded) = loaded else {
-        return (!is_off).then_some("runs a version without TLS: set spec.image to 0.2.0 or newer");
+        return (!is_off).then_some("does not report which TLS files it has loaded");
     };
     let has_certificate = is_off || loaded.fingerprint == state.pem().fingerprint();
     if loaded.mode != state.node_mode() || !has_certificate {

@@ -54,17 +54,11 @@ impl StoredPublicCertificate {
     /// Returns why a node that reports `loaded` does not use this certificate, or `None` if it
     /// does.
     pub fn lagging_node(&self, loaded: Option<&LoadedTls>) -> Option<&'static str> {
-        match loaded.and_then(|loaded| loaded.public_fingerprint.as_deref()) {
-            None => Some("does not support a public certificate: set spec.image to 0.5.0 or newer"),
-            Some("") => Some(
-                "has not loaded the public certificate; if this lasts for minutes, the pod was \
-                 created by an operator before 0.5.0: set spec.restartedAt",
-            ),
-            Some(fingerprint) if fingerprint == self.fingerprint => None,
-            Some(_) => Some(
-                "has not loaded the new public certificate; if this lasts for minutes, see its log",
-            ),
-        }
+        let is_loaded = loaded.is_some_and(|loaded| loaded.public_fingerprint == self.fingerprint);
+        (!is_loaded).then_some(
+            "has not loaded the public certificate; if this lasts for minutes, see its log, or \
+             set spec.restartedAt if its pod does not mount the certificate",
+        )
     }
 }
 

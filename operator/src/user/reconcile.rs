@@ -10,7 +10,6 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::runtime::controller::Action;
 use kube::{Client, ResourceExt};
-use tonic::Code;
 use tracing::debug;
 
 use super::passwords::Passwords;
@@ -249,13 +248,7 @@ fn failed_call(user: &FlinUser, error: &NodeError) -> NotReady {
         "call to the cluster failed"
     );
 
-    let refusal = match error {
-        NodeError::Call { status, .. } if status.code() == Code::Unimplemented => {
-            Some("its version has no users; upgrade it to 0.2.0 or newer")
-        }
-        _ => error.rejection(),
-    };
-    let Some(refusal) = refusal else { return not_available(cluster) };
+    let Some(refusal) = error.rejection() else { return not_available(cluster) };
     let message = format!("FlinCluster {cluster} refused: {refusal}");
     NotReady { reason: reason::REFUSED_BY_NODES, message }
 }

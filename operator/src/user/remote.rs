@@ -2,7 +2,6 @@
 
 use flin_proto::admin::users_client::UsersClient;
 use flin_proto::admin::{DeleteUserRequest, ListUsersRequest, PutUserRequest, User};
-use tonic::Code;
 
 use crate::nodes::{ClusterEndpoint, RemoteNodes, Result};
 
@@ -25,11 +24,8 @@ impl Users for RemoteNodes {
     async fn list(&self, at: &ClusterEndpoint) -> Result<Vec<User>> {
         let connection = at.connect().await?;
         let mut users = UsersClient::new(connection.channel());
-        match users.list_users(ListUsersRequest {}).await {
-            // 0.1.0 nodes do not support users.
-            Err(status) if status.code() == Code::Unimplemented => Ok(Vec::new()),
-            response => connection.check("list users", response).map(|listed| listed.users),
-        }
+        let response = users.list_users(ListUsersRequest {}).await;
+        connection.check("list users", response).map(|listed| listed.users)
     }
 
     async fn put(&self, at: &ClusterEndpoint, user: PutUserRequest) -> Result<()> {

@@ -10,13 +10,9 @@ use tonic::Status;
 use crate::fake_collections::CollectionTest;
 use crate::test_cluster::{DEMO, requeued};
 
-/// Returns a cluster at `feature_level` whose queue has no settings yet.
-pub async fn queues_at(feature_level: u32) -> CollectionTest<FlinQueue> {
-    CollectionTest::new(Some(Queue { feature_level, ..Queue::default() }), configure).await
-}
-
-async fn queues() -> CollectionTest<FlinQueue> {
-    queues_at(5).await
+/// Returns a cluster whose queue has no settings yet.
+pub async fn queues() -> CollectionTest<FlinQueue> {
+    CollectionTest::new(Some(Queue::default()), configure).await
 }
 
 /// Applies the settings that are present in `change`.

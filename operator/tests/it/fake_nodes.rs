@@ -70,6 +70,10 @@ impl Nodes for FakeNodes {
         let mut report = self.report.lock().expect("not poisoned");
         let report = report.as_mut().expect("only reachable nodes receive commands");
         assert_eq!(report.cluster_id, *cluster_id);
+        if matches!(command, AdminCommand::UpdateDraining { .. }) && report.feature_level < 4 {
+            let status = Box::new(tonic::Status::failed_precondition("this needs feature level 4"));
+            return Err(NodeError::Call { call: "execute", address: address.to_owned(), status });
+        }
         self.commands.lock().expect("not poisoned").push(command.clone());
         take_effect(report, command);
         Ok(())
@@ -102,18 +106,15 @@ fn take_effect(report: &mut Report, command: &AdminCommand) {
             report.rebalance.balanced = report.rebalance.handovers_left == 0;
         }
         AdminCommand::SetRebalance(settings) => report.rebalance.settings = Some(*settings),
-        AdminCommand::SetDraining(nodes) => {
+        AdminCommand::UpdateDraining { drain, undo } => {
             report.rebalance.balanced = false;
             for member in &mut report.members {
-                let drains = nodes.contains(&member.node_id);
-                member.set_state(if drains { State::Draining } else { State::Serving });
+                if drain.contains(&member.node_id) {
+                    member.set_state(State::Draining);
+                } else if undo.contains(&member.node_id) {
+                    member.set_state(State::Serving);
+                }
             }
-        }
-        AdminCommand::UpdateDraining { drain, undo } => {
-            let draining = report.members.iter().filter(|member| member.state() == State::Draining);
-            let kept = draining.map(|member| member.node_id).filter(|node| !undo.contains(node));
-            let nodes = kept.chain(drain.iter().copied()).collect();
-            take_effect(report, &AdminCommand::SetDraining(nodes));
         }
         AdminCommand::RemoveMember(node) => {
             let member = report.members.iter().find(|member| member.node_id == *node);
@@ -128,7 +129,7 @@ fn take_effect(report: &mut Report, command: &AdminCommand) {
         AdminCommand::FinalizeUpgrade => {
             let levels = report.members.iter().map(|member| member.feature_level);
             report.feature_level = levels.min().expect("the status lists no members");
-            report.oldest_version = "0.2.0".to_owned();
+            report.oldest_version = format!("0.{}.0", report.feature_level);
         }
     }
 }

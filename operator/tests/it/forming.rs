@@ -59,7 +59,7 @@ async fn formed_is_recorded_then_confirmed_then_announced() {
     assert_eq!(writes[..2], ["PUT flinclusters/demo/status", "PATCH configmaps/demo-bootstrap"]);
     assert_eq!(test.status().phase, Some(Phase::Running));
     assert_eq!(test.status().ready.as_deref(), Some("3/3"));
-    assert_eq!(test.status().version.as_deref(), Some("0.1.0"));
+    assert_eq!(test.status().version.as_deref(), Some("0.5.0"));
     assert_eq!(test.condition_summary("Available"), "True AllPartitionsLed");
     assert_eq!(test.condition_summary("Progressing"), "False Settled");
     assert_eq!(test.condition_summary("Degraded"), "False AllNodesHealthy");
@@ -210,13 +210,13 @@ async fn outdated_pods_are_restarted_if_their_version_keeps_the_cluster_from_for
     for ordinal in 0..3 {
         test.put_pod(ordinal, json!({"ready": false}));
     }
-    test.change_spec(|spec| spec["image"] = json!("flin-node:0.3.0"));
+    test.change_spec(|spec| spec["image"] = json!("flin-node:0.6.0"));
     test.passes(1).await;
     test.put_pod(2, json!({"ready": false}));
     assert_eq!(test.pods(), [0, 1, 2]);
 
     test.respond();
-    test.run_versions(["0.1.0", "0.1.0", "0.3.0"]);
+    test.run_versions(["0.5.0", "0.5.0", "0.6.0"]);
     *test.nodes.refuse_confirmation.lock().expect("not poisoned") = true;
     test.passes(3).await;
     assert_eq!(test.pods(), [2]);

@@ -101,8 +101,8 @@ async fn full_volumes_are_not_reported_as_data_loss() {
     let test = TestCluster::running().await;
     let full = json!({"ready": false, "lastState": {"terminated": {"exitCode": 73}}});
     test.put_pod(0, full.clone());
-    test.put_pod(1, full);
-    test.put_pod(2, refusing("open the state: 000012.sst: No space left on device"));
+    test.put_pod(1, full.clone());
+    test.put_pod(2, full);
     *test.nodes.report.lock().expect("not poisoned") = None;
     test.passes(3).await;
     assert_eq!(test.status().phase, Some(Phase::Unavailable));

@@ -36,6 +36,8 @@ mod scaling;
 mod settings;
 mod test_cluster;
 mod tls;
+mod unfinalized;
+mod unsupported_versions;
 mod upgrade_plan;
 mod upgrading;
 mod users;

@@ -115,7 +115,7 @@ async fn cluster_that_never_formed_accepts_a_corrected_default_image() {
     let mut test = TestCluster::new();
     test.passes(2).await;
     (0..3).for_each(|ordinal| test.put_pod(ordinal, waiting("ImagePullBackOff")));
-    test.node_image = "registry/flin-node:0.1.0".to_owned();
+    test.node_image = "registry/flin-node:0.5.0".to_owned();
     test.restart_operator();
     test.passes(3).await;
     assert_eq!(test.field(STATEFULSET, "/spec/template/spec/containers/0/image"), test.node_image);

@@ -16,7 +16,7 @@ fn keys(object: &Map<String, Value>) -> Vec<&str> {
 }
 
 #[tokio::test]
-async fn nodes_of_the_first_release_support_every_setting_of_a_default_cluster() {
+async fn nodes_of_the_last_release_support_every_setting_of_a_default_cluster() {
     let test = TestCluster::new();
     test.passes(1).await;
 

@@ -8,7 +8,7 @@ const MONITOR: &str = "/apis/monitoring.coreos.com/v1/namespaces/flin/podmonitor
 
 fn monitored(tls_mode: &str) -> TestCluster {
     let spec =
-        json!({"storage": {"size": "2Gi"}, "image": "flin-node:0.2.0", "tls": {"mode": tls_mode}});
+        json!({"storage": {"size": "2Gi"}, "image": "flin-node:0.6.0", "tls": {"mode": tls_mode}});
     let mut test = TestCluster::with_spec(spec);
     test.context_mut().pod_monitor_labels = Some([("release".into(), "ours".into())].into());
     test

@@ -32,7 +32,7 @@ async fn load_public(test: &TestCluster) {
     let [certificate, key] = mounted(test);
     let public = PublicCertificate::new(certificate, key).expect("it is usable");
     for node in test.nodes.tls.lock().expect("not poisoned").values_mut() {
-        node.public_fingerprint = Some(public.fingerprint.clone());
+        node.public_fingerprint = public.fingerprint.clone();
     }
     test.passes(1).await;
 }
@@ -109,10 +109,10 @@ async fn new_cluster_forms_while_its_certificate_is_being_issued() {
 }
 
 #[tokio::test]
-async fn older_nodes_are_reported_and_do_not_delay_a_new_ca() {
+async fn nodes_that_lack_the_certificate_are_reported_and_do_not_delay_a_new_ca() {
     let test = cluster_with(&issue(&[NAME])).await;
     let message = test.condition("TLSReady").message;
-    assert!(message.contains("set spec.image to 0.5.0"), "{message}");
+    assert!(message.contains("has not loaded the public certificate"), "{message}");
 
     let old = test.node_files();
     test.change_spec(|spec| spec["tls"]["caGeneration"] = json!(1));
@@ -120,19 +120,4 @@ async fn older_nodes_are_reported_and_do_not_delay_a_new_ca() {
         test.load(&[0, 1, 2]).await;
     }
     assert!(!test.node_files().ca.contains(&old.ca));
-}
-
-#[tokio::test]
-async fn setting_for_clients_without_a_server_name_is_withheld_from_older_nodes() {
-    for (version, is_passed_on) in [("0.4.0", false), ("0.5.0", true)] {
-        let test = TestCluster::with_spec(json!({
-            "storage": {"size": "2Gi"},
-            "image": format!("flin-node:{version}"),
-            "config": {"publicCertificateWithoutSni": true},
-        }));
-        test.passes(1).await;
-        let file = test.field("/api/v1/namespaces/flin/configmaps/demo-config", "/data/flin.toml");
-        let has_setting = file.to_string().contains("public_certificate_without_sni = true");
-        assert_eq!(has_setting, is_passed_on, "{version}");
-    }
 }

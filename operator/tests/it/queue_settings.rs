@@ -1,20 +1,18 @@
-//! Tests the FlinQueue fields that need a recent feature level, and pauses that are made by hand.
+//! Tests the limits and the schedule of a FlinQueue, and pauses that are made by hand.
 
 use flin_crds::FlinQueue;
 use flin_proto::keys::QueueSettings;
 use serde_json::{Value, json};
 use tonic::Status;
 
-use crate::collections::queues_at;
+use crate::collections::queues;
 use crate::fake_collections::CollectionTest;
 
 type Test = CollectionTest<FlinQueue>;
 
-const SETTLED: &str = "True Settled";
-
-/// Returns a FlinQueue named `mails` after its first pass, in a cluster at `feature_level`.
-async fn mails(feature_level: u32, fields: Value) -> Test {
-    let test = queues_at(feature_level).await;
+/// Returns a FlinQueue named `mails` after its first pass.
+async fn mails(fields: Value) -> Test {
+    let test = queues().await;
     test.apply("mails", json!({}));
     set_spec(&test, fields);
     test.pass("mails").await;
@@ -58,7 +56,7 @@ async fn limits_and_schedule_are_applied_once_and_removed_with_their_fields() {
         "maxLeased": 8, "deadLetterRetentionSeconds": 60, "timeoutSeconds": 5,
         "schedule": {"cron": "@daily\n", "payload": "report"},
     });
-    let test = mails(5, fields).await;
+    let test = mails(fields).await;
     let limits = |all: QueueSettings| [all.max_leased, all.dead_retention_ms, all.timeout_ms];
     assert_eq!(limits(settings(&test)), [8, 60_000, 5_000].map(Some));
     assert_eq!(settings(&test).schedule.as_deref(), Some("@daily"));
@@ -74,7 +72,7 @@ async fn limits_and_schedule_are_applied_once_and_removed_with_their_fields() {
 
 #[tokio::test]
 async fn manual_pause_outlasts_passes_and_changes_to_other_fields() {
-    let test = mails(5, json!({})).await;
+    let test = mails(json!({})).await;
     pause_by_hand(&test, true);
     assert_no_more_writes(&test).await;
 
@@ -87,7 +85,7 @@ async fn manual_pause_outlasts_passes_and_changes_to_other_fields() {
 #[tokio::test]
 async fn explicit_paused_field_reverts_manual_changes() {
     for paused in [true, false] {
-        let test = mails(5, json!({"paused": paused})).await;
+        let test = mails(json!({"paused": paused})).await;
         assert_no_more_writes(&test).await;
 
         pause_by_hand(&test, !paused);
@@ -98,7 +96,7 @@ async fn explicit_paused_field_reverts_manual_changes() {
 
 #[tokio::test]
 async fn removing_the_paused_field_resumes_the_queue_only_once() {
-    let test = mails(5, json!({"paused": true})).await;
+    let test = mails(json!({"paused": true})).await;
     assert!(is_paused(&test));
 
     set_spec(&test, json!({}));
@@ -114,7 +112,7 @@ async fn removing_the_paused_field_resumes_the_queue_only_once() {
 
 #[tokio::test]
 async fn pause_whose_response_was_lost_is_lifted_with_its_field() {
-    let test = mails(5, json!({})).await;
+    let test = mails(json!({})).await;
     set_spec(&test, json!({"paused": true}));
     test.refuse(Some(Status::unknown("the connection broke")));
     test.pass("mails").await;
@@ -132,7 +130,7 @@ async fn rejected_change_shows_the_reason_of_the_nodes() {
         Status::invalid_argument("the minute must be between 0 and 59"),
         Status::failed_precondition("shards cannot be added"),
     ] {
-        let test = mails(5, json!({})).await;
+        let test = mails(json!({})).await;
         *test.collections.change_refusal.lock().expect("not poisoned") = Some(refusal.clone());
         set_spec(&test, json!({"shards": 2, "schedule": {"cron": "61 * * * *"}}));
         test.pass("mails").await;
@@ -141,50 +139,4 @@ async fn rejected_change_shows_the_reason_of_the_nodes() {
         assert!(message(&test).ends_with(refusal.message()), "{}", message(&test));
         assert_no_more_writes(&test).await;
     }
-}
-
-#[tokio::test]
-async fn older_cluster_settles_without_receiving_settings_that_it_lacks() {
-    for (feature_level, retry_delay_ms) in [(3, None), (4, Some(1_000))] {
-        let test = mails(feature_level, json!({"maxDeliveries": 3, "paused": false})).await;
-        assert_eq!(test.condition_summary("mails"), SETTLED);
-
-        let sent = settings(&test);
-        assert_eq!((sent.max_deliveries, sent.retry_delay_ms), (Some(3), retry_delay_ms));
-        assert_eq!((sent.paused, sent.max_leased, sent.schedule), (None, None, None));
-        assert_no_more_writes(&test).await;
-    }
-}
-
-#[tokio::test]
-async fn field_of_a_later_feature_level_waits_for_the_upgrade() {
-    for (feature_level, field, value) in [
-        (3, "retryDelaySeconds", json!(10)),
-        (4, "paused", json!(true)),
-        (4, "maxLeased", json!(1)),
-        (4, "deadLetterRetentionSeconds", json!(1)),
-        (4, "timeoutSeconds", json!(1)),
-        (4, "schedule", json!({"cron": "@daily"})),
-    ] {
-        let test = mails(feature_level, json!({field: value})).await;
-        assert_eq!(test.condition_summary("mails"), "False UpgradeNotFinal");
-        assert!(message(&test).starts_with(&format!("spec.{field} needs")), "{}", message(&test));
-        assert_no_more_writes(&test).await;
-
-        let found = &test.collections.found;
-        found.lock().expect("not poisoned").as_mut().expect("it exists").feature_level = 5;
-        test.pass("mails").await;
-        assert_eq!(test.condition_summary("mails"), SETTLED);
-    }
-}
-
-#[tokio::test]
-async fn queue_that_waits_for_an_upgrade_is_still_deleted_with_its_resource() {
-    let test = mails(4, json!({"deletionPolicy": "Delete"})).await;
-    set_spec(&test, json!({"deletionPolicy": "Delete", "maxLeased": 1}));
-    test.done();
-
-    test.delete("mails");
-    test.pass("mails").await;
-    assert_eq!(test.done(), ["delete mails"]);
 }

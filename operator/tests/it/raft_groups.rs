@@ -63,22 +63,6 @@ async fn unsetting_the_group_count_lets_it_follow_the_node_count() {
 }
 
 #[tokio::test]
-async fn group_count_waits_until_the_upgrade_is_finalized() {
-    let test = TestCluster::running().await;
-    test.change_report(|report| report.feature_level = 2);
-    test.change_spec(|spec| spec["raftGroups"] = json!(2));
-    test.passes(2).await;
-    assert_eq!((count(&test), test.commands()), (64, vec![]));
-    assert_eq!(test.condition_summary(PROGRESSING), "True RaftGroupsWaiting");
-    assert!(test.condition(PROGRESSING).message.ends_with("to be finalized"));
-    test.assert_idle().await;
-
-    test.change_report(|report| report.feature_level = 3);
-    test.passes(1).await;
-    assert_eq!(test.commands(), [AdminCommand::SetRaftGroups(Some(2))]);
-}
-
-#[tokio::test]
 async fn more_groups_than_partitions_are_invalid() {
     let test = with_one_group().await;
     test.change_spec(|spec| spec["raftGroups"] = json!(65));

@@ -15,12 +15,12 @@ async fn changed(change: impl FnOnce(&mut serde_json::Value)) -> TestCluster {
 #[tokio::test]
 async fn upgrade_of_the_operator_keeps_the_default_image_of_a_cluster() {
     let mut test = TestCluster::running().await;
-    test.node_image = "flin-node:0.2.0".to_owned();
+    test.node_image = "flin-node:0.6.0".to_owned();
     test.restart_operator();
     test.passes(3).await;
     assert_eq!(test.api.writes(), Vec::<String>::new());
     let set = test.api.get(STATEFULSET).expect("it is there");
-    assert_eq!(set["spec"]["template"]["spec"]["containers"][0]["image"], "flin-node:0.1.0");
+    assert_eq!(set["spec"]["template"]["spec"]["containers"][0]["image"], "flin-node:0.5.0");
     assert_eq!(test.condition_summary("Progressing"), "False Settled");
 }
 

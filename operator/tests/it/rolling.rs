@@ -153,7 +153,7 @@ async fn broken_image_blocks_at_the_first_node_until_it_is_reverted() {
         spec.as_object_mut().expect("it is an object").remove("image");
     });
     test.passes(1).await;
-    assert_eq!(image_of_the_template(&test), "flin-node:0.1.0");
+    assert_eq!(image_of_the_template(&test), "flin-node:0.5.0");
     assert!(!exists(&test, 2), "only the broken pod is out of date");
     test.sync_pods();
     test.change_report(|report| {
@@ -256,22 +256,11 @@ async fn mistyped_image_of_a_new_cluster_can_be_corrected() {
     }
     test.passes(2).await;
     assert_eq!(test.status().phase, Some(Phase::Forming));
-    test.change_spec(|spec| spec["image"] = json!("flin-node:0.1.0"));
+    test.change_spec(|spec| spec["image"] = json!("flin-node:0.5.0"));
     test.passes(5).await;
     test.sync_pods();
     test.respond();
     test.passes(4).await;
     assert_eq!(test.status().phase, Some(Phase::Running));
     assert_eq!(test.condition_summary("Progressing"), "False Settled");
-}
-
-#[tokio::test(start_paused = true)]
-async fn only_a_node_of_the_first_release_leaves_the_service_before_its_pod_is_deleted() {
-    for (version, seconds) in [("0.1.0", 6), ("0.2.0", 0)] {
-        let test = with_new_image().await;
-        test.run_versions(["0.1.0", "0.1.0", version]);
-        let begin = tokio::time::Instant::now();
-        expect_restart(&test, 2).await;
-        assert_eq!(begin.elapsed().as_secs(), seconds, "{version}");
-    }
 }

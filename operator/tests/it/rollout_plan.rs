@@ -88,6 +88,7 @@ impl Case {
             report: self.report.as_ref(),
             is_forming_with_mixed_versions: false,
             scale_under_way: self.scale_under_way,
+            awaits_feature_level: false,
             prior: &self.prior,
             now: NOW,
         }

@@ -120,7 +120,11 @@ impl Case {
 }
 
 fn drain(nodes: &[u64]) -> AdminCommand {
-    AdminCommand::SetDraining(nodes.iter().copied().collect::<BTreeSet<_>>())
+    AdminCommand::UpdateDraining { drain: nodes.iter().copied().collect(), undo: BTreeSet::new() }
+}
+
+fn undo(nodes: &[u64]) -> AdminCommand {
+    AdminCommand::UpdateDraining { drain: BTreeSet::new(), undo: nodes.iter().copied().collect() }
 }
 
 #[test]
@@ -179,22 +183,17 @@ fn scale_down_drains_removes_shrinks_and_ends() {
 }
 
 #[test]
-fn drain_names_only_the_changed_nodes_from_feature_level_4() {
-    let update = |drain: &[u64], undo: &[u64]| AdminCommand::UpdateDraining {
-        drain: drain.iter().copied().collect(),
-        undo: undo.iter().copied().collect(),
-    };
+fn drain_names_only_the_changed_nodes() {
     let commands = |spec_replicas, to| {
         let case = in_progress(6, spec_replicas, ScalePhase::Draining, 6, to).with(|report| {
-            report.feature_level = 4;
             // A user is draining the first node, and the operator is draining the last node.
             report.members[0].set_state(Draining);
             report.members[5].set_state(Draining);
         });
         case.plan().commands
     };
-    assert_eq!(commands(4, 4), [update(&[5], &[])]);
-    assert_eq!(commands(6, 5), [update(&[], &[6])]);
+    assert_eq!(commands(4, 4), [drain(&[5])]);
+    assert_eq!(commands(6, 5), [undo(&[6])]);
 }
 
 #[test]
@@ -235,10 +234,10 @@ fn reverted_change_is_applied_immediately() {
     let unbalanced = |report: &mut Report| report.rebalance.balanced = false;
 
     for phase in [Drains, Removing] {
-        down(5, phase, &drained).with(unbalanced).expect_plan(5, Rebalancing, &[drain(&[])]);
+        down(5, phase, &drained).with(unbalanced).expect_plan(5, Rebalancing, &[undo(&[4, 5])]);
     }
     // The scale-down is partly reverted, so one of the two nodes stays.
-    down(4, Drains, &drained).expect_plan(5, Removing, &[drain(&[5])]);
+    down(4, Drains, &drained).expect_plan(5, Removing, &[undo(&[4])]);
     // Nodes that were already removed join again.
     down(5, Shrinking, &[]).expect_plan(5, Joining, &[]);
     Case { statefulset_replicas: Some(3), ..down(5, Shrinking, &[]) }.expect_plan(5, Joining, &[]);
@@ -260,7 +259,7 @@ fn drain_is_cancelled_even_if_a_node_is_missing() {
     in_progress(4, 4, ScalePhase::Draining, 4, 3)
         .members(&members)
         .with(|report| report.rebalance.balanced = false)
-        .expect_plan(4, ScalePhase::Rebalancing, &[drain(&[])]);
+        .expect_plan(4, ScalePhase::Rebalancing, &[undo(&[4])]);
 }
 
 #[test]
@@ -269,7 +268,7 @@ fn more_nodes_are_drained_only_after_the_status_records_it() {
     let members =
         [(0, Serving, 65), (1, Serving, 65), (2, Serving, 65), (3, Serving, 65), (4, Draining, 9)];
     in_progress(5, 3, Drains, 5, 4).members(&members).expect_plan(5, Drains, &[]);
-    in_progress(5, 3, Drains, 5, 3).members(&members).expect_plan(5, Drains, &[drain(&[4, 5])]);
+    in_progress(5, 3, Drains, 5, 3).members(&members).expect_plan(5, Drains, &[drain(&[4])]);
 }
 
 #[test]

@@ -13,7 +13,11 @@ fn disruptions_allowed(test: &TestCluster) -> Value {
 }
 
 fn drain(nodes: &[u64]) -> AdminCommand {
-    AdminCommand::SetDraining(nodes.iter().copied().collect::<BTreeSet<_>>())
+    AdminCommand::UpdateDraining { drain: nodes.iter().copied().collect(), undo: BTreeSet::new() }
+}
+
+fn undo(nodes: &[u64]) -> AdminCommand {
+    AdminCommand::UpdateDraining { drain: BTreeSet::new(), undo: nodes.iter().copied().collect() }
 }
 
 /// Returns a cluster that has been scaled up from three nodes to five.
@@ -203,7 +207,7 @@ async fn reverted_scale_down_drains_no_node() {
     test.passes(2).await;
     test.change_spec(|spec| spec["replicas"] = json!(5));
     test.passes(1).await;
-    assert_eq!(test.commands(), [drain(&[10, 11]), drain(&[])]);
+    assert_eq!(test.commands(), [drain(&[10, 11]), undo(&[10, 11])]);
     assert_eq!((test.statefulset_replicas(), test.scale_phase()), (5, ScalePhase::Rebalancing));
     test.moves_finish();
     test.passes(1).await;
@@ -228,7 +232,7 @@ async fn drain_is_cancelled_even_if_its_status_was_lost() {
     test.restart_operator();
     test.change_spec(|spec| spec["replicas"] = json!(5));
     test.passes(1).await;
-    assert_eq!(test.commands(), [drain(&[10, 11]), drain(&[])]);
+    assert_eq!(test.commands(), [drain(&[10, 11]), undo(&[10, 11])]);
 }
 
 #[tokio::test]

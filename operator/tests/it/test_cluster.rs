@@ -54,7 +54,7 @@ impl TestCluster {
                    "metadata": {"generation": 1}, "spec": spec}),
         );
         let nodes = Arc::new(FakeNodes::default());
-        let node_image = "flin-node:0.1.0".to_owned();
+        let node_image = "flin-node:0.5.0".to_owned();
         let cluster_domain = "cluster.local".to_owned();
         let platform = Platform::default();
         let context = operator(&api, &nodes, &node_image, &cluster_domain, platform);
@@ -114,8 +114,9 @@ impl TestCluster {
                 if !report.members.iter().any(|member| member.name == name) {
                     let last = report.members.iter().map(|member| member.node_id).max();
                     let node_id = last.unwrap_or_default().max(9) + 1;
-                    let alive = true;
-                    report.members.push(Member { name, node_id, alive, ..Member::default() });
+                    let Member { version, feature_level, .. } = report.members[0].clone();
+                    let member = Member { name, node_id, alive: true, ..Member::default() };
+                    report.members.push(Member { version, feature_level, ..member });
                     report.rebalance.balanced = false;
                     report.rebalance.replicas_left = 30;
                 }
@@ -220,6 +221,7 @@ impl TestCluster {
         let set = self.api.get(STATEFULSET).expect("it is there");
         let owner = set["metadata"]["uid"].clone();
         let annotations = set["spec"]["template"]["metadata"]["annotations"].clone();
+        let image = set["spec"]["template"]["spec"]["containers"][0]["image"].clone();
         let is_ready = if container == json!({}) { "True" } else { "False" };
 
         self.api.put(
@@ -231,6 +233,7 @@ impl TestCluster {
                     "ownerReferences": [{"apiVersion": "apps/v1", "kind": "StatefulSet",
                                          "name": "demo", "uid": owner, "controller": true}],
                 },
+                "spec": {"containers": [{"name": "node", "image": image}]},
                 "status": {
                     "podIP": format!("10.0.0.{}", ordinal + 1),
                     "conditions": [{"type": "Ready", "status": is_ready,
@@ -277,31 +280,21 @@ impl TestCluster {
         *self.nodes.report.lock().expect("not poisoned") = Some(healthy(&id));
     }
 
-    /// Makes the nodes report these versions. Version 0.1.0 supports feature level 1, 0.3.0
-    /// supports level 3, and any other version supports level 2.
+    /// Makes the nodes report these versions. Version 0.N supports feature level N.
     pub fn run_versions(&self, versions: [&str; 3]) {
         self.change_report(|report| {
             for (member, version) in report.members.iter_mut().zip(versions) {
                 member.version = version.to_owned();
-                member.feature_level = match version {
-                    "0.1.0" => 1,
-                    "0.3.0" => 3,
-                    _ => 2,
-                };
-            }
-            if report.feature_level == 0 {
-                report.feature_level = 1;
-                report.oldest_version = "0.1.0".to_owned();
+                let minor = version.split('.').nth(1).expect("it has a minor version");
+                member.feature_level = minor.parse().expect("it is a number");
             }
             report.version = versions.iter().min().expect("there are three").to_string();
         });
     }
 
-    /// Makes the nodes report feature level 3 and a single Raft group, led by the pod with this
-    /// ordinal.
+    /// Makes the nodes report a single Raft group, led by the pod with this ordinal.
     pub fn one_group_led_by(&self, ordinal: usize) {
         self.change_report(|report| {
-            report.feature_level = 3;
             report.raft_groups = RaftGroups { count: 1, wanted: 1, ..RaftGroups::default() };
             for (index, member) in report.members.iter_mut().enumerate() {
                 member.leaders = if index == ordinal { 64 } else { 0 };
@@ -347,6 +340,8 @@ pub fn healthy(cluster_id: &str) -> Report {
         replicas: 64,
         leaders: 21,
         holds: 65,
+        version: "0.5.0".to_owned(),
+        feature_level: 5,
         ..Member::default()
     };
 
@@ -364,7 +359,9 @@ pub fn healthy(cluster_id: &str) -> Report {
         },
         raft_groups: RaftGroups { count: 64, ..RaftGroups::default() },
         members: (1..=3).map(member).collect(),
-        version: "0.1.0".to_owned(),
+        version: "0.5.0".to_owned(),
+        feature_level: 5,
+        oldest_version: "0.5.0".to_owned(),
         role: Some(Role::Primary),
         ..Report::default()
     }

@@ -66,8 +66,12 @@ impl TestCluster {
     fn load_node(&self, ordinal: usize, plain_peer_connections: u64) {
         let mode = self.node_mode().parse().expect("it is a mode");
         let fingerprint = self.node_files().fingerprint();
-        let loaded =
-            LoadedTls { mode, fingerprint, public_fingerprint: None, plain_peer_connections };
+        let loaded = LoadedTls {
+            mode,
+            fingerprint,
+            public_fingerprint: String::new(),
+            plain_peer_connections,
+        };
         self.nodes
             .tls
             .lock()
@@ -119,7 +123,7 @@ async fn running_cluster_switches_to_required_tls_step_by_step_without_a_restart
     let ports_before = port_names();
     test.change_spec(|spec| spec["tls"] = json!({"mode": "Required"}));
     test.passes(3).await;
-    assert!(test.condition("TLSReady").message.contains("demo-0 runs a version without TLS"));
+    assert!(test.condition("TLSReady").message.contains("demo-0 does not report"));
     test.load_node(2, 1);
     test.load(&[0, 1]).await;
     assert!(
@@ -128,12 +132,6 @@ async fn running_cluster_switches_to_required_tls_step_by_step_without_a_restart
     assert!(!test.status().tls.unwrap().available);
     test.load(&[2]).await;
     assert!(test.status().tls.unwrap().available);
-    assert_eq!(test.condition_summary("TLSReady"), "False UpgradeNotFinal");
-    assert_eq!(test.node_mode(), "optional");
-
-    test.run_versions(["0.2.0"; 3]);
-    test.change_report(|report| report.feature_level = 2);
-    test.passes(3).await;
     assert_eq!(test.node_mode(), "required");
     assert_eq!(test.condition_summary("TLSReady"), "False NodesLoading");
     assert_eq!(test.status().rollout.unwrap().updated, 3);
@@ -266,7 +264,6 @@ fn after_eleven_years(nodes_respond: bool) -> TlsState {
             names: &names,
             given: None,
             has_nodes: day > 0,
-            is_upgrade_final: true,
             now,
         };
         state.is_loading &= !nodes_respond;
@@ -328,7 +325,6 @@ fn new_ca_is_used_before_the_old_one_expires() {
                 names: &[],
                 given: Some(given),
                 has_nodes: hour > 0,
-                is_upgrade_final: true,
                 now: start + DAY * hour / 24,
             };
             state.is_loading = false;

@@ -228,14 +228,9 @@ async fn resource_stays_until_the_user_is_revoked() {
 }
 
 #[tokio::test]
-async fn user_of_a_deleted_cluster_or_of_old_nodes_can_be_deleted() {
+async fn user_of_a_deleted_cluster_can_be_deleted() {
     let test = TestUser::ready().await;
     test.cluster.api.remove(DEMO);
-    assert_eq!(test.delete().await, Value::Null);
-
-    let test = TestUser::new().await;
-    test.users.state().failure = Some(Status::unimplemented(""));
-    assert_eq!(test.pass().await, "RefusedByNodes");
     assert_eq!(test.delete().await, Value::Null);
 }
 

@@ -171,7 +171,7 @@ async fn find_source(
 ) -> Result<Result<Source, NotReady>> {
     let namespace = namespace_of(schedule);
     let cluster = &schedule.spec.cluster;
-    let pods = match context.find_cluster(namespace, cluster, &schedule.spec.store).await? {
+    let pods = match context.find_cluster(namespace, cluster).await? {
         Ok(pods) => pods,
         Err(problem) => return Ok(Err(problem)),
     };

@@ -14,10 +14,6 @@ use crate::backup::pod::unique_name;
 use crate::observe::read;
 use crate::reconcile::Result;
 use crate::requests::namespace_of;
-use crate::version::Version;
-
-/// The first version that supports `flin backup watch`.
-const FIRST_VERSION: &str = "0.4.0";
 
 #[derive(Deserialize)]
 struct Report {
@@ -36,7 +32,7 @@ pub(super) async fn reconcile(
     let namespace = namespace_of(schedule);
     let name = unique_name(schedule, "-watch");
     let observed = read::<Deployment>((client, namespace), name.clone()).await?;
-    let Some((backup, settings)) = goal.filter(|(_, settings)| can_watch(settings)) else {
+    let Some((backup, settings)) = goal else {
         if let Some(deployment) = observed {
             applier.delete_observed::<Deployment>(&deployment.metadata).await?;
         }
@@ -53,10 +49,4 @@ pub(super) async fn reconcile(
     let pods = output::pods((client, namespace), &name).await?;
     let report = output::last_report::<Report>(client, pods.first()).await;
     Ok(report.is_some_and(|report| report.watched == backup && !report.exists))
-}
-
-fn can_watch(settings: &PodSettings<'_>) -> bool {
-    let status = settings.pods.cluster.status.as_ref();
-    status.and_then(|status| Version::parse(status.version.as_ref()?))
-        >= Version::parse(FIRST_VERSION)
 }

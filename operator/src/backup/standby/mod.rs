@@ -17,18 +17,12 @@ use super::cluster_step::ClusterStep;
 use super::deployment::{current_pod, deployment, diagnose};
 use super::fingerprint::fingerprint;
 use super::job::{PERMANENT_FAILURES, Result};
-use super::pod::{DIRECTORY_SCRATCH, PodBuilder, Scratch, Task, short_hash, unique_name};
+use super::pod::{PodBuilder, Scratch, Task, short_hash, unique_name};
 use super::{ClientBlock, guards, output};
 use crate::nodes::Role;
 use crate::observe::{Observed, read};
 use crate::plan::{DesiredState, FollowerState, Mode, Standby};
-use crate::version::Version;
 use report::Report;
-
-/// The minimum feature level at which a cluster can be a standby or be demoted.
-pub(crate) const FEATURE_LEVEL_MIN: i32 = 4;
-/// The first version that supports `flin backup promote --skip-store`.
-const SKIP_STORE_VERSION_MIN: Version = Version::new(0, 5, 0);
 
 const REMOVED_MESSAGE: &str = "spec.standby was removed before a promotion, so the cluster neither \
     follows nor serves clients: add it again, with `promote` to serve clients, or delete the \
@@ -113,8 +107,10 @@ fn pod_builder(step: ClusterStep<'_>) -> Result<PodBuilder, &'static str> {
     if state.bootstrap.phase == BootstrapPhase::Forming || cluster.is_restoring() {
         return Err(FORMING);
     }
-    if state.upgrade.status.feature_level < FEATURE_LEVEL_MIN {
-        return Err("waiting for feature level 4, which needs nodes of version 0.4.0 or later");
+
+    // The feature level is 0 until the nodes have reported that the cluster is formed.
+    if state.upgrade.status.feature_level == 0 {
+        return Err(FORMING);
     }
     step.pod_builder().ok_or(FORMING)
 }
@@ -151,12 +147,11 @@ async fn follow(
 
     let no_store = BackupStore::default();
     let (store, arguments) = match promotion {
-        Some(_) if spec.skips_store() => (&no_store, arguments_without_store(&pods)),
+        Some(_) if spec.skips_store() => {
+            (&no_store, ["promote", "--force", "--skip-store"].map(str::to_owned).into())
+        }
         _ => (&spec.store, arguments(spec, promotion)),
     };
-    if let Err(problem) = pods.check_store(store) {
-        return Ok(silent(with_problem(status, problem)));
-    }
 
     // Include the arguments in the fingerprint, because only a report from a pod with the current
     // arguments proves that a promotion was cancelled.
@@ -221,16 +216,6 @@ fn arguments(spec: &StandbySpec, promotion: Option<Promotion>) -> Vec<String> {
     };
     let source = spec.cluster_id.iter().map(|id| format!("--cluster-id={id}"));
     words.iter().map(|word| (*word).to_owned()).chain(source).collect()
-}
-
-/// Returns the arguments for `spec.standby.skipStore`. Version 0.4.0 lacks `--skip-store`, but
-/// promotes the standby with its current data if the store is an empty directory.
-fn arguments_without_store(pods: &PodBuilder) -> Vec<String> {
-    let option = match pods.is_older_than(SKIP_STORE_VERSION_MIN) {
-        true => format!("--store={DIRECTORY_SCRATCH}"),
-        false => "--skip-store".to_owned(),
-    };
-    vec!["promote".to_owned(), "--force".to_owned(), option]
 }
 
 /// Returns what to do about a pod that fails or does not start. The operator never skips the store

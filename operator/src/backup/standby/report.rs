@@ -6,10 +6,6 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use serde::Deserialize;
 
-/// What a promotion left behind, if the pod runs version 0.4.0 and so does not report it.
-const LEFT_BEHIND_UNKNOWN: &str =
-    "any later writes of the source (version 0.4.0 does not report the details)";
-
 /// The report that the pod prints after each change and leaves as its result.
 #[derive(Deserialize)]
 pub(super) struct Report {
@@ -46,8 +42,7 @@ impl Report {
             (Some(_), Some(_)) => (Promoting, "the standby is being promoted"),
         };
 
-        let left_behind = (phase == Promoted)
-            .then(|| self.left_behind.unwrap_or_else(|| LEFT_BEHIND_UNKNOWN.to_owned()));
+        let left_behind = self.left_behind.filter(|_| phase == Promoted);
         let mut message = summary.to_owned();
         message.extend(left_behind.iter().map(|writes| format!("; left behind: {writes}")));
         message.extend(self.waiting.iter().map(|event| format!("; waiting for {event}")));

@@ -1,22 +1,12 @@
 //! Tests for the pods that use Google Cloud Storage and Azure Blob Storage.
 
-use flin_crds::TransferPhase::{Pending, Running};
+use flin_crds::TransferPhase::Running;
 
 use super::single::{create, pass};
 use super::*;
 
-/// Returns a cluster whose nodes report `version`, from an image with the given tag.
-async fn cluster(tag: &str, version: &str) -> TestCluster {
-    let spec = json!({"storage": {"size": "2Gi"}, "image": format!("flin-node:{tag}")});
-    let test = TestCluster::with_spec(spec).started().await;
-    test.run_versions([version; 3]);
-    test.change_report(|report| report.feature_level = 2);
-    test.passes(2).await;
-    test
-}
-
 async fn job_for(store: Value) -> Value {
-    let test = cluster("0.5.0", "0.5.0").await;
+    let test = TestCluster::running().await;
     create(&test, store);
     assert_eq!(pass(&test).await.phase, Running);
     test.only(JOBS)
@@ -81,23 +71,4 @@ async fn pod_with_an_azure_identity_has_the_label_and_a_token_for_azure_only() {
     assert_eq!(mount["name"], volume["name"]);
     assert_eq!(token["audience"], "api://AzureADTokenExchange");
     assert_eq!(value(&job, "AZURE_FEDERATED_TOKEN_FILE"), Some(&*file));
-}
-
-#[tokio::test]
-async fn backup_waits_for_an_image_that_supports_its_cloud() {
-    let gcs = json!({"gcs": {"bucket": "b", "serviceAccountName": "a"}});
-    let azure = json!({"azure": {"account": "acct", "container": "c", "sasSecretName": "s"}});
-    let s3 = json!({"s3": {"bucket": "b", "serviceAccountName": "a"}});
-    for (tag, version, store, phase) in [
-        ("0.4.0", "0.4.0", &gcs, Pending),
-        ("stable", "0.4.0", &azure, Pending),
-        ("stable", "0.5.0", &azure, Running),
-        ("0.4.0", "0.4.0", &s3, Running),
-    ] {
-        let test = cluster(tag, version).await;
-        create(&test, store.clone());
-        let status = pass(&test).await;
-        assert_eq!(status.phase, phase, "{tag} {store}: {status:?}");
-        assert_eq!(status.message.contains("0.5.0 or later"), phase == Pending, "{status:?}");
-    }
 }

@@ -3,11 +3,11 @@ use flin_operator::nodes::AdminCommand::SetDemoted;
 use flin_operator::nodes::Role;
 
 use super::schedules::{self, schedule_in};
-use super::standbys::{at_level_4, following};
+use super::standbys::following;
 use super::*;
 
 async fn demoted() -> TestCluster {
-    let test = at_level_4(TestCluster::new()).await;
+    let test = TestCluster::running().await;
     test.set_demoted(true).await;
     assert_eq!(test.readiness(), "True Demoted");
     test.commands();
@@ -47,7 +47,7 @@ impl TestCluster {
 
 #[tokio::test]
 async fn demoted_cluster_is_ready_only_once_its_nodes_report_the_demotion() {
-    let test = at_level_4(TestCluster::new()).await;
+    let test = TestCluster::running().await;
     test.change_spec(|spec| spec["demoted"] = json!(true));
     for _ in 0..2 {
         test.passes(1).await;
@@ -120,7 +120,7 @@ async fn superseded_cluster_is_ready_once_a_user_has_forced_it_open() {
 
 #[tokio::test]
 async fn demotion_by_someone_else_is_reported_and_never_reverted() {
-    let test = at_level_4(TestCluster::new()).await;
+    let test = TestCluster::running().await;
     test.report_role(Role::Demoted);
     test.passes(3).await;
     assert_eq!(test.readiness(), "False DemotedManually, stalled");
@@ -147,8 +147,6 @@ async fn new_cluster_with_demoted_is_not_stalled_while_it_forms() {
     test.passes(2).await;
     test.start_pods();
     test.respond();
-    test.run_versions(["0.4.0"; 3]);
-    test.change_report(|report| report.feature_level = 4);
 
     for _ in 0..6 {
         test.passes(1).await;

@@ -51,15 +51,6 @@ fn assert_is_exempt_from_retention(job: &Value) {
 }
 
 impl TestCluster {
-    /// Starts nodes that support backup and restore.
-    async fn with_backups(self) -> Self {
-        let test = self.started().await;
-        test.run_versions(["0.2.0"; 3]);
-        test.change_report(|report| report.feature_level = 2);
-        test.passes(2).await;
-        test
-    }
-
     fn resource<K: DeserializeOwned>(&self, path: &str) -> Arc<K> {
         Arc::new(
             serde_json::from_value(self.api.get(path).expect("it exists")).expect("it is valid"),

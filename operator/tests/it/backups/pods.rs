@@ -12,7 +12,7 @@ fn create_with_template(test: &TestCluster, template: &Value) {
 
 #[tokio::test]
 async fn pod_logs_in_as_the_operator_and_gets_no_other_key_of_its_secret() {
-    let test = TestCluster::new().with_backups().await;
+    let test = TestCluster::running().await;
     create(&test, store());
     pass(&test).await;
     let job = test.only(JOBS);
@@ -35,7 +35,7 @@ async fn pod_has_a_cpu_limit_if_the_nodes_have_one() {
         if let Some(cpu) = node_limit {
             spec["resources"] = json!({"limits": {"cpu": cpu, "memory": "2Gi"}});
         }
-        let test = TestCluster::with_spec(spec).with_backups().await;
+        let test = TestCluster::with_spec(spec).started().await;
         create(&test, store());
         pass(&test).await;
         assert_eq!(container(&test.only(JOBS))["resources"]["limits"]["cpu"].as_str(), expected);
@@ -44,7 +44,7 @@ async fn pod_has_a_cpu_limit_if_the_nodes_have_one() {
 
 #[tokio::test]
 async fn template_adds_to_the_pod() {
-    let test = TestCluster::new().with_backups().await;
+    let test = TestCluster::running().await;
     let flin = json!({
         "name": "flin",
         "resources": {"limits": {"cpu": 2}},
@@ -71,7 +71,7 @@ async fn template_adds_to_the_pod() {
 
 #[tokio::test]
 async fn template_that_would_break_the_backup_is_rejected_with_its_field() {
-    let test = TestCluster::new().with_backups().await;
+    let test = TestCluster::running().await;
     let flin = |field: &str, value: Value| json!({"containers": [{"name": "flin", field: value}]});
     for (pod, field) in [
         (json!({"containers": [{"name": "proxy", "image": "p"}]}), "containers[proxy].name"),

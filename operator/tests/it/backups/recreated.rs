@@ -12,7 +12,7 @@ const HISTORY: &str = "/api/v1/namespaces/flin/configmaps/demo-backup-history";
 /// Returns a cluster in which a FlinBackup with a retention policy has succeeded and its Job is
 /// gone.
 async fn finished() -> TestCluster {
-    let test = TestCluster::new().with_backups().await;
+    let test = TestCluster::running().await;
     create(&test, store());
     pass(&test).await;
     test.finish_job(0, &result("2026-03-01T03:00:00.250Z"));
@@ -67,7 +67,7 @@ async fn reapplied_manifest_makes_a_backup_and_reports_that_retention_was_skippe
 
 #[tokio::test]
 async fn backup_that_an_older_operator_finished_is_remembered() {
-    let test = TestCluster::new().with_backups().await;
+    let test = TestCluster::running().await;
     create(&test, store());
     test.api.change(BACKUP, |backup| backup["status"] = json!({"phase": "Succeeded"}));
     pass(&test).await;
@@ -78,7 +78,7 @@ async fn backup_that_an_older_operator_finished_is_remembered() {
 
 #[tokio::test]
 async fn backup_that_comes_back_with_an_adopting_cluster_deletes_nothing() {
-    let test = TestCluster::new().with_backups().await;
+    let test = TestCluster::running().await;
     test.change_spec(|spec| spec["adopt"] = json!(true));
     create(&test, store());
     for (path, time) in [(DEMO, "2026-03-01T12:00:00Z"), (BACKUP, "2026-03-01T12:05:00Z")] {

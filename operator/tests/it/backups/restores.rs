@@ -33,7 +33,7 @@ async fn clients_are_served_only_after_the_success_is_recorded() {
     let test = new_cluster();
     test.passes(1).await;
     assert!(!serves_clients(&test) && test.api.all(JOBS).is_empty());
-    let test = test.with_backups().await;
+    let test = test.started().await;
     assert_eq!(container(&test.only(JOBS))["args"], json!(["restore", "b", "--time=latest"]));
     let scratch = json!({"name": "scratch", "persistentVolumeClaim": {"claimName": "room"}});
     assert_eq!(test.only(JOBS)["spec"]["template"]["spec"]["volumes"][0], scratch);
@@ -54,7 +54,7 @@ async fn clients_are_served_only_after_the_success_is_recorded() {
 
 #[tokio::test]
 async fn restore_is_not_repeated_when_job_spec_and_status_change() {
-    let test = new_cluster().with_backups().await;
+    let test = new_cluster().started().await;
     test.finish_job(0, &result("2026-03-01T03:00:00.250Z"));
     test.passes(2).await;
     test.remove_job();
@@ -67,7 +67,7 @@ async fn restore_is_not_repeated_when_job_spec_and_status_change() {
 
 #[tokio::test]
 async fn running_cluster_is_never_restored() {
-    let test = TestCluster::new().with_backups().await;
+    let test = TestCluster::running().await;
     test.change_spec(|spec| spec["bootstrap"] = bootstrap());
     test.passes(2).await;
     assert_eq!(test.status().restore.unwrap().phase, TransferPhase::Skipped);
@@ -76,7 +76,7 @@ async fn running_cluster_is_never_restored() {
 
 #[tokio::test]
 async fn half_restored_cluster_stays_closed_even_without_status_and_spec() {
-    let test = new_cluster().with_backups().await;
+    let test = new_cluster().started().await;
     lose_status(&test).await;
     assert_eq!(test.condition_summary("Available"), "False Restoring");
     test.change_spec(|spec| spec["bootstrap"] = Value::Null);
@@ -87,7 +87,7 @@ async fn half_restored_cluster_stays_closed_even_without_status_and_spec() {
 
 #[tokio::test]
 async fn failed_restore_starts_again_after_a_correction_once_its_pod_is_gone() {
-    let test = new_cluster().with_backups().await;
+    let test = new_cluster().started().await;
     test.finish_job(65, &json!({"error": "no such backup"}));
     test.passes(1).await;
     assert!(test.condition("Ready").message.contains("no such backup"));
@@ -102,7 +102,7 @@ async fn failed_restore_starts_again_after_a_correction_once_its_pod_is_gone() {
 async fn restoring(mut from: Value) -> TestCluster {
     from["store"] = store();
     let spec = json!({"storage": {"size": "2Gi"}, "bootstrap": {"restoreFrom": from}});
-    TestCluster::with_spec(spec).with_backups().await
+    TestCluster::with_spec(spec).started().await
 }
 
 #[tokio::test]

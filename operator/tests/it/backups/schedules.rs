@@ -8,7 +8,7 @@ pub(super) const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/flin/deployments"
 
 /// Returns a cluster with a schedule for 03:00, whose first backup succeeded at noon on March 1.
 pub(super) async fn scheduled() -> TestCluster {
-    schedule_in(TestCluster::new().with_backups().await, json!({"store": store()})).await
+    schedule_in(TestCluster::running().await, json!({"store": store()})).await
 }
 
 pub(super) async fn schedule_in(test: TestCluster, mut spec: Value) -> TestCluster {
@@ -125,9 +125,6 @@ async fn changed_store_replaces_an_unfinished_backup() {
 #[tokio::test]
 async fn backup_that_vanishes_from_the_store_is_made_again() {
     let test = scheduled().await;
-    assert!(test.api.all(DEPLOYMENTS).is_empty(), "these nodes cannot watch");
-    test.run_versions(["0.4.0"; 3]);
-    test.passes(1).await;
     pass(&test, "01T12:02").await;
     let watcher = test.only(DEPLOYMENTS);
     assert_eq!(container(&watcher)["args"], json!(["watch", "b"]));

@@ -53,7 +53,7 @@ fn report_archived(test: &TestCluster, time: &str) {
 /// Returns a cluster whose schedule has a log archive and is ready at 12:02.
 async fn ready(store: Value) -> TestCluster {
     let spec = json!({"storage": {"size": "2Gi"}, "image": "flin-node:0.5.0"});
-    let test = TestCluster::with_spec(spec).with_backups().await;
+    let test = TestCluster::with_spec(spec).started().await;
     test.api.put(CLAIM, json!({}));
     set_passphrase(&test, "first");
     put_secret(&test, "keys", "AWS_SECRET_ACCESS_KEY", "first");

@@ -25,7 +25,7 @@ async fn backup_waits_for_its_cluster_shows_progress_and_runs_once() {
     let test = TestCluster::new();
     create(&test, store());
     assert_eq!(pass(&test).await.phase, Pending);
-    let test = test.with_backups().await;
+    let test = test.started().await;
     assert_eq!(pass(&test).await.phase, Running);
 
     test.append_pod_log(
@@ -46,7 +46,7 @@ async fn backup_waits_for_its_cluster_shows_progress_and_runs_once() {
 
 #[tokio::test]
 async fn status_says_why_old_backups_were_not_deleted() {
-    let test = TestCluster::new().with_backups().await;
+    let test = TestCluster::running().await;
     create(&test, store());
     pass(&test).await;
     let mut result = result("2026-03-01T03:00:00.250Z");
@@ -59,7 +59,7 @@ async fn status_says_why_old_backups_were_not_deleted() {
 
 #[tokio::test]
 async fn status_says_why_a_backup_does_not_start_or_has_failed() {
-    let test = TestCluster::new().with_backups().await;
+    let test = TestCluster::running().await;
     create(&test, store());
     pass(&test).await;
     test.put_task_pod(&test.only(JOBS), json!({"waiting": {"message": "secret not found"}}));
@@ -71,7 +71,7 @@ async fn status_says_why_a_backup_does_not_start_or_has_failed() {
 
 #[tokio::test]
 async fn backup_with_a_reused_name_is_a_new_one_in_the_store() {
-    let test = TestCluster::new().with_backups().await;
+    let test = TestCluster::running().await;
     for _ in 0..2 {
         create(&test, store());
         pass(&test).await;
@@ -82,7 +82,7 @@ async fn backup_with_a_reused_name_is_a_new_one_in_the_store() {
 
 #[tokio::test]
 async fn job_gets_retention_bucket_and_only_the_named_credentials() {
-    let test = TestCluster::new().with_backups().await;
+    let test = TestCluster::running().await;
     let s3 =
         json!({"bucket": "b", "endpoint": "http://s3.invalid", "credentialsSecretName": "keys"});
     create(&test, json!({"s3": s3, "path": "daily/", "encryptionSecretName": "phrase"}));

@@ -6,7 +6,7 @@ use super::single::{BACKUP, create, pass};
 use super::*;
 
 async fn started() -> TestCluster {
-    let test = TestCluster::new().with_backups().await;
+    let test = TestCluster::running().await;
     create(&test, store());
     pass(&test).await;
     test.api.event_lines();
@@ -93,15 +93,4 @@ async fn wait_for_the_cluster_ends_at_the_deadline() {
     backdate(&test);
     let status = pass(&test).await;
     assert!(status.phase == Failed && status.message.contains("is not formed"), "{status:?}");
-}
-
-#[tokio::test]
-async fn job_of_an_older_operator_ends_at_the_deadline() {
-    let test = started().await;
-    let job = format!("{JOBS}/{}", name(&test.only(JOBS)));
-    test.api.change(&job, |job| job["spec"]["activeDeadlineSeconds"] = Value::Null);
-    assert_eq!(pass(&test).await.phase, Running);
-    backdate(&test);
-    assert_eq!(pass(&test).await.phase, Failed);
-    assert!(test.api.all(JOBS).is_empty());
 }

@@ -4,21 +4,13 @@ use flin_operator::nodes::Role;
 use super::restores::serves_clients;
 use super::schedules::{self, DEPLOYMENTS, SCHEDULE};
 use super::*;
-use crate::test_cluster::{DEMO, STATEFULSET};
+use crate::test_cluster::DEMO;
 
 const TIME: &str = "2026-03-01T03:00:00.250Z";
 
-pub(super) async fn at_level_4(test: TestCluster) -> TestCluster {
-    let test = test.started().await;
-    test.run_versions(["0.4.0"; 3]);
-    test.change_report(|report| report.feature_level = 4);
-    test.passes(2).await;
-    test
-}
-
 async fn loading() -> TestCluster {
     let spec = json!({"storage": {"size": "2Gi"}, "standby": {"store": store()}});
-    at_level_4(TestCluster::with_spec(spec)).await
+    TestCluster::with_spec(spec).started().await
 }
 
 pub(super) async fn following() -> TestCluster {
@@ -139,7 +131,7 @@ async fn promotion_is_cancelled_only_once_its_pod_is_replaced() {
 
 #[tokio::test]
 async fn cluster_in_use_stays_available_with_a_standby_in_its_spec() {
-    let test = at_level_4(TestCluster::new()).await;
+    let test = TestCluster::new().started().await;
     test.change_spec(|spec| spec["standby"] = json!({"store": store()}));
     test.passes(2).await;
     test.follower_prints(json!({"promoted": false, "problem": "the cluster is in use"})).await;
@@ -228,7 +220,7 @@ async fn promotion_that_completes_after_a_rollback_serves_clients_and_says_so() 
 async fn forced_promotion_without_its_secret_waits_until_the_store_is_skipped() {
     let store = json!({"volume": {"claimName": "backups"}, "encryptionSecretName": "key"});
     let spec = json!({"storage": {"size": "2Gi"}, "standby": {"store": store}});
-    let test = at_level_4(TestCluster::with_spec(spec)).await;
+    let test = TestCluster::with_spec(spec).started().await;
     test.report_following().await;
     test.lose_secret().await;
     assert_eq!(test.readiness(), "False StandbyStalled");
@@ -247,20 +239,13 @@ async fn forced_promotion_without_its_secret_waits_until_the_store_is_skipped() 
 }
 
 #[tokio::test]
-async fn store_is_skipped_in_the_way_that_the_image_supports() {
-    for (version, option) in [("0.4.0", "--store=/scratch"), ("0.5.0", "--skip-store")] {
-        let test = following().await;
-        test.api.change(STATEFULSET, |set| {
-            let node = &mut set["spec"]["template"]["spec"]["containers"][0];
-            node["image"] = json!(format!("flin-node:{version}"));
-        });
-        test.change_spec(|spec| {
-            spec["image"] = json!(format!("flin-node:{version}"));
-            spec["standby"] = json!({"store": store(), "promote": "Forced", "skipStore": true});
-        });
-        test.passes(2).await;
-        assert_eq!(test.follower_arguments(), json!(["promote", "--force", option]));
-    }
+async fn store_is_skipped_on_request() {
+    let test = following().await;
+    test.change_spec(|spec| {
+        spec["standby"] = json!({"store": store(), "promote": "Forced", "skipStore": true});
+    });
+    test.passes(2).await;
+    assert_eq!(test.follower_arguments(), json!(["promote", "--force", "--skip-store"]));
 }
 
 #[tokio::test]
@@ -275,19 +260,17 @@ async fn failed_promotion_is_stalled_only_if_a_retry_cannot_help() {
 }
 
 #[tokio::test]
-async fn promotion_always_states_what_it_left_behind() {
-    for (reported, expected) in [(json!("7 chunks"), "7 chunks"), (Value::Null, "later writes")] {
-        let test = following().await;
-        test.promote("Forced").await;
-        test.report_role(Role::Primary);
-        let result = json!({"promoted": true, "data_time": TIME, "left_behind": reported});
-        test.follower_exits(0, result).await;
+async fn promotion_states_what_it_left_behind() {
+    let test = following().await;
+    test.promote("Forced").await;
+    test.report_role(Role::Primary);
+    let result = json!({"promoted": true, "data_time": TIME, "left_behind": "7 chunks"});
+    test.follower_exits(0, result).await;
 
-        assert!(test.status().standby.unwrap().left_behind.unwrap().contains(expected));
-        let events = test.api.event_lines();
-        let promoted = events.iter().find(|line| line.starts_with("Normal Promoted")).unwrap();
-        assert!(promoted.contains(expected), "{promoted}");
-    }
+    assert!(test.status().standby.unwrap().left_behind.unwrap().contains("7 chunks"));
+    let events = test.api.event_lines();
+    let promoted = events.iter().find(|line| line.starts_with("Normal Promoted")).unwrap();
+    assert!(promoted.contains("7 chunks"), "{promoted}");
 }
 
 #[tokio::test]
@@ -319,7 +302,7 @@ async fn standby_with_restore_from_is_rejected_before_anything_is_created() {
 
 #[tokio::test]
 async fn existing_cluster_can_become_a_standby_with_restore_from_in_its_spec() {
-    let test = at_level_4(TestCluster::new()).await;
+    let test = TestCluster::new().started().await;
     test.change_spec(|spec| {
         spec["bootstrap"] = json!({"restoreFrom": {"store": store()}});
         spec["standby"] = json!({"store": store()});
