@@ -2,20 +2,10 @@
 
 use crate::admin::Cluster;
 
-/// The lowest feature level at which a Raft group can own several partitions.
-pub const FEATURE_LEVEL: u32 = 3;
-
-/// The lowest feature level that supports key families and ties.
-pub const WORKLOAD_FEATURE_LEVEL: u32 = 5;
-
 impl Cluster {
-    /// Returns the number of Raft groups. Nodes running 0.2.0 do not list their groups, but always
-    /// have one per partition.
+    /// Returns the number of Raft groups.
     pub fn raft_group_count(&self) -> u32 {
-        match self.raft_groups.len() {
-            0 => self.partitions,
-            count => u32::try_from(count).unwrap_or(u32::MAX),
-        }
+        u32::try_from(self.raft_groups.len()).unwrap_or(u32::MAX)
     }
 
     /// Returns advice about the cluster's layout, in lower case. Hints do not mean that the cluster
@@ -46,10 +36,5 @@ mod tests {
         assert_eq!(hints("", ""), ["reconnect"]);
         assert_eq!(hints("keys are tied", "it helped a little"), ["keys are tied", "reconnect"]);
         assert_eq!(hints("keys are tied", "it failed, because keys are tied"), ["reconnect"]);
-    }
-
-    #[test]
-    fn older_nodes_have_a_group_for_each_partition() {
-        assert_eq!(Cluster { partitions: 64, ..Cluster::default() }.raft_group_count(), 64);
     }
 }

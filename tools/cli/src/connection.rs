@@ -214,11 +214,6 @@ impl Connection {
         StreamsClient::new(self.channel()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
-    /// Returns the address of the node's gRPC port.
-    pub(crate) fn address(&self) -> &str {
-        &self.address
-    }
-
     /// Replaces `failure` with a more helpful error if the address turns out to be one of the
     /// node's other ports.
     pub(crate) async fn explain(&self, failure: Failure) -> Failure {

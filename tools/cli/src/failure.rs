@@ -141,12 +141,6 @@ pub(crate) enum Failure {
          still want to drain it"
     )]
     DrainCancelled { node: String },
-    /// Another command or the operator kept reverting the settings.
-    #[error(
-        "the change was undone {attempts} times by another command or by the operator\nif the \
-         operator manages this cluster, change the FlinCluster instead"
-    )]
-    Overwritten { attempts: u32 },
     /// An import or export failed before it completed.
     #[error(transparent)]
     Migration(#[from] flin_migrate::Error),
@@ -298,7 +292,6 @@ impl Failure {
             Failure::Refused(_)
             | Failure::NotFinalized(_)
             | Failure::Unconfirmed(_)
-            | Failure::Overwritten { .. }
             | Failure::DrainCancelled { .. } => 11,
             Failure::Wrong(_) => 12,
             Failure::Omitted => 13,

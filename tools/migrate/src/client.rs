@@ -175,7 +175,7 @@ impl Client {
         for database in 0..DATABASES {
             match self.call(database, request!["DBSIZE"])? {
                 Value::Integer(0) => {}
-                // Proxies and clusters at feature level 1 have only one database.
+                // Proxies have only one database.
                 Value::Error(reason) if database > 0 && reason.starts_with("ERR") => break,
                 Value::Error(reason) => return Err(self.endpoint.refused(reason)),
                 _ => databases.push(database),

@@ -118,9 +118,6 @@ impl BackupJob {
     /// example in a bucket that locks its objects.
     fn create(&self, name: Option<&str>, keep: &Keep) -> Result<Report> {
         let created = self.repository.create(&self.connect()?, name)?;
-        if !created.existed && created.backup.users.is_none() {
-            eprintln!("flin: the backup has no users, because the node runs version 0.2.0");
-        }
 
         let pruned =
             keep.retention().map(|retention| self.repository.prune_after(&created, retention));

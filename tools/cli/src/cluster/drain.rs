@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use clap::Args;
 use flin_proto::admin::member::State;
-use flin_proto::admin::{Cluster, Member, SetDrainingRequest, UpdateDrainingRequest};
+use flin_proto::admin::{Cluster, Member, UpdateDrainingRequest};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use super::rebalance::RebalanceStatus;
-use super::{PROPAGATION_TIMEOUT, find_member, node_label, state_name, update, wait_for_change};
+use super::{PROPAGATION_TIMEOUT, find_member, node_label, state_name, wait_for_change};
 use crate::connection::Connection;
 use crate::failure::{Failure, Result};
 use crate::output::{Format, Printable, print};
@@ -92,22 +92,12 @@ async fn commit(
     node_id: u64,
     drain: bool,
 ) -> Result<()> {
-    let cluster_id = || cluster.cluster_id.clone();
-    if update::is_supported(cluster) {
-        let request = UpdateDrainingRequest {
-            cluster_id: cluster_id(),
-            drain_node_ids: drain.then_some(node_id).into_iter().collect(),
-            undo_node_ids: (!drain).then_some(node_id).into_iter().collect(),
-        };
-        return connection.answer(connection.admin().update_draining(request).await).map(drop);
-    }
-
-    let replacement = |latest: &Cluster| {
-        let node_ids = draining_after(latest, latest.member(node_id)?, drain)?;
-        Some(SetDrainingRequest { cluster_id: cluster_id(), node_ids })
+    let request = UpdateDrainingRequest {
+        cluster_id: cluster.cluster_id.clone(),
+        drain_node_ids: drain.then_some(node_id).into_iter().collect(),
+        undo_node_ids: (!drain).then_some(node_id).into_iter().collect(),
     };
-    let send = async |request| connection.admin().set_draining(request).await;
-    update::replace(connection, cluster, replacement, send).await
+    connection.answer(connection.admin().update_draining(request).await).map(drop)
 }
 
 /// Waits until the node has no replicas, and shows the progress.
@@ -175,21 +165,6 @@ fn stage(cluster: &Cluster, node_id: u64) -> Stage {
     }
 }
 
-/// Returns the set of draining nodes after adding `member` to it or removing `member` from it, or
-/// `None` if the set would not change. Lost and replaced nodes are already drained.
-fn draining_after(cluster: &Cluster, member: &Member, drain: bool) -> Option<Vec<u64>> {
-    let changes = match member.state() {
-        State::Serving => drain,
-        State::Draining => !drain,
-        State::Lost | State::Replaced => false,
-    };
-    let draining = cluster.members.iter().filter(|other| {
-        let is_target = other.node_id == member.node_id;
-        if is_target { drain } else { other.state() == State::Draining }
-    });
-    changes.then(|| draining.map(|other| other.node_id).collect())
-}
-
 impl Drained {
     fn of(member: &Member) -> Drained {
         Drained {
@@ -226,21 +201,6 @@ mod tests {
         let mut cluster = healthy();
         cluster.members[node].set_state(state);
         cluster
-    }
-
-    #[test]
-    fn drain_and_undo_update_the_existing_set_of_draining_nodes() {
-        let rows = [
-            (healthy(), 2, true, Some(vec![3])),
-            (healthy(), 2, false, None),
-            (with_state(0, State::Draining), 2, true, Some(vec![1, 3])),
-            (with_state(0, State::Draining), 0, true, None),
-            (with_state(0, State::Draining), 0, false, Some(vec![])),
-            (with_state(2, State::Lost), 2, true, None),
-        ];
-        for (cluster, node, drain, expected) in rows {
-            assert_eq!(draining_after(&cluster, &cluster.members[node], drain), expected);
-        }
     }
 
     #[test]

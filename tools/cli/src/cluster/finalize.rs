@@ -27,10 +27,6 @@ struct Finalized {
 pub(crate) async fn run(connection: &Connection, format: Format) -> Result<()> {
     let cluster = connection.cluster().await?;
     let before = cluster.feature_level;
-    if before == 0 {
-        let address = connection.address();
-        return Err(Failure::NotFinalized(format!("{address} runs the first release of Flin")));
-    }
 
     let request = FinalizeUpgradeRequest { cluster_id: cluster.cluster_id };
     let feature_level = match connection.answer(connection.admin().finalize_upgrade(request).await)

@@ -138,9 +138,9 @@ mod tests {
             "ID  NAME          STATE     ALIVE  ZONE  PARTITIONS  LEADING  ALL REPLICAS     \
              DATA            DISK FREE  ADDRESS            VERSION",
             " 1  demo-nodes-0  serving   yes    a             64       21            65  1.0 GiB  \
-             9.0 GiB of 10.0 GiB  demo-nodes-0:6384  0.2.0",
+             9.0 GiB of 10.0 GiB  demo-nodes-0:6384  0.5.0",
             " 2  demo-nodes-1  serving   yes    b             64       21            65  1.0 GiB  \
-             9.0 GiB of 10.0 GiB  demo-nodes-1:6384  0.2.0",
+             9.0 GiB of 10.0 GiB  demo-nodes-1:6384  0.5.0",
             " 3  demo-nodes-2  draining  no     -             64       21            65  1.0 \
              GiB                    -  demo-nodes-2:6384  -",
         ];

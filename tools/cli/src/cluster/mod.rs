@@ -13,7 +13,6 @@ mod remove;
 mod reset_time;
 mod status;
 mod transfers;
-mod update;
 
 pub(crate) use raft_groups::RaftGroupsStatus;
 
@@ -192,7 +191,7 @@ fn nonzero_node_id(node_id: u64) -> Option<u64> {
 #[cfg(test)]
 pub(crate) mod tests {
     use flin_proto::admin::member::State;
-    use flin_proto::admin::{Defect, Rebalance, RebalanceSettings};
+    use flin_proto::admin::{Defect, RaftGroup, Rebalance, RebalanceSettings};
 
     use super::*;
 
@@ -211,8 +210,8 @@ pub(crate) mod tests {
             disk_total_bytes: 10 << 30,
             disk_free_bytes: 9 << 30,
             data_bytes: 1 << 30,
-            version: "0.2.0".into(),
-            feature_level: 2,
+            version: "0.5.0".into(),
+            feature_level: 5,
             ..Default::default()
         };
         let settings =
@@ -229,8 +228,9 @@ pub(crate) mod tests {
             meta_leader: 2,
             rebalance: Some(rebalance),
             meta_led: true,
-            feature_level: 2,
-            oldest_version: "0.2.0".into(),
+            feature_level: 5,
+            oldest_version: "0.5.0".into(),
+            raft_groups: vec![RaftGroup::default(); 64],
             ..Default::default()
         }
     }

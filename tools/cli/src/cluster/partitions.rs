@@ -36,8 +36,8 @@ struct Row {
     adding: Option<u64>,
     /// The node whose replica is being removed.
     removing: Option<u64>,
-    /// The partition's Raft group, or `None` if the node runs 0.2.0, which does not report it.
-    raft_group: Option<u32>,
+    /// The partition's Raft group.
+    raft_group: u32,
 }
 
 /// Lists the partitions.
@@ -51,7 +51,7 @@ pub(crate) async fn run(connection: &Connection, format: Format) -> Result<()> {
 
 impl<'a> Partitions<'a> {
     fn of(cluster: &'a Cluster, partitions: &[Partition]) -> Self {
-        let rows = partitions.iter().map(|partition| Row::of(cluster, partition)).collect();
+        let rows = partitions.iter().map(Row::of).collect();
         Partitions { rows, cluster }
     }
 
@@ -78,7 +78,7 @@ impl<'a> Partitions<'a> {
 }
 
 impl Row {
-    fn of(cluster: &Cluster, partition: &Partition) -> Row {
+    fn of(partition: &Partition) -> Row {
         Row {
             partition: partition.partition,
             first_slot: partition.first_slot,
@@ -90,7 +90,7 @@ impl Row {
             bytes: partition.bytes,
             adding: nonzero_node_id(partition.adding),
             removing: nonzero_node_id(partition.removing),
-            raft_group: (!cluster.raft_groups.is_empty()).then_some(partition.raft_group),
+            raft_group: partition.raft_group,
         }
     }
 }

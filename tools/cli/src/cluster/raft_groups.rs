@@ -2,12 +2,11 @@
 
 use clap::Args;
 use flin_proto::admin::{Cluster, Handover, RaftGroup, SetRaftGroupsRequest};
-use flin_proto::raft_groups::FEATURE_LEVEL;
 use serde::Serialize;
 
 use super::{nonzero_node_id, wait_for_change};
 use crate::connection::Connection;
-use crate::failure::{Failure, Result};
+use crate::failure::Result;
 use crate::output::{Format, NONE, Printable, columns, key_value_table, print};
 use crate::units::{bytes, pluralize};
 
@@ -66,18 +65,10 @@ struct Row {
 /// Sets the number of groups if `options` specifies one, then lists the groups.
 ///
 /// # Errors
-/// Returns [`Failure::Refused`] if the upgrade has not been finalized, or a connection error.
+/// Fails if the nodes reject the number, or on a connection error.
 pub(crate) async fn run(connection: &Connection, format: Format, options: &Options) -> Result<()> {
     let mut cluster = connection.cluster().await?;
     if let Some(count) = options.count().filter(|count| *count != cluster.fixed_raft_groups) {
-        // Check the level here, because a 0.2.0 node does not implement this call and cannot
-        // explain the rejection.
-        if cluster.feature_level < FEATURE_LEVEL {
-            let message = "each partition is a Raft group until the upgrade to 0.3.0 or newer is \
-                         finalized\nupgrade all nodes, and run `flin cluster finalize`";
-            return Err(Failure::Refused(message.to_owned()));
-        }
-
         let request = SetRaftGroupsRequest { cluster_id: cluster.cluster_id, count };
         connection.answer(connection.admin().set_raft_groups(request).await)?;
         cluster = wait_for_change(connection, |latest| latest.fixed_raft_groups == count).await?;

@@ -2,13 +2,11 @@
 //! settings.
 
 use clap::Args;
-use flin_proto::admin::{
-    Cluster, ConfigureRequest, Rebalance, RebalanceSettings, UpdateRebalanceRequest,
-};
+use flin_proto::admin::{Cluster, Rebalance, RebalanceSettings, UpdateRebalanceRequest};
 use serde::Serialize;
 
 use super::transfers::{self, NamedTransfer};
-use super::{update, wait_for_change};
+use super::wait_for_change;
 use crate::connection::Connection;
 use crate::failure::Result;
 use crate::output::{Format, Printable, key_value_table, print};
@@ -66,15 +64,10 @@ pub(super) struct RebalanceStatus {
 pub(crate) async fn run(connection: &Connection, format: Format, options: &Options) -> Result<()> {
     let mut cluster = connection.cluster().await?;
     if let Some(request) = options.update(&cluster) {
-        if update::is_supported(&cluster) {
-            connection.answer(connection.admin().update_rebalance(request).await)?;
-        } else {
-            let send = async |request| connection.admin().configure(request).await;
-            update::replace(connection, &cluster, |latest| options.replacement(latest), send)
-                .await?;
-        }
-        cluster =
-            wait_for_change(connection, |latest| options.replacement(latest).is_none()).await?;
+        connection.answer(connection.admin().update_rebalance(request).await)?;
+        let has_change =
+            |latest: &Cluster| options.applied_to(settings(latest)) == settings(latest);
+        cluster = wait_for_change(connection, has_change).await?;
     }
     print(&RebalanceStatus::of(&cluster), format)
 }
@@ -97,17 +90,6 @@ impl Options {
         let has_changes = request != UpdateRebalanceRequest::default();
         has_changes
             .then(|| UpdateRebalanceRequest { cluster_id: cluster.cluster_id.clone(), ..request })
-    }
-
-    /// Returns a request that replaces all settings, or `None` if the specified settings already
-    /// have the requested values.
-    fn replacement(&self, cluster: &Cluster) -> Option<ConfigureRequest> {
-        let wanted = self.applied_to(settings(cluster));
-        (wanted != settings(cluster)).then(|| ConfigureRequest {
-            cluster_id: cluster.cluster_id.clone(),
-            replication_factor: 0,
-            rebalance: Some(wanted),
-        })
     }
 
     fn applied_to(&self, now: RebalanceSettings) -> RebalanceSettings {

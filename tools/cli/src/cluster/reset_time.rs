@@ -1,29 +1,19 @@
 //! The `flin cluster reset-time` command, which resets the partitions' time after clocks ran ahead.
 
 use flin_proto::admin::{ResetTimeRequest, ResetTimeResponse};
-use tonic::Code;
 
 use crate::connection::Connection;
-use crate::failure::{Failure, Result};
+use crate::failure::Result;
 use crate::output::{Format, Printable, print};
 use crate::units::{pluralize, seconds};
 
 /// Resets the time of every partition that is ahead to its leader's clock.
 ///
 /// # Errors
-/// Returns [`Failure::Refused`] if the node is too old or the upgrade has not been finalized, or a
-/// connection error.
+/// Fails if the nodes reject the request, or on a connection error.
 pub(crate) async fn run(connection: &Connection, format: Format) -> Result<()> {
     let request = ResetTimeRequest { cluster_id: connection.cluster().await?.cluster_id };
-    match connection.answer(connection.admin().reset_time(request).await) {
-        Err(Failure::Unexpected { address, code: Code::Unimplemented, .. }) => {
-            Err(Failure::Refused(format!(
-                "{address} runs a version before 0.4.0, which cannot reset the time\n\
-                 upgrade all nodes, and run `flin cluster finalize`"
-            )))
-        }
-        answer => print(&answer?, format),
-    }
+    print(&connection.answer(connection.admin().reset_time(request).await)?, format)
 }
 
 impl Printable for ResetTimeResponse {

@@ -35,7 +35,7 @@ struct Status {
     members_alive: usize,
     /// The node names, grouped by version. Nodes whose version is unknown are omitted.
     versions: BTreeMap<String, Vec<String>>,
-    feature_level: Option<u32>,
+    feature_level: u32,
     oldest_version: Option<String>,
     partitions: u32,
     key_families: Vec<String>,
@@ -83,8 +83,7 @@ impl Status {
             members: cluster.members.len(),
             members_alive: cluster.members.iter().filter(|member| member.alive).count(),
             versions: versions(cluster),
-            // The first release does not report a feature level.
-            feature_level: (cluster.feature_level > 0).then_some(cluster.feature_level),
+            feature_level: cluster.feature_level,
             oldest_version: non_empty(cluster.oldest_version.clone()),
             partitions: cluster.partitions,
             key_families: cluster.key_families.clone(),
@@ -168,12 +167,10 @@ impl Status {
     }
 
     fn features(&self) -> String {
-        match (self.feature_level, &self.oldest_version) {
-            (None, _) => NONE.to_owned(),
-            (Some(level), None) => format!("level {level}"),
-            (Some(level), Some(oldest)) => {
-                format!("level {level}, for nodes of version {oldest} or later")
-            }
+        let level = self.feature_level;
+        match &self.oldest_version {
+            None => format!("level {level}"),
+            Some(oldest) => format!("level {level}, for nodes of version {oldest} or later"),
         }
     }
 }
@@ -199,8 +196,8 @@ mod tests {
             "Cluster      00000000-0000-0000-0000-000000000007\n\
              Health       healthy\n\
              Nodes        3 of 3 alive\n\
-             Version      0.2.0\n\
-             Features     level 2, for nodes of version 0.2.0 or later\n\
+             Version      0.5.0\n\
+             Features     level 5, for nodes of version 0.5.0 or later\n\
              Partitions   64, 0 without a leader, 0 short of replicas\n\
              Replicas     3 of each partition\n\
              Meta leader  2 (demo-nodes-1)\n\
@@ -268,16 +265,14 @@ mod tests {
     #[test]
     fn version_of_each_node_is_shown_while_versions_differ() {
         let mut cluster = healthy();
-        cluster.members[2].version = "0.3.0".into();
+        cluster.members[2].version = "0.6.0".into();
         let version = |cluster: &Cluster| Status::of(cluster).version();
-        assert_eq!(version(&cluster), "0.2.0 on demo-nodes-0, demo-nodes-1; 0.3.0 on demo-nodes-2");
+        assert_eq!(version(&cluster), "0.5.0 on demo-nodes-0, demo-nodes-1; 0.6.0 on demo-nodes-2");
         // The connected node has not heard from this node since it started.
         cluster.members[2].version = String::new();
-        assert_eq!(version(&cluster), "0.2.0 on demo-nodes-0, demo-nodes-1");
+        assert_eq!(version(&cluster), "0.5.0 on demo-nodes-0, demo-nodes-1");
         cluster.members.iter_mut().for_each(|member| member.version = String::new());
         assert_eq!(version(&cluster), "-");
-        cluster.feature_level = 0;
-        assert_eq!(Status::of(&cluster).features(), "-");
     }
 
     #[test]
@@ -287,8 +282,8 @@ mod tests {
         assert_eq!(json["clusterId"], "00000000-0000-0000-0000-000000000007");
         assert_eq!(json["metaLeader"], 2);
         assert_eq!(json["underReplicated"], 0);
-        assert_eq!(json["featureLevel"], 2);
-        assert_eq!(json["versions"]["0.2.0"][1], "demo-nodes-1");
+        assert_eq!(json["featureLevel"], 5);
+        assert_eq!(json["versions"]["0.5.0"][1], "demo-nodes-1");
         assert_eq!(json["rebalance"]["settings"]["maxMoves"], 4);
         assert!(json.get("metaLeaderLabel").is_none(), "{json}");
     }

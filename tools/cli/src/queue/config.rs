@@ -6,7 +6,7 @@ use flin_proto::keys::{ConfigureQueueRequest, QueueSettings};
 use super::views::{PauseState, Settings};
 use crate::connection::Connection;
 use crate::data::Data;
-use crate::failure::{Failure, Result};
+use crate::failure::Result;
 use crate::units::parse_ms;
 
 #[derive(Debug, Args)]
@@ -62,18 +62,6 @@ pub(crate) struct Config {
 impl Config {
     /// Changes the specified settings, and returns all settings.
     pub(super) async fn run(self, connection: &Connection) -> Result<Settings> {
-        let level_5 = QueueSettings {
-            max_leased: self.max_leased,
-            dead_retention_ms: self.dead_retention_ms,
-            timeout_ms: self.timeout_ms,
-            schedule: self.schedule,
-            schedule_payload: self.schedule_payload.map(|payload| payload.0),
-            ..QueueSettings::default()
-        };
-        if level_5 != QueueSettings::default() {
-            require_level_5_settings(connection, &self.queue).await?;
-        }
-
         let settings = QueueSettings {
             max_deliveries: self.max_deliveries,
             visibility_ms: self.visibility_ms,
@@ -84,7 +72,12 @@ impl Config {
             shards: self.shards,
             retry_delay_ms: self.retry_delay_ms,
             retry_delay_max_ms: self.retry_delay_max_ms,
-            ..level_5
+            paused: None,
+            max_leased: self.max_leased,
+            dead_retention_ms: self.dead_retention_ms,
+            timeout_ms: self.timeout_ms,
+            schedule: self.schedule,
+            schedule_payload: self.schedule_payload.map(|payload| payload.0),
         };
         let changes = (settings != QueueSettings::default()).then_some(settings);
         Ok(configure(connection, &self.queue, changes).await?.into())
@@ -97,7 +90,6 @@ pub(super) async fn set_paused(
     queue: Data,
     paused: bool,
 ) -> Result<PauseState> {
-    require_level_5_settings(connection, &queue).await?;
     let changes = QueueSettings { paused: Some(paused), ..QueueSettings::default() };
     let paused = configure(connection, &queue, Some(changes)).await?.paused();
     Ok(PauseState { queue, paused })
@@ -105,17 +97,6 @@ pub(super) async fn set_paused(
 
 pub(super) async fn read_settings(connection: &Connection, queue: &Data) -> Result<QueueSettings> {
     configure(connection, queue, None).await
-}
-
-/// Fails if the node is older than 0.5.0. Such a node would ignore the settings that it does not
-/// know, and apply the others.
-async fn require_level_5_settings(connection: &Connection, queue: &Data) -> Result<()> {
-    if read_settings(connection, queue).await?.paused.is_some() {
-        return Ok(());
-    }
-    let message = "this setting requires Flin 0.5.0 or later, so nothing was changed\nupgrade the \
-                   cluster, and then run `flin cluster finalize`";
-    Err(Failure::Refused(message.to_owned()))
 }
 
 async fn configure(

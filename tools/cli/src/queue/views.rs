@@ -32,7 +32,7 @@ impl Printable for Overview {
     }
 }
 
-/// A queue's settings. Those that an older node does not report have their default values.
+/// A queue's settings.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Settings {

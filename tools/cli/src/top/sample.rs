@@ -41,8 +41,8 @@ pub(super) struct Summary {
 }
 
 impl Sample {
-    /// Takes a sample. If the backlog is unavailable, for example from a 0.1.0 node, the sample
-    /// still succeeds and records that data is missing.
+    /// Takes a sample. If the backlog is unavailable, the sample still succeeds and records that
+    /// data is missing.
     pub(super) async fn take(connection: &Connection) -> Result<Sample> {
         let (cluster, partitions, backlog) = tokio::join!(
             connection.cluster(),

@@ -95,9 +95,6 @@ fn node(member: &Member) -> Vec<Cell> {
 
 fn partition(partition: &Partition, cluster: &Cluster) -> Vec<Cell> {
     let leader = cluster.member(partition.leader);
-    // A 0.2.0 node does not list Raft groups, because each partition is its own group.
-    let group =
-        if cluster.raft_groups.is_empty() { partition.partition } else { partition.raft_group };
     vec![
         // Negate the number so that the lowest partition sorts first.
         Cell { number: Some(-i64::from(partition.partition)), ..Cell::count(partition.partition) },
@@ -105,7 +102,7 @@ fn partition(partition: &Partition, cluster: &Cluster) -> Vec<Cell> {
         Cell::count(u64::from(partition.reads_per_second) + u64::from(partition.writes_per_second)),
         Cell::count(partition.writes_per_second),
         Cell::amount(partition.bytes, bytes),
-        Cell::count(group),
+        Cell::count(partition.raft_group),
     ]
 }
 

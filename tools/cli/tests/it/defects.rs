@@ -4,19 +4,18 @@ use flin_proto::admin::{Cluster, Defect, Member};
 use serde_json::{Value, json};
 
 use crate::upgrade::serve;
-use crate::{answer, command, run_err};
+use crate::{answer, command};
 
 const TIME_AHEAD: &str = "the time of partitions on demo-0 is ahead";
 
 /// Starts a single-node cluster whose time is ahead, and returns the node's address.
-fn start_node_with_time_ahead(feature_level: u32) -> String {
+fn start_node_with_time_ahead() -> String {
     let defects = vec![Defect { reason: "TimeAhead".into(), message: TIME_AHEAD.into() }];
     serve(Cluster {
         cluster_id: "00000000-0000-0000-0000-000000000007".into(),
         formed: true,
         meta_led: true,
         partitions: 64,
-        feature_level,
         members: vec![Member { node_id: 1, alive: true, defects, ..Member::default() }],
         ..Cluster::default()
     })
@@ -24,7 +23,7 @@ fn start_node_with_time_ahead(feature_level: u32) -> String {
 
 #[test]
 fn defect_makes_the_cluster_unhealthy() {
-    let status = format!("--address {} cluster status", start_node_with_time_ahead(4));
+    let status = format!("--address {} cluster status", start_node_with_time_ahead());
     let output = command(&status).output().unwrap();
     assert_eq!(output.status.code(), Some(10));
     assert!(String::from_utf8(output.stdout).unwrap().contains(TIME_AHEAD));
@@ -38,7 +37,7 @@ fn defect_makes_the_cluster_unhealthy() {
 
 #[test]
 fn time_reset_is_idempotent() {
-    let reset = format!("--address {} cluster reset-time", start_node_with_time_ahead(4));
+    let reset = format!("--address {} cluster reset-time", start_node_with_time_ahead());
     let done = answer(&reset);
     assert!(done.contains("64 partitions was set back; it was up to 1 d 0 h ahead"), "{done}");
     assert_eq!(answer(&reset), "nothing to reset: no partition's time is ahead\n");
@@ -47,17 +46,7 @@ fn time_reset_is_idempotent() {
 #[test]
 fn machine_readable_output_shows_how_far_the_time_was_ahead() {
     let done =
-        answer(&format!("--address {} cluster reset-time -o json", start_node_with_time_ahead(4)));
+        answer(&format!("--address {} cluster reset-time -o json", start_node_with_time_ahead()));
     let done: Value = serde_json::from_str(&done).unwrap();
     assert_eq!(done, json!({"partitions": 64, "aheadMs": 86_400_000}));
-}
-
-#[test]
-fn time_cannot_be_reset_before_the_upgrade() {
-    for (level, cause) in [(2, "runs a version before 0.4.0"), (3, "is not finalized")] {
-        let (code, message) =
-            run_err(&format!("--address {} cluster reset-time", start_node_with_time_ahead(level)));
-        assert_eq!(code, 11, "{message}");
-        assert!(message.contains(cause), "{message}");
-    }
 }

@@ -1,6 +1,5 @@
 //! Tests that the JSON output is stable, including its field names, their order and where it
-//! contains `null`. A new version may add fields. Version 0.3.0 prints all of these fields except
-//! `defects`, `stalled`, `transfers` and `zones`.
+//! contains `null`. A new version may add fields.
 
 use flin_proto::admin::member::State;
 use flin_proto::admin::{Cluster, Handover, Member, RaftGroup, Rebalance, RebalanceSettings};

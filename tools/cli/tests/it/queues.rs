@@ -119,13 +119,3 @@ fn schedule_and_limits_are_configured() {
                     schedule-payload    report\n";
     assert!(settings.ends_with(expected), "{settings}");
 }
-
-#[test]
-fn setting_that_an_old_node_would_ignore_is_an_error_and_changes_nothing() {
-    answer("queue config old --max-length 5");
-    for line in ["queue pause old", "queue config old --max-length 6 --max-leased 1"] {
-        let (code, message) = run_err(line);
-        assert!(code == 11 && message.contains("requires Flin 0.5.0"), "{line}: {message}");
-    }
-    assert!(answer("queue config old").contains("max-length          5\n"));
-}

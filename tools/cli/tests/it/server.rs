@@ -142,8 +142,7 @@ impl Keys for MemoryKeys {
     }
 }
 
-/// In-memory queues whose messages are never taken. The queue `old` reports its settings like a
-/// node older than 0.5.0.
+/// In-memory queues whose messages are never taken.
 #[derive(Default)]
 struct MemoryQueues(Mutex<BTreeMap<Bytes, MemoryQueue>>);
 
@@ -254,12 +253,11 @@ impl Queues for MemoryQueues {
 
     async fn configure(&self, request: Request<ConfigureQueueRequest>) -> RpcResult<QueueSettings> {
         let ConfigureQueueRequest { queue, settings } = request.into_inner();
-        let is_old = queue == "old";
         ok(self.queue(queue, |queue| {
             if let Some(settings) = settings {
                 queue.settings = settings;
             }
-            let paused = (!is_old).then_some(queue.settings.paused());
+            let paused = Some(queue.settings.paused());
             QueueSettings { paused, ..queue.settings.clone() }
         }))
     }

@@ -24,19 +24,7 @@ pub struct FakeAdmin(pub Mutex<Cluster>);
 const OTHER_DRAINED: u64 = 5;
 const OTHER_MAX_MOVES: u32 = 9;
 
-impl FakeAdmin {
-    /// Replaces the settings, and tells `change` whether the other command's write arrives second
-    /// and overwrites this write.
-    fn replace(&self, change: impl FnOnce(&mut Cluster, bool)) {
-        let mut cluster = self.0.lock().unwrap();
-        assert!(cluster.feature_level < 4, "this would undo the other command");
-        cluster.revision += 1;
-        let is_undone = cluster.revision == 1;
-        change(&mut cluster, is_undone);
-    }
-}
-
-/// Starts a node in a cluster at feature level 1 whose members run these versions, and returns its
+/// Starts a node in a cluster at feature level 5 whose members run these versions, and returns its
 /// address.
 fn start_node_with_versions(versions: &[&str]) -> String {
     let member = |(node_id, version): (u64, &&str)| Member {
@@ -44,7 +32,7 @@ fn start_node_with_versions(versions: &[&str]) -> String {
         name: format!("demo-{}", node_id - 1),
         alive: true,
         version: (*version).to_owned(),
-        feature_level: if *version == "0.1.0" { 1 } else { 2 },
+        feature_level: if *version == "0.5.0" { 5 } else { 6 },
         ..Member::default()
     };
 
@@ -53,8 +41,8 @@ fn start_node_with_versions(versions: &[&str]) -> String {
         formed: true,
         meta_led: true,
         members: (1..).zip(versions).map(member).collect(),
-        feature_level: 1,
-        oldest_version: "0.1.0".to_owned(),
+        feature_level: 5,
+        oldest_version: "0.5.0".to_owned(),
         ..Cluster::default()
     };
     serve(cluster)
@@ -85,25 +73,19 @@ impl Admin for FakeAdmin {
         _: Request<FinalizeUpgradeRequest>,
     ) -> RpcResult<FinalizeUpgradeResponse> {
         let mut cluster = self.0.lock().unwrap();
-        if let Some(older) = cluster.members.iter().find(|member| member.feature_level == 1) {
+        if let Some(older) = cluster.members.iter().find(|member| member.feature_level == 5) {
             let message =
                 format!("{} runs Flin {}, which is older than others", older.name, older.version);
             return Err(Status::failed_precondition(message));
         }
-        (cluster.feature_level, cluster.oldest_version) = (2, "0.2.0".to_owned());
-        Ok(Response::new(FinalizeUpgradeResponse { feature_level: 2 }))
+        (cluster.feature_level, cluster.oldest_version) = (6, "0.6.0".to_owned());
+        Ok(Response::new(FinalizeUpgradeResponse { feature_level: 6 }))
     }
 
-    /// Reports all partitions as one day ahead while any member has a defect. Below feature level
-    /// 3, the node is too old to implement this call.
+    /// Reports all partitions as one day ahead while any member has a defect.
     async fn reset_time(&self, request: Request<ResetTimeRequest>) -> RpcResult<ResetTimeResponse> {
         let mut cluster = self.0.lock().unwrap();
         assert_eq!(request.into_inner().cluster_id, cluster.cluster_id);
-        match cluster.feature_level {
-            0..=2 => return Err(Status::unimplemented("")),
-            3 => return Err(Status::failed_precondition("the upgrade is not finalized")),
-            _ => {}
-        }
 
         let mut response = ResetTimeResponse::default();
         if cluster.members.iter().any(|member| !member.defects.is_empty()) {
@@ -145,19 +127,8 @@ impl Admin for FakeAdmin {
         Err(Status::unimplemented("step_down"))
     }
 
-    async fn set_draining(
-        &self,
-        request: Request<SetDrainingRequest>,
-    ) -> RpcResult<SetDrainingResponse> {
-        let named = request.into_inner().node_ids;
-        self.replace(|cluster, is_undone| {
-            let draining = if is_undone { &[OTHER_DRAINED][..] } else { &named };
-            for member in &mut cluster.members {
-                let drains = draining.contains(&member.node_id);
-                member.set_state(if drains { State::Draining } else { State::Serving });
-            }
-        });
-        Ok(Response::new(SetDrainingResponse {}))
+    async fn set_draining(&self, _: Request<SetDrainingRequest>) -> RpcResult<SetDrainingResponse> {
+        Err(Status::unimplemented("set_draining"))
     }
 
     async fn update_draining(
@@ -198,13 +169,8 @@ impl Admin for FakeAdmin {
         Err(Status::unimplemented("remove_member"))
     }
 
-    async fn configure(&self, request: Request<ConfigureRequest>) -> RpcResult<ConfigureResponse> {
-        let other = RebalanceSettings { max_moves: OTHER_MAX_MOVES, ..Default::default() };
-        self.replace(|cluster, is_undone| {
-            let settings = if is_undone { Some(other) } else { request.into_inner().rebalance };
-            cluster.rebalance.get_or_insert_default().settings = settings;
-        });
-        Ok(Response::new(ConfigureResponse {}))
+    async fn configure(&self, _: Request<ConfigureRequest>) -> RpcResult<ConfigureResponse> {
+        Err(Status::unimplemented("configure"))
     }
 
     async fn recover(&self, _: Request<RecoverRequest>) -> RpcResult<RecoverResponse> {
@@ -214,50 +180,37 @@ impl Admin for FakeAdmin {
 
 #[test]
 fn finalizing_an_upgrade_is_idempotent() {
-    let node = start_node_with_versions(&["0.2.0", "0.2.0", "0.2.0"]);
+    let node = start_node_with_versions(&["0.6.0", "0.6.0", "0.6.0"]);
     let done = answer(&format!("--address {node} cluster finalize"));
     assert!(
-        done.contains("feature level 2, and versions before 0.2.0 can no longer start"),
+        done.contains("feature level 6, and versions before 0.6.0 can no longer start"),
         "{done}"
     );
     let again = answer(&format!("--address {node} cluster finalize -o json"));
     let again: Value = serde_json::from_str(&again).unwrap();
-    assert_eq!(again, json!({"raised": false, "featureLevel": 2, "oldestVersion": "0.2.0"}));
+    assert_eq!(again, json!({"raised": false, "featureLevel": 6, "oldestVersion": "0.6.0"}));
 }
 
 #[test]
 fn rejection_names_the_older_node_and_says_what_is_missing() {
-    let node = start_node_with_versions(&["0.2.0", "0.1.0", "0.2.0"]);
+    let node = start_node_with_versions(&["0.6.0", "0.5.0", "0.6.0"]);
     let (code, message) = run_err(&format!("--address {node} cluster finalize"));
     assert_eq!(code, 11, "{message}");
-    assert!(message.contains("refused: demo-1 runs Flin 0.1.0"), "{message}");
+    assert!(message.contains("refused: demo-1 runs Flin 0.5.0"), "{message}");
     assert!(message.contains("when every node runs the new version"), "{message}");
 }
 
 #[test]
-fn node_of_the_first_release_cannot_finalize() {
-    let node = serve(Cluster { formed: true, ..Cluster::default() });
-    let (code, message) = run_err(&format!("--address {node} cluster finalize"));
-    assert_eq!(code, 11, "{message}");
-    assert!(message.contains("runs the first release of Flin"), "{message}");
-}
-
-#[test]
 fn status_names_the_nodes_of_each_version() {
-    let node = start_node_with_versions(&["0.1.0", "0.1.0", "0.2.0"]);
+    let node = start_node_with_versions(&["0.5.0", "0.5.0", "0.6.0"]);
     let status = answer(&format!("--address {node} cluster status"));
-    assert!(status.contains("0.1.0 on demo-0, demo-1; 0.2.0 on demo-2\n"), "{status}");
-    assert!(status.contains("level 1, for nodes of version 0.1.0 or later\n"), "{status}");
+    assert!(status.contains("0.5.0 on demo-0, demo-1; 0.6.0 on demo-2\n"), "{status}");
+    assert!(status.contains("level 5, for nodes of version 0.5.0 or later\n"), "{status}");
 }
 
 #[test]
-fn number_of_raft_groups_can_be_set_only_after_the_upgrade() {
-    let older = start_node_with_versions(&["0.2.0", "0.2.0", "0.2.0"]);
-    let (code, message) = run_err(&format!("--address {older} cluster raft-groups --set 2"));
-    assert_eq!(code, 11, "{message}");
-    assert!(message.contains("flin cluster finalize"), "{message}");
-
-    let node = serve(Cluster { feature_level: 3, partitions: 64, ..Cluster::default() });
+fn number_of_raft_groups_can_be_fixed_and_made_automatic_again() {
+    let node = serve(Cluster { partitions: 64, ..Cluster::default() });
     let fixed = |option: &str| {
         let listing = answer(&format!("--address {node} cluster raft-groups {option} -o json"));
         serde_json::from_str::<Value>(&listing).unwrap()["fixed"].clone()
@@ -266,9 +219,9 @@ fn number_of_raft_groups_can_be_set_only_after_the_upgrade() {
     assert_eq!(fixed("--auto"), Value::Null);
 }
 
-fn five_nodes_at_level(feature_level: u32) -> String {
+fn five_nodes() -> String {
     let member = |node_id| Member { node_id, name: format!("n{node_id}"), ..Member::default() };
-    serve(Cluster { feature_level, members: (1..=5).map(member).collect(), ..Cluster::default() })
+    serve(Cluster { members: (1..=5).map(member).collect(), ..Cluster::default() })
 }
 
 fn run_json(node: &str, command: &str) -> Value {
@@ -276,22 +229,20 @@ fn run_json(node: &str, command: &str) -> Value {
 }
 
 #[test]
-fn two_concurrent_drains_both_take_effect_before_and_after_the_upgrade() {
-    for node in [3, 4].map(five_nodes_at_level) {
-        assert_eq!(run_json(&node, "drain n4 --no-wait")["state"], "draining");
-        let members = run_json(&node, "members");
-        assert_eq!([&members[3]["state"], &members[4]["state"]], ["draining", "draining"]);
+fn two_concurrent_drains_both_take_effect() {
+    let node = five_nodes();
+    assert_eq!(run_json(&node, "drain n4 --no-wait")["state"], "draining");
+    let members = run_json(&node, "members");
+    assert_eq!([&members[3]["state"], &members[4]["state"]], ["draining", "draining"]);
 
-        assert_eq!(run_json(&node, "drain n4 --undo")["state"], "serving");
-        assert_eq!(run_json(&node, "members")[4]["state"], "draining");
-    }
+    assert_eq!(run_json(&node, "drain n4 --undo")["state"], "serving");
+    assert_eq!(run_json(&node, "members")[4]["state"], "draining");
 }
 
 #[test]
-fn two_concurrent_rebalance_settings_both_take_effect_before_and_after_the_upgrade() {
-    for node in [3, 4].map(five_nodes_at_level) {
-        let settings = &run_json(&node, "rebalance --pause")["settings"];
-        assert_eq!(settings["paused"], true);
-        assert_eq!(settings["maxMoves"], OTHER_MAX_MOVES);
-    }
+fn two_concurrent_rebalance_settings_both_take_effect() {
+    let node = five_nodes();
+    let settings = &run_json(&node, "rebalance --pause")["settings"];
+    assert_eq!(settings["paused"], true);
+    assert_eq!(settings["maxMoves"], OTHER_MAX_MOVES);
 }

@@ -21,8 +21,7 @@ struct Page {
     collections: Vec<Description>,
 }
 
-/// Returns whether `EXPORT` can be used. Version 0.1.0 does not have the command, and the user may
-/// lack permission to run it.
+/// Returns whether `EXPORT` can be used. The user may lack permission to run it.
 pub(super) fn is_available(client: &mut Client) -> Result<bool> {
     Ok(client.is_flin()? && !client.call(0, request!["EXPORT", "0"])?.is_error())
 }
