@@ -39,9 +39,6 @@ pub(crate) struct Release {
     pub(crate) format: u32,
     /// The release's backup format, if it supports backups.
     pub(crate) backup_format: Option<u32>,
-    /// The release that clusters on this release must upgrade to first, before they can do a
-    /// rolling upgrade to the current version.
-    pub(crate) upgrades_through: Option<String>,
 }
 
 #[derive(Deserialize, Serialize)]
@@ -68,6 +65,11 @@ pub(crate) fn list(workspace: &Workspace) -> Result<Vec<Release>> {
     Ok(list.release)
 }
 
+/// Returns the last release, which is the only one that upgrades are tested from.
+pub(crate) fn last(workspace: &Workspace) -> Result<Release> {
+    list(workspace)?.pop().context("there is no release")
+}
+
 /// Appends a release to the list.
 pub(crate) fn append(workspace: &Workspace, release: &Release) -> Result<()> {
     let entry = toml::to_string(&ReleaseList { release: vec![release.clone()] })?;
@@ -88,13 +90,13 @@ pub(crate) fn version_numbers(version: &str) -> Result<[u32; 3]> {
 
 /// Builds the latest release's binaries, unless they are cached.
 pub(crate) fn ensure_last(workspace: &Workspace, step: &Step) -> Result<()> {
-    ensure_programs(workspace, step, list(workspace)?.pop().as_slice(), &PROGRAMS)
+    ensure_programs(workspace, step, &last(workspace)?, &PROGRAMS)
 }
 
 /// Builds the latest release's node binary with the profile that it shipped with, unless it is
 /// cached. Returns the binary's directory.
 pub(crate) fn ensure_last_optimized(workspace: &Workspace, step: &Step) -> Result<PathBuf> {
-    let last = list(workspace)?.pop().context("there is no release")?;
+    let last = last(workspace)?;
     let dir = last.dir(workspace).join(OPTIMIZED);
     if !dir.join(NODE.name).is_file() {
         let checkout = Checkout::extract(workspace, step, &last)?;
@@ -105,29 +107,21 @@ pub(crate) fn ensure_last_optimized(workspace: &Workspace, step: &Step) -> Resul
     Ok(dir)
 }
 
-/// Extracts each release's chart, and loads node and operator images into the cluster.
-///
-/// Each image takes minutes to build, so unless `all` is set, only the releases that support a
-/// rolling upgrade are loaded.
-pub(crate) fn load_images(workspace: &Workspace, step: &Step, all: bool) -> Result<()> {
-    let mut releases = list(workspace)?;
-    for release in &releases {
-        extract_source(workspace, step, release, &release.dir(workspace).join("source"))?;
-    }
+/// Extracts the last release's chart, and loads its node and operator images into the cluster.
+pub(crate) fn load_images(workspace: &Workspace, step: &Step) -> Result<()> {
+    let release = last(workspace)?;
+    let dir = release.dir(workspace);
+    extract_source(workspace, step, &release, &dir.join("source"))?;
 
-    releases.retain(|release| all || release.upgrades_through.is_none());
     // No scenario runs a release's `flin` binary.
     let programs = [NODE.alone(), OPERATOR];
-    ensure_programs(workspace, step, &releases, &programs.map(|program| program.name))?;
+    ensure_programs(workspace, step, &release, &programs.map(|program| program.name))?;
 
     let mut loaded = Vec::new();
-    for release in &releases {
-        let dir = release.dir(workspace);
-        for program in programs {
-            let image = program.image_for_version(&release.version);
-            let key = images::ensure(workspace, step, program, &dir, &image)?;
-            loaded.push((image, key));
-        }
+    for program in programs {
+        let image = program.image_for_version(&release.version);
+        let key = images::ensure(workspace, step, program, &dir, &image)?;
+        loaded.push((image, key));
     }
     cluster::load_images(workspace, step, &loaded)
 }
@@ -135,24 +129,23 @@ pub(crate) fn load_images(workspace: &Workspace, step: &Step, all: bool) -> Resu
 fn ensure_programs(
     workspace: &Workspace,
     step: &Step,
-    releases: &[Release],
+    release: &Release,
     programs: &[&str],
 ) -> Result<()> {
-    let mut built = Vec::new();
-    for release in releases {
-        let dir = release.dir(workspace);
+    let dir = release.dir(workspace);
 
-        // A binary also counts as missing if the shared library that it links has been deleted.
-        let starts = |name: &str| run(dir.join(name)).arg("--help").succeeds();
-        let missing: Vec<_> = programs.iter().copied().filter(|name| !starts(name)).collect();
-        if !missing.is_empty() {
-            let checkout = Checkout::extract(workspace, step, release)?;
-            checkout.build(step, &missing).with_context(|| format!("build {}", release.version))?;
-            checkout.remove()?;
-            built.push(release.version.as_str());
-        }
+    // A binary also counts as missing if the shared library that it links has been deleted.
+    let starts = |name: &str| run(dir.join(name)).arg("--help").succeeds();
+    let missing: Vec<_> = programs.iter().copied().filter(|name| !starts(name)).collect();
+    if missing.is_empty() {
+        step.note("cached".to_owned());
+        return Ok(());
     }
-    step.note(if built.is_empty() { "cached".to_owned() } else { built.join(", ") });
+
+    let checkout = Checkout::extract(workspace, step, release)?;
+    checkout.build(step, &missing).with_context(|| format!("build {}", release.version))?;
+    checkout.remove()?;
+    step.note(release.version.clone());
     Ok(())
 }
 

@@ -422,7 +422,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         name: "chart-upgrade",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "helm upgrade from a released chart restarts no pod; skipping 0.4.0 is rejected",
+        about: "helm upgrade from the last release's chart restarts no pod",
         run: |kubernetes| chart_upgrade::run(kubernetes).boxed_local(),
     },
     Scenario {

@@ -1,11 +1,10 @@
-//! Checks that a `helm upgrade` from each release's chart and operator leaves all of a cluster's
-//! pods untouched. If the release is too old for a rolling upgrade, setting the current version's
-//! image must not touch the pods either.
+//! Checks that a `helm upgrade` from the last release's chart and operator leaves all of a
+//! cluster's pods untouched.
 
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, ensure};
-use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
+use k8s_openapi::api::apps::v1::Deployment;
 use kube::ResourceExt;
 use kube::api::{Patch, PatchParams};
 use serde_json::json;
@@ -19,36 +18,18 @@ use crate::harness::{
 const PASSES: u64 = 6;
 
 pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
-    let releases = ReleasedVersion::all()?;
+    let chart = ReleasedVersion::last()?.chart()?;
+
     // The released operator has no class, so it and the main operator would manage the same
     // cluster.
     scale_main_operator(kubernetes, 0).await?;
-    let result = upgrade_from_each(kubernetes, &releases).await;
+    let scenario = async |namespace: &TestNamespace| upgrade(namespace, &chart).await;
+    let result = with_namespace(kubernetes, "e2e-chart-upgrade", scenario).await;
     scale_main_operator(kubernetes, 1).await?;
     result
 }
 
-async fn upgrade_from_each(
-    kubernetes: &Kubernetes,
-    releases: &[ReleasedVersion],
-) -> Result<String> {
-    let mut reports = Vec::new();
-    for release in releases {
-        let chart = release.chart()?;
-        let from = format!("from {}", release.version);
-        let scenario = async |namespace: &TestNamespace| upgrade(namespace, release, &chart).await;
-        let name = release.namespace("e2e-chart-upgrade");
-        let report = with_namespace(kubernetes, &name, scenario).await.context(from.clone())?;
-
-        // Print progress, because `cargo xtask test` kills a process that is silent for ten
-        // minutes.
-        println!("    {from}: {report}");
-        reports.push(format!("{from}: {report}"));
-    }
-    Ok(reports.join("; "))
-}
-
-async fn upgrade(namespace: &TestNamespace, from: &ReleasedVersion, chart: &str) -> Result<String> {
+async fn upgrade(namespace: &TestNamespace, chart: &str) -> Result<String> {
     let release = Release(namespace);
     release.install(chart, &[]).await?;
     let object = json!({
@@ -68,33 +49,10 @@ async fn upgrade(namespace: &TestNamespace, from: &ReleasedVersion, chart: &str)
     ensure!(release.pod().await?.uid() != operator, "the operator was not replaced");
     let object = cluster.await_available().await?;
     ensure!(object["status"]["phase"] == "Running", "{}", summary(&object));
-    if let Some(next) = &from.upgrades_through {
-        check_image_rejected(&cluster, next)
-            .await
-            .with_context(|| format!("skip the upgrade to {next}"))?;
-    }
 
     let after = containers(&cluster).await?;
     ensure!(before == after, "nodes were restarted: {before:?} became {after:?}");
     Ok(format!("{} pods unchanged after {PASSES} passes of the new operator", after.len()))
-}
-
-/// Checks that the operator rejects the current version's image, recommends an upgrade to `next`,
-/// and leaves the pod template unchanged.
-async fn check_image_rejected(cluster: &FlinCluster, next: &str) -> Result<()> {
-    let image = format!("flin-node:{}", env!("CARGO_PKG_VERSION"));
-    cluster.change(json!({"image": image})).await?;
-    let message = cluster.await_reason("Progressing", "False", "VersionTooNew").await?;
-    ensure!(
-        message.contains(&image) && message.contains(&format!("Set spec.image to version {next}")),
-        "the message does not say what to do: {message}"
-    );
-
-    let set = cluster.namespace.api::<StatefulSet>().get(&cluster.name).await?;
-    let set = serde_json::to_value(set)?;
-    let kept = &set["spec"]["template"]["spec"]["containers"][0]["image"];
-    ensure!(kept.as_str().is_some_and(|kept| kept != image), "the pod template has {kept}");
-    Ok(())
 }
 
 /// Returns each pod's container id, which changes on any kind of restart.

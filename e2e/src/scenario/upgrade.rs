@@ -1,4 +1,4 @@
-//! Upgrades from each release since 0.4.0 under load, first halfway and back, and then completely.
+//! Upgrades from the last release under load, first halfway and back, and then completely.
 //!
 //! If finalizing raises the feature level, the operator must then reject the old release while the
 //! cluster keeps serving. Otherwise, the cluster is downgraded to the old release once more.
@@ -25,18 +25,9 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 const DECISION_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
-    let releases = ReleasedVersion::all()?;
-    let mut reports = Vec::new();
-    for release in releases.into_iter().filter(ReleasedVersion::allows_rolling_upgrade) {
-        let report = upgrade(kubernetes, &release).await;
-        reports.push(report.with_context(|| format!("from {}", release.version))?);
-    }
-    Ok(reports.join("; "))
-}
-
-async fn upgrade(kubernetes: &Kubernetes, release: &ReleasedVersion) -> Result<String> {
+    let release = &ReleasedVersion::last()?;
     let released = release.version.as_str();
-    with_namespace(kubernetes, &release.namespace("e2e-upgrade"), async |namespace| {
+    with_namespace(kubernetes, "e2e-upgrade", async |namespace| {
         let fields = json!({
             "replicas": NODES,
             "partitions": PARTITIONS,

@@ -27,13 +27,16 @@ const WRITING_TESTS: [(&str, &str); 2] =
 const STORED_BACKUPS: &str = "crates/backup/tests/stored-data";
 
 /// The files that mention the workspace version, each with the text before and after the version.
-const VERSION_MENTIONS: [(&str, &str, &str); 13] = [
+const VERSION_MENTIONS: [(&str, &str, &str); 16] = [
     ("Cargo.toml", "\nversion = \"", "\""),
     ("charts/flin/Chart.yaml", "\nversion: ", "\n"),
     ("charts/flin/Chart.yaml", "\nappVersion: ", "\n"),
     ("clients/python/pyproject.toml", "\nversion = \"", "\""),
     ("clients/typescript/README.md", "flin-client-", ".tgz"),
     ("clients/typescript/package.json", "\"version\": \"", "\""),
+    ("clients/typescript/package-lock.json", "flin-client\",\n  \"version\": \"", "\""),
+    ("clients/typescript/package-lock.json", "flin-client\",\n      \"version\": \"", "\""),
+    ("clients/go/README.md", "flin-go-", ".tar.gz"),
     ("package.json", "\"version\": \"", "\""),
     ("docs/operate/install.md", ":", ""),
     ("docs/internals/releasing.md", "flin-", ".tgz"),
@@ -94,7 +97,6 @@ fn read_release(workspace: &Workspace, name: &str) -> Result<Release> {
         number_after(&lines, before).with_context(|| format!("{name} has no `{before}` in {files}"))
     };
     Ok(Release {
-        upgrades_through: None,
         version: value("Cargo.toml", "version = \"")?,
         format: value("crates/*/feature_level.rs", "pub const LEVELS: [Level; ")?.parse()?,
         backup_format: Some(value("crates/backup/src/format", "const FORMAT: u32 = ")?.parse()?),
@@ -278,13 +280,7 @@ mod tests {
     use crate::workspace::files_below;
 
     fn release(version: &str, format: u32) -> Release {
-        Release {
-            version: version.into(),
-            commit: "abc".into(),
-            format,
-            backup_format: Some(1),
-            upgrades_through: None,
-        }
+        Release { version: version.into(), commit: "abc".into(), format, backup_format: Some(1) }
     }
 
     #[test]

@@ -90,8 +90,7 @@ fn run_with(
     names: &[String],
 ) -> Result<Tests> {
     if names.iter().any(|name| name.contains("upgrade")) {
-        let needs_all = names.iter().any(|name| name == "chart-upgrade");
-        released::load_images(workspace, step, needs_all)?;
+        released::load_images(workspace, step)?;
     }
     if names.iter().any(|name| BULLMQ_SCENARIOS.contains(&name.as_str())) {
         let bullmq = Programs::new(workspace, "frameworks", Language::Node)?;
