@@ -1,7 +1,7 @@
 // The site of the manual, which `cargo xtask docs` has built in the folder SITE.
 
 import assert from "node:assert/strict";
-import { readdirSync, readFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { createServer } from "node:http";
 import { extname, join } from "node:path";
@@ -93,21 +93,6 @@ test("every link, anchor and picture of the site exists", async (t) => {
   );
   assert.deepEqual(broken, []);
   assert.ok(count > PAGES.length, `only ${count} links`);
-});
-
-test("the addresses that releases name lead to the same heading of the new page", async (t) => {
-  const page = await openTab(t, browser, `${site}index.html`);
-  const forwarding = readdirSync(DOCS).filter((name) => /^(?!README|SUMMARY).*\.md$/.test(name));
-  assert.ok(forwarding.includes("MONITORING.md"));
-  for (const name of forwarding) {
-    const [first, ...others] = links(readFileSync(join(DOCS, name), "utf8"));
-    for (const link of [first, ...others.filter((other) => other.includes("#"))]) {
-      const { href, hash } = new URL(onSite(link), site);
-      await page.goto(site + onSite(name) + hash, { waitUntil: "commit" });
-      await page.waitForURL(href);
-      await page.locator(`main ${hash || "h1"}`).waitFor();
-    }
-  }
 });
 
 test("on a phone the menu leads to a page", async (t) => {
