@@ -92,7 +92,7 @@ impl Leader {
     /// Starts executing requests under `permit`.
     pub(super) fn grant(&mut self, permit: Permit) {
         assert!(self.permit.is_none(), "a permit must be revoked before the next one is granted");
-        assert!(self.uncommitted.is_empty(), "uncommitted rows must not outlive their permit");
+        assert!(self.uncommitted.is_drained(), "uncommitted rows must not outlive their permit");
         self.permit = Some(permit);
     }
 

@@ -71,7 +71,7 @@ impl Uncommitted {
     }
 
     /// Returns whether there are neither entries nor rows.
-    pub(super) fn is_empty(&self) -> bool {
+    pub(super) fn is_drained(&self) -> bool {
         self.entries.is_empty()
             && self.records.is_empty()
             && self.rows.is_empty()
@@ -131,7 +131,7 @@ impl Uncommitted {
         self.rows.retain(|_, (index, _)| *index > committed);
         self.deleted.retain(|(index, _)| *index > committed);
         assert!(
-            !self.entries.is_empty() || self.is_empty(),
+            !self.entries.is_empty() || self.is_drained(),
             "uncommitted rows must not outlive their entries"
         );
     }
