@@ -36,9 +36,6 @@ use crate::raft::log_compaction::is_ownership_durable;
 use crate::raft::worker::Worker;
 use crate::routing::requests::RequestError;
 
-/// How long a group's log is kept after a merge even without a hold. The archiver of version 0.4.0
-/// relies on this.
-const MERGED_TICKS: u64 = 1_200;
 /// How long a node that has just started waits for a report that could tell it about holds.
 const FIRST_REPORT_TICKS: u64 = 30;
 /// How long after startup a replica may take to reapply its log before it is retired.
@@ -51,8 +48,6 @@ pub(crate) struct RetiredReplica {
     id: ReplicaId,
     /// The tick at which the replica was retired.
     since: u64,
-    /// Whether the group was merged into another group.
-    is_merged: bool,
     /// A revision of the meta state that does not list the replica, or `None` if the replica's log
     /// has nothing that a backup could need.
     revision: Option<u64>,
@@ -97,8 +92,7 @@ impl Worker {
 
         let mut removed = Vec::new();
         for (group, retired) in &self.retired {
-            let is_delayed = retired.is_merged && self.tick < retired.since + MERGED_TICKS;
-            if !is_delayed && !self.is_held(retired) && self.is_durable(*group)? {
+            if !self.is_held(retired) && self.is_durable(*group)? {
                 removed.push((*group, retired.id));
             }
         }
@@ -146,11 +140,9 @@ impl Worker {
         self.deps.cluster_view.forget_leaderless_term(group);
 
         let is_dissolved = state.is_dissolved(group);
-        let is_merged =
-            is_dissolved && hosted.ownership.partitions.is_empty() && hosted.ownership_index.0 > 0;
         let has_writes = state.formed && group != GroupId::META && !hosted.is_uninitialized();
         let revision = has_writes.then_some(state.revision);
-        let retired = RetiredReplica { id: hosted.id, since: self.tick, is_merged, revision };
+        let retired = RetiredReplica { id: hosted.id, since: self.tick, revision };
         self.retired.insert(group, retired);
         info!(%group, replica = %hosted.id, "this node's replica was removed");
 

@@ -3,6 +3,7 @@
 use flin_data::keys::{EngineKey, GroupState};
 use flin_data::operation::{Reply, Write};
 use flin_groups::Input;
+use flin_groups::membership::log_holds::HOLD_MAX;
 use flin_groups::routing::requests::{Operations, Requests, Route};
 use flin_meta::{Change, Placement};
 use flin_replica::Message;
@@ -10,6 +11,7 @@ use flin_storage::engine::Reader;
 use flin_storage::ids::{GroupId, NodeId, ReplicaId};
 use tokio::sync::oneshot;
 
+use crate::log_holds::hold;
 use crate::report_without;
 use crate::test_cluster::node::{TestNode, poll};
 use crate::test_cluster::regrouping::{HandoverTest, OTHER, OTHER_GROUP, RETIRED_TICKS};
@@ -82,9 +84,11 @@ fn node_that_stops_in_a_handover_catches_up_from_a_snapshot() {
 }
 
 /// Merges the groups while one follower confirms the freeze, but receives neither the takeover nor
-/// the outcome. The follower then learns that the source is dissolved. Returns the follower's node.
+/// the outcome. The follower then learns that the source is dissolved, and keeps its log for a
+/// backup. Returns the follower's node.
 fn retire_frozen_source(test: &mut HandoverTest) -> usize {
     let node = test.follower();
+    hold(&test.cluster.nodes[node], test.state.revision, HOLD_MAX);
     test.cluster.starved = Some((node, GROUP));
     let id = test.begin(Some(GROUP));
     test.run_until(|test| !test.cluster.nodes[node].report().confirmations.is_empty());

@@ -14,7 +14,7 @@ use crate::test_cluster::GROUP;
 use crate::test_cluster::node::TestNode;
 
 /// Renews a backup's hold, as the backup service does.
-fn hold(node: &TestNode, revision: u64, duration: Duration) {
+pub fn hold(node: &TestNode, revision: u64, duration: Duration) {
     let now = Timestamp(node.report().clock_ms);
     node.cluster_view.log_holds.renew("backup", revision, duration, now);
 }
