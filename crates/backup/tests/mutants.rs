@@ -23,4 +23,5 @@ fn position_that_does_not_prove_its_history_is_detected() {
 
     activate(Some(Bug::IgnoreForks));
     assert_eq!(forks::gaps_after_rollback(20), 0, "the ordinary test expects one gap");
+    println!("MUTANT IgnoreForks: caught by a checker in a scenario: the archive has no gap");
 }

@@ -44,6 +44,7 @@ pub struct ControlPlane(Rc<RefCell<State>>);
 struct State {
     desired_members: BTreeSet<MachineId>,
     regroups: bool,
+    may_finalize: bool,
     disks: Vec<DiskStatus>,
     joins: Vec<MachineId>,
     /// The disks with a join or repair in progress.
@@ -77,6 +78,16 @@ impl ControlPlane {
     /// Sets whether the operator keeps changing the number of Raft groups.
     pub(crate) fn set_regroups(&self, regroups: bool) {
         self.0.borrow_mut().regroups = regroups;
+    }
+
+    /// Returns whether the operator may finalize an upgrade.
+    pub(crate) fn may_finalize(&self) -> bool {
+        self.0.borrow().may_finalize
+    }
+
+    /// Lets the operator finalize an upgrade from now on.
+    pub(crate) fn allow_finalization(&self) {
+        self.0.borrow_mut().may_finalize = true;
     }
 
     /// Returns the disks of all machines.

@@ -1,6 +1,7 @@
 //! Checks that the cluster has converged after all faults have ended.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 use flin_data::database::Database;
 use flin_data::keys::{
@@ -9,14 +10,18 @@ use flin_data::keys::{
 };
 use flin_groups::membership::rebalance::balancer_input;
 use flin_meta::{BalancerInput, ClusterState, MemberState, plan_moves};
-use flin_storage::engine::{KeyRange, Reader};
+use flin_storage::engine::{EngineError, KeyRange, Reader};
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{GroupId, LogIndex, NodeId, PartitionId};
 use flin_storage::membership::Configuration;
 
 use crate::ids::MachineId;
-use crate::older_version::drop_new_fields;
+use crate::machine::Process;
 use crate::simulator::Simulator;
+use crate::upgrade::drop_new_fields;
+
+/// Healing ends the faults of every engine, so a failed read is a corrupt record.
+const READABLE: &str = "the records in a healed engine can be read";
 
 impl Simulator {
     /// Returns the reason that the cluster has not converged yet, or `None` once it has.
@@ -42,7 +47,7 @@ impl Simulator {
             return Some(error);
         }
 
-        // The balancer must have nothing left to do.
+        // The balancer must have nothing left to do, even if it considers every member to be up.
         let leader =
             self.leader_of(GroupId::META).and_then(|machine_id| self.machines.get(&machine_id));
         let Some(process) = leader.and_then(|machine| machine.process.as_ref()) else {
@@ -78,22 +83,31 @@ impl Simulator {
             .or_else(|| self.garbage(&state))
     }
 
-    /// Describes any leftover data: a replica of a dissolved Raft group, or a partition's rows on a
-    /// node that does not host the partition.
+    /// Describes any leftover data: a running replica of a dissolved Raft group, or a partition's
+    /// rows on a node where no running replica serves the partition.
+    ///
+    /// A retired replica may keep its log and its group's record, because backups read the log of a
+    /// merged group for two minutes.
     fn garbage(&self, state: &ClusterState) -> Option<String> {
-        self.machines.values().filter_map(|machine| machine.process.as_ref()).find_map(|process| {
-            let dissolved =
-                process.stepper.replicas().find(|(group, ..)| state.is_dissolved(*group));
+        for process in self.machines.values().filter_map(|machine| machine.process.as_ref()) {
+            let node = process.node;
             let ownership = process.stepper.ownership();
-            let is_left = |partition: &PartitionId| {
-                !ownership.values().any(|owned| owned.lists(*partition))
-                    && matches!(PartitionState::load(&*process.engine, *partition), Ok(Some(_)))
-            };
-            let left =
-                self.partitions().find(is_left).map(|partition| format!("partition {partition}"));
-            let left = left.or(dissolved.map(|(group, ..)| format!("group {group}")))?;
-            Some(format!("node {} still has {left}", process.node))
-        })
+            let mut served = BTreeSet::<PartitionId>::new();
+            for (group, ..) in process.stepper.replicas() {
+                if state.is_dissolved(group) {
+                    return Some(format!("node {node} still has group {group}"));
+                }
+                served.extend(ownership.get(&group).iter().flat_map(|owned| &owned.partitions));
+            }
+
+            for partition in self.partitions().filter(|partition| !served.contains(partition)) {
+                let (from, to) = partition_range(partition);
+                if process.engine.has_any(&from, &to).expect(READABLE) {
+                    return Some(format!("node {node} still has partition {partition}"));
+                }
+            }
+        }
+        None
     }
 
     fn partitions(&self) -> impl Iterator<Item = PartitionId> + use<> {
@@ -101,12 +115,14 @@ impl Simulator {
     }
 
     /// Describes anything that transactions have left behind in a replica: locks, intents and, if
-    /// `outcomes` is set, recorded outcomes.
+    /// `outcomes` is set, recorded outcomes. Outcomes are retained for longer than most runs last,
+    /// so only the runs that wait for that long check them.
     pub(crate) fn transaction_leftover(&self, outcomes: bool) -> Option<String> {
         let mut processes = self.machines.values().filter_map(|machine| machine.process.as_ref());
         processes.find_map(|process| {
             self.partitions().find_map(|partition| {
-                let table = PartitionState::load(&*process.engine, partition).ok()??.transactions;
+                let record = PartitionState::load(&*process.engine, partition).expect(READABLE)?;
+                let table = record.transactions;
                 let is_left = table.has_locks()
                     || (outcomes && !table.entries.is_empty())
                     || has_intents(&*process.engine, partition)
@@ -175,6 +191,7 @@ impl Simulator {
 
         let mut applied = BTreeSet::<LogIndex>::new();
         for (machine_id, machine) in &self.machines {
+            // `membership_error` has already checked that every member is running.
             let Some(process) = &machine.process else { continue };
             let hosts = process.stepper.replicas().any(|(hosted, ..)| hosted == group);
             let belongs = placed.replica_on(process.node).is_some();
@@ -216,6 +233,9 @@ impl Simulator {
                     stored.ownership, machine_id.0
                 ));
             }
+            if stored.needed_snapshot.is_some() {
+                return Some(format!("group {group} needs a snapshot on machine {}", machine_id.0));
+            }
             applied.insert(stored.applied);
         }
 
@@ -224,70 +244,95 @@ impl Simulator {
     }
 
     /// Checks that replicas of a Raft group or partition have identical state if they are at the
-    /// same index. This must hold at all times.
+    /// same index. This must hold at all times, and in a converged cluster it covers every replica.
     pub(crate) fn compare_replicas(&mut self) {
-        let mut states = BTreeMap::<(GroupId, LogIndex), (MachineId, u32)>::new();
-        let mut partitions = BTreeMap::<(PartitionId, PartitionVersion), (MachineId, u32)>::new();
-        let mut violations = Vec::new();
-
+        let mut first_seen = BTreeMap::new();
         for (machine_id, machine) in &self.machines {
+            // A stopped node's engine may be in a state that only its next start repairs.
             let Some(process) = &machine.process else { continue };
             if machine.feature_level < FeatureLevel::NEWEST {
                 drop_new_fields(&*process.engine);
             }
 
-            // Skip the partitions whose data was discarded to make way for a snapshot, because only
-            // their state records remain.
-            let mut discarded = GroupState::load_separate(&*process.engine).unwrap_or_default();
-            discarded.retain(|(_, state)| state.needed_snapshot.is_some());
-            let has_data = |partition: &PartitionId| {
-                discarded.iter().all(|(_, state)| !state.ownership.partitions.contains(partition))
+            let fingerprints = match self.fingerprints(process) {
+                Ok(fingerprints) => fingerprints,
+                // An injected fault makes all of the engine's reads fail.
+                Err(_) if machine.disk_faulty && !self.healed => continue,
+                Err(error) => {
+                    let violation = format!("machine {} is unreadable: {error}", machine_id.0);
+                    return self.invariants.report_violation(violation);
+                }
             };
-            for partition in self.partitions().filter(has_data) {
-                let Ok(Some(state)) = PartitionState::load(&*process.engine, partition) else {
-                    continue;
-                };
-                let hash = fingerprint(&*process.engine, partition_range(partition));
-                let first =
-                    *partitions.entry((partition, state.version())).or_insert((*machine_id, hash));
-                if first.1 != hash {
-                    violations.push(format!(
-                        "partition {partition} at index {}: the states on \
-                        machines {} and {} differ",
-                        state.applied, first.0.0, machine_id.0
-                    ));
-                }
-            }
 
-            for (group, ..) in process.stepper.replicas() {
-                let Ok(Some(state)) = GroupState::load(&*process.engine, group) else { continue };
-                if state.applied == LogIndex(0) || state.needed_snapshot.is_some() {
-                    continue;
-                }
-                let hash = fingerprint(&*process.engine, group_range(group));
-                let first = *states.entry((group, state.applied)).or_insert((*machine_id, hash));
-                if first.1 != hash {
-                    violations.push(format!(
-                        "group {group} at index {}: the states on machines {} and {} differ",
-                        state.applied, first.0.0, machine_id.0
+            for (subject, hash) in fingerprints {
+                let (first, first_hash) = *first_seen.entry(subject).or_insert((*machine_id, hash));
+                if first_hash != hash {
+                    self.invariants.report_violation(format!(
+                        "{subject}: the states on machines {} and {} differ",
+                        first.0, machine_id.0
                     ));
                 }
             }
         }
+    }
 
-        violations.into_iter().for_each(|violation| self.invariants.report_violation(violation));
+    /// Returns a hash of each partition in a node's engine, whether or not a replica owns it, and
+    /// of each running replica.
+    fn fingerprints(&self, process: &Process) -> Result<Vec<(Subject, u32)>, EngineError> {
+        let engine = &*process.engine;
+
+        // Skip the partitions whose data was discarded to make way for a snapshot, because only
+        // their state records remain. A cluster with such a replica has not converged.
+        let mut discarded = BTreeSet::new();
+        for (_, state) in GroupState::load_separate(engine)? {
+            if state.needed_snapshot.is_some() {
+                discarded.extend(state.ownership.partitions);
+            }
+        }
+
+        let mut fingerprints = Vec::new();
+        for partition in self.partitions().filter(|partition| !discarded.contains(partition)) {
+            // Rows without a record are waiting to be reclaimed, which `garbage` checks.
+            let Some(state) = PartitionState::load(engine, partition)? else { continue };
+            let hash = fingerprint(engine, [partition_range(partition)])?;
+            fingerprints.push((Subject::Partition(partition, state.version()), hash));
+        }
+
+        for (group, ..) in process.stepper.replicas() {
+            // A replica that is waiting for a snapshot has no state to compare.
+            let Some(state) = GroupState::load(engine, group)? else { continue };
+            if state.applied == LogIndex(0) || state.needed_snapshot.is_some() {
+                continue;
+            }
+
+            // Include the partitions, whose versions could otherwise differ unnoticed.
+            let partitions = state.ownership.partitions.iter().copied().map(partition_range);
+            let hash = fingerprint(engine, partitions.chain([group_range(group)]))?;
+            fingerprints.push((Subject::Group(group, state.applied), hash));
+        }
+        Ok(fingerprints)
+    }
+}
+
+/// A state that must be identical on every node that has it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Subject {
+    Partition(PartitionId, PartitionVersion),
+    Group(GroupId, LogIndex),
+}
+
+impl fmt::Display for Subject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Subject::Partition(id, version) => write!(f, "partition {id} at {version:?}"),
+            Subject::Group(id, index) => write!(f, "group {id} at index {index}"),
+        }
     }
 }
 
 fn has_intents(engine: &dyn Reader, partition: PartitionId) -> bool {
     let (from, to) = space_range(partition, Space::Intent);
-    let mut found = false;
-    let read = engine.scan(&from, &to, &mut |_, _| {
-        found = true;
-        std::ops::ControlFlow::Break(())
-    });
-    read.expect("a memory engine can be read");
-    found
+    engine.has_any(&from, &to).expect(READABLE)
 }
 
 fn has_staging_key(engine: &dyn Reader, partition: PartitionId) -> bool {
@@ -300,20 +345,24 @@ fn has_staging_key(engine: &dyn Reader, partition: PartitionId) -> bool {
         );
         std::ops::ControlFlow::Continue(())
     });
-    read.expect("a memory engine can be read");
+    read.expect(READABLE);
     found
 }
 
-/// Returns a hash of the rows in a key range.
-fn fingerprint(engine: &dyn Reader, (from, to): KeyRange) -> u32 {
+/// Returns a hash of the rows in some key ranges.
+fn fingerprint(
+    engine: &dyn Reader,
+    ranges: impl IntoIterator<Item = KeyRange>,
+) -> Result<u32, EngineError> {
     let mut hasher = crc32fast::Hasher::new();
-    let read = engine.scan(&from, &to, &mut |key, value| {
-        hasher.update(&(key.len() as u64).to_le_bytes());
-        hasher.update(key);
-        hasher.update(&(value.len() as u64).to_le_bytes());
-        hasher.update(value);
-        std::ops::ControlFlow::Continue(())
-    });
-    read.expect("a memory engine can be read");
-    hasher.finalize()
+    for (from, to) in ranges {
+        engine.scan(&from, &to, &mut |key, value| {
+            hasher.update(&(key.len() as u64).to_le_bytes());
+            hasher.update(key);
+            hasher.update(&(value.len() as u64).to_le_bytes());
+            hasher.update(value);
+            std::ops::ControlFlow::Continue(())
+        })?;
+    }
+    Ok(hasher.finalize())
 }

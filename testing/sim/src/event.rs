@@ -6,6 +6,7 @@ use flin_storage::ids::NodeId;
 use crate::fault::FaultEnd;
 use crate::ids::{MachineId, ProcessId};
 use crate::network::Packet;
+use crate::upgrade::UpgradeStep;
 
 /// An event that is scheduled for a specific time. An event for a process that has stopped by then
 /// is ignored.
@@ -35,8 +36,10 @@ pub(crate) enum Event {
     /// The planned fault with this index is injected. The second field is how long the fault has
     /// been waiting for a target, in microseconds.
     InjectFault(usize, u64),
-    /// A fault hits a machine that has just applied a handover step.
-    DisturbHandover(MachineId),
+    /// A fault hits a machine that has just applied a handover step or marked its disk.
+    InjectExtraFault(MachineId),
+    /// An administrator takes the next step of an upgrade.
+    Upgrade(UpgradeStep),
     /// One of a fault's effects ends.
     EndFault(FaultEnd),
 }
@@ -57,9 +60,10 @@ impl Event {
             Event::Restart(machine) => (8, *machine),
             Event::InjectFault(index, _) => (9 + ((*index as u64) << 8), MachineId(0)),
             Event::EndFault(_) => (10, MachineId(0)),
-            Event::DisturbHandover(machine) => (11, *machine),
+            Event::InjectExtraFault(machine) => (11, *machine),
             Event::RunInstaller(process) => (12, process.machine),
             Event::SendFrame(process, _) => (13, process.machine),
+            Event::Upgrade(_) => (14, MachineId(0)),
         };
         (kind << 8) | u64::from(machine.0)
     }
@@ -80,7 +84,8 @@ impl Event {
             | Event::SnapshotTimeout(process, _) => Some(process.machine),
             Event::Restart(_)
             | Event::InjectFault(..)
-            | Event::DisturbHandover(_)
+            | Event::InjectExtraFault(_)
+            | Event::Upgrade(_)
             | Event::EndFault(_) => None,
         }
     }

@@ -11,7 +11,8 @@ use flin_storage::log::{Entry, EntryKind};
 
 use crate::ids::MachineId;
 use crate::network::{Packet, Payload};
-use crate::older_version;
+use crate::panics;
+use crate::upgrade;
 
 /// The checker for invariants that no single node can verify. It tracks the replicas, leaders and
 /// committed entries of all nodes.
@@ -62,6 +63,12 @@ pub struct Counts {
     pub rollbacks: u64,
     /// The number of forced recoveries.
     pub recoveries: u64,
+    /// The number of clusters that reached the oldest served level while faults were injected.
+    pub automatic_raises: u64,
+    /// The number of machines that went back to the last release.
+    pub downgrades: u64,
+    /// The number of upgrades that were finalized while faults were injected.
+    pub finalizations: u64,
     /// The number of Raft messages sent.
     pub messages: u64,
     /// The number of acknowledged transactions with more than one operation.
@@ -80,8 +87,6 @@ pub struct Counts {
     pub queue_messages: u64,
     /// The number of jobs delivered from the job queue.
     pub jobs: u64,
-    /// The number of jobs that were rejected because the feature level was too low.
-    pub rejected_jobs: u64,
     /// The number of jobs that a schedule pushed.
     pub ticks: u64,
     /// The number of stream entries delivered.
@@ -119,6 +124,9 @@ impl Counts {
             ("repairs", self.repairs),
             ("rollbacks", self.rollbacks),
             ("forced recoveries", self.recoveries),
+            ("automatic raises under faults", self.automatic_raises),
+            ("downgrades", self.downgrades),
+            ("finalizations under faults", self.finalizations),
             ("raft messages", self.messages),
             ("transactions", self.transactions),
             ("scripts", self.scripts),
@@ -128,7 +136,6 @@ impl Counts {
             ("renames", self.renames),
             ("queue messages", self.queue_messages),
             ("jobs", self.jobs),
-            ("jobs rejected before an upgrade", self.rejected_jobs),
             ("schedule ticks", self.ticks),
             ("stream entries", self.stream_entries),
             ("topic entries", self.topic_entries),
@@ -164,6 +171,9 @@ impl Counts {
         self.repairs += other.repairs;
         self.rollbacks += other.rollbacks;
         self.recoveries += other.recoveries;
+        self.automatic_raises += other.automatic_raises;
+        self.downgrades += other.downgrades;
+        self.finalizations += other.finalizations;
         self.messages += other.messages;
         self.transactions += other.transactions;
         self.scripts += other.scripts;
@@ -173,7 +183,6 @@ impl Counts {
         self.renames += other.renames;
         self.queue_messages += other.queue_messages;
         self.jobs += other.jobs;
-        self.rejected_jobs += other.rejected_jobs;
         self.ticks += other.ticks;
         self.stream_entries += other.stream_entries;
         self.topic_entries += other.topic_entries;
@@ -197,9 +206,11 @@ impl Invariants {
         &self.violations
     }
 
-    /// Records a violation.
+    /// Records a violation, unless it follows a panic and may therefore only be a consequence.
     pub fn report_violation(&mut self, violation: String) {
-        self.violations.push(violation);
+        if !panics::has_occurred() {
+            self.violations.push(violation);
+        }
     }
 
     /// Forgets the committed entries, because a forced recovery may reuse their indexes.
@@ -260,20 +271,20 @@ impl Invariants {
         }
     }
 
-    /// Checks that a node running an older version, which supports feature levels up to `known`,
-    /// can read a committed entry.
+    /// Checks that a committed entry needs no level above `format`, the level that the machine's
+    /// disk is marked with. Every version that accepts the disk must be able to read the entry.
     pub(crate) fn check_readable(
         &mut self,
         machine_id: MachineId,
-        known: FeatureLevel,
+        format: FeatureLevel,
         group: GroupId,
         entry: &Entry,
     ) {
-        let needed = older_version::required_feature_level(group, entry);
-        if needed > known {
+        let needed = upgrade::required_feature_level(group, entry);
+        if needed > format {
             let violation = format!(
-                "machine {} knows feature level {known} and got an entry of level {needed}: index \
-                 {} of group {group}",
+                "machine {} has a disk of feature level {format} and got an entry of level \
+                 {needed}: index {} of group {group}",
                 machine_id.0, entry.index
             );
             self.report_violation(violation);

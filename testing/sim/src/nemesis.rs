@@ -28,8 +28,8 @@ const SLOW_DISK_DURATION_US: u64 = 2_000_000;
 const TRANSFER_INTERVAL_US: u64 = 250_000;
 /// How long a corrupted disk stays in place if its node does not repair itself.
 const DISK_REPLACEMENT_DELAY_US: u64 = 4_000_000;
-/// The maximum delay between a handover step and the fault that follows it.
-const HANDOVER_FAULT_DELAY_MAX_US: u64 = 10_000;
+/// The maximum delay between a step of a handover or an upgrade and the fault that follows it.
+const EXTRA_FAULT_DELAY_MAX_US: u64 = 10_000;
 
 impl Simulator {
     /// Schedules the plan's faults, relative to the current time.
@@ -72,13 +72,18 @@ impl Simulator {
     /// milliseconds, so the planned faults rarely hit one.
     pub(crate) fn plan_handover_fault(&mut self, machine_id: MachineId) {
         if self.control_plane.regroups() && self.prng.percent(self.handover_fault_percent) {
-            let after_us = self.prng.below(HANDOVER_FAULT_DELAY_MAX_US);
-            self.schedule(after_us, Event::DisturbHandover(machine_id));
+            self.schedule_extra_fault(machine_id);
         }
     }
 
-    /// Injects a fault that `plan_handover_fault` scheduled.
-    pub(crate) fn inject_handover_fault(&mut self, machine_id: MachineId) {
+    /// Schedules a fault that hits a machine within the next milliseconds.
+    pub(crate) fn schedule_extra_fault(&mut self, machine_id: MachineId) {
+        let after_us = self.prng.below(EXTRA_FAULT_DELAY_MAX_US);
+        self.schedule(after_us, Event::InjectExtraFault(machine_id));
+    }
+
+    /// Injects a fault that `schedule_extra_fault` scheduled.
+    pub(crate) fn inject_extra_fault(&mut self, machine_id: MachineId) {
         let ms = u16::try_from(self.prng.range(50, 3_000)).unwrap_or(50);
         let faults = [
             Fault::PowerLoss,
@@ -94,7 +99,7 @@ impl Simulator {
             && self.process_on(machine_id).is_some()
             && self.start_fault(fault, machine_id, 0)
         {
-            self.log(format!("machine {} (in a handover): {fault:?}", machine_id.0));
+            self.log(format!("machine {} (after a step): {fault:?}", machine_id.0));
         }
     }
 
@@ -244,9 +249,10 @@ impl Simulator {
         }
     }
 
-    /// Ends all faults and stops injecting new ones.
+    /// Ends all faults, stops injecting new ones, and completes an unfinished upgrade.
     pub(crate) fn heal(&mut self) {
         self.healed = true;
+        self.control_plane.allow_finalization();
         self.snapshot_faults = 0;
         self.network.heal();
 
@@ -262,6 +268,7 @@ impl Simulator {
             self.resume(machine_id);
             self.end_fault(FaultEnd::NextTransfer { machine_id, steps: 0, away: false });
             if self.machines[&machine_id].feature_level < FeatureLevel::NEWEST {
+                self.machine(machine_id).feature_level = FeatureLevel::NEWEST;
                 self.crash(machine_id, Crash::Kill);
             }
             self.restart(machine_id);

@@ -1,22 +1,24 @@
-//! The simulated operator. It confirms that the cluster has formed, removes members, and lets
-//! machines with new disks join.
+//! The simulated operator. It confirms that the cluster has formed, removes members, lets machines
+//! with new disks join, and finalizes upgrades. It also stands in for the nodes' task that raises
+//! an old cluster, which is part of `flin-node`.
 
 use std::collections::BTreeSet;
 
 use flin_data::partitioner::KeyFamilies;
 use flin_groups::clock::Clock;
-use flin_groups::membership::feature_level::next_raise;
+use flin_groups::membership::feature_level::{FeatureLevelRaise, next_raise};
 use flin_groups::routing::requests::{RequestError, Requests};
 use flin_meta::{Change, ClusterState, MemberState, Tie, TiePeriod};
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{ClusterId, NodeId, PartitionId};
 use tokio::sync::oneshot;
 
-use crate::control_plane::{ControlPlane, DiskStatus};
+use crate::control_plane::ControlPlane;
 use crate::endpoints::{Endpoint, Endpoints};
 use crate::ids::MachineId;
 use crate::prng::Prng;
 use crate::runtime::{Owner, Spawner, Time};
+use crate::upgrade::LAST_RELEASE;
 
 /// The interval between reconciliations.
 const RECONCILE_INTERVAL_US: u64 = 300_000;
@@ -32,8 +34,8 @@ const TIE_PERCENT: u64 = 30;
 pub struct Operator {
     /// The cluster's id.
     pub cluster_id: ClusterId,
-    /// See [`Plan::has_old_groups`](crate::plan::Plan::has_old_groups).
-    pub has_old_groups: bool,
+    /// See [`Plan::initial_level`](crate::plan::Plan::initial_level).
+    pub initial_level: FeatureLevel,
     /// The key families that the operator forms the cluster with.
     pub key_families: KeyFamilies,
     /// The simulated time.
@@ -59,25 +61,23 @@ impl Operator {
             };
             let Some(state) = endpoint.router.topology().cluster.clone() else { continue };
 
-            // Read the level directly, because one of the mutants makes `allows` always return
-            // true.
-            let is_served = state.feature_level >= FeatureLevel::OLDEST_SERVED;
-            if !is_served && (state.formed || !self.has_old_groups) {
-                self.finalize_upgrade(machine_id, &endpoint, &state).await;
-                continue;
-            }
-            if !state.formed && state.key_families != self.key_families {
-                self.set_key_families(machine_id, &endpoint, &state).await;
-                continue;
-            }
             if !state.formed {
-                let change = Change::ConfirmFormed { cluster_id: self.cluster_id };
-                self.request(machine_id, &endpoint, change).await;
+                self.form(machine_id, &endpoint, &state).await;
                 continue;
             }
 
-            if state.feature_level < FeatureLevel::NEWEST {
-                self.finalize_upgrade(machine_id, &endpoint, &state).await;
+            // Read the level directly, because one of the mutants makes `allows` always return
+            // true.
+            self.request_joins();
+            if state.feature_level < FeatureLevel::OLDEST_SERVED {
+                self.raise_old_cluster(machine_id, &endpoint, &state).await;
+                continue;
+            }
+
+            if self.control_plane.may_finalize()
+                && let Some(raise) = possible_raise(&endpoint, &state)
+            {
+                self.raise_level(machine_id, &endpoint, raise).await;
             }
             self.reconcile_members(machine_id, &endpoint, &state).await;
             if self.control_plane.regroups() && self.prng.percent(REGROUP_PERCENT) {
@@ -87,25 +87,27 @@ impl Operator {
         }
     }
 
-    async fn set_key_families(
-        &self,
-        machine_id: MachineId,
-        endpoint: &Endpoint,
-        state: &ClusterState,
-    ) {
-        if state.feature_level < FeatureLevel::FIFTH {
-            return self.finalize_upgrade(machine_id, endpoint, state).await;
+    /// Takes the next step towards a formed cluster. The last release founds every cluster at
+    /// level 1, and raises the level before the cluster is formed.
+    async fn form(&self, machine_id: MachineId, endpoint: &Endpoint, state: &ClusterState) {
+        if state.feature_level < self.initial_level {
+            let members = state.members.keys().copied().collect();
+            let raise = FeatureLevelRaise { level: self.initial_level, members };
+            return self.raise_level(machine_id, endpoint, raise).await;
         }
 
-        let change =
-            Change::SetKeyFamilies { families: self.key_families.clone(), is_standby: false };
+        let change = if state.key_families == self.key_families {
+            Change::ConfirmFormed { cluster_id: self.cluster_id }
+        } else {
+            Change::SetKeyFamilies { families: self.key_families.clone(), is_standby: false }
+        };
         self.request(machine_id, endpoint, change).await;
     }
 
     /// Returns a change that either sets a new number of Raft groups or ties random partitions for
     /// a few seconds.
     fn random_regrouping(&mut self, endpoint: &Endpoint, state: &ClusterState) -> Change {
-        if state.feature_level >= FeatureLevel::FIFTH && self.prng.percent(TIE_PERCENT) {
+        if self.prng.percent(TIE_PERCENT) {
             let partitions =
                 (0..state.partitions).filter(|_| self.prng.percent(60)).map(PartitionId);
             let now_s = endpoint.clock.now().0 / 1_000;
@@ -118,17 +120,34 @@ impl Operator {
         Change::SetRaftGroups { count: self.prng.pick(&counts).copied().flatten() }
     }
 
-    /// Raises the feature level once every member runs the new version.
-    async fn finalize_upgrade(
+    /// Raises a cluster that is too old to be served, as any node of the current version does
+    /// without being asked. The last release must still be able to run the cluster afterwards.
+    async fn raise_old_cluster(
         &self,
         machine_id: MachineId,
         endpoint: &Endpoint,
         state: &ClusterState,
     ) {
-        let now_ms = endpoint.clock.monotonic_ms();
-        let Ok(Some(raise)) = next_raise(&endpoint.cluster_view, state, now_ms) else { return };
-        let level = raise.level;
+        if endpoint.feature_level < FeatureLevel::NEWEST {
+            return;
+        }
+        let Some(raise) = possible_raise(endpoint, state) else { return };
 
+        if raise.level != LAST_RELEASE {
+            let violation = format!("a node raises an old cluster to level {}", raise.level);
+            return self.control_plane.report_violation(violation);
+        }
+        self.raise_level(machine_id, endpoint, raise).await;
+    }
+
+    /// Marks the members' disks, and then raises the feature level.
+    async fn raise_level(
+        &self,
+        machine_id: MachineId,
+        endpoint: &Endpoint,
+        raise: FeatureLevelRaise,
+    ) {
+        let level = raise.level;
         let mut prepared = BTreeSet::new();
         for (machine_id, endpoint) in self.endpoints.all() {
             // A node may have been restarted with an older version since it last reported its
@@ -144,6 +163,15 @@ impl Operator {
         }
     }
 
+    fn request_joins(&self) {
+        let desired = self.control_plane.desired_members();
+        for disk in self.control_plane.disks() {
+            if disk.node.is_none() && desired.contains(&disk.machine_id) {
+                self.control_plane.request_join(disk.machine_id);
+            }
+        }
+    }
+
     async fn reconcile_members(
         &mut self,
         machine_id: MachineId,
@@ -152,11 +180,6 @@ impl Operator {
     ) {
         let desired = self.control_plane.desired_members();
         let disks = self.control_plane.disks();
-        let is_joining =
-            |disk: &&DiskStatus| disk.node.is_none() && desired.contains(&disk.machine_id);
-        for disk in disks.iter().filter(is_joining) {
-            self.control_plane.request_join(disk.machine_id);
-        }
 
         let leaves = |node: &NodeId| {
             let has_its_name = |id: &MachineId| id.node_name() == state.members[node].name;
@@ -176,11 +199,8 @@ impl Operator {
             state.members.keys().copied().filter(is_draining).collect();
 
         if draining != leaving {
-            let change = if state.allows(FeatureLevel::FOURTH) {
-                Change::UpdateDraining { drain: &leaving - &draining, undo: &draining - &leaving }
-            } else {
-                Change::SetDraining { nodes: leaving }
-            };
+            let change =
+                Change::UpdateDraining { drain: &leaving - &draining, undo: &draining - &leaving };
             self.request(machine_id, endpoint, change).await;
             return;
         }
@@ -203,4 +223,9 @@ impl Operator {
         let outcome = outcome.map_or_else(|error| error.to_string(), |()| "done".to_owned());
         self.control_plane.log(format!("operator: {text}: {outcome}"));
     }
+}
+
+/// Returns the raise of the feature level that a node considers possible, if any.
+fn possible_raise(endpoint: &Endpoint, state: &ClusterState) -> Option<FeatureLevelRaise> {
+    next_raise(&endpoint.cluster_view, state, endpoint.clock.monotonic_ms()).ok()?
 }

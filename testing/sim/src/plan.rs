@@ -2,13 +2,14 @@
 
 use flin_data::partitioner::{KeyFamilies, Partitioner};
 use flin_meta::{Genesis, GenesisMember};
-use flin_storage::ids::{ClusterId, NodeId};
+use flin_storage::ids::{ClusterId, FeatureLevel, NodeId};
 
 use crate::fault::{Disaster, Fault, Role};
 use crate::ids::MachineId;
 use crate::machine::LogSize;
 use crate::network::{DELAY_US, LATENCY_US};
 use crate::prng::Prng;
+use crate::upgrade::{LAST_RELEASE, UpgradeStep, plan_steps};
 
 /// The time at which the first fault is injected.
 const FIRST_FAULT_US: u64 = 500_000;
@@ -46,20 +47,20 @@ pub struct Plan {
     /// The maximum wall clock error, not counting far jumps. If it is 0, the error is unbounded and
     /// clients do not use TTLs.
     pub clock_error_ms: u64,
-    /// Whether some nodes run an older version until all faults have ended, as during an upgrade in
-    /// which nodes can be downgraded again.
-    pub mixes_versions: bool,
-    /// Whether the cluster starts with one Raft group per partition, like a cluster that was
-    /// upgraded from 0.2.0. Such a cluster is formed before its feature level is raised.
-    pub has_old_groups: bool,
+    /// The feature level at which the cluster is formed. Below level 3, the cluster has one Raft
+    /// group per partition. Clients start only once the cluster has been raised to a served level.
+    pub initial_level: FeatureLevel,
+    /// The steps of an upgrade, with their times from the start of the faults. If there are any,
+    /// all machines start with the last release.
+    pub upgrade: Vec<(u64, UpgradeStep)>,
     /// Whether some coordinators stall until the outcomes of their transactions have been dropped.
     /// Such a run takes longer, and only ends once no outcomes remain.
     pub stalls_coordinators: bool,
-    /// Whether `FLUSHDB` races with transactions. This is ignored if versions are mixed.
+    /// Whether `FLUSHDB` races with transactions.
     pub flushes: bool,
-    /// Whether values are renamed page by page. This is ignored if versions are mixed.
+    /// Whether values are renamed page by page.
     pub renames: bool,
-    /// Whether clients update JSON documents. This has no effect if versions are mixed.
+    /// Whether clients update JSON documents.
     pub documents: bool,
     /// Whether clients use a job queue and a schedule. This is ignored if there are no workers.
     pub jobs: bool,
@@ -81,7 +82,7 @@ pub struct Plan {
 /// A fault with its time and target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PlannedFault {
-    /// The injection time, measured from the start of the workload.
+    /// The injection time, measured from the start of the faults.
     pub at_us: u64,
     /// The fault.
     pub fault: Fault,
@@ -127,12 +128,12 @@ impl Plan {
             operations: size.operations,
             keys: u8::try_from(prng.range(6, 24)).unwrap_or(6),
             clock_error_ms,
-            mixes_versions: Prng::new(!seed).percent(50),
-            has_old_groups: false,
+            initial_level: FeatureLevel::NEWEST,
+            upgrade: Vec::new(),
             stalls_coordinators: seed.is_multiple_of(8),
-            flushes: seed % 5 == 1,
-            renames: seed % 7 == 5,
-            documents: seed % 7 == 2,
+            flushes: true,
+            renames: true,
+            documents: true,
             jobs: Prng::new(seed ^ 0x10be).percent(50),
             regroups: !seed.is_multiple_of(3),
             handover_fault_percent: 8,
@@ -153,7 +154,28 @@ impl Plan {
         plan.add_far_jumps();
         plan.add_repair_faults();
         plan.add_disaster();
-        plan
+
+        // One plan in five is an upgrade, and 33% of the upgrades start at an unserved level.
+        let mut prng = Prng::new(!seed);
+        if !prng.percent(20) {
+            return plan;
+        }
+        let old_levels = [FeatureLevel::FIRST, FeatureLevel::THIRD, FeatureLevel::FOURTH];
+        let old_level = *prng.pick(&old_levels).expect("there are old levels");
+        plan.with_upgrade(if prng.percent(33) { old_level } else { LAST_RELEASE })
+    }
+
+    /// Returns this plan for a cluster at `initial_level` that runs the last release, and is
+    /// upgraded during the faults.
+    pub fn with_upgrade(self, initial_level: FeatureLevel) -> Plan {
+        let mut prng = Prng::new(self.seed ^ 0x0f1d);
+        let upgrade = plan_steps(&mut prng, initial_level, self.machines, self.last_fault_us());
+        Plan { initial_level, upgrade, ..self }
+    }
+
+    /// Returns this plan for a cluster that the current version has founded.
+    pub fn without_upgrade(self) -> Plan {
+        Plan { initial_level: FeatureLevel::NEWEST, upgrade: Vec::new(), ..self }
     }
 
     /// Spreads large clock jumps among the other faults, in half of the plans that use TTLs and
@@ -257,10 +279,10 @@ impl Plan {
         self.faults.last().map_or(0, |planned| planned.at_us)
     }
 
-    /// Returns the cluster's key families. In half of the plans that start on the current version,
-    /// one family matches some of the keys that transactions use.
+    /// Returns the cluster's key families. In half of the plans whose initial level has them, one
+    /// family matches some of the keys that transactions use.
     pub fn key_families(&self) -> KeyFamilies {
-        if self.seed.is_multiple_of(2) || self.mixes_versions || self.has_old_groups {
+        if self.seed.is_multiple_of(2) || self.initial_level < FeatureLevel::FIFTH {
             return KeyFamilies::default();
         }
         KeyFamilies::new(&["list*a"]).expect("the pattern is valid")
@@ -269,6 +291,16 @@ impl Plan {
     /// Returns the partitioner that the cluster uses to assign keys to partitions.
     pub fn partitioner(&self) -> Partitioner {
         Partitioner::new(self.partitions).with_families(self.key_families())
+    }
+
+    /// Returns the level at which the cluster is founded. Versions before level 6 founded every
+    /// cluster at level 1, and raised it to the initial level while it was forming.
+    pub fn founding_level(&self) -> FeatureLevel {
+        if self.initial_level < FeatureLevel::SIXTH {
+            FeatureLevel::FIRST
+        } else {
+            self.initial_level
+        }
     }
 
     /// Returns the cluster's initial state.

@@ -11,7 +11,6 @@ use flin_groups::transaction::resolve_abandoned;
 use flin_membership::answer::Responder;
 use flin_membership::copy::{AddressBook, OriginalCluster};
 use flin_membership::fault::Fault;
-use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::NodeId;
 use prometheus_client::registry::Registry;
 
@@ -20,7 +19,6 @@ use crate::endpoints::Endpoint;
 use crate::event::Event;
 use crate::ids::{MachineId, ProcessId};
 use crate::machine::StartError;
-use crate::older_version;
 use crate::runtime::Owner;
 use crate::scheduling::{COMPACT_LOG_INTERVAL_US, PULL_STATE_INTERVAL_US};
 use crate::services;
@@ -136,15 +134,8 @@ impl Simulator {
         let genesis = self.genesis.clone();
         let log_size = self.log_size;
 
-        // The cluster must reach the older version's feature level before the first node is
-        // upgraded.
-        let is_too_early = self.machines[&machine_id].format < older_version::LEVEL;
-        let is_older =
-            self.mixes_versions && !self.healed && (self.prng.percent(50) || is_too_early);
         let machine = self.machines.get_mut(&machine_id).expect("the machine is in the plan");
         let executors = 1 + (seed % EXECUTORS_MAX) as usize;
-        let version = if is_older { older_version::LEVEL } else { FeatureLevel::NEWEST };
-        machine.feature_level = version.max(machine.format);
 
         if let Err(error) = machine.start(node, &genesis, log_size, executors, seed) {
             return self.handle_failed_start(machine_id, &error);
@@ -243,7 +234,7 @@ impl Simulator {
 
         let forming = form(
             self.genesis.clone(),
-            machine.feature_level,
+            self.founding_level,
             process.groups.clone(),
             process.cluster_view.clone(),
             clock(),

@@ -232,7 +232,7 @@ impl Simulator {
     fn check_invariants(&mut self, machine_id: MachineId) {
         let Some(machine) = self.machines.get_mut(&machine_id) else { return };
         let disk_id = machine.disk_id;
-        let known = machine.feature_level;
+        let format = machine.format;
         let Some(process) = &mut machine.process else { return };
 
         let has_stepped = self.invariants.check_ownership(machine_id, process.stepper.ownership());
@@ -246,8 +246,8 @@ impl Simulator {
         }
 
         for (group, entry) in committed {
-            if known < FeatureLevel::NEWEST {
-                self.invariants.check_readable(machine_id, known, group, &entry);
+            if format < FeatureLevel::NEWEST {
+                self.invariants.check_readable(machine_id, format, group, &entry);
             }
             self.invariants.check_committed((group, entry));
         }

@@ -19,6 +19,7 @@ use crate::ids::{MachineId, ProcessId};
 use crate::invariants::Invariants;
 use crate::machine::{DiskImage, LogSize, Machine, Process};
 use crate::network::Network;
+use crate::panics;
 use crate::plan::PlannedFault;
 use crate::prng::Prng;
 use crate::runtime::{Owner, Spawner, Tasks, Time};
@@ -37,6 +38,8 @@ pub struct Simulator {
     pub(crate) invariants: Invariants,
     pub(crate) trace: Trace,
     pub(crate) genesis: Genesis,
+    /// The feature level at which the initial members found the cluster.
+    pub(crate) founding_level: FeatureLevel,
     pub(crate) log_size: LogSize,
     /// The owners whose tasks and events are paused.
     pub(crate) paused: BTreeSet<Owner>,
@@ -59,8 +62,6 @@ pub struct Simulator {
     pub(crate) coverage: Coverage,
     /// Whether all faults have ended and no more will be injected.
     pub(crate) healed: bool,
-    /// Whether nodes occasionally start with an earlier version, until all faults have ended.
-    pub(crate) mixes_versions: bool,
     /// The percentage of handover steps that are followed by a fault.
     pub(crate) handover_fault_percent: u64,
     pub(crate) control_plane: ControlPlane,
@@ -85,6 +86,7 @@ impl Simulator {
             invariants: Invariants::default(),
             trace,
             genesis,
+            founding_level: FeatureLevel::NEWEST,
             log_size,
             paused: BTreeSet::new(),
             disks: 0,
@@ -97,7 +99,6 @@ impl Simulator {
             jumping_machine: None,
             coverage: Coverage::new(),
             healed: false,
-            mixes_versions: false,
             handover_fault_percent: 0,
             control_plane: ControlPlane::default(),
             events: BTreeMap::new(),
@@ -145,7 +146,12 @@ impl Simulator {
         self.events.insert((at_us, self.next_event), event);
     }
 
-    /// Runs until `done` returns true, an invariant is violated, or the time reaches `until_us`.
+    /// Returns whether an invariant was violated or any code has panicked.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.invariants.is_violated() || panics::has_occurred()
+    }
+
+    /// Runs until `done` returns true, the run has failed, or the time reaches `until_us`.
     /// Returns whether `done` returned true.
     pub(crate) fn run_until(
         &mut self,
@@ -157,7 +163,7 @@ impl Simulator {
             if done(self) {
                 return true;
             }
-            if self.invariants.is_violated() {
+            if self.has_failed() {
                 return false;
             }
 
@@ -200,14 +206,15 @@ impl Simulator {
         self.control_plane.take_log().into_iter().for_each(|line| self.log(line));
 
         for (machine_id, level) in self.control_plane.take_marks() {
-            let machine = self.machines.get_mut(&machine_id).expect("the machine is in the plan");
-            machine.format = machine.format.max(level);
+            self.mark_disk(machine_id, level);
         }
 
         for StartRequest { machine_id, disk_id, node, format } in starts {
             self.control_plane.end_join(disk_id);
             let machine = self.machines.get_mut(&machine_id).expect("the machine is in the plan");
             if machine.disk_id == disk_id && machine.identity.is_none() {
+                // The cluster admits only versions that support its level.
+                machine.feature_level = machine.feature_level.max(format);
                 machine.format = format;
                 self.start(machine_id, node);
             }
@@ -246,7 +253,8 @@ impl Simulator {
             Event::SnapshotTimeout(process, transfer) => self.abort_transfer(process, transfer),
             Event::Restart(machine) => self.restart(machine),
             Event::InjectFault(index, waited_us) => self.inject_fault(index, waited_us),
-            Event::DisturbHandover(machine_id) => self.inject_handover_fault(machine_id),
+            Event::InjectExtraFault(machine_id) => self.inject_extra_fault(machine_id),
+            Event::Upgrade(step) => self.run_upgrade_step(step),
             Event::EndFault(end) => self.end_fault(end),
         }
     }
@@ -278,14 +286,15 @@ impl Simulator {
         machines.find(|machine| machine.identity == Some(node)).map(|machine| machine.id)
     }
 
-    /// Returns whether the cluster has formed, is at a feature level that can serve requests, and
-    /// has a leader for every Raft group.
-    pub(crate) fn is_serving(&self) -> bool {
-        self.newest_state().is_some_and(|state| {
-            state.formed
-                && state.feature_level >= FeatureLevel::OLDEST_SERVED
-                && state.groups().all(|group| self.leader_of(group).is_some())
-        })
+    /// Returns whether the cluster has formed, is at `level` or above, and has a leader for every
+    /// Raft group. Below the oldest level that is served, only the meta group needs a leader.
+    pub(crate) fn is_formed_at(&self, level: FeatureLevel) -> bool {
+        let Some(state) = self.newest_state() else { return false };
+        let needs_leader =
+            |group: &GroupId| *group == GroupId::META || level >= FeatureLevel::OLDEST_SERVED;
+        state.formed
+            && state.allows(level)
+            && state.groups().filter(needs_leader).all(|group| self.leader_of(group).is_some())
     }
 
     /// Returns the newest meta state that any node knows.

@@ -3,11 +3,12 @@
 //!
 //! `cargo xtask sim --mutants` builds and runs these tests.
 
-use std::panic;
-
 use flin_sim::fault::{Fault, Role};
+use flin_sim::panics::Panic;
 use flin_sim::plan::{Plan, PlanSize};
 use flin_sim::run::run;
+use flin_sim::upgrade::LAST_RELEASE;
+use flin_storage::feature_level::FeatureLevel;
 use flin_storage::mutant::{Bug, activate};
 
 /// The number of seeds that a normal test runs.
@@ -15,10 +16,16 @@ const SEEDS: u64 = 150;
 
 /// Returns a seed's plan, adjusted to the workload that `bug` needs.
 fn plan(bug: Bug, seed: u64) -> Plan {
-    // Most bugs need no workers, large clock jumps or disasters, which would only slow down the
-    // search.
-    let mut plan =
-        Plan { workers: 0, disaster: None, ..Plan::from_seed(seed, PlanSize::default()) };
+    // Most bugs need no optional workloads, upgrades, large clock jumps or disasters, which would
+    // only slow down the search.
+    let mut plan = Plan {
+        workers: 0,
+        flushes: false,
+        renames: false,
+        documents: false,
+        disaster: None,
+        ..Plan::from_seed(seed, PlanSize::default()).without_upgrade()
+    };
     plan.faults.retain(|planned| !planned.fault.is_far_jump());
 
     match bug {
@@ -26,36 +33,31 @@ fn plan(bug: Bug, seed: u64) -> Plan {
             plan.faults[0].fault = Fault::SnapshotFaults(u16::MAX);
             plan
         }
-        Bug::ReadExpiredFields => Plan { workers: 3, ..plan },
-        Bug::ActivateOutOfOrder => Plan { workers: 3, mixes_versions: false, ..plan },
+        Bug::ReadExpiredFields | Bug::ActivateOutOfOrder => Plan { workers: 3, ..plan },
         Bug::IgnoreTokens | Bug::ExceedLeaseLimit | Bug::RepeatTick => {
-            Plan { workers: 1, jobs: true, mixes_versions: false, ..plan }
+            Plan { workers: 1, jobs: true, ..plan }
         }
-        Bug::FlushWithoutFence => Plan { flushes: true, mixes_versions: false, ..plan },
+        Bug::FlushWithoutFence => Plan { flushes: true, ..plan },
         Bug::ConfuseHandovers
         | Bug::TakeOverUnconfirmed
         | Bug::ConfirmBeforeSync
         | Bug::ThawOnDeadline
         | Bug::AdoptIndexOfTarget
-        | Bug::DeleteAwaitedPartitions => {
-            Plan { regroups: true, mixes_versions: false, partitions: 4, ..plan }
-        }
+        | Bug::DeleteAwaitedPartitions => Plan { regroups: true, partitions: 4, ..plan },
         // This bug needs one Raft group with several partitions, plus a second group. By default,
         // three nodes have a single group and four nodes have one group per partition.
         Bug::HideLinkedSections => Plan {
             regroups: true,
             handover_fault_percent: 0,
-            mixes_versions: false,
             partitions: 4,
             initial_members: 3,
             ..plan
         },
         Bug::SkipScriptBarrier | Bug::CoordinateWithoutFamilies => {
-            Plan { mixes_versions: false, partitions: 4, initial_members: 4, machines: 6, ..plan }
+            Plan { partitions: 4, initial_members: 4, machines: 6, ..plan }
         }
-        Bug::ReadAtAnyPosition | Bug::ShareEarlierQuestion | Bug::SplitPartsByPartition => {
-            Plan { mixes_versions: false, ..plan }
-        }
+        Bug::IgnoreFeatureLevel => plan.with_upgrade(FeatureLevel::FOURTH),
+        Bug::StoreFieldEarly => plan.with_upgrade(LAST_RELEASE),
         Bug::KeepOldTransfers => Plan { snapshot_step_us: 2_000_000, ..plan },
         // A follower must fall behind, and then restart while its snapshot is in transit.
         Bug::ForgetDiscard => {
@@ -66,12 +68,7 @@ fn plan(bug: Bug, seed: u64) -> Plan {
                     (at_us - 8_000_000, at_us - pair[1].choice % 2_500_000);
             }
             plan.faults.sort_by_key(|planned| planned.at_us);
-            Plan {
-                snapshot_step_us: 2_000_000,
-                no_space_percent: 100,
-                mixes_versions: false,
-                ..plan
-            }
+            Plan { snapshot_step_us: 2_000_000, no_space_percent: 100, ..plan }
         }
         _ => plan,
     }
@@ -82,27 +79,28 @@ fn assert_detected(bug: Bug) {
     assert_detected_as(bug, "");
 }
 
-/// Runs seeds with `bug` until one fails with a violation that contains `words`.
+/// Runs seeds with `bug` until an assertion in the product fails, or a checker reports a violation
+/// that contains `words`. Prints which of them caught the bug first.
 fn assert_detected_as(bug: Bug, words: &str) {
-    panic::set_hook(Box::new(|_| {}));
     for seed in 1..=SEEDS {
         activate(Some(bug));
         let outcome = run(&plan(bug, seed), false);
         activate(None);
-        if let Some(violation) =
-            outcome.violations.iter().find(|violation| violation.contains(words))
-        {
-            let without = run(&plan(bug, seed), false).violations;
-            if !without.is_empty() {
-                let _ = panic::take_hook();
-                panic!("seed {seed} also fails without {bug:?}: {without:?}");
-            }
-            let first_line = violation.lines().next().unwrap_or_default();
-            println!("MUTANT {bug:?}: detected by seed {seed} of {SEEDS}: {first_line}");
-            return;
-        }
+
+        let assertion = outcome.panic.filter(Panic::is_in_product);
+        let reported = outcome.violations.iter().find(|violation| violation.contains(words));
+        let (catcher, violation) = match (assertion, reported) {
+            (Some(assertion), _) => ("an assertion", assertion.to_string()),
+            (None, Some(violation)) => ("a checker", violation.clone()),
+            (None, None) => continue,
+        };
+
+        let without = run(&plan(bug, seed), false).violations;
+        assert!(without.is_empty(), "seed {seed} also fails without {bug:?}: {without:?}");
+        let first_line = violation.lines().next().unwrap_or_default();
+        println!("MUTANT {bug:?}: caught by {catcher} in seed {seed} of {SEEDS}: {first_line}");
+        return;
     }
-    let _ = panic::take_hook();
     panic!("{bug:?} was not detected in {SEEDS} seeds");
 }
 

@@ -18,6 +18,8 @@ use crate::workspace::Workspace;
 
 /// The prefix of an output line that reports which seed found a deliberate bug.
 const MUTANT: &str = "MUTANT ";
+/// The words in such a line if an assertion in the product failed before any checker did.
+const BY_ASSERTION: &str = ": caught by an assertion";
 
 /// The file that lists the seeds that have failed in the past.
 const RECORDED: &str = "testing/sim/seeds.txt";
@@ -56,9 +58,7 @@ pub(crate) fn sim(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
     if options.mutants {
         let tests = progress.step("mutants", |step| mutants(workspace, step))?;
         let found = std::fs::read_to_string(workspace.log("mutants")).unwrap_or_default();
-        // A test's output may start on the same line as the test's name.
-        let found = found.lines().filter_map(|line| line.split_once(MUTANT));
-        found.for_each(|(_, found)| println!("{found}"));
+        print!("{}", summarize_mutants(&found));
         return Ok(if tests.failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE });
     }
 
@@ -133,6 +133,18 @@ pub(crate) fn mutants(workspace: &Workspace, step: &Step) -> Result<Tests> {
     libtest::run_when_idle(mutation_tests(workspace)?, &["--nocapture"], step)
 }
 
+/// Lists what caught each deliberate bug, followed by the totals.
+fn summarize_mutants(log: &str) -> String {
+    // A test's output may start on the same line as the test's name.
+    let caught: Vec<_> = log.lines().filter_map(|line| Some(line.split_once(MUTANT)?.1)).collect();
+    let total = caught.len();
+    let assertions = caught.iter().filter(|line| line.contains(BY_ASSERTION)).count();
+    let checkers = total - assertions;
+
+    let list = caught.join("\n");
+    format!("{list}\n{total} caught: {assertions} by an assertion, {checkers} by a checker\n")
+}
+
 /// Compiles the tests that [`mutants`] runs.
 pub(crate) fn compile_mutants(workspace: &Workspace, step: &Step) -> Result<()> {
     mutation_tests(workspace)?.arg("--no-run").logged(step.log())
@@ -174,8 +186,7 @@ fn parse_results(said: &str) -> Tests {
         let is_more = |line: &&str| {
             !line.starts_with("seed ") && !line.contains(" seeds") && !line.starts_with("thread '")
         };
-        let mut cause: Vec<_> = panic_location(said, violations).into_iter().collect();
-        cause.push(violations);
+        let mut cause = vec![violations];
         cause.extend(lines.clone().take_while(is_more));
         failures.push(Failure::new(format!("sim::seed_{seed}"), cause.join("\n")));
     }
@@ -187,17 +198,6 @@ fn parse_results(said: &str) -> Tests {
     let failed = failures.len();
     let passed = seeds.unwrap_or_default().saturating_sub(failed);
     Tests { programs: 1, passed, failed, failures, ..Tests::default() }
-}
-
-/// Returns the source location of the panic reported in `violations`. The violations only contain
-/// the panic message, so this finds the same message elsewhere in the output, where the location
-/// precedes it.
-fn panic_location<'a>(said: &'a str, violations: &str) -> Option<&'a str> {
-    let (_, message) = violations.split_once("a node panicked: ")?;
-    let mut pairs = said.lines().zip(said.lines().skip(1));
-    let (panic, _) =
-        pairs.find(|(line, next)| line.contains(" panicked at ") && message.starts_with(next))?;
-    Some(&panic[panic.find("panicked at ")?..])
 }
 
 #[cfg(test)]
@@ -215,11 +215,11 @@ mod tests {
     }
 
     #[test]
-    fn panicking_seed_is_reported_with_the_location() {
-        let output = "thread '<unnamed>' (8) panicked at a.rs:1:5:\nother\n\
-                    thread '<unnamed>' (9) panicked at b.rs:2:5:\nno entry\n\
-                    seed 7 FAILED: a node panicked: no entry\n100 of 102 seeds\n";
-        let cause = "panicked at b.rs:2:5:\na node panicked: no entry";
-        assert_eq!(parse_results(output).failures, [Failure::new("sim::seed_7", cause)]);
+    fn mutants_are_counted_by_what_caught_them() {
+        let log = "test a ... MUTANT A: caught by a checker in seed 1\nok\n\
+                   MUTANT B: caught by an assertion in seed 2\n";
+        let summary = "A: caught by a checker in seed 1\nB: caught by an assertion in seed 2\n\
+                       2 caught: 1 by an assertion, 1 by a checker\n";
+        assert_eq!(summarize_mutants(log), summary);
     }
 }

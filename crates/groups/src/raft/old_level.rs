@@ -28,8 +28,10 @@ const LEADERLESS_TIMEOUTS: u64 = 3;
 
 impl Worker {
     /// Returns whether the cluster is known to be below the oldest level that this version serves.
+    /// A node that stands in for the last release, as in the simulation, leads at every level.
     pub(crate) fn is_below_served_level(&self) -> bool {
-        self.cluster.as_ref().is_some_and(|state| !state.allows(FeatureLevel::OLDEST_SERVED))
+        self.deps.build.feature_level > FeatureLevel::OLDEST_SERVED
+            && self.cluster.as_ref().is_some_and(|state| !state.allows(FeatureLevel::OLDEST_SERVED))
     }
 
     /// Returns whether `message` is a granted pre-vote that Raft must not see yet.

@@ -17,7 +17,7 @@ pub(super) fn added_twice(job: &Job<'_>) -> Option<Anomaly> {
     Some(job.anomaly(AnomalyKind::AddedTwice, reason))
 }
 
-/// Detects a job that was in the queue although it was rejected, a duplicate, or never sent.
+/// Detects a job that was in the queue although it was a duplicate or was never sent.
 pub(super) fn unexpected(job: &Job<'_>) -> Option<Anomaly> {
     let message = job.message().filter(|_| !job.may_exist())?;
     let reason = format!("is message {message}, but the queue did not accept the job");

@@ -8,7 +8,7 @@ use super::record::{Add, AddReply, Delivery, History, NEVER, Report, ReportKind,
 /// What the history reveals about one job.
 pub(super) struct Job<'a> {
     pub number: u32,
-    /// The attempts to add the job, except for those that the queue rejected.
+    /// The attempts to add the job.
     pub adds: Vec<&'a Add>,
     /// The leases that workers received, in the order of their deliveries.
     pub leases: Vec<Lease<'a>>,
@@ -56,8 +56,7 @@ pub(super) fn collect(history: &History) -> Vec<Job<'_>> {
 
 impl<'a> Job<'a> {
     fn new(number: u32, history: &'a History) -> Self {
-        let is_attempt = |add: &&Add| add.job == number && add.reply != Some(AddReply::Rejected);
-        let adds: Vec<_> = history.adds.iter().filter(is_attempt).collect();
+        let adds: Vec<_> = history.adds.iter().filter(|add| add.job == number).collect();
 
         let mut takes = BTreeMap::<Delivery, Vec<&Take>>::new();
         for take in &history.takes {

@@ -77,8 +77,6 @@ pub enum AddReply {
     Replaced(u64),
     /// The job was not added, because this message holds its unique id.
     Duplicate(u64),
-    /// The queue rejected the request.
-    Rejected,
 }
 
 /// A request to cancel the holder of a unique id.

@@ -1,6 +1,6 @@
 //! Tests the checker for job queues. Each test has a bad history, and similar ones that are valid.
 
-use flin_check::jobs::AddReply::{Added, Duplicate, Rejected, Replaced};
+use flin_check::jobs::AddReply::{Added, Duplicate, Replaced};
 use flin_check::jobs::ReportKind::{Acknowledge, Extend, Fail, Postpone, Reject};
 use flin_check::jobs::{
     Add, AddReply, AnomalyKind, Cancel, DeadLetters, Delivery, History, PauseChange, Report,
@@ -134,11 +134,11 @@ fn retried_add_must_get_the_first_result() {
 }
 
 #[test]
-fn rejected_job_must_not_be_delivered() {
+fn duplicate_job_must_not_be_delivered() {
     let after = |reply| story().try_add(10, 1, reply).work(30, (1, 1), Acknowledge).anomalies();
 
     assert_eq!(after(None), []);
-    assert_eq!(after(Some(Rejected)), [AnomalyKind::Unexpected]);
+    assert!(after(Some(Duplicate(7))).contains(&AnomalyKind::Unexpected));
 }
 
 #[test]

@@ -4,13 +4,14 @@ use flin_check::linear::{self, FailureKind, Limits, Operation};
 use flin_check::list_append;
 
 use super::{Run, RunOutcome};
+use crate::panics::Panic;
 
 /// The linearizability checker's step budget for one object.
 const STEPS_MAX: u64 = 5_000_000;
 
 impl Run<'_> {
     /// Checks the histories and returns the run's outcome.
-    pub(super) fn finish(mut self) -> RunOutcome {
+    pub(super) fn finish(mut self, panic: Option<Panic>) -> RunOutcome {
         let history = self.key_history.operations();
         self.check_linearizability(&history);
         self.check_serializability();
@@ -52,6 +53,7 @@ impl Run<'_> {
         RunOutcome {
             plan: self.plan.clone(),
             violations,
+            panic,
             counts: self.simulator.invariants.counts,
             initial_elections: self.initial_elections,
             coverage: std::mem::take(&mut self.simulator.coverage),
@@ -66,7 +68,6 @@ impl Run<'_> {
         let counts = &mut self.simulator.invariants.counts;
         counts.queue_messages = self.queue_history.deliveries();
         counts.jobs = self.job_history.deliveries();
-        counts.rejected_jobs = self.job_history.rejections();
         counts.ticks = self.job_history.ticks();
         counts.stream_entries = self.stream_history.deliveries() as u64;
         counts.topic_entries = self.topic_history.deliveries() as u64;

@@ -4,20 +4,22 @@
 mod checks;
 mod clients;
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
-
 use flin_check::linear::Operation;
+use flin_storage::feature_level::FeatureLevel;
 use tokio_util::sync::CancellationToken;
 
 use crate::coverage::Coverage;
+use crate::event::Event;
 use crate::ids::MachineId;
 use crate::invariants::Counts;
 use crate::operator::Operator;
+use crate::panics::{self, Panic};
 use crate::plan::Plan;
 use crate::prng::Prng;
 use crate::runtime::Owner;
 use crate::simulator::Simulator;
 use crate::trace::Trace;
+use crate::upgrade::LAST_RELEASE;
 use crate::workload::blocking_pops::PopHistory;
 use crate::workload::client::Activity;
 use crate::workload::commit_faults::CommitCoverage;
@@ -47,8 +49,6 @@ const CONVERGE_TIMEOUT_US: u64 = 180_000_000;
 const CONVERGENCE_CHECK_INTERVAL_US: u64 = 200_000;
 /// How long one step of the final checks may take.
 const FINAL_CHECK_TIMEOUT_US: u64 = 30_000_000;
-/// How long the job workload continues once an upgraded cluster has accepted its settings.
-const UPGRADED_JOBS_US: u64 = 5_000_000;
 /// A client's maximum pause between replica reads. The more these reads overlap, the longer the
 /// checker takes.
 const REPLICA_PAUSE_US: u64 = 1_000_000;
@@ -60,6 +60,8 @@ pub struct RunOutcome {
     pub plan: Plan,
     /// The violations that were found. The list is empty if the run passed.
     pub violations: Vec<String>,
+    /// The panic that failed the run before any check did. It is also the first violation.
+    pub panic: Option<Panic>,
     /// The run's counters.
     pub counts: Counts,
     /// The number of elections before the workloads started.
@@ -84,15 +86,24 @@ impl RunOutcome {
 }
 
 /// Runs a plan. The trace only keeps its lines if `traced` is set.
+///
+/// A panic fails the run, even if the product catches it.
+///
+/// # Panics
+/// Panics, after printing the seed, if the simulation cannot set up the run or check its histories.
 pub fn run(plan: &Plan, traced: bool) -> RunOutcome {
-    let mut run = Run::new(plan, traced);
-    // A failed assertion in Flin's own code also counts as a violation.
-    if let Err(panic) = catch_unwind(AssertUnwindSafe(|| run.execute())) {
-        let message = panic.downcast_ref::<String>().map(String::as_str);
-        let message = message.or_else(|| panic.downcast_ref::<&str>().copied());
-        run.report_violation(format!("a node panicked: {}", message.unwrap_or("no message")));
+    let seed = plan.seed;
+    let (run, panic) = panics::capture(seed, || Run::new(plan, traced));
+    let mut run = run.unwrap_or_else(|| panic!("seed {seed} cannot start: {panic:?}"));
+
+    let (_, panic) = panics::capture(seed, || run.execute());
+    let is_first = !run.simulator.invariants.is_violated();
+    if let Some(panic) = &panic {
+        run.report_violation(panic.to_string());
     }
-    run.finish()
+
+    let (outcome, late) = panics::capture(seed, || run.finish(panic.filter(|_| is_first)));
+    outcome.unwrap_or_else(|| panic!("seed {seed} cannot finish: {late:?}"))
 }
 
 struct Run<'a> {
@@ -115,6 +126,8 @@ struct Run<'a> {
     coordinators: CoordinatorActivity,
     activity: Activity,
     initial_elections: u64,
+    /// The time at which the last fault is injected, or zero before the faults have started.
+    faults_end_us: u64,
 }
 
 impl<'a> Run<'a> {
@@ -124,12 +137,18 @@ impl<'a> Run<'a> {
         let log_size = plan.log_size();
         let cluster_id = genesis.cluster_id;
         let mut simulator = Simulator::new(prng.fork(), genesis, log_size, Trace::new(traced));
-        simulator.mixes_versions = plan.mixes_versions;
+        simulator.founding_level = plan.founding_level();
         simulator.handover_fault_percent = plan.handover_fault_percent;
         simulator.snapshot_step_us = plan.snapshot_step_us;
         simulator.no_space_percent = plan.no_space_percent;
         for machine_id in (0..plan.machines).map(MachineId) {
             simulator.add_machine(machine_id, plan.sync_us);
+        }
+        if !plan.upgrade.is_empty() {
+            simulator
+                .machines
+                .values_mut()
+                .for_each(|machine| machine.feature_level = LAST_RELEASE);
         }
 
         let initial_members = (0..plan.initial_members).map(MachineId).collect();
@@ -142,7 +161,7 @@ impl<'a> Run<'a> {
 
         let operator = Operator {
             cluster_id,
-            has_old_groups: plan.has_old_groups,
+            initial_level: plan.initial_level,
             key_families: plan.key_families(),
             time: simulator.time.clone(),
             endpoints: simulator.endpoints.clone(),
@@ -173,12 +192,20 @@ impl<'a> Run<'a> {
             coordinators: CoordinatorActivity::default(),
             activity: Activity::default(),
             initial_elections: 0,
+            faults_end_us: 0,
         }
     }
 
     fn execute(&mut self) {
         if !self.form_cluster() {
             return;
+        }
+
+        // The faults start early if they have to hit the automatic raise of an old cluster.
+        let is_old = self.level_before_faults() < FeatureLevel::OLDEST_SERVED;
+        if is_old {
+            self.start_faults();
+            self.await_automatic_raise();
         }
 
         if self.has_queues() {
@@ -194,72 +221,99 @@ impl<'a> Run<'a> {
             });
         }
 
+        if !is_old {
+            self.start_faults();
+        }
         self.run_workloads();
-        if self.simulator.invariants.is_violated() {
+        if self.simulator.has_failed() {
             return;
+        }
+
+        let level = self.simulator.newest_state().map(|state| state.feature_level);
+        if !self.plan.upgrade.is_empty() && level == Some(FeatureLevel::NEWEST) {
+            self.simulator.invariants.counts.finalizations += 1;
         }
 
         self.simulator.compare_replicas();
         self.simulator.heal();
-        if self.has_jobs() && !self.job_history.is_configured() {
-            self.run_jobs_through_upgrade();
-        }
         self.await_convergence();
 
         if let Some(disaster) = self.plan.disaster
-            && !self.simulator.invariants.is_violated()
+            && !self.simulator.has_failed()
         {
             self.simulator.strike(disaster);
             self.await_convergence();
         }
 
-        if !self.simulator.invariants.is_violated() {
+        if !self.simulator.has_failed() {
             self.drain();
+        }
+    }
+
+    /// Returns the level that the cluster reaches before the faults start. Nodes of the current
+    /// version raise an old cluster immediately.
+    fn level_before_faults(&self) -> FeatureLevel {
+        if self.plan.upgrade.is_empty() {
+            self.plan.initial_level.max(FeatureLevel::OLDEST_SERVED)
+        } else {
+            self.plan.initial_level
         }
     }
 
     fn form_cluster(&mut self) -> bool {
         for member in self.plan.genesis().members {
-            let machine = u8::try_from(member.node_id.0 - 1).unwrap_or(0);
-            self.simulator.start(MachineId(machine), member.node_id);
+            let machine_id = MachineId(u8::try_from(member.node_id.0 - 1).unwrap_or(0));
+            self.simulator.mark_disk(machine_id, self.plan.founding_level());
+            self.simulator.start(machine_id, member.node_id);
         }
-        if !self.simulator.run_until(FORM_TIMEOUT_US, |simulator| simulator.is_serving()) {
+
+        let level = self.level_before_faults();
+        if !self.simulator.run_until(FORM_TIMEOUT_US, |simulator| simulator.is_formed_at(level)) {
             self.report_violation(format!("no cluster after {} s", FORM_TIMEOUT_US / 1_000_000));
             return false;
         }
 
-        self.simulator.log("the cluster serves requests");
+        self.simulator.log(format!("the cluster has formed at feature level {level}"));
         let end_us = self.simulator.time.now_us() + BALANCE_US;
         self.simulator.run_until(end_us, |_| false);
         self.initial_elections = self.simulator.invariants.counts.elections;
         true
     }
 
-    /// Returns whether the run has queues, a stream and a topic. Leases cannot be checked if the
-    /// clock error is unbounded.
+    /// Schedules the faults and the steps of the upgrade.
+    fn start_faults(&mut self) {
+        self.simulator.schedule_faults(&self.plan.faults);
+        for (after_us, step) in &self.plan.upgrade {
+            self.simulator.schedule(*after_us, Event::Upgrade(*step));
+        }
+        self.faults_end_us = self.simulator.time.now_us() + self.plan.last_fault_us();
+    }
+
+    /// Waits until an old cluster serves requests. The raise needs every member, so the faults may
+    /// delay it until they have ended.
+    fn await_automatic_raise(&mut self) {
+        let is_serving =
+            |simulator: &mut Simulator| simulator.is_formed_at(FeatureLevel::OLDEST_SERVED);
+        if self.simulator.run_until(self.faults_end_us, is_serving) {
+            self.simulator.invariants.counts.automatic_raises += 1;
+        } else if !self.simulator.has_failed() {
+            self.simulator.heal();
+            if !self.simulator.run_until(self.faults_end_us + CONVERGE_TIMEOUT_US, is_serving) {
+                let error = self.simulator.convergence_error().unwrap_or_default();
+                return self.report_violation(format!("an old cluster never serves: {error}"));
+            }
+        }
+        self.simulator.log("the cluster serves requests");
+    }
+
+    /// Returns whether the run has queues, a stream, a topic, a sorted set, expiring fields and
+    /// blocking pops. Leases cannot be checked if the clock error is unbounded.
     fn has_queues(&self) -> bool {
         self.plan.workers > 0 && self.keyspace.clock_error_us.is_some()
     }
 
-    /// Returns whether the run has a sorted set, expiring fields and blocking pops.
-    fn has_collection_workloads(&self) -> bool {
-        self.has_queues() && !self.plan.mixes_versions
-    }
-
     fn has_jobs(&self) -> bool {
         self.has_queues() && self.plan.jobs
-    }
-
-    fn has_flushes(&self) -> bool {
-        self.plan.flushes && !self.plan.mixes_versions
-    }
-
-    fn has_renames(&self) -> bool {
-        self.plan.renames && !self.plan.mixes_versions
-    }
-
-    fn has_documents(&self) -> bool {
-        self.plan.documents && !self.plan.mixes_versions
     }
 
     /// Runs the workloads while faults are injected.
@@ -285,38 +339,35 @@ impl<'a> Run<'a> {
             spawner.spawn(Owner::External, worker.run());
             spawner.spawn(Owner::External, reader.run());
             spawner.spawn(Owner::External, member.run());
-            if self.has_collection_workloads() {
-                spawner.spawn(Owner::External, self.sorted_set_client().run());
-                spawner.spawn(Owner::External, self.field_client().run());
-                spawner.spawn(Owner::External, self.pop_client().produce());
-                // Start two consumers, so that they take turns in a key's wait queue.
-                spawner.spawn(Owner::External, self.pop_client().consume());
-                spawner.spawn(Owner::External, self.pop_client().consume());
-            }
+            spawner.spawn(Owner::External, self.sorted_set_client().run());
+            spawner.spawn(Owner::External, self.field_client().run());
+            spawner.spawn(Owner::External, self.pop_client().produce());
+            // Start two consumers, so that they take turns in a key's wait queue.
+            spawner.spawn(Owner::External, self.pop_client().consume());
+            spawner.spawn(Owner::External, self.pop_client().consume());
         }
 
         spawner.spawn(Owner::External, self.transaction_client().run());
-        if self.has_flushes() {
+        if self.plan.flushes {
             spawner.spawn(Owner::External, self.flush_client().run());
         }
-        if self.has_renames() {
+        if self.plan.renames {
             spawner.spawn(Owner::External, self.rename_client().run());
         }
         spawner.spawn(Owner::External, self.order_client().run());
         if self.has_jobs() {
             self.start_job_clients();
         }
-        if self.has_documents() {
+        if self.plan.documents {
             spawner.spawn(Owner::External, self.document_client().run());
             spawner.spawn(Owner::External, self.document_client().run());
         }
 
-        self.simulator.schedule_faults(&self.plan.faults);
         self.simulator.control_plane.set_regroups(self.plan.regroups);
         let history = self.key_history.clone();
         let operations = self.plan.operations;
-        let faults_end_us = self.simulator.time.now_us() + self.plan.last_fault_us();
-        let end_us = faults_end_us + WORKLOAD_TIMEOUT_US;
+        let faults_end_us = self.faults_end_us;
+        let end_us = faults_end_us.max(self.simulator.time.now_us()) + WORKLOAD_TIMEOUT_US;
         self.simulator.run_until(end_us, |simulator| {
             history.ended() >= operations && simulator.time.now_us() > faults_end_us
         });
@@ -335,25 +386,6 @@ impl<'a> Run<'a> {
         // Start two workers, so that they compete for the limited leases.
         spawner.spawn(Owner::External, self.job_client().work());
         spawner.spawn(Owner::External, self.job_client().work());
-    }
-
-    /// Runs the job workload again while a healed cluster raises its feature level, and for a while
-    /// afterwards. The queue then has jobs and leases from both levels.
-    fn run_jobs_through_upgrade(&mut self) {
-        let activity = Activity::default();
-        let stopped = std::mem::replace(&mut self.activity, activity.clone());
-        self.start_job_clients();
-        self.activity = stopped;
-
-        // If the level does not rise, the convergence check reports it.
-        let history = self.job_history.clone();
-        let end_us = self.simulator.time.now_us() + CONVERGE_TIMEOUT_US;
-        self.simulator.run_until(end_us, |_| history.is_configured());
-        let end_us = self.simulator.time.now_us() + UPGRADED_JOBS_US;
-        self.simulator.run_until(end_us, |_| false);
-
-        activity.stop();
-        self.simulator.run_until(end_us + WORKLOAD_TIMEOUT_US, |_| activity.is_idle());
     }
 
     /// Waits until the cluster has converged and all transactions have finished, and then compares
@@ -378,7 +410,7 @@ impl<'a> Run<'a> {
             next_check_us = now_us + CONVERGENCE_CHECK_INTERVAL_US;
             error(simulator).is_none()
         });
-        if !has_converged && !self.simulator.invariants.is_violated() {
+        if !has_converged && !self.simulator.has_failed() {
             let error = error(&self.simulator).unwrap_or_default();
             let seconds = CONVERGE_TIMEOUT_US / 1_000_000;
             return self.report_violation(format!("not converged after {seconds} s: {error}"));
@@ -395,13 +427,13 @@ impl<'a> Run<'a> {
         });
         self.run_to_end("read all lists", |run| run.transaction_client().read_all());
         self.run_to_end("race pipelines", |run| run.order_client().run_once());
-        if self.has_flushes() {
+        if self.plan.flushes {
             self.run_to_end("read the flushed databases", |run| run.flush_client().read_all());
         }
-        if self.has_renames() {
+        if self.plan.renames {
             self.run_to_end("read the renamed streams", |run| run.rename_client().read_all());
         }
-        if self.has_documents() {
+        if self.plan.documents {
             self.run_to_end("read the documents", |run| run.document_client().read_all());
         }
         if self.has_queues() {
@@ -413,7 +445,7 @@ impl<'a> Run<'a> {
             self.run_to_end("drain the job queue", |run| run.job_client().drain());
             self.run_to_end("see a schedule catch up", |run| run.job_client().read_ticks());
         }
-        if self.has_collection_workloads() {
+        if self.has_queues() {
             self.run_to_end("read the sorted set", |run| run.sorted_set_client().drain());
             self.run_to_end("read the hashes", |run| run.field_client().drain());
             self.run_to_end("read what was not popped", |run| run.pop_client().drain());
@@ -421,8 +453,8 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Runs a client task to completion on a healthy cluster, and reports a violation if it times
-    /// out.
+    /// Runs a client task to completion, and reports a violation if it times out after the last
+    /// fault.
     fn run_to_end<F: Future<Output = ()> + 'static>(
         &mut self,
         what: &str,
@@ -435,8 +467,10 @@ impl<'a> Run<'a> {
             task.await;
             token.cancel();
         });
-        let end_us = self.simulator.time.now_us() + FINAL_CHECK_TIMEOUT_US;
-        if !self.simulator.run_until(end_us, |_| done.is_cancelled()) {
+        let end_us = self.simulator.time.now_us().max(self.faults_end_us) + FINAL_CHECK_TIMEOUT_US;
+        if !self.simulator.run_until(end_us, |_| done.is_cancelled())
+            && !self.simulator.has_failed()
+        {
             self.report_violation(format!("a healthy cluster does not let a client {what}"));
         }
     }

@@ -14,8 +14,8 @@
 //! A reader that finds `B` must find `A`. In addition, the writer must find `C` or the rival must
 //! find `A`. If neither finds its key, a read has overtaken the write that precedes it.
 //!
-//! A pipeline is only checked if its node knows that the keys are in one Raft group and that all
-//! nodes run this version. If the first write is not acknowledged, nothing is guaranteed.
+//! A pipeline is only checked if its node knows that the keys are in one Raft group. If the first
+//! write is not acknowledged, nothing is guaranteed.
 //!
 //! In half of the races, a script reads and writes `A` without declaring it. A script stays in
 //! order with all other requests, so the two partitions can then be in any Raft groups.
@@ -28,7 +28,7 @@ use bytes::Bytes;
 use flin_groups::routing::requests::{RequestError, Topology};
 use flin_resp::Value;
 use flin_script::Digest;
-use flin_storage::ids::{FeatureLevel, PartitionId};
+use flin_storage::ids::PartitionId;
 
 use super::client::Client;
 use super::redis::{self, RedisRequest};
@@ -152,7 +152,7 @@ impl OrderClient {
         }
     }
 
-    /// Runs one race on a healthy cluster. In a run that mixes versions, this is the only race.
+    /// Runs one race on a healthy cluster.
     pub async fn run_once(mut self) {
         self.race().await;
         self.client.time.sleep(LAST_RACE_US).await;
@@ -249,5 +249,5 @@ impl OrderClient {
 fn guarantees_order(topology: &Topology, [one, other]: [PartitionId; 2], has_script: bool) -> bool {
     let is_one_group =
         topology.group_of(one).is_some_and(|group| topology.group_of(other) == Some(group));
-    topology.allows(FeatureLevel::FOURTH) && (has_script || is_one_group)
+    has_script || is_one_group
 }

@@ -16,7 +16,7 @@ use super::connection::Request;
 
 const QUEUES: [&str; 2] = ["jobs", "mails"];
 /// The queue that retries without a delay, so that its messages can use up their deliveries within
-/// a run. The other queue has the default delay of its feature level.
+/// a run. The other queue has the default delay.
 const IMMEDIATE_QUEUE: &str = QUEUES[0];
 /// The FIFO groups that are assigned to messages in rotation.
 const GROUPS: [Option<&str>; 5] = [None, Some("a"), None, Some("a"), Some("b")];
@@ -81,7 +81,6 @@ impl QueueWorker {
             self.configure(queue, settings).await;
         }
 
-        // A cluster below level 4 rejects this setting, but has no retry delay either.
         self.configure(IMMEDIATE_QUEUE, vec![(QueueSetting::RetryDelayMs, 0)]).await;
     }
 

@@ -5,13 +5,26 @@ use flin_sim::fault::{Disaster, Fault, Role};
 use flin_sim::invariants::Counts;
 use flin_sim::plan::{Plan, PlanSize, PlannedFault};
 use flin_sim::run::run;
+use flin_sim::upgrade::LAST_RELEASE;
 use flin_sim::workload::commit_faults::{CommitCoverage, CommitFault};
 use flin_sim::workload::keys::FIRST_REPLICA_READER;
+use flin_storage::feature_level::FeatureLevel;
 
 const SMALL: PlanSize = PlanSize { operations: 300, faults: 6 };
 /// A fault that has no effect. It only makes a run last 20 seconds.
 const AFTER_20_SECONDS: PlannedFault =
     PlannedFault { at_us: 20_000_000, fault: Fault::ClockDrift(0), role: Role::Leader, choice: 0 };
+
+/// Runs plans that must pass, and returns their total counts.
+fn run_all(plans: impl Iterator<Item = Plan>) -> Counts {
+    let mut counts = Counts::default();
+    for plan in plans {
+        let outcome = run(&plan, false);
+        assert_eq!(outcome.violations, [""; 0], "seed {}", plan.seed);
+        counts.add(&outcome.counts);
+    }
+    counts
+}
 
 #[test]
 fn two_runs_of_a_seed_have_the_same_trace() {
@@ -33,13 +46,13 @@ fn different_seeds_have_different_traces() {
 
 #[test]
 fn loaded_cluster_without_faults_holds_no_election_and_completes_every_operation() {
-    let mut plan = Plan::from_seed(6, SMALL);
+    let mut plan = Plan::from_seed(6, SMALL).without_upgrade();
     plan.faults.clear();
     plan.disaster = None;
     let outcome = run(&plan, true);
     assert_eq!(outcome.violations, [""; 0], "{:#?}", outcome.trace.lines());
     assert_eq!(outcome.unknown(), 0);
-    assert!(outcome.initial_elections > u64::from(plan.partitions));
+    assert!(outcome.initial_elections >= 2, "the meta group and a data group have leaders");
     assert_eq!(outcome.counts.elections, outcome.initial_elections);
     assert!(outcome.history.len() >= 250, "{}", outcome.history.len());
 }
@@ -53,12 +66,13 @@ fn splits_merges_and_moves_pause_no_request_for_50_ms() {
             partitions: 8,
             sync_us: 500,
             log_segment_bytes: 1 << 20,
-            mixes_versions: false,
             handover_fault_percent: 0,
+            flushes: false,
+            renames: false,
             workers: 0,
             disaster: None,
             faults: vec![AFTER_20_SECONDS],
-            ..Plan::from_seed(seed, PlanSize::default())
+            ..Plan::from_seed(seed, PlanSize::default()).without_upgrade()
         };
         let outcome = run(&plan, false);
         assert_eq!(outcome.violations, [""; 0], "seed {seed}");
@@ -90,8 +104,7 @@ fn transactions_stay_serializable_with_every_fault_at_every_step() {
     let mut coverage = CommitCoverage::new();
     let is_covered = (1..=500).any(|seed| {
         let plan = Plan::from_seed(seed, SMALL);
-        let outcome =
-            run(&Plan { mixes_versions: false, renames: false, workers: 0, ..plan }, false);
+        let outcome = run(&Plan { renames: false, workers: 0, ..plan }, false);
         assert_eq!(outcome.violations, [""; 0], "seed {seed}");
         coverage.extend(outcome.commit_coverage);
         coverage.len() == STEPS * CommitFault::KINDS
@@ -103,7 +116,7 @@ fn transactions_stay_serializable_with_every_fault_at_every_step() {
 fn scripts_stay_serializable_under_faults_on_whichever_node_they_arrive() {
     let mut counts = Counts::default();
     for seed in 1..=20 {
-        let outcome = run(&Plan { mixes_versions: false, ..Plan::from_seed(seed, SMALL) }, false);
+        let outcome = run(&Plan::from_seed(seed, SMALL), false);
         assert_eq!(outcome.violations, [""; 0], "seed {seed}");
         counts.add(&outcome.counts);
     }
@@ -114,7 +127,7 @@ fn scripts_stay_serializable_under_faults_on_whichever_node_they_arrive() {
 fn pipelines_keep_their_order_within_a_group_under_faults() {
     let checked = |seed| {
         // With more partitions than nodes, some partitions share a group.
-        let plan = Plan { mixes_versions: false, partitions: 8, ..Plan::from_seed(seed, SMALL) };
+        let plan = Plan { partitions: 8, ..Plan::from_seed(seed, SMALL) };
         let outcome = run(&Plan { workers: 0, ..plan }, false);
         assert_eq!(outcome.violations, [""; 0], "seed {seed}");
         outcome.counts.ordered_pipelines
@@ -126,7 +139,7 @@ fn pipelines_keep_their_order_within_a_group_under_faults() {
 #[test]
 fn flushes_keep_transactions_atomic_under_faults() {
     let flushes = |seed| {
-        let plan = Plan { mixes_versions: false, flushes: true, ..Plan::from_seed(seed, SMALL) };
+        let plan = Plan::from_seed(seed, SMALL);
         let outcome = run(&plan, false);
         assert_eq!(outcome.violations, [""; 0], "seed {seed}");
         outcome.counts.flushes
@@ -140,7 +153,7 @@ fn paged_renames_lose_and_leak_nothing_under_every_page_fault() {
     let mut acknowledged = 0;
     let mut coverage = CommitCoverage::new();
     let is_covered = (1..=100).any(|seed| {
-        let plan = Plan { mixes_versions: false, renames: true, ..Plan::from_seed(seed, SMALL) };
+        let plan = Plan::from_seed(seed, SMALL);
         let outcome = run(&plan, false);
         assert_eq!(outcome.violations, [""; 0], "seed {seed}");
         acknowledged += outcome.counts.renames;
@@ -151,23 +164,17 @@ fn paged_renames_lose_and_leak_nothing_under_every_page_fault() {
     assert!(is_covered, "{acknowledged} renames, {:?}", coverage.keys());
 }
 
-/// Returns small plans with workers on all data types. These need a bounded clock error and nodes
-/// that all run the same version.
+/// Returns small plans with workers on all data types. These need a bounded clock error.
 fn plans_with_workers() -> impl Iterator<Item = Plan> {
     let plans = (1..).map(|seed| Plan::from_seed(seed, SMALL));
-    plans.filter(|plan| plan.workers > 0 && !plan.mixes_versions)
+    plans.filter(|plan| plan.workers > 0)
 }
 
 #[test]
 fn collections_have_no_anomalies_under_faults() {
     const SEEDS: usize = 20;
-    let mut counts = Counts::default();
     let plans = (1..).map(|seed| Plan { workers: 3, ..Plan::from_seed(seed, SMALL) });
-    for plan in plans.filter(|plan| plan.clock_error_ms > 0).take(SEEDS) {
-        let outcome = run(&plan, false);
-        assert_eq!(outcome.violations, [""; 0], "seed {}", plan.seed);
-        counts.add(&outcome.counts);
-    }
+    let counts = run_all(plans.filter(|plan| plan.clock_error_ms > 0).take(SEEDS));
     let checked = [
         counts.queue_messages,
         counts.stream_entries,
@@ -183,7 +190,7 @@ fn json_documents_have_no_anomalies_under_faults() {
     const SEEDS: u64 = 12;
     let mut appends = 0;
     for seed in 1..=SEEDS {
-        let plan = Plan { mixes_versions: false, documents: true, ..Plan::from_seed(seed, SMALL) };
+        let plan = Plan::from_seed(seed, SMALL);
         let outcome = run(&plan, false);
         assert_eq!(outcome.violations, [""; 0], "seed {seed}");
         appends += outcome.counts.document_appends;
@@ -191,37 +198,39 @@ fn json_documents_have_no_anomalies_under_faults() {
     assert!(appends > 20 * SEEDS, "{appends} appends");
 }
 
-/// Runs small plans with the job workload, and returns their total counts.
-fn run_jobs(seeds: usize, mixes_versions: bool) -> Counts {
-    let mut counts = Counts::default();
-    for plan in plans_with_workers().take(seeds) {
-        let outcome = run(&Plan { jobs: true, mixes_versions, ..plan }, false);
-        assert_eq!(outcome.violations, [""; 0], "seed {}", outcome.plan.seed);
-        counts.add(&outcome.counts);
-    }
-    counts
-}
-
 #[test]
 fn jobs_and_schedules_have_no_anomalies_under_faults() {
-    let counts = run_jobs(4, false);
+    let counts = run_all(plans_with_workers().take(4).map(|plan| Plan { jobs: true, ..plan }));
     assert!(counts.jobs > 60 && counts.ticks > 30, "{counts:?}");
 }
 
 #[test]
-fn jobs_are_rejected_until_an_upgrade_is_finalized() {
-    let counts = run_jobs(3, true);
-    assert!(counts.rejected_jobs > 20 && counts.ticks > 15, "{counts:?}");
+fn one_plan_in_five_is_an_upgrade() {
+    let plans: Vec<_> = (0..1_000).map(|seed| Plan::from_seed(seed, SMALL)).collect();
+    let count_at = |level| plans.iter().filter(|plan| plan.initial_level.0 == level).count();
+    assert!((750..850).contains(&count_at(FeatureLevel::NEWEST.0)));
+    assert!(count_at(LAST_RELEASE.0) > 100 && [1, 3, 4].iter().all(|level| count_at(*level) > 10));
+}
+
+#[test]
+fn upgrade_is_rolled_back_and_finalized_under_faults_with_every_workload() {
+    let counts = run_all(plans_with_workers().take(6).map(|plan| plan.with_upgrade(LAST_RELEASE)));
+    assert!(counts.downgrades > 0 && counts.finalizations > 0, "{counts:?}");
+    let checked = [counts.flushes, counts.renames, counts.document_appends, counts.blocking_pops];
+    assert!(checked.iter().all(|count| *count > 0), "{counts:?}");
+}
+
+#[test]
+fn old_cluster_is_raised_under_faults() {
+    for level in [FeatureLevel::FIRST, FeatureLevel::THIRD, FeatureLevel::FOURTH] {
+        let counts = run_all((1..=3).map(|seed| Plan::from_seed(seed, SMALL).with_upgrade(level)));
+        assert!(counts.automatic_raises > 0, "level {level}: {counts:?}");
+    }
 }
 
 #[test]
 fn blocking_pops_deliver_each_value_once_under_faults() {
-    let mut counts = Counts::default();
-    for plan in plans_with_workers().take(10) {
-        let outcome = run(&plan, false);
-        assert_eq!(outcome.violations, [""; 0], "seed {}", plan.seed);
-        counts.add(&outcome.counts);
-    }
+    let counts = run_all(plans_with_workers().take(10));
     assert!(counts.blocking_pops > 100 && counts.woken_pops > 20, "{counts:?}");
 }
 
@@ -246,13 +255,8 @@ fn nothing_expires_early_when_the_clock_of_a_leader_jumps_far_ahead() {
 
 #[test]
 fn cluster_loses_nothing_in_a_rollback_of_one_disk_or_a_forced_recovery() {
-    let mut counts = Counts::default();
     let plans = (1..).map(|seed| Plan::from_seed(seed, SMALL));
-    for plan in plans.filter(|plan| plan.disaster.is_some()).take(16) {
-        let outcome = run(&plan, false);
-        assert_eq!(outcome.violations, [""; 0], "seed {}", plan.seed);
-        counts.add(&outcome.counts);
-    }
+    let counts = run_all(plans.filter(|plan| plan.disaster.is_some()).take(16));
     assert!(counts.rollbacks >= 4 && counts.recoveries >= 4 && counts.repairs > 0, "{counts:?}");
 }
 
@@ -281,13 +285,15 @@ fn every_kind_of_fault_is_planned_for_every_role() {
 
 /// Runs 100 nodes with 1,024 partitions and checks that no election takes place. Returns the number
 /// of Raft messages per node per second.
-fn run_largest_cluster(seed: u64, has_old_groups: bool, faults: Vec<PlannedFault>) -> u64 {
+fn run_largest_cluster(seed: u64, initial_level: FeatureLevel, faults: Vec<PlannedFault>) -> u64 {
     let plan = Plan {
         initial_members: 100,
         machines: 100,
         partitions: 1_024,
-        mixes_versions: false,
-        has_old_groups,
+        initial_level,
+        upgrade: Vec::new(),
+        flushes: false,
+        renames: false,
         workers: 0,
         disaster: None,
         faults,
@@ -306,12 +312,12 @@ fn run_largest_cluster(seed: u64, has_old_groups: bool, faults: Vec<PlannedFault
 fn new_cluster_of_100_nodes_serves_without_elections() {
     // Heartbeats and their responses amount to 5/s * 2 * 2 followers * 101 groups / 100 nodes.
     // Client traffic and startup add to that.
-    assert!(run_largest_cluster(3, false, vec![AFTER_20_SECONDS]) < 3 * 20);
+    assert!(run_largest_cluster(3, FeatureLevel::NEWEST, vec![AFTER_20_SECONDS]) < 3 * 20);
 }
 
 #[test]
 #[ignore = "long: the largest cluster that the operator allows"]
 fn upgraded_cluster_of_100_nodes_serves_without_elections() {
     // The cluster starts with 1,025 Raft groups.
-    assert!(run_largest_cluster(6, true, Vec::new()) < 2 * 205);
+    assert!(run_largest_cluster(6, FeatureLevel::FIRST, Vec::new()) < 2 * 205);
 }

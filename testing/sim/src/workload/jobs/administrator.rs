@@ -70,9 +70,8 @@ impl JobClient {
     }
 
     pub(super) async fn configure(&mut self) {
-        let attempts = (QueueSetting::MaxDeliveries, SETTINGS.attempts_max.into());
         let settings = vec![
-            attempts,
+            (QueueSetting::MaxDeliveries, SETTINGS.attempts_max.into()),
             (QueueSetting::RetryDelayMs, SETTINGS.retry_delay / 1_000),
             (QueueSetting::MaxLeased, SETTINGS.leases_max as u64),
             (QueueSetting::TimeoutMs, SETTINGS.time_limit / 1_000),
@@ -81,16 +80,8 @@ impl JobClient {
             (QueueSetting::DeduplicationMs, QUEUE_MS_MAX),
         ];
 
-        match self.change(JOB_QUEUE, settings, None).await {
-            (Outcome::Replied(()), span) => {
-                self.history.update(|state| state.history.configured = Some(span.to));
-            }
-            // The retry delay doubles with each failure. A job that had failed many times before
-            // the upgrade would therefore wait for longer than the run lasts.
-            (Outcome::NeedsLevel5, _) => {
-                self.change(JOB_QUEUE, vec![attempts], None).await;
-            }
-            (Outcome::Unknown | Outcome::Failed, _) => {}
+        if let (Outcome::Replied(()), span) = self.change(JOB_QUEUE, settings, None).await {
+            self.history.update(|state| state.history.configured = Some(span.to));
         }
     }
 
@@ -101,7 +92,7 @@ impl JobClient {
         let is_confirmed = match outcome {
             Outcome::Replied(()) => true,
             Outcome::Unknown => false,
-            Outcome::NeedsLevel5 | Outcome::Failed => return false,
+            Outcome::Failed => return false,
         };
 
         let change = PauseChange { pauses, span, is_confirmed };

@@ -1,9 +1,8 @@
-//! The job workload, which uses the queue features of feature level 5.
+//! The job workload, which uses unique jobs, time limits, pausing and schedules.
 //!
 //! A producer adds, replaces and cancels jobs. Workers take the jobs, and finish, fail, postpone,
 //! reject or abandon them. An administrator pauses the queue, reads its dead letters, and gives a
-//! second queue a schedule. Below level 5, the cluster rejects these writes, and the clients fall
-//! back to the older ones, as the worker packages do.
+//! second queue a schedule.
 
 mod administrator;
 mod producer;
@@ -14,8 +13,8 @@ use std::rc::Rc;
 use std::str::FromStr;
 
 use bytes::Bytes;
-use flin_check::jobs::{AddReply, Delivery, History, Schedule, Settings, Span, check};
-use flin_data::operation::{QueueMessage, QueueRead, QueueWrite, Read, Refusal, Reply, Write};
+use flin_check::jobs::{Delivery, History, Schedule, Settings, Span, check};
+use flin_data::operation::{QueueMessage, QueueRead, QueueWrite, Read, Reply, Write};
 use flin_data::{ReplyForm, UnexpectedReply};
 
 use super::client::{Client, RequestOutcome};
@@ -76,8 +75,8 @@ impl JobHistory {
         descriptions.chain(state.unexpected_replies.iter().cloned()).collect()
     }
 
-    /// Returns whether the job queue has accepted its settings, which requires level 5.
-    pub fn is_configured(&self) -> bool {
+    /// Returns whether the job queue has accepted its settings.
+    fn is_configured(&self) -> bool {
         self.0.borrow().history.configured.is_some()
     }
 
@@ -85,12 +84,6 @@ impl JobHistory {
     pub fn deliveries(&self) -> u64 {
         let takes = &self.0.borrow().history.takes;
         takes.iter().flat_map(|take| take.deliveries.iter().flatten()).count() as u64
-    }
-
-    /// Returns the number of jobs that were rejected because the feature level was too low.
-    pub fn rejections(&self) -> u64 {
-        let adds = &self.0.borrow().history.adds;
-        adds.iter().filter(|add| add.reply == Some(AddReply::Rejected)).count() as u64
     }
 
     /// Returns the number of jobs that the schedule has pushed.
@@ -118,9 +111,7 @@ enum Outcome<T> {
     Replied(T),
     /// The request may take effect at any time, or never.
     Unknown,
-    /// The request had no effect, because the cluster is below feature level 5.
-    NeedsLevel5,
-    /// The request had no effect for another reason.
+    /// The request had no effect.
     Failed,
 }
 
@@ -157,7 +148,6 @@ impl JobClient {
         parse: impl FnOnce(Reply) -> Result<T, UnexpectedReply>,
     ) -> Outcome<T> {
         match outcome {
-            RequestOutcome::Ok(Reply::Refused(Refusal::NeedsLevel5)) => Outcome::NeedsLevel5,
             RequestOutcome::Ok(reply) => {
                 parse(reply).map(Outcome::Replied).unwrap_or_else(|error| {
                     let text = format!("a job queue sent an unexpected reply: {error:?}");

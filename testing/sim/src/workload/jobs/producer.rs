@@ -41,19 +41,18 @@ impl JobClient {
             let (outcome, span) = self.write::<Vec<Added>>(JOB_QUEUE, write).await;
             let reply = match outcome {
                 Outcome::Replied(results) => Some(add_reply(results[0])),
-                Outcome::NeedsLevel5 => Some(AddReply::Rejected),
                 Outcome::Unknown => None,
                 Outcome::Failed => continue,
             };
             let add = Add { job: number, unique_id, replaces, time_limit, span, reply };
             self.history.update(|state| state.history.adds.push(add));
 
-            match reply {
-                Some(AddReply::Rejected) => return self.push().await,
-                Some(_) if !self.client.prng.percent(IGNORED_REPLY_PERCENT) => return,
-                // The pause lets workers finish the job before the retry arrives.
-                _ => self.client.pause(PAUSE_US).await,
+            if reply.is_some() && !self.client.prng.percent(IGNORED_REPLY_PERCENT) {
+                return;
             }
+
+            // The pause lets workers finish the job before the retry arrives.
+            self.client.pause(PAUSE_US).await;
         }
     }
 
@@ -82,24 +81,6 @@ impl JobClient {
         }
     }
 
-    /// Pushes a job in a way that every feature level allows. The request has no token, so it is
-    /// not retried.
-    async fn push(&mut self) {
-        let job = self.next_job();
-        let messages = vec![Message { payload: to_bytes(job), ..Message::default() }];
-        let write =
-            QueueWrite::Push { messages, priority: 0, delay_ms: 0, ttl_ms: None, to_shard: false };
-
-        let (outcome, span) = self.write::<Vec<u64>>(JOB_QUEUE, write).await;
-        let reply = match outcome {
-            Outcome::Replied(ids) => Some(AddReply::Added(ids[0])),
-            Outcome::Unknown => None,
-            Outcome::NeedsLevel5 | Outcome::Failed => return,
-        };
-        let add = Add { job, unique_id: None, replaces: false, time_limit: None, span, reply };
-        self.history.update(|state| state.history.adds.push(add));
-    }
-
     async fn cancel(&mut self) {
         let unique_id = self.random_unique_id();
         let write = QueueWrite::Cancel { job_id: to_bytes(unique_id) };
@@ -108,7 +89,7 @@ impl JobClient {
         let found = match outcome {
             Outcome::Replied(found) => Some(found),
             Outcome::Unknown => None,
-            Outcome::NeedsLevel5 | Outcome::Failed => return,
+            Outcome::Failed => return,
         };
         self.history.update(|state| state.history.cancels.push(Cancel { unique_id, span, found }));
     }

@@ -94,41 +94,26 @@ impl JobClient {
 
     /// Sends a take, and marks it as a retry if its outcome is unknown.
     async fn take(&mut self, request: &mut TakeRequest) -> Vec<Delivery> {
-        let mut outcome = self.lease(*request, true).await;
-        if matches!(outcome, Outcome::NeedsLevel5) {
-            outcome = self.lease(*request, false).await;
-        }
-
-        request.is_retry |= matches!(outcome, Outcome::Unknown);
-        match outcome {
-            Outcome::Replied(deliveries) => deliveries,
-            _ => Vec::new(),
-        }
-    }
-
-    async fn lease(&mut self, request: TakeRequest, has_taker: bool) -> Outcome<Vec<Delivery>> {
-        let TakeRequest { lease_ms, is_retry, .. } = request;
-        let taker = has_taker.then_some(request.taker);
+        let TakeRequest { taker, lease_ms, is_retry } = *request;
+        let name = taker.worker.to_string().into();
         let write = QueueWrite::Lease {
             count: self.client.prng.range(1, 3) as u32,
             visible_ms: Some(lease_ms),
-            taker: taker.map(|jobs::Taker { worker, sequence }| Taker {
-                name: worker.to_string().into(),
-                sequence,
-                is_retry,
-            }),
+            taker: Some(Taker { name, sequence: taker.sequence, is_retry }),
         };
 
         let (outcome, span) = self.write_unparsed(JOB_QUEUE, write).await;
-        let outcome = self.parse(outcome, parse_deliveries);
-        let deliveries = match &outcome {
-            Outcome::Replied(deliveries) => Some(deliveries.clone()),
+        let deliveries = match self.parse(outcome, parse_deliveries) {
+            Outcome::Replied(deliveries) => Some(deliveries),
             Outcome::Unknown => None,
-            Outcome::NeedsLevel5 | Outcome::Failed => return outcome,
+            Outcome::Failed => return Vec::new(),
         };
-        let take = Take { taker, lease: lease_ms * 1_000, span, deliveries };
+        request.is_retry |= deliveries.is_none();
+
+        let lease = lease_ms * 1_000;
+        let take = Take { taker: Some(taker), lease, span, deliveries: deliveries.clone() };
         self.history.update(|state| state.history.takes.push(take));
-        outcome
+        deliveries.unwrap_or_default()
     }
 
     async fn run_job(&mut self, delivery: Delivery, lease_ms: u64) {
@@ -146,9 +131,7 @@ impl JobClient {
             // Simulate a worker crash by letting the lease expire.
             _ => return,
         };
-        if matches!(self.report(delivery, kind, lease_ms).await, Outcome::NeedsLevel5) {
-            self.report(delivery, ReportKind::Fail, lease_ms).await;
-        }
+        self.report(delivery, kind, lease_ms).await;
     }
 
     /// Keeps extending a lease, possibly until the job's time limit runs out.
@@ -183,7 +166,7 @@ impl JobClient {
         let accepted = match outcome {
             Outcome::Replied(accepted) => Some(accepted),
             Outcome::Unknown => None,
-            Outcome::NeedsLevel5 | Outcome::Failed => return outcome,
+            Outcome::Failed => return outcome,
         };
         let report = Report { delivery, kind, span, accepted };
         self.history.update(|state| state.history.reports.push(report));
