@@ -86,8 +86,7 @@ impl Simulator {
     /// Describes any leftover data: a running replica of a dissolved Raft group, or a partition's
     /// rows on a node where no running replica serves the partition.
     ///
-    /// A retired replica may keep its log and its group's record, because backups read the log of a
-    /// merged group for two minutes.
+    /// A retired replica may keep its log and its group's record, because a backup may hold them.
     fn garbage(&self, state: &ClusterState) -> Option<String> {
         for process in self.machines.values().filter_map(|machine| machine.process.as_ref()) {
             let node = process.node;

@@ -71,6 +71,8 @@ impl Operator {
             self.request_joins();
             if state.feature_level < FeatureLevel::OLDEST_SERVED {
                 self.raise_old_cluster(machine_id, &endpoint, &state).await;
+                // A member that is gone blocks the raise until it has been removed.
+                self.reconcile_members(machine_id, &endpoint, &state).await;
                 continue;
             }
 

@@ -105,7 +105,7 @@ fn assert_detected_as(bug: Bug, words: &str) {
 }
 
 #[test]
-fn follower_detects_a_diverging_result_by_its_digest() {
+fn follower_that_computes_another_result_is_detected() {
     assert_detected_as(Bug::LogUndoneWrites, "another digest");
 }
 
@@ -210,7 +210,6 @@ detected! {
     uncommitted_rows_in_the_engine: PublishBeforeCommit,
     transaction_in_the_executor_that_ignores_locks: ExecuteThroughLocks,
     notification_sent_before_the_commit: NotifyBeforeCommit,
-    follower_that_computes_another_result: LogUndoneWrites,
     confirmation_of_an_earlier_handover: ConfuseHandovers,
     takeover_without_all_confirmations: TakeOverUnconfirmed,
     confirmation_that_a_restart_forgets: ConfirmBeforeSync,
