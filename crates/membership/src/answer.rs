@@ -145,9 +145,9 @@ impl Responder {
             .map_err(|error| Refusal::from_change_error(error, &state))?;
 
         // The new node only starts once it gets the reply, so no replica can move to it before it
-        // is marked as draining.
+        // is marked as draining. A cluster that has yet to be raised may reject that change.
         let (node, state) = self.await_member(&nonce).await?;
-        if drains {
+        if drains && state.allows(FeatureLevel::FOURTH) {
             self.drain(node).await?;
         }
 

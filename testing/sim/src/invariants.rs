@@ -12,7 +12,7 @@ use flin_storage::log::{Entry, EntryKind};
 use crate::ids::MachineId;
 use crate::network::{Packet, Payload};
 use crate::panics;
-use crate::upgrade::{self, LAST_RELEASE};
+use crate::upgrade;
 
 /// The checker for invariants that no single node can verify. It tracks the replicas, leaders and
 /// committed entries of all nodes.
@@ -274,8 +274,7 @@ impl Invariants {
     /// Checks that a committed entry needs no level above `format`, the level that the machine's
     /// disk is marked with. Every version that accepts the disk must be able to read the entry.
     ///
-    /// The meta group may always use the last release's changes, because an old cluster may have
-    /// to replace a member before it can be raised, and no member runs an older version by then.
+    /// The meta group accepts the changes of level 2 at level 1 too, such as a node's join.
     pub(crate) fn check_readable(
         &mut self,
         machine_id: MachineId,
@@ -284,7 +283,7 @@ impl Invariants {
         entry: &Entry,
     ) {
         let needed = upgrade::required_feature_level(group, entry);
-        let allowed = if group == GroupId::META { format.max(LAST_RELEASE) } else { format };
+        let allowed = if group == GroupId::META { format.max(FeatureLevel(2)) } else { format };
         if needed > allowed {
             let violation = format!(
                 "machine {} has a disk of feature level {format} and got an entry of level \

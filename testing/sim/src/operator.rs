@@ -201,8 +201,12 @@ impl Operator {
             state.members.keys().copied().filter(is_draining).collect();
 
         if draining != leaving {
-            let change =
-                Change::UpdateDraining { drain: &leaving - &draining, undo: &draining - &leaving };
+            // A cluster below level 4 accepts only the whole set, which the last release sends.
+            let change = if state.feature_level >= FeatureLevel::FOURTH {
+                Change::UpdateDraining { drain: &leaving - &draining, undo: &draining - &leaving }
+            } else {
+                Change::SetDraining { nodes: leaving }
+            };
             self.request(machine_id, endpoint, change).await;
             return;
         }

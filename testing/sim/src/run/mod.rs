@@ -230,7 +230,8 @@ impl<'a> Run<'a> {
         }
 
         let level = self.simulator.newest_state().map(|state| state.feature_level);
-        if !self.plan.upgrade.is_empty() && level == Some(FeatureLevel::NEWEST) {
+        let is_finalized = !self.plan.upgrade.is_empty() && level == Some(FeatureLevel::NEWEST);
+        if is_finalized && !self.simulator.healed {
             self.simulator.invariants.counts.finalizations += 1;
         }
 

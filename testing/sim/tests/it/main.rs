@@ -1,5 +1,7 @@
 //! Tests of the simulation itself.
 
+use std::iter::once;
+
 use flin_check::linear::Operation;
 use flin_sim::fault::{Disaster, Fault, Role};
 use flin_sim::invariants::Counts;
@@ -223,8 +225,10 @@ fn upgrade_is_rolled_back_and_finalized_under_faults_with_every_workload() {
 #[test]
 fn old_cluster_is_raised_under_faults() {
     for level in [FeatureLevel::FIRST, FeatureLevel::THIRD, FeatureLevel::FOURTH] {
-        let counts = run_all((1..=3).map(|seed| Plan::from_seed(seed, SMALL).with_upgrade(level)));
-        assert!(counts.automatic_raises > 0, "level {level}: {counts:?}");
+        // In some runs, the faults delay the raise until they have ended.
+        let plans = (1..=30).map(|seed| Plan::from_seed(seed, SMALL).with_upgrade(level));
+        let raised = plans.filter(|plan| run_all(once(plan.clone())).automatic_raises > 0);
+        assert_eq!(raised.take(2).count(), 2, "level {level}");
     }
 }
 
@@ -262,8 +266,18 @@ fn cluster_loses_nothing_in_a_rollback_of_one_disk_or_a_forced_recovery() {
 
 #[test]
 fn node_whose_disk_is_rolled_back_across_a_handover_repairs_itself() {
-    let plans = (70..2_000).map(|seed| Plan::from_seed(seed, SMALL));
-    let is_covered = plans.filter(|plan| plan.disaster == Some(Disaster::Rollback)).any(|plan| {
+    // The node must receive the takeover as an entry, so the log has to outlast the run.
+    let plans = (1..2_000).map(|seed| Plan {
+        partitions: 4,
+        log_segment_bytes: 1 << 20,
+        workers: 0,
+        flushes: false,
+        renames: false,
+        documents: false,
+        ..Plan::from_seed(seed, SMALL).without_upgrade()
+    });
+    let is_suitable = |plan: &Plan| plan.regroups && plan.disaster == Some(Disaster::Rollback);
+    let is_covered = plans.filter(is_suitable).any(|plan| {
         let outcome = run(&plan, true);
         assert_eq!(outcome.violations, [""; 0], "seed {}", plan.seed);
         outcome.trace.lines().iter().any(|line| line.contains("which this disk has lost"))
