@@ -252,6 +252,18 @@ impl ClusterState {
         self.members.get(&node).is_some_and(|member| member.state == MemberState::Serving)
     }
 
+    /// Returns the members that are draining once `drain` has been added to them and `undo` has
+    /// been taken out.
+    pub fn draining_after(
+        &self,
+        drain: &BTreeSet<NodeId>,
+        undo: &BTreeSet<NodeId>,
+    ) -> BTreeSet<NodeId> {
+        let draining = self.members.iter().filter(|(_, m)| m.state == MemberState::Draining);
+        let kept = draining.map(|(node, _)| node).filter(|node| !undo.contains(node));
+        kept.chain(drain).copied().collect()
+    }
+
     /// Returns the serving members in id order.
     pub(super) fn serving(&self) -> impl Iterator<Item = NodeId> {
         self.members.keys().copied().filter(|node| self.serves(*node))

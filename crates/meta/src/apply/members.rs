@@ -166,9 +166,7 @@ pub(super) fn update_draining(
     undo: &BTreeSet<NodeId>,
 ) -> Result {
     check_members_exist(cluster, undo)?;
-    let draining = cluster.members.iter().filter(|(_, m)| m.state == MemberState::Draining);
-    let kept = draining.map(|(node, _)| node).filter(|node| !undo.contains(node));
-    let nodes = kept.chain(drain).copied().collect();
+    let nodes = cluster.draining_after(drain, undo);
     set_draining(cluster, &nodes)
 }
 

@@ -107,7 +107,15 @@ impl Administration for AdminHandler {
 
     async fn apply(&self, cluster_id: ClusterId, changes: Vec<Change>) -> AdminResult<()> {
         let state = self.state_of(cluster_id)?;
-        for change in changes {
+        for mut change in changes {
+            // The level of old data cannot be raised until a lost member has been drained, and
+            // such a level has only the change that sets all drains.
+            if let Change::UpdateDraining { drain, undo } = &change
+                && !state.allows(change.feature_level())
+            {
+                change = Change::SetDraining { nodes: state.draining_after(drain, undo) };
+            }
+
             if let Change::RemoveMember { node } = change
                 && self.overview(&state).waits_for_backup(node)
             {

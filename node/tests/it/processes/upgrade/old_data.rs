@@ -5,7 +5,9 @@
 
 use std::fs;
 
-use flin_proto::admin::{Cluster as ClusterStatus, GetClusterRequest};
+use flin_proto::admin::{
+    Cluster as ClusterStatus, GetClusterRequest, RemoveMemberRequest, UpdateDrainingRequest,
+};
 use flin_proto::peer::JoinRequest;
 use flin_proto::peer::peer_client::PeerClient;
 use flin_storage::feature_level::FeatureLevel;
@@ -54,6 +56,30 @@ async fn old_cluster_serves_once_its_lost_member_is_replaced() {
         drop(nodes);
         assert_content_is_complete(&directory, format).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn old_cluster_serves_once_its_lost_member_is_drained_and_removed() {
+    let directory = extract(3, false);
+    let mut nodes = StoredNodes::new(directory.path()).await;
+    (0..2).for_each(|node| nodes.launch(node, Version::Current));
+    wait_for_cluster(all_groups_have_leaders).await;
+    nodes.add_member();
+    wait_for_cluster(|answer| answer.members.len() == NODES + 1).await;
+
+    let cluster_id = nodes.cluster_id();
+    let drain = UpdateDrainingRequest {
+        cluster_id: cluster_id.clone(),
+        drain_node_ids: vec![3],
+        undo_node_ids: Vec::new(),
+    };
+    admin(0).update_draining(drain).await.expect("the lost member can be drained");
+    let remove = RemoveMemberRequest { cluster_id, node_id: 3 };
+    wait_until(async || admin(0).remove_member(remove.clone()).await.is_ok()).await;
+
+    wait_for_cluster(|answer| answer.feature_level == FeatureLevel::OLDEST_SERVED.0).await;
+    wait_until(async || query(0, "SET late 1").await == "OK").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

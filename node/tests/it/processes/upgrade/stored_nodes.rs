@@ -30,7 +30,7 @@ pub const NODES: usize = 3;
 /// individually.
 pub struct StoredNodes {
     pub data: PathBuf,
-    processes: [Option<Process>; NODES],
+    processes: [Option<Process>; NODES + 1],
     _ports: MutexGuard<'static, ()>,
 }
 
@@ -59,7 +59,16 @@ impl StoredNodes {
         command
             .args(node::server_args(&name, &data, &bootstrap_file, &addresses(node)))
             .envs(node::TEST_ENVIRONMENT);
+        if node == NODES {
+            command.env("FLIN_ADVERTISED_PEER_ADDRESS", address(node, 3));
+            command.env("FLIN_ADVERTISED_CLIENT_ADDRESS", address(node, 4));
+        }
         self.processes[node] = Some(Process::start(&mut command, &log).expect("flin-node starts"));
+    }
+
+    /// Starts a node that is not in the stored cluster, so that it joins.
+    pub fn add_member(&mut self) {
+        self.launch(NODES, Version::Current);
     }
 
     /// Shuts a node down cleanly.
