@@ -42,7 +42,7 @@ impl TestNetwork {
     pub(crate) fn with_three_members() -> Self {
         let state = genesis_at(&["n1:1", "n2:1", "n3:1"]).begin_at(FeatureLevel::FIRST).unwrap();
         Self {
-            state: ClusterState { formed: true, ..state },
+            state: ClusterState { formed: true, feature_level: FeatureLevel::NEWEST, ..state },
             down: BTreeSet::new(),
             proofs: BTreeMap::new(),
             requests: RefCell::default(),

@@ -107,7 +107,8 @@ fn retire_frozen_source(test: &mut HandoverTest) -> usize {
     node
 }
 
-/// Moves an isolated node's replica of [`GROUP`] to another node, and waits until it is removed.
+/// Moves an isolated node's replica of [`GROUP`] to another node, lets the backup catch up, and
+/// waits until the replica is removed.
 fn move_target_away(test: &mut HandoverTest, node: usize) {
     let replicas = test.state.replicas_mut(GROUP).expect("the group exists");
     let own = replicas.iter_mut().find(|placed| placed.node == NodeId(node as u64 + 1));
@@ -121,6 +122,7 @@ fn move_target_away(test: &mut HandoverTest, node: usize) {
     test.state.revision += 1;
     test.cluster.isolated = Some(node);
     test.cluster.nodes[node].set_cluster(&test.state);
+    hold(&test.cluster.nodes[node], test.state.revision, HOLD_MAX);
     test.run_until(|test| {
         let follower = &test.cluster.nodes[node];
         follower.apply_report(&report);
@@ -139,7 +141,7 @@ fn retired_source_keeps_no_copy_of_a_partition_that_has_left_the_node() {
         }
 
         move_target_away(&mut test, node);
-        assert!(test.cluster.nodes[node].ownership(OTHER_GROUP).is_some(), "the log is kept");
+        assert!(test.cluster.nodes[node].ownership(OTHER_GROUP).is_none(), "the log is released");
         assert_eq!(test.record(node), None, "taken over on the node: {has_taken_over}");
     }
 }

@@ -268,7 +268,7 @@ mod tests {
 
     use flin_groups::routing::cluster_view::LIVENESS_TIMEOUT_MS;
     use flin_meta::{Genesis, GenesisMember, MoveJob, Placement};
-    use flin_proto::peer::{LeaderReport, LedGroup};
+    use flin_proto::peer::{LeaderReport, LedGroup, PartitionLoad};
     use flin_storage::ids::{ClusterId, FeatureLevel, ReplicaId};
 
     use super::*;
@@ -295,8 +295,22 @@ mod tests {
     }
 
     fn led(group: GroupId) -> LedGroup {
+        let load = |partition: PartitionId| PartitionLoad {
+            partition: partition.0.into(),
+            bytes: 100,
+            ..Default::default()
+        };
+        let partitions = group.first_partition().into_iter().map(load).collect();
         let group = u32::from(group.0);
-        LedGroup { group, term: 6, healthy: 3, replicas: 3, bytes: 100, ..Default::default() }
+        LedGroup {
+            group,
+            term: 6,
+            healthy: 3,
+            replicas: 3,
+            bytes: 100,
+            partitions,
+            ..Default::default()
+        }
     }
 
     /// Returns node 1's view of a cluster in which every Raft group is healthy and led by its
