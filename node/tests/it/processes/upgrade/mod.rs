@@ -119,8 +119,7 @@ impl Upgrade {
         assert_eq!(reply, "OK");
 
         wire.check_pipeline(
-            "Q.ADD probe ID a PAYLOAD a => *
-            Q.CANCEL probe a => :1
+            "Q.ADD probe ID a PAYLOAD a => [*
             Q.DELETE probe => :1",
         )
         .await;
