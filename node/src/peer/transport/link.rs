@@ -245,6 +245,12 @@ impl Connection {
     }
 }
 
+/// Returns a random token for a new call. On a plaintext link, the token is the first thing that
+/// the listener reads, so its first byte must not look like the start of a TLS handshake.
+pub(super) fn new_token() -> u128 {
+    rand::random::<u128>() >> 8
+}
+
 async fn greet(stream: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
     stream.write_u8(LINK_BYTE).await?;
     stream.flush().await
@@ -343,6 +349,13 @@ mod tests {
         ] {
             let error = read_batch(&mut &*stream, &mut BytesMut::new()).await.unwrap_err();
             assert_eq!(error.kind(), expected, "{} bytes", stream.len());
+        }
+    }
+
+    #[test]
+    fn token_is_never_mistaken_for_a_tls_handshake() {
+        for _ in 0..10_000 {
+            assert!(!flin_tls::is_handshake(&new_token().to_be_bytes()));
         }
     }
 }

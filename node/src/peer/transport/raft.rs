@@ -81,7 +81,7 @@ async fn stream(
     reports: &mut watch::Receiver<LeaderReport>,
 ) -> Option<Status> {
     let (batches, stream) = mpsc::channel(BATCHES_MAX);
-    let token = rand::random::<u128>();
+    let token = link::new_token();
     let link = maintain_link(context.clone(), connection.destination.clone(), token);
     let raft_runtime = context.links.runtime.get();
     let _link = raft_runtime.map(|runtime| AbortOnDropHandle::new(runtime.spawn(link)));
