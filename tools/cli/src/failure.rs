@@ -118,9 +118,9 @@ pub(crate) enum Failure {
     Refused(String),
     /// A new cluster did not become healthy within the timeout.
     #[error(
-        "the cluster was not ready in time: {0}\ncheck that all nodes run with the same bootstrap \
-         file and peer secret, and can reach each other on their peer port (6383); then run the \
-         same command again"
+        "the cluster was not ready in time: {0}\ncheck that all nodes run the same version with \
+         the same bootstrap file and peer secret, and can reach each other on their peer port \
+         (6383); then run the same command again"
     )]
     NotFormed(String),
     /// The upgrade cannot be finalized, because a node has not been upgraded or does not respond.

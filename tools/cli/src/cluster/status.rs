@@ -37,6 +37,9 @@ struct Status {
     versions: BTreeMap<String, Vec<String>>,
     feature_level: u32,
     oldest_version: Option<String>,
+    /// Whether all members support a higher feature level than the cluster has.
+    #[serde(skip)]
+    can_finalize: bool,
     partitions: u32,
     key_families: Vec<String>,
     replication_factor: u32,
@@ -85,6 +88,7 @@ impl Status {
             versions: versions(cluster),
             feature_level: cluster.feature_level,
             oldest_version: non_empty(cluster.oldest_version.clone()),
+            can_finalize: can_finalize(cluster),
             partitions: cluster.partitions,
             key_families: cluster.key_families.clone(),
             replication_factor: cluster.replication_factor,
@@ -168,11 +172,21 @@ impl Status {
 
     fn features(&self) -> String {
         let level = self.feature_level;
-        match &self.oldest_version {
+        let mut text = match &self.oldest_version {
             None => format!("level {level}"),
             Some(oldest) => format!("level {level}, for nodes of version {oldest} or later"),
+        };
+
+        if self.can_finalize {
+            text += " (the upgrade can be finalized)";
         }
+        text
     }
+}
+
+fn can_finalize(cluster: &Cluster) -> bool {
+    let members = cluster.members.iter().filter(|member| member.state() != State::Replaced);
+    members.map(|member| member.feature_level).min() > Some(cluster.feature_level)
 }
 
 fn versions(cluster: &Cluster) -> BTreeMap<String, Vec<String>> {
@@ -286,5 +300,15 @@ mod tests {
         assert_eq!(json["versions"]["0.5.0"][1], "demo-nodes-1");
         assert_eq!(json["rebalance"]["settings"]["maxMoves"], 4);
         assert!(json.get("metaLeaderLabel").is_none(), "{json}");
+    }
+
+    #[test]
+    fn features_say_that_an_upgrade_can_be_finalized_once_all_members_support_a_higher_level() {
+        let mut cluster = healthy();
+        for index in 0..cluster.members.len() {
+            assert!(!Status::of(&cluster).features().contains("finalized"));
+            cluster.members[index].feature_level = cluster.feature_level + 1;
+        }
+        assert!(Status::of(&cluster).features().ends_with("(the upgrade can be finalized)"));
     }
 }
