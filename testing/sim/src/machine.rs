@@ -73,7 +73,8 @@ pub struct Machine {
     pub committed_before_damage: BTreeMap<GroupId, LogIndex>,
     /// Each Raft group's last index when the process stopped.
     pub last_indexes: BTreeMap<GroupId, LogIndex>,
-    /// The time at which the machine was suspended, if it is currently suspended.
+    /// The time at which the machine was suspended, if it is currently suspended. It is read from
+    /// the machine's boot clock, which may drift during the suspension.
     pub suspended_since_us: Option<u64>,
     /// Whether log reads fail.
     pub disk_unreadable: bool,

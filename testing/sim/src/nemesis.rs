@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use flin_fakes::Crash;
 use flin_groups::Input;
+use flin_groups::clock::Clock as _;
 use flin_storage::feature_level::FeatureLevel;
 
 use crate::event::Event;
@@ -154,8 +155,8 @@ impl Simulator {
             }
             Fault::Suspend(ms) => {
                 self.pause(machine_id);
-                let now_us = self.time.now_us();
-                self.machine(machine_id).suspended_since_us.get_or_insert(now_us);
+                let machine = self.machine(machine_id);
+                machine.suspended_since_us.get_or_insert(machine.clock.boot_us());
                 self.end_after(ms, FaultEnd::Resume(machine_id));
             }
             Fault::ClockJump(ms) => self.machine(machine_id).clock.jump(i64::from(ms) * 1_000),

@@ -108,7 +108,7 @@ impl Simulator {
         // process that has read it.
         let machine = self.machines.get_mut(&machine_id).expect("the machine is in the plan");
         if let Some(since_us) = machine.suspended_since_us.take() {
-            machine.clock.record_suspension(self.time.now_us() - since_us);
+            machine.clock.record_suspension(machine.clock.boot_us() - since_us);
         }
 
         self.paused.remove(&Owner::Process(machine_id));
