@@ -12,7 +12,7 @@ client = flin.asyncio.Client.from_url(os.environ["FLIN_URL"])
 
 
 async def send(job: flin.asyncio.Job) -> None:
-    print("sending", job.payload.decode())
+    print(f"sending {job.payload.decode()}")
 
 
 @asynccontextmanager

@@ -140,7 +140,8 @@ impl Examples<'_> {
         query(self.port, &["Q.PUSH", "mails", &mail])?;
 
         let mut process = self.start(name, self.port)?;
-        process.wait_for_log(&format!("sending {mail}\n"), TIMEOUT)?;
+        // Python's `print` writes the line break separately, so another handler can come between.
+        process.wait_for_log(&format!("sending {mail}"), TIMEOUT)?;
         Ok(process)
     }
 
