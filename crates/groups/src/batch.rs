@@ -8,6 +8,7 @@ use flin_data::partitioner::Partitioner;
 use flin_data::transaction::{Abort, Slice, Transaction};
 use flin_storage::ids::PartitionId;
 
+use crate::read::confirmation::LeadershipProof;
 use crate::routing::requests::RequestError;
 
 /// The size limit for one step of a request batch. A step takes no more requests once its arguments
@@ -69,6 +70,11 @@ pub trait RequestBatch: Send {
     /// (docs/internals/transactions.md). The executor leaves its event loop to run such a script.
     fn is_bulk(&self) -> bool {
         false
+    }
+
+    /// Returns the proof that covers the batch's reads, if the batch was forwarded with one.
+    fn leadership_proof(&self) -> Option<LeadershipProof> {
+        None
     }
 
     /// Returns the approximate total size in bytes of the arguments of all write requests.

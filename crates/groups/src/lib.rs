@@ -8,8 +8,8 @@
 //! router -> executor: run it -> worker: propose, replicate, persist -> executor: engine, reply
 //! ```
 //!
-//! While the leader holds a lease, reads are served on the connection's own thread
-//! ([`read::lease`]). The executor serves all other reads.
+//! Reads are served on the connection's own thread, once a majority has confirmed the leader
+//! ([`read::confirmation`]). The executor serves the reads that have to wait.
 //!
 //! The table lists what must never happen, and the module that prevents it:
 //!
@@ -21,7 +21,7 @@
 //! | a write that may have taken effect is reported as not done | [`raft::pending`] decides the outcome from the entry's index and term |
 //! | a removed replica comes back | [`membership::removal`] writes a tombstone before it deletes the state |
 //! | a move discards entries that a backup has not stored | [`membership::log_holds`] keeps the removed replica's log |
-//! | a deposed leader serves a stale read | the lease ([`read::lease`]) expires before another leader can be elected |
+//! | a deposed leader serves a stale read | [`read::confirmation`] requires a majority to be in its term after the read has arrived |
 //! | a follower serves a read that is too stale | [`read::freshness`] measures staleness from before the leader was queried |
 //! | a partition has two owners | [`handover`] lets a single log decide, after every replica has stopped serving the partition |
 //! | two snapshots for one replica keep replacing each other | [`raft::transfers`] keeps one transfer, and cancels it when its term ends |
@@ -62,4 +62,5 @@ pub use flin_replica::CatchUpWindow;
 pub use mailbox::{Groups, INPUTS_MAX, Input, Mailbox};
 pub use membership::build::Build;
 pub use raft_store::{RaftLoop, RaftStore, Stepper, Workers};
+pub use read::confirmation::LeadershipProof;
 pub use read::freshness::STALENESS_MAX;

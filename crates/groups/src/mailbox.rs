@@ -22,6 +22,7 @@ use crate::executor::queue::Executors;
 use crate::executor::task::Request;
 use crate::handover::local::LocalOwnership;
 use crate::installer::InstallerQueue;
+use crate::read::confirmation::LeadershipProof;
 use crate::read::partitions::Partitions;
 use crate::routing::requests::{BatchResult, Operations, ReplySender, RequestError};
 use crate::snapshot::{SnapshotContent, TransferId};
@@ -178,15 +179,26 @@ impl Groups {
     }
 
     /// Serves a batch of linearizable reads if this node leads the partition. The reads are served
-    /// immediately if the leader's lease allows it.
+    /// on the calling thread if possible.
     pub async fn read(&self, partition: PartitionId, reads: Vec<Read>) -> BatchResult {
+        self.read_with_proof(partition, reads, None).await
+    }
+
+    /// Works like [`Groups::read`] for reads that `proof` may cover. A read that waits does not use
+    /// the proof, because its reply must still be current when the wait ends.
+    pub(crate) async fn read_with_proof(
+        &self,
+        partition: PartitionId,
+        reads: Vec<Read>,
+        proof: Option<LeadershipProof>,
+    ) -> BatchResult {
         match &reads[..] {
             [Read::Await { key, what, ms: ms @ 1.. }] => {
                 self.watch(partition, key, what, *ms).await
             }
             [Read::Changes(request)] => self.changes(partition, *request).await,
             [Read::Waiter(request)] => self.serve_waiter(partition, request).await,
-            _ => self.read_as_leader(partition, reads).await,
+            _ => self.read_as_leader(partition, reads, proof).await,
         }
     }
 
@@ -199,7 +211,8 @@ impl Groups {
         // This read is linearizable, so it also proves that no other leader has written later
         // entries.
         let read_applied = async || {
-            let reply = self.read_as_leader(partition, vec![Read::Changes(request)]).await?.pop();
+            let reads = vec![Read::Changes(request)];
+            let reply = self.read_as_leader(partition, reads, None).await?.pop();
             let applied = reply.and_then(Changes::from_reply).map(|changes| changes.applied);
             applied.ok_or_else(|| dropped_request_error(false))
         };
@@ -219,13 +232,14 @@ impl Groups {
         Ok(vec![Changes { applied, keys: feed.keys(request.after, applied) }.into_reply()])
     }
 
-    /// Serves `reads` under the lease if possible, and through the executor otherwise.
+    /// Serves `reads` on the calling thread if possible, and through the executor otherwise.
     pub(crate) async fn read_as_leader(
         &self,
         partition: PartitionId,
         reads: Vec<Read>,
+        proof: Option<LeadershipProof>,
     ) -> BatchResult {
-        match self.partitions.read_under_lease(partition, &reads) {
+        match self.partitions.read_as_leader(partition, &reads, proof).await {
             Some(result) => result,
             None => self.run(partition, Operations::Reads(reads)).await,
         }

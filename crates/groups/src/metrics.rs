@@ -24,6 +24,7 @@ pub struct RaftMetrics {
     /// The number of expired keys that leaders on this node removed.
     pub keys_expired: Counter,
     pub(crate) follower_reads: Counter,
+    pub(crate) confirmation_rounds: Counter,
     pub(crate) log_syncs: Counter,
     pub(crate) log_sync_seconds: Histogram,
     pub(crate) messages_sent: Counter,
@@ -72,6 +73,10 @@ impl RaftMetrics {
                 .metric("keys_expired", "Expired keys removed by leaders on this node"),
             follower_reads: new
                 .metric("follower_reads", "Linearizable reads served by followers on this node"),
+            confirmation_rounds: new.metric(
+                "read_confirmations",
+                "Rounds in which a leader on this node asked other nodes to confirm its reads",
+            ),
             log_syncs: new.metric("log_syncs", "Syncs of the log to stable storage"),
             messages_sent: new
                 .metric("raft_messages_sent", "Raft messages passed to the transport"),

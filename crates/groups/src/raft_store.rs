@@ -140,6 +140,8 @@ fn executors(
         disk: Arc::new(Disk::new(deps)),
         evicts: deps.eviction.is_some(),
         follower_reads: deps.metrics.follower_reads.clone(),
+        confirmation_rounds: deps.metrics.confirmation_rounds.clone(),
+        lease_reads: deps.lease_reads,
     });
 
     let queues = groups.executors.queues();

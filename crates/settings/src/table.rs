@@ -285,10 +285,10 @@ settings! {
     /// The interval between a leader's heartbeats, in ticks. It must be less than `election_ticks`.
     heartbeat_ticks: u32 = Some("2"), Kind::Number { min: 1, max: 500 };
     /// Whether a leader serves reads without contacting other nodes for about half a second after a
-    /// majority has confirmed its leadership. Turn this off if hosts can be paused without their
-    /// clocks counting the pause, as happens with some hypervisors. Every read then costs a round
-    /// trip between nodes.
-    lease_reads: bool = Some("true"), Kind::Flag, in_spec;
+    /// majority has confirmed its leadership. This saves a round trip between nodes, but a leader
+    /// serves stale reads if its host is paused and its clocks do not count the pause, as happens
+    /// with some hypervisors.
+    lease_reads: bool = Some("false"), Kind::Flag, in_spec;
     /// The maximum time that a node takes to shut down, in milliseconds. During this time, the node
     /// transfers its leaderships and replies to the requests that it has already accepted.
     shutdown_grace_ms: u64 = Some("20000"), Kind::Number { min: 0, max: 600_000 };

@@ -41,6 +41,8 @@ pub enum Bug {
     ReadWithoutQuorum,
     /// A leader serves reads from its own state after its lease has expired.
     ServeExpiredLease,
+    /// A leader accepts a replica's confirmation of a read, regardless of that replica's term.
+    ConfirmInAnyTerm,
     /// A proposal treats whichever entry commits at its index as its own, regardless of the term.
     IgnoreTermOfProposals,
     /// A write with an unknown outcome is reported as failed.
@@ -122,7 +124,7 @@ pub enum Bug {
     AdoptIndexOfTarget,
     /// A follower serves a linearizable read before it has caught up with its leader.
     ReadAtAnyPosition,
-    /// A follower read reuses the leader's reply to a query that was sent before the read began.
+    /// A read reuses the reply to a position or term query that was sent before the read began.
     ShareEarlierQuestion,
     /// A snapshot transfer continues after its term has ended, and its result is attributed to a
     /// later transfer.

@@ -27,6 +27,8 @@ struct Error {
     /// The total time for which the machine was suspended. The monotonic clock does not count this
     /// time.
     suspended_us: u64,
+    /// The total time for which the machine was paused without any clock counting the pause.
+    hidden_us: u64,
     /// The drift rate of both clocks, in parts per million. A positive rate means that they run
     /// fast.
     drift_ppm: i64,
@@ -73,6 +75,13 @@ impl MachineClock {
         self.error.lock().expect(POISON).suspended_us += us;
     }
 
+    /// Records a pause during which no clock advances.
+    pub fn record_hidden_pause(&self, us: u64) {
+        let mut error = self.error.lock().expect(POISON);
+        error.hidden_us += us;
+        error.wall_us -= i64::try_from(us).expect("a run is short");
+    }
+
     /// Corrects the wall clock, as NTP does, and stops the drift.
     pub fn reset(&self) {
         self.drift(0);
@@ -84,7 +93,7 @@ impl MachineClock {
 impl Error {
     fn boot_us(&self, now_us: u64) -> u64 {
         // Processes start some time after their machine has booted, so timestamps are never 0.
-        (1_000_000_000 + now_us).saturating_add_signed(self.drifted_at(now_us))
+        (1_000_000_000 + now_us - self.hidden_us).saturating_add_signed(self.drifted_at(now_us))
     }
 
     fn drifted_at(&self, now_us: u64) -> i64 {

@@ -36,7 +36,7 @@ pub enum Fault {
     /// Pauses the process for this many milliseconds (SIGSTOP).
     Pause(u16),
     /// Suspends the machine for this many milliseconds, during which its monotonic clock does not
-    /// advance.
+    /// advance. In a plan that [hides pauses](crate::plan::Plan::hides_pauses), no clock does.
     Suspend(u16),
     /// Makes the wall clock jump so that it is off by this many milliseconds.
     ClockJump(i32),

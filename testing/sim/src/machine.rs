@@ -284,6 +284,7 @@ impl Machine {
         genesis: &Genesis,
         log_size: LogSize,
         executors: usize,
+        lease_reads: bool,
         seed: u64,
     ) -> Result<(), StartError> {
         // Give each process its own range of request ids, so that responses meant for an earlier
@@ -324,7 +325,7 @@ impl Machine {
             cluster_view: cluster_view.clone(),
             metrics: metrics.clone(),
             timing: TIMING,
-            lease_reads: true,
+            lease_reads,
             is_copy: false,
             answer_bytes_max: u64::MAX,
             write_bytes_max: u64::MAX,

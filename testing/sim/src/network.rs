@@ -6,9 +6,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use flin_meta::ClusterState;
-use flin_proto::peer::forward_request::Request as Operations;
 use flin_proto::peer::forward_result::Result as Outcome;
-use flin_proto::peer::{LeaderReport, SnapshotFrame};
+use flin_proto::peer::{ForwardRequest, LeaderReport, SnapshotFrame};
 use flin_replica::Message;
 use flin_storage::ids::{GroupId, NodeId};
 
@@ -24,7 +23,7 @@ pub enum Payload {
     /// The Raft groups that the sender leads.
     Report(Box<LeaderReport>),
     /// Operations for a Raft group that the receiver leads.
-    Request { id: u64, group: u32, operations: Operations },
+    Request(ForwardRequest),
     /// The outcome of a request.
     Response { id: u64, outcome: Outcome },
     /// The newest meta state that the sender knows.

@@ -66,9 +66,9 @@ impl Forward for Transport {
         let mut outgoing = self.outgoing();
         outgoing.next_request += 1;
         let id = outgoing.next_request;
-        outgoing.waiting.insert(id, (node, request.answer));
-        let group = u32::from(request.group.0);
-        let payload = Payload::Request { id, group, operations: request.run };
+        let (request, answer) = request.into_message(id);
+        outgoing.waiting.insert(id, (node, answer));
+        let payload = Payload::Request(request);
         outgoing.packets.push((Packet { from: self.node, to: node, payload }, false));
         Ok(())
     }

@@ -47,6 +47,11 @@ pub struct Plan {
     /// The maximum wall clock error, not counting far jumps. If it is 0, the error is unbounded and
     /// clients do not use TTLs.
     pub clock_error_ms: u64,
+    /// Whether a suspension stops all of a machine's clocks, as a hypervisor's pause can. That
+    /// breaks leases, bounded staleness and any bound on the clock error.
+    pub hides_pauses: bool,
+    /// Whether leaders serve reads under a lease.
+    pub lease_reads: bool,
     /// The feature level at which the cluster is formed. Below level 3, the cluster has one Raft
     /// group per partition. Clients start only once the cluster has been raised to a served level.
     pub initial_level: FeatureLevel,
@@ -128,6 +133,8 @@ impl Plan {
             operations: size.operations,
             keys: u8::try_from(prng.range(6, 24)).unwrap_or(6),
             clock_error_ms,
+            hides_pauses: clock_error_ms == 0,
+            lease_reads: clock_error_ms > 0 && Prng::new(seed ^ 0x1ea5).percent(50),
             initial_level: FeatureLevel::NEWEST,
             upgrade: Vec::new(),
             stalls_coordinators: seed.is_multiple_of(8),

@@ -108,7 +108,12 @@ impl Simulator {
         // process that has read it.
         let machine = self.machines.get_mut(&machine_id).expect("the machine is in the plan");
         if let Some(since_us) = machine.suspended_since_us.take() {
-            machine.clock.record_suspension(machine.clock.boot_us() - since_us);
+            let suspended_us = machine.clock.boot_us() - since_us;
+            if self.hides_pauses {
+                machine.clock.record_hidden_pause(suspended_us);
+            } else {
+                machine.clock.record_suspension(suspended_us);
+            }
         }
 
         self.paused.remove(&Owner::Process(machine_id));
@@ -137,7 +142,9 @@ impl Simulator {
         let machine = self.machines.get_mut(&machine_id).expect("the machine is in the plan");
         let executors = 1 + (seed % EXECUTORS_MAX) as usize;
 
-        if let Err(error) = machine.start(node, &genesis, log_size, executors, seed) {
+        if let Err(error) =
+            machine.start(node, &genesis, log_size, executors, self.lease_reads, seed)
+        {
             return self.handle_failed_start(machine_id, &error);
         }
 

@@ -41,6 +41,10 @@ pub struct Simulator {
     /// The feature level at which the initial members found the cluster.
     pub(crate) founding_level: FeatureLevel,
     pub(crate) log_size: LogSize,
+    /// See [`Plan::hides_pauses`](crate::plan::Plan::hides_pauses).
+    pub(crate) hides_pauses: bool,
+    /// Whether leaders serve reads under a lease.
+    pub(crate) lease_reads: bool,
     /// The owners whose tasks and events are paused.
     pub(crate) paused: BTreeSet<Owner>,
     /// The number of disks created so far, which is also the newest disk's id.
@@ -88,6 +92,8 @@ impl Simulator {
             genesis,
             founding_level: FeatureLevel::NEWEST,
             log_size,
+            hides_pauses: false,
+            lease_reads: false,
             paused: BTreeSet::new(),
             disks: 0,
             images: Vec::new(),

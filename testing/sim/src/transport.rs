@@ -6,8 +6,8 @@ use flin_groups::Input;
 use flin_groups::clock::Clock;
 use flin_groups::routing::forward::{self, Lost};
 use flin_meta::{ClusterState, MemberState, RemovalReason};
-use flin_proto::peer::LeaderReport;
 use flin_proto::peer::forward_request::Request;
+use flin_proto::peer::{ForwardRequest, LeaderReport};
 use flin_storage::ids::NodeId;
 
 use crate::endpoints::Endpoint;
@@ -27,7 +27,7 @@ impl Simulator {
         let clock_ms = machine.clock.monotonic_ms();
         let Some(process) = machine.process.as_mut().filter(|process| process.node == to) else {
             // The node is not running any more.
-            if let (Payload::Request { .. }, Some(sender)) = (&payload, self.machine_of(from))
+            if let (Payload::Request(_), Some(sender)) = (&payload, self.machine_of(from))
                 && let Some(sender) = self.process_on(sender)
             {
                 self.schedule_disconnect(sender, to);
@@ -49,16 +49,17 @@ impl Simulator {
                 let leaving = report.leaving;
                 process.groups.send(Input::Leaving { node: from, leaving });
             }
-            Payload::Request { id, group, operations } => {
+            Payload::Request(request) => {
+                let id = request.id;
                 self.invariants.counts.forwarded +=
-                    u64::from(matches!(operations, Request::Part(_)));
+                    u64::from(matches!(request.request, Some(Request::Part(_))));
                 let groups = process.groups.clone();
                 let outgoing = process.outgoing.clone();
                 let Endpoint { services, .. } =
                     self.endpoints.get(machine_id).expect("its process runs");
                 spawner.spawn(Owner::Process(machine_id), async move {
-                    let run_batch = |message| serve_batch(&services, message);
-                    let outcome = forward::serve(&groups, group, Some(operations), run_batch).await;
+                    let run_batch = |message, proof| serve_batch(&services, message, proof);
+                    let outcome = forward::serve(&groups, request, run_batch).await;
                     let payload = Payload::Response { id, outcome };
                     let packet = Packet { from: to, to: from, payload };
                     outgoing.lock().expect(ONE_THREAD).packets.push((packet, false));
@@ -90,7 +91,7 @@ impl Simulator {
                 self.schedule_disconnect(sender, packet.to);
             }
             Payload::Raft(_) | Payload::Report(_) | Payload::State(_) => {}
-            Payload::Request { id, .. } => {
+            Payload::Request(ForwardRequest { id, .. }) => {
                 // The request was not delivered, but the sender may not be able to tell.
                 let knows = self.prng.percent(50);
                 if knows && let Some(process) = self.process(sender) {

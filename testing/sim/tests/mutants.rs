@@ -58,6 +58,10 @@ fn plan(bug: Bug, seed: u64) -> Plan {
         }
         Bug::IgnoreFeatureLevel => plan.with_upgrade(FeatureLevel::FOURTH),
         Bug::StoreFieldEarly => plan.with_upgrade(LAST_RELEASE),
+        Bug::ServeExpiredLease => Plan { lease_reads: true, hides_pauses: false, ..plan },
+        Bug::ConfirmInAnyTerm => Plan { lease_reads: false, ..plan },
+        // Most reads use a read index only with leases, or below feature level 6.
+        Bug::ReadWithoutQuorum => Plan { lease_reads: true, hides_pauses: false, ..plan },
         Bug::KeepOldTransfers => Plan { snapshot_step_us: 2_000_000, ..plan },
         // A follower must fall behind, and then restart while its snapshot is in transit.
         Bug::ForgetDiscard => {
@@ -159,6 +163,31 @@ fn copy_that_replaces_its_original_is_detected() {
     assert_detected_as(Bug::AdmitCopies, "copy");
 }
 
+#[test]
+fn pause_that_stops_all_clocks_breaks_leases_but_not_the_default_reads() {
+    for seed in 1..=SEEDS {
+        let mut plan = plan(Bug::ConfirmInAnyTerm, seed);
+        if !plan.hides_pauses {
+            continue;
+        }
+        for planned in &mut plan.faults {
+            (planned.fault, planned.role) = (Fault::Suspend(3_000), Role::Leader);
+        }
+
+        let violations = run(&Plan { lease_reads: true, ..plan.clone() }, false).violations;
+        if let Some(violation) = violations.first() {
+            let without = run(&plan, false).violations;
+            assert!(without.is_empty(), "seed {seed} also fails without leases: {without:?}");
+            println!(
+                "leases fail in seed {seed}: {}",
+                violation.lines().next().unwrap_or_default()
+            );
+            return;
+        }
+    }
+    panic!("no lease was broken in {SEEDS} seeds");
+}
+
 macro_rules! detected {
     ($($name:ident: $bug:ident,)*) => {
         $(#[test]
@@ -184,6 +213,7 @@ detected! {
     old_value_visible_after_a_flush: FlushOldValue,
     read_without_a_quorum: ReadWithoutQuorum,
     read_under_an_expired_lease: ServeExpiredLease,
+    read_confirmed_by_a_replica_in_a_later_term: ConfirmInAnyTerm,
     proposal_completed_by_an_entry_of_another_term: IgnoreTermOfProposals,
     unknown_outcome_reported_as_failure: ReportUnknownAsFailed,
     write_sent_twice: RetryWrites,

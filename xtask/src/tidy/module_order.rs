@@ -75,7 +75,7 @@ const CYCLIC_IMPORTS: &[(&str, &str, &[&str])] = &[
     ("data", "string", &["apply", "operation", "read"]),
     ("data", "topic", &["apply", "read"]),
     ("data", "transaction", &["apply", "read"]),
-    ("groups", "batch", &["routing"]),
+    ("groups", "batch", &["read", "routing"]),
     ("groups", "dependencies", &["membership"]),
     ("groups", "executor", &["raft"]),
     ("groups", "handover", &["raft"]),

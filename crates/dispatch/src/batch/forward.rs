@@ -17,7 +17,7 @@ use flin_data::database::Database;
 use flin_data::operation::{PREPARE_BYTES_MAX, Reply};
 use flin_groups::routing::forward::Run;
 use flin_groups::routing::requests::{BatchResult, RequestError, Requests};
-use flin_groups::{RequestBatch as _, STEP_BYTES_MAX};
+use flin_groups::{LeadershipProof, RequestBatch as _, STEP_BYTES_MAX};
 use flin_proto::peer;
 use flin_resp::{Protocol, Value};
 use flin_storage::guarded_bytes::attach_guard;
@@ -194,10 +194,16 @@ impl RequestBatch {
 /// # Errors
 /// Returns [`RequestError::NotLeader`] if this node is not the leader and has executed nothing, and
 /// [`RequestError::Unknown`] if the outcome is unknown.
-pub async fn serve_batch(services: &Arc<Services>, message: Bytes) -> BatchResult {
+pub async fn serve_batch(
+    services: &Arc<Services>,
+    message: Bytes,
+    proof: Option<LeadershipProof>,
+) -> BatchResult {
     // A newer node may send commands or ACL rules that this node does not know. Return such a batch
     // to its origin.
-    let Some(mut batch) = decode(services, message) else { return Ok(vec![RETURNED_TO_ORIGIN]) };
+    let Some(mut batch) = decode(services, message, proof) else {
+        return Ok(vec![RETURNED_TO_ORIGIN]);
+    };
     let protocols: Vec<_> = batch.requests.iter().map(|request| request.protocol).collect();
 
     // If this node loses the leadership midway, it still returns the replies that it has.
@@ -218,7 +224,11 @@ pub async fn serve_batch(services: &Arc<Services>, message: Bytes) -> BatchResul
 }
 
 /// Decodes a forwarded batch. Returns `None` if this node does not understand the message.
-fn decode(services: &Arc<Services>, message: Bytes) -> Option<RequestBatch> {
+fn decode(
+    services: &Arc<Services>,
+    message: Bytes,
+    proof: Option<LeadershipProof>,
+) -> Option<RequestBatch> {
     let peer::Part { rights, requests, has_flushed_scripts, reports_writes } =
         peer::Part::decode(message).ok()?;
     let topology = services.router.topology();
@@ -248,7 +258,7 @@ fn decode(services: &Arc<Services>, message: Bytes) -> Option<RequestBatch> {
 
     let user =
         if rights.is_empty() { None } else { Some(User::default().with(&rights).ok()?.into()) };
-    let origin = Origin::Peer { user, has_flushed_scripts, is_returned: false.into() };
+    let origin = Origin::Peer { user, has_flushed_scripts, is_returned: false.into(), proof };
     let mut submission = Submission::new(services.clone(), origin, Mode::Proxy);
     submission.own_writes = reports_writes.then(OwnWrites::default);
     Some(RequestBatch::new(submission.into(), topology, requests))

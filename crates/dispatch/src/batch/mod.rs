@@ -55,9 +55,9 @@ use bytes::Bytes;
 use flin_commands::{Mode, RunReport, Scheduling};
 use flin_data::partitioner::Partitioner;
 use flin_data::transaction::{Abort, Slice, Transaction};
-use flin_groups::STEP_BYTES_MAX;
 use flin_groups::routing::requests::{RequestError, Topology};
 use flin_groups::routing::router::Attempt;
+use flin_groups::{LeadershipProof, STEP_BYTES_MAX};
 use flin_storage::ids::PartitionId;
 
 pub use self::forward::serve_batch;
@@ -301,6 +301,11 @@ impl flin_groups::RequestBatch for RequestBatch {
 
     fn is_bulk(&self) -> bool {
         self.requests.front().is_some_and(|request| request.bulk == Bulk::Yes)
+    }
+
+    fn leadership_proof(&self) -> Option<LeadershipProof> {
+        // Later steps must be ordered after the earlier ones, which may have run in other groups.
+        self.submission.leadership_proof().filter(|_| self.finished.is_empty())
     }
 
     fn request_bytes(&self) -> usize {

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use flin_commands::Mode;
 use flin_commands::acl::User;
+use flin_groups::LeadershipProof;
 
 use crate::own_writes::OwnWrites;
 use crate::{Caller, Services};
@@ -40,6 +41,8 @@ pub(crate) enum Origin {
         has_flushed_scripts: bool,
         /// Whether the next request has to run on the forwarding node.
         is_returned: AtomicBool,
+        /// The proof that covers the reads, if this node and the forwarding node form a majority.
+        proof: Option<LeadershipProof>,
     },
 }
 
@@ -54,6 +57,13 @@ impl Submission {
         match &self.origin {
             Origin::Client(caller) => caller.as_deref().map(Caller::user),
             Origin::Peer { user, .. } => user.as_deref(),
+        }
+    }
+
+    pub(crate) fn leadership_proof(&self) -> Option<LeadershipProof> {
+        match self.origin {
+            Origin::Client(_) => None,
+            Origin::Peer { proof, .. } => proof,
         }
     }
 

@@ -232,10 +232,12 @@ impl Execution<'_> {
         match ran {
             None => self.park(Request::Batch(submitted), since_ms),
             Some(ran) if ran.outcome.progress.done == 0 => submitted.end(Ok(ran.outcome)),
-            Some(ExecutedBatch { outcome, events, reply_bytes }) => {
+            Some(ExecutedBatch { outcome, refused, events, reply_bytes }) => {
                 // A read-only batch needs proof that no other leader has written in the meantime.
-                // Without a lease, committing an entry provides that proof.
-                if !self.entry.is_required()
+                // Without a lease, committing an entry provides that proof. A refusal reveals no
+                // data, and must not write to a disk that is nearly full.
+                if refused < outcome.progress.done
+                    && !self.entry.is_required()
                     && !is_leased(&self.machine.lease, self.executor.clock.boot_us())
                 {
                     self.entry.require(submitted.partition);
@@ -262,6 +264,7 @@ impl Execution<'_> {
         let others = OtherPartitions { fetched, partitions, needed: OnceLock::new() };
         let mut admission = BatchAdmission::new(self.executor, self.group, self.eviction.is_full);
         let mut done = 0;
+        let mut refused = 0;
         let mut is_declined = false;
         let mut reply_bytes = 0;
         let mut events = Vec::new();
@@ -297,9 +300,13 @@ impl Execution<'_> {
                     is_declined = true;
                     break;
                 }
-                Err((_, Some(AdmissionStop::Refused(error)))) => batch.refuse(done, error),
+                Err((_, Some(AdmissionStop::Refused(error)))) => {
+                    batch.refuse(done, error);
+                    refused += 1;
+                }
                 Err((Abort::Closed(why), None)) => {
                     batch.refuse(done, RequestError::TryLater(why.to_string()));
+                    refused += 1;
                 }
                 Err((Abort::Restart, None)) => continue,
                 Err((Abort::Locked, None)) if done == 0 => return Ok(None),
@@ -318,7 +325,7 @@ impl Execution<'_> {
         let awaited = admission.into_keys_with_waiters();
         let outcome =
             BatchOutcome { progress: BatchProgress { done, is_declined }, needed, awaited };
-        Ok(Some(ExecutedBatch { outcome, events, reply_bytes }))
+        Ok(Some(ExecutedBatch { outcome, refused, events, reply_bytes }))
     }
 
     /// Returns whether the first request of `batch` names a locked key and would have to be rolled
@@ -359,6 +366,8 @@ impl Execution<'_> {
 /// The result of running a batch's requests in an entry.
 struct ExecutedBatch {
     outcome: BatchOutcome,
+    /// The number of finished requests that were refused.
+    refused: usize,
     events: Vec<KeyEvent>,
     reply_bytes: usize,
 }

@@ -197,8 +197,8 @@ impl Executor {
                     commits.entries.extend(entries);
                     commits.waiters.extend(waiters);
                 }
-                Task::Read { group, index, batches, is_leader } => {
-                    reads.push((group, WaitingReads { index, batches, is_leader, arrived: None }));
+                Task::Read { group, index, batches, led_in } => {
+                    reads.push((group, WaitingReads { index, batches, led_in, arrived: None }));
                 }
                 Task::Permit { group, permit } => {
                     if let Some(machine) = self.groups.get_mut(&group) {

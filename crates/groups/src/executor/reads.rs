@@ -1,9 +1,9 @@
-//! Serves reads that could not be served under a lease. Each read waits until its group has applied
+//! Serves reads that could not be served on their connection's thread. Each read waits until its group has applied
 //! the read index that Raft confirmed for it (Ongaro's thesis, 6.4), and sees only committed rows.
 
 use flin_data::read::{ReadOutcome, read_all};
 use flin_data::transaction::is_locked;
-use flin_storage::ids::{GroupId, LogIndex};
+use flin_storage::ids::{GroupId, LogIndex, Term};
 
 use super::Executor;
 use super::task::Reads;
@@ -14,7 +14,8 @@ pub(super) struct WaitingReads {
     /// The index that the group must apply before the reads are served.
     pub(super) index: LogIndex,
     pub(super) batches: Vec<Reads>,
-    pub(super) is_leader: bool,
+    /// See [`Task::Read`](super::task::Task::Read).
+    pub(super) led_in: Option<Term>,
     /// For a batch that is waiting for a lock, the partition's index when the batch first
     /// encountered the lock.
     pub(super) arrived: Option<LogIndex>,
@@ -29,8 +30,8 @@ impl Executor {
             machine.waiting_reads.push(reads);
             return Ok(());
         }
-        let WaitingReads { batches, is_leader, arrived, .. } = reads;
-        batches.into_iter().try_for_each(|batch| self.answer(group, batch, is_leader, arrived))
+        let WaitingReads { batches, led_in, arrived, .. } = reads;
+        batches.into_iter().try_for_each(|batch| self.answer(group, batch, led_in, arrived))
     }
 
     pub(super) fn answer_waiting_reads(&mut self, group: GroupId) -> Result<()> {
@@ -50,7 +51,7 @@ impl Executor {
         &mut self,
         group: GroupId,
         batch: Reads,
-        is_leader: bool,
+        led_in: Option<Term>,
         arrived: Option<LogIndex>,
     ) -> Result<()> {
         let Some(machine) = self.groups.get_mut(&group).filter(|_| !batch.answer.is_closed())
@@ -58,10 +59,15 @@ impl Executor {
             return Ok(());
         };
 
-        // A follower must not serve reads if a replica on this node has diverged from its leader.
+        // A follower must not serve reads if a replica on this node has diverged from its leader. A
+        // former leader must not serve a later leader's writes, which that leader's own readers may
+        // not see yet.
         let partition = batch.partition;
         let not_leader = RequestError::NotLeader { leader: None };
-        let is_trusted = is_leader || !self.worker.partitions.differs();
+        let is_trusted = match led_in {
+            Some(term) => machine.state.applied_term <= term,
+            None => !self.worker.partitions.differs(),
+        };
         let Some(state) = machine.partitions.get(&partition).filter(|_| is_trusted) else {
             drop(batch.answer.send(Err(not_leader)));
             return Ok(());
@@ -70,7 +76,7 @@ impl Executor {
         let arrived = arrived.unwrap_or(state.applied);
         let index = machine.state.applied.next();
         let later =
-            |batch| WaitingReads { index, batches: vec![batch], is_leader, arrived: Some(arrived) };
+            |batch| WaitingReads { index, batches: vec![batch], led_in, arrived: Some(arrived) };
         if is_locked(&state.transactions, &batch.reads, arrived) {
             machine.waiting_reads.push(later(batch));
             return Ok(());
@@ -80,7 +86,9 @@ impl Executor {
             ReadOutcome::Reply(replies) => {
                 drop(batch.answer.send(self.unsent_replies.track_replies(replies)))
             }
-            ReadOutcome::ExpireFirst if !is_leader => drop(batch.answer.send(Err(not_leader))),
+            ReadOutcome::ExpireFirst if led_in.is_none() => {
+                drop(batch.answer.send(Err(not_leader)))
+            }
             ReadOutcome::ExpireFirst => {
                 machine.waiting_reads.push(later(batch));
                 self.propose_expiration(partition);

@@ -23,8 +23,9 @@ pub(crate) enum Task {
     Commit { group: GroupId, entries: Vec<Entry>, waiters: Vec<(LogIndex, Vec<ChangeSender>)> },
     /// Retry a handover step that had to wait.
     Resume { group: GroupId },
-    /// Serve reads once the group has applied `index`.
-    Read { group: GroupId, index: LogIndex, batches: Vec<Reads>, is_leader: bool },
+    /// Serve reads once the group has applied `index`. `led_in` is the term in which this replica
+    /// was confirmed as the leader, or `None` for reads that may be stale.
+    Read { group: GroupId, index: LogIndex, batches: Vec<Reads>, led_in: Option<Term> },
     /// Start executing requests.
     Permit { group: GroupId, permit: Permit },
     /// Stop executing requests. The entries after `proposed` never reached the log, so their

@@ -22,6 +22,7 @@ use crate::raft::flow_control::ApplyBacklog;
 use crate::raft::pending::{Pending, UNKNOWN_AFTER_REMOVAL};
 use crate::raft::recipient::Recipient;
 use crate::read::lease::Lease;
+use crate::read::standing::Standing;
 use crate::routing::requests::RequestError;
 
 /// A Raft group that has a replica on this node.
@@ -278,6 +279,21 @@ impl RaftGroup {
     /// number of partitions, or 1 for the meta group.
     pub(crate) fn weight(&self) -> usize {
         self.ownership.partitions.len() + usize::from(self.replica.group() == GroupId::META)
+    }
+
+    /// Publishes the replica's term and leadership to other threads. This must precede every
+    /// message in a new term, and every message with a new configuration change.
+    pub(crate) fn publish_standing(&self) {
+        let mut other_voters = None;
+        if self.replica.may_confirm() {
+            let Configuration { voters, nodes, .. } = self.replica.configuration();
+            let others = voters.iter().filter(|voter| **voter != self.id);
+            other_voters = Some(Arc::new(others.map(|voter| (*voter, nodes[voter])).collect()));
+        }
+
+        let group = self.replica.group();
+        let term = self.replica.term();
+        self.lease.publish(Standing { group, replica: self.id, term, other_voters });
     }
 
     /// Starts transferring the leadership to another replica.

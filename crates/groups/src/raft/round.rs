@@ -92,11 +92,12 @@ impl Worker {
             hosted.replica.throttle_committed(hosted.is_throttled(&self.progress.backlog));
             let ready =
                 hosted.replica.ready().map_err(|source| Fatal::Replica { group, source })?;
-            let Some(mut ready) = ready else { continue };
 
-            if ready.role_changed.is_some() {
+            if ready.as_ref().is_some_and(|ready| ready.role_changed.is_some()) {
                 hosted.lease.revoke();
             }
+            hosted.publish_standing();
+            let Some(mut ready) = ready else { continue };
 
             self.queue_messages(group, std::mem::take(&mut ready.messages));
             if ready.snapshot.is_some() {
@@ -188,7 +189,8 @@ impl Worker {
 
         if has_reads && is_active(Bug::ReadWithoutQuorum) {
             let batches = hosted.reads.drain(..).map(|batch| batch.reads).collect();
-            let read = Task::Read { group, index: LogIndex(0), batches, is_leader: true };
+            let led_in = Some(hosted.replica.term());
+            let read = Task::Read { group, index: LogIndex(0), batches, led_in };
             return self.shared.executors.push(group, read);
         }
         if has_reads {
@@ -318,8 +320,8 @@ impl Worker {
         }
         let batches = request.batches.into_iter().map(|batch| batch.reads);
         let batches = batches.collect();
-        let is_leader = hosted.is_leader();
-        self.shared.executors.push(group, Task::Read { group, index, batches, is_leader })
+        let led_in = hosted.is_leader().then(|| hosted.replica.term());
+        self.shared.executors.push(group, Task::Read { group, index, batches, led_in })
     }
 
     fn on_role_change(&mut self, group: GroupId, change: RoleChange) {

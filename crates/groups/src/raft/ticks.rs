@@ -211,6 +211,10 @@ impl Worker {
 
     /// Requests a read index in each group whose lease is in use and about to expire.
     fn renew_leases(&mut self) {
+        if !self.deps.lease_reads {
+            return;
+        }
+
         let context = self.next_context();
         let now_us = self.deps.clock.boot_us();
         let margin_us = self.lease_us() / 2;

@@ -412,6 +412,7 @@ impl Worker {
             }
             hosted.set_applied(applied);
             hosted.replica.applied(applied);
+            hosted.publish_standing();
             if let Some((index, ownership)) = ownership {
                 hosted.set_ownership(index, ownership);
                 has_new_ownership |= hosted.is_leader();

@@ -16,7 +16,6 @@
 //! previous one did.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
 use std::slice;
 
 use flin_data::keys::PartitionState;
@@ -29,13 +28,12 @@ use flin_storage::mutant::{Bug, is_active};
 
 use crate::batch::{BatchProgress, RequestBatch, STEP_BYTES_MAX};
 use crate::prefetch::Prefetch;
+use crate::read::lease::Role;
 use crate::read::local::{
     BudgetedReader, KEYS_MAX, LocalReader, RecordReader, view_insufficient_error,
 };
-use crate::read::partitions::{
-    DetachedPartition, OpenPartition, Partitions, Role, is_fresh, is_leased,
-};
-use crate::read::position::Position;
+use crate::read::partitions::{DetachedPartition, OpenPartition, Partitions, is_fresh, is_leased};
+use crate::read::position::Positions;
 use crate::routing::in_flight::LARGE_BYTES;
 use crate::routing::requests::RequestError;
 
@@ -50,8 +48,8 @@ pub(crate) enum ReadAccess {
     /// The replica is a follower and is fresh enough for stale reads.
     Fresh,
     /// The replica is at the positions that its leader reported.
-    Positions(BTreeMap<PartitionId, Position>),
-    /// The replica has answered another read since the requests arrived, and its role has not
+    Positions(Positions),
+    /// The replica was confirmed to be up to date after the requests arrived, and its role has not
     /// changed since.
     Confirmed(Role),
 }
@@ -244,7 +242,9 @@ impl Partitions {
             keys += 1;
         });
 
-        let open = |partition| self.open_for(step, partition).ok_or(UnansweredReason::NotAllowed);
+        let open = |partition| {
+            self.open_for(partition, step.access, step.boot_us).ok_or(UnansweredReason::NotAllowed)
+        };
         let (mut one, mut many);
         let open = if others.is_empty() {
             one = open(first)?;
@@ -318,12 +318,18 @@ impl Partitions {
         if has_access { Ok(()) } else { Err(UnansweredReason::NotAllowed) }
     }
 
-    fn open_for(&self, step: &Step<'_>, partition: PartitionId) -> Option<OpenPartition<'_>> {
-        self.open(partition, |served_by, lease| match step.access {
-            ReadAccess::Lease => is_leased(lease, step.boot_us),
-            ReadAccess::Fresh => is_fresh(lease, step.boot_us),
-            ReadAccess::Positions(_) => self.is_at_required_position(partition, step.access),
-            ReadAccess::Confirmed(role) => Role::of(served_by, lease) == *role,
+    /// Opens `partition` if its replica has `access` at the time `boot_us`.
+    pub(super) fn open_for(
+        &self,
+        partition: PartitionId,
+        access: &ReadAccess,
+        boot_us: u64,
+    ) -> Option<OpenPartition<'_>> {
+        self.open(partition, |lease| match access {
+            ReadAccess::Lease => is_leased(lease, boot_us),
+            ReadAccess::Fresh => is_fresh(lease, boot_us),
+            ReadAccess::Positions(_) => self.is_at_required_position(partition, access),
+            ReadAccess::Confirmed(role) => Role::of(lease) == *role,
         })
     }
 

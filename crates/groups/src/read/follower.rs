@@ -67,7 +67,7 @@ impl Worker {
             ReadPath::Local => {
                 let index = LogIndex(0);
                 let batches = vec![reads];
-                let read = Task::Read { group, index, batches, is_leader: false };
+                let read = Task::Read { group, index, batches, led_in: None };
                 return self.shared.executors.try_push(group, read);
             }
             ReadPath::AwaitCheck { context } => context,

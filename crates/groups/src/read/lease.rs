@@ -1,18 +1,13 @@
-//! Leader leases: linearizable reads without a network round trip.
+//! Leader leases: linearizable reads without a network round trip, at the price of trusting clocks.
 //!
-//! A read is linearizable if it sees every write that was acknowledged before it began. A leader
-//! cannot blindly answer from its own state, because another leader may have been elected and may
-//! have acknowledged writes that the old leader has not seen. The safe approach is a read index
-//! request, which asks a majority to confirm the leadership, but that costs a round trip for every
-//! read.
+//! By default, a majority [confirms](super::confirmation) the leader for each batch of reads. With
+//! `lease_reads`, a lease avoids that round trip (Ongaro's thesis, 6.4.1). Followers that have
+//! heard from a leader do not elect another one until an election timeout has passed
+//! ([`Replica::may_lease`]). If a majority responds to a read index request, there can therefore be
+//! no other leader until one election timeout after the request was *sent*. Until then, the leader
+//! answers reads from its own state.
 //!
-//! A lease avoids the round trip (Ongaro's thesis, 6.4.1). Followers that have heard from a leader
-//! do not elect another one until an election timeout has passed ([`Replica::may_lease`]). If a
-//! majority responds to a read index request, there can therefore be no other leader until one
-//! election timeout after the request was *sent*. Until then, the leader answers reads from its own
-//! state.
-//!
-//! This is safe because of the following rules:
+//! Unless a clock stands still or jumps, this is safe because of the following rules:
 //! - **The lease starts before the request is sent**, not when the responses arrive, because a
 //!   follower's timeout may have started at any point in between.
 //! - **The lease is shorter than the election timeout** ([`length_us`]). One tick is subtracted
@@ -26,16 +21,21 @@
 //! - Readers check the clock before they read the engine, and discard the result if the lease was
 //!   revoked in the meantime.
 //!
-//! Leases are renewed only while there are reads (docs/internals/replication.md).
+//! Leases are renewed only while there are reads (docs/internals/replication.md). A group's only
+//! voter needs no clock to know that it leads, so it always holds a lease that never expires.
 //!
 //! [`Replica::may_lease`]: flin_replica::Replica::may_lease
 
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use flin_storage::mutant::{Bug, is_active};
+use flin_storage::mutex::lock;
 
 use crate::dependencies::Timing;
+use crate::read::confirmation::Rounds;
 use crate::read::freshness::Freshness;
+use crate::read::standing::Standing;
 
 /// Returns the length of a lease, measured from the time when the read index was requested.
 pub(crate) fn length_us(timing: Timing) -> u64 {
@@ -46,6 +46,7 @@ pub(crate) fn length_us(timing: Timing) -> u64 {
 /// Tells threads other than the worker whether they may read a group's state, and until when.
 #[derive(Default)]
 pub(crate) struct Lease {
+    id: LeaseId,
     /// The time at which the lease expires according to [`Clock::boot_us`], or 0 if this node holds
     /// no lease.
     until_us: AtomicU64,
@@ -56,6 +57,33 @@ pub(crate) struct Lease {
     is_used: AtomicBool,
     /// The staleness of the replica while it is a follower.
     pub(crate) freshness: Freshness,
+    /// The replica's term and leadership, or `None` while it takes no part in its group.
+    standing: Mutex<Option<Standing>>,
+    pub(super) rounds: Rounds,
+}
+
+/// Distinguishes a replica's lease from the leases of the group's earlier replicas on this node.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct LeaseId(u64);
+
+impl Default for LeaseId {
+    fn default() -> Self {
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        LeaseId(NEXT.fetch_add(1, Ordering::Relaxed))
+    }
+}
+
+/// A token that changes whenever a replica gains or loses leadership.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Role {
+    lease: LeaseId,
+    revocations: u64,
+}
+
+impl Role {
+    pub(super) fn of(lease: &Lease) -> Self {
+        Role { lease: lease.id, revocations: lease.revocations() }
+    }
 }
 
 impl Lease {
@@ -73,7 +101,31 @@ impl Lease {
     /// Disallows all reads, because the replica's state is about to be replaced or deleted.
     pub(crate) fn invalidate(&self) {
         self.freshness.reset();
+        *lock(&self.standing) = None;
         self.revoke();
+    }
+
+    /// Publishes the replica's standing. If that changes a leader's standing, the reads that relied
+    /// on it lose their access.
+    pub(crate) fn publish(&self, standing: Standing) {
+        let mut published = lock(&self.standing);
+        if let Some(old) = &*published {
+            assert!(old.term <= standing.term, "a replica's term must never decrease");
+            if old.other_voters.is_some() && *old != standing {
+                self.revoke();
+            }
+        }
+
+        if standing.other_voters.as_ref().is_some_and(|others| others.is_empty()) {
+            self.grant(u64::MAX);
+        }
+        *published = Some(standing);
+    }
+
+    /// Returns the published standing, and the role that the replica has with it.
+    pub(crate) fn standing(&self) -> Option<(Standing, Role)> {
+        let published = lock(&self.standing);
+        Some((published.clone()?, Role::of(self)))
     }
 
     /// Returns the number of times the lease has been revoked.

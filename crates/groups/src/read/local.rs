@@ -41,6 +41,10 @@ pub(crate) struct LocalReader {
     pub(crate) evicts: bool,
     /// Counts the linearizable reads that followers answer.
     pub(crate) follower_reads: Counter,
+    /// Counts the rounds of term queries.
+    pub(crate) confirmation_rounds: Counter,
+    /// See [`Dependencies::lease_reads`](crate::Dependencies::lease_reads).
+    pub(crate) lease_reads: bool,
 }
 
 /// Reads individual records without a snapshot, from memory, or from disk if the disk is currently

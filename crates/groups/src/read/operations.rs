@@ -9,6 +9,7 @@ use flin_storage::ids::PartitionId;
 
 use crate::batch::{BatchProgress, RequestBatch};
 use crate::read::batches::{ReadAccess, Thread};
+use crate::read::confirmation::LeadershipProof;
 use crate::read::local::KEYS_MAX;
 use crate::read::partitions::Partitions;
 use crate::routing::requests::{BatchResult, RequestError};
@@ -88,15 +89,34 @@ impl RequestBatch for ReadOperations<'_> {
 }
 
 impl Partitions {
-    /// Answers `reads` if this node holds their group's lease. Blocks only on a disk that is quick.
+    /// Answers `reads` if this node leads their group and can confirm that without the Raft thread.
+    pub(crate) async fn read_as_leader(
+        &self,
+        partition: PartitionId,
+        reads: &[Read],
+        proof: Option<LeadershipProof>,
+    ) -> Option<BatchResult> {
+        let batch = ReadOperations::new(partition, reads)?;
+        let access = self.leader_access(partition, proof).await?;
+        self.read_on_loop(batch, &access)
+    }
+
+    /// Answers `reads` if this node holds their group's lease.
     pub(crate) fn read_under_lease(
         &self,
         partition: PartitionId,
         reads: &[Read],
     ) -> Option<BatchResult> {
-        let mut batch = ReadOperations::new(partition, reads)?;
-        let progress =
-            self.read_on(Thread::EventLoop, &mut batch, 1, &ReadAccess::Lease).progress();
+        self.read_on_loop(ReadOperations::new(partition, reads)?, &ReadAccess::Lease)
+    }
+
+    /// Blocks only on a disk that is quick.
+    fn read_on_loop(
+        &self,
+        mut batch: ReadOperations<'_>,
+        access: &ReadAccess,
+    ) -> Option<BatchResult> {
+        let progress = self.read_on(Thread::EventLoop, &mut batch, 1, access).progress();
         batch.into_result(progress)
     }
 }

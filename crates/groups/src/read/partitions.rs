@@ -1,21 +1,20 @@
 //! A view of the node's partitions that all threads share. It records which replica serves each
-//! partition, and supports reads under that replica's lease.
+//! partition, and whether that replica may answer reads.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockReadGuard, Weak};
 
 use flin_data::keys::PartitionState;
-use flin_data::operation::Reply;
 use flin_data::transaction::TransactionTable;
-use flin_proto::peer::PositionsQuestion;
 use flin_storage::ids::{GroupId, PARTITIONS_MAX, PartitionId, Timestamp};
 use flin_storage::mutex::lock;
 
 use crate::clock::Clock;
 use crate::raft::traffic::Traffic;
-use crate::read::lease::Lease;
+use crate::read::lease::{Lease, Role};
 use crate::read::local::LocalReader;
 use crate::read::position::Position;
+use crate::routing::forward::Forward;
 use crate::routing::requests::RequestError;
 use crate::routing::roles::ClusterRole;
 
@@ -27,6 +26,8 @@ pub(crate) struct Partitions {
     partitions: Vec<LocalPartition>,
     /// The dependencies of reads, which are set when the groups are opened.
     reader: OnceLock<LocalReader>,
+    /// The transport for term queries. The reference is weak because the transport owns the groups.
+    peers: OnceLock<Weak<dyn Forward>>,
     /// Whether the cluster role of any partition has changed since the worker last checked.
     has_new_role: Arc<AtomicBool>,
 }
@@ -134,7 +135,7 @@ impl Partitions {
         let has_new_role = Arc::<AtomicBool>::default();
         let new = |_| LocalPartition { has_new_role: has_new_role.clone(), ..Default::default() };
         let partitions = (0..PARTITIONS_MAX).map(new).collect();
-        Partitions { partitions, reader: OnceLock::new(), has_new_role }
+        Partitions { partitions, reader: OnceLock::new(), peers: OnceLock::new(), has_new_role }
     }
 
     /// Returns whether the cluster role of any partition has changed since the last call.
@@ -146,6 +147,15 @@ impl Partitions {
     pub(crate) fn set_reader(&self, reader: LocalReader) {
         // A node opens its groups only once.
         let _ = self.reader.set(reader);
+    }
+
+    /// Sets the transport for term queries. Only the first call has an effect.
+    pub(crate) fn set_peers(&self, peers: &Arc<dyn Forward>) {
+        let _ = self.peers.set(Arc::downgrade(peers));
+    }
+
+    pub(super) fn peers(&self) -> Option<Arc<dyn Forward>> {
+        self.peers.get()?.upgrade()
     }
 
     /// Returns the node's clock, which is available once the groups are open.
@@ -175,7 +185,17 @@ impl Partitions {
 
     /// Returns the group whose replica serves `partition` on this node.
     pub(crate) fn group_of(&self, partition: PartitionId) -> Option<GroupId> {
-        Some(self.partitions.get(usize::from(partition.0))?.replica().as_ref()?.0)
+        self.with_replica(partition, |group, _| group)
+    }
+
+    /// Calls `inspect` with the group and the lease of the replica that serves `partition`.
+    pub(super) fn with_replica<T>(
+        &self,
+        partition: PartitionId,
+        inspect: impl FnOnce(GroupId, &Arc<Lease>) -> T,
+    ) -> Option<T> {
+        let replica = self.partitions.get(usize::from(partition.0))?.replica();
+        replica.as_ref().map(|(group, lease)| inspect(*group, lease))
     }
 
     /// Returns the transaction table of `partition` on this node, or `None` if the partition has no
@@ -188,8 +208,7 @@ impl Partitions {
 
     /// Returns the current role of the replica that serves `partition`.
     pub(crate) fn role(&self, partition: PartitionId) -> Option<Role> {
-        let replica = self.partitions.get(usize::from(partition.0))?.replica();
-        replica.as_ref().map(|(group, lease)| Role::of(*group, lease))
+        self.with_replica(partition, |_, lease| Role::of(lease))
     }
 
     /// Returns whether this node has a replica of `partition` that may answer reads on behalf of
@@ -198,42 +217,17 @@ impl Partitions {
         self.reader.get().is_some_and(|reader| !reader.evicts) && self.group_of(partition).is_some()
     }
 
-    /// Returns the position of each partition in `question`, or nil for a partition whose lease
-    /// this node does not hold. All positions are from the same instant, so that the reads of a
-    /// pipeline stay in order.
-    pub(crate) fn answer_positions(&self, question: &PositionsQuestion) -> Vec<Reply> {
-        let position = |partition: u32, reads: u32| {
-            let partition = PartitionId(u16::try_from(partition).ok()?);
-            let now_us = || self.reader.get().map_or(u64::MAX, |reader| reader.clock.boot_us());
-            let open = self.open(partition, |_, lease| is_leased(lease, now_us()))?;
-            open.local.traffic.add_reads(reads.into());
-            open.local.current_position().filter(|_| open.is_valid() && !self.differs())
-        };
-
-        let asked = || question.partitions.iter().zip(&question.reads);
-        let first: Vec<_> =
-            asked().map(|(partition, reads)| position(*partition, *reads)).collect();
-
-        // Read the positions again. Any position that has not changed was current at the end of the
-        // first pass.
-        let unchanged = |((partition, _), first): ((&u32, _), Option<Position>)| {
-            let is_unchanged = question.partitions.len() == 1 || position(*partition, 0) == first;
-            first.filter(|_| is_unchanged).map_or(Reply::Nil, Position::into_reply)
-        };
-        asked().zip(first).map(unchanged).collect()
-    }
-
-    /// Opens a partition for reading if `is_allowed` accepts its group and lease.
+    /// Opens a partition for reading if `is_allowed` accepts its lease.
     pub(super) fn open(
         &self,
         partition: PartitionId,
-        is_allowed: impl FnOnce(GroupId, &Lease) -> bool,
+        is_allowed: impl FnOnce(&Lease) -> bool,
     ) -> Option<OpenPartition<'_>> {
         let local = self.partitions.get(usize::from(partition.0))?;
         let replica = local.replica();
-        let (group, lease) = replica.as_ref()?;
+        let (_, lease) = replica.as_ref()?;
         let changes = local.changes(lease);
-        if !is_allowed(*group, lease) {
+        if !is_allowed(lease) {
             return None;
         }
 
@@ -246,19 +240,6 @@ impl Partitions {
     /// Returns the dependencies of reads, which are available once the groups are open.
     pub(crate) fn reader(&self) -> Option<&LocalReader> {
         self.reader.get()
-    }
-}
-
-/// A token that changes whenever a replica gains or loses leadership.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Role {
-    group: GroupId,
-    revocations: u64,
-}
-
-impl Role {
-    pub(super) fn of(group: GroupId, lease: &Lease) -> Self {
-        Role { group, revocations: lease.revocations() }
     }
 }
 

@@ -6,11 +6,14 @@ use flin_data::operation::{Read, Reply, Write};
 use flin_meta::Change;
 pub use flin_proto::peer::forward_request::Request as Run;
 use flin_proto::peer::forward_result::Result as Outcome;
+use flin_proto::peer::{ForwardRequest, ReplicaTerm};
 use flin_storage::guarded_bytes::attach_guard;
 use flin_storage::ids::{GroupId, NodeId};
 use tokio::sync::oneshot;
 
 use crate::mailbox::Groups;
+use crate::read::confirmation::LeadershipProof;
+use crate::read::standing::term_into_reply;
 use crate::routing::in_flight::LARGE_BYTES;
 use crate::routing::requests::{BatchResult, RequestError};
 
@@ -21,8 +24,18 @@ pub struct Forwarded {
     pub group: GroupId,
     /// The encoded operations.
     pub run: Run,
+    /// The terms of this node's replicas, with which the leader can confirm reads.
+    pub terms: Vec<ReplicaTerm>,
     /// The channel for the outcome. Dropping it signals that the request never left this node.
     pub answer: oneshot::Sender<Result<Outcome, Lost>>,
+}
+
+impl Forwarded {
+    /// Splits the request into its message, which gets the given `id`, and its channel.
+    pub fn into_message(self, id: u64) -> (ForwardRequest, oneshot::Sender<Result<Outcome, Lost>>) {
+        let Forwarded { group, run, terms, answer } = self;
+        (ForwardRequest { id, group: group.0.into(), request: Some(run), terms }, answer)
+    }
 }
 
 /// The reason why a forwarded request has no outcome.
@@ -45,25 +58,31 @@ pub trait Forward: Send + Sync + 'static {
 /// `run_batch` to execute request batches.
 pub async fn serve<F: Future<Output = BatchResult>>(
     groups: &Groups,
-    group: u32,
-    body: Option<Run>,
-    run_batch: impl FnOnce(Bytes) -> F,
+    request: ForwardRequest,
+    run_batch: impl FnOnce(Bytes, Option<LeadershipProof>) -> F,
 ) -> Outcome {
     let malformed = |what: String| Outcome::Refused(format!("malformed forwarded request: {what}"));
+    let ForwardRequest { group, request, terms, .. } = request;
     let group = u16::try_from(group).ok().map(GroupId);
+    let partition = group.and_then(GroupId::first_partition);
+    let proof = || groups.partitions.prove_leadership(partition?, &terms);
 
-    match (group.and_then(GroupId::first_partition), body) {
+    match (partition, request) {
         (Some(partition), Some(Run::Write(bytes))) => match Write::decode_all(bytes) {
             Ok(writes) => outcome(groups.write(partition, writes).await),
             Err(error) => malformed(error.to_string()),
         },
         (Some(partition), Some(Run::Read(bytes))) => match Read::decode_all(bytes) {
-            Ok(reads) => outcome(groups.read(partition, reads).await),
+            Ok(reads) => outcome(groups.read_with_proof(partition, reads, proof()).await),
             Err(error) => malformed(error.to_string()),
         },
-        (_, Some(Run::Part(bytes))) => outcome(run_batch(bytes).await),
+        (_, Some(Run::Part(bytes))) => outcome(run_batch(bytes, proof()).await),
         (_, Some(Run::Positions(question))) => {
-            outcome(Ok(groups.partitions.answer_positions(&question)))
+            outcome(Ok(groups.partitions.answer_positions(&question, &terms).await))
+        }
+        (Some(partition), Some(Run::Term(_))) => {
+            let terms = groups.partitions.terms([partition].into_iter());
+            outcome(Ok(terms.into_iter().map(term_into_reply).collect()))
         }
         (None, Some(Run::Change(json))) if group == Some(GroupId::META) => {
             match serde_json::from_slice(&json) {

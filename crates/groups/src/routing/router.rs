@@ -16,6 +16,8 @@ use std::time::Duration;
 use flin_data::operation::{Read, Reply, Write};
 use flin_data::transaction::TransactionTable;
 use flin_meta::Change;
+use flin_proto::peer::ReplicaTerm;
+use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{GroupId, NodeId, PartitionId};
 use flin_storage::mutant::{Bug, is_active};
 use tokio::sync::oneshot;
@@ -152,6 +154,7 @@ impl Router {
         peers: Arc<dyn Forward>,
         clock: Arc<dyn Clock>,
     ) -> Self {
+        groups.partitions.set_peers(&peers);
         Router { groups, cluster_view, peers, clock, follower_reads: Arc::default() }
     }
 
@@ -257,10 +260,11 @@ impl Router {
             Destination::Partition(partition) => partition.first_group(),
         };
 
+        let terms = self.terms_for(to, &run, is_idempotent);
         let (answer, outcome) = oneshot::channel();
         let retry =
             |why| Attempt::Retry(format!("node {} {why}", self.cluster_view.name_of(leader)));
-        if self.peers.forward(leader, Forwarded { group, run, answer }).is_err() {
+        if self.peers.forward(leader, Forwarded { group, run, terms, answer }).is_err() {
             return retry("takes no more requests");
         }
 
@@ -277,6 +281,24 @@ impl Router {
         self.to_attempt(forward::decode_outcome(outcome).unwrap_or_else(|error| {
             Err(lost_outcome_error(is_idempotent, &format!("the reply is malformed: {error}")))
         }))
+    }
+
+    /// Returns the terms that accompany a request, so that the leader can confirm its reads without
+    /// asking another node. All these reads have arrived by now.
+    fn terms_for(&self, to: Destination, run: &Run, only_reads: bool) -> Vec<ReplicaTerm> {
+        let Destination::Partition(partition) = to else { return Vec::new() };
+        if !only_reads || !self.cluster_view.topology().allows(FeatureLevel::SIXTH) {
+            return Vec::new();
+        }
+
+        let partitions = &self.groups.partitions;
+        match run {
+            Run::Positions(question) => {
+                let asked = question.partitions.iter().filter_map(|id| u16::try_from(*id).ok());
+                partitions.terms(asked.map(PartitionId))
+            }
+            _ => partitions.terms([partition].into_iter()),
+        }
     }
 
     fn to_attempt<T>(&self, result: Result<T, RequestError>) -> Attempt<T> {

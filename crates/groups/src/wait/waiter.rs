@@ -80,7 +80,7 @@ impl Groups {
             place.with(|queue| queue.contains(id).then_some(queue.last_push))
         {
             let peek = Read::Await { key: place.key.clone(), what: what.clone(), ms: 0 };
-            let found = self.read_as_leader(place.partition, vec![peek]).await?;
+            let found = self.read_as_leader(place.partition, vec![peek], None).await?;
             // Whatever the read has found after a deletion belongs to another stream.
             if place.with(|queue| queue.is_deleted(id)) {
                 return Ok(vec![Reply::DELETED]);

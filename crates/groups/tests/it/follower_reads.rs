@@ -13,7 +13,7 @@ use flin_storage::ids::NodeId;
 use futures::future::{join, join_all};
 
 use crate::test_cluster::node::poll;
-use crate::test_cluster::{GROUP, PARTITION, TICKS_MAX, TestCluster};
+use crate::test_cluster::{PARTITION, TICKS_MAX, TestCluster};
 
 fn value(text: &'static str) -> Option<Reply> {
     Some(Reply::Bytes(Bytes::from_static(text.as_bytes())))
@@ -112,9 +112,10 @@ impl Reading {
     /// position query.
     fn answer(&mut self) -> Vec<bool> {
         let groups = self.cluster.nodes[self.leader].groups.clone();
-        let answer = |Forwarded { run, answer, .. }| {
-            let is_question = matches!(run, Run::Positions(_));
-            let served = serve(&groups, GROUP.0.into(), Some(run), async |_| Ok(Vec::new()));
+        let answer = |request: Forwarded| {
+            let is_question = matches!(request.run, Run::Positions(_));
+            let (request, answer) = request.into_message(0);
+            let served = serve(&groups, request, async |_, _| Ok(Vec::new()));
             answer.send(Ok(self.cluster.wait(served))).expect("the router waits");
             is_question
         };

@@ -1,6 +1,7 @@
 //! Tests that run a node's Raft store step by step.
 
 mod catch_up;
+mod confirmed_reads;
 mod defects;
 mod disk_reads;
 mod event_loop;
@@ -34,8 +35,8 @@ use flin_groups::routing::requests::RequestError;
 use flin_meta::{MoveJob, Placement};
 use flin_proto::peer::{GroupMember, LeaderReport, LedGroup};
 use flin_storage::ids::{NodeId, ReplicaId, Term};
-use test_cluster::GROUP;
 use test_cluster::node::{TestNode, poll};
+use test_cluster::{GROUP, TestCluster};
 
 /// Executes a write on a node that forms a majority on its own.
 fn query(node: &mut TestNode, write: Write) -> Result<Reply, RequestError> {
@@ -106,12 +107,12 @@ fn node_creates_a_new_replica_of_a_group_after_it_has_removed_the_old_one() {
 
 #[test]
 fn leader_serves_reads_immediately_until_its_lease_expires() {
-    let mut node = TestNode::member_of(NodeId(1), 1);
-    node.send(Input::Cluster(node.state().into()));
-    node.run_seconds(3);
+    let (mut cluster, leader, _) = TestCluster::start();
+    (0..5).for_each(|_| cluster.run_tick());
 
-    assert_eq!(node.read_now("a"), None, "no read index is confirmed yet");
-    node.turn();
+    assert_eq!(cluster.nodes[leader].read_now("a"), None, "no read index is confirmed yet");
+    cluster.settle();
+    let node = &cluster.nodes[leader];
     assert_eq!(node.read_now("a"), Some(vec![Reply::Nil]));
     node.advance_clock(Duration::from_millis(500));
     assert_eq!(node.read_now("a"), Some(vec![Reply::Nil]));
@@ -120,11 +121,10 @@ fn leader_serves_reads_immediately_until_its_lease_expires() {
 
     // The lease is renewed as long as there are reads.
     for _ in 0..20 {
-        node.advance_clock(Duration::from_millis(100));
-        node.turn();
-        node.read_now("a");
+        cluster.run_tick();
+        cluster.nodes[leader].read_now("a");
     }
-    assert_eq!(node.read_now("a"), Some(vec![Reply::Nil]));
+    assert_eq!(cluster.nodes[leader].read_now("a"), Some(vec![Reply::Nil]));
 }
 
 #[test]
@@ -206,27 +206,37 @@ fn full_cache_evicts_keys_that_expire_soonest_and_none_without_a_ttl() {
     assert!((80..100).contains(&late), "{late}");
 }
 
-/// Returns whether a leader still answers a read locally when `time` has passed since its
-/// leadership was confirmed.
-fn has_lease_after(node: &mut TestNode, time: Duration) -> bool {
-    node.send(Input::Cluster(node.state().into()));
-    node.run_seconds(3);
-    node.read_now("a");
-    node.turn();
-    node.advance_clock(time);
-    node.read_now("a").is_some()
+/// Returns whether the leader of three nodes still answers a read locally when `time` has passed
+/// since its leadership was confirmed. Another node allows leases of 50 ms.
+fn has_lease_after(lease_reads: bool, time: Duration) -> bool {
+    let node = |id| TestNode::configured(NodeId(id), 3, |deps| deps.lease_reads = lease_reads);
+    let (mut cluster, leader, follower) = TestCluster::of((1..=3).map(node).collect(), 1);
+    let report = LeaderReport { lease_us: 50_000, ..cluster.nodes[follower].report() };
+    cluster.nodes[leader].apply_report(&report);
+    (0..5).for_each(|_| cluster.run_tick());
+
+    cluster.nodes[leader].read_now("a");
+    cluster.settle();
+    cluster.nodes[leader].advance_clock(time);
+    cluster.nodes[leader].read_now("a").is_some()
 }
 
 #[test]
 fn lease_is_shortened_to_fit_the_election_timeout_of_another_node() {
-    let mut node = TestNode::member_of(NodeId(1), 1);
-    node.apply_report(&LeaderReport { node_id: 2, lease_us: 50_000, ..LeaderReport::default() });
-    assert!(has_lease_after(&mut node, Duration::from_millis(49)));
-    assert!(!has_lease_after(&mut node, Duration::from_millis(50)));
+    assert!(has_lease_after(true, Duration::from_millis(49)));
+    assert!(!has_lease_after(true, Duration::from_millis(50)));
 }
 
 #[test]
 fn leader_without_lease_reads_does_not_trust_a_stopped_clock() {
+    assert!(!has_lease_after(false, Duration::ZERO));
+}
+
+#[test]
+fn only_voter_reads_without_its_worker_or_a_clock() {
     let mut node = TestNode::configured(NodeId(1), 1, |deps| deps.lease_reads = false);
-    assert!(!has_lease_after(&mut node, Duration::ZERO));
+    node.send(Input::Cluster(node.state().into()));
+    node.run_seconds(3);
+    node.advance_clock(Duration::from_secs(3_600));
+    assert_eq!(node.read_now("a"), Some(vec![Reply::Nil]));
 }

@@ -253,3 +253,15 @@ fn read_after_a_push_pauses_the_batch_until_the_blocked_client_is_served() {
     assert_eq!(poll(&mut batch.progress), Some(done(1)));
     assert_eq!(batch.results(), [replied(Reply::Int(1)), None]);
 }
+
+#[test]
+fn batch_that_a_full_disk_rejects_adds_no_entry_to_the_log() {
+    let (mut cluster, at, _) = TestCluster::start();
+    cluster.write(at, KEY, "1", Expiry::None);
+    leader(&cluster).set_disk(DiskSpace { total: 100, free: 5, is_short: true, reserve: 0 });
+    let last = leader(&cluster).log.last_index(GROUP);
+
+    let (_, results) = execute(&mut cluster, vec![Request::write(Write::set(KEY, "2"))]);
+    assert!(matches!(results[0], Some(Err(RequestError::NoSpace(_)))), "{results:?}");
+    assert_eq!(leader(&cluster).log.last_index(GROUP), last);
+}

@@ -43,18 +43,11 @@ impl Replica {
     /// that no other replica can become leader until `election_ticks` have passed, on some member's
     /// clock, since the read index was *requested*.
     ///
-    /// Returns false until the leader has applied an entry from its own term, after it has started
-    /// a leadership transfer, and while the last configuration change has not settled. A read index
-    /// that was requested before a configuration change was applied does not give a lease either,
-    /// which the caller has to check.
+    /// Returns false unless the leader [may confirm reads](Replica::may_confirm), and after it has
+    /// started a leadership transfer. A read index that was requested before a configuration change
+    /// was applied does not give a lease either, which the caller has to check.
     pub fn may_lease(&self) -> bool {
-        let log = &self.raft.raft.raft_log;
-        let term = self.raft.raft.term;
-        self.leading()
-            && log.term(log.applied).is_ok_and(|applied| applied == term)
-            && self.leader_stickiness.transferred_in.0 != term
-            && !self.configuration().is_joint()
-            && self.configuration_settled()
+        self.may_confirm() && self.leader_stickiness.transferred_in != self.term()
     }
 
     /// Returns the number of ticks since this replica last responded to a leader, or since it

@@ -49,6 +49,19 @@ impl Replica {
         self.raft.raft.commit_to_current_term()
     }
 
+    /// Returns whether this replica leads, and may answer a read from its applied state once a
+    /// majority of the voters is known to have been in its term after the read arrived.
+    ///
+    /// Returns false until the leader has applied an entry from its own term, and while the last
+    /// configuration change has not settled.
+    pub fn may_confirm(&self) -> bool {
+        let log = &self.raft.raft.raft_log;
+        self.leading()
+            && log.term(log.applied).is_ok_and(|applied| applied == self.raft.raft.term)
+            && !self.configuration().is_joint()
+            && self.configuration_settled()
+    }
+
     /// Returns the configuration as of the last applied entry.
     pub fn configuration(&self) -> &Configuration {
         &self.raft.store().configuration

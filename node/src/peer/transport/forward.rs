@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use flin_groups::routing::forward::{Forwarded, Lost};
 use flin_proto::peer::forward_result::Result as Outcome;
-use flin_proto::peer::{ForwardBatch, ForwardRequest, ForwardResults};
+use flin_proto::peer::{ForwardBatch, ForwardResults};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
@@ -178,9 +178,9 @@ impl PendingRequests {
 
         let requests = waiting.drain(..fitting).map(|request| {
             self.next_id += 1;
-            self.answers.insert(self.next_id, request.answer);
-            let group = u32::from(request.group.0);
-            ForwardRequest { id: self.next_id, group, request: Some(request.run) }
+            let (message, answer) = request.into_message(self.next_id);
+            self.answers.insert(self.next_id, answer);
+            message
         });
         ForwardBatch { requests: requests.collect() }
     }
@@ -218,7 +218,8 @@ mod tests {
         let (queue, mut requests) = mpsc::channel(1);
         let (answer, outcome) = oneshot::channel();
         let run = Run::Write(Bytes::new());
-        queue.try_send(Forwarded { group: GroupId(1), run, answer }).ok().unwrap();
+        let request = Forwarded { group: GroupId(1), run, terms: Vec::new(), answer };
+        queue.try_send(request).ok().unwrap();
         let stop = CancellationToken::new();
         let connecting = reject_during(std::future::pending::<()>(), &stop, &mut requests);
         tokio::select! {

@@ -187,10 +187,11 @@ async fn serve_forwarded(
     mut requests: Streaming<ForwardBatch>,
     answers: mpsc::Sender<Result<ForwardResults, Status>>,
 ) {
-    let serve = async |ForwardRequest { id, group, request }| {
+    let serve = async |request: ForwardRequest| {
+        let id = request.id;
         // Box this future so that the futures of plain operations stay small.
-        let run_batch = |message| Box::pin(serve_batch(&services, message));
-        ForwardResult { id, result: Some(forward::serve(&groups, group, request, run_batch).await) }
+        let run_batch = |message, proof| Box::pin(serve_batch(&services, message, proof));
+        ForwardResult { id, result: Some(forward::serve(&groups, request, run_batch).await) }
     };
 
     let mut working = FuturesUnordered::new();

@@ -170,26 +170,6 @@ async fn write_until_stalled(writer: &mut Wire) -> usize {
     panic!("the writes have filled the row cache many times, so its flush is not stalled");
 }
 
-/// Reads `key` on a new connection while the executor is stalled.
-///
-/// A read that finds no valid lease waits for the executor, but it also makes the leader renew the
-/// lease. This function therefore abandons such a read and sends another, which the leader can
-/// answer.
-async fn get_under_lease(cluster: &Cluster, leader: usize, key: &str) -> String {
-    // This timeout is shorter than a lease.
-    const READ_TIMEOUT: Duration = Duration::from_millis(250);
-
-    let request = format!("GET {key}");
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        let get = async { connect(cluster, leader).await.query(&request).await };
-        if let Ok(reply) = timeout(READ_TIMEOUT, get).await {
-            return reply;
-        }
-        assert!(Instant::now() < deadline, "no read is answered");
-    }
-}
-
 /// Returns whether a request's outcome is unknown. A node gives up on a request after ten seconds,
 /// which a busy host may exceed.
 fn is_unknown(reply: &str) -> bool {
@@ -211,7 +191,7 @@ async fn stalled_flush_causes_no_election_and_fails_no_probe() {
     staller.stall(leader);
     let stall = async {
         let acknowledged = write_until_stalled(&mut writer).await;
-        assert_eq!(get_under_lease(&cluster, leader, "cached").await, r#""here""#);
+        assert_eq!(connect(&cluster, leader).await.query("GET cached").await, r#""here""#);
         staller.resume(leader);
 
         let reply = shown(&writer.reply().await.expect("the connection stays"));

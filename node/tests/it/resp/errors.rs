@@ -188,12 +188,9 @@ async fn http_request_is_disconnected_without_a_reply() {
 }
 
 #[tokio::test]
-async fn keys_and_values_beyond_their_limits_are_rejected_without_a_proposal() {
+async fn keys_and_values_beyond_their_limits_are_rejected_without_being_replicated() {
     let (cluster, port) = follower(Layout::ONE_GROUP).await;
-    // Wait for a lease. Without one, the leader would commit an empty entry to confirm its
-    // leadership.
-    cluster.wait_for_lease(1, "a").await;
-    let before = cluster.applied_indexes().await;
+    let before = cluster.network.raft_bytes();
 
     let mut wire = Wire::connect(port.address).await;
     let key = "k".repeat(70_000);
@@ -205,7 +202,8 @@ async fn keys_and_values_beyond_their_limits_are_rejected_without_a_proposal() {
         assert_eq!(reply, "-ERR key exceeds maximum allowed size (65536 bytes)", "{request}");
     }
 
-    assert_eq!(cluster.applied_indexes().await, before);
+    let replicated = cluster.network.raft_bytes() - before;
+    assert!(replicated < key.len(), "{replicated} bytes were replicated");
 }
 
 #[tokio::test]

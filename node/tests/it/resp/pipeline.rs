@@ -45,15 +45,14 @@ async fn a_read_sees_the_writes_before_it_and_none_after_it() {
 }
 
 #[tokio::test]
-async fn leader_with_a_lease_reads_immediately_unless_a_write_comes_first() {
+async fn leader_reads_without_raft_messages_unless_a_write_comes_first() {
     let cluster = TestCluster::start(Layout::ONE_GROUP).await;
     let port = open(&cluster, 1, Mode::Proxy).await;
     let mut wire = Wire::connect(port.address).await;
     assert_eq!(wire.query("SET a 1").await, "OK");
     assert_eq!(wire.query("SET b 2").await, "OK");
-    cluster.wait_for_lease(1, A).await;
 
-    // Cut the leader off from its followers, so that it can only answer from its local state.
+    // Hold back the followers' Raft messages, as a slow sync would.
     cluster.network.hold_messages_to(1);
     assert_eq!(wire.query("GET a").await, "\"1\"");
     wire.send("GET a\r\nINCR a\r\nGET a\r\nGET b\r\nSTRLEN b\r\n").await;

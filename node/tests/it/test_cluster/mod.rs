@@ -117,17 +117,6 @@ impl TestCluster {
         view.update_leader(group, Term(view.leadership(group).term.0 + 1), None);
     }
 
-    /// Waits until `node` holds the lease for `key`, so that it can answer reads without waiting.
-    pub async fn wait_for_lease(&self, node: u64, key: &'static str) {
-        // A leader only renews its lease after a read has needed it.
-        let router = &self.node(node).router;
-        wait_until(async || {
-            let read = router.read(partition(key), vec![Read::Get { key: key.into() }]);
-            matches!(read.now_or_never(), Some(Ok(_)))
-        })
-        .await;
-    }
-
     /// Returns each partition's applied index, which increases with every entry that writes to the
     /// partition.
     pub async fn applied_indexes(&self) -> Vec<Reply> {

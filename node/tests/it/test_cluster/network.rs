@@ -140,9 +140,14 @@ impl Forward for Network {
     fn forward(&self, node: NodeId, request: Forwarded) -> Result<(), Forwarded> {
         let server = self.servers.lock().unwrap().get(&node).cloned();
         let Some(services) = server else { return Err(request) };
-        self.forwarded_requests.fetch_add(1, Ordering::SeqCst);
 
-        let fault = self.fault_of(&request);
+        // A leader's term queries are not the requests of a client.
+        let mut fault = None;
+        if !matches!(request.run, Run::Term(_)) {
+            self.forwarded_requests.fetch_add(1, Ordering::SeqCst);
+            fault = self.fault_of(&request);
+        }
+
         let is_reply_lost = matches!(fault, Some(Fault::LoseReply));
         let held_by = match fault {
             Some(Fault::Fail(answer)) => {
@@ -157,14 +162,14 @@ impl Forward for Network {
         };
 
         let groups = self.mailboxes[&node].clone();
-        let Forwarded { group, run, answer } = request;
+        let (request, answer) = request.into_message(0);
         // The task cannot outlive the test's runtime.
         self.runtime.spawn(async move {
             if let Some(mut faults) = held_by {
                 let _ = faults.wait_for(|faults| faults.is_empty()).await;
             }
-            let run_batch = |message| Box::pin(serve_batch(&services, message));
-            let outcome = forward::serve(&groups, group.0.into(), Some(run), run_batch).await;
+            let run_batch = |message, proof| Box::pin(serve_batch(&services, message, proof));
+            let outcome = forward::serve(&groups, request, run_batch).await;
             let _ = answer.send(if is_reply_lost { Err(Lost::Sent) } else { Ok(outcome) });
         });
         Ok(())

@@ -144,7 +144,7 @@ fn dependencies(
         cluster_view,
         metrics: RaftMetrics::unregistered(),
         timing: TIMING,
-        lease_reads: true,
+        lease_reads: false,
         is_copy: false,
         answer_bytes_max: u64::MAX,
         write_bytes_max: 64 << 20,

@@ -138,6 +138,8 @@ impl<'a> Run<'a> {
         let cluster_id = genesis.cluster_id;
         let mut simulator = Simulator::new(prng.fork(), genesis, log_size, Trace::new(traced));
         simulator.founding_level = plan.founding_level();
+        simulator.hides_pauses = plan.hides_pauses;
+        simulator.lease_reads = plan.lease_reads;
         simulator.handover_fault_percent = plan.handover_fault_percent;
         simulator.snapshot_step_us = plan.snapshot_step_us;
         simulator.no_space_percent = plan.no_space_percent;

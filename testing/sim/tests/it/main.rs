@@ -91,7 +91,7 @@ fn splits_merges_and_moves_pause_no_request_for_50_ms() {
 fn follower_reads_stay_within_their_staleness_under_faults() {
     let mut reads = 0;
     for seed in 1..=5 {
-        let plan = Plan { replica_readers: 2, ..Plan::from_seed(seed, SMALL) };
+        let plan = Plan { replica_readers: 2, hides_pauses: false, ..Plan::from_seed(seed, SMALL) };
         let outcome = run(&plan, false);
         assert_eq!(outcome.violations, [""; 0], "seed {seed}");
         let operations = outcome.history.iter();

@@ -1,9 +1,9 @@
 //! Linearizable follower reads, which cost the leader only one position query per batch of reads.
 //!
 //! The follower asks for the [`Position`] of each partition that its readers need, and the leader
-//! responds under its lease. If the follower's replica is at exactly that position during the read,
-//! the reply is the same one that the leader would have given when it responded. Otherwise, the
-//! read is forwarded.
+//! responds once it is [confirmed](crate::read::confirmation). If the follower's replica is at
+//! exactly that position during the read, the reply is the same one that the leader would have
+//! given when it responded. Otherwise, the read is forwarded.
 //!
 //! Unlike with a read index (Ongaro's thesis, 6.4), a replica that is *ahead* of the reported
 //! position must not be read. It may have applied an entry that the leader's own readers cannot see
@@ -15,14 +15,14 @@ use std::sync::Arc;
 
 use flin_proto::peer::PositionsQuestion;
 use flin_storage::ids::{NodeId, PartitionId};
-use flin_storage::mutant::{Bug, is_active};
 use flin_storage::mutex::lock;
 
 use super::{Attempt, Destination, Encoded, FOLLOWER_READ_TIMEOUT, Router};
 use crate::batch::{BatchProgress, RequestBatch};
-use crate::clock::{with_timeout, yield_now};
+use crate::clock::with_timeout;
 use crate::read::batches::{ReadAccess, ReadStepOutcome};
-use crate::read::position::Position;
+use crate::read::position::{Position, Positions};
+use crate::read::shared_query::SharedQuery;
 use crate::routing::forward::Run;
 
 /// After a partition's replica is found at a different position from its leader, the partition's
@@ -33,27 +33,9 @@ const FORWARD_AFTER_MISMATCH_MS: u64 = 20;
 /// The state shared by all readers on a node.
 #[derive(Default)]
 pub(super) struct FollowerReads {
-    leaders: BTreeMap<NodeId, PositionQueries>,
+    /// The position queries to each leader.
+    leaders: BTreeMap<NodeId, Arc<SharedQuery<BTreeSet<PartitionId>, Positions>>>,
     partitions: BTreeMap<PartitionId, PartitionReadState>,
-}
-
-/// The position queries to one leader. At most one query is in flight at a time.
-#[derive(Default)]
-struct PositionQueries {
-    /// The number of queries sent so far.
-    asked: u64,
-    /// The partitions to include in the next query.
-    wanted: BTreeSet<PartitionId>,
-    /// The latest response. The reader that sends a query holds the lock, and the other readers
-    /// queue behind it.
-    last: Arc<tokio::sync::Mutex<PositionsResponse>>,
-}
-
-#[derive(Default)]
-struct PositionsResponse {
-    /// The sequence number of the query that this response belongs to, starting at 1.
-    number: u64,
-    positions: BTreeMap<PartitionId, Position>,
 }
 
 #[derive(Default)]
@@ -103,8 +85,8 @@ impl Router {
         &self,
         leader: NodeId,
         wanted: &BTreeSet<PartitionId>,
-    ) -> Option<BTreeMap<PartitionId, Position>> {
-        let (asked_before, last) = {
+    ) -> Option<Positions> {
+        let query = {
             let mut shared = lock(&self.follower_reads);
             let now_ms = self.clock.monotonic_ms();
             let is_worth_asking = |partition: &PartitionId| {
@@ -115,29 +97,16 @@ impl Router {
             if !wanted.iter().all(is_worth_asking) {
                 return None;
             }
-
-            let questions = shared.leaders.entry(leader).or_default();
-            questions.wanted.extend(wanted);
-            (questions.asked, questions.last.clone())
+            shared.leaders.entry(leader).or_default().clone()
         };
 
-        let mut last = last.lock().await;
-        // A query that was already in flight may have been answered before a write that this read
-        // must see, so only a later query can be used.
-        if last.number <= asked_before.saturating_sub(is_active(Bug::ShareEarlierQuestion).into()) {
-            // Yield, so that the other reads in this pipeline and on ready connections can join the
-            // query.
-            yield_now().await;
-            *last = self.ask(leader).await;
-        }
-
-        let known = |partition: &PartitionId| Some((*partition, *last.positions.get(partition)?));
-        Some(wanted.iter().filter_map(known).collect())
+        let extend = |partitions: &mut BTreeSet<PartitionId>| partitions.extend(wanted);
+        Some(query.ask(extend, |partitions| self.ask(leader, partitions)).await)
     }
 
-    /// Sends the next query. If it fails, the returned response contains no positions.
-    async fn ask(&self, leader: NodeId) -> PositionsResponse {
-        let (number, partitions, question) = lock(&self.follower_reads).next_query(leader);
+    /// Asks for the positions of `partitions`. If it fails, the result contains no positions.
+    async fn ask(&self, leader: NodeId, partitions: BTreeSet<PartitionId>) -> Positions {
+        let question = lock(&self.follower_reads).question(&partitions);
         let to = Destination::Partition(partitions.first().copied().unwrap_or(PartitionId(0)));
         let request = Encoded { to, run: Run::Positions(question), is_idempotent: true };
         let attempt =
@@ -148,25 +117,19 @@ impl Router {
         };
 
         let known = |(partition, reply)| Some((partition, Position::from_reply(reply)?));
-        let positions = partitions.into_iter().zip(&replies).filter_map(known).collect();
-        PositionsResponse { number, positions }
+        Arc::new(partitions.into_iter().zip(&replies).filter_map(known).collect())
     }
 }
 
 impl FollowerReads {
-    /// Builds the next query to `leader`. Returns its sequence number, its partitions and the query
-    /// itself.
-    fn next_query(&mut self, leader: NodeId) -> (u64, BTreeSet<PartitionId>, PositionsQuestion) {
-        let questions = self.leaders.entry(leader).or_default();
-        questions.asked += 1;
-        let partitions = mem::take(&mut questions.wanted);
+    /// Builds a query for `partitions`, which also reports their reads since the last query.
+    fn question(&mut self, partitions: &BTreeSet<PartitionId>) -> PositionsQuestion {
         let unreported = |partition: &PartitionId| {
             mem::take(&mut self.partitions.entry(*partition).or_default().unreported_reads)
         };
-        let question = PositionsQuestion {
+        PositionsQuestion {
             partitions: partitions.iter().map(|partition| partition.0.into()).collect(),
             reads: partitions.iter().map(unreported).collect(),
-        };
-        (questions.asked, partitions, question)
+        }
     }
 }

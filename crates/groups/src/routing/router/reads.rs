@@ -3,7 +3,7 @@
 //!
 //! | Role | When the replica may answer |
 //! |---|---|
-//! | leader | under its [lease](crate::read::lease), or once a majority has confirmed it |
+//! | leader | once a majority has [confirmed](crate::read::confirmation) it, or under a lease |
 //! | follower | stale reads: while [fresh](crate::read::freshness), or once it has caught up |
 //! | follower | other reads: while at its leader's [position](super::follower_reads) |
 
@@ -33,13 +33,16 @@ impl Router {
         count: usize,
         route: Route,
     ) -> Attempt<BatchProgress> {
-        let leader = topology.leader_of(batch.partition(0));
+        let partition = batch.partition(0);
+        let leader = topology.leader_of(partition);
         if leader == Some(topology.node) {
-            return self.to_attempt(self.read_confirmed(batch, count, ReadAccess::Lease).await);
+            let access = self.groups.partitions.leader_access(partition, batch.leadership_proof());
+            let access = access.await.unwrap_or(ReadAccess::Lease);
+            return self.to_attempt(self.read_confirmed(batch, count, access).await);
         }
 
         let mut progress = BatchProgress::default();
-        if route.stale_reads && is_placed_here(topology, batch.partition(0)) {
+        if route.stale_reads && is_placed_here(topology, partition) {
             let read = self.read_confirmed(batch, count, ReadAccess::Fresh);
             progress = read.await.unwrap_or_default();
         }
@@ -71,11 +74,13 @@ impl Router {
     async fn confirm(&self, partition: PartitionId, access: &ReadAccess) -> BatchResult {
         let barrier = vec![read_barrier()];
         let confirmed = match access {
-            ReadAccess::Lease => {
+            ReadAccess::Lease | ReadAccess::Confirmed(_) => {
                 let barrier = self.groups.run(partition, Operations::Reads(barrier));
                 with_timeout(&*self.clock, OUTCOME_TIMEOUT, barrier).await
             }
-            _ => self.run_on_follower(partition, barrier).await,
+            ReadAccess::Fresh | ReadAccess::Positions(_) => {
+                self.run_on_follower(partition, barrier).await
+            }
         };
         confirmed.unwrap_or_else(|| Err(lost_outcome_error(true, OUTCOME_TIMEOUT_MESSAGE)))
     }
