@@ -7,6 +7,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Arg, ArgAction, ArgMatches, Args as _, Command, FromArgMatches as _};
+use rustix::fs::Mode;
+use rustix::process::umask;
 use tracing::error;
 use tracing_subscriber::EnvFilter;
 
@@ -54,6 +56,10 @@ pub fn main() -> ExitCode {
             return if error.use_stderr() { EXIT_USAGE.into() } else { ExitCode::SUCCESS };
         }
     };
+
+    // Only the owner may read the data, logs and keys that this process and its children write.
+    let private = Mode::RWXG | Mode::RWXO;
+    umask(umask(private) | private);
 
     let outcome = match matches.subcommand() {
         Some(("server", flags)) => serve(flags),

@@ -327,11 +327,18 @@ fn create_and_lock(path: &Path) -> Result<LockedDir> {
     Ok(dir)
 }
 
-/// Creates the subdirectories for the log and the engine.
+/// Creates the subdirectories for the log and the engine, and hides the data from other users.
 fn create_subdirs(path: &Path) -> Result<()> {
     for name in [LOG, STATE] {
         let dir = path.join(name);
         fs::create_dir_all(&dir).map_err(io_error("create", &dir))?;
+    }
+
+    // The directory itself may belong to another user, as the root of a Kubernetes volume does, so
+    // restrict its entries too. Kubernetes may also have widened their permissions.
+    let entries = [LOG, STATE, SET_ASIDE, CLUSTER_STATE_FILE, RECOVERY_FILE, ROTATIONS_FILE];
+    for entry in entries.map(|name| path.join(name)).iter().map(PathBuf::as_path).chain([path]) {
+        disk::make_private(entry).map_err(io_error("restrict the permissions of", entry))?;
     }
     sync_dir(path)
 }

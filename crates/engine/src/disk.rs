@@ -2,7 +2,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::{FileExt, OpenOptionsExt as _};
+use std::os::unix::fs::{FileExt, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::Path;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -25,6 +25,8 @@ pub const TEMP_SUFFIX: &str = ".new";
 
 /// The permissions that [`File::create`] uses, before the umask is applied.
 const DEFAULT_MODE: u32 = 0o666;
+/// The permissions of the group and of other users.
+const SHARED_MODE_BITS: u32 = 0o077;
 
 /// The host's file system.
 #[derive(Clone, Copy, Debug, Default)]
@@ -116,6 +118,27 @@ pub fn replace_file_with_mode(path: &Path, bytes: &[u8], mode: u32) -> io::Resul
 pub fn write_durably(dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     replace_file(&dir.join(name), bytes)?;
     sync_dir(dir)
+}
+
+/// Removes all permissions of the group and of other users from a file or directory, if it exists.
+/// Does nothing if only its owner could do so, or if the file system has no permissions.
+///
+/// # Errors
+/// Returns any other file system error.
+pub fn make_private(path: &Path) -> io::Result<()> {
+    use io::ErrorKind::{NotFound, PermissionDenied, ReadOnlyFilesystem, Unsupported};
+
+    let Some(metadata) = if_exists(fs::metadata(path))? else { return Ok(()) };
+    let mode = metadata.permissions().mode();
+    if mode & SHARED_MODE_BITS == 0 {
+        return Ok(());
+    }
+
+    let ignored = [NotFound, PermissionDenied, ReadOnlyFilesystem, Unsupported];
+    match fs::set_permissions(path, fs::Permissions::from_mode(mode & !SHARED_MODE_BITS)) {
+        Err(error) if ignored.contains(&error.kind()) => Ok(()),
+        result => result,
+    }
 }
 
 /// Converts the result of a file operation to an `Option` that is `None` if the file does not

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
+use flin_engine::disk::make_private;
 use futures::future::select_all;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
@@ -113,6 +114,7 @@ impl NodeProcess {
         let open = || {
             // Keep only the previous run's log.
             if log.exists() {
+                make_private(&log)?;
                 fs::rename(&log, log.with_extension("log.1"))?;
             }
             let file = File::create(&log)?;

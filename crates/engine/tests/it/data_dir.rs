@@ -1,10 +1,11 @@
 //! Tests of the data directory's locking, ownership and errors.
 
-use std::fs;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
 
-use flin_engine::data_dir::{DataDir, DataDirError, Identity, Mark};
+use flin_engine::data_dir::{DataDir, DataDirError, EmbeddedDir, Identity, Mark};
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{ClusterId, NodeId};
 
@@ -301,5 +302,28 @@ fn interrupted_emptying_is_completed() {
         let data = DataDir::open(dir.path()).expect("open");
         assert!(data.was_emptied() && data.identity().is_none(), "{left:?}");
         assert!(!dir.path().join("retired").exists(), "{left:?}");
+    }
+}
+
+#[test]
+fn opening_hides_new_and_existing_directories_from_other_users() {
+    let mode = |path: &Path| fs::metadata(path).expect("it exists").permissions().mode() & 0o777;
+    let opens: [fn(&Path); 2] = [
+        |path| drop(DataDir::open(path).expect("open")),
+        |path| drop(EmbeddedDir::open(path).expect("open")),
+    ];
+
+    for open in opens {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("data");
+        let directories = [path.clone(), path.join("log"), path.join("state")];
+        open(&path);
+        assert_eq!(directories.each_ref().map(|path| mode(path)), [0o700; 3]);
+
+        for directory in &directories {
+            fs::set_permissions(directory, Permissions::from_mode(0o775)).expect("chmod");
+        }
+        open(&path);
+        assert_eq!(directories.each_ref().map(|path| mode(path)), [0o700; 3]);
     }
 }

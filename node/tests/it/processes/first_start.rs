@@ -1,6 +1,9 @@
 //! Tests the first moments of a cluster that `flin-node dev` starts.
 
+use std::fs;
 use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
 use std::process::Command;
 
 use flin_kit::{Process, node};
@@ -9,6 +12,17 @@ use tokio::net::TcpStream;
 use crate::processes::cluster::TIMEOUT;
 use crate::processes::stored_data::dev_cluster::{FIRST_PORT, PORTS};
 use crate::resp::wire::Wire;
+
+/// Checks that only the owner can use the files and directories that the command has created.
+fn assert_entries_are_private(directory: &Path) {
+    for entry in fs::read_dir(directory).expect("a directory") {
+        let entry = entry.expect("an entry");
+        if !entry.file_name().to_string_lossy().starts_with("start-") {
+            let mode = entry.metadata().expect("it exists").permissions().mode();
+            assert_eq!(mode & 0o077, 0, "{entry:?}");
+        }
+    }
+}
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
@@ -34,6 +48,7 @@ async fn first_connection_that_the_port_accepts_can_write() {
 
             process.wait_for_log(node::READY, TIMEOUT).expect("the cluster is ready");
             process.stop(TIMEOUT).expect("it ends");
+            assert_entries_are_private(directory.path());
         }
     }
 }
