@@ -11,13 +11,12 @@ use tracing::{info, warn};
 use crate::clock::Clock;
 use crate::mailbox::Groups;
 use crate::membership::feature_level::NotUpgraded;
+use crate::membership::log_filter::LogFilter;
 use crate::routing::cluster_view::ClusterView;
 use crate::routing::requests::RequestError;
 
 /// The interval at which the meta group's leader checks the members' reports.
 const INTERVAL: Duration = Duration::from_millis(20);
-/// How long the members may take to start before the leader logs what it is waiting for.
-const QUIET_PERIOD_MS: u64 = 3_000;
 
 /// Proposes the cluster's initial state whenever this node leads the meta group, until the cluster
 /// has a state. The cluster is founded at `level`, which is the newest one that this node supports.
@@ -30,8 +29,7 @@ pub async fn form(
     clock: Arc<dyn Clock>,
     stop: CancellationToken,
 ) {
-    let started_ms = clock.monotonic_ms();
-    let mut logged = None;
+    let mut filter = LogFilter::new(clock.monotonic_ms());
     loop {
         let changed = cluster_view.topology_changed();
         if cluster_view.topology().cluster.is_some() {
@@ -39,12 +37,12 @@ pub async fn form(
         }
 
         if cluster_view.leadership(GroupId::META).leader == Some(cluster_view.node()) {
-            let obstacle = check_members(&genesis, level, &cluster_view).err();
-            if obstacle.is_none() {
-                propose(&genesis, level, &groups).await;
-            } else if obstacle != logged && clock.monotonic_ms() >= started_ms + QUIET_PERIOD_MS {
-                warn!(reason = obstacle, "cannot found the cluster yet");
-                logged = obstacle;
+            match check_members(&genesis, level, &cluster_view) {
+                Ok(()) => propose(&genesis, level, &groups).await,
+                Err(reason) if filter.passes(&reason, clock.monotonic_ms()) => {
+                    warn!(reason, "cannot found the cluster yet");
+                }
+                Err(_) => {}
             }
         }
 

@@ -5,6 +5,7 @@ pub(crate) mod build;
 pub mod feature_level;
 pub mod form;
 pub mod hosting;
+pub mod log_filter;
 pub mod log_holds;
 pub(crate) mod moves;
 pub mod rebalance;

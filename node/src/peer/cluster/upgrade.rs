@@ -1,5 +1,6 @@
 //! Finalizes an upgrade by raising the cluster's feature level once all nodes run the new version.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,14 +9,15 @@ use flin_groups::clock::Clock;
 use flin_groups::membership::feature_level::{
     FeatureLevelRaise, NotUpgraded, UnsupportedUpgrade, check_versions, next_raise,
 };
+use flin_groups::membership::log_filter::LogFilter;
 use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::routing::router::Router;
-use flin_meta::{Change, ClusterState, MemberState};
+use flin_meta::{Change, ClusterState};
 use flin_proto::peer::PrepareFeatureLevelRequest;
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::NodeId;
 use futures::future::try_join_all;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use tonic::Status;
 use tracing::{info, warn};
 
@@ -27,9 +29,6 @@ const PREPARE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The interval between checks of the members' reports.
 const INTERVAL: Duration = Duration::from_millis(50);
-/// How long the feature level may stay too low before the node logs the reason. The members need
-/// some time to connect.
-const QUIET_PERIOD: Duration = Duration::from_secs(3);
 
 /// The component that raises the cluster's feature level and marks this node's data directory with
 /// a level.
@@ -56,7 +55,7 @@ impl UpgradeCoordinator {
             return Ok(state.feature_level);
         };
 
-        self.prepare_members(state, level).await?;
+        self.prepare_members(state, &members, level).await?;
         let change = Change::SetFeatureLevel { level, prepared: members };
         let changed = self.router.change(change).await;
         changed.map_err(|error| AdminError::from(error).with_node_names(state))?;
@@ -82,7 +81,8 @@ impl UpgradeCoordinator {
         }
 
         // The last release may have created a member's data directory.
-        self.prepare_members(state, state.feature_level).await
+        let members = state.members.keys().copied().collect();
+        self.prepare_members(state, &members, state.feature_level).await
     }
 
     /// Raises a cluster that is below [`FeatureLevel::OLDEST_SERVED`] to that level, as soon as all
@@ -91,9 +91,7 @@ impl UpgradeCoordinator {
     ///
     /// Returns only if this node must exit because another member is too old.
     pub(crate) async fn upgrade_old_cluster(&self) -> UnsupportedUpgrade {
-        let started = Instant::now();
-        let mut logged = String::new();
-
+        let mut filter = LogFilter::new(self.clock.monotonic_ms());
         loop {
             if let Some(state) = self.cluster_view.topology().cluster.clone() {
                 // Decide and raise based on the same state. With a later state, `finalize` could go
@@ -108,11 +106,9 @@ impl UpgradeCoordinator {
                 }
 
                 if let Err(error) = self.finalize(&state).await
-                    && started.elapsed() >= QUIET_PERIOD
-                    && error.to_string() != logged
+                    && filter.passes(&error.to_string(), now_ms)
                 {
-                    logged = error.to_string();
-                    warn!(reason = logged, "cannot serve until the feature level is raised");
+                    warn!(reason = %error, "cannot serve until the feature level is raised");
                 }
             }
             sleep(INTERVAL).await;
@@ -137,12 +133,16 @@ impl UpgradeCoordinator {
         marked.map_err(|error| Status::internal(error.to_string()))
     }
 
-    /// Marks the data directory of every member with `level`.
-    async fn prepare_members(&self, state: &ClusterState, level: FeatureLevel) -> AdminResult<()> {
-        let members = state.members.iter().filter(|(_, m)| m.state != MemberState::Replaced);
-        let prepared = members.map(|(node, member)| async move {
+    /// Marks the data directory of each of `members` with `level`.
+    async fn prepare_members(
+        &self,
+        state: &ClusterState,
+        members: &BTreeSet<NodeId>,
+        level: FeatureLevel,
+    ) -> AdminResult<()> {
+        let prepared = members.iter().map(|node| async move {
             self.prepare_member(*node, level).await.map_err(|status| {
-                let name = &member.name;
+                let name = &state.members[node].name;
                 AdminError::TryLater(format!("cannot prepare {name}: {}", status.message()))
             })
         });
