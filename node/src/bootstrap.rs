@@ -19,7 +19,7 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 /// Whether the cluster already exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Phase {
-    /// The cluster is being created, so empty disks are expected.
+    /// The cluster may not exist yet. A node with an empty disk asks the other initial members.
     Forming,
     /// The cluster has been created and may hold data, so an empty disk indicates a new node.
     Formed,

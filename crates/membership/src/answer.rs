@@ -89,6 +89,7 @@ impl Responder {
             state: state.map(|state| encode_state(&state)),
             lacking_quorum: request.checks_quorum.then(|| UPGRADE_TO_REPAIR_MESSAGE.to_owned()),
             proof,
+            addresses: None,
         })
     }
 

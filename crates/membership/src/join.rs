@@ -10,11 +10,10 @@ use flin_meta::{ClusterState, Member, MemberState};
 use flin_proto::peer::JoinRequest;
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::NodeId;
-use futures::future::join_all;
 use tracing::{info, warn};
 
 use crate::copy::{OriginalCluster, is_earlier_pod};
-use crate::network::{Network, PROBE_TIMEOUT, Seeds, decode_state, fetch_state};
+use crate::network::{Network, PROBE_TIMEOUT, Seeds, decode_state};
 
 /// How long to wait for a node to respond to a join request. The cluster must commit the change
 /// within this time.
@@ -191,17 +190,6 @@ async fn check_seed_version(network: &impl Network, address: &str) -> Result<(),
         Some(_) => Ok(()),
         None => Err(UnsupportedUpgrade { name: "the node".into() }.to_string()),
     }
-}
-
-/// Returns whether any seed reports that the cluster has formed.
-pub async fn is_formed(network: &impl Network) -> bool {
-    let Seeds { addresses, lookup_error } = network.seeds().await;
-    if let Some(lookup_error) = lookup_error {
-        info!(lookup_error, "cannot resolve the join address yet");
-    }
-
-    let states = join_all(addresses.iter().map(|address| fetch_state(network, address))).await;
-    states.into_iter().flatten().any(|state| state.formed)
 }
 
 #[cfg(test)]

@@ -33,6 +33,8 @@ pub(crate) fn genesis_at(addresses: &[&str]) -> Genesis {
 pub(crate) struct TestNetwork {
     pub(crate) state: ClusterState,
     pub(crate) down: BTreeSet<&'static str>,
+    /// The addresses of the nodes that have no cluster state.
+    pub(crate) empty: BTreeSet<&'static str>,
     pub(crate) proofs: BTreeMap<&'static str, QuorumProof>,
     pub(crate) requests: RefCell<Vec<JoinRequest>>,
 }
@@ -44,6 +46,7 @@ impl TestNetwork {
         Self {
             state: ClusterState { formed: true, feature_level: FeatureLevel::NEWEST, ..state },
             down: BTreeSet::new(),
+            empty: BTreeSet::new(),
             proofs: BTreeMap::new(),
             requests: RefCell::default(),
         }
@@ -65,13 +68,16 @@ impl Network for TestNetwork {
             return Err("it is down".into());
         }
 
+        if self.empty.contains(address) {
+            return Ok(JoinResponse::default());
+        }
+
         self.requests.borrow_mut().push(request);
         Ok(JoinResponse {
-            formed: true,
-            node_id: 0,
+            formed: self.state.formed,
             state: Some(encode_state(&self.state)),
-            lacking_quorum: None,
             proof: self.proofs.get(address).cloned(),
+            ..JoinResponse::default()
         })
     }
 

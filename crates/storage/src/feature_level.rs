@@ -47,7 +47,8 @@ pub const LEVELS: [Level; 6] = [
     Level {
         version: "0.6.0",
         adds: "clusters that are founded at their level, with their final raft groups; embedded \
-               databases whose log has entries of level 5",
+               databases whose log has entries of level 5; nodes that never send the peer secret \
+               without TLS",
     },
 ];
 

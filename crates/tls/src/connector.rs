@@ -15,6 +15,7 @@ use tower::{Service, service_fn};
 
 use crate::configuration::HTTP2;
 use crate::pem::roots;
+use crate::proof::SharedSecret;
 use crate::socket::Socket;
 use crate::{CA_FILE, Error, Identity, NodeTls, Stream, explain, install_provider, read_ca_file};
 
@@ -26,6 +27,8 @@ pub struct Connector {
     identity: Option<Identity>,
     server_name: Option<String>,
     falls_back: bool,
+    /// The secret that both ends of a connection without TLS must prove.
+    secret: Option<SharedSecret>,
 }
 
 /// Where the trusted CAs come from.
@@ -40,6 +43,17 @@ impl Connector {
     /// Creates a connector that does not use TLS.
     pub fn plain() -> Connector {
         Connector::default()
+    }
+
+    /// Creates a connector that needs no certificates, because both ends prove that they know
+    /// `secret`.
+    pub fn from_secret(secret: SharedSecret) -> Connector {
+        Connector { secret: Some(secret), ..Connector::default() }
+    }
+
+    /// Returns whether this connector was created [from a secret](Connector::from_secret).
+    pub fn proves_secret(&self) -> bool {
+        self.secret.is_some()
     }
 
     /// Creates a connector that trusts the CAs in `pem`.
@@ -110,13 +124,13 @@ impl Connector {
         self.connect_with_alpn(address, None).await
     }
 
-    /// Starts TLS on a connection to `address` that the caller has already opened. Does nothing if
-    /// this connector does not use TLS.
+    /// Performs this connector's handshake, if it has one, on a connection to `address` that the
+    /// caller has already opened.
     ///
     /// # Errors
     /// Returns the same errors as [`Connector::connect`].
     pub async fn upgrade(&self, tcp: TcpStream, address: &str) -> io::Result<Stream> {
-        let Some(trust) = &self.trust else { return Ok(Stream::Plain(tcp)) };
+        let Some(trust) = &self.trust else { return self.without_tls(tcp).await };
         let stream = trust
             .handshake(tcp, self.identity.as_ref(), self.server_name_for(address)?, None)
             .await;
@@ -167,7 +181,7 @@ impl Connector {
         protocol: Option<&[u8]>,
     ) -> io::Result<Stream> {
         let tcp = connect_tcp(address).await?;
-        let Some(trust) = &self.trust else { return Ok(Stream::Plain(tcp)) };
+        let Some(trust) = &self.trust else { return self.without_tls(tcp).await };
         match trust
             .handshake(tcp, self.identity.as_ref(), self.server_name_for(address)?, protocol)
             .await
@@ -175,6 +189,13 @@ impl Connector {
             Ok(stream) => Ok(stream),
             Err(_) if self.falls_back => connect_tcp(address).await.map(Stream::Plain),
             Err(error) => Err(explain(&error).unwrap_or(error)),
+        }
+    }
+
+    async fn without_tls(&self, tcp: TcpStream) -> io::Result<Stream> {
+        match &self.secret {
+            Some(secret) => Box::pin(secret.connect(tcp)).await,
+            None => Ok(Stream::Plain(tcp)),
         }
     }
 

@@ -6,7 +6,7 @@
 //! current certificates on every handshake, so renewing a certificate does not require a restart.
 //! Clients that connect by a public name can receive a separate [`PublicCertificate`].
 //! An [`Authority`] issues certificates. Every gRPC connection, with or without TLS, is created
-//! from [`grpc_endpoint`].
+//! from [`grpc_endpoint`]. Nodes without certificates authenticate with a [`SharedSecret`].
 
 mod acceptor;
 mod authority;
@@ -19,6 +19,7 @@ mod identity;
 mod mode;
 mod node;
 mod pem;
+mod proof;
 mod public;
 mod refusal;
 mod socket;
@@ -37,6 +38,7 @@ pub use identity::Identity;
 pub use mode::Mode;
 pub use node::NodeTls;
 pub use pem::{CertificateInfo, Pem, inspect, install_provider, read_ca_file};
+pub use proof::{PROOF_BYTE, SharedSecret};
 pub use public::{PublicCertificate, PublicSettings};
 pub use refusal::{Refusal, explain};
 pub use stream::Stream;

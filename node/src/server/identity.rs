@@ -1,16 +1,29 @@
 //! Determines this node's identity: the identity stored on its disk, an initial member of a new
 //! cluster, or a new member of an existing cluster.
 
-use flin_membership::join::is_formed;
+use flin_groups::clock::Clock as _;
+use flin_groups::membership::log_filter::LogFilter;
+use flin_membership::found;
 use flin_storage::ids::NodeId;
-use tracing::warn;
+use tracing::{info, warn};
 
 use super::blocking::run_blocking;
 use super::data::LockedDataDir;
+use super::early_ports::EarlyPorts;
 use super::readiness::Stage;
 use super::{NodeContext, ServerError, copy};
 use crate::bootstrap::Phase;
 use crate::peer::cluster::{PeerNetwork, applicant, random_nonce};
+
+/// A node whose identity is on its disk.
+pub(super) struct Identified {
+    pub(super) data_dir: LockedDataDir,
+    pub(super) id: NodeId,
+    /// Whether the node has just taken the id of an initial member.
+    pub(super) is_founder: bool,
+    /// The ports that must answer until the node runs.
+    pub(super) early_ports: EarlyPorts,
+}
 
 /// How a node starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,21 +57,26 @@ pub(super) async fn determine_identity(
     mut data_dir: LockedDataDir,
     network: &PeerNetwork,
     context: &NodeContext,
-) -> Result<(LockedDataDir, NodeId), ServerError> {
+) -> Result<Identified, ServerError> {
     let NodeContext { settings, bootstrap, readiness, .. } = context;
     let cluster = bootstrap.genesis.cluster_id;
     match start_mode(data_dir.node(), data_dir.nonce.is_some(), bootstrap.phase, bootstrap.node_id)
     {
-        StartMode::Existing(node) => return Ok((data_dir, node)),
-        StartMode::FormCluster(node) => {
-            if !is_formed(network).await {
-                let form = move || data_dir.form_cluster(cluster, node).map(|()| (data_dir, node));
-                return run_blocking(form).await;
+        StartMode::Existing(id) => {
+            let early_ports = EarlyPorts::default();
+            return Ok(Identified { data_dir, id, is_founder: false, early_ports });
+        }
+        StartMode::FormCluster(id) => {
+            let early_ports = EarlyPorts::for_founder(context, &network.credentials)?;
+            if !is_formed(network, context).await {
+                readiness.set_stage(Stage::Opening);
+                let form = move || data_dir.form_cluster(cluster, id).map(|()| data_dir);
+                let data_dir = run_blocking(form).await?;
+                return Ok(Identified { data_dir, id, is_founder: true, early_ports });
             }
-            warn!(
-                "the bootstrap file is outdated: the cluster is already formed, so this node will \
-                 join it"
-            );
+
+            info!("the cluster is already formed, so this node will join it");
+            early_ports.close().await;
         }
         StartMode::JoinCluster => {}
     }
@@ -68,11 +86,31 @@ pub(super) async fn determine_identity(
     let keep = move || data_dir.save_nonce(random_nonce()).map(|nonce| (data_dir, nonce));
     let (mut data_dir, nonce) = run_blocking(keep).await?;
 
+    let early_ports = EarlyPorts::for_applicant(context, &network.credentials)?;
     let joined = match applicant.join(network, &*context.clock, &nonce).await {
         Ok(joined) => joined,
         Err(original) => return Err(copy::mark(data_dir.share(), original).await),
     };
-    run_blocking(move || data_dir.join(cluster, &joined).map(|()| (data_dir, joined.node))).await
+
+    let id = joined.node;
+    let data_dir = run_blocking(move || data_dir.join(cluster, &joined).map(|()| data_dir)).await?;
+    Ok(Identified { data_dir, id, is_founder: false, early_ports })
+}
+
+/// Waits until the other nodes have shown whether the cluster is formed, and returns their answer.
+async fn is_formed(network: &PeerNetwork, context: &NodeContext) -> bool {
+    let name = &context.settings.node_name;
+    let mut others = context.bootstrap.genesis.members.clone();
+    others.retain(|member| member.name != *name);
+
+    let mut filter = LogFilter::new(context.clock.monotonic_ms());
+    let on_wait = |reason: String| {
+        if filter.passes(&reason, context.clock.monotonic_ms()) {
+            warn!(reason, "cannot found or join the cluster yet");
+        }
+        context.readiness.set_stage(Stage::Founding(reason));
+    };
+    found::is_formed(network, &*context.clock, name, &others, on_wait).await
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ mod copy;
 mod damage_handler;
 mod data;
 mod disk_space;
+mod early_ports;
 mod error;
 mod identity;
 mod idle_garbage;
@@ -32,7 +33,7 @@ use flin_storage::blocking::Blocking;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
 pub use error::ServerError;
 pub(crate) use open_files::fit_open_files;
@@ -44,7 +45,6 @@ use crate::clock::SystemClock;
 use crate::metrics::Metrics;
 use crate::peer::cluster::{self, PeerNetwork, UpgradeCoordinator, random_nonce};
 use crate::peer::recovery::RecoveryCoordinator;
-use crate::peer::transport::handshake::Credentials;
 use crate::peer::transport::outbox::PeerOutbox;
 use crate::peer::transport::peers::Peers;
 use crate::peer::transport::snapshot::SnapshotSender;
@@ -107,6 +107,7 @@ async fn run_with_context(
         let prepared = startup::prepare(context, data_dir).await?;
         has_identity.send_replace(true);
         let node = prepared.damage.open(async || Node::open(context, &prepared).await).await?;
+        prepared.early_ports.close().await;
         Ok::<_, ServerError>((node, prepared.damage))
     };
     let Some(started) = signals.unless_received(start).await else { return Ok(()) };
@@ -178,6 +179,9 @@ struct Node {
     network: Arc<PeerNetwork>,
     /// See [`PreparedNode::is_copy`].
     is_copy: bool,
+    /// Present if this process has founded a cluster alone. The peer port cancels the token when it
+    /// finds out that the cluster already existed.
+    founded_again: Option<CancellationToken>,
     router: Router,
     recovery: Arc<RecoveryCoordinator>,
     upgrade: Arc<UpgradeCoordinator>,
@@ -205,7 +209,7 @@ impl Node {
         prepared: &PreparedNode,
         data: OpenData,
     ) -> Result<Self, ServerError> {
-        let PreparedNode { id, ref network, is_copy, .. } = *prepared;
+        let PreparedNode { id, ref network, is_copy, is_founder, .. } = *prepared;
         let NodeContext { settings, bootstrap, clock, metrics, tasks, stop, .. } = &**context;
         let timing = Timing {
             tick: Duration::from_millis(settings.tick_ms),
@@ -220,7 +224,7 @@ impl Node {
         let mailbox = Mailbox::new(threads::executor_count(loop_count));
         let groups = mailbox.groups.clone();
 
-        let credentials = Arc::new(Credentials::new(bootstrap.genesis.cluster_id, id, settings));
+        let credentials = Arc::new(network.credentials.for_member(id));
         let memory = settings.memory();
         let peers = Peers::new(
             credentials,
@@ -303,6 +307,7 @@ impl Node {
             directory: data.directory.clone(),
         });
 
+        let is_sole_founder = is_founder && bootstrap.genesis.members.len() == 1;
         Ok(Node {
             context: context.clone(),
             cluster_view,
@@ -310,6 +315,7 @@ impl Node {
             peers,
             network: network.clone(),
             is_copy,
+            founded_again: is_sole_founder.then(CancellationToken::new),
             router,
             recovery,
             upgrade,
@@ -340,6 +346,8 @@ impl Node {
         let repair_due =
             damage.until_repair_is_due(self.scrubber(), &self.cluster_view, &*self.context.clock);
 
+        let founded_again = self.founded_again.clone().unwrap_or_default();
+
         info!(
             node = %self.cluster_view.node(),
             cluster = %self.bootstrap.genesis.cluster_id,
@@ -355,6 +363,7 @@ impl Node {
                 Ok(())
             }
             Some(removal_reason) = removal_reason.recv() => Err(self.retire(removal_reason).await),
+            () = founded_again.cancelled() => Err(self.abandon_founding().await),
             () = self.recovery.restart.cancelled() => Err(ServerError::Recovering),
             () = repair_due => Err(ServerError::RepairDue),
             unsupported = self.upgrade.upgrade_old_cluster() => Err(unsupported.into()),
@@ -371,11 +380,21 @@ impl Node {
         match removal_reason {
             RemovalReason::Replaced => ServerError::Replaced,
             RemovalReason::Removed => {
-                let directory = self.data.directory.clone();
-                let retire = move || Ok(directory.retire(&random_nonce())?);
-                run_blocking(retire).await.err().unwrap_or(ServerError::Removed)
+                self.discard_data().await.err().unwrap_or(ServerError::Removed)
             }
         }
+    }
+
+    /// Discards a cluster that this process founded by mistake, and that has never served a client.
+    async fn abandon_founding(&self) -> ServerError {
+        warn!("another member has called, so the cluster already exists; restarting to join it");
+        self.discard_data().await.err().unwrap_or(ServerError::Restarting)
+    }
+
+    /// Makes the next start empty the data directory and join the cluster as a new node.
+    async fn discard_data(&self) -> Result<(), ServerError> {
+        let directory = self.data.directory.clone();
+        run_blocking(move || Ok(directory.retire(&random_nonce())?)).await
     }
 
     /// Stops the node. If `orderly` is true, first transfers leaderships and answers pending client

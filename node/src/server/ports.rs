@@ -20,7 +20,6 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tonic::service::InterceptorLayer;
 use tonic::transport::Server;
-use tonic::{Request, Status};
 use tracing::error;
 
 use super::{Node, NodeContext, ServerError};
@@ -28,13 +27,13 @@ use crate::api::auth::{self, UserStore};
 use crate::api::console::{self, Console, ConsoleSlot};
 use crate::api::grpc::{self, GrpcOptions};
 use crate::api::http;
-use crate::api::listener::{CONNECTIONS_MAX, Listener, Origin, PortKind};
+use crate::api::listener::{CONNECTIONS_MAX, Listener, PortKind};
 use crate::api::resp::{self, RespOptions};
 use crate::metrics;
 use crate::peer::administration::AdminHandler;
 use crate::peer::backup::{BackupService, LocalReplicas, report_standby_progress};
 use crate::peer::transport::inbox::Inbox;
-use crate::peer::transport::link::LINK_BYTE;
+use crate::peer::transport::link;
 use crate::peer::transport::server::PeerService;
 use crate::peer::transport::snapshot::{self, SnapshotReceiver};
 use crate::peer::transport::{
@@ -84,19 +83,23 @@ impl RespPorts {
 }
 
 impl Ports {
-    /// Opens the RESP ports once the node is ready, if they are still closed. Then waits until a
-    /// server exits. Servers normally only exit when they are told to.
+    /// Waits until a server exits, which servers normally do only when they are told to. Meanwhile,
+    /// opens the RESP ports once the node is ready, if they are still closed.
     pub(super) async fn failed(&mut self) -> ServerError {
-        if let Some(closed) = self.closed.take() {
-            while closed.context.readiness.check_serving().is_err() {
-                tokio::time::sleep(READY_POLL_INTERVAL).await;
+        let ended = loop {
+            tokio::select! {
+                ended = self.servers.join_next() => break ended.expect("the servers were started"),
+                () = tokio::time::sleep(READY_POLL_INTERVAL), if self.closed.is_some() => {}
             }
-            if let Err(error) = closed.open(&mut self.servers) {
+
+            let is_ready =
+                |closed: &mut RespPorts| closed.context.readiness.check_serving().is_ok();
+            if let Some(closed) = self.closed.take_if(is_ready)
+                && let Err(error) = closed.open(&mut self.servers)
+            {
                 return error;
             }
-        }
-
-        let ended = self.servers.join_next().await.expect("the servers were started");
+        };
         ServerError::Port(ended.unwrap_or("panicked"))
     }
 
@@ -246,7 +249,7 @@ fn follow_users(node: &Node) {
     node.spawn(auth::follow(node.auth.clone(), store));
 }
 
-fn listen(kind: PortKind, context: &NodeContext) -> Result<Listener, ServerError> {
+pub(super) fn listen(kind: PortKind, context: &NodeContext) -> Result<Listener, ServerError> {
     let NodeContext { settings, metrics, .. } = context;
     let address = match kind {
         PortKind::Resp => settings.resp_address,
@@ -361,11 +364,14 @@ fn serve_peers(
         clock: node.clock.clone(),
         recovery: node.recovery.clone(),
         upgrade: node.upgrade.clone(),
+        founded_again: node.founded_again.clone(),
     };
     let service = PeerServer::new(service)
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
-    let replicas = replicas.peer_service(node.peers.credentials.clone());
+    let credentials = node.peers.credentials.clone();
+    let secret = credentials.dialer.shared_secret();
+    let replicas = replicas.peer_service(credentials.clone());
     let stop = node.stop.clone();
 
     async move {
@@ -375,18 +381,14 @@ fn serve_peers(
             .max_frame_size(flin_tls::FRAME_BYTES_MAX)
             .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
             .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
-            .layer(InterceptorLayer::new(reject_plaintext_peer))
+            .layer(InterceptorLayer::new(move |request| credentials.authenticate(request)))
             .add_service(service)
             .add_service(replicas);
-        let incoming = listener.sockets(CONNECTIONS_MAX);
-        let accept_link = move |incoming| links.accept(incoming, inbox.clone());
-        let incoming = incoming.with_diversion(LINK_BYTE, accept_link).into_stream();
+        let incoming = listener.sockets(CONNECTIONS_MAX).with_secret(secret);
+        let accept_link = move |first, incoming| links.accept(first, incoming, inbox.clone());
+        let incoming = incoming.with_diversion(link::FIRST_BYTES, accept_link).into_stream();
         run("peer", server.serve_with_incoming_shutdown(incoming, stop.cancelled_owned())).await;
     }
-}
-
-fn reject_plaintext_peer(request: Request<()>) -> Result<Request<()>, Status> {
-    request.extensions().get().map_or(Ok(()), Origin::check_call).map(|()| request)
 }
 
 #[cfg(test)]

@@ -27,6 +27,8 @@ pub(super) struct Readiness {
 pub(super) enum Stage {
     #[default]
     Opening,
+    /// The node does not know yet whether its cluster is new. The text says what is missing.
+    Founding(String),
     Joining,
     /// The disk is failing with this error, which may be transient.
     Unreadable(String),
@@ -83,7 +85,7 @@ impl Readiness {
                 return Err(format!("the node cannot read its data: {cause}"));
             }
             Stage::Damaged => return Err("the data is damaged and waiting to be repaired".into()),
-            Stage::Copy(reason) => return Err(reason.clone()),
+            Stage::Founding(reason) | Stage::Copy(reason) => return Err(reason.clone()),
             Stage::Running(cluster_view, auth) => {
                 cluster_view.ready()?;
                 self.check_users_loaded(auth.is_stale(), Instant::now())?;

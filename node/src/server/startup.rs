@@ -6,13 +6,14 @@ use std::sync::Arc;
 use flin_engine::data_dir::{CLUSTER_STATE_FILE, DataDir};
 use flin_membership::copy::{OriginalCluster, is_earlier_pod};
 use flin_membership::fault::Fault;
-use flin_storage::ids::NodeId;
+use flin_storage::ids::{FeatureLevel, NodeId};
 use tracing::warn;
 
 use super::blocking::run_blocking;
 use super::damage_handler::{DamageHandler, RETRY_PAUSE};
 use super::data::{LockedDataDir, check_identity};
-use super::identity::determine_identity;
+use super::early_ports::EarlyPorts;
+use super::identity::{Identified, determine_identity};
 use super::{NodeContext, ServerError, copy};
 use crate::bootstrap::Bootstrap;
 use crate::error_chain::error_chain;
@@ -27,6 +28,9 @@ pub(super) struct PreparedNode {
     pub(super) damage: DamageHandler,
     /// Whether the node is a copy that has just been made independent.
     pub(super) is_copy: bool,
+    /// See [`Identified::is_founder`].
+    pub(super) is_founder: bool,
+    pub(super) early_ports: EarlyPorts,
 }
 
 /// Locks the data directory, retrying after transient I/O errors.
@@ -58,6 +62,8 @@ pub(super) async fn prepare(
     let NodeContext { settings, bootstrap, .. } = context;
     let book = copy::address_book(&data_dir.directory, settings, bootstrap)?;
 
+    let cached_level = data_dir.cached_state.as_ref().map(|state| state.feature_level);
+
     // If the cached state is lost, an initial member can still be found in the bootstrap file.
     let state = data_dir.cached_state.take().or_else(|| bootstrap.genesis.begin().ok());
     let known = data_dir.node().zip(state.as_ref());
@@ -70,6 +76,14 @@ pub(super) async fn prepare(
 
     let is_copy = recorded.is_some_and(|address| book.is_foreign(address));
     let network = Arc::new(PeerNetwork::new(settings, bootstrap, book));
+
+    // The format is only an upper bound, because it rises before the cluster's level does.
+    let format = data_dir.directory.identity().map(|identity| identity.format);
+    let level = if data_dir.has_lost_identity { cached_level } else { format };
+    if let Some(level) = level.filter(|level| *level < FeatureLevel::SIXTH) {
+        network.credentials.dialer.observe_level(level);
+    }
+
     let addresses = recorded.zip(settings.advertised_peer_address.as_deref());
     while let Some((node, state)) = known
         && let Some(original) = OriginalCluster::search(&*network, state, node).await
@@ -92,12 +106,13 @@ pub(super) async fn prepare(
         return Err(ServerError::Restarting);
     }
 
-    let (data_dir, id) = determine_identity(data_dir, &network, context).await?;
+    let Identified { data_dir, id, is_founder, early_ports } =
+        determine_identity(data_dir, &network, context).await?;
     let directory = data_dir.share();
     check_key_families(settings, &directory)?;
 
     let damage = DamageHandler::new(directory.clone(), network.clone(), context);
-    Ok(PreparedNode { id, directory, network, damage, is_copy })
+    Ok(PreparedNode { id, directory, network, damage, is_copy, is_founder, early_ports })
 }
 
 /// Checks that the `key_families` setting matches the cluster. The setting only takes effect when a

@@ -39,10 +39,12 @@ impl Node {
         let level = FeatureLevel::NEWEST;
         self.spawn_stoppable(form(genesis(), level, groups, cluster_view(), clock(), stop()));
 
-        let description = match self.bootstrap.own_genesis_member().filter(|_| self.is_copy) {
-            Some(listed) => AdvertisedMember::of(&self.settings).for_copy(listed, &genesis()),
-            None => AdvertisedMember::of(&self.settings),
-        };
+        self.spawn(cluster::search_moved_members(self.network.clone(), peers(), clock()));
+        let listed = self.bootstrap.own_genesis_member();
+        let mut description = AdvertisedMember::of(&self.settings, listed);
+        if self.is_copy && listed.is_some() {
+            description = description.for_copy(&genesis());
+        }
         self.spawn(description.advertise(cluster_view(), self.router.clone()));
 
         let metrics = self.metrics.rebalance.clone();

@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use flin_tls::{Acceptor, Mode, NodeTls, Refusal, Stream, is_handshake};
+use flin_tls::{Acceptor, Mode, NodeTls, PROOF_BYTE, Refusal, SharedSecret, Stream, is_handshake};
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
@@ -84,7 +84,13 @@ impl Listener {
     /// handshaking, new ones wait in the operating system's backlog.
     pub(crate) fn sockets(self, connections_max: usize) -> Sockets {
         let permits = Arc::new(Semaphore::new(connections_max.min(Semaphore::MAX_PERMITS)));
-        Sockets { listener: self, permits, handshakes: JoinSet::new(), diversion: None }
+        Sockets {
+            listener: self,
+            permits,
+            handshakes: JoinSet::new(),
+            diversion: None,
+            secret: None,
+        }
     }
 }
 
@@ -109,7 +115,8 @@ impl Incoming {
     pub(crate) async fn establish(self) -> Option<Socket> {
         let wants_tls = self.wants_tls().await?;
         let Incoming { tcp, address, port } = self;
-        let origin = Origin { address, is_plain: !wants_tls, port: port.clone() };
+        let origin =
+            Origin { address, is_plain: !wants_tls, has_proven_secret: false, port: port.clone() };
         let stream = if wants_tls {
             port.acceptor.accept(tcp).await.inspect_err(|refusal| origin.record(*refusal)).ok()?
         } else {
@@ -134,20 +141,25 @@ impl Incoming {
         }
     }
 
+    /// Performs the handshake in which both ends prove that they know `secret`. Returns `None` if
+    /// the client disconnected or was rejected.
+    pub(crate) async fn establish_with_secret(self, secret: &SharedSecret) -> Option<Socket> {
+        let Incoming { tcp, address, port } = self;
+        let stream = timeout(Acceptor::TIMEOUT, secret.accept(tcp)).await.ok()?.ok()?;
+        let origin = Origin { address, is_plain: true, has_proven_secret: true, port };
+        Some(Socket::new(stream, origin, None))
+    }
+
     /// Moves the connection to the caller's runtime, which then receives its I/O events.
     pub(crate) fn into_current_runtime(self) -> io::Result<Incoming> {
         Ok(Incoming { tcp: TcpStream::from_std(self.tcp.into_std()?)?, ..self })
     }
 
-    /// Consumes the first byte if it is `prefix`, and returns whether it was. Returns `None` if no
-    /// byte arrives.
-    async fn take_prefix(&mut self, prefix: u8) -> Option<bool> {
+    /// Returns the first byte without consuming it, or `None` if no byte arrives.
+    async fn peek(&self) -> Option<u8> {
         let mut first = [0];
         timeout(Acceptor::TIMEOUT, self.tcp.peek(&mut first)).await.ok()?.ok()?;
-        if first == [prefix] {
-            self.tcp.read_u8().await.ok()?;
-        }
-        Some(first == [prefix])
+        Some(first[0])
     }
 
     /// Peeks at the first byte and returns whether it starts a TLS handshake. Returns `None` if no
@@ -171,19 +183,25 @@ pub(crate) struct Sockets {
     listener: Listener,
     permits: Arc<Semaphore>,
     handshakes: JoinSet<Option<Socket>>,
-    diversion: Option<(u8, Arc<Accept>)>,
+    diversion: Option<(&'static [u8], Arc<Accept>)>,
+    secret: Option<SharedSecret>,
 }
 
-type Accept = dyn Fn(Incoming) + Send + Sync;
+type Accept = dyn Fn(u8, Incoming) + Send + Sync;
 
 impl Sockets {
-    /// Diverts connections that start with `byte` to `accept`, after consuming that byte.
+    /// Diverts connections that start with one of `bytes` to `accept`, after consuming that byte.
     pub(crate) fn with_diversion(
         self,
-        byte: u8,
-        accept: impl Fn(Incoming) + Send + Sync + 'static,
+        bytes: &'static [u8],
+        accept: impl Fn(u8, Incoming) + Send + Sync + 'static,
     ) -> Self {
-        Sockets { diversion: Some((byte, Arc::new(accept))), ..self }
+        Sockets { diversion: Some((bytes, Arc::new(accept))), ..self }
+    }
+
+    /// Lets clients without TLS prove that they know `secret`, if there is one.
+    pub(crate) fn with_secret(self, secret: Option<SharedSecret>) -> Self {
+        Sockets { secret, ..self }
     }
 
     /// Returns the connections as a stream, which is the form that tonic expects.
@@ -204,14 +222,22 @@ impl Sockets {
                 },
                 (permit, mut incoming) = accept => {
                     let diversion = self.diversion.clone();
+                    let secret = self.secret.clone();
                     self.handshakes.spawn(async move {
-                        if let Some((byte, accept)) = diversion
-                            && incoming.take_prefix(byte).await?
+                        if let Some((bytes, accept)) = diversion
+                            && bytes.contains(&incoming.peek().await?)
                         {
-                            accept(incoming);
+                            accept(incoming.tcp.read_u8().await.ok()?, incoming);
                             return None;
                         }
-                        Some(incoming.establish().await?.with_permit(permit))
+
+                        let socket = match secret {
+                            Some(secret) if incoming.peek().await? == PROOF_BYTE => {
+                                incoming.establish_with_secret(&secret).await?
+                            }
+                            _ => incoming.establish().await?,
+                        };
+                        Some(socket.with_permit(permit))
                     });
                 }
             }

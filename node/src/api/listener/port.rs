@@ -92,6 +92,8 @@ pub(crate) struct Origin {
     pub(crate) address: SocketAddr,
     /// Whether the connection is plaintext.
     pub(crate) is_plain: bool,
+    /// Whether the client has proven that it knows the peer secret.
+    pub(crate) has_proven_secret: bool,
     pub(super) port: Arc<Port>,
 }
 

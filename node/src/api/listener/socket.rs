@@ -39,7 +39,7 @@ pub(crate) struct Socket {
 impl Socket {
     pub(super) fn new(stream: Stream, origin: Origin, memory: Option<ConnectionMemory>) -> Socket {
         origin.gauge().inc();
-        let is_unread = stream.is_plain();
+        let is_unread = origin.is_plain;
         let may_be_cut = is_unread && matches!(origin.port.kind, PortKind::Grpc | PortKind::Peer);
         Socket {
             stream,

@@ -14,12 +14,12 @@ use flin_proto::admin::{
 use flin_storage::ids::NodeId;
 use flin_storage::mutex::lock;
 use tokio::sync::OnceCell;
-use tonic::transport::Channel;
 use tonic::{Request, Status};
 
 use super::replica::{LocalReplicas, lacks_entries, unavailable};
 use crate::answer::GrpcResult;
 use crate::peer::transport::MESSAGE_BYTES_MAX;
+use crate::peer::transport::dialer::PeerChannel;
 use crate::peer::transport::peers::Peers;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(15);
@@ -27,7 +27,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(15);
 /// after a backup, or stays in plaintext after TLS is enabled.
 const CONNECTION_LIFETIME: Duration = Duration::from_secs(10);
 
-type Client = BackupReplicaClient<Channel>;
+type Client = BackupReplicaClient<PeerChannel>;
 type Connections = BTreeMap<NodeId, Arc<OnceCell<Client>>>;
 
 /// A relay that gives access to the replicas on all nodes.

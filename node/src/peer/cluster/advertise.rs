@@ -47,10 +47,14 @@ struct FileEntry {
 }
 
 impl AdvertisedMember {
-    pub(crate) fn of(settings: &Settings) -> Self {
+    /// Describes this node. Addresses that are missing from the settings are taken from `listed`,
+    /// which is the node's entry in the bootstrap file.
+    pub(crate) fn of(settings: &Settings, listed: Option<&GenesisMember>) -> Self {
+        let peer_address = listed.map(|member| member.peer_address.clone());
+        let client_address = listed.map(|member| member.client_address.clone());
         AdvertisedMember {
-            peer_address: settings.advertised_peer_address.clone(),
-            client_address: settings.advertised_client_address.clone(),
+            peer_address: settings.advertised_peer_address.clone().or(peer_address),
+            client_address: settings.advertised_client_address.clone().or(client_address),
             zone: settings.zone.clone(),
             name: settings.node_name.clone(),
             file: settings.advertise_file.clone(),
@@ -58,15 +62,9 @@ impl AdvertisedMember {
         }
     }
 
-    /// Adapts the member for a copy of a cluster. Addresses that are missing from the settings are
-    /// taken from the bootstrap file.
-    pub(crate) fn for_copy(self, listed: &GenesisMember, genesis: &Genesis) -> Self {
-        AdvertisedMember {
-            peer_address: self.peer_address.or_else(|| Some(listed.peer_address.clone())),
-            client_address: self.client_address.or_else(|| Some(listed.client_address.clone())),
-            backup_id: Some(backup_id_of_copy(genesis)),
-            ..self
-        }
+    /// Adapts the member for a copy of a cluster, which needs its own backup id.
+    pub(crate) fn for_copy(self, genesis: &Genesis) -> Self {
+        AdvertisedMember { backup_id: Some(backup_id_of_copy(genesis)), ..self }
     }
 
     /// Returns the settings merged with the current contents of the advertise file.

@@ -71,13 +71,14 @@ pub(crate) fn random_nonce() -> String {
 #[cfg(test)]
 pub(super) mod tests {
     use flin_membership::copy::AddressBook;
-    use flin_membership::join::is_formed;
+    use flin_membership::found::is_formed;
     use flin_membership::network::Network as _;
     use flin_meta::{Genesis, GenesisMember};
     use flin_storage::ids::{ClusterId, NodeId};
 
     use super::*;
     use crate::bootstrap::Phase;
+    use crate::clock::SystemClock;
     use crate::settings::Given;
 
     pub(in crate::peer::cluster) fn bootstrap(own: Option<u64>, members: u64) -> Bootstrap {
@@ -159,7 +160,8 @@ pub(super) mod tests {
     async fn join_address_that_cannot_be_resolved_does_not_prevent_forming() {
         // `.invalid` never resolves.
         let network = network(&[("join_address", "nodes.invalid:6383")], &bootstrap(Some(1), 1));
-        assert!(!is_formed(&network).await);
+        let on_wait = |reason| panic!("{reason}");
+        assert!(!is_formed(&network, &SystemClock::start(), "n1", &[], on_wait).await);
     }
 
     #[test]

@@ -12,6 +12,7 @@ mod cache;
 mod follow;
 mod join;
 mod network;
+mod search;
 mod upgrade;
 
 use std::path::PathBuf;
@@ -31,6 +32,7 @@ pub(crate) use follow::follow;
 pub use join::JoinError;
 pub(crate) use join::{applicant, random_nonce};
 pub(crate) use network::PeerNetwork;
+pub(crate) use search::search_moved_members;
 pub(crate) use upgrade::UpgradeCoordinator;
 
 use crate::peer::transport::peers::Peers;
@@ -42,9 +44,10 @@ pub(crate) fn has_leader(known: &Leadership, now_ms: u64) -> bool {
 
 /// Returns the nodes that replicate the meta group.
 pub(crate) fn meta_nodes(genesis: &Genesis, state: Option<&ClusterState>) -> Vec<NodeId> {
-    let begun = genesis.begin().ok();
-    let meta = state.or(begun.as_ref()).map(|state| &state.meta);
-    meta.into_iter().flatten().map(|placement| placement.node).collect()
+    match state {
+        Some(state) => state.meta.iter().map(|placement| placement.node).collect(),
+        None => genesis.begin().map_or(Vec::new(), |first| meta_nodes(genesis, Some(&first))),
+    }
 }
 
 /// Passes each new cluster state to the components of this node that need it. If a state shows that

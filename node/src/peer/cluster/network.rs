@@ -3,7 +3,7 @@
 //! The bootstrap file is not updated as nodes come and go, so all of the initial members may
 //! eventually be gone. The seeds therefore also include the members in the cached cluster state and
 //! the addresses that the join address resolves to. Those may include this node. That is harmless,
-//! because a node does not listen on its peer port until it is a running member.
+//! because a node without an identity neither admits anyone nor answers as a member.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -20,11 +20,12 @@ use flin_proto::peer::peer_client::PeerClient;
 use flin_proto::peer::{DiagnoseRequest, JoinRequest, JoinResponse};
 use flin_storage::ids::NodeId;
 use tokio::time::timeout;
-use tonic::transport::Channel;
+use tonic::Code;
 
 use super::load_cached;
 use crate::bootstrap::Bootstrap;
 use crate::peer::transport::connecting::{PeerAddress, resolve};
+use crate::peer::transport::dialer::PeerChannel;
 use crate::peer::transport::handshake::Credentials;
 use crate::settings::Settings;
 
@@ -36,7 +37,7 @@ const ORIGINAL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The production implementation of `Network`.
 pub(crate) struct PeerNetwork {
     pub(crate) address_book: Arc<AddressBook>,
-    credentials: Credentials,
+    pub(crate) credentials: Credentials,
     name: String,
     /// The peer addresses of the other initial members.
     first_members: Vec<String>,
@@ -54,7 +55,11 @@ impl PeerNetwork {
         // On a cloned host, the join address may still point to the original cluster.
         let join_address = settings.join_address.clone().filter(|_| !book.has_seen_original());
         Self {
-            credentials: Credentials::unjoined(bootstrap.genesis.cluster_id, settings),
+            credentials: Credentials::unjoined(
+                bootstrap.genesis.cluster_id,
+                own.cloned(),
+                settings,
+            ),
             name: settings.node_name.clone(),
             first_members: bootstrap.other_addresses().into_iter().filter(is_other).collect(),
             join_address: join_address.filter(is_other),
@@ -85,7 +90,7 @@ impl PeerNetwork {
         others.map(|member| member.peer_address).collect()
     }
 
-    async fn connect(&self, address: &str) -> Result<PeerClient<Channel>, String> {
+    async fn connect(&self, address: &str) -> Result<PeerClient<PeerChannel>, String> {
         if self.address_book.is_foreign(address) {
             return Err("it belongs to another copy of the cluster".into());
         }
@@ -123,8 +128,12 @@ impl Network for PeerNetwork {
     ) -> Result<JoinResponse, String> {
         let call = async {
             let request = self.credentials.request_to_address(request);
-            let answer = self.connect(address).await?.join(request).await;
-            answer.map(tonic::Response::into_inner).map_err(|status| status.message().to_owned())
+            match self.connect(address).await?.join(request).await {
+                Ok(answer) => Ok(answer.into_inner()),
+                // The node is an initial member without any data.
+                Err(status) if status.code() == Code::NotFound => Ok(JoinResponse::default()),
+                Err(status) => Err(status.message().to_owned()),
+            }
         };
         timeout(limit, call).await.unwrap_or_else(|_| Err("it does not answer".into()))
     }

@@ -42,7 +42,9 @@ pub(crate) struct PeerAddress {
 }
 
 struct Resolved {
-    /// The host and port.
+    /// The host and port in the cluster state.
+    recorded: String,
+    /// The host and port in use, which differ from the recorded ones if the node has just moved.
     address: String,
     /// The address that the host name last resolved to.
     last: Option<SocketAddr>,
@@ -51,7 +53,8 @@ struct Resolved {
 impl PeerAddress {
     /// Creates the address of a node from `address`, which is a host and port.
     pub(crate) fn new(address: String, dialer: Dialer) -> Self {
-        PeerAddress { resolved: RwLock::new(Resolved { address, last: None }), dialer }
+        let resolved = Resolved { recorded: address.clone(), address, last: None };
+        PeerAddress { resolved: RwLock::new(resolved), dialer }
     }
 
     /// Returns the host and port.
@@ -59,17 +62,25 @@ impl PeerAddress {
         self.resolved.read().expect(POISON).address.clone()
     }
 
-    /// Updates the node's address.
+    /// Updates the address that the cluster state records. A state that still has the previous
+    /// address does not undo [`PeerAddress::follow`].
     pub(crate) fn set(&self, address: String) {
         let mut known = self.resolved.write().expect(POISON);
-        if known.address != address {
-            *known = Resolved { address, last: None };
+        if known.recorded != address {
+            *known = Resolved { recorded: address.clone(), address, last: None };
         }
+    }
+
+    /// Uses `address` until the cluster state records another address for the node.
+    pub(super) fn follow(&self, address: String) {
+        let mut known = self.resolved.write().expect(POISON);
+        known.address = address;
+        known.last = None;
     }
 
     /// Connects to the node, using the remembered address if necessary, because nodes must be able
     /// to reach each other even while DNS is down. Another process may have taken over that
-    /// address, but this is harmless because every call names its destination node.
+    /// address, but this is harmless because it cannot authenticate itself as the node.
     pub(crate) async fn connect(&self) -> Result<PeerConnection, ConnectError> {
         self.connect_with_mode(self.dialer.tls.mode()).await
     }
@@ -288,6 +299,16 @@ mod tests {
             .await
             .expect("one listens");
         assert_eq!(address.remembered(), Some(open));
+    }
+
+    #[test]
+    fn moved_node_is_followed_until_its_recorded_address_changes() {
+        let address = PeerAddress::new("old:1".into(), Dialer::default());
+        address.follow("new:1".into());
+        address.set("old:1".into());
+        assert_eq!(address.host_port(), "new:1");
+        address.set("newer:1".into());
+        assert_eq!(address.host_port(), "newer:1");
     }
 
     #[tokio::test]

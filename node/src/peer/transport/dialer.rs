@@ -1,22 +1,31 @@
 //! Opens connections to other nodes, with or without TLS depending on this node's TLS mode.
 
+use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use flin_proto::peer::peer_client::PeerClient;
-use flin_tls::{Connector, Mode, NodeTls, grpc_endpoint, host_of};
+use flin_storage::feature_level::FeatureLevel;
+use flin_tls::{Connector, Mode, NodeTls, SharedSecret, grpc_endpoint, host_of};
+use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint, Error};
 
+use super::secret::{PeerSecret, SecretHeader};
 use super::{
     CONNECTION_WINDOW_BYTES, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MESSAGE_BYTES_MAX,
     STREAM_WINDOW_BYTES,
 };
 use crate::settings::Settings;
 
+/// A gRPC channel to another node.
+pub(crate) type PeerChannel = InterceptedService<Channel, SecretHeader>;
+
 /// A dialer for connections to other nodes. The default dialer does not use TLS.
 #[derive(Clone, Default)]
 pub(crate) struct Dialer {
     pub(super) tls: NodeTls,
+    /// The peer secret. It is `None` only if peers are not authenticated, as in `dev`.
+    pub(super) secret: Option<PeerSecret>,
     /// The host name of the join address. Nodes that were discovered through it are known only by
     /// their IP address.
     join_host: Option<String>,
@@ -25,7 +34,7 @@ pub(crate) struct Dialer {
 /// A connection to another node.
 #[derive(Debug)]
 pub(crate) struct PeerConnection {
-    pub(crate) channel: Channel,
+    pub(crate) channel: PeerChannel,
     pub(crate) is_plain: bool,
     pub(super) destination: Destination,
 }
@@ -38,7 +47,7 @@ pub(super) struct Destination {
 }
 
 impl PeerConnection {
-    pub(crate) fn client(self) -> PeerClient<Channel> {
+    pub(crate) fn client(self) -> PeerClient<PeerChannel> {
         PeerClient::new(self.channel)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX)
@@ -48,7 +57,20 @@ impl PeerConnection {
 impl Dialer {
     pub(crate) fn new(settings: &Settings) -> Dialer {
         let join_host = settings.join_address.as_deref().map(host_of).filter(|host| !is_ip(host));
-        Dialer { tls: settings.tls.clone(), join_host: join_host.map(str::to_owned) }
+        let secret = settings.secrets.peer_secret.clone().map(PeerSecret::new);
+        Dialer { tls: settings.tls.clone(), secret, join_host: join_host.map(str::to_owned) }
+    }
+
+    /// Returns the secret that both ends of a connection without TLS must prove.
+    pub(crate) fn shared_secret(&self) -> Option<SharedSecret> {
+        self.secret.as_ref().map(PeerSecret::shared)
+    }
+
+    /// Records a feature level that the cluster has reached, for this dialer and its clones.
+    pub(crate) fn observe_level(&self, level: FeatureLevel) {
+        if let Some(secret) = &self.secret {
+            secret.observe_level(level);
+        }
     }
 
     /// Connects in `mode` to the node at `address`, which was resolved to `to`.
@@ -60,21 +82,31 @@ impl Dialer {
         timeout: Duration,
     ) -> Result<PeerConnection, Error> {
         let endpoint = &endpoint(to, timeout);
-        let connect = |connector: Connector, is_plain| async move {
-            let channel = connector.channel(endpoint).await?;
+        let connect = |connector: Connector, header, is_plain| async move {
+            let channel = InterceptedService::new(connector.channel(endpoint).await?, header);
             let destination = Destination { address: to, connector };
             Ok(PeerConnection { channel, is_plain, destination })
         };
 
         if mode != Mode::Off {
             let connector = Connector::from_node(self.tls.clone());
-            let result = connect(connector.with_server_name(self.name_of(address)), false).await;
+            let connector = connector.with_server_name(self.name_of(address));
+            let header = self.secret.clone().map_or(SecretHeader::Omitted, SecretHeader::InTls);
+            let result = connect(connector, header, false).await;
             if result.is_ok() || mode == Mode::Required {
                 return result;
             }
         }
 
-        connect(Connector::plain(), true).await
+        let Some(secret) = &self.secret else {
+            return connect(Connector::plain(), SecretHeader::Omitted, true).await;
+        };
+        match connect(Connector::from_secret(secret.shared()), SecretHeader::Omitted, true).await {
+            Err(error) if lacks_handshake(&error) && secret.allows_old_peers() => {
+                connect(Connector::plain(), SecretHeader::InPlaintext(secret.clone()), true).await
+            }
+            result => result,
+        }
     }
 
     /// Returns the name that the certificate of the node at `address` must contain.
@@ -92,6 +124,15 @@ fn endpoint(to: SocketAddr, connect_timeout: Duration) -> Endpoint {
         .keep_alive_while_idle(true)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+}
+
+/// Returns whether a connection failed because the other end does not know the handshake that
+/// proves the secret.
+fn lacks_handshake(error: &(dyn std::error::Error + 'static)) -> bool {
+    match error.downcast_ref::<io::Error>() {
+        Some(error) => error.kind() == ErrorKind::Unsupported,
+        None => error.source().is_some_and(lacks_handshake),
+    }
 }
 
 fn is_ip(host: &str) -> bool {

@@ -1,4 +1,4 @@
-//! Authenticates calls between nodes using their metadata.
+//! Identifies the caller and the destination of calls between nodes, using their metadata.
 
 use std::str::FromStr;
 
@@ -8,7 +8,8 @@ use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use tonic::{Request, Status};
 
 use super::dialer::Dialer;
-use crate::settings::{Secret, Settings};
+use crate::api::listener::Origin;
+use crate::settings::Settings;
 
 const CLUSTER: &str = "flin-cluster-id";
 const FROM: &str = "flin-from-node";
@@ -16,10 +17,6 @@ const TO: &str = "flin-to-node";
 /// The caller's Kubernetes namespace. It is checked because a copy of a pod may be assigned an IP
 /// address that the original cluster used.
 const NAMESPACE: &str = "flin-namespace";
-const SECRET: &str = "flin-peer-secret";
-/// The SHA-256 digest of each previous secret that is still valid, for peers that have not loaded
-/// the new secret yet.
-const PREVIOUS_SECRET: &str = "flin-previous-peer-secret";
 
 /// The placeholder id for a node that is not a member yet, or that is known only by its address.
 const NO_NODE: NodeId = NodeId(0);
@@ -31,25 +28,28 @@ pub(crate) struct Credentials {
     pub(crate) node: NodeId,
     /// The node's namespace, or `None` outside of Kubernetes.
     namespace: Option<String>,
-    /// The peer secret. It is `None` only in `dev`, where peers are not authenticated.
-    secret: Option<Secret>,
-    /// The dialer, which holds the node's certificate.
+    /// The address at which other nodes can reach this node, if it is configured.
+    pub(crate) address: Option<String>,
+    /// The dialer, which holds the node's certificate and the peer secret.
     pub(crate) dialer: Dialer,
 }
 
 impl Credentials {
-    /// Returns the credentials of a member.
-    pub(crate) fn new(cluster: ClusterId, node: NodeId, settings: &Settings) -> Self {
-        let secret = settings.secrets.peer_secret.clone();
+    /// Returns the credentials of a node that is not a member yet.
+    pub(crate) fn unjoined(
+        cluster: ClusterId,
+        address: Option<String>,
+        settings: &Settings,
+    ) -> Self {
         let namespace = settings.join_address.as_deref().and_then(namespace_of_service);
         let namespace =
             namespace.filter(|name| MetadataValue::try_from(*name).is_ok()).map(str::to_owned);
-        Credentials { cluster, node, namespace, secret, dialer: Dialer::new(settings) }
+        Credentials { cluster, node: NO_NODE, namespace, address, dialer: Dialer::new(settings) }
     }
 
-    /// Returns the credentials of a node that is not a member yet.
-    pub(crate) fn unjoined(cluster: ClusterId, settings: &Settings) -> Self {
-        Credentials::new(cluster, NO_NODE, settings)
+    /// Returns the credentials of the same process as the member `node`.
+    pub(crate) fn for_member(&self, node: NodeId) -> Self {
+        Credentials { node, ..self.clone() }
     }
 
     /// Builds a request from this node to the node `to`.
@@ -74,18 +74,21 @@ impl Credentials {
         if let Some(namespace) = &self.namespace {
             metadata.insert(NAMESPACE, ascii(namespace));
         }
-        if let Some(secret) = &self.secret {
-            metadata.insert(SECRET, ascii(&secret.expose()));
-            for digest in secret.digests().into_iter().skip(1) {
-                metadata.append(PREVIOUS_SECRET, ascii(&hex::encode(digest)));
-            }
-        }
-
         request
     }
 
-    /// Checks that a call carries the secret and is addressed to this node in this cluster. Returns
-    /// the calling node.
+    /// Checks that a call uses TLS if that is required, and that the caller knows the secret. The
+    /// peer port runs this check before it passes a call to any service.
+    pub(crate) fn authenticate(&self, request: Request<()>) -> Result<Request<()>, Status> {
+        let origin: &Origin = request.extensions().get().expect("every socket has an origin");
+        origin.check_call()?;
+        if let Some(secret) = &self.dialer.secret {
+            secret.check(origin, request.metadata())?;
+        }
+        Ok(request)
+    }
+
+    /// Checks that a call is addressed to this node in this cluster. Returns the calling node.
     pub(crate) fn check(&self, metadata: &MetadataMap) -> Result<NodeId, Status> {
         self.check_cluster(metadata)?;
         if parse_node_id(metadata, TO) != Some(self.node) {
@@ -100,8 +103,7 @@ impl Credentials {
             .ok_or_else(|| Status::failed_precondition("the call names no sending node"))
     }
 
-    /// Checks that a call that does not require membership carries the secret and is addressed to
-    /// this cluster.
+    /// Checks that a call that does not require membership is addressed to this cluster.
     pub(crate) fn check_unjoined(&self, metadata: &MetadataMap) -> Result<(), Status> {
         self.check_cluster(metadata)?;
         let nobody = |name| parse_node_id(metadata, name) == Some(NO_NODE);
@@ -112,16 +114,8 @@ impl Credentials {
         }
     }
 
-    fn check_cluster(&self, metadata: &MetadataMap) -> Result<(), Status> {
-        if let Some(secret) = &self.secret
-            && !has_valid_secret(metadata, secret)
-        {
-            return Err(Status::unauthenticated(
-                "wrong peer secret: nodes of one cluster share the file given by \
-                 --peer-secret-file",
-            ));
-        }
-
+    /// Checks that the caller belongs to this cluster, and not to a copy of it.
+    pub(crate) fn check_cluster(&self, metadata: &MetadataMap) -> Result<(), Status> {
         let cluster = text(metadata, CLUSTER).unwrap_or("none");
         if ClusterId::from_str(cluster).ok() != Some(self.cluster) {
             return Err(Status::failed_precondition(format!(
@@ -139,12 +133,6 @@ impl Credentials {
     }
 }
 
-fn has_valid_secret(metadata: &MetadataMap, secret: &Secret) -> bool {
-    let mut previous = metadata.get_all(PREVIOUS_SECRET).iter().flat_map(hex::decode);
-    secret.matches(text(metadata, SECRET).unwrap_or_default().as_bytes())
-        || previous.any(|digest| secret.matches_digest(&digest))
-}
-
 fn text<'a>(metadata: &'a MetadataMap, name: &'static str) -> Option<&'a str> {
     metadata.get(name).and_then(|value| value.to_str().ok())
 }
@@ -154,7 +142,7 @@ fn parse_node_id(metadata: &MetadataMap, name: &'static str) -> Option<NodeId> {
 }
 
 fn ascii(text: &str) -> MetadataValue<Ascii> {
-    MetadataValue::try_from(text).expect("ids and validated secrets are ASCII")
+    MetadataValue::try_from(text).expect("ids and validated namespaces are ASCII")
 }
 
 #[cfg(test)]
@@ -163,13 +151,12 @@ mod tests {
 
     use super::*;
 
-    fn credentials(cluster: u128, node: u64, secret: &str) -> Credentials {
-        let secret = Some(Secret::new(secret.to_owned()));
+    fn credentials(cluster: u128, node: u64) -> Credentials {
         Credentials {
             cluster: ClusterId(cluster),
             node: NodeId(node),
             namespace: None,
-            secret,
+            address: None,
             dialer: Dialer::default(),
         }
     }
@@ -179,19 +166,18 @@ mod tests {
     }
 
     #[test]
-    fn only_peers_of_the_same_cluster_with_the_secret_are_answered() {
-        let here = credentials(1, 1, "secret");
-        assert_eq!(call(&credentials(1, 2, "secret"), &here, 1), Ok(NodeId(2)));
-        assert_eq!(call(&credentials(1, 2, "guess"), &here, 1), Err(Code::Unauthenticated));
-        assert_eq!(call(&credentials(9, 2, "secret"), &here, 1), Err(Code::FailedPrecondition));
-        assert_eq!(call(&credentials(1, 2, "secret"), &here, 3), Err(Code::FailedPrecondition));
+    fn only_peers_of_the_same_cluster_are_answered() {
+        let here = credentials(1, 1);
+        assert_eq!(call(&credentials(1, 2), &here, 1), Ok(NodeId(2)));
+        assert_eq!(call(&credentials(9, 2), &here, 1), Err(Code::FailedPrecondition));
+        assert_eq!(call(&credentials(1, 2), &here, 3), Err(Code::FailedPrecondition));
     }
 
     #[test]
     fn copy_in_another_namespace_is_not_answered() {
         let pod = |node, namespace: Option<&str>| Credentials {
             namespace: namespace.map(str::to_owned),
-            ..credentials(1, node, "secret")
+            ..credentials(1, node)
         };
         let here = pod(1, Some("production"));
         assert_eq!(call(&pod(2, Some("production")), &here, 1), Ok(NodeId(2)));
@@ -201,18 +187,17 @@ mod tests {
 
     #[test]
     fn nodes_without_membership_may_only_ask_to_join() {
-        let here = credentials(1, 1, "secret");
-        let ask = |cluster, secret: &str| {
-            let stranger = credentials(cluster, 0, secret);
+        let here = credentials(1, 1);
+        let ask = |cluster| {
+            let stranger = credentials(cluster, 0);
             here.check_unjoined(stranger.request_to_address(()).metadata()).map_err(|s| s.code())
         };
-        assert_eq!(ask(1, "secret"), Ok(()));
-        assert_eq!(ask(1, "guess"), Err(Code::Unauthenticated));
-        assert_eq!(ask(9, "secret"), Err(Code::FailedPrecondition));
+        assert_eq!(ask(1), Ok(()));
+        assert_eq!(ask(9), Err(Code::FailedPrecondition));
 
         // Other calls require a member's id, and a join request must not have one.
-        assert_eq!(call(&credentials(1, 0, "secret"), &here, 1), Err(Code::FailedPrecondition));
-        let member = credentials(1, 2, "secret").request(NodeId(1), ());
+        assert_eq!(call(&credentials(1, 0), &here, 1), Err(Code::FailedPrecondition));
+        let member = credentials(1, 2).request(NodeId(1), ());
         assert!(here.check_unjoined(member.metadata()).is_err());
         assert!(here.check_unjoined(here.request_to_address(()).metadata()).is_ok());
     }

@@ -5,15 +5,15 @@
 //! then read, sync and acknowledge on a single thread.
 //!
 //! ```text
-//! sender:   LINK_BYTE  (TLS handshake)           token        length, RaftBatch, length, RaftBatch ...
+//! sender:   LINK_BYTE  (handshake)               token        length, RaftBatch, length, RaftBatch ...
 //! receiver:                             LINK_BYTE       LINK_BYTE
 //! ```
 //!
 //! The token is a random number from the metadata of the gRPC call, which has already authenticated
-//! the sender. The link uses TLS if the call does, and closes when the call ends, so the call's
-//! keep-alive pings cover both. Reports are still sent through the call, because they must arrive
-//! even while the Raft thread is waiting for its disk. While there is no link, the call carries
-//! the messages too.
+//! the sender. The link has the same handshake as the call's connection: TLS, a proof of the peer
+//! secret, or none. The link closes when the call ends, so the call's keep-alive pings cover both.
+//! Reports are still sent through the call, because they must arrive even while the Raft thread is
+//! waiting for its disk. While there is no link, the call carries the messages too.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -27,7 +27,7 @@ use bytes::{Buf, BufMut, BytesMut};
 use flin_proto::peer::RaftBatch;
 use flin_replica::Message;
 use flin_storage::mutex::lock;
-use flin_tls::Stream;
+use flin_tls::{SharedSecret, Stream};
 use prost::Message as _;
 use rustix::net::sockopt;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
@@ -43,7 +43,11 @@ use super::{KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MESSAGE_BYTES_MAX};
 use crate::api::listener::Incoming;
 
 /// The first byte of a link. Neither HTTP/2 nor TLS starts with this byte.
-pub(crate) const LINK_BYTE: u8 = b'L';
+const LINK_BYTE: u8 = b'L';
+/// The first byte of a link whose handshake is a proof of the peer secret.
+const PROVEN_LINK_BYTE: u8 = b'K';
+/// The bytes with which a link can start.
+pub(crate) const FIRST_BYTES: &[u8] = &[LINK_BYTE, PROVEN_LINK_BYTE];
 /// The gRPC metadata key that holds the token for the call's link.
 pub(super) const TOKEN: &str = "flin-link-token";
 
@@ -64,6 +68,7 @@ pub(crate) struct Links {
     /// call ends.
     expected: Mutex<BTreeMap<u128, CancellationToken>>,
     handshakes: Arc<Semaphore>,
+    secret: Option<SharedSecret>,
 }
 
 /// A guard that allows one call's links to be accepted until the guard is dropped.
@@ -84,39 +89,42 @@ struct Connection {
     waker: Waker,
 }
 
-impl Default for Links {
-    fn default() -> Self {
-        let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX));
-        Links { runtime: OnceLock::new(), expected: Mutex::default(), handshakes }
-    }
-}
-
 impl Links {
+    pub(super) fn new(secret: Option<SharedSecret>) -> Self {
+        let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX));
+        Links { runtime: OnceLock::new(), expected: Mutex::default(), handshakes, secret }
+    }
+
     pub(super) fn expect(&self, token: u128) -> ExpectedLinkGuard<'_> {
         lock(&self.expected).insert(token, CancellationToken::new());
         ExpectedLinkGuard { links: self, token }
     }
 
-    /// Serves a connection that started with [`LINK_BYTE`].
-    pub(crate) fn accept(self: &Arc<Self>, incoming: Incoming, inbox: Inbox) {
+    /// Serves a connection that started with `first`, which is one of [`FIRST_BYTES`].
+    pub(crate) fn accept(self: &Arc<Self>, first: u8, incoming: Incoming, inbox: Inbox) {
         let links = self.clone();
         if let Some(runtime) = self.runtime.get()
             && let Ok(permit) = self.handshakes.clone().try_acquire_owned()
         {
             // The task ends when its call or the Raft thread does.
-            runtime.spawn(async move { links.receive(incoming, permit, &inbox).await });
+            runtime.spawn(async move { links.receive(first, incoming, permit, &inbox).await });
         }
     }
 
     async fn receive(
         &self,
+        first: u8,
         incoming: Incoming,
         permit: OwnedSemaphorePermit,
         inbox: &Inbox,
     ) -> Option<()> {
         let handshake = async {
             let _permit = permit;
-            let mut socket = incoming.into_current_runtime().ok()?.establish().await?;
+            let incoming = incoming.into_current_runtime().ok()?;
+            let mut socket = match first {
+                PROVEN_LINK_BYTE => incoming.establish_with_secret(self.secret.as_ref()?).await?,
+                _ => incoming.establish().await?,
+            };
             socket.origin().check_call().ok()?;
             greet(&mut socket).await.ok()?;
             let token = socket.read_u128().await.ok()?;
@@ -183,7 +191,8 @@ impl LinkSender {
             let silence_ms = (KEEP_ALIVE_INTERVAL + KEEP_ALIVE_TIMEOUT).as_millis() as u32;
             sockopt::set_tcp_user_timeout(&tcp, silence_ms)?;
 
-            greet(&mut tcp).await?;
+            let is_proven = destination.connector.proves_secret();
+            tcp.write_u8(if is_proven { PROVEN_LINK_BYTE } else { LINK_BYTE }).await?;
             let mut stream =
                 destination.connector.upgrade(tcp, &destination.address.to_string()).await?;
             expect_greeting(&mut stream).await?;

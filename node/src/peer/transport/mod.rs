@@ -6,10 +6,10 @@
 //! cluster's rate limit ([`rate_limiter`]). Host names are resolved again for every connection
 //! ([`connecting`]).
 //!
-//! Every call carries the cluster id, the ids of both nodes and the peer secret ([`handshake`]),
-//! and [`server`] checks and answers the calls. The only caller without an id is a node that is
-//! asking to join ([`flin_membership::answer`]). With TLS, both ends also present certificates
-//! ([`dialer`]).
+//! Every call carries the cluster id and the ids of both nodes ([`handshake`]), and [`server`]
+//! checks and answers the calls. The only caller without an id is a node that is asking to join
+//! ([`flin_membership::answer`]). Nodes authenticate each other with the peer secret ([`secret`]).
+//! With TLS, both ends also present certificates ([`dialer`]).
 
 pub(crate) mod connecting;
 pub(crate) mod dialer;
@@ -24,6 +24,7 @@ pub(crate) mod peers;
 mod pubsub;
 pub(crate) mod raft;
 mod rate_limiter;
+mod secret;
 pub(crate) mod server;
 pub(crate) mod snapshot;
 

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, RwLock};
+use std::time::Instant;
 
 use flin_groups::Groups;
-use flin_groups::routing::cluster_view::ClusterView;
+use flin_groups::routing::cluster_view::{ClusterView, LIVENESS_TIMEOUT_MS};
 use flin_groups::routing::forward::{Forward, Forwarded};
 use flin_membership::copy::AddressBook;
 use flin_meta::{ClusterState, MemberState};
+use flin_proto::peer::PeerAddresses;
 use flin_proto::peer::peer_client::PeerClient;
 use flin_replica::Message;
 use flin_storage::ids::NodeId;
@@ -17,11 +19,10 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::Status;
-use tonic::transport::Channel;
 use tracing::info;
 
 use super::connecting::PeerAddress;
-use super::dialer::PeerConnection;
+use super::dialer::{PeerChannel, PeerConnection};
 use super::forward;
 use super::handshake::Credentials;
 use super::link::Links;
@@ -48,6 +49,7 @@ pub(crate) struct Peers {
     pub(crate) cluster_view: Arc<ClusterView>,
     pub(crate) groups: Groups,
     known: RwLock<BTreeMap<NodeId, Arc<Peer>>>,
+    started: Instant,
     runtime: Handle,
     /// The event loops. Requests are forwarded from their clients' event loops to avoid switching
     /// threads.
@@ -68,6 +70,7 @@ impl Peers {
         tasks: TaskTracker,
         stop: CancellationToken,
     ) -> Arc<Self> {
+        let links = Arc::new(Links::new(credentials.dialer.shared_secret()));
         Arc::new(Peers {
             credentials,
             address_book,
@@ -75,8 +78,9 @@ impl Peers {
             cluster_view,
             groups,
             broker: Arc::default(),
-            links: Arc::default(),
+            links,
             known: RwLock::default(),
+            started: Instant::now(),
             runtime: Handle::current(),
             loops,
             tasks,
@@ -134,6 +138,8 @@ impl Peers {
     /// longer a member. That includes replaced nodes, because another node is now listening at
     /// their address.
     pub(crate) fn update_members(&self, state: &ClusterState) {
+        self.credentials.dialer.observe_level(state.feature_level);
+
         let stays = |node: &NodeId| {
             state.members.get(node).is_some_and(|member| member.state != MemberState::Replaced)
         };
@@ -153,6 +159,42 @@ impl Peers {
         }));
     }
 
+    /// Handles the claim of a process to be the member `node` at `address`. If that address is new,
+    /// and the member has fallen silent at its previous address, this node calls it at the new one.
+    ///
+    /// # Errors
+    /// Returns the reason why the process may be a copy of the member.
+    pub(crate) fn locate(&self, node: NodeId, address: &str, now_ms: u64) -> Result<(), String> {
+        let Some(peer) = self.get(node) else { return Ok(()) };
+        let previous = peer.address.host_port();
+        if previous == address {
+            return Ok(());
+        }
+
+        if self.address_book.is_foreign(address) {
+            return Err(format!("{address} belongs to another copy of this cluster"));
+        }
+        let uptime_ms = self.started.elapsed().as_millis() as u64;
+        let silent_ms = self.cluster_view.unresponsive_ms(node, now_ms).unwrap_or(uptime_ms);
+        if silent_ms <= LIVENESS_TIMEOUT_MS {
+            return Err(format!("node {node} may still be running at {previous}"));
+        }
+
+        info!(peer = %node, previous, address, "a peer has moved");
+        peer.address.follow(address.to_owned());
+        Ok(())
+    }
+
+    /// Returns this node's address, and the addresses at which it calls its peers.
+    pub(super) fn addresses(&self) -> PeerAddresses {
+        let known = self.known.read().expect(POISON);
+        PeerAddresses {
+            node_id: self.credentials.node.0,
+            own: self.credentials.address.clone(),
+            peers: known.values().map(|peer| peer.address.host_port()).collect(),
+        }
+    }
+
     /// Runs `task` on the general runtime until the node stops. Any thread may call this.
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.tasks.spawn_on(self.stop.clone().run_until_cancelled_owned(task), &self.runtime);
@@ -168,7 +210,7 @@ impl Peers {
     }
 
     /// Returns a client for the peer service of `node`.
-    pub(crate) async fn client(&self, node: NodeId) -> Result<PeerClient<Channel>, Status> {
+    pub(crate) async fn client(&self, node: NodeId) -> Result<PeerClient<PeerChannel>, Status> {
         Ok(self.connect(node).await?.1.client())
     }
 

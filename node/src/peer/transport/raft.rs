@@ -20,6 +20,9 @@ use super::link::{self, LinkSender};
 use super::opening::{open, open_and_run};
 use super::peer::{PeerContext, Round};
 
+/// The gRPC metadata key that holds the address that the caller advertises.
+pub(super) const ADDRESS: &str = "flin-peer-address";
+
 /// The maximum number of rounds in one batch.
 const ROUNDS_PER_BATCH: usize = 64;
 /// The maximum number of batches queued for the connection.
@@ -80,6 +83,7 @@ async fn stream(
     outbox: &mut mpsc::Receiver<Round>,
     reports: &mut watch::Receiver<LeaderReport>,
 ) -> Option<Status> {
+    let address = context.peer.address.host_port();
     let (batches, stream) = mpsc::channel(BATCHES_MAX);
     let token = link::new_token();
     let link = maintain_link(context.clone(), connection.destination.clone(), token);
@@ -95,6 +99,9 @@ async fn stream(
     request
         .metadata_mut()
         .insert(link::TOKEN, token.to_string().parse().expect("digits are ASCII"));
+    if let Some(Ok(own)) = context.credentials.address.as_deref().map(str::parse) {
+        request.metadata_mut().insert(ADDRESS, own);
+    }
     let call = client.raft(request);
     let call = open_and_run(call, opened.cancelled());
     tokio::pin!(call);
@@ -111,6 +118,11 @@ async fn stream(
             end = &mut call => return Some(stream_end_status(end.err())),
             Ok(()) = reports.changed() => report = Some(reports.borrow_and_update().clone()),
             _ = outbox.recv_many(&mut rounds, ROUNDS_PER_BATCH) => {}
+        }
+
+        // A process that was only suspended may have resumed at the peer's previous address.
+        if report.is_some() && context.peer.address.host_port() != address {
+            return Some(Status::unavailable("the peer has moved"));
         }
 
         let report =

@@ -24,12 +24,13 @@ use futures::stream::{BoxStream, FuturesUnordered};
 use prost::Message as _;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::{ReceiverStream, WatchStream};
+use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::inbox::Inbox;
-use super::link;
 use super::peers::Peers;
 use super::snapshot::{self, SnapshotReceiver};
+use super::{link, raft};
 use crate::answer::GrpcResult;
 use crate::api::resp::{self, Stats};
 use crate::peer::cluster::UpgradeCoordinator;
@@ -57,6 +58,9 @@ pub(crate) struct PeerService {
     pub(crate) clock: Arc<AgreedClock>,
     pub(crate) recovery: Arc<RecoveryCoordinator>,
     pub(crate) upgrade: Arc<UpgradeCoordinator>,
+    /// Present if this process has founded a cluster alone. The token is cancelled when a call
+    /// shows that the cluster already existed.
+    pub(crate) founded_again: Option<CancellationToken>,
 }
 
 type RpcStream<T> = BoxStream<'static, Result<T, Status>>;
@@ -69,6 +73,9 @@ impl Peer for PeerService {
 
     async fn raft(&self, request: Request<Streaming<RaftBatch>>) -> GrpcResult<RaftEnd> {
         let from = self.peers.credentials.check(request.metadata())?;
+        self.check_founded_once()?;
+        let address = request.metadata().get(raft::ADDRESS).cloned();
+        let address = address.as_ref().and_then(|address| address.to_str().ok());
         let token =
             request.metadata().get(link::TOKEN).and_then(|token| token.to_str().ok()?.parse().ok());
 
@@ -80,7 +87,7 @@ impl Peer for PeerService {
                     return Err(Status::unavailable("the node is stopping"));
                 }
                 batch = stream.message() => match batch? {
-                    Some(batch) => self.take(from, batch),
+                    Some(batch) => self.take(from, address, batch)?,
                     None => return Ok(Response::new(RaftEnd {})),
                 }
             }
@@ -137,8 +144,9 @@ impl Peer for PeerService {
 
     async fn join(&self, request: Request<JoinRequest>) -> GrpcResult<JoinResponse> {
         self.peers.credentials.check_unjoined(request.metadata())?;
+        let addresses = request.get_ref().wants_addresses.then(|| self.peers.addresses());
         match self.responder.answer(request.into_inner()).await {
-            Ok(answer) => Ok(Response::new(answer)),
+            Ok(answer) => Ok(Response::new(JoinResponse { addresses, ..answer })),
             Err(Refusal::Rejected(reason)) => Err(Status::failed_precondition(reason)),
             Err(Refusal::Unavailable(reason)) => Err(Status::unavailable(reason)),
         }
@@ -169,7 +177,30 @@ impl Peer for PeerService {
 }
 
 impl PeerService {
-    fn take(&self, from: NodeId, batch: RaftBatch) {
+    /// Rejects a member that calls a sole founder before its cluster is formed. Only a formed
+    /// cluster admits members, so the founder must have lost its disk.
+    fn check_founded_once(&self) -> Result<(), Status> {
+        let Some(founded_again) = &self.founded_again else { return Ok(()) };
+        let state = self.peers.cluster_view.topology().cluster.clone();
+        if state.is_some_and(|state| state.formed) && !founded_again.is_cancelled() {
+            return Ok(());
+        }
+
+        founded_again.cancel();
+        Err(Status::unavailable("the node has lost its disk"))
+    }
+
+    /// Delivers a batch from the process at `address`, unless that process may be a copy of `from`.
+    fn take(&self, from: NodeId, address: Option<&str>, batch: RaftBatch) -> Result<(), Status> {
+        // Every stream starts with a report. Later reports repeat the check, which ends the stream
+        // of a process that has been displaced.
+        if let Some(address) = address
+            && batch.report.is_some()
+        {
+            let now_ms = self.clock.monotonic_ms();
+            self.peers.locate(from, address, now_ms).map_err(Status::unavailable)?;
+        }
+
         if let Some(report) = &batch.report
             && report.node_id == from.0
         {
@@ -178,6 +209,7 @@ impl PeerService {
             self.peers.groups.send(Input::Leaving { node: from, leaving: report.leaving });
         }
         self.inbox.take(batch.messages);
+        Ok(())
     }
 }
 

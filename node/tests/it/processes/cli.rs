@@ -59,7 +59,6 @@ async fn cli_forms_a_cluster_and_removes_a_node_once_it_is_drained() {
 
     let formed = answer(&cluster, "cluster form").await;
     assert!(formed.ends_with("is formed and healthy\n"), "{formed}");
-    cluster.write_bootstrap("Formed");
     cluster.ready().await;
     answer(&cluster, "kv set greeting hello").await;
 

@@ -37,6 +37,8 @@ pub struct Cluster {
 }
 
 struct Node {
+    /// The node's name, if it is not derived from its index.
+    name: Option<String>,
     place: Place,
     ports: [u16; 5],
     /// Settings for this node only, in addition to the settings that all nodes share.
@@ -49,7 +51,7 @@ struct Node {
 impl Node {
     fn new(place: Place, version: Version) -> Self {
         let (settings, variables) = Default::default();
-        Node { place, ports: free_ports(), settings, variables, version, process: None }
+        Node { name: None, place, ports: free_ports(), settings, variables, version, process: None }
     }
 
     /// Returns the node's listen addresses: for Redis clients, gRPC, HTTP, other nodes, and Redis
@@ -177,8 +179,9 @@ impl Cluster {
 
         let addresses = self.addresses(node);
         let bootstrap_file = self.path("cluster.json");
+        let name = self.nodes[node].name.clone().unwrap_or_else(|| format!("n{node}"));
         command
-            .args(server_args(&format!("n{node}"), &self.data(node), &bootstrap_file, &addresses))
+            .args(server_args(&name, &self.data(node), &bootstrap_file, &addresses))
             .envs(TEST_ENVIRONMENT)
             .envs(self.nodes[node].variables.clone());
 
@@ -208,6 +211,16 @@ impl Cluster {
     /// Sets an environment variable for one node. It takes effect when the node next starts.
     pub fn set_variable(&mut self, node: usize, name: &'static str, value: PathBuf) {
         self.nodes[node].variables.push((name, value));
+    }
+
+    /// Gives a stopped node new ports, as if it had moved to another host with its disk.
+    pub fn change_ports(&mut self, node: usize) {
+        self.nodes[node].ports = free_ports();
+    }
+
+    /// Gives a node the name of another node. It takes effect when the node next starts.
+    pub fn set_name(&mut self, node: usize, name: &str) {
+        self.nodes[node].name = Some(name.to_owned());
     }
 
     /// Sets the version that a node will run when it next starts.

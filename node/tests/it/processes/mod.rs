@@ -1,5 +1,6 @@
 //! Tests the guarantees that real node processes give to each other and to their clients.
 
+mod addresses;
 mod administration;
 mod all_nodes;
 mod archive_moves;
@@ -25,6 +26,7 @@ mod large_values;
 mod liveness;
 mod monitor;
 mod overload;
+mod peer_secret;
 pub mod place;
 pub mod proxy;
 mod pubsub;

@@ -1,5 +1,5 @@
-//! Tests how a node finds its cluster when none of the nodes listed in its bootstrap file or on its
-//! disk remain.
+//! Tests how a node finds its cluster when it has lost its disk, or when none of the nodes listed
+//! in its bootstrap file or on its disk remain.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -7,7 +7,9 @@ use std::fs;
 use flin_proto::admin::Cluster as ClusterStatus;
 
 use super::cluster::Cluster;
+use super::place::Place;
 use super::scale::settled;
+use super::version::Version;
 use super::{assert_keys, write_keys};
 
 const PARTITIONS: u16 = 4;
@@ -68,7 +70,7 @@ async fn sole_founder_does_not_bootstrap_again_with_an_outdated_bootstrap_file()
     cluster.write_bootstrap("Forming");
     cluster.launch(0);
     assert_node_0_came_back(&mut cluster).await;
-    assert!(cluster.log(0).contains("the bootstrap file is outdated"), "{}", cluster.log(0));
+    assert!(cluster.log(0).contains("the cluster is already formed"), "{}", cluster.log(0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -104,4 +106,54 @@ async fn returning_node_finds_the_cluster_after_all_peers_it_knew_are_gone() {
     // other node.
     cluster.ready().await;
     assert_keys(&mut cluster.redis(absent).await, "k", 100).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn sole_founder_that_knows_no_other_node_gives_up_its_id_when_a_member_calls() {
+    let mut cluster = founder_that_lost_its_disk().await;
+    cluster.write_bootstrap("Forming");
+    cluster.set(0, "join-address", cluster.peer_address(0));
+    cluster.launch(0);
+    cluster.ended(0).await;
+    assert!(cluster.log(0).contains("set join_address"), "{}", cluster.log(0));
+
+    cluster.set(0, "join-address", cluster.peer_address(1));
+    cluster.launch(0);
+    assert_node_0_came_back(&mut cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn empty_disk_that_starts_first_waits_for_the_others_and_joins_with_a_new_id() {
+    let mut cluster = Cluster::start(3, PARTITIONS, &[]).await;
+    write_keys(&mut cluster.redis(0).await, "k", 500).await;
+    cluster.terminate_all().await;
+    fs::remove_dir_all(cluster.data(0)).expect("the data directory");
+    cluster.write_bootstrap("Forming");
+
+    cluster.launch(0);
+    cluster.wait_for_log(0, "needs an answer from every initial member: n1 at").await;
+    assert!(!cluster.data(0).join("identity").exists());
+    let waiting = super::cli::failure(&cluster, "cluster form --timeout 1s").await;
+    assert!(waiting.contains("n2 at"), "{waiting}");
+
+    cluster.launch(1);
+    cluster.launch(2);
+    assert_node_0_came_back(&mut cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn disk_that_is_lost_before_the_cluster_is_formed_does_not_prevent_forming() {
+    let places = (0..3).map(|_| Place::default()).collect();
+    let mut cluster = Cluster::new(Version::Current, places, PARTITIONS, &[]);
+    cluster.write_bootstrap("Forming");
+    (0..3).for_each(|node| cluster.launch(node));
+    cluster.poll_status(0, |answer| answer.leaderless == 0).await;
+
+    (0..3).for_each(|node| cluster.kill(node));
+    fs::remove_dir_all(cluster.data(2)).expect("the data directory");
+    cluster.form().await;
+    write_keys(&mut cluster.redis(2).await, "k", 10).await;
 }

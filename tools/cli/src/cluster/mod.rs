@@ -56,8 +56,7 @@ pub(crate) enum Task {
     Rebalance(rebalance::Options),
     /// Open a new cluster to clients, and wait until it is healthy
     ///
-    /// The command waits for all nodes in the bootstrap file, and is safe to repeat. Afterwards,
-    /// set `phase` to `Formed` in every copy of that file.
+    /// The command waits for all nodes in the bootstrap file, and is safe to repeat.
     ///
     /// If the operator manages the cluster, it does this automatically.
     Form(form::Options),
