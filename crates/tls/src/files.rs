@@ -14,7 +14,7 @@ pub const CERTIFICATE_FILE: &str = "tls.crt";
 pub const KEY_FILE: &str = "tls.key";
 /// The file with the trust bundle, which contains the certificates of one or more CAs.
 pub const CA_FILE: &str = "ca.crt";
-/// The file with the TLS mode: `off`, `optional` or `required`.
+/// The file with the TLS mode: `off`, `optional`, `internal` or `required`.
 pub const MODE_FILE: &str = "mode";
 /// The default file name of the public certificate.
 pub const PUBLIC_CERTIFICATE_FILE: &str = "public.crt";

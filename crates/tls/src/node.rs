@@ -64,7 +64,7 @@ impl NodeTls {
             (None, Mode::Off) if is_empty(directory) => Ok(false),
             (None, _) => Err(Error::invalid(
                 directory.join(MODE_FILE).display(),
-                "does not exist; write off, optional or required into it",
+                "does not exist; write off, optional, internal or required into it",
             )),
         }
     }

@@ -1,6 +1,6 @@
 //! Accepts a port's connections, with or without TLS, as the node's TLS mode allows.
 //!
-//! The first byte of a connection shows whether it uses TLS. If the node requires TLS, a plaintext
+//! The first byte of a connection shows whether it uses TLS. If the port requires TLS, a plaintext
 //! client receives an error in its own protocol. This module sends that error for RESP, while gRPC
 //! and HTTP check each request with [`Origin::check`].
 
@@ -170,7 +170,9 @@ impl Incoming {
             Mode::Off => return Some(false),
             // Wait without a timeout, because plaintext Redis connection pools connect long before
             // they send their first command.
-            Mode::Optional if self.port.kind.is_resp() => self.tcp.peek(&mut first).await,
+            Mode::Optional | Mode::Internal if self.port.kind.is_resp() => {
+                self.tcp.peek(&mut first).await
+            }
             _ => timeout(Acceptor::TIMEOUT, self.tcp.peek(&mut first)).await.ok()?,
         };
         (peeked.ok()? > 0).then(|| is_handshake(&first))

@@ -112,9 +112,17 @@ impl Origin {
         self.check().map_err(|refusal| Status::failed_precondition(refusal.to_string()))
     }
 
-    /// Returns whether the connection is plaintext even though TLS is required.
+    /// Returns whether the connection is plaintext even though its port requires TLS.
     pub(super) fn lacks_tls(&self) -> bool {
-        self.is_plain && self.port.tls.mode() == Mode::Required
+        if !self.is_plain {
+            return false;
+        }
+
+        let mode = self.port.tls.mode();
+        match self.port.kind {
+            PortKind::Peer => mode.requires_peer_tls(),
+            _ => mode == Mode::Required,
+        }
     }
 
     /// Returns the gauge that counts this connection.

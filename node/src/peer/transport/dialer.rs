@@ -93,7 +93,7 @@ impl Dialer {
             let connector = connector.with_server_name(self.name_of(address));
             let header = self.secret.clone().map_or(SecretHeader::Omitted, SecretHeader::InTls);
             let result = connect(connector, header, false).await;
-            if result.is_ok() || mode == Mode::Required {
+            if result.is_ok() || mode.requires_peer_tls() {
                 return result;
             }
         }

@@ -1,6 +1,7 @@
 //! Tests TLS and secret rotation with real processes.
 
 mod clients;
+mod internal;
 mod public;
 mod rotation;
 

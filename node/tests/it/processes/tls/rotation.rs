@@ -7,13 +7,17 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Cluster, TIMEOUT, assert_has, certificate, exchange, start};
 
-const ALL: [usize; 3] = [0, 1, 2];
+pub(super) const ALL: [usize; 3] = [0, 1, 2];
 /// Enough counters that each client writes to leaders on other nodes.
 const COUNTERS: usize = 12;
 
 /// Runs `change` while one client per node increments counters, using a new connection for each
 /// pipeline. No request is retried, and every request must get exactly the expected reply.
-async fn under_load(cluster: &Cluster, connector: Connector, change: impl Future<Output = ()>) {
+pub(super) async fn under_load(
+    cluster: &Cluster,
+    connector: Connector,
+    change: impl Future<Output = ()>,
+) {
     let done = CancellationToken::new();
     let run = rand::random::<u64>();
 
