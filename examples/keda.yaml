@@ -24,7 +24,7 @@ spec:
   secretTargetRef:
     - {parameter: username, name: keda, key: username}
     - {parameter: password, name: keda, key: password}
-    - {parameter: ca, name: keda, key: ca.crt}
+    - {parameter: ca, name: demo-ca, key: ca.crt}
     # The metrics-api scaler uses `ca` only in the mode `tls`, which requires a client certificate.
     # Flin never asks for that certificate, so any certificate works, even an expired one.
     - {parameter: cert, name: keda-client, key: tls.crt}

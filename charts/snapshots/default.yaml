@@ -513,7 +513,9 @@ spec:
                     nullable: true
                     type: integer
                   type:
-                    description: The type of the Services. `ClusterIP` is for a gateway that routes by TLS server name.
+                    description: |-
+                      The type of the Services. `ClusterIP` is for a gateway that routes by TLS server name. The
+                      other types need `tls.mode`.
                     enum:
                     - ClusterIP
                     - NodePort
@@ -584,8 +586,9 @@ spec:
                 type: object
               metrics:
                 description: |-
-                  The metrics endpoint. If unset, a new cluster requires credentials if it uses TLS, and an
-                  existing cluster is left unchanged. A change restarts one node at a time.
+                  The metrics endpoint. If unset, a new cluster requires credentials if `tls.mode` is
+                  `Optional` or `Required`, and an existing cluster is left unchanged. A change restarts one
+                  node at a time.
                 nullable: true
                 properties:
                   authentication:
@@ -861,7 +864,7 @@ spec:
                     default: ClusterIP
                     description: |-
                       How the Service is exposed: inside the Kubernetes cluster, on a port of every host, or
-                      through a load balancer.
+                      through a load balancer. The last two need `tls.mode`.
                     enum:
                     - ClusterIP
                     - NodePort
@@ -1141,7 +1144,9 @@ spec:
                 - message: storage.size must be at least 1Gi
                   rule: quantity(self.size).compareTo(quantity('1Gi')) >= 0
               tls:
-                description: TLS for all ports, off by default. Can be changed at any time without restarting nodes.
+                description: |-
+                  The TLS settings. If unset, the mode is `Internal`, and no Service can be newly exposed
+                  outside Kubernetes. Can be changed at any time without restarting nodes.
                 nullable: true
                 properties:
                   caGeneration:
@@ -1169,11 +1174,13 @@ spec:
                     type: array
                   mode:
                     description: |-
-                      `Required` accepts only TLS, `Optional` also plaintext, and `"Off"` only plaintext. `"Off"`
-                      must be quoted in YAML.
+                      `Internal` uses TLS between nodes and from the operator, and lets clients choose. `Required`
+                      accepts only TLS. `Optional` accepts both on every port, and gives FlinUsers a TLS URL.
+                      `"Off"` accepts only plaintext, and must be quoted in YAML.
                     enum:
                     - 'Off'
                     - Optional
+                    - Internal
                     - Required
                     type: string
                   publicSecretName:
@@ -1738,12 +1745,12 @@ spec:
                 - size
                 type: object
               tls:
-                description: The TLS state. Absent if TLS was never enabled.
+                description: The TLS state. Absent if the mode has always been `"Off"`.
                 nullable: true
                 properties:
                   available:
                     default: false
-                    description: Whether all nodes accept TLS. Once they do, backups and user Secrets switch to TLS.
+                    description: Whether all nodes accept TLS. Once they do, the operator and its pods use only TLS.
                     type: boolean
                   caExpiresAt:
                     description: When the CA expires.
@@ -1760,6 +1767,7 @@ spec:
                     enum:
                     - 'Off'
                     - Optional
+                    - Internal
                     - Required
                     type: string
                   publicCertificateExpiresAt:
@@ -2547,8 +2555,8 @@ spec:
               secretName:
                 description: |-
                   The Secret that the operator creates, containing `host`, `port`, `username`, `password`,
-                  `url` and, with TLS, `ca.crt`. Defaults to the FlinUser's name. Cannot be changed. If
-                  `password.secretKeyRef` has the same name, `-credentials` is appended.
+                  `url` and, if the URL uses TLS, `ca.crt`. Defaults to the FlinUser's name. Cannot be
+                  changed. If `password.secretKeyRef` has the same name, `-credentials` is appended.
                 maxLength: 253
                 nullable: true
                 pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$

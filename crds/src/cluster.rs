@@ -150,12 +150,14 @@ pub struct FlinClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auth: Option<Auth>,
 
-    /// TLS for all ports, off by default. Can be changed at any time without restarting nodes.
+    /// The TLS settings. If unset, the mode is `Internal`, and no Service can be newly exposed
+    /// outside Kubernetes. Can be changed at any time without restarting nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<Tls>,
 
-    /// The metrics endpoint. If unset, a new cluster requires credentials if it uses TLS, and an
-    /// existing cluster is left unchanged. A change restarts one node at a time.
+    /// The metrics endpoint. If unset, a new cluster requires credentials if `tls.mode` is
+    /// `Optional` or `Required`, and an existing cluster is left unchanged. A change restarts one
+    /// node at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metrics: Option<MetricsEndpoint>,
 

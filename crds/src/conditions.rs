@@ -243,8 +243,8 @@ pub mod reason {
     pub const NEW_CA_PUBLISHED: &str = "NewCAPublished";
     /// The Secret named in `spec.tls.secretName` is missing, or the nodes could not use it.
     pub const CERTIFICATE_UNUSABLE: &str = "CertificateUnusable";
-    /// A new image waits until the upgrade to the last release is finalized. The message explains
-    /// what the finalization is waiting for.
+    /// A new image or the TLS mode `Internal` waits until an upgrade is finalized. The message
+    /// explains what it is waiting for.
     pub const UPGRADE_NOT_FINAL: &str = "UpgradeNotFinal";
     /// A password rotation is waiting for the previous rotation to finish.
     pub const ROTATION_WAITING: &str = "RotationWaiting";

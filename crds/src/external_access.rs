@@ -27,7 +27,8 @@ use crate::spec::{ServiceType, TrafficPolicy};
 )]
 #[serde(rename_all = "camelCase")]
 pub struct ExternalAccess {
-    /// The type of the Services. `ClusterIP` is for a gateway that routes by TLS server name.
+    /// The type of the Services. `ClusterIP` is for a gateway that routes by TLS server name. The
+    /// other types need `tls.mode`.
     #[serde(rename = "type")]
     pub type_: ServiceType,
 

@@ -104,7 +104,7 @@ fn default_limits() -> BTreeMap<String, Quantity> {
 #[serde(rename_all = "camelCase")]
 pub struct Service {
     /// How the Service is exposed: inside the Kubernetes cluster, on a port of every host, or
-    /// through a load balancer.
+    /// through a load balancer. The last two need `tls.mode`.
     #[serde(default, rename = "type")]
     pub type_: ServiceType,
 
@@ -141,7 +141,9 @@ pub struct Service {
 }
 
 /// The type of a Service.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 pub enum ServiceType {
     /// Reachable inside the Kubernetes cluster only.
     #[default]

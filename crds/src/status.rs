@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::backup::{Demotion, StandbyStatus, TransferStatus};
-use crate::tls::TlsStatus;
+use crate::tls::{TlsMode, TlsStatus};
 
 /// The observed state of a cluster. It only changes when the cluster does.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -82,7 +82,7 @@ pub struct FlinClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upgrade: Option<UpgradeStatus>,
 
-    /// The TLS state. Absent if TLS was never enabled.
+    /// The TLS state. Absent if the mode has always been `"Off"`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<TlsStatus>,
 
@@ -114,6 +114,13 @@ pub struct FlinClusterStatus {
     /// the current spec is rejected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_valid_spec: Option<String>,
+}
+
+impl FlinClusterStatus {
+    /// Returns the nodes' TLS mode.
+    pub fn tls_mode(&self) -> TlsMode {
+        self.tls.as_ref().map_or(TlsMode::Off, |tls| tls.mode)
+    }
 }
 
 /// The volumes of a cluster.

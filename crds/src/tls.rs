@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::defaults::number;
 
-/// TLS for all ports.
+/// The TLS settings.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[x_kube(
     validation = Rule::new("!has(self.secretName) || !has(self.extraNames)")
@@ -16,8 +16,9 @@ use crate::defaults::number;
 )]
 #[serde(rename_all = "camelCase")]
 pub struct Tls {
-    /// `Required` accepts only TLS, `Optional` also plaintext, and `"Off"` only plaintext. `"Off"`
-    /// must be quoted in YAML.
+    /// `Internal` uses TLS between nodes and from the operator, and lets clients choose. `Required`
+    /// accepts only TLS. `Optional` accepts both on every port, and gives FlinUsers a TLS URL.
+    /// `"Off"` accepts only plaintext, and must be quoted in YAML.
     pub mode: TlsMode,
 
     /// The name of a Secret with `tls.crt`, `tls.key` and `ca.crt`, as written by cert-manager. By
@@ -56,7 +57,7 @@ pub struct Tls {
 impl Default for Tls {
     fn default() -> Self {
         Self {
-            mode: TlsMode::Off,
+            mode: TlsMode::Internal,
             secret_name: None,
             public_secret_name: None,
             extra_names: Vec::new(),
@@ -76,8 +77,17 @@ pub enum TlsMode {
     Off,
     /// Plaintext and TLS.
     Optional,
+    /// TLS only between nodes, and both plaintext and TLS for clients.
+    Internal,
     /// TLS only.
     Required,
+}
+
+impl TlsMode {
+    /// Returns whether a spec with this mode tells applications and Prometheus to use TLS.
+    pub fn is_for_applications(self) -> bool {
+        matches!(self, Self::Optional | Self::Required)
+    }
 }
 
 /// The metrics endpoint of the nodes.
@@ -96,7 +106,7 @@ pub struct TlsStatus {
     /// The current mode. It moves toward the spec's mode in steps.
     pub mode: TlsMode,
 
-    /// Whether all nodes accept TLS. Once they do, backups and user Secrets switch to TLS.
+    /// Whether all nodes accept TLS. Once they do, the operator and its pods use only TLS.
     #[serde(default)]
     pub available: bool,
 

@@ -63,8 +63,8 @@ pub struct FlinUserSpec {
     pub rules: Vec<String>,
 
     /// The Secret that the operator creates, containing `host`, `port`, `username`, `password`,
-    /// `url` and, with TLS, `ca.crt`. Defaults to the FlinUser's name. Cannot be changed. If
-    /// `password.secretKeyRef` has the same name, `-credentials` is appended.
+    /// `url` and, if the URL uses TLS, `ca.crt`. Defaults to the FlinUser's name. Cannot be
+    /// changed. If `password.secretKeyRef` has the same name, `-credentials` is appended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253), regex(pattern = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$"))]
     pub secret_name: Option<String>,

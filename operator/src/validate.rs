@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use flin_crds::{
     Auth, Bootstrap, BootstrapPhase, FlinCluster, FlinClusterSpec, FlinClusterStatus, Maintenance,
-    Quantity, Rebalance, RolloutStatus, ScaleStatus, Tls, UpgradeStatus, names, reason,
+    Quantity, Rebalance, RolloutStatus, ScaleStatus, Tls, TlsMode, UpgradeStatus, names, reason,
 };
 use flin_proto::admin::RebalanceSettings;
 use flin_settings::KeyFamilies;
@@ -67,7 +67,7 @@ pub struct ValidatedCluster {
     pub external_hosts: BTreeSet<String>,
     /// The Secret that holds the passwords.
     pub passwords: PasswordSource,
-    /// The TLS settings, from `spec.tls`.
+    /// The TLS settings, from `spec.tls` or by default.
     pub tls: Tls,
     /// The cluster id from the FlinCluster's annotation.
     pub annotated_id: Option<String>,
@@ -120,6 +120,8 @@ pub struct RecordedProgress {
     pub was_pod_refused: bool,
     /// The node that is in maintenance.
     pub maintenance: Option<String>,
+    /// The nodes' TLS mode.
+    pub tls_mode: TlsMode,
 }
 
 impl RecordedProgress {
@@ -135,6 +137,7 @@ impl RecordedProgress {
             maintenance: status.node_in_maintenance.clone(),
             upgrade: status.upgrade.clone().unwrap_or_default(),
             version: status.version.clone(),
+            tls_mode: status.tls_mode(),
         }
     }
 }

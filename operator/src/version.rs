@@ -8,7 +8,7 @@ pub(crate) const LAST_RELEASE_LEVEL: u32 = 5;
 /// A version of the form `x.y.z`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 #[display("{}.{}.{}", _0[0], _0[1], _0[2])]
-pub struct Version([u64; 3]);
+pub struct Version(pub(crate) [u64; 3]);
 
 impl Version {
     /// Returns whether this version is newer than [`LAST_RELEASE`] and all of its patch releases.

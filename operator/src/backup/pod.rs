@@ -76,6 +76,9 @@ pub(super) struct PodBuilder {
 
 impl PodBuilder {
     pub(super) fn new(cluster: &FlinCluster, nodes: &StatefulSet) -> Option<Self> {
+        // Until a pass has filled in the status, it does not say whether the pod must use TLS.
+        cluster.status.as_ref()?.scale.as_ref()?;
+
         let node_pod = nodes.spec.template.spec.clone()?;
         let node = node_pod
             .containers

@@ -73,7 +73,7 @@ pub fn desired_objects(cluster: &ValidatedCluster, state: &DesiredState) -> Resu
         bootstrap_config: bootstrap_config::bootstrap_config(cluster, state)?,
         config: config::config(cluster, state),
         headless_service: services::headless_service(cluster, tls),
-        client_service: services::client_service(cluster, state.pod_config.http_auth, tls),
+        client_service: services::client_service(cluster, state.exposes_http, tls),
         leader_service: leader.map(|selection| services::leader_service(cluster, selection, tls)),
         external_services: services::external_services(cluster, state.scale.replicas, tls),
         disruption_budget: disruption_budget::disruption_budget(cluster, state),

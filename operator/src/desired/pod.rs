@@ -51,6 +51,7 @@ const SECRET_FILE_MODE: i32 = 0o440;
 pub(super) fn template(cluster: &ValidatedCluster, state: &DesiredState) -> PodTemplateSpec {
     let pod_config = &state.pod_config;
     let scheduling = &pod_config.scheduling;
+    let requires_tls = matches!(state.tls_mode, TlsMode::Internal | TlsMode::Required);
     let reference = |name: &String| LocalObjectReference { name: name.clone() };
     let pull_secrets: Vec<_> = scheduling.image_pull_secrets.iter().map(reference).collect();
 
@@ -68,7 +69,7 @@ pub(super) fn template(cluster: &ValidatedCluster, state: &DesiredState) -> PodT
             termination_grace_period_seconds: Some(TERMINATION_GRACE_SECONDS),
             security_context: Some(pod_security(state.sets_user_ids.then_some(USER_ID))),
             containers: vec![container(cluster, pod_config)],
-            volumes: Some(volumes(cluster, state.tls_mode == TlsMode::Required)),
+            volumes: Some(volumes(cluster, requires_tls)),
             affinity: Some(host_anti_affinity(cluster)),
             topology_spread_constraints: Some(vec![
                 topology_spread_constraint(cluster, names::LABEL_ZONE),

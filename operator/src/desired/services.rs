@@ -27,7 +27,7 @@ pub(super) fn headless_service(cluster: &ValidatedCluster, tls: TlsMode) -> Serv
 /// Builds the Service for clients. It selects every ready node, because every node serves all keys.
 pub(super) fn client_service(
     cluster: &ValidatedCluster,
-    has_metrics_service: bool,
+    exposes_http: bool,
     tls: TlsMode,
 ) -> Service {
     let wanted = &cluster.spec.service;
@@ -36,7 +36,7 @@ pub(super) fn client_service(
         ServicePort { node_port: resp, ..port("resp", names::PORT_RESP, tls) },
         ServicePort { node_port: grpc, ..port("grpc", names::PORT_GRPC, tls) },
     ];
-    if !has_metrics_service {
+    if exposes_http {
         ports.push(port("http", names::PORT_HTTP, tls));
     }
 
@@ -141,11 +141,18 @@ fn spec_with_selector(
 /// Returns a Service port that targets the container port with the same name.
 ///
 /// A service mesh takes a port's protocol from `appProtocol`, or else from its name, and parses
-/// `grpc` and `http` as plaintext. Every other port, and every port that accepts TLS, is therefore
-/// declared as `tcp`, which a mesh forwards unchanged. `https` would be wrong while TLS is
-/// optional, and would make some load balancers probe the port with HTTP requests.
+/// `grpc` and `http` as plaintext. Every other port is therefore declared as `tcp`, which a mesh
+/// forwards unchanged, and so is `grpc` once the operator connects to it with TLS. `https` would
+/// make some load balancers probe the port with HTTP requests.
+///
+/// Some gateways reject a `tcp` port as the backend of an HTTPRoute, so `http` is declared only
+/// when it no longer serves the console in plaintext.
 fn port(name: &str, number: i32, tls: TlsMode) -> ServicePort {
-    let is_plain_http = tls == TlsMode::Off && matches!(name, "grpc" | "http");
+    let is_plain_http = match name {
+        "grpc" => tls == TlsMode::Off,
+        "http" => tls != TlsMode::Required,
+        _ => false,
+    };
     ServicePort {
         app_protocol: (!is_plain_http).then(|| "tcp".to_owned()),
         name: Some(name.to_owned()),

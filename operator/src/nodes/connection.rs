@@ -34,6 +34,8 @@ pub struct Credentials {
     pub tls_mode: TlsMode,
     /// Whether all nodes accept TLS.
     pub is_tls_available: bool,
+    /// Whether applications are told to use plaintext even if TLS is available.
+    pub is_tls_internal: bool,
     /// The CAs that signed the nodes' certificates, in PEM format.
     pub trust_bundle: String,
     /// A server name that all of the nodes' certificates contain.
@@ -53,8 +55,10 @@ impl Credentials {
         if self.tls_mode == TlsMode::Off {
             return Ok(Connector::plain());
         }
+
+        // While TLS is being turned on, some nodes still accept only plaintext.
         let tls = Connector::from_ca_pem(&self.trust_bundle)?.with_server_name(&self.server_name);
-        Ok(if self.tls_mode == TlsMode::Optional { tls.with_plaintext_fallback() } else { tls })
+        Ok(if self.is_tls_available { tls } else { tls.with_plaintext_fallback() })
     }
 }
 
@@ -158,4 +162,36 @@ impl NodeConnection {
 
 fn invalid(address: &str, reason: &str) -> NodeError {
     NodeError::Prepare { address: address.to_owned(), reason: reason.to_owned() }
+}
+
+#[cfg(test)]
+mod tests {
+    use flin_tls::{Authority, valid_for};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn operator_falls_back_to_plaintext_only_until_all_nodes_accept_tls() {
+        // The listener closes every connection, which makes a handshake fail.
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let server = tokio::spawn(async move { while listener.accept().await.is_ok() {} });
+        let ca = Authority::generate("test", valid_for(Duration::from_secs(60))).unwrap();
+
+        for (tls_mode, is_tls_available) in
+            [(TlsMode::Optional, false), (TlsMode::Optional, true), (TlsMode::Internal, true)]
+        {
+            let credentials = Credentials {
+                tls_mode,
+                is_tls_available,
+                trust_bundle: ca.certificate_pem().to_owned(),
+                server_name: "demo.flin.svc".to_owned(),
+                ..Credentials::default()
+            };
+            let connected = credentials.connector().unwrap().connect(&address).await;
+            assert_eq!(connected.is_ok(), !is_tls_available, "{tls_mode:?}");
+        }
+        server.abort();
+    }
 }

@@ -1,6 +1,6 @@
 //! Finds a cluster's address and credentials for the queue, topic and user controllers.
 
-use flin_crds::{BootstrapPhase, FlinCluster};
+use flin_crds::{BootstrapPhase, FlinCluster, FlinClusterStatus};
 use futures::try_join;
 use k8s_openapi::api::core::v1::Service;
 use kube::{Client, ResourceExt};
@@ -78,8 +78,11 @@ async fn access(client: &Client, cluster: &FlinCluster) -> Result<ClusterAccess>
 
     let cluster_id = bootstrap.cluster_id.clone();
     let secret = PasswordSource::of(name, cluster.spec.auth.as_ref());
-    let (service, (passwords, _)) =
-        try_join!(read::<Service>(at, name.to_owned()), passwords::read(at, name, &secret))?;
+    let tls_mode = cluster.status.as_ref().map(FlinClusterStatus::tls_mode).unwrap_or_default();
+    let (service, (passwords, _)) = try_join!(
+        read::<Service>(at, name.to_owned()),
+        passwords::read(at, name, &secret, tls_mode)
+    )?;
 
     // Only trust a Service that the operator created, because any other could route anywhere.
     let service = service.filter(|service| is_owned_by(service, cluster));

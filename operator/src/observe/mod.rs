@@ -136,7 +136,7 @@ pub async fn observe(
         read(at, names::statefulset(name)),
     )?;
     ((found.passwords, found.internal_secret), found.pods) = try_join!(
-        passwords::read(at, name, &cluster.passwords),
+        passwords::read(at, name, &cluster.passwords, cluster.recorded.tls_mode),
         observer.pods(found.statefulset.as_ref())
     )?;
     (found.claims, (found.external_services, found.leader_service), found.machines) = try_join!(

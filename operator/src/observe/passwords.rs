@@ -1,6 +1,6 @@
 //! Reads the Secret with the passwords and derives the operator's credentials.
 
-use flin_crds::names;
+use flin_crds::{TlsMode, names};
 use futures::try_join;
 use k8s_openapi::api::core::v1::Secret;
 
@@ -21,8 +21,9 @@ pub enum ObservedPasswords {
     Unusable(SecretProblem),
     /// The Secret contains both passwords.
     Complete {
-        /// The credentials that the operator logs in with.
-        credentials: Credentials,
+        /// The credentials that the operator logs in with, or `None` if the nodes use TLS and the
+        /// operator has lost their CA.
+        credentials: Option<Credentials>,
         /// The Secret's resource version.
         version: Option<String>,
         /// The Secret's annotations.
@@ -43,7 +44,7 @@ impl ObservedPasswords {
     /// Returns the operator's credentials, if the Secret is usable.
     pub fn credentials(&self) -> Option<&Credentials> {
         match self {
-            Self::Complete { credentials, .. } => Some(credentials),
+            Self::Complete { credentials, .. } => credentials.as_ref(),
             Self::Missing | Self::Unusable(_) => None,
         }
     }
@@ -57,22 +58,25 @@ impl ObservedPasswords {
     }
 }
 
-/// Reads the passwords and the operator's internal Secret.
+/// Reads the passwords and the operator's internal Secret. `tls_mode` is the mode in the status.
 pub(super) async fn read(
     at: Source<'_>,
     cluster: &str,
     passwords: &PasswordSource,
+    tls_mode: TlsMode,
 ) -> Result<(ObservedPasswords, Option<Secret>)> {
     let (secret, internal) = try_join!(
         read_object::<Secret>(at, passwords.secret_name().to_owned()),
         read_object::<Secret>(at, names::internal_secret(cluster)),
     )?;
-    Ok((classify_secret(secret, internal.as_ref(), names::service_host(cluster, at.1)), internal))
+    let server_name = names::service_host(cluster, at.1);
+    Ok((classify_secret(secret, internal.as_ref(), tls_mode, server_name), internal))
 }
 
 fn classify_secret(
     secret: Option<Secret>,
     internal: Option<&Secret>,
+    recorded_mode: TlsMode,
     server_name: String,
 ) -> ObservedPasswords {
     let Some(secret) = secret else { return ObservedPasswords::Missing };
@@ -81,15 +85,21 @@ fn classify_secret(
         Err(problem) => return ObservedPasswords::Unusable(problem),
     };
 
-    let internal = internal.and_then(InternalSecret::parse).unwrap_or_default();
-    let credentials = Credentials {
+    // Losing the internal Secret must not make the operator send a password in plaintext.
+    let mut internal = internal.and_then(InternalSecret::parse);
+    if recorded_mode == TlsMode::Off {
+        internal.get_or_insert_default();
+    }
+
+    let credentials = internal.map(|internal| Credentials {
         operator_password: Some(internal.operator_password).filter(|text| !text.is_empty()),
         client_password,
         tls_mode: internal.tls.mode,
         is_tls_available: internal.tls.is_available,
+        is_tls_internal: internal.tls.is_internal,
         trust_bundle: internal.tls.trust_bundle,
         server_name,
-    };
+    });
     ObservedPasswords::Complete {
         credentials,
         version: secret.metadata.resource_version,

@@ -6,6 +6,7 @@ mod bootstrap;
 mod changes;
 mod copy;
 mod disruptions;
+pub mod exposure;
 mod input;
 mod leader_service;
 mod maintenance;
@@ -127,6 +128,8 @@ pub struct DesiredState {
     pub generate_passwords: bool,
     /// The nodes' current TLS mode, which may still differ from the spec.
     pub tls_mode: TlsMode,
+    /// Whether the client Service includes the HTTP port.
+    pub exposes_http: bool,
     /// Why the nodes cannot start with the existing Secret.
     pub passwords_problem: Option<NotReady>,
     /// Which pods may be evicted.
@@ -298,6 +301,7 @@ fn desired_state(input: PlanInput<'_>, bootstrap: &Bootstrap) -> DesiredState {
         sets_user_ids: !cluster.defaults.platform.assigns_user_ids
             || (bootstrap.phase == BootstrapPhase::Formed
                 && set.and_then(pod_config::user_id).is_some()),
+        exposes_http: exposure::exposes_http(cluster, observed, pod_config.http_auth),
         mode,
         maintenance,
         volumes,
@@ -422,11 +426,11 @@ fn check_passwords(input: PlanInput<'_>) -> (bool, Option<NotReady>) {
 
 /// Returns whether the HTTP port requires credentials. The spec decides if it has a setting.
 /// Otherwise, an existing cluster keeps its current behavior, and a new cluster requires
-/// credentials if TLS keeps them from being sent in clear text.
+/// credentials if Prometheus is told to send them with TLS.
 fn http_auth(cluster: &ValidatedCluster, observed: &Observed) -> bool {
     let file =
         observed.config.as_ref().and_then(|config| config.data.as_ref()?.get(names::CONFIG_FILE));
     let current = file.map(|file| file.contains(HTTP_AUTH_SETTING));
     let configured = cluster.spec.metrics.as_ref().map(|metrics| metrics.authentication);
-    configured.or(current).unwrap_or(cluster.tls.mode != TlsMode::Off)
+    configured.or(current).unwrap_or(cluster.tls.mode.is_for_applications())
 }

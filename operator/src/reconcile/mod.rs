@@ -50,7 +50,7 @@ use crate::failpoint::{Failpoint, Failpoints};
 use crate::metrics::Metrics;
 use crate::nodes::Nodes;
 use crate::observe::{self, Observed, Source, observe};
-use crate::plan::{DesiredState, Mode, NewClusterId, Plan, plan};
+use crate::plan::{DesiredState, Mode, NewClusterId, Plan, exposure, plan};
 use crate::rejection::Rejection;
 use crate::requests;
 use crate::status::{self, StatusInput};
@@ -155,9 +155,9 @@ pub enum Error {
     /// The status could not be written.
     #[error("write the status")]
     Status(#[source] Box<kube::Error>),
-    /// The API server would reject an object of the changed spec with the given message.
-    #[error("the spec was rejected: {0}")]
-    SpecRefused(String),
+    /// The spec cannot be applied to the cluster's current objects.
+    #[error("the spec was rejected: {}", .0.message())]
+    SpecRejected(Box<Rejection>),
     /// The object was changed during the pass.
     #[error("the object was changed during the pass")]
     Conflict,
@@ -221,7 +221,7 @@ async fn pass(cluster: &FlinCluster, context: &Context) -> Result<Action> {
     let context = &Context { client: guarded_client(&context.client, cluster), ..context.clone() };
     let rejection = match validate(cluster, &context.defaults) {
         Ok(validated) => match Box::pin(converge(cluster, validated, context)).await {
-            Err(Error::SpecRefused(message)) => Rejection::ByKubernetes(message),
+            Err(Error::SpecRejected(rejection)) => *rejection,
             result => return result,
         },
         Err(invalid) => Rejection::InvalidSpec(invalid.to_string()),
@@ -245,6 +245,10 @@ async fn converge(
     context: &Context,
 ) -> Result<Action> {
     let mut observed = observe(&context.client, context.nodes.as_ref(), &validated).await?;
+    if let Some(rejection) = exposure::check(cluster, &validated, &observed) {
+        return Err(Error::SpecRejected(Box::new(rejection)));
+    }
+
     let mut cluster = cluster.clone();
     let new_id = NewClusterId::generate()?;
     let now = Timestamp::now();
@@ -389,7 +393,7 @@ impl Pass<'_> {
 
         let mut status = status::applied(status_input(object), cluster, &state, observed);
         tls.report(&mut status, status_input(object));
-        self.reconcile_pod_monitor(&state, &status).await;
+        self.reconcile_pod_monitor(&state, &tls).await;
 
         // Choose the next delay and failpoint before the status is consumed by the write.
         let is_changing = writes > 0 || (tls.is_loading() && observed.ready() > 0);

@@ -9,12 +9,13 @@ use crate::desired::{DesiredObjects, desired_objects};
 use crate::observe::try_pod;
 use crate::plan::DesiredState;
 use crate::pod_config::revision;
+use crate::rejection::Rejection;
 
 impl Pass<'_> {
     /// Dry-runs the objects that differ, and also a pod if the pod template differs.
     ///
     /// # Errors
-    /// Returns [`Error::SpecRefused`], or the error from a failed request.
+    /// Returns [`Error::SpecRejected`], or the error from a failed request.
     pub(super) async fn preflight(&self, state: &DesiredState) -> Result<()> {
         let Self { context, object, cluster, observed } = *self;
         let recorded = object.status.as_ref().and_then(|status| status.last_valid_spec.as_ref());
@@ -26,7 +27,7 @@ impl Pass<'_> {
 
         let objects = desired_objects(cluster, state).map_err(apply::Error::from)?;
         if let Err(error) = self.dry_run().apply_all(&objects, observed).await {
-            return Err(error.refusal().map_or(error.into(), Error::SpecRefused));
+            return Err(error.refusal().map_or(error.into(), rejected));
         }
 
         let sets = objects.statefulset.zip(observed.statefulset.as_ref());
@@ -38,7 +39,7 @@ impl Pass<'_> {
         let replaced = observed.pods.last();
         let ordinal = replaced.map_or(0, |pod| pod.ordinal);
         let refusal = try_pod(&context.client, &desired, ordinal, replaced).await?;
-        refusal.map_or(Ok(()), |words| Err(Error::SpecRefused(words)))
+        refusal.map_or(Ok(()), |words| Err(rejected(words)))
     }
 
     /// Checks whether the rejection that holds back a rollout still applies. A rollout that is on
@@ -63,4 +64,8 @@ impl Pass<'_> {
     fn dry_run(&self) -> Applier<'_> {
         Applier { is_dry_run: true, ..self.applier() }
     }
+}
+
+fn rejected(message: String) -> Error {
+    Error::SpecRejected(Box::new(Rejection::ByKubernetes(message)))
 }

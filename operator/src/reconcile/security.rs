@@ -22,7 +22,7 @@ use crate::rejection::Rejection;
 use crate::requests::{is_owned_by, patch_params};
 use crate::secrets::{self, ManagedSecret, SecretData, random_password, text};
 use crate::status::{ConditionStatus, StatusInput, with_stalled};
-use crate::tls::{self, InternalSecret, StoredPublicCertificate, TlsState};
+use crate::tls::{self, InternalSecret, NodeVersions, StoredPublicCertificate, TlsState};
 use crate::validate::PasswordSource;
 
 /// The nodes' built-in user that may only read metrics.
@@ -34,6 +34,8 @@ const ANNOTATION_REFRESHED: &str = "flin.io/secrets-refreshed";
 pub(super) struct TlsProgress {
     state: TlsState,
     waiting: Option<NotReady>,
+    /// Whether the nodes are waiting only for the default mode, which the spec does not ask for.
+    awaits_default: bool,
 }
 
 impl Pass<'_> {
@@ -41,8 +43,8 @@ impl Pass<'_> {
     /// expire. If new nodes would start without TLS, records in `desired` that they must not be
     /// created.
     pub(super) async fn secure(&self, desired: &mut DesiredState) -> Result<TlsProgress> {
-        let has_metrics = self.cluster.tls.mode != TlsMode::Off || desired.pod_config.http_auth;
-        let progress = match self.sync_secrets(has_metrics).await {
+        let has_metrics = self.cluster.tls.mode.is_for_applications() || !desired.exposes_http;
+        let progress = match self.sync_secrets(desired, has_metrics).await {
             Err(Error::Secret(error @ secrets::Error::NotOurs(_))) => {
                 self.tls_blocked(reason::OBJECT_NOT_OURS, error.to_string())
             }
@@ -53,6 +55,7 @@ impl Pass<'_> {
         };
 
         if let Some(problem) = progress.waiting.clone()
+            && !progress.awaits_default
             && !progress.state.has_certificate()
             && self.observed.statefulset.is_none()
         {
@@ -70,7 +73,7 @@ impl Pass<'_> {
         Ok(progress)
     }
 
-    async fn sync_secrets(&self, has_metrics: bool) -> Result<TlsProgress> {
+    async fn sync_secrets(&self, desired: &DesiredState, has_metrics: bool) -> Result<TlsProgress> {
         let name = &self.cluster.name;
         let metrics = &self.context.metrics;
         let internal = metadata_without_spec_labels(self.cluster, names::internal_secret(name));
@@ -95,7 +98,7 @@ impl Pass<'_> {
             next.operator_password = random_password()?;
         }
         next.passwords_version = self.observed.passwords.version().map(str::to_owned);
-        let waiting = self.advance_tls(&mut next.tls).await?;
+        let waiting = self.advance_tls(&mut next.tls, desired).await?;
 
         // Publish the trust bundle for clients first, so that no step is recorded before its CA is
         // published.
@@ -112,7 +115,10 @@ impl Pass<'_> {
         if next.files() != before.files() || next.passwords_version != before.passwords_version {
             self.refresh_pods().await;
         }
-        Ok(TlsProgress { state: next.tls, waiting })
+
+        let awaits_default = self.cluster.spec.tls.is_none()
+            && waiting.as_ref().is_some_and(|waiting| waiting.reason == reason::UPGRADE_NOT_FINAL);
+        Ok(TlsProgress { state: next.tls, waiting, awaits_default })
     }
 
     /// Writes the Secret that Prometheus needs and returns its password. Deleting the Secret
@@ -154,11 +160,14 @@ impl Pass<'_> {
         let recorded = self.object.status.as_ref().and_then(|status| status.tls.as_ref());
         let (mode, is_available) =
             recorded.map(|tls| (tls.mode, tls.available)).unwrap_or_default();
-        TlsState { mode, is_available, ..TlsState::default() }
+        let is_internal = !self.cluster.tls.mode.is_for_applications()
+            && matches!(mode, TlsMode::Optional | TlsMode::Internal);
+        TlsState { mode, is_available, is_internal, ..TlsState::default() }
     }
 
     fn tls_blocked(&self, reason: &'static str, message: String) -> TlsProgress {
-        TlsProgress { state: self.recorded_tls(), waiting: Some(NotReady { reason, message }) }
+        let waiting = Some(NotReady { reason, message });
+        TlsProgress { state: self.recorded_tls(), waiting, awaits_default: false }
     }
 
     async fn read_managed(
@@ -174,20 +183,30 @@ impl Pass<'_> {
         Ok(secret.with_labels(self.cluster.spec.labels.clone()).with_annotations(annotations))
     }
 
-    async fn advance_tls(&self, state: &mut TlsState) -> Result<Option<NotReady>> {
+    async fn advance_tls(
+        &self,
+        state: &mut TlsState,
+        desired: &DesiredState,
+    ) -> Result<Option<NotReady>> {
         let lagging = if state.is_loading { self.lagging_node(state).await } else { None };
         state.is_loading = lagging.is_some();
 
-        let given = self.user_certificate().await?;
         // The feature level is 0 until the nodes have reported. It is checked in addition to the
         // StatefulSet, because pods may outlive their StatefulSet.
-        let feature_level = self.cluster.recorded.upgrade.feature_level;
+        let feature_level = desired.upgrade.status.feature_level;
+        let has_nodes = self.observed.statefulset.is_some() || feature_level > 0;
+        let nodes = NodeVersions { has_nodes, feature_level, image: &desired.pod_config.image };
+        let specified = self.cluster.spec.tls.as_ref().map(|tls| tls.mode);
+        let target = tls::target_mode(specified, state.mode, nodes);
+
+        let given = self.user_certificate().await?;
         let input = tls::Input {
             spec: &self.cluster.tls,
+            target,
             cluster: &self.cluster.name,
             names: &tls::host_names(self.cluster),
             given: given.as_ref().and_then(|given| given.as_ref().ok()),
-            has_nodes: self.observed.statefulset.is_some() || feature_level > 0,
+            has_nodes,
             now: Timestamp::now(),
         };
         let waiting = tls::advance(state, &input)?;
@@ -197,7 +216,12 @@ impl Pass<'_> {
             message: lagging.unwrap_or_else(|| "the nodes are loading new files".to_owned()),
         });
         let public = self.advance_public_certificate(state).await?;
-        Ok(given.and_then(Result::err).or(loading).or(public).or(waiting))
+        let upgrade = (target != self.cluster.tls.mode).then(|| {
+            let message = "the mode Internal starts once all nodes run 0.6.0 or newer and that \
+                upgrade is finalized";
+            NotReady::new(reason::UPGRADE_NOT_FINAL, message.to_owned())
+        });
+        Ok(given.and_then(Result::err).or(loading).or(public).or(waiting).or(upgrade))
     }
 
     /// Copies the certificate from `spec.tls.publicSecretName` into `state`, if it is usable.
@@ -318,7 +342,13 @@ impl TlsProgress {
         self.state.is_loading || reason == Some(reason::NODES_LOADING)
     }
 
-    /// Adds `tls` and the TLSReady condition to the status, unless the cluster has never had TLS.
+    /// Returns whether Prometheus should scrape the nodes with TLS.
+    pub(super) fn is_scraped_with_tls(&self) -> bool {
+        self.state.mode != TlsMode::Off && !self.state.is_internal
+    }
+
+    /// Adds `tls` and the TLSReady condition to the status, unless TLS has always been off by
+    /// choice.
     pub(super) fn report(&self, status: &mut FlinClusterStatus, input: StatusInput<'_>) {
         let state = match &self.waiting {
             Some(waiting) => waiting.clone().into(),
@@ -333,8 +363,9 @@ impl TlsProgress {
         let mut true_conditions =
             status.conditions.iter_mut().filter(|entry| entry.status == "True");
         // A newly published CA does not affect readiness. It is only used days later, and until
-        // then the cluster works as its spec says.
+        // then the cluster works as its spec says. The same holds for the default mode.
         if self.waiting.as_ref().is_some_and(|waiting| waiting.reason != reason::NEW_CA_PUBLISHED)
+            && !self.awaits_default
             && let Some(summary) = true_conditions.find(|entry| entry.type_ == condition::READY)
         {
             *summary = input.condition(condition::READY, &state);

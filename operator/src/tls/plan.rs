@@ -27,6 +27,8 @@ const TIME_FORMAT: &str = "%Y-%m-%d %H:%M UTC";
 pub struct Input<'a> {
     /// The settings from `spec.tls`.
     pub spec: &'a Tls,
+    /// The mode to move to, from [`target_mode`](super::target_mode).
+    pub target: TlsMode,
     /// The cluster's name.
     pub cluster: &'a str,
     /// The names for a certificate that the operator issues.
@@ -50,13 +52,22 @@ pub fn advance(state: &mut TlsState, input: &Input<'_>) -> Result<Option<NotRead
         Some(ca) => input.advance_certificate(state, ca)?,
         None => None,
     };
-    input.advance_mode(state);
+
+    // Applications must not be sent to the operator's certificate if the spec names another one.
+    let awaits_certificate = state.is_internal
+        && input.spec.mode.is_for_applications()
+        && input.spec.secret_name.is_some()
+        && input.given.is_none_or(|given| given.certificate != state.certificate);
+    if !awaits_certificate {
+        input.advance_mode(state);
+    }
 
     state.is_loading |= state.files() != files;
+    state.is_internal = awaits_certificate || input.is_internal(state);
     state.is_available = match state.mode {
         TlsMode::Off => false,
-        TlsMode::Optional => state.is_available || !state.is_loading,
-        TlsMode::Required => true,
+        TlsMode::Optional => state.is_available || !state.is_loading || !input.has_nodes,
+        TlsMode::Internal | TlsMode::Required => true,
     };
     Ok(expired_issuer(state, input.now).or(waiting_for_clients))
 }
@@ -85,7 +96,7 @@ impl Input<'_> {
     /// Returns the CA that the nodes should use, generating a new one if needed. Returns `None` if
     /// their certificate should stay as it is.
     fn desired_ca(&self, state: &mut TlsState) -> Result<Option<String>, Error> {
-        if self.spec.mode == TlsMode::Off && state.mode == TlsMode::Off {
+        if self.target == TlsMode::Off && state.mode == TlsMode::Off {
             return Ok(None);
         }
         if self.spec.secret_name.is_some() {
@@ -137,7 +148,10 @@ impl Input<'_> {
             state.is_loading = true;
         }
 
-        let grace = SignedDuration::from_secs(self.spec.ca_grace_seconds.into());
+        // Applications that are only now told to use TLS need no time to replace the old CA.
+        let is_first_ca = state.is_internal && self.spec.mode.is_for_applications();
+        let grace_seconds = if is_first_ca { 0 } else { self.spec.ca_grace_seconds };
+        let grace = SignedDuration::from_secs(grace_seconds.into());
         let deadline = replacement_deadline(state).unwrap_or(self.now);
         let use_at = deadline.min(state.trusted_since + grace);
         let is_trusted = !state.is_loading && use_at <= self.now;
@@ -176,16 +190,32 @@ impl Input<'_> {
     }
 
     fn advance_mode(&self, state: &mut TlsState) {
-        let desired = self.spec.mode;
-        state.mode = match state.mode {
-            current if current == desired || !state.has_certificate() => current,
-            _ if !self.has_nodes => desired,
+        state.mode = match (state.mode, self.target) {
+            (current, target) if current == target || !state.has_certificate() => current,
+            (_, target) if !self.has_nodes => target,
+            // These two modes differ only for clients.
+            (TlsMode::Internal, TlsMode::Required) => TlsMode::Required,
+            (TlsMode::Required, TlsMode::Internal) => TlsMode::Internal,
+            (TlsMode::Optional, _) if state.is_loading => TlsMode::Optional,
+            (TlsMode::Optional, target) => target,
             // Nodes in the Optional mode can connect to nodes in any mode, so this step never has
             // to wait.
-            TlsMode::Off | TlsMode::Required => TlsMode::Optional,
-            TlsMode::Optional if state.is_loading => TlsMode::Optional,
-            TlsMode::Optional => desired,
+            _ => TlsMode::Optional,
         };
+    }
+
+    /// Returns the next value of [`TlsState::is_internal`]. `state` has the new mode, and still
+    /// says whether TLS was available before.
+    fn is_internal(&self, state: &TlsState) -> bool {
+        if state.mode == TlsMode::Off || self.spec.mode.is_for_applications() {
+            return false;
+        }
+        if state.is_internal || !state.is_available {
+            return true;
+        }
+
+        // Applications that use TLS go back to plaintext only once every node accepts it.
+        self.spec.mode == TlsMode::Internal && state.mode != TlsMode::Required && !state.is_loading
     }
 }
 

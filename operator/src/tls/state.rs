@@ -58,6 +58,10 @@ pub struct TlsState {
     pub is_loading: bool,
     /// Whether all nodes accept TLS.
     pub is_available: bool,
+    /// Whether TLS is only for Flin's own connections, so that applications and Prometheus are
+    /// still told to use plaintext. This holds on the whole way to and from the mode `Internal`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_internal: bool,
     /// The operator's newest CA.
     pub authority: Option<StoredAuthority>,
     /// The certificate for clients that connect by a public name.
@@ -123,6 +127,7 @@ impl TlsState {
         match self.mode {
             TlsMode::Off => Mode::Off,
             TlsMode::Optional => Mode::Optional,
+            TlsMode::Internal => Mode::Internal,
             TlsMode::Required => Mode::Required,
         }
     }

@@ -107,7 +107,7 @@ pub(super) fn data(user: &FlinUser, passwords: &Passwords, cluster: &Credentials
     let name = user.name_any();
     let host = &cluster.server_name;
     let port = names::PORT_RESP;
-    let has_tls = cluster.is_tls_available;
+    let has_tls = cluster.is_tls_available && !cluster.is_tls_internal;
     let scheme = if has_tls { "rediss" } else { "redis" };
     let encoded = utf8_percent_encode(&passwords.current, NON_ALPHANUMERIC);
 

@@ -18,7 +18,10 @@ async fn with_access(access: Value) -> TestCluster {
     });
 
     let before = test.api.get(STATEFULSET);
-    test.change_spec(|spec| spec["externalAccess"] = access);
+    test.change_spec(|spec| {
+        spec["externalAccess"] = access;
+        spec["tls"] = json!({"mode": "Off"});
+    });
     test.passes(1).await;
     assert_eq!(test.api.get(STATEFULSET), before);
     test
@@ -85,7 +88,10 @@ async fn names_of_a_gateway_are_advertised_until_the_access_is_removed() {
 async fn service_of_another_owner_is_not_taken_over() {
     let test = TestCluster::running().await;
     test.api.put(EXTERNAL, json!({}));
-    test.change_spec(|spec| spec["externalAccess"] = json!({"type": "NodePort"}));
+    test.change_spec(|spec| {
+        spec["externalAccess"] = json!({"type": "NodePort"});
+        spec["tls"] = json!({"mode": "Off"});
+    });
     test.passes(1).await;
     assert_eq!(test.condition_summary("Ready"), "False ObjectNotOurs");
 }

@@ -74,6 +74,7 @@ async fn service_supports_source_ranges_class_traffic_policy_and_dual_stack() {
         "type": "LoadBalancer", "loadBalancerSourceRanges": ["10.0.0.0/8"],
         "loadBalancerClass": "example.com/lb", "externalTrafficPolicy": "Local",
     });
+    test.change_spec(|spec| spec["tls"] = json!({"mode": "Off"}));
     test.change_spec(|spec| spec["service"] = fields.clone());
     test.change_spec(|spec| spec["service"]["dualStack"] = json!(true));
     test.passes(1).await;
@@ -175,7 +176,7 @@ async fn invalid_annotations_never_reach_a_claim() {
 }
 
 #[tokio::test]
-async fn service_mesh_parses_no_port_that_accepts_tls() {
+async fn ports_are_declared_as_tcp_unless_a_mesh_or_gateway_may_parse_them() {
     let test = TestCluster::running().await;
     let parsed_ports = || {
         let services = test.api.all("/api/v1/namespaces/flin/services");
@@ -187,11 +188,16 @@ async fn service_mesh_parses_no_port_that_accepts_tls() {
         spec["service"] = json!({"leader": true});
         spec["externalAccess"] = json!({"type": "LoadBalancer"});
         spec["metrics"] = json!({"authentication": true});
+        spec["tls"] = json!({"mode": "Off"});
     });
     test.passes(1).await;
     assert_eq!(parsed_ports(), ["grpc", "http"].map(str::to_owned).into());
 
     test.change_spec(|spec| spec["tls"] = json!({"mode": "Optional"}));
     test.passes(1).await;
+    assert_eq!(parsed_ports(), ["http".to_owned()].into());
+
+    test.change_spec(|spec| spec["tls"] = json!({"mode": "Required"}));
+    test.load(&[0, 1, 2]).await;
     assert_eq!(parsed_ports(), BTreeSet::new());
 }

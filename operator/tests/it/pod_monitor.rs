@@ -35,9 +35,12 @@ async fn cluster_with_tls_is_scraped_with_keys_that_its_secret_has() {
 }
 
 #[tokio::test]
-async fn plain_cluster_is_scraped_without_a_secret() {
-    let endpoint = endpoint(&monitored("Off")).await;
-    assert_eq!(endpoint.as_object().unwrap().keys().collect::<Vec<_>>(), ["port", "relabelings"]);
+async fn cluster_with_plaintext_clients_is_scraped_without_a_secret() {
+    for mode in ["Off", "Internal"] {
+        let endpoint = endpoint(&monitored(mode)).await;
+        let keys: Vec<_> = endpoint.as_object().unwrap().keys().collect();
+        assert_eq!(keys, ["port", "relabelings"], "{mode}");
+    }
 }
 
 #[tokio::test]

@@ -28,6 +28,7 @@ async fn upgrade_of_the_operator_keeps_the_default_image_of_a_cluster() {
 async fn service_may_be_changed() {
     let test = changed(|spec| {
         spec["service"] = json!({"type": "NodePort", "nodePorts": {"resp": 30380}});
+        spec["tls"] = json!({"mode": "Off"});
     })
     .await;
     test.passes(2).await;

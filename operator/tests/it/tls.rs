@@ -15,7 +15,7 @@ use crate::fake_api_server::Fault;
 use crate::test_cluster::{SECRET, SERVICE, STATEFULSET, TestCluster, pod_path};
 
 pub const DAY: Duration = Duration::from_secs(86_400);
-const NAMES: [&str; 4] = [
+pub const NAMES: [&str; 4] = [
     "demo.flin.svc",
     "demo-nodes.flin.svc",
     "demo-nodes.flin.svc.cluster.local",
@@ -52,7 +52,7 @@ impl TestCluster {
         Pem { certificate, key, ca }
     }
 
-    fn node_mode(&self) -> String {
+    pub fn node_mode(&self) -> String {
         self.secret_text("demo-internal", "mode")
     }
 
@@ -63,7 +63,7 @@ impl TestCluster {
         self.passes(3).await;
     }
 
-    fn load_node(&self, ordinal: usize, plain_peer_connections: u64) {
+    pub fn load_node(&self, ordinal: usize, plain_peer_connections: u64) {
         let mode = self.node_mode().parse().expect("it is a mode");
         let fingerprint = self.node_files().fingerprint();
         let loaded = LoadedTls {
@@ -141,7 +141,7 @@ async fn running_cluster_switches_to_required_tls_step_by_step_without_a_restart
 #[tokio::test]
 async fn tls_is_switched_off_only_when_no_node_requires_it() {
     let test = TestCluster::with_required_tls().await;
-    test.change_spec(|spec| spec["tls"] = Value::Null);
+    test.change_spec(|spec| spec["tls"] = json!({"mode": "Off"}));
     test.passes(1).await;
     test.load(&[0, 2]).await;
     assert_eq!(test.node_mode(), "optional");
@@ -260,6 +260,7 @@ fn after_eleven_years(nodes_respond: bool) -> TlsState {
         let now = Timestamp::now() + day * DAY;
         let input = Input {
             spec: &spec,
+            target: spec.mode,
             cluster: "demo",
             names: &names,
             given: None,
@@ -321,6 +322,7 @@ fn new_ca_is_used_before_the_old_one_expires() {
         let mut step = |given: &Pem, hour: u32| {
             let input = Input {
                 spec: &spec,
+                target: spec.mode,
                 cluster: "demo",
                 names: &[],
                 given: Some(given),

@@ -299,6 +299,9 @@ async fn new_cluster_forms_without_being_finalized_by_the_operator() {
 
         test.change_report(|report| report.feature_level = after);
         test.passes(2).await;
+        if test.status().tls_mode() != flin_crds::TlsMode::Off {
+            test.load(&[0, 1, 2]).await;
+        }
         assert_eq!(test.condition_summary("Ready"), "True Settled");
         assert_eq!((upgrade(&test).feature_level.unsigned_abs(), finalizations(&test)), (after, 0));
     }

@@ -35,7 +35,7 @@ pub async fn restart(test: &TestCluster, steps: &[(usize, [&str; 3])]) {
 }
 
 /// Returns a cluster whose nodes have all been upgraded, but whose upgrade has not been finalized.
-async fn upgraded() -> TestCluster {
+pub async fn upgraded() -> TestCluster {
     let test = TestCluster::running().await;
     set_image(&test, NEW);
     let steps = [
@@ -49,7 +49,7 @@ async fn upgraded() -> TestCluster {
     test
 }
 
-async fn finalized() -> TestCluster {
+pub async fn finalized() -> TestCluster {
     let test = upgraded().await;
     test.change_spec(|spec| spec["upgrade"] = json!({"finalizeVersion": "0.6.0"}));
     test.passes(1).await;
@@ -102,7 +102,14 @@ async fn upgrade_becomes_final_after_a_day_even_if_the_operator_restarts() {
     test.passes(3).await;
     assert_eq!(test.commands(), [AdminCommand::FinalizeUpgrade]);
     assert_eq!(test.api.events(), ["UpgradeFinalized"]);
-    assert_eq!(test.api.writes(), ["PUT flinclusters/demo/status"]);
+
+    // Finalizing also turns on TLS, which must not restart or reconfigure a node.
+    let mut writes = test.api.writes();
+    let for_tls = ["POST secrets", "PUT secrets/", "PATCH pods/", "PATCH services/"];
+    writes.retain(|write| !for_tls.iter().any(|prefix| write.starts_with(prefix)));
+    writes.dedup();
+    assert_eq!(writes, ["PUT flinclusters/demo/status"]);
+
     let expected = UpgradeStatus {
         feature_level: 6,
         oldest_version: Some("0.6.0".to_owned()),

@@ -69,7 +69,10 @@ struct TestUser {
 
 impl TestUser {
     async fn new() -> Self {
-        let cluster = TestCluster::with_required_tls().await;
+        Self::of(TestCluster::with_required_tls().await)
+    }
+
+    fn of(cluster: TestCluster) -> Self {
         cluster.api.change(SERVICE, |service| service["spec"]["clusterIP"] = json!("10.1.0.1"));
         let spec = json!({"cluster": "demo", "access": "write", "keys": ["shop:*"]});
         cluster
@@ -163,6 +166,42 @@ async fn secret_has_everything_a_client_needs_and_follows_the_ca() {
     cluster.passes(1).await;
     test.pass().await;
     assert_eq!(cluster.secret_text("shop", "ca.crt").matches("BEGIN").count(), 2);
+}
+
+#[tokio::test]
+async fn secret_is_unchanged_on_the_way_to_internal_tls_and_back() {
+    let test = TestUser::of(TestCluster::running().await);
+    let cluster = &test.cluster;
+    assert_eq!(test.pass().await, "Settled");
+    let secret = cluster.api.get(&secret_path("shop"));
+    assert!(cluster.secret_text("shop", "url").starts_with("redis://"));
+
+    cluster.change_report(|report| report.feature_level = 6);
+    for (tls, last_mode) in [(Value::Null, "internal"), (json!({"mode": "Off"}), "off")] {
+        cluster.change_spec(|spec| spec["tls"] = tls);
+        for _ in 0..4 {
+            cluster.passes(1).await;
+            assert_eq!(test.pass().await, "Settled");
+            assert_eq!(cluster.api.get(&secret_path("shop")), secret, "{}", cluster.node_mode());
+            (0..3).for_each(|ordinal| cluster.load_node(ordinal, 0));
+        }
+        assert_eq!(cluster.node_mode(), last_mode);
+    }
+}
+
+#[tokio::test]
+async fn url_returns_to_plaintext_only_once_every_node_accepts_it() {
+    let test = TestUser::ready().await;
+    let cluster = &test.cluster;
+    cluster.change_report(|report| report.feature_level = 6);
+    cluster.change_spec(|spec| spec["tls"] = Value::Null);
+    cluster.passes(1).await;
+
+    for (ordinal, scheme) in [(0, "rediss:"), (1, "rediss:"), (2, "redis:")] {
+        cluster.load(&[ordinal]).await;
+        test.pass().await;
+        assert!(cluster.secret_text("shop", "url").starts_with(scheme), "demo-{ordinal}");
+    }
 }
 
 #[tokio::test]

@@ -42,6 +42,7 @@ fn summary(cluster: &Value) -> String {
         labeled(cluster, "/status/partitions/total", "partitions"),
         labeled(cluster, "/status/raftGroups/count", "Raft groups"),
         labeled(cluster, "/status/version", "version"),
+        labeled(cluster, "/status/tls/mode", "TLS"),
     ];
     parts.extend(is_stale.then(|| "no operator has seen the current spec yet".to_owned()));
     parts.retain(|part| !part.is_empty());
