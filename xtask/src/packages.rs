@@ -78,6 +78,11 @@ const CLUSTER: &[Requirement] = &[
         package: "redis-tools",
         purpose: "talking to Flin",
     },
+    Requirement {
+        present: || find("tcpdump").is_some(),
+        package: "tcpdump",
+        purpose: "checking that the traffic between nodes is encrypted",
+    },
 ];
 
 /// The additional requirements of the tests.

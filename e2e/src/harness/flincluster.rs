@@ -18,6 +18,9 @@ use super::user::FlinUser;
 
 /// How long a small cluster may take to become available on a busy host.
 pub(crate) const AVAILABLE_TIMEOUT: Duration = Duration::from_secs(150);
+/// How long the two steps to another TLS mode may take. A kubelet that misses a change to a Secret
+/// checks again within 90 seconds.
+const TLS_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// Returns the API for the FlinClusters in a namespace. The objects are untyped so that the tests
 /// depend only on the public API.
@@ -80,7 +83,7 @@ impl FlinCluster {
     }
 
     /// Creates the cluster. Unless the spec has a `tls` field, the cluster requires TLS and a user
-    /// is created for its Jobs.
+    /// is created for its Jobs. If that field is null, it is left out.
     ///
     /// # Errors
     /// Fails if the API server rejects the spec.
@@ -93,7 +96,12 @@ impl FlinCluster {
         if spec.get("tls").is_none() {
             spec["tls"] = json!({"mode": "Required"});
             cluster.add_user().await?;
+        } else if spec["tls"].is_null()
+            && let Some(fields) = spec.as_object_mut()
+        {
+            fields.remove("tls");
         }
+
         let object = DynamicObject::new(name, &resource()).data(json!({"spec": spec}));
         let created = cluster.api.create(&PostParams::default(), &object).await;
         created.with_context(|| format!("create FlinCluster {name}"))?;
@@ -266,6 +274,19 @@ impl FlinCluster {
             self.user().credentials().await?;
         }
         Ok(object)
+    }
+
+    /// Waits until all nodes have loaded this TLS mode.
+    ///
+    /// # Errors
+    /// Fails if that takes longer than [`TLS_TIMEOUT`].
+    pub(crate) async fn await_tls_mode(&self, mode: &str) -> Result<()> {
+        let is_loaded = |object: &Value| {
+            object["status"]["tls"]["mode"] == mode
+                && condition(object, "TLSReady")["status"] == "True"
+        };
+        self.await_status(&format!("its TLS mode is {mode}"), TLS_TIMEOUT, is_loaded).await?;
+        Ok(())
     }
 
     /// Waits for a condition with this status and reason, and returns its message.

@@ -225,6 +225,11 @@ fn belongs_to_daemon_set(pod: &Pod) -> bool {
 }
 
 async fn docker(args: &[&str]) -> Result<()> {
+    docker_output(args).await.map(drop)
+}
+
+/// Runs a Docker command and returns its output.
+pub(super) async fn docker_output(args: &[&str]) -> Result<String> {
     let what = format!("docker {}", args.join(" "));
     let mut command = Command::new("docker");
     let command = command.args(args).stdin(Stdio::null()).kill_on_drop(true);
@@ -232,5 +237,5 @@ async fn docker(args: &[&str]) -> Result<()> {
     let output = output.with_context(|| format!("{what} timed out"))?;
     let output = output.with_context(|| what.clone())?;
     ensure!(output.status.success(), "{what}: {}", String::from_utf8_lossy(&output.stderr).trim());
-    Ok(())
+    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }

@@ -2,6 +2,7 @@
 //! a timeout, FlinClusters, Jobs that run this binary, small disks, an S3 server, ways to kill
 //! pods, operator failpoints, and a watcher that checks the status.
 
+mod capture;
 mod condition;
 mod demo_client;
 mod diagnostics;
@@ -27,6 +28,7 @@ mod small_disk;
 mod user;
 mod watch;
 
+pub(crate) use capture::Capture;
 pub(crate) use condition::{Poll, await_condition, await_condition_every};
 pub(crate) use demo_client::{connect_demo, demo_credentials};
 pub(crate) use diagnostics::events_since;

@@ -9,10 +9,10 @@ use futures::future::LocalBoxFuture;
 
 use super::{
     backup, bad_input, bad_scale, chart_upgrade, collections, control_plane_away, copied_cluster,
-    durability, external_access, install, interrupted_install, invalid_specs, lease, many_clusters,
-    no_room, openshift, operations, operator_steps, overload, quorum_lost, recreate, refusals,
-    replication_factor, rollout, scale, scale_faults, scale_jobs, scale_large, security, tenants,
-    topology, upgrade, volume_lost, worker_stopped, workers,
+    default_tls, durability, external_access, install, interrupted_install, invalid_specs, lease,
+    many_clusters, no_room, openshift, operations, operator_steps, overload, quorum_lost, recreate,
+    refusals, replication_factor, rollout, scale, scale_faults, scale_jobs, scale_large, security,
+    tenants, topology, upgrade, volume_lost, worker_stopped, workers,
 };
 use crate::harness::Kubernetes;
 
@@ -218,7 +218,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         tier: Tier::Long,
         time_max: TIME_MAX,
         about: "under load, upgrade halfway from the released version, roll back, then upgrade \
-                fully; a finalized upgrade cannot be rolled back",
+                fully; finalizing turns on internal TLS and rules out a rollback",
         run: |kubernetes| upgrade::run(kubernetes).boxed_local(),
     },
     Scenario {
@@ -228,6 +228,14 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         about: "plaintext clients, wrong passwords and missing permissions are rejected; the CA \
                 and passwords change under load",
         run: |kubernetes| security::run(kubernetes).boxed_local(),
+    },
+    Scenario {
+        name: "tls-default",
+        tier: Tier::Long,
+        time_max: TIME_MAX,
+        about: "a cluster without spec.tls serves a plaintext client, and its peer port shows no \
+                key, value or secret",
+        run: |kubernetes| default_tls::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "tls-on",

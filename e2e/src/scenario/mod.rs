@@ -9,6 +9,7 @@ mod chart_upgrade;
 mod collections;
 mod control_plane_away;
 mod copied_cluster;
+mod default_tls;
 mod durability;
 mod external_access;
 mod install;

@@ -2,10 +2,16 @@
 //!
 //! If finalizing raises the feature level, the operator must then reject the old release while the
 //! cluster keeps serving. Otherwise, the cluster is downgraded to the old release once more.
+//!
+//! The cluster has no `spec.tls` and its clients use plaintext. It must end up in the mode
+//! `Internal`, and no application may see an error on the way.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use k8s_openapi::ByteString;
+use k8s_openapi::api::core::v1::Secret;
 use serde_json::json;
 
 use crate::harness::{
@@ -23,6 +29,7 @@ const CURRENT: &str = env!("CARGO_PKG_VERSION");
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// How long the operator may take to finalize the upgrade or reject an image.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(30);
+const SECOND_US: u64 = 1_000_000;
 
 pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     let release = &ReleasedVersion::last()?;
@@ -32,10 +39,13 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
             "replicas": NODES,
             "partitions": PARTITIONS,
             "image": image(released),
-            "tls": {"mode": "Off"},
+            "tls": null,
         });
-        let cluster =
-            FlinCluster::create_available(namespace, "upgraded", small_spec_with(fields)).await?;
+        let mut cluster =
+            FlinCluster::create(namespace, "upgraded", small_spec_with(fields)).await?;
+        cluster.add_user().await?;
+        cluster.await_available().await?;
+        let user_secret = user_secret_data(&cluster).await?;
 
         let options = LoadOptions::modest(KEYS, PARTITIONS);
         let (impact, settled) = with_load(&cluster, &options, async |loaded| {
@@ -55,12 +65,18 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
             loaded.impact(begin_us, unix_us()).await
         })
         .await?;
-        Ok(format!(
-            "{released} -> {CURRENT}, with one rollback from halfway: {impact}; {}",
-            summarize(&settled)
-        ))
+
+        let summary = format!("{impact}; {}", summarize(&settled));
+        ensure!(impact.proxied_retries == 0 && settled.maybe == 0, "clients saw errors: {summary}");
+        ensure!(user_secret_data(&cluster).await? == user_secret, "the user's Secret has changed");
+        Ok(format!("{released} -> {CURRENT}, with one rollback from halfway: {summary}"))
     })
     .await
+}
+
+async fn user_secret_data(cluster: &FlinCluster) -> Result<BTreeMap<String, ByteString>> {
+    let secret = cluster.namespace.api::<Secret>().get(&cluster.user().name).await?;
+    secret.data.context("the user's Secret is empty")
 }
 
 fn image(version: &str) -> String {
@@ -114,18 +130,34 @@ async fn return_to(loaded: &LoadedCluster, release: &ReleasedVersion) -> Result<
     roll_out(loaded, &release.version).await
 }
 
+/// Finalizes the upgrade, which also turns on TLS between the nodes. No pod may be replaced, and no
+/// client may have to retry.
 async fn finalize(loaded: &LoadedCluster) -> Result<()> {
     let is_pending = |observation: &Observation| {
         observation.string_at("/status/upgrade/pendingVersion") == CURRENT
     };
     let what = "the upgrade waits to be finalized";
     let before = loaded.observer.until(what, DECISION_TIMEOUT, is_pending).await?;
+    let mode = before.string_at("/status/tls/mode");
+    ensure!(mode == "Off", "the TLS mode is {mode:?} before the upgrade is finalized");
+
+    // The load reports whole seconds, so leave out the one in which the last pod came back.
+    loaded.observer.forget_pods();
+    let begin_us = unix_us() + SECOND_US;
+    loaded.impact(begin_us, begin_us + SECOND_US).await?;
+
     loaded.cluster.change(json!({"upgrade": {"finalizeVersion": CURRENT}})).await?;
     let is_final = |observation: &Observation| {
         level(observation) > level(&before)
             && observation.string_at("/status/upgrade/pendingVersion").is_empty()
     };
     loaded.observer.until("the feature level has risen", DECISION_TIMEOUT, is_final).await?;
+    loaded.cluster.await_tls_mode("Internal").await?;
+
+    let impact = loaded.impact(begin_us, unix_us() + SECOND_US).await?;
+    ensure!(impact.retries == 0 && impact.writes > 0, "clients were affected: {impact}");
+    let uids = loaded.observer.pods().uids;
+    ensure!(uids.values().all(|uids| uids.len() == 1), "a pod was replaced: {uids:?}");
     Ok(())
 }
 

@@ -37,6 +37,7 @@ const SCENARIO_PARTS: [(&str, &[&str]); 9] = [
             "topology",
             "overload",
             "security",
+            "tls-default",
             "tls-on",
             "own-certificate",
             "tenants",
