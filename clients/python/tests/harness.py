@@ -96,6 +96,8 @@ class Relay:
         """Returns a reply to send without forwarding the request."""
         self._listener = socket.create_server(("127.0.0.1", 0))
         self._sockets = [self._listener]
+        self.addresses: set[str] = set()
+        """The addresses that the node sees for the relay's connections."""
         self.url = url_with_port(self._listener.getsockname()[1])
         in_background(self._accept)
 
@@ -113,6 +115,7 @@ class Relay:
             client, _ = self._listener.accept()
             node = socket.create_connection((urlsplit(URL).hostname, urlsplit(URL).port))
             self._sockets += [client, node]
+            self.addresses.add("{}:{}".format(*node.getsockname()))
             doomed = threading.Event()
             in_background(self._forward_requests, client, node, doomed)
             in_background(self._forward_replies, client, node, doomed)

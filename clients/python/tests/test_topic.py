@@ -1,5 +1,4 @@
 import threading
-import time
 from collections.abc import Callable
 from typing import Any
 
@@ -115,10 +114,11 @@ def test_first_entry_of_a_recreated_topic_is_handled_once(
     topic.create(1)
     entries: list[flin.Entry] = []
 
+    def is_fetch_blocked() -> bool:
+        return any(each["addr"] in relay.addresses and "b" in each["flags"] for each in node("CLIENT LIST"))
+
     with Running(topic.consume, "billing", entries.append):
-        # The fetch must have reached the node before the deletion.
-        eventually(lambda: relay.count(b"T.FETCH"))
-        time.sleep(0.3)
+        eventually(is_fetch_blocked)
         node("T.DELETE", name)
         topic.create(1)
         topic.publish("first", {"n": 1})
