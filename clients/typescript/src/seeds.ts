@@ -1,5 +1,6 @@
 /** Chooses the node to connect to, and creates ioredis connections. */
 
+import { isIP } from "node:net";
 import { Redis, type RedisOptions } from "ioredis";
 import { describeError, Notice, type Report } from "./errors.js";
 
@@ -90,6 +91,15 @@ export class Seeds {
   #create(seed: number, overrides: RedisOptions): Redis {
     const url = this.#urls[seed];
     const options = { ...this.#options, ...overrides };
-    return url === undefined ? new Redis(options) : new Redis(url, options);
+    const redis = url === undefined ? new Redis(options) : new Redis(url, options);
+
+    // A node chooses its certificate by the server name, which ioredis does not send on its own.
+    // For a `rediss://` URL without other TLS options, ioredis sets `tls` to true.
+    if (redis.options.tls && !redis.options.path) {
+      const tls = typeof redis.options.tls === "object" ? redis.options.tls : {};
+      const host = tls.host ?? redis.options.host;
+      if (host && !isIP(host)) redis.options.tls = { ...tls, servername: tls.servername ?? host };
+    }
+    return redis;
   }
 }

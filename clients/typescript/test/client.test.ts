@@ -1,12 +1,39 @@
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import type { AddressInfo } from "node:net";
 import { describe, test } from "node:test";
-import { Client, TimeoutError } from "flin-client";
+import { createServer } from "node:tls";
+import { Client, type ClientOptions, TimeoutError } from "flin-client";
 import { Fixture, FLIN_URL, range, SUITE, until } from "./fixture.js";
 
 describe("a client", SUITE, () => {
   test("rejects a missing URL", () => {
     for (const url of [undefined, "", []]) assert.throws(() => new Client(url), /needs a URL/);
   });
+
+  for (const [options, expected] of [
+    [{}, "localhost"],
+    [{ tls: { ca: [] } }, "localhost"],
+    [{ tls: { servername: "flin.test" } }, "flin.test"],
+  ] satisfies [ClientOptions, string][]) {
+    test(`sends the server name with the options ${JSON.stringify(options)}`, async (context) => {
+      const names: string[] = [];
+      const server = createServer({
+        SNICallback: (name, done) => {
+          names.push(name);
+          done(new Error("the test ends here"));
+        },
+      });
+      await once(server.listen(0, "localhost"), "listening");
+      context.after(() => server.close());
+
+      const url = `rediss://localhost:${(server.address() as AddressInfo).port}`;
+      const client = new Client(url, { ...options, callTimeoutMs: 1000 }, () => {});
+      context.after(() => client.close());
+      await assert.rejects(client.queue("jobs").push("hello"));
+      assert.deepEqual(new Set(names), new Set([expected]));
+    });
+  }
 
   for (const fault of ["closed", "silent"]) {
     test(`gives up on a ${fault} node at its time limit`, async (context) => {
