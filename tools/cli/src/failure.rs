@@ -306,9 +306,10 @@ fn migration_exit_code(error: &flin_migrate::Error) -> u8 {
         Unavailable { .. } | Incomplete { .. } | Ledger(_) | Resharding | Diverged(_) | Aborted => {
             1
         }
-        File(_) | Rdb(_) | TrailingData | ClusterTarget(_) | Sentinel { .. } | SameServer => 2,
+        File(_) | Rdb(_) | TrailingData | AppendOnlyDirectory => 2,
+        ClusterTarget(_) | Sentinel { .. } | SameServer => 2,
         Refused { .. } | NotEmpty(_) | OtherLibrary { .. } | NoReplication(_) => 11,
-        Different(_) => 14,
+        Different(_) | SourceWritten => 14,
     }
 }
 

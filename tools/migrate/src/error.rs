@@ -50,6 +50,12 @@ pub enum Error {
          and import from that server"
     )]
     TrailingData,
+    /// The path names the directory of a Redis 7 append-only file, or one of the files in it.
+    #[error(
+        "this belongs to an append-only file, whose writes are spread over several files\nstart \
+         Redis with its directory, and import from that server"
+    )]
+    AppendOnlyDirectory,
     /// The target already contains data.
     #[error(
         "{0} already has data, so nothing was changed\nadd --replace to overwrite keys and \
@@ -96,6 +102,13 @@ pub enum Error {
          nothing else is writing to either side and that the target evicts no keys, then copy again"
     )]
     Different(u64),
+    /// The source has received writes since the copy began, so the target may lack them.
+    #[error(
+        "the source received writes during the copy, which the target may lack\nempty the \
+         target, and copy again with the source's clients stopped or with --follow; for a trial \
+         copy, add --no-compare"
+    )]
+    SourceWritten,
     /// Keys may have moved between the source's shards.
     #[error(
         "the slots or primaries of the Redis Cluster are changing\nimport when no resharding or \

@@ -27,12 +27,23 @@ const END_MARK_BYTES: usize = 40;
 /// # Errors
 /// Returns an [`Error`] on failure. Keys that were already written remain in the target.
 pub fn import_file(path: &Path, target: &Target, monitor: &Monitor) -> Result {
+    if belongs_to_append_only_directory(path) {
+        return Err(Error::AppendOnlyDirectory);
+    }
     require_regular_file(path)?;
     let mut file = BufReader::with_capacity(BUFFER_BYTES, File::open(path).map_err(Error::File)?);
 
     // This first pass over the file also checks that it is intact.
     target.check()?;
-    target.check_libraries(|emit| read_file(&mut file, emit))?;
+    target.check_libraries(|emit| {
+        read_file(&mut file, |event| match event {
+            // The base of an append-only file is a valid RDB file without the later writes.
+            Event::Property(name, value) if name == "aof-base" && value == "1" => {
+                Err(Error::AppendOnlyDirectory)
+            }
+            event => emit(event),
+        })
+    })?;
     require_end(&mut file)?;
 
     file.rewind().map_err(Error::File)?;
@@ -44,6 +55,20 @@ pub fn import_file(path: &Path, target: &Target, monitor: &Monitor) -> Result {
 
     file.rewind().map_err(Error::File)?;
     compare::compare_imported_file(&mut file, &target.endpoint, monitor)
+}
+
+/// Returns whether `path` is the directory of an append-only file, or is named like a file in one.
+/// Only the name reveals a base file that a replica has received as a snapshot.
+fn belongs_to_append_only_directory(path: &Path) -> bool {
+    let is_part = |path: &Path| {
+        let name = path.to_string_lossy();
+        let endings = [".base.rdb", ".base.aof", ".incr.aof", ".aof.manifest"];
+        endings.iter().any(|ending| name.ends_with(ending))
+    };
+    match path.read_dir() {
+        Ok(files) => files.flatten().any(|file| is_part(&file.path())),
+        Err(_) => is_part(path),
+    }
 }
 
 /// Fails if the RDB data is followed by anything other than a transfer's end mark.

@@ -71,22 +71,29 @@ pub fn copy_server(
     if !target.compare {
         return Ok(());
     }
-    let is_unwritten = || recheck_sources(&sources, &healths);
-    compare::compare_after_copy(&sources, ledgers, is_unwritten, target, monitor)
+    let compared = compare::compare_after_copy(&sources, ledgers, target, monitor);
+
+    // The comparison misses a write to a key that it has already read, so ask the sources too.
+    match compared {
+        Ok(()) | Err(Error::Different(_)) if recheck_sources(&sources, &healths)? => {
+            Err(Error::SourceWritten)
+        }
+        compared => compared,
+    }
 }
 
 fn require_same_shards(client: &mut Client, before: &[Shard]) -> Result {
     if before.len() > 1 && shards(client)? != before { Err(Error::Resharding) } else { Ok(()) }
 }
 
-/// Fails if a source may have lost data during the copy. Returns whether all sources are known to
-/// have received no writes.
+/// Fails if a source may have lost data during the copy. Returns whether any source is known to
+/// have received writes.
 fn recheck_sources(sources: &[Endpoint], before: &[Health]) -> Result<bool> {
-    let mut is_unwritten = true;
+    let mut is_written = false;
     for (source, before) in sources.iter().zip(before) {
-        is_unwritten &= before.check_again(&mut Client::lazy(source))?;
+        is_written |= before.check_again(&mut Client::lazy(source))?;
     }
-    Ok(is_unwritten)
+    Ok(is_written)
 }
 
 /// Returns whether the source and target may be the same server, in which case a large key would be

@@ -50,12 +50,6 @@ impl Findings {
         self.named.len() as u64 + self.unnamed
     }
 
-    /// Returns the name of one of the keys that differ.
-    pub(super) fn example(&self) -> String {
-        let first = self.named.keys().next();
-        first.map(|(database, name)| key_name(*database, name)).unwrap_or_default()
-    }
-
     /// Reports the keys that differ, and fails if there are any.
     pub(super) fn report(&self, monitor: &Monitor) -> Result {
         for ((database, name), difference) in &self.named {

@@ -7,8 +7,8 @@
 //! | source | the target must match |
 //! |---|---|
 //! | a server that was followed | its current state, with no extra keys if the target was empty |
-//! | a server that is known to have had no writes | its current state |
-//! | any other server | its current state, or failing that the [`Ledger`] of what was read from it |
+//! | a server that refuses to be read again | the [`Ledger`] of what was read from it |
+//! | any other server | its current state |
 //! | a file | the file, read a second time |
 //!
 //! An exported file is read back and must match the ledger. Keys that were reported as omitted are
@@ -52,12 +52,10 @@ pub(crate) fn compare_after_follow(
     })
 }
 
-/// Compares the source and target after a copy. `is_unwritten` returns whether the source is known
-/// to have received no writes since the copy started.
+/// Compares the source and target after a copy.
 pub(crate) fn compare_after_copy(
     sources: &[Endpoint],
     ledgers: Vec<Ledger>,
-    is_unwritten: impl FnOnce() -> Result<bool>,
     target: &Target,
     monitor: &Monitor,
 ) -> Result {
@@ -75,13 +73,7 @@ pub(crate) fn compare_after_copy(
         };
 
         let reason = match compare_with_now() {
-            Ok(findings) if findings.count() == 0 => return Ok(findings),
-            Ok(findings) if is_unwritten()? => return Ok(findings),
-            Ok(findings) => format!(
-                "{} of the source's keys have changed since, such as {}",
-                findings.count(),
-                findings.example()
-            ),
+            Ok(findings) => return Ok(findings),
             Err(error @ Error::Refused { .. }) => format!("it was not read again: {error}"),
             Err(error) => return Err(error),
         };

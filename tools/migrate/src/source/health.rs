@@ -12,9 +12,9 @@ pub(crate) struct Health {
     /// The server's run id, which changes on restart. It is not used for Flin, where each node has
     /// its own.
     run_id: Option<String>,
-    /// The server's write counters, if it has any. Every write changes at least one of them, and so
-    /// does a save.
-    write_counters: Option<Vec<String>>,
+    /// The number of changes since the last save, if the server is a primary. A replica also counts
+    /// the keys that expire.
+    unsaved_changes: Option<u64>,
 }
 
 impl Health {
@@ -22,7 +22,7 @@ impl Health {
     /// data.
     pub(crate) fn check(client: &mut Client) -> Result<Self> {
         if client.is_flin()? {
-            return Ok(Self { run_id: None, write_counters: None });
+            return Ok(Self { run_id: None, unsaved_changes: None });
         }
 
         let info = client.text(request!["INFO"])?;
@@ -40,24 +40,22 @@ impl Health {
             }
         }
 
-        let owned = |name| field(name).map(str::to_owned);
-        let counters = ["rdb_changes_since_last_save", "rdb_last_save_time", "evicted_keys"];
-        let counters: Option<Vec<_>> = counters.into_iter().map(owned).collect();
-        // Redis 6 does not report `rdb_saves`.
-        let write_counters =
-            counters.map(|all| all.into_iter().chain(owned("rdb_saves")).collect());
-        Ok(Self { run_id: owned("run_id"), write_counters })
+        let unsaved_changes = match field("role") {
+            Some("master") => field("rdb_changes_since_last_save").and_then(|n| n.parse().ok()),
+            _ => None,
+        };
+        Ok(Self { run_id: field("run_id").map(str::to_owned), unsaved_changes })
     }
 
     /// Checks the server like [`Health::check`], and also fails if it has restarted, because a
-    /// restart cuts a scan short. Returns whether the server is known to have received no writes
-    /// since this state was captured.
+    /// restart cuts a scan short. Returns whether the server is known to have received writes since
+    /// this state was captured. A save in between can hide them.
     pub(crate) fn check_again(&self, client: &mut Client) -> Result<bool> {
         let current = Self::check(client)?;
         if current.run_id != self.run_id {
             return Err(client.endpoint.incomplete("it restarted in the meantime\ncopy again"));
         }
-        Ok(current.write_counters.is_some() && current.write_counters == self.write_counters)
+        Ok(self.unsaved_changes.is_some() && current.unsaved_changes > self.unsaved_changes)
     }
 }
 

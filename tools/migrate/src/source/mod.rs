@@ -7,6 +7,7 @@ mod plain;
 pub(crate) mod replication;
 pub(crate) mod scan;
 pub(crate) mod shards;
+mod stream_extras;
 
 use crate::client::Client;
 use crate::error::Result;

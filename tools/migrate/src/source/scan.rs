@@ -9,7 +9,7 @@ use flin_rdb::commands::{Request, ValueReader, ValueSource, reply};
 use flin_rdb::{Element, Event, Key, read_payload, request};
 use flin_resp::Value;
 
-use super::plain;
+use super::{plain, stream_extras};
 use crate::client::{Client, request_per_key};
 use crate::error::{Error, Result};
 
@@ -179,6 +179,11 @@ impl KeyReader<'_> {
                 Err(IncompleteRead::Failed(error)) => return Err(error),
             }
             (self.emit)(Event::EndOfKey)?;
+        }
+
+        // Plain reads serve the comparison, which has no use for a second report.
+        if self.form == ReadMode::Dump {
+            stream_extras::report(self.client, self.database, keys, self.emit)?;
         }
         Ok(())
     }

@@ -90,7 +90,7 @@ async fn export_to_a_server_that_evicts_keys_fails() {
 
 #[tokio::test]
 #[ignore = "needs a Redis server"]
-async fn source_with_concurrent_writes_is_compared_as_it_was_read() {
+async fn writes_to_the_source_during_the_copy_fail_the_import() {
     let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
     redis.run("SET counter 1 | SET deleted v | SET brief v PX 100").await;
     flin.run("SET own v").await;
@@ -103,9 +103,9 @@ async fn source_with_concurrent_writes_is_compared_as_it_was_read() {
     redis.wait_for("INFO stats", "total_forks:1").await;
     redis.run("INCR counter | DEL deleted | SET new v").await;
 
-    let notices = migration.result().await.unwrap();
-    let expected = "2 of the source's keys have changed since, such as key \"counter\"";
-    assert!(matches!(&notices[..], [notice] if notice.contains(expected)), "{notices:?}");
+    let (result, notices) = migration.outcome().await;
+    assert!(matches!(result, Err(Error::SourceWritten)), "{result:?}");
+    assert_eq!(differing_keys(&notices), ["counter", "new"]);
     assert_eq!(
         flin.run("MGET counter own").await,
         Value::Array(vec![Value::text("1"), Value::text("v")])
@@ -120,9 +120,41 @@ async fn keys_deleted_concurrently_on_the_source_count_as_changed() {
     let migration = Migration::copy(&redis, flin.target(), Method::Snapshot);
     redis.wait_for("INFO stats", "total_forks:1").await;
     redis.run("DEL a b").await;
-    let notices = migration.result().await.unwrap();
-    let expected = "2 of the source's keys have changed since, such as key \"a\"";
-    assert!(matches!(&notices[..], [notice] if notice.contains(expected)), "{notices:?}");
+    let (result, notices) = migration.outcome().await;
+    assert!(matches!(result, Err(Error::SourceWritten)), "{result:?}");
+    assert_eq!(differing_keys(&notices), ["a", "b"]);
+}
+
+#[tokio::test]
+#[ignore = "needs a Redis server"]
+async fn write_that_the_comparison_cannot_see_fails_the_import_unless_it_is_a_trial() {
+    for compare in [true, false] {
+        let (mut redis, flin) = tokio::join!(Server::redis(""), Server::flin());
+        redis.run("MSET a 1 b 2 c 3 | CONFIG SET rdb-key-save-delay 500000").await;
+        let target = Target { replace: true, compare, ..flin.target() };
+        let migration = Migration::copy(&redis, target, Method::Snapshot);
+        redis.wait_for("INFO stats", "total_forks:1").await;
+
+        // With `replace`, a key that only the target has is not a difference.
+        redis.run("DEL a").await;
+        let (result, notices) = migration.outcome().await;
+        assert_eq!(notices, [""; 0]);
+        match result {
+            Err(Error::SourceWritten) => assert!(compare),
+            result => assert!(result.is_ok() && !compare, "{result:?}"),
+        }
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs a Redis server"]
+async fn keys_and_fields_that_expire_during_the_copy_are_not_writes() {
+    for product in [Product::Redis8, Product::Valkey] {
+        let (mut redis, flin) = tokio::join!(Server::start(product, ""), Server::flin());
+        redis.run("MSET a 1 b 2 c 3 d 4 | CONFIG SET rdb-key-save-delay 500000").await;
+        redis.run("HSET h f 1 g 2 | HPEXPIRE h 700 FIELDS 1 f | SET brief v PX 700").await;
+        Migration::copy(&redis, flin.target(), Method::Snapshot).complete().await;
+    }
 }
 
 #[tokio::test]

@@ -1,3 +1,4 @@
+use std::os::unix::fs::PermissionsExt;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use flin_rdb::request;
@@ -279,4 +280,50 @@ async fn large_elements_after_small_ones_are_copied_in_both_directions() {
     Migration::copy(&redis, flin.target(), Method::Snapshot).complete().await;
     assert_eq!(flin.run("LLEN list").await, Value::Integer(70));
     assert_eq!(flin.exported().await.run("DEBUG DIGEST").await, redis.run("DEBUG DIGEST").await);
+}
+
+#[tokio::test]
+#[ignore = "needs a Redis server"]
+async fn no_part_of_an_append_only_directory_is_imported() {
+    let directory = tempfile::tempdir().unwrap();
+    let directory = directory.path();
+    let options = format!("--dir {} --appendonly yes", directory.display());
+    let (mut redis, flin) = tokio::join!(Server::redis(&options), Server::flin());
+    redis.run("SET k v").await;
+
+    // The base file is also recognized under another name.
+    let folder = directory.join("appendonlydir");
+    let renamed = directory.join("dump.rdb");
+    std::fs::copy(folder.join("appendonly.aof.1.base.rdb"), &renamed).unwrap();
+
+    let parts = folder.read_dir().unwrap().map(|file| file.unwrap().path());
+    for path in parts.chain([folder, renamed]) {
+        let target = flin.target();
+        let import = Migration::start(move |monitor| import_file(&path, &target, monitor));
+        assert!(matches!(import.result().await, Err(Error::AppendOnlyDirectory)));
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs a Redis server"]
+async fn export_reports_the_limits_and_entry_keys_of_streams_and_writes_a_private_file() {
+    let directory = tempfile::tempdir().unwrap();
+    let (redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
+    flin.run("XADD plain 1 f v | XADD limited 1 f v | T.CONFIG limited MAX-LENGTH 9").await;
+    // The only entry with a key comes after more than a page of other entries.
+    flin.run(&["XADD keyed * f v"; 1_200].join("|")).await;
+    flin.run("T.PUBLISH keyed ada f v").await;
+
+    let expected = [
+        "not carried over: key \"keyed\" of database 0: only the keys of its entries, and any \
+         deletion markers",
+        "not carried over: key \"limited\" of database 0: only its limits (max-length 9)",
+    ];
+    let to_file = Migration::export(&flin, directory.path(), Flavor::Any, false);
+    assert_eq!(to_file.result().await.unwrap(), expected);
+    let to_server = Migration::copy(&flin, redis.target(), Method::Scan);
+    assert_eq!(to_server.result().await.unwrap(), expected);
+
+    let file = directory.path().join("dump.rdb").metadata().unwrap();
+    assert_eq!(file.permissions().mode() & 0o777, 0o600);
 }
