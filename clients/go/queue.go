@@ -180,9 +180,6 @@ func (q *Queue) Remove(ctx context.Context, number int64) (bool, error) {
 var errEmptyID = errors.New("the ID must not be empty")
 
 // Find returns the message with the given [Message.ID], or [ErrNotFound].
-//
-// The queue forgets a plain ID after [Settings.Deduplication] (5 minutes by default), so a message
-// that must remain findable needs [Message.Unique].
 func (q *Queue) Find(ctx context.Context, id string) (MessageInfo, error) {
 	if id == "" {
 		return MessageInfo{}, wrap(errEmptyID, "find in", q.name)
@@ -214,9 +211,6 @@ func (q *Queue) Find(ctx context.Context, id string) (MessageInfo, error) {
 
 // Cancel removes the message with the given [Message.ID] in any state, and reports whether it
 // existed. If the job is running, its context is canceled with [ErrLeaseLost] at the next renewal.
-//
-// The queue forgets a plain ID after [Settings.Deduplication] (5 minutes by default), so a message
-// that must remain findable needs [Message.Unique].
 //
 // If the reply is lost, Cancel fails with [ErrUnknownOutcome], because a retry could remove a newer
 // message with the same ID.

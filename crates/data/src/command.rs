@@ -89,7 +89,7 @@ fn embedded_level(first_byte: u8) -> Option<FeatureLevel> {
     }
 
     let level = FeatureLevel(first_byte.checked_sub(EMBEDDED)?.into());
-    (FeatureLevel::FIFTH..=FeatureLevel::NEWEST_DATA_LEVEL).contains(&level).then_some(level)
+    (FeatureLevel::SIXTH..=FeatureLevel::NEWEST_DATA_LEVEL).contains(&level).then_some(level)
 }
 
 /// An incremental version of [`Command::encode_embedded`] for unconditional sets and deletes. It
@@ -208,12 +208,12 @@ mod tests {
         let decode = |first: u8| Command::decode_embedded([&[first][..], &body].concat().into());
 
         assert_eq!(decode(1).unwrap(), (FeatureLevel::FIRST, command.clone()));
-        assert_eq!(decode(133).unwrap(), (FeatureLevel::FIFTH, command.clone()));
+        assert_eq!(decode(134).unwrap(), (FeatureLevel::SIXTH, command.clone()));
         assert_eq!(
             Command::decode_embedded(command.encode_embedded()).unwrap().0,
             FeatureLevel::NEWEST_DATA_LEVEL
         );
-        for unknown in [0, 5, 129, 132, EMBEDDED_VERSION + 1] {
+        for unknown in [0, 5, 129, 133, EMBEDDED_VERSION + 1] {
             assert!(decode(unknown).is_err(), "{unknown}");
         }
     }

@@ -251,6 +251,15 @@ pub enum Refusal {
     /// A worker's lease request arrived after one with a greater sequence number.
     #[error("this worker has sent a greater sequence number before: give each worker its own name")]
     StaleTake = 96,
+    /// The request requires feature level 6, which the cluster has not reached.
+    #[error("this needs version 0.6.0 on all nodes: finish the upgrade, and finalize it")]
+    NeedsLevel6 = 100,
+    /// The operation would remove a topic's key and leave its shards behind.
+    #[error("a topic cannot expire, be replaced or be deleted like a key: remove it with T.DELETE")]
+    TopicHasShards = 101,
+    /// A job would have to be checked against more messages than one operation examines.
+    #[error("more than 1000 messages have this ID: remove them with Q.CANCEL first")]
+    TooManyWithId = 102,
 }
 
 impl Refusal {
@@ -276,6 +285,7 @@ pub fn check_level(current: FeatureLevel, required: FeatureLevel) -> Result<(), 
     match required {
         _ if current >= required => Ok(()),
         FeatureLevel::FIFTH => Err(Refusal::NeedsLevel5),
+        FeatureLevel::SIXTH => Err(Refusal::NeedsLevel6),
         _ => Err(Refusal::NeedsUpgrade),
     }
 }

@@ -47,8 +47,9 @@ pub const LEVELS: [Level; 6] = [
     Level {
         version: "0.6.0",
         adds: "clusters that are founded at their level, with their final raft groups; embedded \
-               databases whose log has entries of level 5; nodes that never send the peer secret \
-               without TLS",
+               databases whose log entries state their level; nodes that never send the peer \
+               secret without TLS; job ids that last as long as their messages; topics that only \
+               T.DELETE removes",
     },
 ];
 
@@ -73,7 +74,7 @@ impl FeatureLevel {
     /// The newest level that this version supports.
     pub const NEWEST: FeatureLevel = FeatureLevel(LEVELS.len() as u32);
     /// The newest level that extended the format of log entries or rows.
-    pub const NEWEST_DATA_LEVEL: FeatureLevel = FeatureLevel::FIFTH;
+    pub const NEWEST_DATA_LEVEL: FeatureLevel = FeatureLevel::SIXTH;
 
     /// Returns the level of the log entries and rows in a cluster at this level. That is the only
     /// level that a reader of the cluster's backups must support. A level that this version does
@@ -105,7 +106,7 @@ mod tests {
     #[test]
     fn data_level_is_the_last_level_that_changed_the_data_unless_it_is_unknown() {
         let data_levels = [1, 2, 3, 4, 5, 6].map(|level| FeatureLevel(level).data_level().0);
-        assert_eq!(data_levels, [1, 2, 3, 4, 5, 5]);
+        assert_eq!(data_levels, [1, 2, 3, 4, 5, 6]);
         let unknown = FeatureLevel(FeatureLevel::NEWEST.0 + 1);
         assert_eq!(unknown.data_level(), unknown);
     }

@@ -70,7 +70,7 @@ const BOOTSTRAP: &[u8] = br#"{"clusterId":"00000000-0000-0000-0000-000000c0ffee"
 const CRONS: [&[u8]; 5] = [
     b"* * * * *",
     b"*/15 0,30 9-17 * jan-mar mon-fri",
-    b"0 0 29 2 */7",
+    b"0 0 29 2 +*/7",
     b"5/20 4 1,15 ? sat-sun",
     b"@weekly",
 ];

@@ -105,18 +105,11 @@ class Queue:
         return run(self._commands.remove(number))
 
     def find(self, id: Name) -> MessageInfo | None:
-        """Returns the message that was pushed with this `id`, or None.
-
-        The queue forgets a plain id after its `deduplication` window (5 minutes by default), so a
-        message that must remain findable needs `unique`.
-        """
+        """Returns the message that was pushed with this `id`, or None."""
         return run(self._commands.find(id))
 
     def cancel(self, id: Name) -> bool:
         """Removes the message that was pushed with this `id`. If it is running, it loses its lease.
-
-        The queue forgets a plain id after its `deduplication` window (5 minutes by default), so a
-        message that must remain findable needs `unique`.
 
         After a failover, this may return False even though it removed the message.
         """

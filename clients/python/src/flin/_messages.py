@@ -30,11 +30,7 @@ class Message:
     payload: Data
     _: KW_ONLY
     id: Name | None = None
-    """The message is a duplicate if the queue has seen this id within its `deduplication` window.
-
-    After that window (5 minutes by default), the queue forgets the id, even if the message is still
-    waiting. A message that `find`, `cancel` or `replace` must reach later needs `unique`.
-    """
+    """The message is a duplicate if the queue has seen this id within its `deduplication` window."""
     group: Name | None = None
     """Messages in the same group run one at a time, in order."""
     priority: int = 0

@@ -19,8 +19,7 @@ type HeaderValue = string | number | Uint8Array;
 export interface MessageOptions {
   /**
    * A deduplication id, which also works with `find` and `cancel`. The message is not added if the
-   * queue has seen this id within its `deduplicationMs`. After that (5 minutes by default), the queue
-   * forgets the id, so a message that `find`, `cancel` or `replace` must reach later needs `unique`.
+   * queue has seen this id within its `deduplicationMs`.
    */
   id?: string | null;
   /** Makes the message a duplicate only while a message with its id is waiting or leased. */

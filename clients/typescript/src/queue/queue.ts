@@ -125,12 +125,7 @@ export class Queue {
     }
   }
 
-  /**
-   * Looks up a message by the `id` that it was pushed with. Returns null if there is none.
-   *
-   * The queue forgets a plain id after its `deduplicationMs` (5 minutes by default), so a message
-   * that must remain findable needs `unique`.
-   */
+  /** Looks up a message by the `id` that it was pushed with. Returns null if there is none. */
   async find(id: string, options: CallOptions = {}): Promise<FoundMessage | null> {
     const limit = this.#cluster.beginCall(options);
     const reply = await this.#cluster.call<unknown[] | null>(
@@ -158,9 +153,6 @@ export class Queue {
   /**
    * Removes the message with this `id` in any state. If it is running, its worker loses the lease.
    * After a failover, this may return false even though it removed the message.
-   *
-   * The queue forgets a plain id after its `deduplicationMs` (5 minutes by default), so a message
-   * that must remain findable needs `unique`.
    */
   async cancel(id: string, options: CallOptions = {}): Promise<boolean> {
     const limit = this.#cluster.beginCall(options);

@@ -17,7 +17,7 @@ export interface QueueSettings {
   retentionMs: number;
   /** How long dead letters are kept, or 0 for no limit. */
   deadRetentionMs: number;
-  /** How long a message's id is remembered. */
+  /** How long a message with the same id is a duplicate. */
   deduplicationMs: number;
   /** The maximum number of messages, not counting dead letters, or 0 for no limit. */
   maxLength: number;

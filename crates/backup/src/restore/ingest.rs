@@ -43,7 +43,8 @@ impl<'a> Ingest<'a> {
             ..3 => RestoreWrite::Inquire,
             3 => RestoreWrite::InquireFormat3,
             4 => RestoreWrite::InquireFormat4,
-            _ => RestoreWrite::InquireFormat5,
+            5 => RestoreWrite::InquireFormat5,
+            _ => RestoreWrite::InquireFormat6,
         })?;
 
         // No partition finishes before all partitions have received their rows.
@@ -96,7 +97,7 @@ impl<'a> Ingest<'a> {
 
     fn step(&self, write: RestoreWrite) -> Result<Vec<RestoreStatus>> {
         let replies = self.target.restore(Write::Restore { id: self.id, write })?;
-        let too_old = [Refusal::NeedsUpgrade, Refusal::NeedsLevel5];
+        let too_old = [Refusal::NeedsUpgrade, Refusal::NeedsLevel5, Refusal::NeedsLevel6];
         if let Some(refusal) =
             too_old.into_iter().find(|refusal| replies.contains(&(*refusal).into()))
         {

@@ -113,10 +113,20 @@ impl<S: Store> Topics<S> {
                 join_all(topic.shards.iter().map(|(key, _)| delete(key))).await,
             )?;
         }
-        Ok(delete(name)
-            .await
-            .map_err(|error| S::error_after_steps(error, topic.has_consumer_groups))?
-            == Reply::Int(1))
+
+        // A topic's key rejects a plain deletion from feature level 6 on. Asking the partition
+        // avoids a race with the finalization of an upgrade, which its leader may hear of first.
+        let deleted = match delete(name).await {
+            Err(error) if S::as_rejection(&error) == Some(Refusal::TopicHasShards) => {
+                self.store
+                    .write(Write::Topic { key: name.clone(), write: TopicWrite::Delete })
+                    .await
+            }
+            deleted => deleted,
+        };
+        let deleted =
+            deleted.map_err(|error| S::error_after_steps(error, topic.has_consumer_groups))?;
+        Ok(deleted == Reply::Int(1))
     }
 
     /// Adds a member to a consumer group, or renews its session. Returns the shards assigned to the

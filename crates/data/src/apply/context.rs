@@ -167,6 +167,11 @@ impl ApplyContext<'_> {
         self.buffer.ledger.level >= FeatureLevel::FIFTH
     }
 
+    /// Returns whether the command's feature level is 6 or later.
+    pub fn allows_format_6(&self) -> bool {
+        self.buffer.ledger.level >= FeatureLevel::SIXTH
+    }
+
     /// Returns the digest of the last command.
     pub fn digest(&self) -> Digest {
         let changed = self.buffer.changed_by_entry();
@@ -265,10 +270,17 @@ impl ApplyContext<'_> {
         self.state.due_from = timer.map_or(self.state.due_from, |at| at.min(self.state.due_from));
     }
 
-    /// Rejects `key` if it is a queue with several shards. Only `QueueWrite::Delete` may remove
-    /// such a queue, because any other write would leave the other shards behind.
+    /// Rejects `key` if it is a topic or a queue with several shards. Only `TopicWrite::Delete` and
+    /// `QueueWrite::Delete` may remove these, because any other write would leave shards behind.
     pub fn check_removable(&mut self, key: &Bytes) -> WriteResult<()> {
-        let is_sharded = self.entry_without_value(key)?.kind() == Some(Kind::Queue)
+        // The library has no topics, so it must be able to delete one that came with a backup.
+        let protects_topics = self.allows_format_6() && !self.buffer.ledger.is_embedded;
+        let kind = self.entry_without_value(key)?.kind();
+        if kind == Some(Kind::Topic) && protects_topics {
+            return Err(Refusal::TopicHasShards.into());
+        }
+
+        let is_sharded = kind == Some(Kind::Queue)
             && self.entry(key)?.record().map_or(Ok(false), has_several_shards)?;
         if is_sharded { Err(Refusal::SpreadQueue.into()) } else { Ok(()) }
     }

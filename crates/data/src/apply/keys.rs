@@ -7,7 +7,6 @@ use crate::apply::expiry::{holds, resolve};
 use crate::database::Database;
 use crate::database::operation::DatabaseWrite;
 use crate::keys::{Kind, Layout, Record};
-use crate::queue::state::has_several_shards;
 use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::string::operation::{ExpireCondition, ExpireTime};
@@ -116,8 +115,9 @@ impl ApplyContext<'_> {
         if !holds(condition, old, expires) {
             return Ok(Reply::Int(0));
         }
-        if has_several_shards(&record)? {
-            return Err(Refusal::SpreadQueue.into());
+        if matches!(record.kind, Kind::Queue | Kind::Topic) {
+            self.check_removable(key)?;
+            entry = self.entry(key)?;
         }
 
         if expires > now && record.field_expiries().is_some() {

@@ -307,6 +307,7 @@ impl Write {
                 ..
             } => FeatureLevel::FOURTH,
             Write::Restore { write: RestoreWrite::InquireFormat5, .. } => FeatureLevel::FIFTH,
+            Write::Restore { write: RestoreWrite::InquireFormat6, .. } => FeatureLevel::SIXTH,
             _ => FeatureLevel::FIRST,
         }
     }

@@ -2,6 +2,7 @@
 
 mod dead_letters;
 mod groups;
+mod id_index;
 mod leases;
 mod push;
 mod ready;
@@ -19,9 +20,7 @@ use crate::collection::{Elements, Stored};
 use crate::keys::Kind;
 use crate::queue::inspection::MessageState;
 use crate::queue::job::{Job, ScheduleChange};
-use crate::queue::layout::{
-    Naming, Status, Timer, body, load_schedule, load_status, status, timer,
-};
+use crate::queue::layout::{Status, Timer, body, load_schedule, load_status, status, timer};
 use crate::queue::operation::QueueWrite;
 use crate::queue::settings::QueueSetting;
 use crate::queue::state::{DeadLetterSweep, QueueState};
@@ -80,6 +79,7 @@ fn update<T>(
     let now = context.now().0;
     let allows_format_4 = context.allows_format_4();
     let allows_format_5 = context.allows_format_5();
+    let allows_format_6 = context.allows_format_6();
     let is_embedded = context.buffer.ledger.is_embedded;
     let Some((elements, mut ids)) = context.collection_with_ids(key, Kind::Queue)? else {
         return Ok(None);
@@ -91,6 +91,9 @@ fn update<T>(
     }
     if allows_format_5 {
         state.upgrade_to_format_5();
+    }
+    if allows_format_6 {
+        state.level = FeatureLevel::SIXTH;
     }
     let leasable_before = state.leasable_count();
     let mut queue =
@@ -148,9 +151,7 @@ impl Queue<'_> {
     fn remove_message(&mut self, id: u64, old: Status) -> Result<()> {
         self.vacate(old);
         self.state.pinned = self.state.pinned.saturating_sub(old.is_pinned().into());
-        if old.job.naming == Naming::Unique {
-            self.release_unique_id(id)?;
-        }
+        self.release_name(id, old)?;
 
         self.elements.remove_existing(body(id), old.bytes as usize);
         self.elements.remove_existing(status(id), old.encode().len());
@@ -223,7 +224,7 @@ impl Queue<'_> {
                 self.check_shard(key, to_shard, jobs.iter().filter_map(|job| job.shard(shards)))?;
                 self.add_all(jobs, ids)?
             }
-            QueueWrite::Cancel { job_id } => Reply::Int(self.cancel(&job_id)?.into()),
+            QueueWrite::Cancel { job_id } => Reply::from_size(self.cancel(&job_id)?),
             QueueWrite::Lease { count, visible_ms, taker: None } => {
                 self.lease(count, visible_ms)?
             }

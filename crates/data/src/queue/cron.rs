@@ -47,7 +47,7 @@ pub struct Cron {
     months: u64,
     weekdays: u64,
     /// Whether a date only has to match one of `days` and `weekdays`. As in Unix cron, this is the
-    /// case if neither field starts with `*`.
+    /// case if both fields are restricted, unless the day of the week starts with `+`.
     matches_either_day: bool,
 }
 
@@ -134,7 +134,7 @@ impl FromStr for Cron {
             )));
         };
 
-        let weekdays = WEEKDAY.parse(weekday)?;
+        let weekdays = WEEKDAY.parse(weekday.strip_prefix('+').unwrap_or(weekday))?;
         let cron = Cron {
             text: Bytes::copy_from_slice(text.as_bytes()),
             seconds: SECOND.parse(second)?,
@@ -143,7 +143,7 @@ impl FromStr for Cron {
             days: DAY.parse(day)?,
             months: MONTH.parse(month)?,
             weekdays: weekdays | weekdays >> 7,
-            matches_either_day: ![day, weekday].iter().any(|field| field.starts_with(['*', '?'])),
+            matches_either_day: matches_either_day(day, weekday)?,
         };
 
         match cron.next_after(0) {
@@ -208,6 +208,29 @@ impl Field {
             invalid(format!("the step of the {name} must be from 1 to {highest}, not '{text}'"))
         })
     }
+}
+
+/// Returns whether a date has to match only one of the two fields for the day.
+///
+/// If one field is restricted and the other is a step such as `*/2`, Vixie cron requires both to
+/// match, whereas Kubernetes and backup schedules require either. Guessing would be wrong for some
+/// users, so such an expression is rejected.
+fn matches_either_day(day: &str, weekday: &str) -> Result<bool, InvalidCron> {
+    let is_any = |field: &str| matches!(field.split(',').next(), Some("*" | "?"));
+    if weekday.starts_with('+') || is_any(day) || is_any(weekday) {
+        return Ok(false);
+    }
+    if !day.starts_with(['*', '?']) && !weekday.starts_with(['*', '?']) {
+        return Ok(true);
+    }
+
+    let either_day = day.replace(['*', '?'], "1-31");
+    let either_weekday = weekday.replace(['*', '?'], "0-7");
+    Err(invalid(format!(
+        "cron programs disagree on the days '{day}' with the weekdays '{weekday}': write \
+         '+{weekday}' if a date must match both, or '{either_day}' and '{either_weekday}' if \
+         either is enough"
+    )))
 }
 
 fn expand_shortcut(text: &str) -> Result<&str, InvalidCron> {

@@ -5,8 +5,10 @@
 //! C                    -> the schedule, with the time of its next tick
 //! D id                 -> the reason why a message is dead
 //! G group              -> a FIFO group with an active message: how many are blocked behind that
+//! I deduplication id   -> the first message that the id index has for it, and how many follow
+//! J dedup. id, id      -> nothing: the message is one of those that follow
 //! M id                 -> its headers and payload
-//! N id                 -> its deduplication id, if that is unique
+//! N id                 -> its deduplication id, if that is unique or has outlived its U row
 //! O token              -> the result of the request with this token
 //! R rank id            -> nothing: the message is ready, and not in the head that the record keeps
 //! S id                 -> its status
@@ -86,6 +88,8 @@ pub(super) enum Naming {
     Superseded = 3,
     /// The message was cancelled while it was leased.
     Cancelled = 4,
+    /// The id is not unique, and its deduplication window is over or belongs to a newer message.
+    Retained = 5,
 }
 
 /// The encoding of the trailing fields of a status, which older formats lack. Default values at the
@@ -114,6 +118,16 @@ pub(super) struct Holder {
     pub until: u64,
     /// The id of the message.
     pub id: u64,
+}
+
+/// The messages that the id index has for one deduplication id.
+#[wire]
+#[derive(Clone, Copy, Debug)]
+pub(super) struct IndexedMessages {
+    /// The lowest message id.
+    pub first: u64,
+    /// The number of other messages, each of which has a row of its own.
+    pub later: u64,
 }
 
 /// The last request that leased messages to a worker.
@@ -256,8 +270,17 @@ pub(super) fn deduplication(id: &[u8]) -> Bytes {
     Bytes::from([b"U", id].concat())
 }
 
-pub(super) fn unique_id(id: u64) -> Bytes {
+pub(super) fn name_of(id: u64) -> Bytes {
     id_key(b"N", id)
+}
+
+pub(super) fn id_index(name: &[u8]) -> Bytes {
+    Bytes::from([b"I", name].concat())
+}
+
+/// The length separates a name's rows from the rows of longer names with the same prefix.
+pub(super) fn later_in_index(name: &[u8], id: u64) -> Bytes {
+    id_key(&[b"J", &(name.len() as u32).to_be_bytes()[..], name].concat(), id)
 }
 
 pub(super) fn removed(id: u64) -> Bytes {
@@ -333,6 +356,56 @@ pub(super) fn load_holder(queue: &dyn Elements, name: &[u8]) -> Result<Option<Ho
     let Some(value) = queue.get(&deduplication(name))? else { return Ok(None) };
     let parts = value.split_first_chunk::<8>();
     Ok(parts.map(|(until, id)| Holder { until: u64::from_be_bytes(*until), id: id_of(id) }))
+}
+
+/// Loads the id index's row for a deduplication id.
+pub(super) fn load_indexed(
+    queue: &dyn Elements,
+    state: &QueueState,
+    name: &[u8],
+) -> Result<Option<IndexedMessages>> {
+    if state.indexed_ids == 0 { Ok(None) } else { load(queue, &id_index(name)) }
+}
+
+/// Returns the ids of up to `count` messages that follow the first one in the id index.
+pub(super) fn later_indexed_ids(
+    queue: &dyn Elements,
+    name: &[u8],
+    indexed: IndexedMessages,
+    count: u64,
+) -> Result<Vec<u64>> {
+    let from = later_in_index(name, indexed.first);
+    let to = later_in_index(name, u64::MAX);
+    let count = indexed.later.min(count) as usize;
+    map_range(queue, (&from, Some(&to)), count, |element, _| id_of(element))
+}
+
+/// Returns the messages that have the deduplication id `name`, starting with its holder. If there
+/// are more than [`MESSAGES_MAX`], the result is incomplete but still longer than that.
+pub(super) fn messages_with_id(
+    queue: &dyn Elements,
+    state: &QueueState,
+    name: &[u8],
+    now: u64,
+) -> Result<Vec<(u64, Status)>> {
+    let mut ids = Vec::new();
+
+    // From feature level 6, a holder whose window has passed is about to move to the id index.
+    if let Some(holder) = load_holder(queue, name)?
+        && (holder.until > now || state.is_format_6())
+    {
+        ids.push(holder.id);
+    }
+    if let Some(indexed) = load_indexed(queue, state, name)? {
+        ids.push(indexed.first);
+        ids.extend(later_indexed_ids(queue, name, indexed, MESSAGES_MAX.into())?);
+    }
+
+    let mut messages = Vec::with_capacity(ids.len());
+    for id in ids {
+        messages.extend(load_status(queue, id)?.map(|status| (id, status)));
+    }
+    Ok(messages)
 }
 
 pub(super) fn load_schedule(queue: &dyn Elements) -> Result<Schedule> {

@@ -78,8 +78,9 @@ pub enum QueueWrite {
     /// Adds jobs. Returns an `Array` with an [`Added`](crate::operation::Added) or a rejection for
     /// each job. `to_shard` is the same as for [`QueueWrite::Push`].
     Add { jobs: Vec<Job>, to_shard: bool } = 14,
-    /// Removes the message that was pushed with this deduplication id. A leased message is removed
-    /// when its lease ends. Returns `Int`: 1, or 0 if there is no such message.
+    /// Removes the messages that have this deduplication id. A leased message is removed when its
+    /// lease ends. Returns `Int`: the number of messages. If that exceeds [`MESSAGES_MAX`], more
+    /// may be left.
     Cancel { job_id: Bytes } = 15,
     /// Leases up to `count` ready messages. Returns a possibly empty `Array` of messages in the
     /// same format as [`QueueRead::Peek`].
@@ -164,8 +165,8 @@ pub enum QueueRead {
     /// Returns the [`QueueConfiguration`](crate::operation::QueueConfiguration) that applies at
     /// feature level 5.
     Configuration = 8,
-    /// Returns the [description](crate::operation::MessageDescription) of the message that was
-    /// pushed with this deduplication id, or `Nil`. Requires feature level 5.
+    /// Returns the [description](crate::operation::MessageDescription) of the newest message with
+    /// this deduplication id, or `Nil`. A message that can still run is preferred to a dead letter.
     Find { job_id: Bytes } = 9,
 }
 

@@ -11,7 +11,7 @@ use crate::keys::Kind;
 use crate::limits::RUN_REPLY_BYTES;
 use crate::queue::inspection::{Inspection, MessageState};
 use crate::queue::layout::{
-    Holder, Schedule, Timer, id_of, load_holder, load_schedule, load_status, message_reply,
+    Schedule, Timer, id_of, load_schedule, load_status, message_reply, messages_with_id,
     next_ready, parse_timer, timer,
 };
 use crate::queue::operation::{MESSAGES_MAX, QueueRead};
@@ -46,12 +46,16 @@ pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &QueueRead) -> Re
                 schedule_payload: payload,
             })
         }
-        QueueRead::Find { job_id } => match load_holder(&queue, job_id)? {
-            Some(Holder { until, id }) if until > view.now.0 => {
-                inspect::read(&queue, &state, view.now.0, &Inspection::Message { id })?
+        QueueRead::Find { job_id } => {
+            let messages = messages_with_id(&queue, &state, job_id, view.now.0)?;
+            let best = messages.iter().max_by_key(|(id, status)| (status.will_run(view.now.0), id));
+            match best {
+                Some(&(id, _)) => {
+                    inspect::read(&queue, &state, view.now.0, &Inspection::Message { id })?
+                }
+                None => Reply::Nil,
             }
-            _ => Reply::Nil,
-        },
+        }
         QueueRead::Pinned => Reply::from_count(state.pinned),
         QueueRead::Existing { ids } => {
             let existing = |id: &u64| Ok(load_status(&queue, *id)?.map(|_| Reply::of(*id)));

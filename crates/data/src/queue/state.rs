@@ -24,6 +24,8 @@ pub(super) const HEAD_MAX: usize = 16;
 const FORMAT_4: u8 = 0xFF;
 /// The marker that precedes the format 5 fields.
 const FORMAT_5: u8 = 0xFE;
+/// The marker that precedes the format 6 field.
+const FORMAT_6: u8 = 0xFD;
 
 /// The ready messages of one rank.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -69,6 +71,8 @@ pub(crate) struct QueueState {
     /// The number of messages that are blocked in their FIFO group.
     pub(super) blocked: u64,
     pub(super) sweep: DeadLetterSweep,
+    /// The number of deduplication ids that have messages in the id index.
+    pub(super) indexed_ids: u64,
 }
 
 impl Default for QueueState {
@@ -85,6 +89,7 @@ impl Default for QueueState {
             pinned: 0,
             blocked: 0,
             sweep: DeadLetterSweep::default(),
+            indexed_ids: 0,
         }
     }
 }
@@ -103,7 +108,7 @@ impl QueueState {
         if !self.has_custom_settings() {
             self.settings = QueueSettings::default_at(FeatureLevel::FIFTH);
         }
-        self.level = FeatureLevel::FIFTH;
+        self.level = self.level.max(FeatureLevel::FIFTH);
     }
 
     /// Returns whether the rules of feature level 4 apply to the queue.
@@ -114,6 +119,11 @@ impl QueueState {
     /// Returns whether the rules of feature level 5 apply to the queue.
     pub(super) fn is_format_5(&self) -> bool {
         self.level >= FeatureLevel::FIFTH
+    }
+
+    /// Returns whether the rules of feature level 6 apply to the queue.
+    pub(super) fn is_format_6(&self) -> bool {
+        self.level >= FeatureLevel::SIXTH
     }
 
     pub(super) fn has_custom_settings(&self) -> bool {
@@ -176,6 +186,9 @@ impl QueueState {
         if self.is_format_5() {
             (FORMAT_5, self.sweep).append_to(&mut out);
         }
+        if self.is_format_6() {
+            (FORMAT_6, self.indexed_ids).append_to(&mut out);
+        }
         Bytes::from(out)
     }
 
@@ -207,6 +220,11 @@ impl QueueState {
             if input.skip(FORMAT_5) {
                 state.sweep = input.take()?;
                 state.level = FeatureLevel::FIFTH;
+                continue;
+            }
+            if input.skip(FORMAT_6) {
+                state.indexed_ids = input.take()?;
+                state.level = FeatureLevel::SIXTH;
                 continue;
             }
 

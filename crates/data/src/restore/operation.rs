@@ -18,6 +18,8 @@ pub enum RestoreWrite {
     InquireFormat4 = 6,
     /// Like `InquireFormat3`, but for format 5.
     InquireFormat5 = 8,
+    /// Like `InquireFormat3`, but for format 6.
+    InquireFormat6 = 9,
     /// Claims a partition that contains no client keys, or only the keys of an unfinished restore.
     /// `index_offset` is at least the highest log index from which any id or version in the rows
     /// was derived.

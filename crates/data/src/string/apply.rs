@@ -34,8 +34,8 @@ pub(crate) fn set(
         Condition::IfPresent => old_expires.is_some(),
     };
 
-    // The old value only has to be read if the key holds a queue.
-    if is_condition_met && entry.kind() == Some(Kind::Queue) {
+    // Only queues and topics can have shards, so no other key needs a second lookup.
+    if is_condition_met && matches!(entry.kind(), Some(Kind::Queue | Kind::Topic)) {
         context.check_removable(key)?;
         entry = context.entry_without_value(key)?;
     }

@@ -26,6 +26,14 @@ pub(crate) fn apply(context: &mut ApplyContext<'_>, key: &Bytes, write: TopicWri
             return Ok(Reply::Int(0));
         }
         (TopicWrite::Create { .. }, Some(_)) => return Err(Refusal::ShardsAreFixed.into()),
+        (TopicWrite::Delete, None) => return Ok(Reply::Int(0)),
+        (TopicWrite::Delete, Some(_)) => {
+            topic.clear();
+            topic.metadata = Bytes::new();
+            topic.finish();
+            context.buffer.event_log.record(key, "del");
+            return Ok(Reply::Int(1));
+        }
         (TopicWrite::Group { .. }, None) => return Err(Refusal::NoTopic.into()),
         (TopicWrite::Group { name, write }, Some(TopicState { shards, .. })) => {
             let stored: Option<TopicGroup> = load(&topic, &name)?;

@@ -41,6 +41,9 @@ pub enum TopicWrite {
     Create { shards: u32 } = 1,
     /// Modifies the consumer group `name`. The inner write defines the reply.
     Group { name: Bytes, write: TopicGroupWrite } = 2,
+    /// Removes the topic and its consumer groups. The sender must have removed the shards. Returns
+    /// `Int`: 1, or 0 if the topic did not exist.
+    Delete = 3,
 }
 
 /// The position at which a consumer group starts reading.
@@ -131,6 +134,7 @@ impl TopicWrite {
     pub fn required_level(&self) -> FeatureLevel {
         match self {
             TopicWrite::Group { write: TopicGroupWrite::Drain { .. }, .. } => FeatureLevel::FIFTH,
+            TopicWrite::Delete => FeatureLevel::SIXTH,
             _ => FeatureLevel::FIRST,
         }
     }
@@ -147,6 +151,7 @@ impl TopicWrite {
             }
             TopicWrite::Create { .. } => Err(Refusal::ShardsOutOfRange),
             TopicWrite::Group { name, write } => check_name(name).and_then(|()| write.check()),
+            TopicWrite::Delete => Ok(()),
         }
     }
 }

@@ -335,6 +335,7 @@ fn topic_write() -> impl Strategy<Value = TopicWrite> {
     prop_oneof![
         any::<u32>().prop_map(|shards| TopicWrite::Create { shards }),
         (key(), write).prop_map(|(name, write)| TopicWrite::Group { name, write }),
+        Just(TopicWrite::Delete),
     ]
 }
 

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use flin_data::operation::{
-    EntryId, GROUPS_MAX, Position, Read, Refusal, Reply, Start, TopicGroupWrite, TopicRead,
-    TopicWrite, Write,
+    EntryId, ExpireCondition, ExpireTime, GROUPS_MAX, Position, Read, Refusal, Reply, Start,
+    TopicGroupWrite, TopicRead, TopicWrite, Write,
 };
+use flin_storage::ids::FeatureLevel;
 use proptest::prelude::*;
 
 use crate::partition::Partition;
@@ -358,4 +359,32 @@ fn consumer_group_starts_at_the_given_position_in_each_shard() {
     assert!((1..GROUPS_MAX).all(|group| seek(group) == Reply::Ok));
     assert_eq!(seek(GROUPS_MAX), Refusal::TooManyGroups.into());
     assert_eq!(seek(1), Reply::Ok, "it is there");
+}
+
+#[test]
+fn only_its_own_write_removes_a_topic_from_level_6() {
+    let key = Bytes::from("orders");
+    let expire = Write::Expire {
+        key: key.clone(),
+        at: ExpireTime::In(0),
+        condition: ExpireCondition::Always,
+    };
+    let set_many = Write::SetMany { pairs: vec![(key.clone(), "v".into())] };
+
+    for removal in
+        [Write::Delete { keys: vec![key.clone()] }, Write::set(key, "v"), set_many, expire]
+    {
+        let [mut partition, mut upgraded] = [Partition::at_level_5(), Partition::at_level_5()];
+        partition.write(1, topic(TopicWrite::Create { shards: 2 }));
+        upgraded.write(1, topic(TopicWrite::Create { shards: 2 }));
+        upgraded.level = FeatureLevel::SIXTH;
+        assert!(matches!(partition.write(1, removal.clone()), Reply::Ok | Reply::Int(1)));
+
+        let seek = TopicGroupWrite::Seek { start: Start::After(EntryId::default()) };
+        upgraded.write(1, topic(TopicWrite::Group { name: "billing".into(), write: seek }));
+        assert_eq!(upgraded.write(1, removal), Refusal::TopicHasShards.into());
+        assert_eq!(upgraded.write(1, topic(TopicWrite::Delete)), Reply::Int(1));
+        assert_eq!(upgraded.write(1, topic(TopicWrite::Delete)), Reply::Int(0));
+        assert!(upgraded.records().is_empty());
+    }
 }

@@ -19,6 +19,9 @@ pub fn refusal(refusal: Refusal) -> Status {
         | Refusal::TooManyGroups
         | Refusal::NeedsUpgrade
         | Refusal::NeedsLevel5
+        | Refusal::NeedsLevel6
+        | Refusal::TopicHasShards
+        | Refusal::TooManyWithId
         | Refusal::GroupsFixShards
         | Refusal::FewerLeasesThanShards
         | Refusal::StaleTake

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use flin_data::operation::{Refusal, Reply, Write};
+use flin_data::operation::{Refusal, Reply, Write, check_level};
 use flin_data::partitioner::{KeyFamilies, Partitioner};
 use flin_data::restore::{RestoreWrite, Row};
 use flin_data::standby::{Role, StandbyPhase, StandbyStatus, StandbyWrite};
@@ -281,14 +281,19 @@ impl Backup for BackupService {
         }
 
         let writes = Write::decode_all(write).unwrap_or_default();
+        let level = writes.first().map_or(FeatureLevel::FIRST, Write::required_level);
         let Ok([Write::Restore { id: id @ 1.., write }]) = <[Write; 1]>::try_from(writes) else {
             return Err(Status::invalid_argument(
                 "this is not a step of a restore that the node knows",
             ));
         };
 
-        let replies = Reply::encode_all(&self.send(id, write, partition).await?);
-        Ok(Response::new(RestoreResponse { replies }))
+        // A leader that runs the last release could not decode a step of a newer level.
+        let replies = match check_level(self.writable_cluster()?.feature_level, level) {
+            Ok(()) => self.send(id, write, partition).await?,
+            Err(refusal) => vec![refusal.into()],
+        };
+        Ok(Response::new(RestoreResponse { replies: Reply::encode_all(&replies) }))
     }
 
     async fn set_demoted(

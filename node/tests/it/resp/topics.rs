@@ -387,10 +387,11 @@ async fn invalid_topic_commands_return_descriptive_errors() {
         T.PUBLISH events k ONCE shop 4 a b => -ERR this producer has sent a greater number before, so whether this one was added is not known: send one after the other
         T.SEEK events g $ => OK
         T.GROUP events g => ["name" "g" "members" [] "shards" [["shard" :0 "owner" nil "position" "1700000000000-0" "lag" :0]]]
-        DEL events => :1
+        DEL events => -ERR a topic cannot expire, be replaced or be deleted like a key: remove it with T.DELETE
+        T.DELETE events => :1
         T.PUBLISH events k a b => -ERR no such topic, create it first
         T.CREATE events 1 => :1
-        XLEN events[0] => :1
+        XLEN events[0] => :0
         "#,
     )
     .await;

@@ -63,6 +63,13 @@ mod tests {
             ("30 1 * * FRI", Some("2026-03-06T01:30:00Z")),
             ("@daily", Some("2026-03-02T00:00:00Z")),
             ("0 0 29 2 *", Some("2028-02-29T00:00:00Z")),
+            // These mean the same as in a queue's schedule.
+            ("0 0 20 * tue", Some("2026-03-03T00:00:00Z")),
+            ("0 0 1-31/10 * tue", Some("2026-03-03T00:00:00Z")),
+            ("0 0 */10 * +tue", Some("2026-03-31T00:00:00Z")),
+            ("0 0 29 2 +*/7", Some("2032-02-29T00:00:00Z")),
+            // Queues reject this one, which means the same as in a CronJob.
+            ("0 0 */10 * tue", Some("2026-03-03T00:00:00Z")),
             ("0 0 30 2 *", None),
             ("* * * * * *", None),
             ("täglich", None),

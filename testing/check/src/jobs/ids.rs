@@ -2,7 +2,7 @@
 
 use super::anomaly::{Anomaly, AnomalyKind};
 use super::job::Job;
-use super::record::AddReply;
+use super::record::{AddReply, History};
 
 /// Detects a job whose token did not make a retry harmless.
 pub(super) fn added_twice(job: &Job<'_>) -> Option<Anomaly> {
@@ -40,14 +40,20 @@ pub(super) fn second_holder(job: &Job<'_>, jobs: &[Job<'_>]) -> Option<Anomaly> 
 }
 
 /// Detects a "duplicate" or "replaced" reply although no fitting job can have held the id.
-pub(super) fn conflict_without_holder(job: &Job<'_>, jobs: &[Job<'_>]) -> Option<Anomaly> {
+pub(super) fn conflict_without_holder(
+    job: &Job<'_>,
+    jobs: &[Job<'_>],
+    history: &History,
+) -> Option<Anomaly> {
     let reply = job.replies().find(|reply| !matches!(reply, AddReply::Added(_)))?;
     let may_be_holder = |rival: &Job<'_>| {
         let fits_reply = match reply {
             AddReply::Duplicate(message) => rival.message().is_none_or(|own| own == message),
             _ => !job.precedes(rival),
         };
-        fits_reply && rival.added.from <= job.added.to && rival.released_id_by() >= job.added.from
+        fits_reply
+            && rival.added.from <= job.added.to
+            && rival.released_id_by(history) >= job.added.from
     };
     if job.rivals(jobs).any(may_be_holder) {
         return None;

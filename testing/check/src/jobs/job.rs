@@ -22,6 +22,8 @@ pub(super) struct Job<'a> {
     pub may_be_withdrawn_from: u64,
     /// The time by which a cancellation or a newer job has certainly taken away the job's id.
     pub lost_id_by: u64,
+    /// The time by which the job has certainly been cancelled.
+    cancelled_by: u64,
 }
 
 /// What the history reveals about one delivery of a job.
@@ -49,7 +51,8 @@ pub(super) fn collect(history: &History) -> Vec<Job<'_>> {
     // These bounds depend on the other jobs, so they need a second pass.
     for at in 0..jobs.len() {
         jobs[at].may_be_withdrawn_from = jobs[at].earliest_withdrawal(&jobs, history);
-        jobs[at].lost_id_by = jobs[at].latest_loss_of_id(&jobs, history);
+        jobs[at].cancelled_by = jobs[at].latest_cancellation(history);
+        jobs[at].lost_id_by = jobs[at].cancelled_by.min(jobs[at].latest_succession(&jobs));
     }
     jobs
 }
@@ -101,6 +104,7 @@ impl<'a> Job<'a> {
             added,
             may_be_withdrawn_from: NEVER,
             lost_id_by: NEVER,
+            cancelled_by: NEVER,
         }
     }
 
@@ -119,15 +123,17 @@ impl<'a> Job<'a> {
         cancelled_from.min(earliest(replacements.map(|rival| rival.added.from)))
     }
 
-    fn latest_loss_of_id(&self, jobs: &[Job<'_>], history: &History) -> u64 {
+    fn latest_cancellation(&self, history: &History) -> u64 {
         let cancels = history.cancels.iter().filter(|cancel| {
             let follows_job = cancel.found.is_some() && cancel.span.from > self.added.to;
             follows_job && Some(cancel.unique_id) == self.unique_id()
         });
-        let successors = self.rivals(jobs).filter(|rival| self.precedes(rival));
+        earliest(cancels.map(|cancel| cancel.span.to))
+    }
 
-        let cancelled_by = earliest(cancels.map(|cancel| cancel.span.to));
-        cancelled_by.min(earliest(successors.map(|rival| rival.added.to)))
+    fn latest_succession(&self, jobs: &[Job<'_>]) -> u64 {
+        let successors = self.rivals(jobs).filter(|rival| self.precedes(rival));
+        earliest(successors.map(|rival| rival.added.to))
     }
 
     /// Returns the other jobs that may have been added with the same unique id.
@@ -183,11 +189,26 @@ impl<'a> Job<'a> {
     }
 
     /// Returns the time by which the job was certainly no longer a queued holder of its id.
-    pub fn released_id_by(&self) -> u64 {
+    pub fn released_id_by(&self, history: &History) -> u64 {
         let ends = self.reports().filter(|report| report.is_final() && report.is_accepted());
         let ended_by = earliest(ends.map(|report| report.span.to));
         let dead_by = earliest(self.seen_dead.iter().map(|(read, _)| read.to));
-        self.lost_id_by.min(ended_by).min(dead_by)
+        let withdrawn_by = self.cancelled_by.min(self.withdrawn_and_idle_by(history));
+        withdrawn_by.min(ended_by).min(dead_by)
+    }
+
+    /// Returns the time by which the job had certainly lost its id and was no longer running. A job
+    /// that is replaced while it is running keeps its id until its lease ends.
+    fn withdrawn_and_idle_by(&self, history: &History) -> u64 {
+        let mut unanswered = history.takes.iter().filter(|take| take.deliveries.is_none());
+        if unanswered.any(|take| take.span.from <= self.lost_id_by) {
+            return NEVER;
+        }
+        let Some(lease) = self.leases.last() else { return self.lost_id_by };
+
+        let ends = lease.reports.iter().filter(|report| report.kind != ReportKind::Extend);
+        let ended_by = earliest(ends.filter(|end| end.is_accepted()).map(|end| end.span.to));
+        self.lost_id_by.max(ended_by)
     }
 
     /// Returns an anomaly of this job.

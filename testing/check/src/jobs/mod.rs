@@ -39,7 +39,7 @@ pub fn check(history: &History) -> Vec<Anomaly> {
             ids::added_twice(job),
             ids::unexpected(job),
             ids::second_holder(job, &jobs),
-            ids::conflict_without_holder(job, &jobs),
+            ids::conflict_without_holder(job, &jobs, history),
             ids::delivered_after_withdrawal(job),
             leases::shared(job),
             leases::cut_short(job),

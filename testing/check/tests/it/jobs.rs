@@ -166,6 +166,18 @@ fn duplicate_needs_a_holder_that_may_still_be_queued() {
 }
 
 #[test]
+fn replaced_job_holds_its_id_only_while_it_is_running() {
+    let replaced =
+        |story: Story| story.replace(30, 2, Some(Added(2))).work(40, (2, 1), Acknowledge);
+    let running = replaced(with_holder().take(20, &[(1, 1)])).report(80, (1, 1), Fail);
+    let duplicate = |story: Story, from| story.add_unique(from, 3, Some(Duplicate(1))).anomalies();
+
+    assert_eq!(duplicate(running.clone(), 60), []);
+    assert_eq!(duplicate(running, 90), [AnomalyKind::ConflictWithoutHolder]);
+    assert_eq!(duplicate(replaced(with_holder()), 60), [AnomalyKind::ConflictWithoutHolder]);
+}
+
+#[test]
 fn replacement_needs_a_predecessor() {
     let replace =
         |story: Story| story.replace(50, 2, Some(Replaced(2))).work(70, (2, 1), Acknowledge);

@@ -105,19 +105,11 @@ class Queue:
         return await self._commands.remove(number)
 
     async def find(self, id: Name) -> MessageInfo | None:
-        """Returns the message that was pushed with this `id`, or None.
-
-        The queue forgets a plain id after its `deduplication` window (5 minutes by default), so a
-        message that must remain findable needs `unique`.
-        """
+        """Returns the message that was pushed with this `id`, or None."""
         return await self._commands.find(id)
 
     async def cancel(self, id: Name) -> bool:
-        """Removes the message that was pushed with this `id`. If it is running, it loses its lease.
-
-        The queue forgets a plain id after its `deduplication` window (5 minutes by default), so a
-        message that must remain findable needs `unique`.
-        """
+        """Removes the message that was pushed with this `id`. If it is running, it loses its lease."""
         return await self._commands.cancel(id)
 
     async def pause(self) -> None:

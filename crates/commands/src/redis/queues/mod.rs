@@ -48,8 +48,8 @@ pub(super) const COMMANDS: &[Command] = {
             .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key words",
-                "Removes the message that was pushed with this `ID`, and returns 1, or 0 if there \
-                 is none. A leased message can no longer be extended, and is not retried.",
+                "Removes the messages with this `ID`, and returns 1, or 0 if there are none. A \
+                 leased message can no longer be extended, and is not retried.",
             ),
         command("q.config", -2, &[Write, Fast], Queue)
             .handler(q_config)
@@ -83,7 +83,7 @@ pub(super) const COMMANDS: &[Command] = {
         command("q.find", 3, &[ReadOnly], Queue)
             .handler(q_find)
             .key_spec(ONE_KEY, Scope::Key)
-            .docs("key words", "Describes the message that was pushed with this `ID`, if any."),
+            .docs("key words", "Describes the newest message with this `ID`, if any."),
         command("q.len", 2, &[ReadOnly, Fast], Queue)
             .handler(q_len)
             .key_spec(ONE_KEY, Scope::Key)

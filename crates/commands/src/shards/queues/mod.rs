@@ -208,9 +208,25 @@ impl<S: Store> Queues<S> {
 
     async fn cancel(&self, queue: &Bytes, job_id: Bytes) -> Result<Reply, S::Error> {
         let found = self.find_in_shards(queue, &job_id).await?;
-        let cancel = |(shard, _)| (shard, QueueWrite::Cancel { job_id: job_id.clone() });
-        let cancelled = self.settle(queue, found.into_iter().map(cancel)).await?;
-        Ok(Reply::from_count(cancelled.parse::<u64>()?.min(1)))
+        let cancels = found.into_iter().map(|(shard, _)| self.cancel_in(queue, shard, &job_id));
+        let cancelled = S::collect_step_results(join_all(cancels).await)?;
+        Ok(Reply::of(cancelled.contains(&true)))
+    }
+
+    /// Cancels all messages with the id `job_id` in one shard. Returns whether there were any.
+    async fn cancel_in(&self, queue: &Bytes, shard: u32, job_id: &Bytes) -> Result<bool, S::Error> {
+        let mut has_cancelled = false;
+        loop {
+            let cancel = QueueWrite::Cancel { job_id: job_id.clone() };
+            let reply = self.write_shard(queue, shard, cancel).await;
+            let count: u32 =
+                reply.map_err(|error| S::error_after_steps(error, has_cancelled))?.parse()?;
+
+            has_cancelled |= count > 0;
+            if count <= MESSAGES_MAX {
+                return Ok(has_cancelled);
+            }
+        }
     }
 
     /// Makes dead letters in one shard ready for delivery again. Returns the number of messages,

@@ -8,7 +8,7 @@ use super::Queue;
 use crate::collection::{Elements, map_range};
 use crate::queue::inspection::MessageState;
 use crate::queue::layout::{
-    DEAD_LETTER_SCAN_LIMIT, Naming, Status, Timer, dead, id_of, load_status, reason_contains, timer,
+    DEAD_LETTER_SCAN_LIMIT, Status, Timer, dead, id_of, load_status, reason_contains, timer,
 };
 use crate::queue::operation::MESSAGES_MAX;
 use crate::queue::results::Redriven;
@@ -31,7 +31,7 @@ impl Queue<'_> {
         self.state.dead += 1;
         self.set_status(id, Some(old), Status { state: MessageState::Dead, until, ..old });
         self.elements.insert_new(dead(id), Bytes::copy_from_slice(reason));
-        Ok(())
+        self.note_death(id)
     }
 
     /// Removes the dead letters that have outlived the queue's current retention setting.
@@ -134,9 +134,7 @@ impl Queue<'_> {
             return self.make_ready(id, new);
         }
 
-        if old.job.naming == Naming::Unique {
-            self.reclaim_unique_id(id)?;
-        }
+        self.reclaim_name(id, old)?;
 
         let expires = self.renewed_expiry(old);
         if old.expires > 0 {

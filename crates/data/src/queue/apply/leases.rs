@@ -179,7 +179,7 @@ impl Queue<'_> {
         let reason = if reason.is_empty() { UNEXPLAINED } else { reason };
         Ok(self.for_each_leased(receipts, |queue, id, status| match delay_ms {
             0 => queue.retry(id, status, queue.retry_delay_ms(status), reason),
-            _ if queue.is_last_delivery(status) => queue.make_dead(id, status, reason),
+            _ if queue.is_last_attempt(status) => queue.make_dead(id, status, reason),
             _ => queue.delay(id, status, delay_ms),
         })?)
     }
@@ -225,7 +225,7 @@ impl Queue<'_> {
     /// Retries a failed message after the queue's retry delay. The message becomes a dead letter
     /// instead if it has no attempts left, or would expire during the delay.
     fn retry(&mut self, id: u64, old: Status, delay_ms: u64, reason: &[u8]) -> Result<()> {
-        if self.is_last_delivery(old) || old.expires_within(self.now, delay_ms) {
+        if self.is_last_attempt(old) || old.expires_within(self.now, delay_ms) {
             return self.make_dead(id, old, reason);
         }
         self.delay(id, old, delay_ms)
@@ -270,6 +270,13 @@ impl Queue<'_> {
             return 0;
         }
         self.state.settings.retry_delay_ms(status.counted_deliveries())
+    }
+
+    /// Returns whether a message that has just failed cannot be retried, whatever the delay.
+    fn is_last_attempt(&self, status: Status) -> bool {
+        // Below feature level 6, and in the library, a message that has expired is dropped instead.
+        let keeps_expired = self.state.is_format_6() && !self.is_embedded;
+        self.is_last_delivery(status) || (keeps_expired && status.has_expired(self.now))
     }
 
     fn is_last_delivery(&self, status: Status) -> bool {

@@ -2,7 +2,8 @@
 //!
 //! The invariant is that **an id's row refers to at most one message, which is called its holder.**
 //! The row of a recent id is forgotten by a timer. The row of a unique id is removed together with
-//! its holder, or is taken over by a new message.
+//! its holder, or is taken over by a new message. A message that outlives its row moves to the
+//! [id index](super::id_index).
 
 use bytes::Bytes;
 
@@ -14,8 +15,9 @@ use crate::queue::inspection::MessageState;
 use crate::queue::job::{Job, Uniqueness};
 use crate::queue::layout::{
     Holder, JobStatus, Naming, Status, Timer, body, deduplication, encode_body, load_holder,
-    load_status, removed, timer, token, unique_id,
+    load_status, messages_with_id, name_of, removed, timer, token,
 };
+use crate::queue::operation::MESSAGES_MAX;
 use crate::queue::results::{AddOutcome, Added};
 use crate::queue::settings::QueueSetting;
 use crate::refusal::Refusal;
@@ -26,14 +28,14 @@ use flin_storage::mutant::{Bug, is_active};
 /// The minimum time for which a token is remembered. It exceeds the time for which clients retry.
 const TOKEN_MS_MIN: u64 = 60_000;
 
-/// What a new job does about an earlier message with the same id.
+/// What a new job does about the earlier messages with the same id.
 enum Conflict {
     /// The id is free.
     None,
     /// The job is a duplicate of this message.
     Duplicate(u64),
-    /// The job replaces this message.
-    Replaces(u64, Status),
+    /// The job replaces these messages.
+    Replaces(Vec<(u64, Status)>),
 }
 
 impl Queue<'_> {
@@ -97,33 +99,36 @@ impl Queue<'_> {
 
     pub(super) fn push(&mut self, job: Job, ids: &mut UniqueIds<'_>) -> WriteResult<Added> {
         let Job { message, uniqueness, priority, delay_ms, ttl_ms, timeout_ms, .. } = job;
-        let holder = match &message.deduplication {
-            Some(name) => load_holder(&self.elements, name)?,
-            None => None,
-        };
-        let predecessor = match self.find_conflict(holder, uniqueness)? {
-            Conflict::Duplicate(id) => return Ok(Added { id, outcome: AddOutcome::Duplicate }),
-            Conflict::Replaces(id, status) => Some((id, status)),
-            Conflict::None => None,
-        };
+        let mut holder = None;
+        let mut predecessors = Vec::new();
+        if let Some(name) = &message.deduplication {
+            holder = load_holder(&self.elements, name)?;
+            match self.find_conflict(name, holder, uniqueness)? {
+                Conflict::Duplicate(id) => return Ok(Added { id, outcome: AddOutcome::Duplicate }),
+                Conflict::Replaces(messages) => predecessors = messages,
+                Conflict::None => {}
+            }
+        }
 
-        // Make every check before the predecessor is removed, so that a rejection loses nothing.
+        // Make every check before a predecessor is removed, so that a rejection loses nothing.
         let frees_room =
-            predecessor.is_some_and(|(_, status)| status.state != MessageState::Leased);
+            predecessors.iter().any(|(_, status)| status.state != MessageState::Leased);
         let limit = self.setting(QueueSetting::MaxLength);
         if !frees_room && limit > 0 && self.state.live_count() >= limit && !self.drop_oldest()? {
             return Err(Refusal::QueueFull.into());
         }
         let id = ids.next().ok_or(Refusal::BatchTooLarge)?;
-        if let Some((old_id, status)) = predecessor {
+        for (old_id, status) in predecessors {
             self.withdraw(old_id, status, Naming::Superseded)?;
         }
 
         let encoded = encode_body(&message);
         let ttl_ms = ttl_ms.unwrap_or(self.setting(QueueSetting::RetentionMs));
         let expires = if ttl_ms > 0 { self.now.saturating_add(ttl_ms) } else { 0 };
+        let has_window = self.setting(QueueSetting::DeduplicationMs) > 0;
         let naming = match (&message.deduplication, uniqueness) {
             (Some(_), Uniqueness::Unique | Uniqueness::Replace) => Naming::Unique,
+            (Some(_), _) if self.state.is_format_6() && !has_window => Naming::Retained,
             (Some(_), Uniqueness::Recent) if self.state.is_format_5() => Naming::Recent,
             _ => Naming::None,
         };
@@ -152,24 +157,41 @@ impl Queue<'_> {
         Ok(Added { id, outcome: if frees_room { AddOutcome::Replaced } else { AddOutcome::Added } })
     }
 
-    fn find_conflict(&self, holder: Option<Holder>, uniqueness: Uniqueness) -> Result<Conflict> {
+    fn find_conflict(
+        &self,
+        name: &Bytes,
+        holder: Option<Holder>,
+        uniqueness: Uniqueness,
+    ) -> WriteResult<Conflict> {
+        if uniqueness == Uniqueness::Recent {
+            return Ok(self.find_recent_conflict(holder)?);
+        }
+
+        let mut messages = messages_with_id(&self.elements, &self.state, name, self.now)?;
+        let is_complete = messages.len() <= MESSAGES_MAX as usize;
+        messages.retain(|(_, status)| status.will_run(self.now));
+
+        match messages.first() {
+            Some((id, _)) if uniqueness == Uniqueness::Unique => Ok(Conflict::Duplicate(*id)),
+            _ if !is_complete => Err(Refusal::TooManyWithId.into()),
+            Some(_) => Ok(Conflict::Replaces(messages)),
+            None => Ok(Conflict::None),
+        }
+    }
+
+    /// Finds the conflict of a job that is neither unique nor a replacement.
+    fn find_recent_conflict(&self, holder: Option<Holder>) -> Result<Conflict> {
         let Some(holder) = holder.filter(|holder| holder.until > self.now) else {
             return Ok(Conflict::None);
         };
         let id = holder.id;
 
-        if uniqueness == Uniqueness::Recent && !holder.is_unique() {
-            let was_removed =
-                self.state.is_format_5() && self.elements.get(&removed(id))?.is_some();
-            return Ok(if was_removed { Conflict::None } else { Conflict::Duplicate(id) });
-        }
-
-        let queued = load_status(&self.elements, id)?.filter(|status| status.will_run(self.now));
-        Ok(match queued {
-            None => Conflict::None,
-            Some(status) if uniqueness == Uniqueness::Replace => Conflict::Replaces(id, status),
-            Some(_) => Conflict::Duplicate(id),
-        })
+        let is_duplicate = if holder.is_unique() {
+            load_status(&self.elements, id)?.is_some_and(|status| status.will_run(self.now))
+        } else {
+            !self.state.is_format_5() || self.elements.get(&removed(id))?.is_none()
+        };
+        Ok(if is_duplicate { Conflict::Duplicate(id) } else { Conflict::None })
     }
 
     /// Makes the message `id` the holder of `name`, in place of the `previous` holder.
@@ -182,12 +204,18 @@ impl Queue<'_> {
     ) -> Result<()> {
         if let Some(previous) = previous.filter(|_| self.state.is_format_5()) {
             self.forget_name(&name, previous)?;
+            self.retain_name(&name, previous.id)?;
         }
+        self.unindex_dead_letter(&name)?;
 
         if naming == Naming::Unique {
             self.elements.put(deduplication(&name), Holder::unique(id).to_bytes())?;
-            self.elements.insert_new(unique_id(id), name);
+            self.elements.insert_new(name_of(id), name);
             return Ok(());
+        }
+        if naming == Naming::Retained {
+            self.elements.insert_new(name_of(id), name.clone());
+            return self.index(&name, id);
         }
 
         let window_ms = self.setting(QueueSetting::DeduplicationMs);
@@ -208,24 +236,42 @@ impl Queue<'_> {
         Ok(())
     }
 
-    /// Frees the unique id of a message that is being removed, unless it has a new holder.
-    pub(super) fn release_unique_id(&mut self, id: u64) -> Result<()> {
-        if let Some(name) = self.elements.remove(unique_id(id))?
-            && load_holder(&self.elements, &name)? == Some(Holder::unique(id))
-        {
+    /// Takes its id from a message that is being removed or withdrawn. The row of a recent id
+    /// stays until its window ends.
+    pub(super) fn release_name(&mut self, id: u64, status: Status) -> Result<()> {
+        let has_name_row = match status.job.naming {
+            Naming::Unique | Naming::Retained => true,
+            Naming::Superseded => self.state.is_format_6(),
+            Naming::None | Naming::Recent | Naming::Cancelled => false,
+        };
+        if !has_name_row {
+            return Ok(());
+        }
+
+        let Some(name) = self.elements.remove(name_of(id))? else { return Ok(()) };
+        if load_holder(&self.elements, &name)? == Some(Holder::unique(id)) {
             self.elements.remove(deduplication(&name))?;
         }
-        Ok(())
+        self.unindex(&name, id)
     }
 
-    /// Gives a redriven message its unique id back, unless the id has a new holder.
-    pub(super) fn reclaim_unique_id(&mut self, id: u64) -> Result<()> {
-        if let Some(name) = self.elements.get(&unique_id(id))?
-            && load_holder(&self.elements, &name)?.is_none()
-        {
-            self.elements.insert_new(deduplication(&name), Holder::unique(id).to_bytes());
+    /// Gives a dead letter that is being redriven its id back. A unique message becomes the id's
+    /// holder again if the id has none.
+    pub(super) fn reclaim_name(&mut self, id: u64, status: Status) -> Result<()> {
+        if !matches!(status.job.naming, Naming::Unique | Naming::Retained) {
+            return Ok(());
         }
-        Ok(())
+        let Some(name) = self.elements.get(&name_of(id))? else { return Ok(()) };
+
+        match load_holder(&self.elements, &name)? {
+            None if status.job.naming == Naming::Unique => {
+                self.elements.insert_new(deduplication(&name), Holder::unique(id).to_bytes());
+                self.unindex(&name, id)
+            }
+            Some(holder) if holder.id == id => Ok(()),
+            _ if self.state.is_format_6() => self.index(&name, id),
+            _ => Ok(()),
+        }
     }
 
     /// Removes a message at a client's request, unless it is leased. Returns whether it did.
@@ -241,14 +287,18 @@ impl Queue<'_> {
         Ok(is_removed)
     }
 
-    /// Removes the message that holds the id `name`. Returns whether there was one.
-    pub(super) fn cancel(&mut self, name: &Bytes) -> Result<bool> {
-        let holder = load_holder(&self.elements, name)?.filter(|holder| holder.until > self.now);
-        let Some(holder) = holder else { return Ok(false) };
-        let Some(status) = load_status(&self.elements, holder.id)? else { return Ok(false) };
+    /// Removes the messages that have the id `name`, and returns their number.
+    pub(super) fn cancel(&mut self, name: &Bytes) -> Result<usize> {
+        let holder = load_holder(&self.elements, name)?;
+        let messages = messages_with_id(&self.elements, &self.state, name, self.now)?;
 
-        self.withdraw(holder.id, status, Naming::Cancelled)?;
-        self.forget_name(name, holder).map(|()| true)
+        for (id, status) in messages.iter().copied() {
+            self.withdraw(id, status, Naming::Cancelled)?;
+            if let Some(holder) = holder.filter(|holder| holder.id == id) {
+                self.forget_name(name, holder)?;
+            }
+        }
+        Ok(messages.len())
     }
 
     /// Removes a message that has been replaced or cancelled. A leased message is only marked with
@@ -259,8 +309,9 @@ impl Queue<'_> {
             return Ok(());
         }
 
-        if old.job.naming == Naming::Unique {
-            self.release_unique_id(id)?;
+        // From feature level 6, a replaced message keeps its id for as long as it is running.
+        if naming == Naming::Cancelled || !self.state.is_format_6() {
+            self.release_name(id, old)?;
         }
         let new = Status { job: JobStatus { naming, ..old.job }, ..old };
         self.state.pinned = self.state.pinned.saturating_sub(old.is_pinned().into());

@@ -78,12 +78,15 @@ impl Queue<'_> {
         }
     }
 
-    /// Forgets a deduplication id, unless it has since been reused.
-    fn forget_deduplication(&mut self, id: &Bytes) -> Result<()> {
-        if load_holder(&self.elements, id)?.is_none_or(|holder| holder.until <= self.now) {
-            self.elements.remove(deduplication(id))?;
+    /// Ends the window of a deduplication id, unless the id has since been reused.
+    fn forget_deduplication(&mut self, name: &Bytes) -> Result<()> {
+        let holder = load_holder(&self.elements, name)?;
+        if holder.is_some_and(|holder| holder.until > self.now) {
+            return Ok(());
         }
-        Ok(())
+
+        self.elements.remove(deduplication(name))?;
+        holder.map_or(Ok(()), |holder| self.retain_name(name, holder.id))
     }
 
     pub(super) fn set_timer(&mut self, time: u64, what: &Timer, value: Bytes) {

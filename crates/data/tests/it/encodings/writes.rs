@@ -256,6 +256,7 @@ fn consumer_group_write_encoding_is_stable() {
 fn topic_write_encoding_is_stable() {
     use TopicGroupWrite::*;
     pin_write(Write::Topic { key: k(), write: TopicWrite::Create { shards: 300 } }, "15016b01ac02");
+    pin_write(Write::Topic { key: k(), write: TopicWrite::Delete }, "15016b03");
 
     let group = |write| TopicWrite::Group { name: b(), write };
     let pin = |write, hex| pin_write(Write::Topic { key: k(), write: group(write) }, hex);
@@ -291,6 +292,7 @@ fn restore_step_encoding_is_stable() {
     pin(InquireFormat3, "28ac0205");
     pin(InquireFormat4, "28ac0206");
     pin(RestoreWrite::InquireFormat5, "28ac0208");
+    pin(RestoreWrite::InquireFormat6, "28ac0209");
     pin(Begin { index_offset: 5 }, "28ac020205");
     pin(Rows(vec![Row { key: a(), value: b() }]), "28ac02030101610162");
     pin(Finish, "28ac0204");

@@ -22,10 +22,12 @@ fn next_tick_follows_the_rules_of_unix_cron() {
         ("0 9 ? * sat-sun", "2026-03-01T09:00:00Z"),
         ("0 1 * * 7", "2026-03-08T01:00:00Z"),
         ("0 0 31 apr-dec *", "2026-05-31T00:00:00Z"),
-        // If both days are restricted, either one is enough, unless one of them starts with `*`.
+        // If both days are restricted, either one is enough, unless `+` asks for both.
         ("0 0 20 * tue", "2026-03-03T00:00:00Z"),
-        ("0 0 */10 * tue", "2026-03-31T00:00:00Z"),
-        ("0 0 29 2 */7", "2032-02-29T00:00:00Z"),
+        ("0 0 1-31/10 * tue", "2026-03-03T00:00:00Z"),
+        ("0 0 */10 * +tue", "2026-03-31T00:00:00Z"),
+        ("0 0 */10 * *", "2026-03-11T00:00:00Z"),
+        ("0 0 29 2 +*/7", "2032-02-29T00:00:00Z"),
         ("@hourly", "2026-03-01T04:00:00Z"),
         ("@Weekly", "2026-03-08T00:00:00Z"),
         ("@yearly", "2027-01-01T00:00:00Z"),
@@ -56,6 +58,8 @@ fn invalid_expression_is_rejected_with_the_reason() {
         ("*/90 * * * *", "the step of the minute must be from 1 to 60, not '90'"),
         ("0 22-2 * * *", "the hour range '22-2' ends before it starts"),
         ("0 0 30 2 *", "none of its months has such a day"),
+        ("0 3 */2 * mon", "write '+mon' if a date must match both, or '1-31/2' and 'mon' if"),
+        ("0 3 13 * */2", "write '+*/2' if a date must match both, or '13' and '0-7/2' if"),
         ("@every 5m", "the shortcuts are @hourly"),
         ("CRON_TZ=Europe/Berlin 0 3 * * *", "schedules use UTC"),
     ] {

@@ -9,10 +9,6 @@ use crate::fifo_groups::{REDRIVE, nack, receipt};
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
-fn cancel(id: &'static str) -> QueueWrite {
-    QueueWrite::Cancel { job_id: id.into() }
-}
-
 #[test]
 fn unique_id_is_taken_exactly_while_its_job_is_queued() {
     let mut jobs = queue(&[]);
@@ -105,8 +101,8 @@ fn cancelled_job_holds_its_fifo_group_until_its_lease_ends() {
     }
     let taken = jobs.take(2, 100);
 
-    assert_eq!(jobs.write(cancel("x")), Reply::Int(1));
-    assert_eq!(jobs.write(cancel("x")), Reply::Int(0));
+    assert_eq!(jobs.cancel("x"), 1);
+    assert_eq!(jobs.cancel("x"), 0);
     let extend = QueueWrite::Extend { receipts: vec![receipt(&taken[0])], visible_ms: 900 };
     assert_eq!(jobs.write(extend), Reply::Int(0));
     assert!(jobs.pop_payloads().is_empty());

@@ -1,9 +1,10 @@
-//! Tests the queue features of feature level 5.
+//! Tests the queue features of feature levels 5 and 6.
 
 mod cron;
 mod ids;
 mod leases;
 mod random;
+mod retained_ids;
 mod schedules;
 
 use bytes::Bytes;
@@ -13,11 +14,15 @@ use flin_data::operation::{
 };
 use flin_storage::ids::FeatureLevel;
 
-use crate::fifo_groups::{Jobs, nack, push};
+use crate::fifo_groups::{Jobs, REDRIVE, nack, push};
 use crate::partition::Partition;
 
 fn queue(settings: &[(QueueSetting, u64)]) -> Jobs {
-    Jobs::with(Partition { level: FeatureLevel::FIFTH, ..Partition::at_level_4() }, settings)
+    queue_at(FeatureLevel::SIXTH, settings)
+}
+
+fn queue_at(level: FeatureLevel, settings: &[(QueueSetting, u64)]) -> Jobs {
+    Jobs::with(Partition { level, ..Partition::at_level_4() }, settings)
 }
 
 fn job(payload: &'static str) -> Job {
@@ -38,6 +43,10 @@ impl Jobs {
 
     fn add(&mut self, job: Job) -> Added {
         self.try_add(job).parse().expect("the job is accepted")
+    }
+
+    fn cancel(&mut self, id: &'static str) -> u64 {
+        self.write(QueueWrite::Cancel { job_id: id.into() }).parse().expect("a count")
     }
 
     fn find(&self, id: &'static str) -> Option<MessageDescription> {
@@ -93,6 +102,28 @@ fn explicit_retry_delay_of_zero_outlives_the_messages_and_a_level_4_entry() {
     jobs.pop_payloads();
 
     assert_eq!(jobs.configuration().settings.get(QueueSetting::RetryDelayMs), 0);
+}
+
+#[test]
+fn job_that_fails_after_its_time_to_live_becomes_a_dead_letter_from_level_6() {
+    for (level, dead) in [(FeatureLevel::FIFTH, 0), (FeatureLevel::SIXTH, 3)] {
+        let mut jobs = queue_at(level, &[]);
+        for _ in 0..4 {
+            jobs.add(Job { ttl_ms: Some(100), ..job("a") });
+        }
+        let taken = jobs.take(3, 1_000);
+        jobs.pass(200);
+
+        // Two jobs are returned, the third one's lease expires, and the fourth never started.
+        assert_eq!(jobs.write(nack(&taken[0], 0)), Reply::Int(1));
+        assert_eq!(jobs.write(nack(&taken[1], 50)), Reply::Int(1));
+        jobs.pass(2_000);
+        assert_eq!(jobs.lengths(), [0, 0, 0, dead]);
+
+        jobs.write(REDRIVE);
+        assert_eq!(jobs.pop_payloads().len() as u64, dead);
+        assert!(jobs.partition.records().is_empty());
+    }
 }
 
 #[test]

@@ -1,15 +1,15 @@
-//! Runs random writes of feature level 5, and checks the invariants of ids and of the row counts.
+//! Runs random writes of levels 5 and 6, and checks the invariants of ids and of the row counts.
 
 use flin_data::operation::{
-    AddOutcome, Added, Job, Message, MessageState, QueueMessage, QueueRead, QueueSetting,
-    QueueWrite, Receipt, Reply, Uniqueness,
+    AddOutcome, Added, Job, Message, MessageDescription, MessageState, QueueMessage, QueueRead,
+    QueueSetting, QueueWrite, Receipt, Reply, Uniqueness,
 };
 use flin_storage::ids::FeatureLevel;
 use proptest::prelude::*;
 use proptest::sample::select;
 
 use super::leases::{take_once, with_terms};
-use super::queue;
+use super::queue_at;
 use super::schedules::schedule;
 use crate::fifo_groups::{Jobs, REDRIVE, receipt};
 use crate::partition::Partition;
@@ -20,6 +20,7 @@ const IDS: [&str; 2] = ["x", "y"];
 enum Step {
     Write(QueueWrite),
     Add(Job),
+    Cancel(&'static str),
     Take(u64, u32),
     /// Applies a write to one of the latest deliveries.
     Settle(usize, fn(Vec<Receipt>) -> QueueWrite),
@@ -66,9 +67,9 @@ fn step() -> impl Strategy<Value = Step> {
         (QueueSetting::DropOldest, 1),
         (QueueSetting::DeadRetentionMs, 800),
         (QueueSetting::DeduplicationMs, 600),
+        (QueueSetting::DeduplicationMs, 0),
     ]);
     let configure = |setting| QueueWrite::Configure { settings: vec![setting], schedule: None };
-    let cancel = |id: &'static str| QueueWrite::Cancel { job_id: id.into() };
     let others = vec![REDRIVE, REDRIVE, QueueWrite::Purge, schedule("* * * * * *"), schedule("")];
 
     prop_oneof![
@@ -76,7 +77,7 @@ fn step() -> impl Strategy<Value = Step> {
         6 => (0..2_u64, 0..3_u32).prop_map(|(advance, count)| Step::Take(advance, count)),
         6 => (0..3_usize, select(settlements)).prop_map(|(back, write)| Step::Settle(back, write)),
         1 => (0..3_usize).prop_map(Step::Remove),
-        2 => select(IDS.to_vec()).prop_map(cancel).prop_map(Step::Write),
+        2 => select(IDS.to_vec()).prop_map(Step::Cancel),
         2 => setting.prop_map(configure).prop_map(Step::Write),
         2 => select(others).prop_map(Step::Write),
     ]
@@ -88,6 +89,10 @@ fn add_and_check(jobs: &mut Jobs, job: Job) -> Option<Added> {
     // An empty take fires the due timers, so that the lookup sees what the write will see.
     jobs.take(0, 1);
     let holder = jobs.find(id).filter(|holder| holder.state != MessageState::Dead);
+    // An older message with the id may be waiting although the newest one is leased.
+    let waiting = [MessageState::Ready, MessageState::Delayed].map(|state| jobs.list(state));
+    let is_any_waiting = waiting.iter().flatten().any(|message| has_payload(message, id));
+    let is_level_6 = jobs.partition.level >= FeatureLevel::SIXTH;
     let is_checked = job.token.is_none() && job.uniqueness != Uniqueness::Recent;
     let uniqueness = job.uniqueness;
     let added: Added = jobs.try_add(job).parse().ok()?;
@@ -95,6 +100,7 @@ fn add_and_check(jobs: &mut Jobs, job: Job) -> Option<Added> {
     if is_checked {
         let expected = match holder {
             Some(_) if uniqueness == Uniqueness::Unique => AddOutcome::Duplicate,
+            _ if is_level_6 && is_any_waiting => AddOutcome::Replaced,
             Some(holder) if holder.state != MessageState::Leased => AddOutcome::Replaced,
             _ => AddOutcome::Added,
         };
@@ -103,15 +109,35 @@ fn add_and_check(jobs: &mut Jobs, job: Job) -> Option<Added> {
     Some(added)
 }
 
+fn has_payload(message: &MessageDescription, id: &str) -> bool {
+    message.payload.as_deref() == Some(id.as_bytes())
+}
+
+/// Checks that a cancellation leaves no message with the id that will run or can be renewed.
+fn cancel_and_check(jobs: &mut Jobs, id: &'static str, taken: &[QueueMessage]) {
+    jobs.cancel(id);
+    if jobs.partition.level < FeatureLevel::SIXTH {
+        return;
+    }
+
+    for state in [MessageState::Ready, MessageState::Delayed] {
+        assert!(!jobs.list(state).iter().any(|message| has_payload(message, id)));
+    }
+    let receipts = taken.iter().filter(|message| message.payload == id).map(receipt).collect();
+    assert_eq!(jobs.write(QueueWrite::Extend { receipts, visible_ms: 1 }), Reply::Int(0));
+    assert_eq!(jobs.find(id), None);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
 
     #[test]
     fn ids_stay_consistent_and_a_drained_queue_leaves_no_rows(
+        level in select(vec![FeatureLevel::FIFTH, FeatureLevel::SIXTH, FeatureLevel::SIXTH]),
         steps in prop::collection::vec((select(vec![0, 0, 1, 200, 600]), step()), 1..60),
     ) {
         let settings = [(QueueSetting::MaxDeliveries, 2), (QueueSetting::VisibilityMs, 1_000)];
-        let mut jobs = queue(&settings);
+        let mut jobs = queue_at(level, &settings);
         let mut added = Vec::new();
         let mut taken = Vec::<QueueMessage>::new();
         let mut sequence = 0;
@@ -121,6 +147,7 @@ proptest! {
             match step {
                 Step::Write(write) => _ = jobs.write(write),
                 Step::Add(job) => added.extend(add_and_check(&mut jobs, job)),
+                Step::Cancel(id) => cancel_and_check(&mut jobs, id, &taken),
                 Step::Take(advance, count) => {
                     sequence += advance;
                     let leased = with_terms(jobs.write(take_once(sequence, count)));
@@ -139,7 +166,7 @@ proptest! {
             jobs.partition.records();
         }
 
-        let mut follower = Partition { level: FeatureLevel::FIFTH, ..Partition::at_level_4() };
+        let mut follower = Partition { level, ..Partition::at_level_4() };
         follower.run(jobs.log.clone());
         prop_assert_eq!(&follower.store, &jobs.partition.store);
 

@@ -48,6 +48,8 @@ fn recording_of_level_1_has_every_write_of_that_level() {
         "QueueWrite::Postpone",
         "QueueWrite::Reject",
         "TopicGroupWrite::Drain",
+        // Added in level 6.
+        "TopicWrite::Delete",
     ]);
 }
 
@@ -79,6 +81,9 @@ fn recording_of_level_2_has_every_write_of_that_level() {
         "QueueWrite::Reject",
         "RestoreWrite::InquireFormat5",
         "TopicGroupWrite::Drain",
+        // Added in level 6.
+        "RestoreWrite::InquireFormat6",
+        "TopicWrite::Delete",
     ]);
 }
 
@@ -110,6 +115,9 @@ fn recordings_have_every_write_of_level_3() {
         "QueueWrite::Reject",
         "RestoreWrite::InquireFormat5",
         "TopicGroupWrite::Drain",
+        // Added in level 6.
+        "RestoreWrite::InquireFormat6",
+        "TopicWrite::Delete",
     ]);
 }
 
@@ -194,7 +202,8 @@ impl Coverage {
                 Lock Unlock Stage Prepare PrepareFlush Inquire Finish Forget
             },
             Write::Restore { write, .. } => note! { self, write, RestoreWrite:
-                Inquire InquireFormat3 InquireFormat4 InquireFormat5 Begin Rows Finish Standby
+                Inquire InquireFormat3 InquireFormat4 InquireFormat5 InquireFormat6 Begin Rows
+                Finish Standby
             },
             Write::Database(write) => note! { self, write, DatabaseWrite:
                 Flush Remove CountBytes Evict ResetTime
@@ -214,7 +223,7 @@ impl Coverage {
     }
 
     fn add_topic_write(&mut self, write: &TopicWrite) {
-        note! { self, write, TopicWrite: Create Group }
+        note! { self, write, TopicWrite: Create Group Delete }
         if let TopicWrite::Group { write, .. } = write {
             note! { self, write, TopicGroupWrite: Join Leave Commit Seek Delete Drain }
         }

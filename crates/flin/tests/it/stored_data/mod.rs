@@ -177,7 +177,7 @@ fn first_write_upgrades_the_format_and_old_keys_are_still_counted() {
     let db = Flin::open(&path).unwrap();
     let keys: Vec<_> = db.scan_prefix("").take(20).map(|pair| pair.unwrap().0).collect();
     keys.iter().for_each(|key| db.set(key, [7; 5_000]).unwrap());
-    assert!(identity().contains("format = 6\nembedded\nrows = 5\n"));
+    assert!(identity().contains("format = 6\nembedded\nrows = 6\n"));
     drop(db);
 
     let db = Flin::open(&path).unwrap();

@@ -17,6 +17,7 @@ mod format_2;
 mod format_3;
 pub mod format_4;
 mod format_5;
+mod format_6;
 mod notation;
 mod standby;
 mod timers;
@@ -101,6 +102,7 @@ async fn write(cluster: &DevCluster, format: u32) {
         3 => format_3::write(cluster).await,
         4 => format_4::write(&mut redis).await,
         5 => format_5::write(&mut redis).await,
+        6 => format_6::write(&mut redis).await,
         _ => {}
     }
 }
@@ -119,6 +121,9 @@ async fn read(cluster: &DevCluster, format: u32) -> Vec<String> {
     }
     if format >= 5 {
         lines.extend(format_5::read(&mut cluster.redis().await).await);
+    }
+    if format >= 6 {
+        lines.extend(format_6::read(&mut cluster.redis().await).await);
     }
     lines
 }
@@ -160,6 +165,9 @@ async fn read_stored(directory: &TempDir, format: u32, is_killed: bool) -> Vec<S
     }
     if format >= 5 {
         format_5::check(&mut cluster.redis().await).await;
+    }
+    if format >= 6 {
+        format_6::check(&mut cluster.redis().await).await;
     }
 
     // Nodes raise the feature level only as far as they must to serve clients, so that a rollback
@@ -240,6 +248,7 @@ async fn new_data_has_the_same_content_as_stored_data() {
         format_4::write_timers(&cluster, timers::SHORT_DELAY_MS).await;
         format_4::check(&cluster).await;
         format_5::check(&mut cluster.redis().await).await;
+        format_6::check(&mut cluster.redis().await).await;
     }
 }
 

@@ -85,9 +85,9 @@ impl JobClient {
         let unique_id = self.random_unique_id();
         let write = QueueWrite::Cancel { job_id: to_bytes(unique_id) };
 
-        let (outcome, span) = self.write(JOB_QUEUE, write).await;
+        let (outcome, span) = self.write::<u64>(JOB_QUEUE, write).await;
         let found = match outcome {
-            Outcome::Replied(found) => Some(found),
+            Outcome::Replied(count) => Some(count > 0),
             Outcome::Unknown => None,
             Outcome::Failed => return,
         };
