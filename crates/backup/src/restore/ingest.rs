@@ -23,7 +23,9 @@ pub(super) struct Ingest<'a> {
 /// How far an earlier attempt at the same restore got in the target.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum EarlierAttempt {
-    /// There was no earlier attempt, or it was interrupted.
+    /// There was no earlier attempt.
+    Absent,
+    /// An earlier attempt was interrupted, or is still running.
     Incomplete,
     /// An earlier attempt sent all rows and users.
     Complete,
@@ -58,8 +60,15 @@ impl<'a> Ingest<'a> {
         Ok(match (is_complete, statuses.contains(&FinishedEmpty)) {
             (true, _) => EarlierAttempt::Complete,
             (false, true) => EarlierAttempt::CompleteWithoutKeys,
-            (false, false) => EarlierAttempt::Incomplete,
+            (false, false) if statuses.contains(&Running) => EarlierAttempt::Incomplete,
+            (false, false) => EarlierAttempt::Absent,
         })
+    }
+
+    /// Closes the target to clients before the restore knows the offset that it will begin with.
+    /// This starts a restore with another id and no rows, which [`Ingest::begin`] replaces.
+    pub fn close_target(&self) -> Result<()> {
+        Ingest::new(self.target, (!self.id).max(1)).begin(0)
     }
 
     pub fn begin(&self, index_offset: u64) -> Result<()> {

@@ -60,8 +60,8 @@ impl Repository {
     ///
     /// # Errors
     /// Returns [`crate::Error::Refused`] if there is no such backup, or if the target contains
-    /// other keys. If the restore fails partway through, the target rejects writes until a restore
-    /// finishes or the target is emptied.
+    /// other keys. If the restore fails partway through, the target rejects clients until a
+    /// restore finishes or the target is emptied.
     pub fn restore(
         &self,
         selection: &Selection,
@@ -94,6 +94,11 @@ impl Repository {
         self.progress.begin(backup.partitions());
         let scratch = Scratch::create(scratch, &self.progress)?;
         let span = objects.log_until(&backup, time_ms)?;
+
+        // Downloading the log can take long, and clients would find an empty cluster meanwhile.
+        if earlier != EarlierAttempt::Incomplete {
+            ingest.close_target()?;
+        }
         let mut log = Log::download(&scratch, (&objects, &backup), &span, time_ms, |_, _| {})?;
         cut::make_consistent(&mut log)?;
 

@@ -75,7 +75,7 @@ fn restore_interrupted_at_any_point_still_restores_the_users() {
     let source = Cluster::new(1);
     source.write(Write::set("a", "1"));
     let repository = backed_up(&source, Some(vec![user("shop", "on")]));
-    for writes in 0..7 {
+    for writes in 0..9 {
         let target = Cluster::new(2);
         target.lock().restore_writes_left = Some(writes);
         target.restore_from(&repository, Until::Backup).unwrap_err();

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use crate::codec::{Decoder, Malformed, Wire};
 use crate::database::Database;
 use crate::keys::{EngineKey, HASH_BITS, hash_of};
+use crate::refusal::Refusal;
 use crate::restore::RestoreState;
 use crate::standby::Role;
 use crate::transaction::table::TransactionTable;
@@ -151,10 +152,16 @@ impl PartitionState {
         !matches!(self.owner, Owner::FirstGroup(_))
     }
 
+    /// Returns the error that client requests are rejected with, or `None` if the partition serves
+    /// clients.
+    pub fn refusal(&self) -> Option<Refusal> {
+        if self.restore.is_running { Some(Refusal::Restoring) } else { self.role.refusal() }
+    }
+
     /// Returns whether the partition accepts writes. This covers both client writes and the writes
     /// that a leader uses to remove or index keys.
     pub fn is_writable(&self) -> bool {
-        !self.restore.is_running && self.role.refusal().is_none()
+        self.refusal().is_none()
     }
 
     /// Returns a version that indicates how far the partition has progressed.

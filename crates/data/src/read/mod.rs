@@ -23,6 +23,7 @@ use crate::read::view::{PartitionView, ReadError, ReadResult};
 use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::stream::read::Stream;
+use crate::transaction::TransactionRead;
 use crate::{json, list, members, queue, sorted_set, stream, string, topic, transaction};
 use flin_storage::engine::{EngineError, Reader, Result};
 use flin_storage::ids::{PartitionId, Timestamp};
@@ -106,9 +107,12 @@ fn into_outcome<T>(result: ReadResult<T>) -> Result<ReadOutcome<T>> {
 
 /// Returns the reply to a read. A rejection is returned as a reply rather than as an error.
 fn reply_to(view: &PartitionView<'_>, read: &Read) -> ReadResult {
-    if let Some(refusal) = view.state.role.refusal() {
-        return Ok(refusal.into());
+    match (view.state.refusal(), read) {
+        // `FLUSHALL` abandons a restore, and first has to read each partition's index.
+        (None, _) | (Some(Refusal::Restoring), Read::Transaction(TransactionRead::Applied)) => {}
+        (Some(refusal), _) => return Ok(refusal.into()),
     }
+
     match read.check().map_err(ReadError::Refused).and_then(|()| serve(view, read)) {
         Err(ReadError::Refused(refusal)) => Ok(refusal.into()),
         result => result,

@@ -1,9 +1,9 @@
 //! Defines the rows that a backup reads from a partition, and how a restore writes them to another
 //! partition (docs/internals/backup-design.md).
 //!
-//! Between [`RestoreWrite::Begin`] and [`RestoreWrite::Finish`], a partition rejects client writes,
-//! so all of its data belongs to the restore. A collection's elements are restored before its
-//! record, so readers never see a partially restored key.
+//! Between [`RestoreWrite::Begin`] and [`RestoreWrite::Finish`], a partition rejects clients, so
+//! all of its data belongs to the restore, and no read mistakes a key that has yet to arrive for a
+//! missing one.
 
 pub(crate) mod apply;
 pub(crate) mod operation;

@@ -26,7 +26,7 @@ pub enum RestoreWrite {
     Begin { index_offset: u64 } = 2,
     /// Stores records and elements, if this restore is running.
     Rows(Vec<Row>) = 3,
-    /// Opens the partition for client writes, if this restore is running.
+    /// Opens the partition for clients, if this restore is running.
     Finish = 4,
     /// A step of a standby, which is a restore that continues until promotion. Standby steps have
     /// their own status type.

@@ -158,7 +158,33 @@ fn database_emptied_after_blind_writes_accepts_a_restore() {
         .write(Write::Restore { id: 1, write: RestoreWrite::Begin { index_offset: 0 } })
         .unwrap();
     assert!(matches!(database.put(set("key", "")), Err(Error::Refused(Refusal::Restoring))));
+    database.write(Write::Restore { id: 1, write: RestoreWrite::Finish }).unwrap();
     assert_eq!(database.count().unwrap(), Reply::Int(0));
+}
+
+#[test]
+fn unfinished_restore_rejects_every_read_even_after_reopening() {
+    let machine = Machine::default();
+    let step = |write| Write::Restore { id: 1, write };
+    let database = machine.open(Relaxed).unwrap();
+    database.write(step(RestoreWrite::Begin { index_offset: 0 })).unwrap();
+    database.sync().unwrap();
+    drop(database);
+
+    let database = machine.open(Relaxed).unwrap();
+    let key = crate::batch::record_key(b"key");
+    let exists = Read::Exists { keys: vec!["key".into()] };
+    for result in [
+        database.get(&key).map(drop),
+        database.get_many(&[key.to_vec().into()]).map(drop),
+        database.read_header(&exists).map(drop),
+        database.count().map(drop),
+    ] {
+        assert!(matches!(result, Err(Error::Refused(Refusal::Restoring))), "{result:?}");
+    }
+
+    database.write(step(RestoreWrite::Finish)).unwrap();
+    assert_eq!(database.get(&key).unwrap(), None);
 }
 
 #[test]

@@ -129,7 +129,13 @@ impl<D: ValueDisk> Database<D> {
         let mut run = Apply::begin(&reader, PARTITION, state.clone());
         let reply = run.embedded_entry(PARTITION, level, entry)?.pop();
         run.finish(&mut rows, |_, after| *state = after)?;
-        self.engine.write_with_state(rows, (PARTITION, state)).map(|()| reply.unwrap_or(Reply::Nil))
+        self.engine.write_with_state(rows, (PARTITION, state))?;
+
+        // Readers share the flag's cache line, so only a change is stored.
+        if self.is_restoring.load(Ordering::Relaxed) != state.restore.is_running {
+            self.is_restoring.store(state.restore.is_running, Ordering::Release);
+        }
+        Ok(reply.unwrap_or(Reply::Nil))
     }
 
     fn apply_batch(&self, state: &mut PartitionState, batch: LoggedBatch) -> engine::Result<Reply> {

@@ -64,6 +64,8 @@ pub(crate) struct Database<D: ValueDisk = RealDisk> {
     cached_keys_max: u64,
     /// Whether there has been a [blind write](Engine::allows_blind_write).
     may_overcount: AtomicBool,
+    /// Whether a restore is unfinished, for the reads that do not load the partition's state.
+    is_restoring: AtomicBool,
     pub clock: Clock,
     pub space: Space,
     pub engine: RowCache<D::Engine>,
@@ -119,6 +121,7 @@ impl<D: ValueDisk> Database<D> {
         let census = Census::load(&row_cache)?;
         let may_overcount = row_cache.may_overcount()?;
         let database = Database {
+            is_restoring: state.restore.is_running.into(),
             group_commit: GroupCommit::new(),
             writer: WriteLock::new(Ok(Writer { state, is_upgraded: false, unmeasured_bytes: 0 })),
             checkpointing: Mutex::default(),

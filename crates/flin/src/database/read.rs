@@ -19,6 +19,7 @@ impl<D: ValueDisk> Database<D> {
     /// Returns the value of the string whose record is stored at the engine key `key`.
     pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
         check_key(user_key_from_data_key(key))?;
+        self.check_not_restoring()?;
         let view = Resolver { stored: &self.engine, files: &self.values.files() };
         match view.plain_string(key, || self.clock.now()) {
             Ok(Some(value)) => Ok(value),
@@ -33,6 +34,7 @@ impl<D: ValueDisk> Database<D> {
     /// counts as missing.
     pub fn get_many(&self, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>> {
         keys.iter().try_for_each(|key| check_key(user_key_from_data_key(key)))?;
+        self.check_not_restoring()?;
         self.engine.preload(&mut keys.iter().map(|key| &key[..]))?;
 
         self.with_view(Engine::with_snapshot, |view| {
@@ -65,7 +67,15 @@ impl<D: ValueDisk> Database<D> {
 
     /// Reads whether a key exists or when it expires, without touching its value.
     pub fn read_header(&self, read: &Read) -> Result<Reply> {
+        self.check_not_restoring()?;
         read_at(&self.engine, PartitionState::initial(), self.clock.now(), read)
+    }
+
+    fn check_not_restoring(&self) -> Result<()> {
+        if self.is_restoring.load(Ordering::Acquire) {
+            return Err(Refusal::Restoring.into());
+        }
+        Ok(())
     }
 
     /// Reads from a snapshot.

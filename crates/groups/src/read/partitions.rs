@@ -89,7 +89,7 @@ impl LocalPartition {
         self.has_transactions.store(!state.transactions.entries.is_empty(), Ordering::Release);
         *lock(&self.position) = Some(Position::of(state));
 
-        let role = ClusterRole::of_partition(&state.role);
+        let role = ClusterRole::of_partition(state);
         if std::mem::replace(&mut *lock(&self.cluster_role), role) != role {
             self.has_new_role.store(true, Ordering::Release);
         }
@@ -321,7 +321,7 @@ pub(crate) fn is_leased(lease: &Lease, now_us: u64) -> bool {
 }
 
 /// Returns whether readers have to check the partition's record, because the partition has locks or
-/// a role that rejects clients.
+/// rejects clients.
 fn readers_need_record(state: &PartitionState) -> bool {
-    state.transactions.has_locks() || state.role.refusal().is_some()
+    state.transactions.has_locks() || state.refusal().is_some()
 }

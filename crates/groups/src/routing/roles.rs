@@ -1,4 +1,4 @@
-//! Tracks whether the cluster is a primary, a standby or demoted.
+//! Tracks whether the cluster is a primary, a standby, demoted, or being restored.
 //!
 //! Only the partitions store a role. Each leader therefore includes the role of its partitions in
 //! its reports, so that every node knows the cluster's role, even a node without replicas. A node
@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
+use flin_data::keys::PartitionState;
 use flin_data::standby::Role;
 use flin_proto::peer::role_report::Kind;
 use flin_proto::peer::{LedGroup, RoleReport};
@@ -29,7 +30,9 @@ pub enum ClusterRole {
         /// The cluster that any of the partitions has handed over to.
         successor: Option<ClusterId>,
     },
-    /// The partitions have different roles, because a demotion or promotion is incomplete.
+    /// The partitions reject clients until a restore has finished.
+    Restoring,
+    /// The partitions have different roles, because a change has reached only some of them.
     Changing,
 }
 
@@ -41,6 +44,7 @@ impl ClusterRole {
             ClusterRole::Primary => "primary",
             ClusterRole::Standby => "standby",
             ClusterRole::Demoted { .. } => "demoted",
+            ClusterRole::Restoring => "restoring",
             ClusterRole::Changing => "changing",
         }
     }
@@ -53,8 +57,10 @@ impl ClusterRole {
         }
     }
 
-    pub(crate) fn of_partition(role: &Role) -> Self {
+    pub(crate) fn of_partition(state: &PartitionState) -> Self {
+        let role = &state.role;
         match role {
+            _ if state.restore.is_running => ClusterRole::Restoring,
             Role::Standby(_) => ClusterRole::Standby,
             _ if role.refusal().is_some() => ClusterRole::Demoted { successor: role.successor() },
             _ => ClusterRole::Primary,
@@ -81,6 +87,7 @@ impl ClusterRole {
             ClusterRole::Primary => Kind::Primary,
             ClusterRole::Standby => Kind::Standby,
             ClusterRole::Demoted { .. } => Kind::Demoted,
+            ClusterRole::Restoring => Kind::Restoring,
             ClusterRole::Changing => Kind::Changing,
         };
         let successor = self.successor().map(|id| id.to_string()).unwrap_or_default();
@@ -93,6 +100,7 @@ impl ClusterRole {
             Kind::Primary => ClusterRole::Primary,
             Kind::Standby => ClusterRole::Standby,
             Kind::Demoted => ClusterRole::Demoted { successor: report.successor.parse().ok() },
+            Kind::Restoring => ClusterRole::Restoring,
             Kind::Changing => ClusterRole::Changing,
         }
     }

@@ -37,7 +37,9 @@ impl<R: Requests> Replicas<'_, R> {
         }
 
         match self.read_leader(partition, read).await? {
-            Reply::Refused(why @ (Refusal::Standby | Refusal::Demoted)) => Err(Abort::Closed(why)),
+            Reply::Refused(why @ (Refusal::Standby | Refusal::Demoted | Refusal::Restoring)) => {
+                Err(Abort::Closed(why))
+            }
             reply => Rows::from_reply(reply).ok_or(Abort::Unavailable),
         }
     }

@@ -5,12 +5,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use flin_commands::acl::{RuleError, User};
+use flin_data::operation::Refusal;
 use flin_groups::routing::cluster_view::UPGRADING;
 use flin_groups::routing::requests::RequestError;
+use flin_groups::routing::roles::ClusterRole;
 use flin_meta::{Change, ClusterState, Rejected, StoredUser};
 use flin_storage::ids::FeatureLevel;
 
-use super::accounts::{Account, RESERVED_USERS};
+use super::accounts::{Account, DEFAULT_USER, RESERVED_USERS};
 use super::audit::Kind;
 use super::login::Login;
 use super::store::UserStore;
@@ -83,6 +85,14 @@ impl Login {
         edit: &Edit,
     ) -> Result<Option<Edited>, EditError> {
         let (store, state) = self.writable_store()?;
+
+        // The standby that takes over would lack the change. It does not copy `default` or managed
+        // users anyway, so those are changed in each cluster.
+        let is_demoted = matches!(store.router.role().role, ClusterRole::Demoted { .. });
+        if is_demoted && manager.is_empty() && name != DEFAULT_USER {
+            return Err(RequestError::TryLater(Refusal::Demoted.to_string()).into());
+        }
+
         let account = |stored| Account::new(name, stored, &self.auth.secrets);
         let expected = state.users.get(name);
         let user = edit.apply(name, manager, account(expected))?;

@@ -45,7 +45,7 @@ const POSITION_CONCURRENCY: usize = 64;
 const REQUEST_BYTES_MAX: usize = 64 << 20;
 /// The maximum length of the id in a hold, which every node repeats in its reports.
 const BACKUP_ID_BYTES_MAX: usize = 128;
-/// How long a demotion waits for the new role to be reported. Nodes report at least once a second.
+/// How long a change of role waits to be reported. Nodes report at least once a second.
 const ROLE_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The service that backs up and restores the whole cluster.
@@ -115,21 +115,15 @@ impl BackupService {
         leader.ok_or_else(|| unavailable(format!("partition {partition} has no leader")))
     }
 
-    /// Waits briefly for the leaders to report a demotion or its undo, so that a status request
-    /// that follows the change shows the new role.
-    async fn await_reported_role(&self, is_demoted: bool) {
-        let is_reported = || match self.router.role().role {
-            ClusterRole::Demoted { .. } => is_demoted,
-            ClusterRole::Primary => !is_demoted,
-            ClusterRole::Unknown => true,
-            ClusterRole::Standby | ClusterRole::Changing => false,
-        };
-
+    /// Waits briefly until the leaders report a role that `is_expected` accepts, so that a status
+    /// request that follows a change shows the new role.
+    async fn await_reported_role(&self, is_expected: impl Fn(ClusterRole) -> bool) {
         let reported = async {
             loop {
                 // Subscribe first, so that a report that arrives during the check is not missed.
                 let updated = self.cluster_view.roles.updated();
-                if is_reported() {
+                let role = self.router.role().role;
+                if role == ClusterRole::Unknown || is_expected(role) {
                     break;
                 }
                 updated.await;
@@ -288,11 +282,16 @@ impl Backup for BackupService {
             ));
         };
 
+        let is_finish = write == RestoreWrite::Finish;
+
         // A leader that runs the last release could not decode a step of a newer level.
         let replies = match check_level(self.writable_cluster()?.feature_level, level) {
             Ok(()) => self.send(id, write, partition).await?,
             Err(refusal) => vec![refusal.into()],
         };
+        if is_finish {
+            self.await_reported_role(|role| role == ClusterRole::Primary).await;
+        }
         Ok(Response::new(RestoreResponse { replies: Reply::encode_all(&replies) }))
     }
 
@@ -313,7 +312,12 @@ impl Backup for BackupService {
             }
         }
 
-        self.await_reported_role(is_demoted).await;
+        self.await_reported_role(|role| match role {
+            ClusterRole::Demoted { .. } => is_demoted,
+            ClusterRole::Primary => !is_demoted,
+            _ => false,
+        })
+        .await;
         Ok(Response::new(SetDemotedResponse {}))
     }
 

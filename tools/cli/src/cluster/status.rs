@@ -146,7 +146,9 @@ impl Status {
     fn role_lines(&self) -> Vec<(&'static str, String)> {
         let role = self.role.as_deref().map(|role| match role {
             "unknown" => "unknown, because this node has not heard from all leaders".to_owned(),
-            "changing" => "changing, because a demotion or promotion is incomplete".to_owned(),
+            "changing" => {
+                "changing, because a demotion, promotion or restore is incomplete".to_owned()
+            }
             role => format!("{role}, refuses clients"),
         });
         let lag = self.standby_lag_ms.map(|lag_ms| seconds(lag_ms.div_ceil(1_000)));

@@ -7,6 +7,7 @@ use flin_commands::arguments::integer;
 use flin_commands::redis::json;
 use flin_commands::{Mode, errors};
 use flin_groups::routing::requests::Topology;
+use flin_groups::routing::roles::ClusterRole;
 use flin_resp::Value;
 
 use super::all_nodes::name_of;
@@ -109,7 +110,7 @@ pub(super) fn info(port: &Port, topology: &Topology, sections: &[Bytes]) -> Valu
         ("Server", &|| lines(server(port, topology))),
         ("Clients", &|| lines(clients(port))),
         ("Memory", &|| lines(memory(port))),
-        ("Persistence", &|| lines(persistence(options, topology))),
+        ("Persistence", &|| lines(persistence(port, topology))),
         ("Stats", &|| lines(stats(port))),
         ("Replication", &|| lines(replication(port))),
         ("CPU", &|| lines(cpu().unwrap_or_default())),
@@ -209,9 +210,11 @@ fn memory(port: &Port) -> Fields {
 
 /// Returns the `Persistence` section. The statuses are constant because every acknowledged write is
 /// on disk, and a node that cannot write its log stops.
-fn persistence(options: &RespOptions, topology: &Topology) -> Fields {
+fn persistence(port: &Port, topology: &Topology) -> Fields {
+    let options = &port.options;
+    let is_restoring = port.services.router().role().role == ClusterRole::Restoring;
     vec![
-        ("loading", if topology.serving.is_ok() { "0" } else { "1" }.into()),
+        ("loading", if topology.serving.is_ok() && !is_restoring { "0" } else { "1" }.into()),
         ("rdb_changes_since_last_save", "0".into()),
         ("rdb_bgsave_in_progress", "0".into()),
         ("rdb_last_save_time", (options.clock.now().0 / 1_000).to_string()),
