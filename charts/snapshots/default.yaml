@@ -345,7 +345,7 @@ spec:
                       time:
                         description: |-
                           Replays the log archive up to this time, such as `2026-03-01T14:30:00.250Z`, or to the end
-                          with `latest`. By default, only the backup is restored.
+                          with `latest`. The default is `latest`, or the backup's own time if `backupName` is set.
                         maxLength: 40
                         nullable: true
                         pattern: ^(latest|\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[-+]\d\d:\d\d))$
@@ -2726,9 +2726,9 @@ spec:
                 x-kubernetes-preserve-unknown-fields: true
               retention:
                 description: |-
-                  Which of the cluster's backups to keep in the store after this backup. By default, all
-                  backups are kept. Retention is not applied if the cluster has had a FlinBackup with the same
-                  name before.
+                  Which of the backups with this same retention to keep in the store after this backup. By
+                  default, all backups are kept. Retention is not applied if the cluster has had a FlinBackup
+                  with the same name before.
                 nullable: true
                 properties:
                   count:
@@ -3146,7 +3146,7 @@ spec:
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               retention:
-                description: Which of the cluster's backups to keep in the store. By default, all backups are kept.
+                description: Which of this schedule's backups to keep in the store. By default, all backups are kept.
                 nullable: true
                 properties:
                   count:

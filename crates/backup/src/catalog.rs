@@ -27,10 +27,9 @@ pub struct Selection {
 }
 
 /// The point in time to restore to.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Until {
     /// The time of the backup.
-    #[default]
     Backup,
     /// The given time, in milliseconds since the Unix epoch. If the time is a whole second that no
     /// backup covers, it refers to the first backup made within that second.
@@ -43,6 +42,12 @@ impl Selection {
     /// Selects all backups of one cluster.
     pub fn for_cluster(cluster_id: &str) -> Selection {
         Selection { cluster_id: Some(cluster_id.to_owned()), name: None }
+    }
+
+    /// Returns the point in time to restore if the user gives none. A name asks for the data of
+    /// that backup. Otherwise the restore includes every archived write.
+    pub fn default_until(&self) -> Until {
+        if self.name.is_some() { Until::Backup } else { Until::Latest }
     }
 }
 

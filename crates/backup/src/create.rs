@@ -35,6 +35,8 @@ const HANDOVER_DURATION: Duration = Duration::from_secs(30);
 /// stops.
 const SNAPSHOT_ATTEMPTS: usize = 4;
 const NAME_BYTES_MAX: usize = 200;
+const NAME_TIME_FORMAT: &str = "%Y%m%d-%H%M%S";
+const NAME_RANDOM_BYTES: usize = 3;
 
 /// The result of [`Repository::create`].
 #[derive(Clone, Debug)]
@@ -167,6 +169,7 @@ impl Repository {
             floors,
             key_families: layout.key_families,
             tied_partitions: layout.tied_partitions,
+            maker: self.maker.clone(),
         };
 
         let path = Manifest::path(&manifest.cluster_id, &manifest.name);
@@ -297,5 +300,12 @@ pub fn check_name(name: &str) -> Result<()> {
 
 pub(crate) fn default_name(time_ms: u64) -> String {
     let time = jiff::Timestamp::from_millisecond(time_ms.cast_signed()).unwrap_or_default();
-    format!("{}-{}", time.strftime("%Y%m%d-%H%M%S"), hex::encode(random::<3>()))
+    format!("{}-{}", time.strftime(NAME_TIME_FORMAT), hex::encode(random::<NAME_RANDOM_BYTES>()))
+}
+
+/// Returns whether `name` has the form that [`default_name`] produces.
+pub(crate) fn is_default_name(name: &str) -> bool {
+    let Some((time, random)) = name.rsplit_once('-') else { return false };
+    jiff::civil::DateTime::strptime(NAME_TIME_FORMAT, time).is_ok()
+        && hex::decode(random).is_ok_and(|bytes| bytes.len() == NAME_RANDOM_BYTES)
 }

@@ -11,7 +11,15 @@ pub type Result<T> = std::result::Result<T, Error>;
 /// The reason why a backup could not be written, read or restored.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The store failed.
+    /// The store could not be reached, or did not answer, or reported that it is overloaded.
+    #[error("cannot {act}: {reason}")]
+    Outage {
+        /// The action that was attempted.
+        act: String,
+        /// The last sign of the outage.
+        reason: String,
+    },
+    /// The store failed in any other way, which a wrong setting may have caused.
     #[error("cannot {act}: {reason}")]
     Storage {
         /// The action that was attempted.
@@ -119,6 +127,10 @@ impl Error {
 
     pub(crate) fn storage(act: impl Display, reason: impl Display) -> Error {
         Error::Storage { act: act.to_string(), reason: reason.to_string() }
+    }
+
+    pub(crate) fn outage(act: impl Display, reason: impl Display) -> Error {
+        Error::Outage { act: act.to_string(), reason: reason.to_string() }
     }
 
     pub(crate) fn damaged(object: impl Display, what: impl Display) -> Error {

@@ -38,7 +38,7 @@ pub use create::{Created, check_name};
 pub use error::{Error, Result};
 pub use flin_storage::ids::ClusterId;
 pub use format::key::Passphrase;
-pub use format::manifest::Manifest;
+pub use format::manifest::{Maker, Manifest};
 pub use format::payload::{Position, User};
 #[cfg(feature = "remote")]
 pub use grpc::GrpcCluster;
@@ -47,11 +47,11 @@ pub use repository::Repository;
 pub use restore::{Restored, RestoredUsers};
 pub use retention::Retention;
 pub use standby::{
-    Arbiter, Follower, Moment, Round, Switchover, check_successor, force_resume, name_successor,
+    Arbiter, Follower, Moment, Round, Switchover, cancel_reservation, check_successor,
+    force_resume, name_successor,
 };
 pub use store::Store;
 pub use store::absent::AbsentStore;
 #[cfg(feature = "remote")]
 pub use store::cloud::{Cloud, CloudStore};
-pub use store::deadline::DeadlineStore;
 pub use store::directory::DirectoryStore;

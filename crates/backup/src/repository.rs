@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::error::{Error, Result};
 use crate::format::key::Passphrase;
-use crate::format::manifest::{Envelope, Manifest};
+use crate::format::manifest::{Envelope, Maker, Manifest};
 use crate::objects::Objects;
 use crate::progress::Progress;
 use crate::store::Store;
@@ -17,6 +17,8 @@ pub struct Repository {
     /// The passphrase. If it is set, new backups are encrypted, and only encrypted backups can be
     /// read.
     pub passphrase: Option<Passphrase>,
+    /// The job that new backups belong to, and whose backups are pruned.
+    pub maker: Option<Maker>,
     /// The progress of the running operation.
     pub progress: Arc<Progress>,
 }
@@ -24,7 +26,12 @@ pub struct Repository {
 impl Repository {
     /// Creates a repository for `store`, without encryption or a rate limit.
     pub fn new(store: impl Store + 'static) -> Repository {
-        Repository { store: Arc::new(store), passphrase: None, progress: Arc::default() }
+        Repository {
+            store: Arc::new(store),
+            passphrase: None,
+            maker: None,
+            progress: Arc::default(),
+        }
     }
 
     pub(crate) fn read_manifest(

@@ -1,5 +1,8 @@
 //! Deletes backups along with their archived logs.
 //!
+//! Several jobs and people can share a store, so a job prunes only [its own](Repository::may_prune)
+//! backups.
+//!
 //! The rules of a [`Retention`] only consider names and times, which say nothing about how valuable
 //! a backup is. The following backups are therefore kept regardless of the rules:
 //!
@@ -11,16 +14,19 @@
 //!   the only copy of the data.
 //! - The backup that reaches furthest into the log, and the backup that was just created, because
 //!   clocks can be wrong.
+//! - A backup whose archived log reaches into another job's retention window, because the archiver
+//!   extends the newest backup, whichever job made it.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use crate::archive;
 use crate::catalog::{Catalog, Selection, check_one_cluster};
-use crate::create::Created;
+use crate::create::{Created, is_default_name};
 use crate::error::{Error, Result};
 use crate::format::manifest::{Manifest, start_time_ms};
 use crate::repository::Repository;
+use crate::standby::Request;
 use crate::verify::Integrity;
 
 /// Objects without a manifest count as abandoned once there is a complete backup that is this much
@@ -62,6 +68,9 @@ impl Repository {
     /// Deletes the backups of a cluster that `retention` does not keep, along with the leftovers of
     /// interrupted backups. Returns the names of the deleted backups. Before deleting anything, it
     /// reads the newest backups until it finds one that can be restored.
+    ///
+    /// With a [maker](Repository::maker), this applies to the backups of that job. Otherwise it
+    /// applies to all backups except those in a series and one-off backups that were given a name.
     ///
     /// # Errors
     /// Returns any error from the store. Also fails if the store has several clusters and none is
@@ -110,10 +119,13 @@ impl Repository {
 
         let past =
             &backups[..backups.partition_point(|backup| !backup.is_from_future(retention.now_ms))];
-        let named: Vec<_> = past.iter().map(|backup| (&*backup.name, backup.time_ms)).collect();
-        let mut expired: Vec<_> = past[..retention.expired_count(&named)].iter().collect();
+        let (own, others): (Vec<_>, Vec<_>) =
+            past.iter().cloned().partition(|backup| self.may_prune(backup));
+        let named: Vec<_> = own.iter().map(|backup| (&*backup.name, backup.time_ms)).collect();
+        let mut expired: Vec<_> = own[..retention.expired_count(&named)].iter().collect();
         if !expired.is_empty() {
-            let protected = self.protected_backups(past, created)?;
+            let mut protected = self.protected_backups(&own, created)?;
+            protected.extend(self.logs_needed_by(&others, &expired, retention.now_ms)?);
             expired.retain(|backup| !protected.contains(backup));
         }
 
@@ -126,6 +138,45 @@ impl Repository {
             self.delete_abandoned(newest, &backups)?;
         }
         Ok(expired.iter().map(|backup| backup.name.clone()).collect())
+    }
+
+    /// Returns whether this repository's retention applies to `backup`.
+    fn may_prune(&self, backup: &Manifest) -> bool {
+        // The backups that an archiver takes only fill the gaps between the backups of the jobs.
+        let is_archivers =
+            backup.name.strip_prefix(archive::NAME_PREFIX).is_some_and(is_default_name);
+
+        match (&self.maker, &backup.maker) {
+            (Some(job), Some(maker)) => job.is_same_job(maker),
+            (Some(_), None) => is_archivers,
+            (None, Some(maker)) => maker.series.is_none(),
+            (None, None) => is_archivers || is_default_name(&backup.name),
+        }
+    }
+
+    /// Returns those `expired` backups whose archived logs reach into the retention window of a job
+    /// that made one of `others`. A job that has made no backup within its window has stopped.
+    fn logs_needed_by<'a>(
+        &self,
+        others: &[Manifest],
+        expired: &[&'a Manifest],
+        now_ms: u64,
+    ) -> Result<Vec<&'a Manifest>> {
+        let window_start = |backup: &Manifest| {
+            let since_ms = now_ms.saturating_sub(backup.maker.as_ref()?.window_ms?);
+            (backup.time_ms >= since_ms).then_some(since_ms)
+        };
+        let Some(since_ms) = others.iter().filter_map(window_start).min() else {
+            return Ok(Vec::new());
+        };
+
+        let mut needed = Vec::new();
+        for backup in expired {
+            if self.restorable_until_ms(backup)? > since_ms.max(backup.time_ms) {
+                needed.push(*backup);
+            }
+        }
+        Ok(needed)
     }
 
     /// Returns the backups that are kept regardless of the rules. Reads as few backups as possible,
@@ -207,7 +258,7 @@ impl Repository {
                 self.open_without_key(cluster_id, &id).delete_all()?;
             }
         }
-        Ok(())
+        Request::delete_before(&*self.store, cluster_id, time_ms.saturating_sub(ABANDONED_AFTER_MS))
     }
 }
 

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::OnceLock;
 
-use flin_backup::{DirectoryStore, Passphrase, Repository, Selection, Target, Until};
+use flin_backup::{DirectoryStore, Passphrase, Repository, Selection, Target};
 use flin_data::operation::{Reply, Write};
 
 use crate::batch::PARTITION;
@@ -59,9 +59,10 @@ impl Flin {
         Ok(created.map_err(from_backup_error)?.name)
     }
 
-    /// Restores the backup `name`, or the newest backup, into this empty database. The backup may
-    /// come from a cluster. If the restore is interrupted, the database rejects writes until the
-    /// restore is run again. Repeating a finished restore changes nothing.
+    /// Restores the backup `name` into this empty database. Without a name, restores the newest
+    /// backup, and its archived log if the backup comes from a cluster. If the restore is
+    /// interrupted, the database rejects reads and writes until the restore is run again. Repeating
+    /// a finished restore changes nothing.
     ///
     /// # Errors
     /// Returns [`Error::Unusable`] if the database contains other keys, or if the backup is
@@ -70,7 +71,8 @@ impl Flin {
         self.database.reset_count_if_empty()?;
         let selection = Selection { cluster_id: None, name: name.map(str::to_owned) };
         let target = DatabaseTarget { database: &self.database, error: OnceLock::new() };
-        let restored = backups.0.restore(&selection, Until::Backup, &target, &std::env::temp_dir());
+        let until = selection.default_until();
+        let restored = backups.0.restore(&selection, until, &target, &std::env::temp_dir());
         restored.map_err(|error| {
             target.error.into_inner().unwrap_or_else(|| from_backup_error(error))
         })?;

@@ -36,7 +36,7 @@ pub struct RestoreFrom {
     pub cluster_id: Option<String>,
 
     /// Replays the log archive up to this time, such as `2026-03-01T14:30:00.250Z`, or to the end
-    /// with `latest`. By default, only the backup is restored.
+    /// with `latest`. The default is `latest`, or the backup's own time if `backupName` is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(
         length(max = 40),

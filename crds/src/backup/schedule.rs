@@ -44,7 +44,7 @@ pub struct FlinBackupScheduleSpec {
     /// Where the backups are stored.
     pub store: BackupStore,
 
-    /// Which of the cluster's backups to keep in the store. By default, all backups are kept.
+    /// Which of this schedule's backups to keep in the store. By default, all backups are kept.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<Retention>,
 

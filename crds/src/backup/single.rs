@@ -36,9 +36,9 @@ pub struct FlinBackupSpec {
     /// Where the backup is stored.
     pub store: BackupStore,
 
-    /// Which of the cluster's backups to keep in the store after this backup. By default, all
-    /// backups are kept. Retention is not applied if the cluster has had a FlinBackup with the same
-    /// name before.
+    /// Which of the backups with this same retention to keep in the store after this backup. By
+    /// default, all backups are kept. Retention is not applied if the cluster has had a FlinBackup
+    /// with the same name before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<Retention>,
 

@@ -165,9 +165,9 @@ pub struct VolumeStore {
     pub claim_name: String,
 }
 
-/// Which backups to keep after a successful backup. The policy applies to all of the cluster's
-/// backups in the same store and path, regardless of how they were created. The newest backup is
-/// always kept.
+/// Which backups to keep after a successful backup. A schedule deletes only its own backups. A
+/// FlinBackup deletes only backups that no schedule made and that had the same policy. The newest
+/// backup is always kept.
 #[derive(KubeSchema, Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Retention {

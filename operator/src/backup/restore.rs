@@ -127,6 +127,12 @@ fn arguments(from: &RestoreFrom) -> Vec<String> {
     let mut arguments = vec!["restore".to_owned()];
     arguments.extend(from.backup_name.clone());
     arguments.extend(from.cluster_id.iter().map(|id| format!("--cluster-id={id}")));
-    arguments.extend(from.time.iter().map(|time| format!("--time={time}")));
+
+    // The pod runs the nodes' version of `flin`, and 0.5.0 leaves out the archive by default.
+    match (&from.time, &from.backup_name) {
+        (Some(time), _) => arguments.push(format!("--time={time}")),
+        (None, None) => arguments.push("--time=latest".to_owned()),
+        (None, Some(_)) => {}
+    }
     arguments
 }

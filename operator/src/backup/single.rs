@@ -4,15 +4,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flin_crds::TransferPhase::{Failed, Pending, Running, Skipped, Succeeded};
-use flin_crds::{FlinBackup, FlinBackupStatus, Retention, TransferStatus, reason};
+use flin_crds::{FlinBackup, FlinBackupStatus, Retention, TransferStatus, names, reason};
 use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::core::v1::PodTemplateSpec;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use kube::runtime::controller::Action;
 
 use super::context::Context;
-use super::pod::{Task, task_metadata, unique_name};
+use super::pod::{CONTAINER, Task, task_metadata, unique_name};
 use super::{guards, history, job};
+use crate::object_parts::variable;
 use crate::observe::read;
 use crate::reconcile::Result;
 use crate::requests::namespace_of;
@@ -125,14 +127,26 @@ async fn start(
     let is_extra = backup.annotations().contains_key(history::ANNOTATION_EXTRA)
         || history::may_have_applied_retention(applier.client, backup, &pods.cluster).await?;
     let name = job_name(backup);
-    let pod = pods.build(Task {
+    let mut pod = pods.build(Task {
         name: &name,
         store: &backup.spec.store,
         arguments: arguments(backup, is_extra),
         patch: patch.as_ref(),
         scratch: None,
     })?;
+    if let Some(schedule) = backup.labels().get(names::LABEL_BACKUP_SCHEDULE) {
+        set_series(&mut pod, schedule);
+    }
     Ok(job::start(applier, task_metadata(backup, &name), pod, deadline_seconds).await?)
+}
+
+/// Puts the backup into its schedule's series, so that the schedule prunes no other backups. This
+/// uses a variable because the pod may run version 0.5.0, which would reject the option.
+fn set_series(pod: &mut PodTemplateSpec, schedule: &str) {
+    let mut containers = pod.spec.iter_mut().flat_map(|spec| &mut spec.containers);
+    if let Some(container) = containers.find(|container| container.name == CONTAINER) {
+        container.env.get_or_insert_default().push(variable("FLIN_BACKUP_SERIES", schedule));
+    }
 }
 
 /// Returns the arguments to `flin backup`. An extra backup neither deletes nor displaces other

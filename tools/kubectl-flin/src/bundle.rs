@@ -2,6 +2,7 @@
 //! logs.
 
 use std::fs;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result};
@@ -21,7 +22,8 @@ const OWNED_RESOURCES: [&str; 5] =
 pub(crate) fn write(cluster: &Cluster, dir: Option<PathBuf>) -> Result<String> {
     let time = Timestamp::now().strftime("%Y%m%d-%H%M%S");
     let dir = dir.unwrap_or_else(|| format!("flin-{}-{time}", cluster.name).into());
-    fs::create_dir(&dir).with_context(|| format!("create the new directory {}", dir.display()))?;
+    let created = fs::DirBuilder::new().mode(0o700).create(&dir);
+    created.with_context(|| format!("create the new directory {}", dir.display()))?;
     let mut summary = format!(
         "Wrote {}. Logs may contain the names of keys and users: review them before you share \
          them.",

@@ -58,6 +58,28 @@ pub struct Manifest {
     /// The partitions that the cluster's transactions were using together.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) tied_partitions: Vec<u32>,
+    /// The job that made the backup. It is `None` for a one-off backup, for a backup that an
+    /// archiver took, and for all backups from before 0.6.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub maker: Option<Maker>,
+}
+
+/// A recurring job, whose retention applies only to the backups that it has made. A job is
+/// identified by the name of its series or, if it has none, by its retention rules.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Maker {
+    /// The name of the job's series of backups.
+    pub series: Option<String>,
+    /// The number of backups that the job keeps.
+    pub count: Option<usize>,
+    /// How far back the job's backups must be able to restore, in milliseconds.
+    pub window_ms: Option<u64>,
+}
+
+impl Maker {
+    pub(crate) fn is_same_job(&self, other: &Maker) -> bool {
+        if self.series.is_some() { self.series == other.series } else { self == other }
+    }
 }
 
 /// The snapshot of one partition.

@@ -1,8 +1,10 @@
 //! A temporary engine, which lets a restore run in little memory regardless of the size of its log
 //! and keys.
 
+use std::fs::Permissions;
 use std::mem;
 use std::ops::ControlFlow;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use bytes::Bytes;
@@ -28,7 +30,12 @@ pub(crate) struct Scratch<'a> {
 
 impl<'a> Scratch<'a> {
     pub fn create(parent: &Path, progress: &'a Progress) -> Result<Self> {
-        let directory = TempDir::with_prefix_in("flin-restore-", parent).map_err(Error::Scratch)?;
+        // The files contain decrypted data, and the parent is often shared by all users.
+        let directory = tempfile::Builder::new()
+            .prefix("flin-restore-")
+            .permissions(Permissions::from_mode(0o700))
+            .tempdir_in(parent)
+            .map_err(Error::Scratch)?;
         let options = RocksOptions {
             block_cache_bytes: 32 << 20,
             write_buffer_bytes: 16 << 20,
@@ -102,4 +109,16 @@ fn replay_mismatch_error(partition: PartitionId, index: LogIndex, stamp: Timesta
     let time = jiff::Timestamp::from_millisecond(stamp.0.cast_signed());
     let time = time.map_or_else(|_| format!("{stamp} ms"), |time| time.to_string());
     Error::ReplayDiffers { partition, index, time }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_owner_can_enter_the_scratch_directory() {
+        let progress = Progress::default();
+        let scratch = Scratch::create(&std::env::temp_dir(), &progress).unwrap();
+        assert_eq!(scratch._dir.path().metadata().unwrap().permissions().mode() & 0o777, 0o700);
+    }
 }

@@ -9,6 +9,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::cursor::Cursor;
 use super::partitions::{FIRST_PARTITION, Partitions};
+use super::reserve::{in_use_error, reserve};
 use super::{Follower, logs};
 use crate::error::{Error, Result};
 use crate::format::manifest::{Manifest, Snapshot};
@@ -32,7 +33,10 @@ impl<'a> Follower<'a> {
     /// Loads the newest backup, or resumes loading it, and then runs the first round. `role` is the
     /// role of the standby's first partition.
     pub(super) fn load_newest(&mut self, role: &Role) -> Result<()> {
-        let own_id = Partitions::of(self.target)?.cluster_id.to_string();
+        let own = Partitions::of(self.target)?;
+        reserve(&own, role)?;
+
+        let own_id = own.cluster_id.to_string();
         let source = self.source_to_load(role)?;
         let backup = &self.backups.newest(source.as_deref(), &own_id)?;
         let (partitions, phases) = self.begin(backup)?;
@@ -184,11 +188,7 @@ fn replaced(status: &StandbyStatus, snapshot: &Snapshot) -> Result<u64> {
              recreate this cluster after a forced one"
                 .into(),
         )),
-        Role::Primary | Role::Promoted { .. } => Err(Error::Refused(
-            "the cluster is in use, so it keeps its data: a standby must start as a new cluster, \
-             or as the demoted source of a planned switch"
-                .into(),
-        )),
+        Role::Primary | Role::Promoted { .. } => Err(in_use_error()),
     }
 }
 

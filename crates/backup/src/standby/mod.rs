@@ -11,16 +11,17 @@
 //! ```
 //!
 //! The invariant is that **the standby can always reach its cursor's cut on its own.** The next
-//! follower or promotion completes that round first. [`load`] initializes the standby from a
-//! backup's snapshots, [`logs`] finds the next piece of the log, and [`promote`] turns the standby
-//! into a regular cluster. In a planned [`switchover`], the standby first asks the source for its
-//! consent to the [`takeover`].
+//! follower or promotion completes that round first. [`reserve`] closes a new cluster to clients,
+//! [`load`] initializes the standby from a backup's snapshots, [`logs`] finds the next piece of the
+//! log, and [`promote`] turns the standby into a regular cluster. In a planned [`switchover`], the
+//! standby first asks the source for its consent to the [`takeover`].
 
 mod cursor;
 mod load;
 mod logs;
 mod partitions;
 mod promote;
+mod reserve;
 mod round;
 mod switchover;
 mod takeover;
@@ -40,8 +41,10 @@ use cursor::Cursor;
 use load::UnreadableBackup;
 use logs::{Backups, STALLED_MS};
 use partitions::{FIRST_PARTITION, Partitions, source_role};
+pub use reserve::cancel_reservation;
 pub use switchover::Switchover;
 use switchover::{Demotion, SentRequest};
+pub(crate) use takeover::Request;
 pub use takeover::{Arbiter, check_successor, force_resume, name_successor};
 use users::UserMirror;
 

@@ -167,9 +167,10 @@ impl<'a> Follower<'a> {
 
         // The source no longer reopens, so no cluster would serve clients if the promotion that
         // made the request has been stopped. Finish that promotion.
-        let path = Request::path(&cursor.cluster_id, partitions.cluster_id);
-        let request = Request::read(&*self.repository.store, &path)?;
-        let was_requested = request.is_some_and(|request| request.token == role.demotion_token());
+        let requests = Request::list(&*self.repository.store, &cursor.cluster_id)?;
+        let was_requested = requests.iter().any(|(standby, request)| {
+            *standby == partitions.cluster_id && request.token == role.demotion_token()
+        });
         let is_ready = was_requested && self.request_takeover()? == Switchover::Ready;
         Ok(is_ready.then_some(Round::Promoted))
     }
@@ -245,8 +246,8 @@ impl<'a> Follower<'a> {
         }
 
         let standby_id = standby.cluster_id;
-        let path = Request::path(&cursor.cluster_id, standby_id);
-        let problem = request.write(&*self.repository.store, &path).err().map(|error| {
+        let written = request.write(&*self.repository.store, &cursor.cluster_id, standby_id);
+        let problem = written.err().map(|error| {
             format!(
                 "the standby cannot ask its source to hand over, so either allow it to write to \
                  the store, or run `flin cluster demote --to {standby_id}` on the source: {error}"

@@ -9,7 +9,7 @@
 //! ```text
 //! source                        store                          standby
 //! Demoted { token }  --- archived log -------------------->    has every write
-//! Arbiter            <-- <source>/takeover/<standby> ------    Request { token }
+//! Arbiter            <-- <source>/takeover/... ------------    Request { token }
 //! Superseded         --- archived log -------------------->    opens
 //! ```
 //!
@@ -19,6 +19,7 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use flin_data::standby::{Role, StandbyWrite};
 use flin_storage::ids::{ClusterId, FeatureLevel};
 use serde::{Deserialize, Serialize};
@@ -35,9 +36,13 @@ use crate::store::Store;
 /// behind by a promotion that was abandoned.
 const REQUEST_LIFETIME_MS: u64 = 2 * CLOCK_SKEW_MS_MAX;
 
-/// A standby's request to take over from its source. It is stored as JSON.
+/// A standby's request to take over from its source.
+///
+/// Some buckets never replace an object, so each request is a new object, whose name holds the
+/// whole request: `<standby>.<time>[.<token>]`. Version 0.5.0 instead uses one object per standby,
+/// named `<standby>`, which holds the request as JSON.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) struct Request {
+pub(crate) struct Request {
     pub time_ms: u64,
     /// The token of the first partition's demotion, or `None` while the standby is still waiting
     /// for a demotion.
@@ -49,17 +54,52 @@ impl Request {
         format!("{source}/takeover")
     }
 
-    pub fn path(source: &str, standby: ClusterId) -> String {
-        format!("{}/{standby}", Request::directory(source))
+    fn parse_name(name: &str) -> Option<(ClusterId, Request)> {
+        let mut parts = name.split('.');
+        let standby = parts.next()?.parse().ok()?;
+        let time_ms = parts.next()?.parse().ok()?;
+        let token = parts.next().map(str::parse).transpose().ok()?;
+        Some((standby, Request { time_ms, token }))
     }
 
-    /// Reads a request. An object that is not a request counts as absent.
-    pub fn read(store: &dyn Store, path: &str) -> Result<Option<Request>> {
-        Ok(store.get(path)?.and_then(|json| serde_json::from_slice(&json).ok()))
+    /// Returns all requests to `source`, including expired ones, each with its standby.
+    pub fn list(store: &dyn Store, source: &str) -> Result<Vec<(ClusterId, Request)>> {
+        let directory = Request::directory(source);
+        let mut requests = Vec::new();
+        for name in store.list(&directory)? {
+            if let Ok(standby) = name.parse::<ClusterId>() {
+                let json = store.get(&format!("{directory}/{name}"))?.unwrap_or_default();
+                requests.extend(serde_json::from_slice(&json).map(|request| (standby, request)));
+            } else {
+                requests.extend(Request::parse_name(&name));
+            }
+        }
+        Ok(requests)
     }
 
-    pub fn write(&self, store: &dyn Store, path: &str) -> Result<()> {
-        store.put(path, serde_json::to_vec(self).expect("a request is plain data").into())
+    pub fn write(&self, store: &dyn Store, source: &str, standby: ClusterId) -> Result<()> {
+        let path = format!("{}/{standby}", Request::directory(source));
+        let json = Bytes::from(serde_json::to_vec(self).expect("a request is plain data"));
+        let Some(token) = self.token else {
+            return store.put(&format!("{path}.{}", self.time_ms), json);
+        };
+        store.put(&format!("{path}.{}.{token}", self.time_ms), json.clone())?;
+
+        // A standby is upgraded before its source, whose archiver may therefore still run 0.5.0. A
+        // bucket that refuses this write already has the object from an earlier request.
+        let _ = store.put(&path, json);
+        Ok(())
+    }
+
+    /// Deletes the requests to `source` that were made before `time_ms`.
+    pub fn delete_before(store: &dyn Store, source: &str, time_ms: u64) -> Result<()> {
+        let directory = Request::directory(source);
+        for name in store.list(&directory)? {
+            if Request::parse_name(&name).is_some_and(|(_, request)| request.time_ms < time_ms) {
+                store.delete(&format!("{directory}/{name}"))?;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -87,11 +127,10 @@ impl<'a> Arbiter<'a> {
         let store = &*self.repository.store;
         let mut is_standby_waiting = false;
 
-        for name in store.list(&Request::directory(cluster_id))? {
-            let Ok(standby) = name.parse::<ClusterId>() else { continue };
-            let request = Request::read(store, &Request::path(cluster_id, standby))?;
-            let is_valid = |request: &Request| request.time_ms + REQUEST_LIFETIME_MS > now_ms();
-            let Some(request) = request.filter(is_valid) else { continue };
+        for (standby, request) in Request::list(store, cluster_id)? {
+            if request.time_ms.saturating_add(REQUEST_LIFETIME_MS) <= now_ms() {
+                continue;
+            }
             is_standby_waiting = true;
 
             if let Some(token) = request.token.filter(|token| !self.settled.contains(token)) {

@@ -3,8 +3,8 @@
 pub(crate) mod absent;
 #[cfg(feature = "remote")]
 pub(crate) mod cloud;
-pub(crate) mod deadline;
 pub(crate) mod directory;
+mod silence;
 
 use bytes::Bytes;
 

@@ -1,7 +1,7 @@
 //! Tests which backups pruning deletes and which it must always keep.
 
 use bytes::Bytes;
-use flin_backup::{Archiver, Created, Retention, Selection, Store};
+use flin_backup::{Archiver, Created, Maker, Repository, Retention, Selection, Store};
 use flin_data::operation::Write;
 use flin_storage::ids::PartitionId;
 
@@ -13,6 +13,10 @@ const WEEK_MS: u64 = 7 * DAY_MS;
 const KEEP_ONE: Retention = Retention { count: 1, window_ms: None, now_ms: WEEK_MS };
 const KEY: Option<&str> = Some("the right passphrase");
 const OTHER_KEY: Option<&str> = Some("another passphrase");
+
+fn series(name: &str) -> Maker {
+    Maker { series: Some(name.to_owned()), ..Maker::default() }
+}
 
 /// A cluster that contains one key, together with its backup store.
 struct Fixture {
@@ -37,13 +41,18 @@ impl Fixture {
         fixture
     }
 
+    /// Opens the store for the job `nightly`.
+    fn open(&self, key: Option<&str>) -> Repository {
+        Repository { maker: Some(series("nightly")), ..self.store.open(key) }
+    }
+
     /// Creates a backup that is named after its time.
     fn create(&self, time_ms: u64, key: Option<&str>) -> Created {
-        self.store.open(key).create(self.source.at(time_ms), Some(&time_ms.to_string())).unwrap()
+        self.open(key).create(self.source.at(time_ms), Some(&time_ms.to_string())).unwrap()
     }
 
     fn prune(&self, key: Option<&str>) -> Vec<String> {
-        self.store.open(key).prune(None, KEEP_ONE).unwrap()
+        self.open(key).prune(None, KEEP_ONE).unwrap()
     }
 
     /// Corrupts the backup taken at `time_ms` by emptying the objects in `dir`, or by deleting
@@ -64,7 +73,7 @@ impl Fixture {
 fn pruning_spares_other_clusters_and_backups_that_may_be_running() {
     let fixture = Fixture::new();
     let store = &fixture.store;
-    let repository = fixture.store.open(None);
+    let repository = fixture.open(None);
     let other = fixture.create(1, None).backup.cluster_id;
     fixture.source.lock().id = 1;
     let [id, ..] = [2, 3, WEEK_MS].map(|time| fixture.create(time, None).backup.cluster_id);
@@ -91,7 +100,7 @@ fn cluster_with_unreadable_manifests_still_counts_as_another_cluster() {
     fixture.source.lock().id = 1;
     let id = fixture.create(3, None).backup.cluster_id;
     fixture.store.put(&format!("{id}/3.json"), r#"{"format": 2}"#.into()).unwrap();
-    let error = fixture.store.open(None).prune(None, KEEP_ONE).unwrap_err();
+    let error = fixture.open(None).prune(None, KEEP_ONE).unwrap_err();
     assert!(error.to_string().contains("several clusters"), "{error}");
 }
 
@@ -100,7 +109,7 @@ fn new_backup_prunes_only_its_cluster_and_existing_backup_prunes_nothing() {
     let fixture = Fixture::with_backups(&[None; 2]);
     fixture.source.lock().id = 1;
     let [_, new, again] = [3, 4, 4].map(|time| fixture.create(time, None));
-    let prune = |created| fixture.store.open(None).prune_after(created, KEEP_ONE).unwrap();
+    let prune = |created| fixture.open(None).prune_after(created, KEEP_ONE).unwrap();
     assert_eq!([prune(&again), prune(&new)], [vec![], vec!["3"]]);
 }
 
@@ -132,9 +141,10 @@ fn nothing_is_deleted_if_no_backup_can_be_restored() {
     let damaged = Fixture::with_backups(&[KEY; 2]);
     let locked = Fixture::with_backups(&[OTHER_KEY; 2]);
     (1..=2).for_each(|time| damaged.damage(time, "/rows/", true));
-    for Fixture { store, .. } in [damaged, locked] {
+    for fixture in [damaged, locked] {
+        let store = &fixture.store;
         let before = store.lock().objects.clone();
-        assert!(!store.open(KEY).prune(None, KEEP_ONE).unwrap_err().is_transient());
+        assert!(!fixture.open(KEY).prune(None, KEEP_ONE).unwrap_err().is_transient());
         assert!(store.lock().objects == before);
     }
 }
@@ -145,7 +155,7 @@ fn pruning_keeps_the_last_intact_non_empty_backup() {
     fixture.damage(3, "/rows/", true);
     fixture.source.write_to(PartitionId(0), Write::Flush);
     let [_, created] = [4, 5].map(|time| fixture.create(time, None));
-    let repository = fixture.store.open(None);
+    let repository = fixture.open(None);
     assert_eq!(repository.prune_after(&created, KEEP_ONE).unwrap(), ["1", "3", "4"]);
     fixture.source.write(Write::set("a", "1"));
     assert_eq!(repository.prune_after(&fixture.create(6, None), KEEP_ONE).unwrap(), ["2", "5"]);
@@ -157,7 +167,7 @@ fn future_dated_backup_does_not_cause_valid_or_running_backups_to_be_pruned() {
     let id = fixture.create(9 * WEEK_MS, None).backup.cluster_id;
     let running = format!("{id}/data/4-00/rows/part");
     fixture.store.put(&running, Bytes::new()).unwrap();
-    let deleted = fixture.store.open(None).prune(None, Retention { count: 2, ..KEEP_ONE });
+    let deleted = fixture.open(None).prune(None, Retention { count: 2, ..KEEP_ONE });
     assert_eq!(deleted.unwrap(), ["1"]);
     assert!(fixture.store.get(&running).unwrap().is_some());
 }
@@ -176,7 +186,7 @@ fn backup_with_the_latest_writes_is_kept_even_if_its_clock_was_behind() {
 fn new_backup_is_kept_and_the_retention_window_holds_despite_clock_skew() {
     let fixture = Fixture::new();
     let [.., created] = [20, 30, 10].map(|time| fixture.create(time, None));
-    let repository = fixture.store.open(None);
+    let repository = fixture.open(None);
     let window = Retention { count: 0, window_ms: Some(DAY_MS), now_ms: WEEK_MS };
     assert_eq!(repository.prune_after(&created, window).unwrap(), [""; 0]);
     assert_eq!(repository.prune_after(&created, KEEP_ONE).unwrap(), ["20"]);
@@ -186,7 +196,7 @@ fn new_backup_is_kept_and_the_retention_window_holds_despite_clock_skew() {
 fn backup_of_an_empty_cluster_is_kept_if_its_log_has_the_only_copy_of_the_data() {
     let fixture = Fixture { source: Cluster::new(1), store: MemoryStore::default() };
     let source = &fixture.source;
-    let repository = fixture.store.open(None);
+    let repository = fixture.open(None);
     for (time_ms, keys) in [(10, &["a", "b"][..]), (20, &[]), (30, &[])] {
         fixture.create(time_ms, None);
         keys.iter().for_each(|key| _ = source.write(Write::set(*key, "1")));
@@ -194,4 +204,68 @@ fn backup_of_an_empty_cluster_is_kept_if_its_log_has_the_only_copy_of_the_data()
         Archiver::new(&repository, source).round(|gap| panic!("{gap}")).unwrap();
     }
     assert_eq!(fixture.prune(None), ["20"]);
+}
+
+#[test]
+fn job_prunes_only_its_own_backups_and_those_of_the_archiver() {
+    const UNNAMED: &str = "20260301-030000-0a0b0c";
+    const GAP: &str = "gap-20260301-040000-0a0b0c";
+    let keeping = |count| Some(Maker { count: Some(count), ..Maker::default() });
+
+    for (job, expected) in [
+        (Some(series("nightly")), vec![GAP, "nightly"]),
+        (Some(Maker { count: Some(9), ..series("weekly") }), vec![GAP, "weekly"]),
+        (keeping(1), vec![GAP, "keep-1"]),
+        (keeping(2), vec![GAP]),
+        (None, vec![UNNAMED, GAP, "keep-1", "keep-30"]),
+    ] {
+        let fixture = Fixture::new();
+        let open = |maker| Repository { maker, ..fixture.store.open(None) };
+        let earlier = [
+            (UNNAMED, None),
+            (GAP, None),
+            ("before-migration", None),
+            ("gap-analysis", None),
+            ("nightly", Some(series("nightly"))),
+            ("weekly", Some(series("weekly"))),
+            ("keep-1", keeping(1)),
+            ("keep-30", keeping(30)),
+        ];
+        for (time_ms, (name, maker)) in (1..).zip(earlier) {
+            open(maker).create(fixture.source.at(time_ms), Some(name)).unwrap();
+        }
+
+        let repository = open(job.clone());
+        repository.create(fixture.source.at(20), None).unwrap();
+        assert_eq!(repository.prune(None, KEEP_ONE).unwrap(), expected, "{job:?}");
+    }
+}
+
+#[test]
+fn log_is_kept_while_it_is_in_the_window_of_another_job() {
+    let fixture = Fixture::new();
+    let maker = Some(Maker { window_ms: Some(2 * DAY_MS), ..series("weekly") });
+    let weekly = Repository { maker, ..fixture.store.open(None) };
+    for day in [1, 4, 6] {
+        fixture.create(day * DAY_MS, None);
+        let source = fixture.source.at((day + 1) * DAY_MS + 1);
+        Archiver::new(&fixture.store.open(None), source).round(|gap| panic!("{gap}")).unwrap();
+    }
+    weekly.create(fixture.source.at(WEEK_MS), None).unwrap();
+    assert_eq!(fixture.prune(None), [DAY_MS.to_string()]);
+
+    let later = Retention { now_ms: 2 * WEEK_MS, ..KEEP_ONE };
+    assert_eq!(fixture.open(None).prune(None, later).unwrap(), [(4 * DAY_MS).to_string()]);
+}
+
+#[test]
+fn pruning_deletes_only_old_takeover_requests() {
+    let fixture = Fixture::new();
+    let id = fixture.create(WEEK_MS, None).backup.cluster_id;
+    let names = [DAY_MS, WEEK_MS].map(|time_ms| format!("{id}.{time_ms}.5"));
+    for name in &names {
+        fixture.store.put(&format!("{id}/takeover/{name}"), Bytes::new()).unwrap();
+    }
+    fixture.prune(None);
+    assert_eq!(fixture.store.list(&format!("{id}/takeover")).unwrap(), names[1..]);
 }

@@ -13,6 +13,8 @@ pub struct MemoryStore(Arc<Mutex<Content>>);
 pub struct Content {
     pub objects: BTreeMap<String, Bytes>,
     pub objects_max: Option<usize>,
+    /// Whether the store refuses to replace an object, like a bucket with a retention policy.
+    pub is_write_once: bool,
 }
 
 impl MemoryStore {
@@ -31,6 +33,9 @@ impl Store for MemoryStore {
         let mut content = self.lock();
         if content.objects_max.is_some_and(|max| content.objects.len() >= max) {
             return Err(Error::Storage { act: "write".into(), reason: "full".into() });
+        }
+        if content.is_write_once && content.objects.contains_key(name) {
+            return Err(Error::Denied("the object exists".into()));
         }
         content.objects.insert(name.into(), object);
         Ok(())

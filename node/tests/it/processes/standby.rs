@@ -4,7 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
-use flin_backup::{Arbiter, Archiver, DirectoryStore, Follower, Repository, Round, Switchover};
+use flin_backup::{
+    Arbiter, Archiver, DirectoryStore, Follower, Repository, Round, Switchover, Target,
+};
+use flin_data::operation::Write;
+use flin_data::restore::RestoreWrite;
 use redis::Value;
 use redis::aio::MultiplexedConnection;
 use tokio::task::block_in_place;
@@ -201,6 +205,8 @@ async fn planned_promotion_does_not_accept_a_reverted_demotion() {
     let undo = failure(&source, "cluster demote --undo").await;
     assert!(undo.contains(&format!("cluster {} has taken over", standby.id)), "{undo}");
     assert_rejects(&redis, "is demoted").await;
+    let user = command("ACL SETUSER late on").query_async::<()>(&mut redis.clone()).await;
+    assert!(user.unwrap_err().to_string().contains("is demoted"));
     answer(&source, "cluster demote --undo --force").await;
     send::<()>(&redis, "SET forced 1").await;
 
@@ -237,4 +243,45 @@ async fn promotion_fails_on_what_the_user_can_correct_and_states_what_it_left_be
     assert!(result.contains("left behind: any writes") && result.contains("skipped"), "{result}");
     assert_eq!(send::<u8>(&standby_redis, "EXISTS archived").await, 0);
     assert_eq!(block_in_place(|| follower.round()).unwrap(), Round::Promoted);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn standby_without_a_backup_rejects_clients_until_that_is_undone() {
+    let (standby, remote, redis) = start_standby(1).await;
+    let directory = tempfile::tempdir().unwrap();
+    let repository = Repository::new(DirectoryStore::new(directory.path()));
+    let mut follower = Follower::new(&repository, None, (&remote, None), directory.path());
+    block_in_place(|| follower.round()).unwrap_err();
+    assert_rejects(&redis, "is a standby").await;
+
+    answer(&standby, "cluster demote --undo").await;
+    send::<()>(&redis, "MSET a 1 b 2 c 3").await;
+    assert_eq!(send::<u8>(&redis, "DBSIZE").await, 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn unfinished_restore_rejects_clients_on_every_node_until_a_flush() {
+    let (cluster, remote, redis) = start(3, PARTITIONS).await;
+    cluster.regroup(4).await;
+    let begin = Write::Restore { id: 1, write: RestoreWrite::Begin { index_offset: 0 } };
+    block_in_place(|| remote.restore(begin)).unwrap();
+
+    for node in 0..3 {
+        cluster.poll_status(node, |status| status.role == "restoring").await;
+        assert!(cluster.http(node, "/primaryz").await.starts_with("HTTP/1.1 503"));
+        assert!(cluster.http(node, "/readyz").await.starts_with("HTTP/1.1 200"));
+
+        let mut redis = cluster.redis(node).await;
+        assert!(send::<String>(&redis, "INFO persistence").await.contains("\nloading:1"));
+        for request in REQUESTS.into_iter().filter(|request| *request != "FLUSHALL") {
+            let error = command(request).query_async::<Value>(&mut redis).await.unwrap_err();
+            assert!(error.to_string().contains("is being restored"), "{request}: {error}");
+        }
+    }
+
+    send::<()>(&redis, "FLUSHALL").await;
+    assert_eq!(send::<u8>(&redis, "EXISTS a").await, 0);
+    cluster.poll_status(0, |status| status.role.is_empty()).await;
 }

@@ -29,6 +29,18 @@ async fn lose_status(test: &TestCluster) {
 }
 
 #[tokio::test]
+async fn restore_includes_the_archive_unless_a_backup_is_named() {
+    for (from, expected) in [
+        (json!({"store": store()}), json!(["restore", "--time=latest"])),
+        (json!({"store": store(), "backupName": "b"}), json!(["restore", "b"])),
+    ] {
+        let spec = json!({"storage": {"size": "2Gi"}, "bootstrap": {"restoreFrom": from}});
+        let test = TestCluster::with_spec(spec).started().await;
+        assert_eq!(container(&test.only(JOBS))["args"], expected);
+    }
+}
+
+#[tokio::test]
 async fn clients_are_served_only_after_the_success_is_recorded() {
     let test = new_cluster();
     test.passes(1).await;

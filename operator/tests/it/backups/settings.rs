@@ -158,6 +158,7 @@ async fn backup_after_a_settings_change_does_not_count_towards_retention() {
     test.api.put(single::BACKUP, test.api.all(BACKUPS).pop().unwrap());
     single::pass(&test).await;
     assert_is_exempt_from_retention(&test.only(JOBS));
+    assert_eq!(variable(&test.only(JOBS), "FLIN_BACKUP_SERIES").unwrap()["value"], "nightly");
 }
 
 #[tokio::test]

@@ -101,4 +101,5 @@ async fn job_gets_retention_bucket_and_only_the_named_credentials() {
         false
     );
     assert_eq!(variable("FLIN_BACKUP_AMBIENT_CREDENTIALS"), None);
+    assert_eq!(variable("FLIN_BACKUP_SERIES"), None);
 }

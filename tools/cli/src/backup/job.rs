@@ -51,7 +51,7 @@ impl BackupJob {
                 repository.store.check_exists()?;
                 let restored = repository.restore(
                     &selection,
-                    time.unwrap_or_default(),
+                    time.unwrap_or(selection.default_until()),
                     &self.connect()?,
                     &scratch,
                 )?;

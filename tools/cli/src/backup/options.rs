@@ -3,11 +3,12 @@
 use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use flin_backup::{
-    AbsentStore, Cloud, CloudStore, DirectoryStore, Passphrase, Progress, Repository, Retention,
-    Selection, Store, Until, check_name,
+    AbsentStore, Cloud, CloudStore, DirectoryStore, Maker, Passphrase, Progress, Repository,
+    Retention, Selection, Store, Until, check_name,
 };
 use jiff::Timestamp;
 use tokio::runtime::Handle;
@@ -21,6 +22,9 @@ const KEY_FILE_BYTES_MAX: usize = 4_096;
 /// The lowest allowed rate limit. At a lower rate, the pause between two page reads would be long
 /// enough for the nodes to close the snapshot.
 const RATE_MIN: u64 = 1 << 20;
+/// How long a forced promotion waits for a silent store, or for a missing object to arrive.
+/// Together with the promotion itself, this stays within the documented 30 seconds.
+pub(super) const STORE_TIMEOUT: Duration = Duration::from_secs(15);
 const HEADING: &str = "Options for all backup commands";
 
 /// A backup command and the store that it operates on.
@@ -104,8 +108,8 @@ pub(crate) enum Task {
     Restore {
         /// The backup to restore. Defaults to the newest backup that covers the requested time
         name: Option<String>,
-        /// The point in time to restore, such as 2026-03-01T12:00:00Z, or `latest`. Defaults to the
-        /// time of the backup
+        /// The point in time to restore, such as 2026-03-01T12:00:00Z, or `latest` for the end of
+        /// the archive. Defaults to `latest`, or to the backup's own time if you name a backup
         #[arg(long, value_parser = parse_time)]
         time: Option<Until>,
         /// Run the cluster as a standby that follows the archive until you interrupt it. The
@@ -118,8 +122,8 @@ pub(crate) enum Task {
     /// Open a standby to clients once it has all writes from its source. Stop writes on the source
     /// with `flin cluster demote`
     Promote(Promotion),
-    /// Delete old backups and their logs. The newest backup and the last restorable backup are
-    /// always kept
+    /// Delete old backups and their logs. The newest backup, the last restorable backup and named
+    /// one-off backups are always kept
     Prune(Keep),
     /// Delete a backup and its log
     Delete {
@@ -161,13 +165,18 @@ impl Scratch {
 
 #[derive(Debug, Args)]
 pub(crate) struct Keep {
-    /// Keep this many of the newest backups, and delete the rest
+    /// Keep this many of the newest backups, and delete the rest. `create` deletes only backups of
+    /// the same series or, without a series, backups that were made with the same retention options
     #[arg(long, value_name = "COUNT")]
     keep: Option<usize>,
     /// Delete the backups that are not needed to restore this far back, such as 7d. If --keep is
     /// also given, a backup is kept if either option keeps it
     #[arg(long = "keep-for", value_name = "TIME", value_parser = parse_ms)]
     keep_for_ms: Option<u64>,
+    /// The series that the new backup belongs to, and whose backups are deleted. Give each
+    /// recurring job its own series
+    #[arg(long, env = "FLIN_BACKUP_SERIES", value_name = "NAME", value_parser = parse_name)]
+    series: Option<String>,
 }
 
 impl Keep {
@@ -193,8 +202,19 @@ impl Options {
         Ok(Repository {
             store: self.open_store(runtime)?,
             passphrase: self.passphrase()?,
+            maker: self.maker(),
             progress,
         })
+    }
+
+    /// Returns the recurring job that the command belongs to, if any.
+    fn maker(&self) -> Option<Maker> {
+        let keep = match &self.task {
+            Task::Create { keep, .. } if keep.retention().is_some() => keep,
+            Task::Create { keep, .. } | Task::Prune(keep) if keep.series.is_some() => keep,
+            _ => return None,
+        };
+        Some(Maker { series: keep.series.clone(), count: keep.keep, window_ms: keep.keep_for_ms })
     }
 
     pub(super) fn selection(&self, name: Option<&String>) -> Selection {
@@ -206,14 +226,19 @@ impl Options {
         let variables = std::env::vars_os()
             .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
         let (scheme, rest) = store.split_once(':').unwrap_or_default();
+        let is_forced = matches!(self.task, Task::Promote(Promotion { force: true, .. }));
+        let silence_limit = is_forced.then_some(STORE_TIMEOUT);
 
         match (Cloud::from_scheme(scheme), rest.strip_prefix("//")) {
             (Some(cloud), Some(location)) => {
                 let ambient = self.ambient_credentials;
-                Ok(Arc::new(CloudStore::new(cloud, location, variables, ambient, runtime.clone())?))
+                let runtime = runtime.clone();
+                let store =
+                    CloudStore::new(cloud, location, variables, ambient, silence_limit, runtime)?;
+                Ok(Arc::new(store))
             }
             (None, _) if !store.is_empty() && !store.contains("://") => {
-                Ok(Arc::new(DirectoryStore::new(store)))
+                Ok(Arc::new(DirectoryStore::with_silence_limit(store, silence_limit)))
             }
             _ => Err(Failure::Invalid(
                 "specify a directory, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or \

@@ -3,23 +3,19 @@
 //! A promotion cannot be undone. It therefore fails on every error that the user can correct, and
 //! its result states which writes the promoted cluster may lack.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use flin_backup::{DeadlineStore, Error, Follower, Moment, Repository, Switchover};
+use flin_backup::{Error, Follower, Moment, Switchover};
 use jiff::Timestamp;
 
 use super::job::BackupJob;
-use super::options::Promotion;
+use super::options::{Promotion, STORE_TIMEOUT};
 use super::report::{Report, Standby, excerpt, rfc_3339};
 use super::standby::{Goal, refused_user, state};
 use crate::failure::{Failure, Result};
 
 /// The idle pause during a planned switchover, which is short because clients are waiting.
 const SWITCHOVER_PAUSE: Duration = Duration::from_millis(250);
-/// How long a forced promotion waits for the store to serve a request, or for a missing object to
-/// arrive. Together with the promotion itself, this stays within the documented 30 seconds.
-const STORE_TIMEOUT: Duration = Duration::from_secs(15);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// What a promotion knows about the source's writes that the standby lacks.
@@ -100,7 +96,7 @@ impl BackupJob {
     pub fn promote(&self, options: &Promotion) -> Result<Report> {
         let cluster = self.connect()?;
         let scratch = options.scratch.dir();
-        let mut follower = self.follower(&self.repository, &cluster, &scratch);
+        let mut follower = self.follower(&cluster, &scratch);
         if follower.has_begun_promotion()? {
             return promoted(&mut follower, Shortfall::Unknown);
         }
@@ -122,11 +118,6 @@ impl BackupJob {
             self.follow_until(&mut follower, &cluster, Loaded)?;
         }
 
-        let repository = Repository {
-            store: Arc::new(DeadlineStore::new(self.repository.store.clone(), STORE_TIMEOUT)),
-            ..self.repository.clone()
-        };
-        let mut follower = self.follower(&repository, &cluster, &scratch);
         let shortfall = self.catch_up(&mut follower, started_ms)?;
         promoted(&mut follower, shortfall)
     }
@@ -158,7 +149,7 @@ impl BackupJob {
                 Err(Error::Damaged { .. } | Error::Unavailable(_)) if has_time => {
                     self.repository.progress.pause(RETRY_PAUSE)?;
                 }
-                Err(error) if error.ends_archive() || matches!(error, Error::Storage { .. }) => {
+                Err(error) if error.ends_archive() || matches!(error, Error::Outage { .. }) => {
                     return Ok(Shortfall::Unread(error));
                 }
                 Err(Error::Cancelled) => return Err(Error::Cancelled.into()),

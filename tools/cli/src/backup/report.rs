@@ -1,6 +1,6 @@
 //! The output of `flin backup`.
 
-use flin_backup::{Counts, Manifest, Restored, RestoredUsers};
+use flin_backup::{Counts, Maker, Manifest, Restored, RestoredUsers};
 use jiff::Timestamp;
 use serde::Serialize;
 
@@ -113,12 +113,15 @@ pub(super) struct Backup {
     data_bytes: u64,
     stored_bytes: u64,
     encrypted: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    maker: Option<Maker>,
 }
 
 impl Backup {
     pub fn new(manifest: Manifest, until_ms: Option<u64>) -> Backup {
         let partitions = manifest.partitions();
         let encrypted = manifest.is_encrypted();
+        let maker = manifest.maker.clone();
         let Manifest { name, cluster_id, time_ms, keys, users, data_bytes, stored_bytes, .. } =
             manifest;
         let time = rfc_3339(time_ms);
@@ -135,6 +138,7 @@ impl Backup {
             data_bytes,
             stored_bytes,
             encrypted,
+            maker,
         }
     }
 
@@ -156,6 +160,7 @@ impl Backup {
             bytes(self.stored_bytes),
             if self.encrypted { "yes" } else { "no" }.into(),
             self.cluster_id.clone(),
+            or_none(self.maker.as_ref().and_then(|maker| maker.series.as_ref())),
         ]
     }
 }
@@ -218,7 +223,16 @@ impl Printable for Report {
                 None => "the store has not responded\n".into(),
             },
             Report::Listed { backups } => columns(
-                &["NAME", "TIME", "RESTORABLE UNTIL", "KEYS", "SIZE", "ENCRYPTED", "CLUSTER"],
+                &[
+                    "NAME",
+                    "TIME",
+                    "RESTORABLE UNTIL",
+                    "KEYS",
+                    "SIZE",
+                    "ENCRYPTED",
+                    "CLUSTER",
+                    "SERIES",
+                ],
                 &["KEYS", "SIZE"],
                 backups.iter().map(Backup::row),
             ),

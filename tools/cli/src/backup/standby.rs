@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use flin_backup::{Error, Follower, GrpcCluster, Repository, Round};
+use flin_backup::{Error, Follower, GrpcCluster, Round};
 use jiff::Timestamp;
 
 use super::job::BackupJob;
@@ -62,22 +62,17 @@ impl Goal for KeepFollowing {
 impl BackupJob {
     pub fn follow(&self, scratch: &Path) -> Result<Report> {
         let cluster = self.connect()?;
-        let mut follower = self.follower(&self.repository, &cluster, scratch);
+        let mut follower = self.follower(&cluster, scratch);
         match self.follow_until(&mut follower, &cluster, KeepFollowing) {
             Err(Failure::Backup(Error::Cancelled)) => Ok(Report::Standby(state(&follower, None))),
             result => result.and_then(|()| promoted(&mut follower, Shortfall::Unknown)),
         }
     }
 
-    pub(super) fn follower<'a>(
-        &self,
-        repository: &'a Repository,
-        cluster: &'a Cluster,
-        scratch: &'a Path,
-    ) -> Follower<'a> {
+    pub(super) fn follower<'a>(&'a self, cluster: &'a Cluster, scratch: &'a Path) -> Follower<'a> {
         let source = self.options.cluster_id.clone();
         let user = self.target.user().map(str::to_owned);
-        Follower::new(repository, source, (cluster, user), scratch)
+        Follower::new(&self.repository, source, (cluster, user), scratch)
     }
 
     /// Runs rounds and prints each state change, until `goal` is reached or the standby is being

@@ -2,7 +2,9 @@
 //! standby can take over.
 
 use clap::Args;
-use flin_backup::{ClusterId, GrpcCluster, check_successor, force_resume, name_successor};
+use flin_backup::{
+    ClusterId, GrpcCluster, cancel_reservation, check_successor, force_resume, name_successor,
+};
 use flin_proto::admin::SetDemotedRequest;
 use flin_proto::admin::backup_client::BackupClient;
 use serde::Serialize;
@@ -16,7 +18,8 @@ use crate::output::{Format, Printable, print};
 /// The options for `flin cluster demote`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Serve clients again. This fails once the cluster has handed over to a standby
+    /// Serve clients again. This fails once the cluster has handed over to a standby. It also
+    /// reopens a new standby that has not found a backup yet
     #[arg(long)]
     undo: bool,
     /// With --undo: serve clients even though the cluster has handed over. Delete the standby
@@ -48,6 +51,9 @@ pub(crate) async fn run(connection: &Connection, format: Format, options: &Optio
         block_in_place(|| check_successor(&cluster, standby))?;
     }
 
+    if options.undo {
+        block_in_place(|| cancel_reservation(&cluster))?;
+    }
     if options.force {
         block_in_place(|| force_resume(&cluster))?;
     } else {

@@ -149,6 +149,29 @@ fn existing_backup_is_reported_and_nothing_is_deleted() {
 }
 
 #[test]
+fn retention_spares_one_off_backups_and_other_jobs() {
+    let node = Fixture::start();
+    for rest in [
+        "manual",
+        "long --keep 30",
+        "series-1 --series s",
+        "short-1 --keep 1",
+        "short-2 --keep 1",
+        "series-2 --series s --keep 1",
+    ] {
+        node.result(&format!("create --name {rest}"));
+    }
+    let names = || {
+        let backups = node.result("list")["backups"].as_array().unwrap().clone();
+        backups.iter().map(|backup| backup["name"].clone()).collect::<Vec<_>>()
+    };
+    assert_eq!(names(), ["manual", "long", "short-2", "series-2"]);
+
+    node.result("prune --keep 1");
+    assert_eq!(names(), ["manual", "short-2", "series-2"]);
+}
+
+#[test]
 fn backup_succeeds_even_if_pruning_fails() {
     let node = Fixture::start();
     fs::create_dir_all(node.store.join(CLUSTER_ID).join("unreadable.json")).unwrap();

@@ -2,7 +2,7 @@
 
 use object_store::azure::{AzureConfigKey as Setting, MicrosoftAzureBuilder};
 
-use super::settings::{Variables, check_name, client_options, retries};
+use super::settings::{Variables, check_name, client_options};
 
 pub(super) const KEYS: &str =
     "AZURE_STORAGE_ACCOUNT_KEY, AZURE_STORAGE_SAS_TOKEN or AZURE_CLIENT_SECRET";
@@ -20,7 +20,6 @@ pub(super) fn configure(
     let endpoint = variables.endpoint("AZURE_STORAGE_ENDPOINT")?;
     let mut builder = MicrosoftAzureBuilder::new()
         .with_client_options(client_options(endpoint))
-        .with_retry(retries())
         .with_account(account);
     if let Some(endpoint) = endpoint {
         builder = builder.with_endpoint(endpoint.to_owned());

@@ -4,8 +4,9 @@
 //! batch or token request only in its message.
 
 use std::error::Error;
+use std::io::{self, ErrorKind};
 
-use object_store::client::HttpError;
+use object_store::client::{HttpError, HttpErrorKind};
 
 /// The marks of rejected credentials.
 const DENIED: [&str; 9] = [
@@ -28,7 +29,11 @@ const UNKNOWN_IDENTITY: [&str; 2] = ["status code: 400", "status code: 404"];
 /// The marks of a missing bucket. A batch in Azure reports only the last one.
 const MISSING_BUCKET: [&str; 3] =
     ["<Code>NoSuchBucket<", "<Code>ContainerNotFound<", "specified container does not exist"];
-/// The statuses that the client has already retried.
+/// The mark of a request to the metadata service of EC2.
+const METADATA_REQUEST: &str = "/latest/api/token";
+/// The status of a server that lacks a feature, which is the only 5xx status that is no outage.
+const NOT_IMPLEMENTED: &str = "status code: 501";
+/// The statuses of a store that is down or overloaded.
 const OUTAGE: [&str; 3] = ["status code: 5", "status code: 408", "status code: 429"];
 
 /// The cause of a failed request.
@@ -37,8 +42,10 @@ pub(super) enum Cause {
     /// The store or a token service rejected the credentials.
     Denied,
     MissingBucket,
-    /// The store or a token service is unreachable or overloaded.
+    /// The store is unreachable or overloaded.
     Outage,
+    /// Any other failure, such as a wrong region, a rejected certificate, a host name that does not
+    /// resolve, or a token service that is not there.
     Other,
 }
 
@@ -51,11 +58,38 @@ impl Cause {
             Cause::Denied
         } else if has_any(&MISSING_BUCKET) {
             Cause::MissingBucket
-        } else if has_any(&OUTAGE) || sources(error).any(<dyn Error>::is::<HttpError>) {
+        } else if has_any(&[TOKEN_REQUEST, METADATA_REQUEST, NOT_IMPLEMENTED]) {
+            Cause::Other
+        } else if has_any(&OUTAGE) || sources(error).any(is_network_outage) {
             Cause::Outage
         } else {
             Cause::Other
         }
+    }
+}
+
+/// Returns whether `error` itself says that a connection was refused, broke or timed out.
+fn is_network_outage(error: &(dyn Error + 'static)) -> bool {
+    if let Some(error) = error.downcast_ref::<HttpError>() {
+        return matches!(
+            error.kind(),
+            HttpErrorKind::Request | HttpErrorKind::Timeout | HttpErrorKind::Interrupted
+        );
+    }
+
+    let Some(error) = error.downcast_ref::<io::Error>() else { return false };
+    match error.kind() {
+        ErrorKind::ConnectionRefused
+        | ErrorKind::ConnectionReset
+        | ErrorKind::ConnectionAborted
+        | ErrorKind::BrokenPipe
+        | ErrorKind::UnexpectedEof
+        | ErrorKind::TimedOut
+        | ErrorKind::HostUnreachable
+        | ErrorKind::NetworkUnreachable
+        | ErrorKind::NetworkDown => true,
+        // The TLS layer wraps the socket's error, and `source` skips a wrapped error.
+        _ => error.get_ref().is_some_and(|inner| is_network_outage(inner)),
     }
 }
 
@@ -75,22 +109,25 @@ fn sources(error: &object_store::Error) -> impl Iterator<Item = &(dyn Error + 's
 
 #[cfg(test)]
 mod tests {
-    use object_store::client::HttpErrorKind;
-
     use super::*;
 
-    /// A mock server cannot test these quickly, because the client retries them for minutes.
     #[test]
-    fn outage_of_a_store_or_token_service_is_not_a_denial() {
-        let refused = std::io::Error::from(std::io::ErrorKind::ConnectionRefused);
-        let sources: [Box<dyn Error + Send + Sync>; 3] = [
-            HttpError::new(HttpErrorKind::Connect, refused).into(),
-            "Server returned non-2xx status code: 429 Too Many Requests".into(),
-            "Error performing token request: Server returned non-2xx status code: 503".into(),
+    fn only_a_store_that_is_unreachable_or_overloaded_has_an_outage() {
+        let connect = |error: io::Error| HttpError::new(HttpErrorKind::Connect, error).into();
+        let certificate = io::Error::new(ErrorKind::InvalidData, "invalid peer certificate");
+        let cases: [(Box<dyn Error + Send + Sync>, Cause); 8] = [
+            (connect(ErrorKind::ConnectionRefused.into()), Cause::Outage),
+            (connect(io::Error::other(io::Error::from(ErrorKind::UnexpectedEof))), Cause::Outage),
+            ("non-2xx status code: 429 Too Many Requests".into(), Cause::Outage),
+            (connect(io::Error::other(certificate)), Cause::Other),
+            (connect(io::Error::other("failed to lookup address information")), Cause::Other),
+            ("non-2xx status code: 400 Bad Request".into(), Cause::Other),
+            ("non-2xx status code: 501 Not Implemented".into(), Cause::Other),
+            ("Error performing token request: non-2xx status code: 503".into(), Cause::Other),
         ];
-        for source in sources {
+        for (source, expected) in cases {
             let error = object_store::Error::Generic { store: "test", source };
-            assert_eq!(Cause::of(&error), Cause::Outage, "{error}");
+            assert_eq!(Cause::of(&error), expected, "{error}");
         }
     }
 }

@@ -3,7 +3,7 @@
 use object_store::gcp::GoogleCloudStorageBuilder;
 use serde_json::Value;
 
-use super::settings::{Variables, client_options, retries};
+use super::settings::{Variables, client_options};
 
 const KEY_VARIABLE: &str = "GOOGLE_SERVICE_ACCOUNT_KEY";
 const FILE_VARIABLE: &str = "GOOGLE_APPLICATION_CREDENTIALS";
@@ -17,9 +17,8 @@ pub(super) fn configure(
     ambient_credentials: bool,
 ) -> Result<GoogleCloudStorageBuilder, String> {
     let endpoint = variables.endpoint("GOOGLE_BASE_URL")?;
-    let mut builder = GoogleCloudStorageBuilder::new()
-        .with_client_options(client_options(endpoint))
-        .with_retry(retries());
+    let mut builder =
+        GoogleCloudStorageBuilder::new().with_client_options(client_options(endpoint));
     if let Some(endpoint) = endpoint {
         builder = builder.with_base_url(endpoint);
     }

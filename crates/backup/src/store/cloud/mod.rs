@@ -1,23 +1,27 @@
 //! A store in S3, Google Cloud Storage or Azure Blob Storage. The clouds differ only in how their
 //! clients are configured. Azure calls a bucket a container.
 
+mod attempts;
 mod azure;
 mod failure;
 mod gcs;
 mod s3;
 mod settings;
 
+use std::time::Duration;
+
 use bytes::Bytes;
-use futures::{StreamExt, TryStreamExt, future};
+use futures::{StreamExt, TryFutureExt, TryStreamExt, future};
 use object_store::path::Path;
-use object_store::{ObjectStore, ObjectStoreExt};
+use object_store::{ObjectStore, ObjectStoreExt, RetryConfig};
 use tokio::runtime::Handle;
 
 use self::failure::{Cause, describe};
-use self::settings::{Variables, check_name};
+use self::settings::{Variables, check_name, retries};
 use crate::error::{Error, Result};
 use crate::format::object::check_size;
 use crate::store::Store;
+use crate::store::silence::Silence;
 
 /// The error code that Amazon returns for a stalled upload. It comes with status 400, which the
 /// client does not retry.
@@ -73,6 +77,7 @@ impl Cloud {
         bucket: &str,
         variables: &Variables,
         ambient_credentials: bool,
+        retries: RetryConfig,
     ) -> std::result::Result<Box<dyn ObjectStore>, String> {
         fn boxed(client: impl ObjectStore) -> Box<dyn ObjectStore> {
             Box::new(client)
@@ -82,15 +87,15 @@ impl Cloud {
         flin_tls::install_provider();
         let client = match self {
             Cloud::S3 => {
-                let builder = s3::configure(variables, ambient_credentials)?;
+                let builder = s3::configure(variables, ambient_credentials)?.with_retry(retries);
                 builder.with_bucket_name(bucket).build().map(boxed)
             }
             Cloud::Gcs => {
-                let builder = gcs::configure(variables, ambient_credentials)?;
+                let builder = gcs::configure(variables, ambient_credentials)?.with_retry(retries);
                 builder.with_bucket_name(bucket).build().map(boxed)
             }
             Cloud::Azure => {
-                let builder = azure::configure(variables, ambient_credentials)?;
+                let builder = azure::configure(variables, ambient_credentials)?.with_retry(retries);
                 builder.with_container_name(bucket).build().map(boxed)
             }
         };
@@ -106,6 +111,8 @@ pub struct CloudStore {
     bucket: String,
     prefix: Path,
     ambient_credentials: bool,
+    /// If set, this decides when a request is retried or given up, and the client does not retry.
+    silence: Option<Silence>,
     runtime: Handle,
 }
 
@@ -121,6 +128,9 @@ impl CloudStore {
     /// from the cloud's environment variables in `variables`. The store only asks the platform for
     /// credentials if `ambient_credentials` is set. This does not send any requests.
     ///
+    /// With a `silence_limit`, a call fails with [`Error::Outage`] once the store has sent nothing
+    /// for that long, and fails immediately on any other error. Otherwise it is retried for minutes.
+    ///
     /// # Errors
     /// Returns [`Error::Refused`] if credentials are missing or a setting is malformed.
     pub fn new(
@@ -128,6 +138,7 @@ impl CloudStore {
         location: &str,
         variables: impl IntoIterator<Item = (String, String)>,
         ambient_credentials: bool,
+        silence_limit: Option<Duration>,
         runtime: Handle,
     ) -> Result<CloudStore> {
         let refused = |reason: String| {
@@ -136,10 +147,16 @@ impl CloudStore {
         let (bucket, prefix) = location.split_once('/').unwrap_or((location, ""));
         let prefix = Path::parse(prefix).map_err(|error| refused(error.to_string()))?;
         let variables = Variables::new(variables);
-        let client = cloud.client(bucket, &variables, ambient_credentials).map_err(refused)?;
+        let silence = silence_limit.map(Silence::new);
+        let retries = match silence {
+            Some(_) => RetryConfig { max_retries: 0, ..retries() },
+            None => retries(),
+        };
+        let client =
+            cloud.client(bucket, &variables, ambient_credentials, retries).map_err(refused)?;
 
         let bucket = bucket.to_owned();
-        Ok(CloudStore { cloud, client, bucket, prefix, ambient_credentials, runtime })
+        Ok(CloudStore { cloud, client, bucket, prefix, ambient_credentials, silence, runtime })
     }
 
     fn path(&self, name: &str) -> Path {
@@ -152,13 +169,47 @@ impl CloudStore {
         self.list(directory).is_ok_and(|files| files.iter().all(|listed| listed != file))
     }
 
-    fn run<T>(
+    fn run<T, F: Future<Output = object_store::Result<T>>>(
         &self,
         verb: &str,
         path: &Path,
-        request: impl Future<Output = object_store::Result<T>>,
+        request: impl Fn() -> F,
     ) -> Result<T> {
-        self.runtime.block_on(request).map_err(|error| self.explain(verb, path, &error))
+        let attempt = || request().map_err(|error| self.explain(verb, path, &error));
+        self.runtime.block_on(async {
+            match &self.silence {
+                Some(silence) => {
+                    attempts::until_silent(silence, &format!("{verb} /{path}"), attempt).await
+                }
+                None => attempt().await,
+            }
+        })
+    }
+
+    /// Records that a part of an answer has arrived.
+    fn note_data(&self) {
+        if let Some(silence) = &self.silence {
+            silence.end();
+        }
+    }
+
+    /// Downloads the object `name`, or returns `None` if it does not exist. The inner error rejects
+    /// an object that is too large.
+    async fn download(&self, name: &str) -> object_store::Result<Result<Option<Bytes>>> {
+        let Some(object) = none_if_not_found(self.client.get(&self.path(name))).await? else {
+            return Ok(Ok(None));
+        };
+        if let Err(error) = check_size(name, object.meta.size) {
+            return Ok(Err(error));
+        }
+
+        let mut content = Vec::with_capacity(object.meta.size as usize);
+        let mut parts = object.into_stream();
+        while let Some(part) = parts.try_next().await? {
+            self.note_data();
+            content.extend_from_slice(&part);
+        }
+        Ok(Ok(Some(content.into())))
     }
 
     /// Converts the client's error into one that says what to do.
@@ -180,7 +231,7 @@ impl CloudStore {
             Cause::MissingBucket => Error::MissingBucket(format!(
                 "cannot {act}: {bucket} does not exist, so create it or correct its name: {reason}"
             )),
-            Cause::Outage => Error::storage(
+            Cause::Outage => Error::outage(
                 act,
                 format!("{reason}; check the store's endpoint and the network, or try again later"),
             ),
@@ -192,7 +243,7 @@ impl CloudStore {
 impl Store for CloudStore {
     fn put(&self, name: &str, content: Bytes) -> Result<()> {
         let path = self.path(name);
-        let upload = || self.run("write", &path, self.client.put(&path, content.clone().into()));
+        let upload = || self.run("write", &path, || self.client.put(&path, content.clone().into()));
         for _ in 1..UPLOAD_ATTEMPTS {
             match upload() {
                 Err(Error::Storage { reason, .. }) if reason.contains(STALLED_UPLOAD_CODE) => {}
@@ -203,21 +254,17 @@ impl Store for CloudStore {
     }
 
     fn get(&self, name: &str) -> Result<Option<Bytes>> {
-        let path = self.path(name);
-        let found = match self.run("read", &path, none_if_not_found(self.client.get(&path))) {
+        match self.run("read", &self.path(name), || self.download(name)) {
             // Older Ceph versions return 403 for a missing object if the list permission is limited
             // to a prefix.
-            Err(Error::Denied(_)) if self.is_unlisted(name) => None,
+            Err(Error::Denied(_)) if self.is_unlisted(name) => Ok(None),
             found => found?,
-        };
-        let Some(object) = found else { return Ok(None) };
-        check_size(name, object.meta.size)?;
-        self.run("read", &path, object.bytes()).map(Some)
+        }
     }
 
     fn list(&self, dir: &str) -> Result<Vec<String>> {
         let path = self.path(dir);
-        let listed = self.run("list", &path, self.client.list_with_delimiter(Some(&path)))?;
+        let listed = self.run("list", &path, || self.client.list_with_delimiter(Some(&path)))?;
         let paths =
             listed.objects.iter().map(|object| &object.location).chain(&listed.common_prefixes);
         Ok(paths.filter_map(Path::filename).map(str::to_owned).collect())
@@ -226,26 +273,32 @@ impl Store for CloudStore {
     fn list_after(&self, dir: &str, after: &str) -> Result<Vec<String>> {
         let path = self.path(dir);
         let offset = self.path(&format!("{dir}/{after}"));
-        let objects = self.client.list_with_offset(Some(&path), &offset);
-        let names = objects.map_ok(|object| object.location.filename().unwrap_or("").to_owned());
-        // Some servers ignore the offset.
-        let names = names.try_filter(|name| future::ready(**name > *after));
-        self.run("list", &path, names.try_collect())
+        self.run("list", &path, || {
+            let objects = self.client.list_with_offset(Some(&path), &offset);
+            let names = objects.map_ok(|object| {
+                self.note_data();
+                object.location.filename().unwrap_or("").to_owned()
+            });
+            // Some servers ignore the offset.
+            names.try_filter(|name| future::ready(**name > *after)).try_collect()
+        })
     }
 
     fn delete(&self, name: &str) -> Result<()> {
         let path = self.path(name);
-        self.run("delete", &path, none_if_not_found(self.client.delete(&path))).map(drop)
+        self.run("delete", &path, || none_if_not_found(self.client.delete(&path))).map(drop)
     }
 
     fn delete_dir(&self, dir: &str) -> Result<()> {
         let path = self.path(dir);
-        let objects = self.client.list(Some(&path)).map_ok(|object| object.location).boxed();
-        let deleted = self
-            .client
-            .delete_stream(objects)
-            .then(|result| none_if_not_found(future::ready(result)));
-        self.run("delete", &path, deleted.try_for_each(async |_| Ok(())))
+        self.run("delete", &path, || {
+            let objects = self.client.list(Some(&path)).map_ok(|object| object.location).boxed();
+            let deleted = self
+                .client
+                .delete_stream(objects)
+                .then(|result| none_if_not_found(future::ready(result)));
+            deleted.try_for_each(async |_| Ok(()))
+        })
     }
 }
 
@@ -277,7 +330,7 @@ mod tests {
         let pairs = defaults.split(' ').chain(pairs.split(' '));
         let pairs = pairs.filter_map(|pair| pair.split_once('='));
         let variables = Variables::new(pairs.map(|(name, value)| (name.into(), value.into())));
-        cloud.client(bucket, &variables, ambient_credentials).err().unwrap_or_default()
+        cloud.client(bucket, &variables, ambient_credentials, retries()).err().unwrap_or_default()
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Setting, Checksum};
 
-use super::settings::{Variables, check_name, client_options, retries};
+use super::settings::{Variables, check_name, client_options};
 
 /// The variables that can name the endpoint, from the highest precedence to the lowest.
 const ENDPOINT_VARIABLES: [&str; 3] = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"];
@@ -22,7 +22,6 @@ pub(super) fn configure(
     // Not every store can delete several objects in one request.
     let mut builder = AmazonS3Builder::new()
         .with_client_options(client_options(endpoint))
-        .with_retry(retries())
         .with_disable_bulk_delete(true);
 
     // A bucket with Object Lock rejects uploads that have no checksum.

@@ -8,8 +8,9 @@ use url::Url;
 
 /// The minimum delay before each of a request's ten retries.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// The timeout for one request. Retries stop after three minutes.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a request waits for the answer or for its next part, so that a slow download can take
+/// any time. Retries stop after three minutes.
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Environment variables, without those that are empty. Errors name a variable, but never contain
 /// its value.
@@ -65,7 +66,8 @@ pub(super) fn client_options(endpoint: Option<&str>) -> ClientOptions {
 
     // The client fails to start without system certificates, unless it is told not to load them.
     ClientOptions::new()
-        .with_timeout(REQUEST_TIMEOUT)
+        .with_timeout_disabled()
+        .with_read_timeout(READ_TIMEOUT)
         .with_allow_http(is_plain)
         .with_no_system_certificates(is_plain)
 }

@@ -1,7 +1,11 @@
 //! Tests the requests that are sent to the clouds and how their rejections are interpreted. The
 //! tests use a mock server on loopback, because they cover rules that the emulators do not have.
 
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::thread;
+use std::time::Duration;
 
 use flin_backup::{Cloud, CloudStore, Error, Store};
 use flin_kit::http;
@@ -24,20 +28,30 @@ fn cloud_store(
     checksum: &str,
     answer: impl Fn(&str) -> (u16, &'static str) + Send + 'static,
 ) -> CloudStore {
-    let endpoint = format!("http://{}", http::serve(answer).unwrap());
+    store_at(cloud, runtime, checksum, &format!("http://{}", http::serve(answer).unwrap()), None)
+}
+
+fn store_at(
+    cloud: Cloud,
+    runtime: &Runtime,
+    checksum: &str,
+    endpoint: &str,
+    silence_limit: Option<Duration>,
+) -> CloudStore {
     let variables = [
-        ("AWS_ENDPOINT_URL", &*endpoint),
+        ("AWS_ENDPOINT_URL", endpoint),
         ("AWS_ACCESS_KEY_ID", "id"),
         ("AWS_SECRET_ACCESS_KEY", "secret"),
         ("AWS_CHECKSUM_ALGORITHM", checksum),
-        ("GOOGLE_BASE_URL", &endpoint),
+        ("GOOGLE_BASE_URL", endpoint),
         ("GOOGLE_SERVICE_ACCOUNT_KEY", GOOGLE_KEY),
-        ("AZURE_STORAGE_ENDPOINT", &endpoint),
+        ("AZURE_STORAGE_ENDPOINT", endpoint),
         ("AZURE_STORAGE_ACCOUNT_NAME", "account"),
         ("AZURE_STORAGE_ACCOUNT_KEY", "c2VjcmV0"),
     ];
     let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
-    CloudStore::new(cloud, "bucket", variables, false, runtime.handle().clone()).unwrap()
+    CloudStore::new(cloud, "bucket", variables, false, silence_limit, runtime.handle().clone())
+        .unwrap()
 }
 
 /// Works like [`cloud_store`] for S3.
@@ -133,4 +147,56 @@ fn forbidden_object_counts_as_missing_only_if_its_directory_does_not_list_it() {
     assert_eq!(store.get("folder/b").unwrap(), None);
     assert!(matches!(store.get("folder/a"), Err(Error::Denied(_))));
     assert!(matches!(store.get("other/b"), Err(Error::Denied(_))));
+}
+
+const SILENCE_LIMIT: Duration = Duration::from_secs(2);
+
+/// Reads an object from `endpoint` as a forced promotion does.
+fn read_with_limit(endpoint: &str) -> flin_backup::Result<Option<bytes::Bytes>> {
+    store_at(Cloud::S3, &Runtime::new().unwrap(), "", endpoint, Some(SILENCE_LIMIT)).get("a")
+}
+
+#[test]
+fn store_with_a_silence_limit_tells_an_outage_from_a_wrong_setting() {
+    let answering = |status| format!("http://{}", http::serve(move |_| (status, "")).unwrap());
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+
+    // The client expects TLS, and this server answers in plain text.
+    let plain = TcpListener::bind("127.0.0.1:0").unwrap();
+    let without_tls = format!("https://{}", plain.local_addr().unwrap());
+    thread::spawn(move || {
+        let (mut stream, _) = plain.accept().unwrap();
+        stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").unwrap();
+        std::io::copy(&mut stream, &mut std::io::sink())
+    });
+
+    for (endpoint, is_outage) in [
+        (answering(503), true),
+        (format!("http://{}", silent.local_addr().unwrap()), true),
+        (answering(301), false),
+        (answering(400), false),
+        (answering(409), false),
+        (without_tls, false),
+    ] {
+        let error = read_with_limit(&endpoint).unwrap_err();
+        assert_eq!(matches!(error, Error::Outage { .. }), is_outage, "{error}");
+    }
+}
+
+#[test]
+fn slow_download_outlasts_the_silence_limit() {
+    const BYTES: u32 = 150;
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let endpoint = format!("http://{}", listener.local_addr().unwrap());
+    thread::spawn(move || {
+        let (mut stream, _) = listener.accept().unwrap();
+        BufReader::new(&stream).lines().map(Result::unwrap).find(String::is_empty);
+        let headers = "etag: 1\r\nlast-modified: Thu, 01 Jan 2026 00:00:00 GMT";
+        write!(stream, "HTTP/1.1 200 OK\r\n{headers}\r\ncontent-length: {BYTES}\r\n\r\n").unwrap();
+        for _ in 0..BYTES {
+            thread::sleep(SILENCE_LIMIT / 100);
+            stream.write_all(b"x").unwrap();
+        }
+    });
+    assert_eq!(read_with_limit(&endpoint).unwrap().unwrap().len(), BYTES as usize);
 }

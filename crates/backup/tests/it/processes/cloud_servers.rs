@@ -91,7 +91,7 @@ impl Server {
         let variables = variables.chain(changes.iter().copied());
         let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let runtime = self.runtime.handle().clone();
-        CloudStore::new(self.cloud, location, variables, false, runtime).unwrap()
+        CloudStore::new(self.cloud, location, variables, false, None, runtime).unwrap()
     }
 }
 

@@ -3,6 +3,7 @@
 
 mod archives;
 mod promotions;
+mod reservations;
 mod switchovers;
 
 use std::path::Path;

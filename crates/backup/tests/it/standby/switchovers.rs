@@ -151,6 +151,35 @@ fn plain_follower_finishes_a_takeover_only_if_its_standby_asked_for_it() {
 }
 
 #[test]
+fn second_attempt_at_a_switchover_succeeds_in_a_store_that_replaces_no_object() {
+    let regions = Regions::new();
+    regions.store.lock().is_write_once = true;
+    let mut follower = regions.follower();
+    assert_eq!(request(&mut follower).unwrap(), Switchover::AwaitsDemotion);
+
+    for _ in 0..2 {
+        apply(&regions.source, BOTH, &Resume);
+        apply(&regions.source, BOTH, &Demote);
+        archive(&regions.repository, &regions.source);
+        assert_eq!(request(&mut follower).unwrap(), Switchover::AwaitsConsent);
+        assert_eq!(follower.request_problem(), None);
+    }
+    archive(&regions.repository, &regions.source);
+    assert_eq!(request(&mut follower).unwrap(), Switchover::Ready);
+}
+
+#[test]
+fn request_is_also_written_and_granted_in_the_form_of_the_last_release() {
+    let regions = requested();
+    let only_object = format!("{}/takeover/{}", id(&regions.source), id(&regions.standby));
+    let is_kept = |name: &String| !name.contains("/takeover/") || *name == only_object;
+    regions.store.lock().objects.retain(|name, _| is_kept(name));
+
+    archive(&regions.repository, &regions.source);
+    assert_eq!(request(&mut regions.follower()).unwrap(), Switchover::Ready);
+}
+
+#[test]
 fn standby_that_cannot_write_says_so_and_takes_over_once_the_source_names_it() {
     let regions = Regions::new();
     regions.store.lock().objects_max = Some(0);
