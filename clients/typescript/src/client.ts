@@ -12,7 +12,7 @@ const CALL_TIMEOUT_MS = 30_000;
 
 /**
  * The options of ioredis, such as `password` and `tls`. Its retry and timeout options only affect
- * `Client.redis`, and `keyPrefix` is ignored.
+ * `Client.redis`, and `keyPrefix` is rejected.
  */
 export interface ClientOptions extends RedisOptions {
   /** The time limit of each call, including its retries. The default is 30 seconds. */

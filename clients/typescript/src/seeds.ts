@@ -43,7 +43,7 @@ export class Seeds {
     // Parsing every URL now reveals a malformed one before a failover depends on it.
     const parsed = urls.map((_, seed) => this.#create(seed, MANAGED_OPTIONS).options);
     if (parsed.some((options) => options.keyPrefix)) {
-      report(new Notice("keyPrefix is ignored, so put the prefix in the names of queues, topics and keys"));
+      throw new TypeError("keyPrefix is not supported: put the prefix in the names instead");
     }
   }
 
@@ -70,7 +70,7 @@ export class Seeds {
     const redis = this.#create(this.#current, MANAGED_OPTIONS);
 
     // Options in the URL's query take precedence in the constructor.
-    Object.assign(redis.options, MANAGED_OPTIONS, { keyPrefix: "" });
+    Object.assign(redis.options, MANAGED_OPTIONS);
     return redis;
   }
 
@@ -78,7 +78,6 @@ export class Seeds {
   openForApplication(): Redis {
     let seed = this.#current;
     const redis = this.#create(seed, { lazyConnect: true });
-    redis.options.keyPrefix = "";
     redis.options.socketTimeout ??= APPLICATION_SILENCE_MS;
 
     return redis.on("error", this.#report).on("reconnecting", () => {

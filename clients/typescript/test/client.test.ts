@@ -96,20 +96,13 @@ describe("a client", SUITE, () => {
     await assert.rejects(queue.work(assert.fail as () => void, { handleSignals: false }), /WRONGPASS/);
   });
 
-  test("ignores keyPrefix everywhere, and says so", async (context) => {
+  test("rejects keyPrefix in the options and in a URL", (context) => {
     const fixture = new Fixture(context);
-    const client = fixture.connect(FLIN_URL, { keyPrefix: "app:" });
-    const topic = client.topic(fixture.topic.name);
-    await client.queue(fixture.name).push("hello");
-    await topic.create(1);
-    await topic.publish("ada", { total: 12 });
+    const url = new URL(FLIN_URL);
+    url.searchParams.set("keyPrefix", "app:");
 
-    let entries = 0;
-    fixture.consume(() => entries++, {}, topic);
-    await until(() => entries === 1);
-    assert.equal((await fixture.queue.lengths()).ready, 1);
-    assert.equal(await client.redis.exists(fixture.name), 1);
-    assert.equal(fixture.reported(/keyPrefix is ignored/).length, 1);
+    assert.throws(() => fixture.connect(FLIN_URL, { keyPrefix: "app:" }), /keyPrefix is not supported/);
+    assert.throws(() => fixture.connect(url.href), /keyPrefix is not supported/);
   });
 
   test("finishes its calls and stops its workers when it is closed", async (context) => {
