@@ -15,7 +15,8 @@ use rustyline::{CompletionType, Config, Context, Editor, Helper};
 
 use super::ShellLine;
 
-/// The name of the history file in the home directory. Lines that start with a space are not saved.
+/// The name of the history file in the home directory. Lines that start with a space or may contain
+/// a password are not saved.
 const HISTORY_FILE: &str = ".flin_history";
 
 /// An iterator over the lines typed at the prompt.
@@ -29,7 +30,6 @@ impl Prompt {
     /// Creates a prompt that displays `address`.
     pub(super) fn new(address: &str) -> io::Result<Prompt> {
         let config = Config::builder()
-            .auto_add_history(true)
             .history_ignore_space(true)
             .completion_type(CompletionType::List)
             .build();
@@ -53,8 +53,11 @@ impl Iterator for Prompt {
         loop {
             return match self.editor.readline(&self.text) {
                 Ok(line) => {
-                    // Ignore errors, because a pod may have no writable home directory.
-                    let _ = self.editor.append_history(&self.history);
+                    if !may_contain_password(&line) {
+                        // Ignore errors, because a pod may have no writable home directory.
+                        let _ = self.editor.add_history_entry(&line);
+                        let _ = self.editor.append_history(&self.history);
+                    }
                     Some(Ok(line))
                 }
                 Err(ReadlineError::Interrupted) => continue,
@@ -62,6 +65,29 @@ impl Iterator for Prompt {
                 Err(error) => Some(Err(io::Error::other(error))),
             };
         }
+    }
+}
+
+/// Returns whether `line` is a command that takes a password. The line is not parsed strictly,
+/// because a mistyped command contains the password too.
+fn may_contain_password(line: &str) -> bool {
+    let line = line.to_ascii_lowercase().replace(['"', '\''], " ");
+    let mut words: Vec<_> = line.split_whitespace().collect();
+    if words.first() == Some(&"flin") {
+        words.remove(0);
+    }
+    let has_any = |names: &[&str]| words.iter().any(|word| names.contains(word));
+
+    let has_url_with_login = |word: &&str| word.contains("://") && word.contains('@');
+    match words[..] {
+        ["auth", ..] | ["acl", "setuser", ..] => true,
+        ["hello" | "migrate", ..] => has_any(&["auth", "auth2"]),
+        ["config", "set", ..] => has_any(&["requirepass", "masterauth", "primaryauth"]),
+        _ if has_any(&["user"]) && has_any(&["create", "update"]) => {
+            // These characters begin the ACL rules that add or remove a password.
+            line.contains(['>', '<', '#', '!'])
+        }
+        _ => words.iter().any(has_url_with_login),
     }
 }
 
@@ -116,6 +142,27 @@ impl Helper for Completion {}
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn lines_with_passwords_are_recognized() {
+        let secret = [
+            "AUTH secret",
+            "auth ada 'unclosed",
+            "HELLO 3 AUTH ada secret",
+            "acl SetUser ada on >secret",
+            "CONFIG SET maxmemory 1 requirepass secret",
+            "MIGRATE host 6379 key 0 100 AUTH2 ada secret",
+            "user update ada '>secret'",
+            "flin -o json user create ada --role read --rules=>secret",
+            "cluster status --url redis://:secret@host",
+        ];
+        for line in secret {
+            assert!(may_contain_password(line), "{line}");
+        }
+        for line in ["", "GET auth", "HELLO 3", "ACL LIST", "user update ada -- -del"] {
+            assert!(!may_contain_password(line), "{line}");
+        }
+    }
 
     #[test]
     fn names_of_commands_and_options_are_completed() {
