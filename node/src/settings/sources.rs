@@ -19,13 +19,15 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Environment variables that have the `FLIN_` prefix but belong to the build, the tests, clients
 /// or the `flin` tool.
-const FOREIGN_VARIABLES: [&str; 16] = [
+const FOREIGN_VARIABLES: [&str; 18] = [
     "FLIN_ADDRESS",
     "FLIN_BACKUP_AMBIENT_CREDENTIALS",
+    "FLIN_BACKUP_IF_NOT_EXISTS",
     "FLIN_BACKUP_KEY",
     "FLIN_BACKUP_RATE",
     "FLIN_BACKUP_RESULT_FILE",
     "FLIN_BACKUP_SCRATCH",
+    "FLIN_BACKUP_SERIES",
     "FLIN_BACKUP_STORE",
     "FLIN_CA_FILE",
     "FLIN_CACHE_DIR",

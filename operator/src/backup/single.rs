@@ -134,18 +134,23 @@ async fn start(
         patch: patch.as_ref(),
         scratch: None,
     })?;
+
+    // A retry of the Job must succeed if an earlier pod has already stored the backup.
+    set_option(&mut pod, "FLIN_BACKUP_IF_NOT_EXISTS", "true");
+
+    // The series keeps the schedule from pruning other backups.
     if let Some(schedule) = backup.labels().get(names::LABEL_BACKUP_SCHEDULE) {
-        set_series(&mut pod, schedule);
+        set_option(&mut pod, "FLIN_BACKUP_SERIES", schedule);
     }
     Ok(job::start(applier, task_metadata(backup, &name), pod, deadline_seconds).await?)
 }
 
-/// Puts the backup into its schedule's series, so that the schedule prunes no other backups. This
-/// uses a variable because the pod may run version 0.5.0, which would reject the option.
-fn set_series(pod: &mut PodTemplateSpec, schedule: &str) {
+/// Sets an option of `flin backup`. This uses a variable because the pod may run version 0.5.0,
+/// which would reject an argument that it does not know.
+fn set_option(pod: &mut PodTemplateSpec, name: &str, value: &str) {
     let mut containers = pod.spec.iter_mut().flat_map(|spec| &mut spec.containers);
     if let Some(container) = containers.find(|container| container.name == CONTAINER) {
-        container.env.get_or_insert_default().push(variable("FLIN_BACKUP_SERIES", schedule));
+        container.env.get_or_insert_default().push(variable(name, value));
     }
 }
 

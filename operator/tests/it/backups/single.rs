@@ -94,6 +94,7 @@ async fn job_gets_retention_bucket_and_only_the_named_credentials() {
     assert_eq!(container(&job)["args"], arguments);
     let variable = |name: &str| variable(&job, name);
     assert_eq!(variable("FLIN_BACKUP_STORE").unwrap()["value"], "s3://b/daily");
+    assert_eq!(variable("FLIN_BACKUP_IF_NOT_EXISTS").unwrap()["value"], "true");
     assert_eq!(variable("AWS_ENDPOINT_URL").unwrap()["value"], "http://s3.invalid");
     assert_eq!(variable("AWS_ACCESS_KEY_ID").unwrap()["valueFrom"]["secretKeyRef"]["name"], "keys");
     assert_eq!(

@@ -34,7 +34,9 @@ impl BackupJob {
     pub fn run(&self) -> Result<Report> {
         let BackupJob { options, repository, .. } = self;
         Ok(match &options.task {
-            Task::Create { name, keep } => self.create(name.as_deref(), keep)?,
+            Task::Create { name, if_not_exists, keep } => {
+                self.create(name.as_deref(), *if_not_exists, keep)?
+            }
             Task::Archive { every_ms } => self.archive(*every_ms)?,
             Task::Watch { name, every_ms } => self.watch(name, *every_ms)?,
             Task::List => self.list()?,
@@ -116,8 +118,17 @@ impl BackupJob {
 
     /// Creates a backup and prunes old backups. The command succeeds even if pruning fails, for
     /// example in a bucket that locks its objects.
-    fn create(&self, name: Option<&str>, keep: &Keep) -> Result<Report> {
+    fn create(&self, name: Option<&str>, if_not_exists: bool, keep: &Keep) -> Result<Report> {
         let created = self.repository.create(&self.connect()?, name)?;
+        if created.existed && !if_not_exists {
+            let message = format!(
+                "no backup was taken, because the backup {} already exists, with the data as of \
+                 {}: choose another name, or leave out --name",
+                created.backup.name,
+                rfc_3339(created.backup.time_ms)
+            );
+            return Err(Error::Refused(message).into());
+        }
 
         let pruned =
             keep.retention().map(|retention| self.repository.prune_after(&created, retention));

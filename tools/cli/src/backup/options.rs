@@ -74,10 +74,12 @@ pub(crate) struct Options {
 pub(crate) enum Task {
     /// Take a full backup while the cluster keeps serving clients
     Create {
-        /// The backup's name, which by default is based on its time. If the cluster already has a
-        /// backup with this name, nothing is written or deleted
+        /// The backup's name, which by default is based on its time
         #[arg(long, value_parser = parse_name)]
         name: Option<String>,
+        /// If the cluster already has a backup with this name, do nothing instead of failing
+        #[arg(long, env = "FLIN_BACKUP_IF_NOT_EXISTS")]
+        if_not_exists: bool,
         #[command(flatten)]
         keep: Keep,
     },

@@ -140,12 +140,27 @@ impl Backup for EmptyNode {
 }
 
 #[test]
-fn existing_backup_is_reported_and_nothing_is_deleted() {
+fn existing_name_is_an_error_and_nothing_is_deleted() {
     let node = Fixture::start();
-    let results =
-        ["a", "b", "a --keep 1"].map(|rest| node.result(&format!("create --name {rest}")));
+    node.result("create --name a");
+    node.result("create --name b");
+
+    let output = node.command("create --name a --keep 1").output().unwrap();
+    assert_eq!(output.status.code(), Some(65));
+    assert!(str::from_utf8(&output.stderr).unwrap().contains("the backup a already exists"));
+    assert_eq!(node.result("list")["backups"].as_array().unwrap().len(), 2);
+}
+
+#[test]
+fn existing_name_is_accepted_on_request_and_nothing_is_deleted() {
+    let node = Fixture::start();
+    let results = ["a", "b", "a --keep 1"]
+        .map(|rest| node.result(&format!("create --if-not-exists --name {rest}")));
     assert_eq!(results.map(|result| result["existed"].as_bool()), [false, false, true].map(Some));
     assert_eq!(node.result("list")["backups"].as_array().unwrap().len(), 2);
+
+    let mut retry = node.command("create --name a");
+    assert!(retry.env("FLIN_BACKUP_IF_NOT_EXISTS", "true").output().unwrap().status.success());
 }
 
 #[test]
