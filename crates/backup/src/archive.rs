@@ -76,10 +76,7 @@ impl<'a> Archiver<'a> {
         self.is_up_to_date = continued.is_ok();
         match continued {
             Err(error @ Error::KeyChanged(_)) => Err(error),
-            Err(reason)
-                if matches!(reason, Error::Gap(..) | Error::LevelRaised(_))
-                    || !reason.is_transient() =>
-            {
+            Err(reason) if matches!(reason, Error::Gap(..)) || !reason.is_transient() => {
                 on_gap(&reason);
                 self.replace_current(None);
                 let name =
@@ -173,7 +170,7 @@ impl<'a> Archiver<'a> {
             }
             if backups.contains(&current.backup) {
                 match current.writer.checkpoint(self.source, &current.objects) {
-                    Ok(_) | Err(Error::Gap(..) | Error::LevelRaised(_)) => {}
+                    Ok(_) | Err(Error::Gap(..)) => {}
                     Err(error) => return Err(error),
                 }
             }

@@ -95,6 +95,17 @@ pub trait Target: Sync {
         Err(Error::Refused("the target has no users".into()))
     }
 
+    /// Returns whether the `default` user is enabled and has all permissions.
+    fn is_default_user_unrestricted(&self) -> Result<bool> {
+        Ok(false)
+    }
+
+    /// Applies the rules of `user` to an existing user, as `ACL SETUSER` does. Fails like
+    /// [`Target::put_user`].
+    fn update_user(&self, _: &User) -> Result<()> {
+        Err(Error::Refused("the target has no users".into()))
+    }
+
     /// Ensures that the keys that were tied in `backup` stay together in the target. This does
     /// nothing for an embedded database, which has no Raft groups.
     fn adopt_ties(&self, _backup: &Manifest) -> Result<()> {

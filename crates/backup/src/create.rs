@@ -21,7 +21,7 @@ use crate::error::{Error, Result};
 use crate::format::key::random;
 use crate::format::manifest::{EMBEDDED, Manifest, Snapshot};
 use crate::format::payload::{PAYLOAD_BYTES, Position, SnapshotPart};
-use crate::log_writer::{HOLD_DURATION, LogWriter};
+use crate::log_writer::{HOLD_DURATION, LogWriter, check_known_level};
 use crate::objects::{Objects, part_path};
 use crate::parallel;
 use crate::repository::Repository;
@@ -132,11 +132,7 @@ impl Repository {
         let Positions { cluster_id, feature_level, layout, .. } = start.clone();
         let name = name.map_or_else(|| default_name(start.time_ms), str::to_owned);
         check_name(&name)?;
-        if feature_level > FeatureLevel::NEWEST {
-            return Err(Error::Refused(
-                "the cluster is newer than this program: use the same version".into(),
-            ));
-        }
+        check_known_level(feature_level)?;
         if let Some((backup, _)) = self.read_manifest(&cluster_id, &name)? {
             return self.open(&backup).map(|_| Created { backup, existed: true });
         }

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use flin_storage::engine::EngineError;
-use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId};
+use flin_storage::ids::{LogIndex, PartitionId};
 
 /// The result type used throughout this crate.
 pub type Result<T> = std::result::Result<T, Error>;
@@ -48,10 +48,6 @@ pub enum Error {
     /// from the copy.
     #[error("the log of partition {0} cannot be continued: {1}")]
     Gap(PartitionId, String),
-    /// A backup's log cannot be continued, because some versions that can read its manifest would
-    /// not be able to read the new entries.
-    #[error("the cluster's feature level has risen to {0} since its last backup")]
-    LevelRaised(FeatureLevel),
     /// [`crate::Progress::cancel`] was called.
     #[error("interrupted")]
     Cancelled,

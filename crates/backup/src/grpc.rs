@@ -9,7 +9,7 @@ use flin_data::partitioner::KeyFamilies;
 use flin_proto::admin::backup_client::BackupClient;
 use flin_proto::admin::users_client::UsersClient;
 use flin_proto::admin::{
-    AdoptKeyFamiliesRequest, AdoptTiesRequest, DeleteUserRequest, GetPositionsRequest,
+    self, AdoptKeyFamiliesRequest, AdoptTiesRequest, DeleteUserRequest, GetPositionsRequest,
     HoldLogRequest, ListUsersRequest, LogPosition, PutUserRequest, ReadLogRequest,
     ReadSnapshotRequest, ReadUsersRequest, RestoreRequest, StoredUser,
 };
@@ -24,7 +24,7 @@ use tonic::{Code, Response, Status};
 use crate::cluster::{Layout, Positions, Source, StandbyTarget, Target, parse_cluster_id};
 use crate::error::{Error, Result};
 use crate::format::manifest::Manifest;
-use crate::format::payload::{Position, User};
+use crate::format::payload::{DEFAULT_USER, Position, User};
 
 /// How long a call is retried. This is long enough for an election or a node restart.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -34,6 +34,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum response size, which has to fit the largest log entry.
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
+/// How a node describes the permissions of a user that may do everything.
+const ALL_PERMISSIONS: &str = "~* &* +@all";
 
 type Connection<I> = InterceptedService<Channel, I>;
 type GrpcResult<T> = std::result::Result<T, Status>;
@@ -62,6 +64,28 @@ impl<I: Interceptor + Clone> GrpcCluster<I> {
         let response = self
             .call(RETRY_TIMEOUT, async |channel| client(channel).restore(request.clone()).await)?;
         Reply::decode_all(response.replies).map_err(|error| Error::Unavailable(error.to_string()))
+    }
+
+    fn list_users(&self) -> Result<Vec<admin::User>> {
+        let response = self.call(RETRY_TIMEOUT, async |channel| {
+            UsersClient::new(channel).list_users(ListUsersRequest {}).await
+        })?;
+        Ok(response.users)
+    }
+
+    /// Sends `request` with the name and the rules of `user`.
+    fn send_user(&self, user: &User, request: PutUserRequest) -> Result<()> {
+        let request =
+            PutUserRequest { name: user.name.clone(), rules: user.rules.clone(), ..request };
+        match self.call(RETRY_TIMEOUT, async |channel| {
+            UsersClient::new(channel).put_user(request.clone()).await
+        }) {
+            Ok(_) => Ok(()),
+            Err(status) if status.code() == Code::FailedPrecondition => {
+                Err(Error::Refused(status.message().into()))
+            }
+            Err(status) => Err(status.into()),
+        }
     }
 
     fn call<T>(
@@ -192,27 +216,22 @@ impl<I: Interceptor + Clone + Send> Target for GrpcCluster<I> {
     }
 
     fn user_names(&self) -> Result<Vec<String>> {
-        let response = self.call(RETRY_TIMEOUT, async |channel| {
-            UsersClient::new(channel).list_users(ListUsersRequest {}).await
-        })?;
-        Ok(response.users.into_iter().map(|user| user.name).collect())
+        Ok(self.list_users()?.into_iter().map(|user| user.name).collect())
     }
 
     fn put_user(&self, user: &User) -> Result<()> {
-        let request = PutUserRequest {
-            name: user.name.clone(),
-            rules: user.rules.clone(),
-            ..PutUserRequest::default()
-        };
-        match self.call(RETRY_TIMEOUT, async |channel| {
-            UsersClient::new(channel).put_user(request.clone()).await
-        }) {
-            Ok(_) => Ok(()),
-            Err(status) if status.code() == Code::FailedPrecondition => {
-                Err(Error::Refused(status.message().into()))
-            }
-            Err(status) => Err(status.into()),
-        }
+        self.send_user(user, PutUserRequest::default())
+    }
+
+    fn is_default_user_unrestricted(&self) -> Result<bool> {
+        let default = self.list_users()?.into_iter().find(|user| user.name == DEFAULT_USER);
+        Ok(default.is_some_and(|user| {
+            user.enabled && user.rules.trim_start_matches("nopass ") == ALL_PERMISSIONS
+        }))
+    }
+
+    fn update_user(&self, user: &User) -> Result<()> {
+        self.send_user(user, PutUserRequest { update: true, ..PutUserRequest::default() })
     }
 }
 

@@ -31,9 +31,8 @@ pub(crate) struct LogWriter {
     next: ChunkName,
     /// The users as they were last read, and the path of the object that contains them.
     users: Option<(Vec<User>, String)>,
-    /// The feature level that the backup requires. It cannot be raised once the manifest is stored.
+    /// The highest feature level of the cluster's rows and entries so far.
     feature_level: FeatureLevel,
-    has_manifest: bool,
 }
 
 impl LogWriter {
@@ -47,7 +46,6 @@ impl LogWriter {
             next: first_chunk(0),
             users: None,
             feature_level: start.feature_level.data_level(),
-            has_manifest: false,
         }
     }
 
@@ -62,7 +60,6 @@ impl LogWriter {
             next: first_chunk(sequence),
             users: None,
             feature_level: backup.feature_level,
-            has_manifest: true,
         }
     }
 
@@ -159,10 +156,10 @@ impl LogWriter {
         Ok(positions)
     }
 
+    /// Notes the level of an entry or of the cluster. The log continues when the level rises,
+    /// because each entry states its level, and readers stop at an entry that is too new for them.
     fn require_level(&mut self, level: FeatureLevel) -> Result<()> {
-        if self.has_manifest && level > self.feature_level {
-            return Err(Error::LevelRaised(level));
-        }
+        check_known_level(level)?;
         self.feature_level = self.feature_level.max(level);
         Ok(())
     }
@@ -223,6 +220,16 @@ impl LogWriter {
             }
         }
     }
+}
+
+/// Checks that this program knows a cluster's feature level.
+pub(crate) fn check_known_level(level: FeatureLevel) -> Result<()> {
+    if level > FeatureLevel::NEWEST {
+        return Err(Error::Refused(
+            "the cluster is newer than this program: use the same version".into(),
+        ));
+    }
+    Ok(())
 }
 
 fn forked_error(partition: usize) -> Error {

@@ -43,7 +43,7 @@ pub struct Manifest {
     /// The backup's id, which consists of its start time and a random number.
     pub(crate) id: String,
     /// The feature level of the backup's rows and log. Versions that do not know this level reject
-    /// the backup.
+    /// the backup. Entries that were archived after the backup's time can have a higher level.
     pub feature_level: FeatureLevel,
     /// The number of PBKDF2 iterations, or `None` if the backup is not encrypted.
     pub(crate) key_iterations: Option<NonZeroU32>,

@@ -9,6 +9,9 @@ use prost::Message;
 /// The size at which a part or chunk is considered full.
 pub(crate) const PAYLOAD_BYTES: usize = 4 << 20;
 
+/// The name of the user that every cluster has. [`Users`] includes it only if it has been changed.
+pub(crate) const DEFAULT_USER: &str = "default";
+
 /// A part of a partition's snapshot.
 #[derive(Message)]
 pub(crate) struct SnapshotPart {
@@ -79,6 +82,16 @@ pub struct User {
     /// The user's manager, such as a FlinUser. It is empty for an unmanaged user.
     #[prost(string, tag = "3")]
     pub managed_by: String,
+}
+
+impl User {
+    /// Returns the update that gives an existing user the permissions and the `on` or `off` flag of
+    /// this user, and leaves its passwords unchanged.
+    pub(crate) fn permissions_update(&self) -> User {
+        let reset = ["resetkeys", "resetchannels", "clearselectors", "-@all"].map(String::from);
+        let rules = self.rules.iter().filter(|rule| *rule != "nopass" && !rule.starts_with('#'));
+        User { rules: reset.into_iter().chain(rules.cloned()).collect(), ..self.clone() }
+    }
 }
 
 /// The position of an entry in a partition's log.

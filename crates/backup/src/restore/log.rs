@@ -1,5 +1,6 @@
 //! Stores a backup's log in the scratch engine, sorted by partition.
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use bytes::{Buf, Bytes};
@@ -8,7 +9,7 @@ use flin_data::operation::Write;
 use flin_data::restore::RestoreWrite;
 use flin_data::standby::{ArchivedEntry, UnreadableEntry};
 use flin_data::transaction::{TransactionId, TransactionWrite};
-use flin_storage::ids::{PartitionId, Timestamp};
+use flin_storage::ids::{FeatureLevel, PartitionId, Timestamp};
 
 use crate::error::{Error, Result};
 use crate::format::manifest::Manifest;
@@ -25,6 +26,9 @@ pub(crate) struct Log<'a> {
     pub index_max: u64,
     /// Whether the log contains the start of a restore into the cluster.
     pub has_restore: bool,
+    backup_level: FeatureLevel,
+    /// The index of each partition's first entry at each level above the backup's.
+    raised_at: BTreeMap<(FeatureLevel, PartitionId), u64>,
 }
 
 /// The tables in the scratch engine, which are keyed by partition and index. One table holds the
@@ -49,12 +53,16 @@ impl<'a> Log<'a> {
     ) -> Result<Self> {
         let mut cut = backup.floors.clone();
         let mut has_restore = false;
+        let mut raised_at = BTreeMap::new();
         let mut offset =
             backup.snapshots.iter().map(|snapshot| snapshot.index_offset).fold(0, u64::max);
 
         let store = |partition: PartitionId, index: u64, encoded: Bytes| -> Result<()> {
             scratch.put(key(ScratchTable::Commands, partition, index).into(), encoded.clone())?;
-            let ArchivedEntry { command, link, .. } = decode_entry(partition, encoded)?;
+            let ArchivedEntry { level, command, link, .. } = decode_entry(partition, encoded)?;
+            if level > backup.feature_level {
+                raised_at.entry((level, partition)).or_insert(index);
+            }
             let Some(Command { stamp, writes }) = command else { return Ok(()) };
 
             if stamp.0 <= time_ms {
@@ -86,7 +94,26 @@ impl<'a> Log<'a> {
         let cut = cut.zip(&span.after).map(|(last, known)| last.max(*known));
         let end = checkpoint.ends.iter().map(|end| end.index).fold(0, u64::max);
         // Add one for the entry that finishes prepared transactions.
-        Ok(Log { scratch, cut: cut.collect(), index_max: offset + end + 1, has_restore })
+        Ok(Log {
+            scratch,
+            cut: cut.collect(),
+            index_max: offset + end + 1,
+            has_restore,
+            backup_level: backup.feature_level,
+            raised_at,
+        })
+    }
+
+    /// Returns the feature level that the data has at the cut. It is above the backup's level if an
+    /// upgrade was finalized while the log was being archived.
+    pub fn feature_level(&self) -> FeatureLevel {
+        let mut highest = self.backup_level;
+        for (&(level, partition), &index) in &self.raised_at {
+            if index <= self.cut[usize::from(partition.0)] {
+                highest = highest.max(level);
+            }
+        }
+        highest
     }
 
     /// Returns each partition with the index of its last restored entry.

@@ -35,7 +35,6 @@ use ingest::{EarlierAttempt, Ingest};
 pub(crate) use log::{Log, decode_entry};
 use replay::Replay;
 pub(crate) use scratch::Scratch;
-pub(crate) use users::DEFAULT_USER;
 pub use users::RestoredUsers;
 
 /// The result of a finished restore.
@@ -49,7 +48,7 @@ pub struct Restored {
     /// an earlier attempt had already sent all keys.
     pub keys: Option<u64>,
     /// The outcome for the backup's users. It is `None` if the backup has no users for that time,
-    /// and empty if an earlier attempt had already added them.
+    /// and covers only `default` if an earlier attempt had already added the others.
     pub users: Option<RestoredUsers>,
 }
 
@@ -75,21 +74,20 @@ impl Repository {
         let ingest =
             Ingest::new(target, xxh3_64(format!("{} {time_ms}", backup.id).as_bytes()).max(1));
         let earlier = ingest.inquire(backup.feature_level)?;
-        if earlier == EarlierAttempt::Complete {
-            ingest.finish()?;
-            return Ok(Restored {
-                backup,
-                time_ms,
-                keys: None,
-                users: Some(RestoredUsers::default()),
-            });
-        }
+        let archived_users = objects.users_at(time_ms)?;
 
-        // Users that were deleted after a finished restore stay deleted.
-        let users = match earlier {
-            EarlierAttempt::CompleteWithoutKeys => Some(Vec::new()),
-            _ => objects.users_at(time_ms)?,
+        // `default` is restricted last, because the restore may be logged in as that user.
+        let finish = |mut restored: Option<RestoredUsers>| -> Result<_> {
+            ingest.finish()?;
+            if let (Some(archived), Some(restored)) = (&archived_users, &mut restored) {
+                users::restrict_default(archived, target, restored)?;
+            }
+            Ok(restored)
         };
+        if earlier == EarlierAttempt::Complete {
+            let users = finish(Some(RestoredUsers::default()))?;
+            return Ok(Restored { backup, time_ms, keys: None, users });
+        }
 
         self.progress.begin(backup.partitions());
         let scratch = Scratch::create(scratch, &self.progress)?;
@@ -101,6 +99,9 @@ impl Repository {
         }
         let mut log = Log::download(&scratch, (&objects, &backup), &span, time_ms, |_, _| {})?;
         cut::make_consistent(&mut log)?;
+        if log.feature_level() > backup.feature_level {
+            ingest.inquire(log.feature_level())?;
+        }
 
         ingest.begin(log.index_max)?;
         let replay = Replay {
@@ -111,14 +112,19 @@ impl Repository {
             progress: &self.progress,
         };
         send_partitions(&replay, &backup.snapshots)?;
-        let users = users.map(|users| users::add(users, target)).transpose()?;
+
+        // Users that were deleted after a finished restore stay deleted.
+        let users = match earlier {
+            EarlierAttempt::CompleteWithoutKeys => Some(RestoredUsers::default()),
+            _ => archived_users.as_ref().map(|users| users::add(users, target)).transpose()?,
+        };
 
         // The target can only tell whether the tied partitions fit on one group's disks once it has
         // all the rows.
         if !backup.tied_partitions.is_empty() {
             target.adopt_ties(&backup)?;
         }
-        ingest.finish()?;
+        let users = finish(users)?;
         Ok(Restored { backup, time_ms, keys: Some(ingest.keys()), users })
     }
 }

@@ -1,14 +1,11 @@
 //! Restores the users of a backup.
 //!
-//! A restore only ever adds users. It therefore never locks a user out of the target, including the
-//! user who runs the restore, and never reinstates a password that was changed in the target.
+//! A restore adds users, and changes no user except an unrestricted `default`. It therefore never
+//! reinstates a password that was changed in the target, or widens a user's permissions.
 
 use crate::cluster::Target;
 use crate::error::{Error, Result};
-use crate::format::payload::User;
-
-/// The name of the user that every cluster has.
-pub(crate) const DEFAULT_USER: &str = "default";
+use crate::format::payload::{DEFAULT_USER, User};
 
 /// The names of a backup's users, grouped by what the restore did with them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,15 +19,17 @@ pub struct RestoredUsers {
     pub managed: Vec<String>,
     /// The users that the target rejected, each with the reason.
     pub refused: Vec<(String, String)>,
+    /// Whether `default` received the permissions that it has in the backup.
+    pub has_default_permissions: bool,
 }
 
 /// Adds the missing users to the target. A rejected user does not prevent the keys from being
 /// restored.
-pub(super) fn add(users: Vec<User>, target: &dyn Target) -> Result<RestoredUsers> {
+pub(super) fn add(users: &[User], target: &dyn Target) -> Result<RestoredUsers> {
     let names = target.user_names()?;
     let mut restored = RestoredUsers::default();
-    for user in users {
-        if user.name == DEFAULT_USER || names.contains(&user.name) {
+    for user in users.iter().filter(|user| user.name != DEFAULT_USER).cloned() {
+        if names.contains(&user.name) {
             restored.existing.push(user.name);
         } else if !user.managed_by.is_empty() {
             restored.managed.push(user.name);
@@ -43,4 +42,25 @@ pub(super) fn add(users: Vec<User>, target: &dyn Target) -> Result<RestoredUsers
         }
     }
     Ok(restored)
+}
+
+/// Gives `default` its permissions from `users`, unless the target has restricted it already. The
+/// caller may be logged in as `default`, so this must be its last request to the target.
+pub(super) fn restrict_default(
+    users: &[User],
+    target: &dyn Target,
+    restored: &mut RestoredUsers,
+) -> Result<()> {
+    let Some(default) = users.iter().find(|user| user.name == DEFAULT_USER) else { return Ok(()) };
+    if !target.is_default_user_unrestricted()? {
+        restored.existing.push(default.name.clone());
+        return Ok(());
+    }
+
+    match target.update_user(&default.permissions_update()) {
+        Ok(()) => restored.has_default_permissions = true,
+        Err(Error::Refused(reason)) => restored.refused.push((default.name.clone(), reason)),
+        Err(error) => return Err(error),
+    }
+    Ok(())
 }

@@ -60,7 +60,7 @@ pub(super) struct Cursor {
     pub users: Option<Users>,
     #[prost(string, optional, tag = "15")]
     pub users_path: Option<String>,
-    /// The feature level of the log that the round read, or 0 if it is unknown.
+    /// The feature level of the data at the cut, or 0 if it is unknown.
     #[prost(uint32, tag = "16")]
     pub feature_level: u32,
 }

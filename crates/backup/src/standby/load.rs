@@ -167,7 +167,7 @@ fn check_compatible(backup: &Manifest, standby: &Partitions<'_>) -> Result<()> {
          since"
             .into()
     } else {
-        return standby.check_level(backup);
+        return standby.check_level(backup.feature_level);
     }))
 }
 

@@ -234,7 +234,12 @@ impl<'a> Follower<'a> {
             return result;
         }
 
-        if let (Err(reason), Some(backup)) = (&result, self.backups.replacement(&cursor)) {
+        // A rejection ends when the user acts, for example by upgrading the standby. The log then
+        // continues, so the standby keeps its data.
+        if let Err(reason) = &result
+            && !matches!(reason, Error::Refused(_))
+            && let Some(backup) = self.backups.replacement(&cursor)
+        {
             self.begin(&backup)?;
             self.reloaded_because = Some(reason.to_string());
             return Ok(Round::Advanced);

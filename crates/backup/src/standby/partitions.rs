@@ -8,7 +8,6 @@ use flin_storage::ids::{ClusterId, FeatureLevel, PartitionId};
 
 use crate::cluster::{Layout, Positions, StandbyTarget, parse_cluster_id};
 use crate::error::{Error, Result};
-use crate::format::manifest::Manifest;
 use crate::parallel;
 
 /// The partition that decides each round. It is the first to start loading, and the last to open.
@@ -23,7 +22,6 @@ pub(super) struct Partitions<'a> {
     pub cluster_id: ClusterId,
     pub count: usize,
     pub layout: Layout,
-    feature_level: FeatureLevel,
     /// See [`Standby::id`].
     pub id: u64,
 }
@@ -32,23 +30,22 @@ impl<'a> Partitions<'a> {
     /// Returns the partitions of `target`. Until they are given an [id](Partitions::with_id), they
     /// can only be queried.
     pub fn of(target: &'a dyn StandbyTarget) -> Result<Self> {
-        let Positions { cluster_id, ends, feature_level, layout, .. } = target.positions()?;
+        let Positions { cluster_id, ends, layout, .. } = target.positions()?;
         let cluster_id = parse_cluster_id(&cluster_id)?;
-        Ok(Partitions { target, cluster_id, count: ends.len(), layout, feature_level, id: 1 })
+        Ok(Partitions { target, cluster_id, count: ends.len(), layout, id: 1 })
     }
 
     pub fn with_id(self, id: u64) -> Self {
         Partitions { id, ..self }
     }
 
-    /// Checks that the nodes can apply the log of `backup`.
-    pub fn check_level(&self, backup: &Manifest) -> Result<()> {
-        if backup.feature_level.data_level() <= self.feature_level {
+    /// Checks that the nodes can store rows and apply log entries of `level`.
+    pub fn check_level(&self, level: FeatureLevel) -> Result<()> {
+        if level.data_level() <= self.target.positions()?.feature_level {
             return Ok(());
         }
         Err(Error::Refused(format!(
-            "the archive has feature level {}: upgrade the standby and finalize the upgrade",
-            backup.feature_level
+            "the archive has feature level {level}: upgrade the standby and finalize the upgrade"
         )))
     }
 

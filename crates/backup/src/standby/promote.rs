@@ -56,7 +56,8 @@ impl Follower<'_> {
     }
 
     /// Promotes the standby with the data that it currently has, and returns the moment of that
-    /// data. This does not access the store, and can safely be retried.
+    /// data. This does not access the store, and can safely be retried. Call
+    /// [`Follower::finish_promotion`] afterwards.
     ///
     /// # Errors
     /// Returns [`Error::Refused`] if the cluster has not yet caught up to any consistent point in a
@@ -72,7 +73,10 @@ impl Follower<'_> {
                         .step(FIRST_PARTITION, StandbyWrite::Close { round: cursor.round })?;
                 }
                 ClusterState::Promoting(partitions, cursor) => break (partitions, cursor),
-                ClusterState::Promoted(cursor) => return Ok(cursor.moment()),
+                ClusterState::Promoted(cursor) => {
+                    self.users.recover_default(cursor.users.as_ref(), self.target)?;
+                    return Ok(cursor.moment());
+                }
                 ClusterState::NoStandby(_) | ClusterState::Loading(_) => {
                     return Err(Error::Refused(
                         "the cluster is not a standby, or has not loaded a complete backup yet"
@@ -84,8 +88,18 @@ impl Follower<'_> {
 
         self.current = None;
         resolve_transactions(&partitions, &cursor)?;
+        self.users.copy_default(cursor.users.as_ref(), self.target)?;
         open(&partitions, cursor.index_max + SKIPPED_INDEXES)?;
         Ok(cursor.moment())
+    }
+
+    /// Gives `default` the permissions that it has in the source, if [`Follower::promote`] could
+    /// not do so without locking itself out. This must be the last request to the cluster.
+    ///
+    /// # Errors
+    /// Returns any error from the cluster.
+    pub fn finish_promotion(&mut self) -> Result<()> {
+        self.users.copy_pending_default(self.target)
     }
 }
 

@@ -6,7 +6,7 @@ use std::mem;
 use bytes::Bytes;
 use flin_data::apply::append_staged_entry;
 use flin_data::standby::StandbyWrite;
-use flin_storage::ids::PartitionId;
+use flin_storage::ids::{FeatureLevel, PartitionId};
 use prost::Message;
 
 use super::cursor::Cursor;
@@ -64,8 +64,8 @@ impl<'a> Follower<'a> {
         problem.map_or(Ok(Round::Idle), Err)
     }
 
-    /// Runs a round that reads `span`. If the span is corrupted, retries with only the chunks up to
-    /// its first new checkpoint.
+    /// Runs a round that reads `span`. If the span is corrupted or too new for the standby, retries
+    /// with only the chunks up to its first new checkpoint.
     pub(super) fn follow_log(
         &mut self,
         partitions: &Partitions<'a>,
@@ -73,12 +73,13 @@ impl<'a> Follower<'a> {
         backup: &Manifest,
         mut span: LogSpan,
     ) -> Result<Round> {
-        partitions.check_level(backup)?;
         self.renew_ties(backup);
         let objects = self.backups.open(backup)?;
         let first = new_checkpoints(cursor, backup, &span.chunks).first().map_or(0, |at| at + 1);
         match self.run_round(partitions, cursor, (&objects, backup), &span) {
-            Err(Error::Damaged { .. }) if (1..span.chunks.len()).contains(&first) => {
+            Err(Error::Damaged { .. } | Error::Refused(_))
+                if (1..span.chunks.len()).contains(&first) =>
+            {
                 span.chunks.truncate(first);
                 self.run_round(partitions, cursor, (&objects, backup), &span)
             }
@@ -105,6 +106,9 @@ impl<'a> Follower<'a> {
         let Some(mut next) = next_cursor(cursor, backup, &log, &seen)? else {
             return Ok(Round::Idle);
         };
+        if next.feature_level > cursor.feature_level {
+            partitions.check_level(FeatureLevel(next.feature_level))?;
+        }
         if next.users_path != cursor.users_path {
             next.users =
                 next.users_path.as_ref().map(|path| objects.get::<Users>(path)).transpose()?;
@@ -225,7 +229,7 @@ fn next_cursor(
         forgotten: forgotten.iter().flat_map(|id| [id.started.0, id.nonce]).collect(),
         index_max: log.index_max.max(last.index_max),
         users_path: users.clone(),
-        feature_level: backup.feature_level.0,
+        feature_level: log.feature_level().0.max(last.feature_level),
         ..last.clone()
     }))
 }

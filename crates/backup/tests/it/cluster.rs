@@ -12,7 +12,7 @@ use flin_data::apply::Apply;
 use flin_data::command::{Command, Committed, Content};
 use flin_data::envelope::{Envelope, Section};
 use flin_data::keys::{Kind, PartitionState, Space, space_range};
-use flin_data::operation::{MembersWrite, Read, Reply, Write};
+use flin_data::operation::{MembersWrite, Read, Reply, Write, check_level};
 use flin_data::partitioner::{KeyFamilies, Partitioner};
 use flin_data::read::{ReadOutcome, read_partition};
 use flin_data::restore::{RestoreWrite, Row, read_pages};
@@ -47,6 +47,9 @@ pub struct State {
     pub partitions: Vec<(PartitionState, Vec<Bytes>)>,
     /// The users, or `None` to simulate a cluster that cannot report them.
     pub users: Option<Vec<User>>,
+    /// Whether the restore or the follower logs in as `default`, and is thus locked out by any
+    /// change to that user.
+    pub is_client_default: bool,
     /// The layout that the cluster reports. It has no effect on storage, where keys are always
     /// placed by their slots.
     pub layout: Layout,
@@ -67,6 +70,14 @@ pub fn put_field(key: &str, field: &str) -> Write {
 pub fn user(name: &str, rule: &str) -> User {
     User { name: name.into(), rules: vec![rule.into()], managed_by: String::new() }
 }
+
+/// Returns a disabled `default` user with a password and few permissions.
+pub fn restricted_default() -> User {
+    User { rules: ["off", "#5e88", "~a*", "+get"].map(String::from).into(), ..user("default", "") }
+}
+
+/// The rules that copy the permissions of [`restricted_default`].
+pub const RESTRICTING_RULES: &str = "resetkeys resetchannels clearselectors -@all off ~a* +get";
 
 impl Cluster {
     pub fn new(partitions: u16) -> Cluster {
@@ -109,6 +120,13 @@ impl Cluster {
         let mut state = self.lock();
         (state.feature_level, state.entry_level) =
             (FeatureLevel(reported), FeatureLevel(entry_level));
+    }
+
+    /// Returns the rules that were last applied to `default`, if any.
+    pub fn default_rules(&self) -> Option<String> {
+        let state = self.lock();
+        let default = state.users.iter().flatten().find(|user| user.name == "default")?;
+        Some(default.rules.join(" "))
     }
 
     /// Sets a different cluster id.
@@ -320,12 +338,26 @@ impl Target for Cluster {
         users.push(user.clone());
         Ok(())
     }
+
+    fn is_default_user_unrestricted(&self) -> Result<bool> {
+        Ok(self.default_rules().is_none())
+    }
+
+    fn update_user(&self, user: &User) -> Result<()> {
+        self.put_user(user)
+    }
 }
 
 impl StandbyTarget for Cluster {
     fn restore_in(&self, partition: PartitionId, write: Write) -> Result<Reply> {
+        if self.lock().is_client_default && self.default_rules().is_some() {
+            return Err(Error::Denied("`default` is restricted".into()));
+        }
         if let Some(left) = &mut self.lock().restore_writes_left {
             *left = left.checked_sub(1).ok_or(Error::Cancelled)?;
+        }
+        if let Err(refusal) = check_level(self.lock().feature_level, write.required_level()) {
+            return Ok(refusal.into());
         }
         Ok(self.write_to(partition, write))
     }

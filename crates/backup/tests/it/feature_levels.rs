@@ -90,21 +90,54 @@ fn replay_reproduces_decisions_based_on_versions_sizes_and_namespaces() {
 }
 
 #[test]
-fn archiver_starts_a_new_backup_when_the_cluster_or_entry_level_rises() {
-    for (before, reported, entry_level) in [(2, 3, 2), (2, 2, 3), (3, 4, 3), (3, 3, 4)] {
+fn archiver_continues_the_log_when_the_cluster_or_entry_level_rises() {
+    for (before, reported, entry_level) in [(2, 3, 2), (2, 2, 3), (3, 4, 3), (3, 3, 4), (4, 5, 5)] {
         let source = Cluster::new(2);
         let store = MemoryStore::default();
         let repository = Repository::new(store.clone());
         source.set_levels(before, before);
+        append(&source, "old");
         repository.create(source.at(10), None).unwrap();
         let mut archiver = Archiver::new(&repository, &source);
         source.set_levels(reported, entry_level);
         append(source.at(20), "new");
 
-        archiver.round(|reason| assert!(matches!(reason, Error::LevelRaised(_)))).unwrap();
-        assert_eq!(recorded_levels(&store), [before, reported].map(u64::from));
+        archiver.round(|reason| panic!("{reason}")).unwrap();
+        assert_eq!(recorded_levels(&store), [u64::from(before)]);
         assert_eq!(Cluster::restored(&repository, Until::Latest).rows(), source.rows());
     }
+}
+
+#[test]
+fn archiver_rejects_a_cluster_whose_level_it_does_not_know() {
+    let source = Cluster::new(1);
+    let repository = Repository::new(MemoryStore::default());
+    repository.create(source.at(10), None).unwrap();
+    source.set_levels(FeatureLevel::NEWEST.0 + 1, 5);
+
+    let error = Archiver::new(&repository, source.at(20)).round(|_| {}).unwrap_err();
+    assert!(error.to_string().contains("newer than this program"), "{error}");
+}
+
+#[test]
+fn target_below_the_new_level_is_restored_only_up_to_the_finalization() {
+    let source = Cluster::new(2);
+    let repository = Repository::new(MemoryStore::default());
+    source.set_levels(4, 4);
+    repository.create(source.at(10), None).unwrap();
+    append(source.at(20), "old");
+    let before = source.rows();
+    source.set_levels(5, 5);
+    append(source.at(30), "new");
+    Archiver::new(&repository, &source).round(|reason| panic!("{reason}")).unwrap();
+
+    let target = Cluster::new(1);
+    target.set_levels(4, 4);
+    let error = target.restore_from(&repository, Until::Latest).unwrap_err();
+    assert!(error.to_string().contains("the target is too old"), "{error}");
+
+    target.restore_from(&repository, Until::Time(29)).unwrap();
+    assert_eq!(target.rows(), before);
 }
 
 /// A cluster whose leaders start logging level 3 entries once a backup is under way.

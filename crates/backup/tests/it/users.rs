@@ -3,7 +3,7 @@
 use flin_backup::{Archiver, Repository, RestoredUsers, Target, Until, User};
 use flin_data::operation::Write;
 
-use crate::cluster::{Cluster, user};
+use crate::cluster::{Cluster, RESTRICTING_RULES, restricted_default, user};
 use crate::store::MemoryStore;
 
 fn backed_up(source: &Cluster, users: Option<Vec<User>>) -> Repository {
@@ -26,15 +26,35 @@ fn restore_adds_only_the_unmanaged_users_that_the_target_lacks() {
     let repository = backed_up(&Cluster::new(1), Some(users));
     let target = Cluster::new(1);
     target.put_user(&user("admin", "on")).unwrap();
+    target.put_user(&user("default", "+get")).unwrap();
 
     let expected = RestoredUsers {
         added: vec!["shop".into()],
         existing: vec!["admin".into(), "default".into()],
         managed: vec!["orders".into()],
         refused: vec![("newer".into(), "unknown command".into())],
+        has_default_permissions: false,
     };
     assert_eq!(target.restore_from(&repository, Until::Backup).unwrap().users, Some(expected));
-    assert_eq!(target.lock().users, Some(vec![user("admin", "on"), user("shop", "on")]));
+    let users = vec![user("admin", "on"), user("default", "+get"), user("shop", "on")];
+    assert_eq!(target.lock().users, Some(users));
+}
+
+#[test]
+fn restore_ends_by_giving_default_its_permissions_but_not_its_passwords() {
+    let source = Cluster::new(1);
+    source.write(Write::set("a", "1"));
+    let repository = backed_up(&source, Some(vec![restricted_default()]));
+    let target = Cluster::new(2);
+    target.lock().is_client_default = true;
+
+    // The second run finds the target as a restore leaves it if it is killed before its last step.
+    for _ in 0..2 {
+        let users = target.restore_from(&repository, Until::Backup).unwrap().users.unwrap();
+        assert!(users.has_default_permissions);
+        assert_eq!(target.default_rules().as_deref(), Some(RESTRICTING_RULES));
+        target.lock().users = None;
+    }
 }
 
 #[test]

@@ -245,7 +245,7 @@ async fn stalled_backup_blocks_neither_writes_nor_the_log_and_the_archive_heals(
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn users_are_restored_with_their_passwords_except_default_and_managed_ones() {
+async fn users_are_restored_with_their_passwords_except_managed_ones() {
     let (cluster, source, redis) = start(1, 1).await;
     let directory = tempfile::tempdir().unwrap();
     send_all(&redis, &["ACL SETUSER shop on >secret allkeys +get", "ACL SETUSER gone off nopass"])
@@ -257,8 +257,8 @@ async fn users_are_restored_with_their_passwords_except_default_and_managed_ones
     };
     UsersClient::new(cluster.channel(0)).put_user(managed).await.unwrap();
     let reads = ["ACL GETUSER shop", "ACL GETUSER gone", "ACL GETUSER default"];
+    send::<()>(&redis, "ACL SETUSER default -get resetchannels &news (+get allkeys)").await;
     let expected = send_all(&redis, &reads).await;
-    send::<()>(&redis, "ACL SETUSER default -get").await;
     let repository = encrypted(directory.path());
     block_in_place(|| repository.create(&source, None)).unwrap();
 

@@ -174,6 +174,8 @@ pub(super) fn promoted(follower: &mut Follower<'_>, shortfall: Shortfall) -> Res
         Shortfall::Unknown if follower.has_succeeded_demotion()? => Shortfall::NothingSinceDemotion,
         shortfall => shortfall,
     };
+    follower.finish_promotion()?;
+
     let left_behind = describe(&shortfall, &moment, follower, before.successor.as_deref());
     let problem = match &shortfall {
         Shortfall::Unread(error) => Some(excerpt(error)),

@@ -244,7 +244,8 @@ impl Printable for Report {
 
 /// Describes what a restore did with users, with one line per outcome.
 pub(super) fn describe_users(users: Option<&RestoredUsers>) -> Vec<String> {
-    let Some(RestoredUsers { added, existing, managed, refused }) = users else {
+    let Some(RestoredUsers { added, existing, managed, refused, has_default_permissions }) = users
+    else {
         return vec![
             "the backup has no users: it is from an embedded database or from version 0.2.0".into(),
         ];
@@ -259,7 +260,14 @@ pub(super) fn describe_users(users: Option<&RestoredUsers>) -> Vec<String> {
     let refused = refused
         .iter()
         .map(|(name, reason)| format!("flin: the user {name} was not restored: {reason}"));
-    groups.map(|(what, names)| format!("{what}: {}", names.join(", "))).chain(refused).collect()
+
+    let mut lines: Vec<_> =
+        groups.map(|(what, names)| format!("{what}: {}", names.join(", "))).collect();
+    if *has_default_permissions {
+        lines.push("`default` has its permissions from the backup, and keeps its passwords".into());
+    }
+    lines.extend(refused);
+    lines
 }
 
 pub(super) fn rfc_3339(time_ms: u64) -> String {

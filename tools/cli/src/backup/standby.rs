@@ -145,5 +145,5 @@ pub(super) fn state(follower: &Follower<'_>, error: Option<&Error>) -> Standby {
 /// Describes the first of the source's users that the standby has rejected, if any.
 pub(super) fn refused_user(follower: &Follower<'_>) -> Option<String> {
     let (name, reason) = follower.refused_users().first()?;
-    Some(format!("the user {name} is missing: {reason}"))
+    Some(format!("the user {name} was not copied: {reason}"))
 }

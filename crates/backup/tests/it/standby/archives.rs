@@ -336,3 +336,33 @@ fn long_archive_takes_several_rounds_and_a_lagging_second_archiver_leaves_no_gap
     assert_eq!(regions.promote(), 89);
     assert_eq!(regions.standby.rows(), regions.source.rows());
 }
+
+#[test]
+fn standby_below_the_level_of_its_source_waits_and_then_continues_without_reloading() {
+    let source = Cluster::new(2);
+    source.set_levels(4, 4);
+    let regions = Regions::of(source);
+    regions.standby.set_levels(4, 4);
+    let mut follower = regions.follower();
+    follow(&mut follower);
+
+    // The second backup is the last checkpoint before the source finalizes its upgrade.
+    regions.set_and_archive("a", 10);
+    let mut archiver = Archiver::new(&regions.repository, &regions.source);
+    archiver.round(|gap| panic!("{gap}")).unwrap();
+    regions.repository.create(regions.source.at(20), None).unwrap();
+    regions.source.set_levels(5, 5);
+    regions.source.at(30).write(Write::set("b", "1"));
+    archiver.round(|gap| panic!("{gap}")).unwrap();
+
+    let error = catch_up(&mut follower).unwrap_err();
+    assert!(error.to_string().contains("feature level 5: upgrade the standby"), "{error}");
+    follower.round().unwrap_err();
+    assert_eq!(follower.moment().map(|moment| moment.time_ms), Some(20));
+
+    regions.standby.set_levels(5, 5);
+    follow(&mut follower);
+    assert_eq!(follower.reloaded_because(), None);
+    assert_eq!(regions.promote_and_compare("finalized"), 30);
+    assert_eq!(regions.standby.existing("ab"), "ab");
+}

@@ -1,13 +1,14 @@
 //! Tests standby promotion with transactions in flight, with killed followers, and in a planned
 //! switchover.
 
-use flin_backup::{Error, Round, Switchover, Until};
+use flin_backup::{Error, Follower, Round, Switchover, Until};
+use flin_data::keys::PartitionState;
 use flin_data::operation::{Read, Refusal, Reply, Write};
 use flin_data::standby::StandbyWrite;
 use flin_storage::ids::PartitionId;
 
 use super::{Regions, apply, follow, follower};
-use crate::cluster::{Cluster, put_field, user};
+use crate::cluster::{Cluster, RESTRICTING_RULES, put_field, restricted_default, user};
 use crate::transactions::{
     alternating_steps, cluster_to_flush, flush_steps, rename_steps, run_step, steps,
 };
@@ -227,4 +228,56 @@ fn standby_mirrors_source_users_except_default_managed_users_and_its_own_login()
         users.iter().map(|user| format!("{} {}", user.name, user.rules[0])).collect();
     assert_eq!(rules, ["own +@all", "managed +set", "shop +ping"]);
     assert_eq!(follower.refused_users()[0].0, "odd");
+}
+
+/// Returns regions whose standby has followed a source with a restricted `default` user.
+fn regions_with_restricted_default() -> Regions {
+    let regions = Regions::new();
+    regions.source.lock().users = Some(vec![restricted_default()]);
+    regions.archive_at(10);
+    regions.follow();
+    regions
+}
+
+#[test]
+fn default_is_restricted_before_the_standby_opens() {
+    for writes in 0.. {
+        let regions = regions_with_restricted_default();
+        regions.standby.lock().restore_writes_left = Some(writes);
+        let is_promoted = regions.follower().promote().is_ok();
+
+        let is_open = |(state, _): &(PartitionState, _)| state.role.refusal().is_none();
+        let has_opened = regions.standby.lock().partitions.iter().any(is_open);
+        if has_opened || is_promoted {
+            assert_eq!(regions.standby.default_rules().as_deref(), Some(RESTRICTING_RULES));
+            break;
+        }
+    }
+}
+
+#[test]
+fn promotion_that_logs_in_as_default_restricts_it_last_even_after_an_interruption() {
+    for attempts in [1, 2] {
+        let regions = regions_with_restricted_default();
+        regions.standby.lock().is_client_default = true;
+        let scratch = std::env::temp_dir();
+        for attempt in 1..=attempts {
+            let mut follower =
+                Follower::new(&regions.repository, None, (&regions.standby, None), &scratch);
+            follower.promote().unwrap();
+            if attempt == attempts {
+                follower.finish_promotion().unwrap();
+            }
+        }
+        assert_eq!(regions.standby.default_rules().as_deref(), Some(RESTRICTING_RULES));
+    }
+}
+
+#[test]
+fn repeated_promotion_keeps_a_later_change_to_default() {
+    let regions = regions_with_restricted_default();
+    regions.promote();
+    regions.standby.lock().users = Some(vec![user("default", "+set")]);
+    regions.promote();
+    assert_eq!(regions.standby.default_rules().as_deref(), Some("+set"));
 }
