@@ -163,6 +163,12 @@ impl Router {
         self.cluster_view.role()
     }
 
+    /// Returns a future that resolves once the [role](Router::role) may have changed after this
+    /// call.
+    pub fn role_updated(&self) -> impl Future<Output = ()> {
+        self.cluster_view.roles.updated()
+    }
+
     /// Returns whether this node's replicas have caught up since it started.
     pub fn is_ready(&self) -> bool {
         self.cluster_view.ready().is_ok()

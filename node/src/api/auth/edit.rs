@@ -40,6 +40,9 @@ pub(crate) enum EditError {
     BadName,
     #[error("The user '{0}' is built in and cannot be changed; choose another name")]
     Reserved(String),
+    /// Without its stored rules, `default` would be enabled and have all permissions.
+    #[error("The 'default' user cannot be removed")]
+    DeletesDefault,
     #[error(transparent)]
     Rule(#[from] RuleError),
     #[error("User '{0}' not found")]
@@ -66,6 +69,10 @@ impl Login {
         edit: &Edit,
     ) -> Result<Edited, EditError> {
         let name = parse_name(name)?;
+        if name == DEFAULT_USER && matches!(edit, Edit::Delete) {
+            return Err(EditError::DeletesDefault);
+        }
+
         for _ in 0..ATTEMPTS_MAX {
             if let Some(edited) = self.try_edit(name, manager, edit).await? {
                 // Wait until the users are current, because a newly started node would otherwise
@@ -86,10 +93,9 @@ impl Login {
     ) -> Result<Option<Edited>, EditError> {
         let (store, state) = self.writable_store()?;
 
-        // The standby that takes over would lack the change. It does not copy `default` or managed
-        // users anyway, so those are changed in each cluster.
-        let is_demoted = matches!(store.router.role().role, ClusterRole::Demoted { .. });
-        if is_demoted && manager.is_empty() && name != DEFAULT_USER {
+        // The successor of a demoted cluster may never receive the change. A manager applies its
+        // users to each cluster itself.
+        if manager.is_empty() && matches!(store.router.role().role, ClusterRole::Demoted { .. }) {
             return Err(RequestError::TryLater(Refusal::Demoted.to_string()).into());
         }
 

@@ -92,9 +92,10 @@ impl From<EditError> for Status {
     fn from(error: EditError) -> Status {
         let message = error.to_string();
         match error {
-            EditError::BadName | EditError::Reserved(_) | EditError::Rule(_) => {
-                Status::invalid_argument(message)
-            }
+            EditError::BadName
+            | EditError::Reserved(_)
+            | EditError::DeletesDefault
+            | EditError::Rule(_) => Status::invalid_argument(message),
             EditError::NotFound(_) => Status::not_found(message),
             EditError::Managed { .. } => Status::failed_precondition(message),
             EditError::Request(RequestError::Unknown(_)) => Status::unknown(message),

@@ -16,6 +16,7 @@ mod diagnostics;
 pub(crate) mod monitor;
 mod pause;
 mod rates;
+mod role;
 mod session;
 mod stale_reads;
 mod stats;
@@ -26,6 +27,7 @@ mod transaction;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use flin_commands::Mode;
@@ -109,6 +111,9 @@ struct Port {
     services: Arc<Services>,
     tracker: Arc<Tracker>,
     rates: Rates,
+    /// Whether the cluster was recently demoted or a standby. Determining the role itself is too
+    /// slow for every `PUBLISH`.
+    may_be_closed: AtomicBool,
 }
 
 /// The minimum buffer space reserved for a read. Every connection may use this much for requests,
@@ -152,6 +157,7 @@ pub async fn serve(
         services: services.clone(),
         tracker: Arc::default(),
         rates: Rates::default(),
+        may_be_closed: AtomicBool::new(true),
     });
 
     let mut background = JoinSet::new();
@@ -159,6 +165,7 @@ pub async fn serve(
     let requests = services.router().clone();
     background.spawn(essential(async move { tracker.run(requests).await }));
     background.spawn(essential(access::close_revoked(port.clone())));
+    background.spawn(essential(role::close_subscribers(port.clone())));
     let measured = port.clone();
     background.spawn(async move { measured.rates.measure(&measured.options.stats).await });
     if port.options.mode == Mode::Proxy {

@@ -3,6 +3,8 @@
 use std::collections::HashMap;
 
 use flin_backup::{DirectoryStore, Follower, Repository};
+use flin_proto::admin::PutUserRequest;
+use flin_proto::admin::users_client::UsersClient;
 use redis::{Value, from_redis_value_ref};
 use tokio::task::block_in_place;
 
@@ -10,6 +12,7 @@ use super::backup::{send, start};
 use super::cli::answer;
 use super::cluster::Cluster;
 use super::standby::{PARTITIONS, demote, follow_until, has_demotion, start_standby_with};
+use crate::resp::wire::Wire;
 
 /// Waits until `node` knows that its cluster has `role`, and checks every way of asking for it.
 async fn assert_role(cluster: &Cluster, node: usize, role: &str) {
@@ -64,4 +67,46 @@ async fn role_and_lag_are_known_even_to_a_node_without_replicas() {
         assert_role(&standby, node, "primary").await;
         assert_eq!(standby.poll_status(node, |_| true).await.standby_lag_ms, None);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn demoted_cluster_disconnects_subscribers_and_rejects_messages_until_it_reopens() {
+    let (cluster, _, _) = start(1, PARTITIONS).await;
+    let address = cluster.resp_address(0).parse().unwrap();
+    let mut client = Wire::connect(address).await;
+    let mut subscriber = Wire::connect(address).await;
+    subscriber.check_pipeline("PSUBSCRIBE news => *").await;
+
+    demote(&cluster).await;
+    assert_eq!(subscriber.reply().await, None);
+    for request in ["SUBSCRIBE news", "PSUBSCRIBE *", "SSUBSCRIBE a", "PUBLISH a b", "SPUBLISH a b"]
+    {
+        let reply = client.query(request).await;
+        assert!(reply.starts_with("-TRYAGAIN this cluster is demoted"), "{request}: {reply}");
+    }
+    let reply = client.query("EVAL \"return redis.call('PUBLISH', 'a', 'b')\" 0").await;
+    assert!(reply.contains("this cluster is demoted"), "{reply}");
+
+    answer(&cluster, "cluster demote --undo").await;
+    assert_eq!(client.query("PUBLISH a b").await, ":0");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn demoted_cluster_changes_only_managed_users() {
+    let (cluster, _, redis) = start(1, PARTITIONS).await;
+    send::<()>(&redis, "ACL SETUSER ada on").await;
+    demote(&cluster).await;
+
+    let mut client = Wire::connect(cluster.resp_address(0).parse().unwrap()).await;
+    for request in ["ACL SETUSER ada off", "ACL SETUSER bob", "ACL DELUSER ada"] {
+        let reply = client.query(request).await;
+        assert!(reply.starts_with("-TRYAGAIN this cluster is demoted"), "{request}: {reply}");
+    }
+
+    let managed_by = "FlinUser shop/orders".into();
+    let managed = PutUserRequest { name: "orders".into(), managed_by, ..Default::default() };
+    UsersClient::new(cluster.channel(0)).put_user(managed).await.unwrap();
+    assert_eq!(client.query("ACL USERS").await, r#"["ada" "default" "orders"]"#);
 }

@@ -65,8 +65,9 @@ pub(super) fn edit(
             (vec![name.clone()], Edit::Set(rules.to_vec()))
         }
         [subcommand, names @ ..] if subcommand.eq_ignore_ascii_case(b"deluser") => {
+            // Check this first, so that no other user is deleted either.
             if names.iter().any(|name| name == DEFAULT_USER) {
-                return Err(static_error("ERR The 'default' user cannot be removed"));
+                return Err(Value::error(format!("ERR {}", EditError::DeletesDefault)));
             }
             (names.to_vec(), Edit::Delete)
         }

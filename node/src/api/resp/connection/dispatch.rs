@@ -14,6 +14,7 @@ use super::{Connection, Flow};
 use crate::api::resp::clients::Blocking;
 use crate::api::resp::commands::local::{self, Reply};
 use crate::api::resp::commands::{DeferredReply, server};
+use crate::api::resp::role::pubsub_rejection;
 use crate::api::resp::transaction::QueuedRequests;
 
 impl Connection<'_> {
@@ -87,9 +88,10 @@ impl Connection<'_> {
             }
             Some(_) => None,
         };
-        if let Some(rejection) =
-            rejection.or_else(|| self.session.authorize(command?, arguments).err())
-        {
+        let rejection = rejection
+            .or_else(|| self.session.authorize(command?, arguments).err())
+            .or_else(|| pubsub_rejection(self.port, command?));
+        if let Some(rejection) = rejection {
             self.session.transaction.abort();
             pipeline.push_reply(position, protocol, rejection);
             return Flow::Continue;

@@ -202,3 +202,16 @@ async fn managed_user_is_changed_only_by_its_manager() {
     assert!(users.delete_user(delete(&managed.managed_by)).await.unwrap().into_inner().deleted);
     assert_eq!(ada.reply().await, None);
 }
+
+#[tokio::test]
+#[ignore = "needs running nodes"]
+async fn default_user_cannot_be_deleted_and_stays_disabled() {
+    let (cluster, _admin, mut ada) = with_user("role:admin ~*").await;
+    expect(&mut ada, "ACL SETUSER default off => OK").await;
+
+    let mut users = UsersClient::new(cluster.channel(0));
+    let delete = DeleteUserRequest { name: "default".into(), managed_by: String::new() };
+    let deleted = users.delete_user(authenticated_request("ada", delete)).await;
+    assert_eq!(code(deleted), Code::InvalidArgument);
+    assert_eq!(code(users.list_users(ListUsersRequest {}).await), Code::Unauthenticated);
+}
