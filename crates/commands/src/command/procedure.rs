@@ -64,6 +64,8 @@ pub struct Source {
     pub replies_always: bool,
     /// Whether the command fails if the stream that the operation reads is deleted during the wait.
     pub ends_on_deletion: bool,
+    /// The read to use instead if the operation's reply would be too large.
+    pub first_page: Option<Read>,
 }
 
 /// An action on a queue.
@@ -178,10 +180,11 @@ impl QueueAction {
             // This read asks all shards, however many the cache knows.
             QueueAction::Read(QueueRead::Find { .. }) => false,
             QueueAction::Take(_, wait) => wait.is_zero(),
-            QueueAction::Write(write) => matches!(
-                write,
-                QueueWrite::Push { .. } | QueueWrite::Add { .. } | QueueWrite::Redrive { .. }
-            ),
+            // A search for a reason can take any number of steps.
+            QueueAction::Write(QueueWrite::Redrive { reason, .. }) => reason.is_empty(),
+            QueueAction::Write(write) => {
+                matches!(write, QueueWrite::Push { .. } | QueueWrite::Add { .. })
+            }
             QueueAction::Read(_) => true,
             QueueAction::Settle(_) | QueueAction::Delete => false,
         }

@@ -95,6 +95,7 @@ pub(super) fn sources(
         operation: Operation::Write(pop(key.clone())),
         replies_always: false,
         ends_on_deletion: false,
+        first_page: None,
     };
     keys.iter().map(source).collect()
 }

@@ -73,6 +73,14 @@ fn takes_several(source: &Source) -> bool {
     )
 }
 
+/// Returns whether the source's operation reads more than a page, which can outlast [`GRACE`].
+fn may_be_slow(source: &Source) -> bool {
+    matches!(
+        source.operation,
+        Operation::Read(Read::Stream { read: StreamRead::Range { reversed: false, .. }, .. })
+    )
+}
+
 /// One reply per source, or `None` if no source has data.
 type Found = Option<Vec<Reply>>;
 
@@ -187,8 +195,16 @@ impl Run<'_> {
             try_join_all(sources.iter().map(|source| self.has_data(source))).await?;
         }
 
-        let try_source =
-            |(position, source)| async move { (position, self.try_source(source).await) };
+        // A slow read must not be mistaken for an unreachable partition, so first ask which sources
+        // have data.
+        let asks_first = sources.len() > 1 && sources.iter().any(may_be_slow);
+        let try_source = |(position, source)| async move {
+            if asks_first {
+                let has_data = self.has_data(source).await;
+                return (position, has_data.map(|has_data| has_data.then_some(Reply::AVAILABLE)));
+            }
+            (position, self.try_source(source).await)
+        };
         let mut replies: FuturesUnordered<_> = sources.iter().enumerate().map(try_source).collect();
         let mut found: Found = None;
         let mut unreachable = None;
@@ -212,10 +228,28 @@ impl Run<'_> {
             }
         }
 
-        match unreachable {
-            Some(error) if found.is_none() => Err(error),
-            _ => Ok(found),
+        match (found, unreachable) {
+            (Some(answers), _) if asks_first => self.read_available(sources, &answers).await,
+            (None, Some(error)) => Err(error),
+            (found, _) => Ok(found),
         }
+    }
+
+    /// Reads the sources whose answer is that they have data.
+    async fn read_available(
+        &self,
+        sources: &[Source],
+        answers: &[Reply],
+    ) -> Result<Found, KeyError> {
+        let reads = sources.iter().zip(answers).map(|(source, answer)| async move {
+            if *answer == Reply::AVAILABLE { self.try_source(source).await } else { Ok(None) }
+        });
+        let replies = try_join_all(reads).await?;
+
+        if replies.iter().all(Option::is_none) {
+            return Ok(None);
+        }
+        Ok(Some(replies.into_iter().map(|reply| reply.unwrap_or(Reply::Nil)).collect()))
     }
 
     /// Takes or reads the data that a source currently has. Returns `None` if it has none.
@@ -259,7 +293,12 @@ impl Run<'_> {
             Operation::Read(read) if source.ends_on_deletion => {
                 self.seen.read(&self.keyspace, &source.key, read).await
             }
-            Operation::Read(read) => self.keyspace.read(read).await,
+            Operation::Read(read) => match (self.keyspace.read(read).await, &source.first_page) {
+                (Err(OperationError::Refused(Refusal::ReplyTooLarge)), Some(page)) => {
+                    self.keyspace.read(page.clone()).await
+                }
+                (result, _) => result,
+            },
         }
     }
 

@@ -1,7 +1,11 @@
 //! Tests streams and their consumer groups from a Redis client's point of view.
 
+use std::ops::RangeInclusive;
+
+use flin_resp::Value;
+
 use super::ports::{follower, proxy};
-use super::wire::{Wire, converse, shown};
+use super::wire::{Wire, converse, encode, shown};
 use crate::test_cluster::{ForwardOutcome, Layout, partition};
 
 #[tokio::test]
@@ -127,4 +131,77 @@ async fn resp3_returns_entries_in_a_map_keyed_by_stream() {
     assert!(info.contains(r#""first-entry": ["1-1" ["a" "1"]]"#), "{info}");
     wire.send("XREAD BLOCK 1 STREAMS s $\r\n").await;
     assert_eq!(shown(&wire.reply().await.expect("a reply")), "nil");
+}
+
+/// Adds an entry of 1 MiB to the stream `big` for each of `ids`.
+async fn add_large_entries(wire: &mut Wire, ids: RangeInclusive<u32>) {
+    let value = "x".repeat(1 << 20);
+    for id in ids {
+        wire.send(encode(&["XADD", "big", &id.to_string(), "f", &value])).await;
+        assert!(!wire.reply().await.expect("a reply").is_error());
+    }
+}
+
+/// Returns the number of entries that `request` reads from each stream.
+async fn entry_counts(wire: &mut Wire, request: &str) -> Vec<usize> {
+    wire.send(format!("{request}\r\n")).await;
+    let reply = wire.reply().await.expect("a reply");
+    let Value::Array(streams) = reply else { panic!("{request}: {reply:?}") };
+
+    let count = |stream: &Value| match stream {
+        Value::Array(parts) if let [_, Value::Array(entries)] = &parts[..] => entries.len(),
+        _ => panic!("{request} has a malformed reply"),
+    };
+    streams.iter().map(count).collect()
+}
+
+#[tokio::test]
+async fn large_reads_return_every_requested_entry() {
+    let (_cluster, port) = proxy().await;
+    let mut wire = Wire::connect(port.address).await;
+    add_large_entries(&mut wire, 1..=9).await;
+    wire.check_pipeline("XADD small 1 f v => * \n XGROUP CREATE big g 0 => OK").await;
+    for _ in 0..3 {
+        assert_eq!(
+            entry_counts(&mut wire, "XREADGROUP GROUP g c COUNT 3 STREAMS big >").await,
+            [3]
+        );
+    }
+
+    let rows: [(&str, &[usize]); 6] = [
+        ("XREAD STREAMS big 0", &[9]),
+        ("XREAD COUNT 8 STREAMS big 0", &[8]),
+        ("XREAD COUNT 100 BLOCK 0 STREAMS big 1", &[8]),
+        ("XREAD STREAMS small none big 0 0 0", &[1, 9]),
+        ("XREADGROUP GROUP g c STREAMS big 0", &[9]),
+        ("XREADGROUP GROUP g c COUNT 7 STREAMS big 1", &[7]),
+    ];
+    for (request, counts) in rows {
+        assert_eq!(entry_counts(&mut wire, request).await, counts, "{request}");
+    }
+}
+
+#[tokio::test]
+async fn read_beyond_the_reply_limit_fails_unless_it_follows_the_stream() {
+    let (_cluster, port) = proxy().await;
+    let mut wire = Wire::connect(port.address).await;
+    add_large_entries(&mut wire, 1..=65).await;
+    assert_eq!(wire.query("XGROUP CREATE big g 0").await, "OK");
+    let mut delivered = 0;
+    while delivered < 65 {
+        delivered += entry_counts(&mut wire, "XREADGROUP GROUP g c STREAMS big >").await[0];
+    }
+
+    wire.check_pipeline(
+        r#"
+        XREAD STREAMS big 0 => -ERR reply exceeds*
+        XREAD COUNT 65 STREAMS big 0 => -ERR reply exceeds*
+        XREADGROUP GROUP g c STREAMS big 0 => -ERR reply exceeds*
+        XPENDING big g - + 1 => [["1-0" "c" :0 :1]]
+        "#,
+    )
+    .await;
+    for request in ["XREAD BLOCK 0 STREAMS big 0", "XREAD COUNT 65 BLOCK 0 STREAMS big 0"] {
+        assert_eq!(entry_counts(&mut wire, request).await, [4], "{request}");
+    }
 }

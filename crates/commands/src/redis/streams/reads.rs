@@ -27,9 +27,29 @@ pub(super) fn xread(tx: &mut Tx, args: &mut Args) -> Result {
                 StreamRead::Range { from, to, count: Some(1), reversed: true, with_keys: false };
             return Ok(stream_source(key, from, last));
         }
-        let id = last_seen(id)?;
-        Ok(stream_source(key, id, StreamRead::After { id, count: options.count, with_keys: false }))
+        Ok(xread_source(key, last_seen(id)?, &options))
     })
+}
+
+/// Returns the source for the entries after `id`.
+///
+/// A client may take a short reply for the end of the stream, so it gets all the entries that it
+/// asked for, or an error. A client that blocks is following the stream and will ask again. It must
+/// make progress however far behind it is, so it may get a page instead.
+fn xread_source(key: &Bytes, id: EntryId, options: &ReadOptions<'_>) -> Source {
+    let follows = options.timeout != Some(Duration::ZERO);
+    let count = (options.count > 0).then_some(options.count);
+    let page = StreamRead::After { id, count: options.count, with_keys: false };
+
+    match id.next() {
+        Some(from) if !follows || count.is_some() => {
+            let to = EntryId::MAX;
+            let all = StreamRead::Range { from, to, count, reversed: false, with_keys: false };
+            let first_page = follows.then(|| Read::Stream { key: key.clone(), read: page });
+            Source { first_page, ..stream_source(key, id, all) }
+        }
+        _ => stream_source(key, id, page),
+    }
 }
 
 pub(crate) fn t_read(tx: &mut Tx, args: &mut Args) -> Result {
@@ -104,6 +124,7 @@ pub(super) fn xreadgroup(tx: &mut Tx, args: &mut Args) -> Result {
             replies_always: after != ">",
             // The write itself is rejected once the consumer group is gone.
             ends_on_deletion: false,
+            first_page: None,
         })
     })
 }
@@ -136,6 +157,7 @@ fn stream_source(key: &Bytes, after: EntryId, read: StreamRead) -> Source {
         operation: Operation::Read(Read::Stream { key: key.clone(), read }),
         replies_always: false,
         ends_on_deletion: false,
+        first_page: None,
     }
 }
 

@@ -6,7 +6,7 @@ use super::Stream;
 use super::consumer_group::ConsumerGroup;
 use crate::apply::context::WriteResult;
 use crate::collection::{Elements, Stored, load};
-use crate::limits::RUN_REPLY_BYTES;
+use crate::limits::{REPLY_BYTES_MAX, RUN_REPLY_BYTES};
 use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::stream::claimable::longest_idle;
@@ -21,6 +21,10 @@ use flin_storage::engine::Result;
 /// The maximum number of pending entries that XAUTOCLAIM examines for each entry that it may
 /// return, as in Redis.
 const EXAMINED_PER_CLAIM: usize = 10;
+
+/// The size that each redelivered entry counts for in addition to its fields. It covers the entry's
+/// id, and bounds the number of entries that one write updates.
+const PENDING_ENTRY_BYTES: usize = 128;
 
 /// The result of claiming one entry.
 enum ClaimResult {
@@ -148,6 +152,9 @@ impl ConsumerGroup<'_, '_> {
             ConsumerGroupWrite::ClaimAndDeliver { consumer, count, acknowledged, idle_ms } => {
                 self.claim_and_deliver(&consumer, ReadLimit::of(count), acknowledged, idle_ms)?
             }
+            ConsumerGroupWrite::Redeliver { consumer, after, count } if self.stream.is_format_6 => {
+                self.redeliver_all(&consumer, after, count)?
+            }
             ConsumerGroupWrite::Redeliver { consumer, after, count } => {
                 self.redeliver(&consumer, after, ReadLimit::of(count))?
             }
@@ -227,6 +234,27 @@ impl ConsumerGroup<'_, '_> {
             replies.extend(new.into_iter().map(|entry| with_history(entry, [0, 0])));
         }
         Ok(if replies.is_empty() { Reply::Nil } else { Reply::Array(replies) })
+    }
+
+    /// Redelivers all the requested entries, or none if they do not fit in a reply. A consumer
+    /// would take a shorter reply for the end of its pending entries.
+    fn redeliver_all(&mut self, consumer: &Bytes, after: EntryId, count: u32) -> Result<Reply> {
+        let too_many = REPLY_BYTES_MAX / PENDING_ENTRY_BYTES + 1;
+        let entries = if count == 0 { too_many } else { too_many.min(count as usize) };
+        let ids = match after.next() {
+            Some(from) => self.pending_ids(Some(consumer), from, entries)?,
+            None => Vec::new(),
+        };
+
+        let mut bytes = 0;
+        for id in ids {
+            let fields = self.entry(id)?.map(|entry| entry.fields).unwrap_or_default();
+            bytes += PENDING_ENTRY_BYTES + fields.iter().map(Bytes::len).sum::<usize>();
+            if bytes > REPLY_BYTES_MAX {
+                return Ok(Refusal::ReplyTooLarge.into());
+            }
+        }
+        self.redeliver(consumer, after, ReadLimit { entries, bytes: usize::MAX, with_keys: false })
     }
 
     fn redeliver(&mut self, consumer: &Bytes, after: EntryId, limit: ReadLimit) -> Result<Reply> {

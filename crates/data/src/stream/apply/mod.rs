@@ -38,6 +38,8 @@ struct Stream<'o> {
     is_format_4: bool,
     /// Whether the log entry is at feature level 5.
     is_format_5: bool,
+    /// Whether the log entry is at feature level 6.
+    is_format_6: bool,
     /// The maximum number of entries that one trim removes.
     removals_max: u64,
 }
@@ -83,12 +85,14 @@ fn update<T>(
     let now_ms = context.now().0;
     let allows_format_4 = context.allows_format_4();
     let is_format_5 = context.allows_format_5();
+    let is_format_6 = context.allows_format_6();
     let Some(elements) = context.collection(key, Kind::Stream)? else { return Ok(None) };
     let metadata = Some(elements.metadata.clone()).filter(|metadata| !metadata.is_empty());
     let state = metadata.map(StreamState::decode).transpose()?;
     let is_format_4 = allows_format_4 || state.is_some_and(|state| state.timer_ms.is_some());
     let removals_max = ENTRIES_MAX.into();
-    let mut stream = Stream { elements, state, now_ms, is_format_4, is_format_5, removals_max };
+    let mut stream =
+        Stream { elements, state, now_ms, is_format_4, is_format_5, is_format_6, removals_max };
     let result = change(&mut stream)?;
 
     let timer = stream.state.and_then(|state| indexed_time(state.timer_ms?));
