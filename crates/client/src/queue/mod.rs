@@ -174,8 +174,7 @@ impl Queue {
     }
 
     /// Redrives up to `count` dead letters whose reason contains `reason`, making them ready again.
-    /// Returns how many were redriven. If the queue has many thousands of dead letters, only the
-    /// oldest are examined.
+    /// Returns how many were redriven.
     pub async fn redrive_some(&self, count: u32, reason: impl AsRef<[u8]>) -> Result<u64> {
         let request = self.request("Q.REDRIVE", Effect::NotIdempotent).arg("COUNT").arg(count);
         self.client.ask(request.arg("REASON").arg(reason.as_ref())).await

@@ -110,3 +110,26 @@ async fn unique_ids_hold_in_pipelines_transactions_and_scripts() {
         }
     }
 }
+
+#[tokio::test]
+async fn redrive_finds_a_reason_behind_any_number_of_other_dead_letters() {
+    let (_cluster, port) = proxy().await;
+    let mut wire = Wire::connect(port.address).await;
+    assert_eq!(wire.query("Q.CONFIG jobs max-deliveries 1").await, "OK");
+
+    for (count, reason) in [(1_000, "other"); 11].into_iter().chain([(3, "timeout")]) {
+        wire.query(&format!("Q.ADD jobs{}", " PAYLOAD x".repeat(count))).await;
+        let taken = wire.query("Q.TAKE jobs COUNT 1000").await;
+        let receipts: Vec<_> =
+            taken.split('"').skip(1).step_by(2).filter(|word| *word != "x").collect();
+        let nack = format!("Q.NACK jobs REASON {reason} RECEIPTS {}", receipts.join(" "));
+        assert_eq!(wire.query(&nack).await, format!(":{count}"));
+    }
+
+    wire.check_pipeline(
+        "Q.REDRIVE jobs COUNT 2 REASON timeout => :2
+         Q.REDRIVE jobs REASON timeout => :1
+         Q.REDRIVE jobs REASON timeout => :0",
+    )
+    .await;
+}

@@ -149,7 +149,7 @@ pub(super) const COMMANDS: &[Command] = {
             .docs(
                 "key [COUNT count] [REASON words]",
                 "Makes up to 1,000 dead letters ready again and returns the count. With `REASON`, \
-                 searches the oldest 10,000 and only selects those whose reason contains the text.",
+                 only selects those whose reason contains the text.",
             ),
         command("q.remove", -3, &[Write], Queue)
             .handler(q_remove)

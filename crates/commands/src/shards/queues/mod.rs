@@ -121,16 +121,17 @@ impl<S: Store> Queues<S> {
             QueueWrite::Redrive { count, reason, .. } => {
                 let limit = u64::from(count.min(MESSAGES_MAX));
                 let mut done = 0_u64;
-                for shard in 0..self.store.queue_shards(queue).await? {
-                    let count = (limit - done) as u32;
-                    let reason = reason.clone();
-                    let redrive = QueueWrite::Redrive { count, after: 0, reason };
-                    let reply = self.write_shard(queue, shard, redrive).await;
-                    let reply = reply.map_err(|error| S::error_after_steps(error, done > 0))?;
-                    done += reply.parse::<Redriven>()?.count;
-                    if done >= limit {
-                        break;
-                    }
+
+                // Each step examines a limited number of dead letters in one shard.
+                let mut cursor = Some(DeadLetterCursor::default());
+                while let Some(from) = cursor
+                    && done < limit
+                {
+                    let step = self.redrive(queue, (limit - done) as u32, reason.clone(), from);
+                    let (redriven, next) =
+                        step.await.map_err(|error| S::error_after_steps(error, done > 0))?;
+                    done += redriven;
+                    cursor = next;
                 }
                 Ok(Reply::of(Redriven { count: done, last: 0 }))
             }
