@@ -122,7 +122,8 @@ pub enum QueueWrite {
     } = 6,
     /// Like [`QueueWrite::Redrive`], but for a single message. Returns `Int`: 1, or 0 if the
     /// message is not a dead letter. Below feature level 4 and in embedded databases, an expired
-    /// message stays a dead letter and the result is -1.
+    /// message stays a dead letter and the result is -1. From feature level 6, no redrive lets a
+    /// unique message run alongside another one with its id, and the result is then -2.
     RedriveOne { id: u64 } = 11,
     /// Removes a dead letter. Returns `Int`: 1, or 0 if the message is not a dead letter.
     RemoveDead { id: u64 } = 12,

@@ -274,6 +274,9 @@ impl MessageRequest {
             Reply::Int(-1) => {
                 Err(ApiError::invalid("the message has expired, so it cannot run again"))
             }
+            Reply::Int(-2) => Err(ApiError::invalid(
+                "the job is unique, and another message with its ID has not finished yet",
+            )),
             _ => Err(ApiError::not_found("the message is no longer a dead letter")),
         }
     }

@@ -8,7 +8,8 @@ use super::Queue;
 use crate::collection::{Elements, map_range};
 use crate::queue::inspection::MessageState;
 use crate::queue::layout::{
-    DEAD_LETTER_SCAN_LIMIT, Status, Timer, dead, id_of, load_status, reason_contains, timer,
+    DEAD_LETTER_SCAN_LIMIT, Naming, Status, Timer, dead, id_of, load_status, messages_with_id,
+    name_of, reason_contains, timer,
 };
 use crate::queue::operation::MESSAGES_MAX;
 use crate::queue::results::Redriven;
@@ -92,9 +93,12 @@ impl Queue<'_> {
             ControlFlow::Continue(())
         })?;
 
-        let redriven = found.len() as u64;
+        let mut redriven = 0;
         for (id, reason_bytes) in found {
-            self.redrive_message(id, reason_bytes)?;
+            if !self.would_break_uniqueness(id)? {
+                self.redrive_message(id, reason_bytes)?;
+                redriven += 1;
+            }
         }
         Ok(Reply::of(Redriven { count: redriven, last: if has_more { last } else { 0 } }))
     }
@@ -107,7 +111,26 @@ impl Queue<'_> {
         {
             return Ok(Reply::Int(-1));
         }
+        if self.would_break_uniqueness(id)? {
+            return Ok(Reply::Int(-2));
+        }
         self.redrive_message(id, reason.len()).map(|()| Reply::Int(1))
+    }
+
+    /// Returns whether the dead letter `id` has to stay dead for now, because another message with
+    /// its deduplication id will run and one of the two is unique.
+    fn would_break_uniqueness(&self, id: u64) -> Result<bool> {
+        if !self.state.is_format_6() {
+            return Ok(false);
+        }
+        let Some(name) = self.elements.get(&name_of(id))? else { return Ok(false) };
+        let Some(own) = load_status(&self.elements, id)? else { return Ok(false) };
+
+        let is_unique = |status: Status| status.job.naming == Naming::Unique;
+        let others = messages_with_id(&self.elements, &self.state, &name, self.now)?;
+        Ok(others
+            .into_iter()
+            .any(|(_, other)| other.will_run(self.now) && (is_unique(own) || is_unique(other))))
     }
 
     /// Returns the number of messages that can be redriven without being dropped immediately.

@@ -3,9 +3,10 @@
 use flin_data::operation::AddOutcome::{Added, Duplicate, Replaced};
 use flin_data::operation::Uniqueness::{Recent, Replace, Unique};
 use flin_data::operation::{Job, MessageState, QueueSetting, QueueWrite, Refusal, Reply};
+use flin_storage::ids::FeatureLevel;
 
-use super::{job, named, queue};
-use crate::fifo_groups::{REDRIVE, nack, receipt};
+use super::{job, named, queue, queue_at};
+use crate::fifo_groups::{Jobs, REDRIVE, nack, receipt};
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
@@ -126,6 +127,31 @@ fn dead_letter_can_be_found_but_does_not_block_its_id() {
     // The id is free again, so the redriven job gets it back.
     jobs.write(REDRIVE);
     assert_eq!(jobs.add(named("x", Unique, "third")).id, old.id);
+}
+
+#[test]
+fn redrive_runs_one_job_at_a_time_for_a_unique_id() {
+    for (old, new) in [(Unique, Unique), (Unique, Recent), (Recent, Unique), (Replace, Replace)] {
+        let mut jobs = queue_at(FeatureLevel::SIXTH, &[]);
+        let reject = |jobs: &mut Jobs| {
+            let receipts = vec![receipt(&jobs.take(1, 100)[0])];
+            jobs.write(QueueWrite::Reject { receipts, reason: "no".into() });
+        };
+        let id = jobs.add(named("x", old, "old")).id;
+        reject(&mut jobs);
+        assert_eq!(jobs.add(named("x", new, "new")).outcome, Added);
+
+        assert_eq!(jobs.write(QueueWrite::RedriveOne { id }), Reply::Int(-2));
+        assert_eq!(jobs.write(REDRIVE).into_array().unwrap()[0], Reply::Int(0));
+
+        // Two dead letters with the same id return one after the other.
+        reject(&mut jobs);
+        for payload in ["old", "new"] {
+            assert_eq!(jobs.write(REDRIVE).into_array().unwrap()[0], Reply::Int(1));
+            assert_eq!(jobs.pop_payloads(), [payload]);
+        }
+        assert_eq!(jobs.lengths(), [0; 4]);
+    }
 }
 
 #[test]

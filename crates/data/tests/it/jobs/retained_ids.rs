@@ -105,8 +105,11 @@ fn dead_letter_yields_its_id_to_a_newer_job_and_shares_it_after_a_redrive() {
         assert_eq!(jobs.pop_payloads(), ["done"]);
         assert_eq!(jobs.find("x"), None);
 
-        jobs.write(REDRIVE);
-        assert_eq!(jobs.cancel("x"), 2);
+        // Unique jobs are redriven one at a time.
+        for cancelled in if uniqueness == Unique { vec![1, 1] } else { vec![2] } {
+            jobs.write(REDRIVE);
+            assert_eq!(jobs.cancel("x"), cancelled);
+        }
         assert_eq!(jobs.lengths(), [0; 4]);
     }
 }
