@@ -7,6 +7,7 @@ use redis::aio::MultiplexedConnection;
 use tokio::task::block_in_place;
 
 use super::backup::{connect, restore, send};
+use super::cli::answer;
 use super::cluster::{Cluster, wait_for_exit};
 use super::scale::USAGE;
 use super::standby::{PARTITIONS, demote, follow_until, has_demotion, start_standby_with};
@@ -119,10 +120,11 @@ async fn standby_inherits_the_families_of_its_source_unless_it_sets_its_own() {
     assert_jobs(&standby_redis, "bull:loaded:").await;
     assert_jobs(&standby.redis(2).await, "bull:followed:").await;
 
-    let (_fixed, fixed_remote, fixed_redis) =
+    let (fixed, fixed_remote, fixed_redis) =
         start_standby_with(1, &[("key-families", "bull:*:")]).await;
     let mut follower = Follower::new(&repository, None, (&fixed_remote, None), directory.path());
     let error = block_in_place(|| follower.round()).unwrap_err().to_string();
     assert!(error.contains("key families"), "{error}");
-    send::<()>(&fixed_redis, "SET still-open 1").await;
+    answer(&fixed, "cluster demote --undo").await;
+    send::<()>(&fixed_redis, "SET reopened 1").await;
 }
