@@ -129,7 +129,8 @@ impl CloudStore {
     /// credentials if `ambient_credentials` is set. This does not send any requests.
     ///
     /// With a `silence_limit`, a call fails with [`Error::Outage`] once the store has sent nothing
-    /// for that long, and fails immediately on any other error. Otherwise it is retried for minutes.
+    /// for that long, and fails immediately on any other error. Otherwise it is retried for
+    /// minutes.
     ///
     /// # Errors
     /// Returns [`Error::Refused`] if credentials are missing or a setting is malformed.
