@@ -263,6 +263,19 @@ impl Queue<'_> {
         }
         let Some(name) = self.elements.get(&name_of(id))? else { return Ok(()) };
 
+        // Take the id over from a dead letter that is not unique, as a push would. That message
+        // then has a row with its id, so a later redrive can tell that it has to wait.
+        if self.state.is_format_6()
+            && status.job.naming == Naming::Unique
+            && let Some(holder) = load_holder(&self.elements, &name)?
+            && !holder.is_unique()
+            && let Some(held) = load_status(&self.elements, holder.id)?
+            && held.state == MessageState::Dead
+        {
+            self.forget_name(&name, holder)?;
+            self.retain_name(&name, holder.id)?;
+        }
+
         match load_holder(&self.elements, &name)? {
             None if status.job.naming == Naming::Unique => {
                 self.elements.insert_new(deduplication(&name), Holder::unique(id).to_bytes());
