@@ -1,5 +1,6 @@
-//! Serves reads that could not be served on their connection's thread. Each read waits until its group has applied
-//! the read index that Raft confirmed for it (Ongaro's thesis, 6.4), and sees only committed rows.
+//! Serves reads that could not be served on their connection's thread. Each read waits until its
+//! group has applied the read index that Raft confirmed for it (Ongaro's thesis, 6.4), and sees
+//! only committed rows.
 
 use flin_data::read::{ReadOutcome, read_all};
 use flin_data::transaction::is_locked;

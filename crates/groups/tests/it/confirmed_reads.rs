@@ -20,8 +20,8 @@ struct Sent(Mutex<Vec<(usize, Forwarded)>>);
 
 impl Forward for Sent {
     fn forward(&self, node: NodeId, request: Forwarded) -> Result<(), Forwarded> {
-        let receiver = usize::try_from(node.0 - 1).unwrap();
-        self.0.lock().unwrap().push((receiver, request));
+        let receiver = usize::try_from(node.0 - 1).expect("one of three");
+        self.0.lock().expect("not poisoned").push((receiver, request));
         Ok(())
     }
 }
@@ -63,7 +63,7 @@ impl Test {
     }
 
     fn take_sent(&self, node: usize) -> Vec<(usize, Forwarded)> {
-        std::mem::take(&mut self.sent[node].0.lock().unwrap())
+        std::mem::take(&mut self.sent[node].0.lock().expect("not poisoned"))
     }
 
     /// Answers requests whose receivers need neither their workers nor other nodes for that.

@@ -25,7 +25,6 @@ use flin_groups::routing::requests::Requests as _;
 use flin_groups::{Input, Mailbox};
 use flin_meta::{Change, ClusterState};
 use flin_storage::ids::{NodeId, PartitionId, Term};
-use futures::FutureExt as _;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
