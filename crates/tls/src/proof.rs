@@ -18,7 +18,8 @@
 //! them. If the server sees the same addresses, the certificate is empty and the connection
 //! continues in plaintext. Otherwise something forwards the connection. That may be a harmless NAT,
 //! so the connection is not rejected. It continues with TLS, using a self-signed certificate for
-//! which the proofs vouch.
+//! which the proofs vouch. The relay could start that TLS session itself, so the client sends a
+//! last proof inside it, which only the owner of the certificate can read.
 //!
 //! Nothing here protects a direct connection against someone who can read or forge its packets.
 
@@ -32,7 +33,7 @@ use ring::hmac;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
@@ -46,6 +47,7 @@ pub const PROOF_BYTE: u8 = b'S';
 const FIELD_BYTES: usize = 32;
 const CLIENT_ROLE: &[u8] = b"flin peer proof 1, client";
 const SERVER_ROLE: &[u8] = b"flin peer proof 1, server";
+const TLS_CLIENT_ROLE: &[u8] = b"flin peer proof 1, client in TLS";
 /// The name in the certificate for forwarded connections.
 const SERVER_NAME: &str = "peer.flin.invalid";
 
@@ -97,7 +99,8 @@ impl SharedSecret {
         roots.add(certificate.into()).map_err(io::Error::other)?;
         let config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
         let name = ServerName::try_from(SERVER_NAME).expect("it is a host name");
-        let tls = TlsConnector::from(Arc::new(config)).connect(name, Socket(tcp)).await?;
+        let mut tls = TlsConnector::from(Arc::new(config)).connect(name, Socket(tcp)).await?;
+        write_proofs(&mut tls, &keys, TLS_CLIENT_ROLE, &transcript).await?;
         Ok(Stream::Tls(Box::new(tls.into())))
     }
 
@@ -119,12 +122,14 @@ impl SharedSecret {
         let transcript = [&hello[..], &nonce, certificate].concat();
         let key = read_proofs(&mut tcp, &self.keys(), CLIENT_ROLE, &transcript).await?;
         write_proofs(&mut tcp, key.as_slice(), SERVER_ROLE, &transcript).await?;
-        key.ok_or_else(wrong_secret)?;
+        let key = key.ok_or_else(wrong_secret)?;
 
         if is_direct {
             return Ok(Stream::Plain(tcp));
         }
-        let tls = TlsAcceptor::from(SELF_SIGNED.config.clone()).accept(Socket(tcp)).await?;
+        let mut tls = TlsAcceptor::from(SELF_SIGNED.config.clone()).accept(Socket(tcp)).await?;
+        let proven = read_proofs(&mut tls, &[key], TLS_CLIENT_ROLE, &transcript).await?;
+        proven.ok_or_else(wrong_secret)?;
         Ok(Stream::Tls(Box::new(tls.into())))
     }
 
@@ -161,7 +166,7 @@ impl SelfSigned {
 
 /// Sends one proof for each of `keys`.
 async fn write_proofs(
-    tcp: &mut TcpStream,
+    stream: &mut (impl AsyncWrite + Unpin),
     keys: &[hmac::Key],
     role: &[u8],
     transcript: &[u8],
@@ -171,28 +176,29 @@ async fn write_proofs(
     for key in keys {
         message.extend(hmac::sign(key, &signed).as_ref());
     }
-    tcp.write_all(&message).await
+    stream.write_all(&message).await?;
+    stream.flush().await
 }
 
 /// Reads the other side's proofs, and returns one of `keys` that they prove.
 async fn read_proofs(
-    tcp: &mut TcpStream,
+    stream: &mut (impl AsyncRead + Unpin),
     keys: &[hmac::Key],
     role: &[u8],
     transcript: &[u8],
 ) -> io::Result<Option<hmac::Key>> {
     let signed = [role, transcript].concat();
     let mut proven = None;
-    for _ in 0..tcp.read_u8().await? {
-        let proof = read_field(tcp).await?;
+    for _ in 0..stream.read_u8().await? {
+        let proof = read_field(stream).await?;
         proven = proven.or(keys.iter().find(|key| hmac::verify(key, &signed, &proof).is_ok()));
     }
     Ok(proven.cloned())
 }
 
-async fn read_field(tcp: &mut TcpStream) -> io::Result<Field> {
+async fn read_field(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Field> {
     let mut field = [0; FIELD_BYTES];
-    tcp.read_exact(&mut field).await?;
+    stream.read_exact(&mut field).await?;
     Ok(field)
 }
 

@@ -1,10 +1,13 @@
 //! Tests the handshake in which two nodes prove that they know a secret.
 
 use std::io::{self, ErrorKind};
+use std::sync::Arc;
 
 use flin_tls::{PROOF_BYTE, SharedSecret, Stream};
+use rustls::{ClientConfig, RootCertStore};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
+use tokio_rustls::TlsConnector;
 
 /// The sizes of the client's first message, of the server's answer on a direct connection, and of a
 /// message with one proof.
@@ -62,6 +65,14 @@ async fn relay(mut client: TcpStream, mut server: TcpStream, edit: fn(&mut [u8])
     recorded
 }
 
+/// Forwards the next `count` bytes, and returns them.
+async fn pass_on(from: &mut TcpStream, to: &mut TcpStream, count: usize) -> Vec<u8> {
+    let mut bytes = vec![0; count];
+    from.read_exact(&mut bytes).await.expect("a message");
+    to.write_all(&bytes).await.expect("it is open");
+    bytes
+}
+
 fn error_kind(result: io::Result<Stream>) -> ErrorKind {
     result.expect_err("the handshake fails").kind()
 }
@@ -105,6 +116,34 @@ async fn relay_cannot_change_the_addresses_that_the_client_reports() {
     let (connected, accepted, _) =
         tokio::join!(secret.connect(client), secret.accept(server), relay(front, back, edit));
     assert_eq!([connected, accepted].map(error_kind), [ErrorKind::PermissionDenied; 2]);
+}
+
+#[tokio::test]
+async fn relay_cannot_start_the_tls_session_in_place_of_the_client() {
+    let (client, mut front) = connection().await;
+    let (mut back, server) = connection().await;
+    let take_over = async {
+        pass_on(&mut front, &mut back, HELLO_BYTES).await;
+        let challenge = pass_on(&mut back, &mut front, CHALLENGE_BYTES).await;
+        let length = u16::from_be_bytes(*challenge.last_chunk().unwrap());
+        let certificate = pass_on(&mut back, &mut front, length.into()).await;
+        let proof = pass_on(&mut front, &mut back, PROOF_BYTES).await;
+        back.read_exact(&mut [0; PROOF_BYTES]).await.unwrap();
+        drop(front);
+
+        let mut roots = RootCertStore::empty();
+        roots.add(certificate.into()).unwrap();
+        let config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+        let name = "peer.flin.invalid".try_into().unwrap();
+        let mut tls = TlsConnector::from(Arc::new(config)).connect(name, back).await.unwrap();
+        tls.write_all(&proof).await.unwrap();
+        tls.flush().await.unwrap();
+        tls
+    };
+
+    let secret = secret(&[1]);
+    let (_, accepted, _) = tokio::join!(secret.connect(client), secret.accept(server), take_over);
+    assert_eq!(error_kind(accepted), ErrorKind::PermissionDenied);
 }
 
 #[tokio::test]
