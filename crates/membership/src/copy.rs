@@ -36,6 +36,11 @@ const STATE_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct OriginalCluster(pub BTreeSet<String>);
 
 impl OriginalCluster {
+    /// Returns the cluster whose state is `state`.
+    pub fn of(state: &ClusterState) -> Self {
+        Self(state.members.values().map(|member| member.peer_address.clone()).collect())
+    }
+
     /// Returns the original cluster if the member `node` of `state` is running.
     ///
     /// The caller must not be listening on its own peer port yet.
@@ -45,7 +50,7 @@ impl OriginalCluster {
             return None;
         }
 
-        Some(Self(state.members.values().map(|member| member.peer_address.clone()).collect()))
+        Some(Self::of(state))
     }
 
     /// Works like [`OriginalCluster::find`], but also tries the address that other nodes have

@@ -28,6 +28,7 @@ use flin_groups::eviction_policy::EvictionPolicy;
 use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::routing::router::Router;
 use flin_groups::{Build, CatchUpWindow, Dependencies, Groups, Input, Mailbox, RaftStore, Timing};
+use flin_membership::copy::OriginalCluster;
 use flin_meta::RemovalReason;
 use flin_storage::blocking::Blocking;
 use tokio::sync::mpsc;
@@ -364,6 +365,7 @@ impl Node {
             }
             Some(removal_reason) = removal_reason.recv() => Err(self.retire(removal_reason).await),
             () = founded_again.cancelled() => Err(self.abandon_founding().await),
+            () = self.peers.has_twin.cancelled() => Err(self.yield_to_twin().await),
             () = self.recovery.restart.cancelled() => Err(ServerError::Recovering),
             () = repair_due => Err(ServerError::RepairDue),
             unsupported = self.upgrade.upgrade_old_cluster() => Err(unsupported.into()),
@@ -389,6 +391,15 @@ impl Node {
     async fn abandon_founding(&self) -> ServerError {
         warn!("another member has called, so the cluster already exists; restarting to join it");
         self.discard_data().await.err().unwrap_or(ServerError::Restarting)
+    }
+
+    /// Marks this node as a copy, because its peers hear from another process with its id. The node
+    /// could otherwise take that process's place as soon as the process restarts.
+    async fn yield_to_twin(&self) -> ServerError {
+        warn!("another process is running as this node; restarting as a copy");
+        let state = self.cluster_view.topology().cluster.clone();
+        let original = state.as_deref().map(OriginalCluster::of).unwrap_or_default();
+        copy::mark(self.data.directory.clone(), original).await
     }
 
     /// Makes the next start empty the data directory and join the cluster as a new node.

@@ -129,11 +129,24 @@ impl AdvertisedMember {
     pub(crate) async fn advertise(self, cluster_view: Arc<ClusterView>, router: Router) {
         let mut states = cluster_view.cluster();
         let mut last_error = None;
+        let mut was_recorded = false;
         loop {
             let Ok(Some(state)) = states.wait_for(Option::is_some).await.map(|state| state.clone())
             else {
                 return;
             };
+
+            // Only another process with this node's id can have replaced its recorded address. The
+            // two must not take turns, because their logs differ.
+            let member = state.members.get(&cluster_view.node());
+            if let (Some(member), Some(own)) = (member, &self.peer_address) {
+                if member.peer_address == *own {
+                    was_recorded = true;
+                } else if was_recorded {
+                    let address = &member.peer_address;
+                    return warn!(address, "another process has taken the place of this node");
+                }
+            }
 
             let error = self.update(&state, cluster_view.node(), &router).await.err();
             if let Some(error) = error.as_ref().filter(|_| error != last_error) {

@@ -49,8 +49,9 @@ pub(crate) async fn search_moved_members(
         addresses.clear();
         for found in answers.into_iter().flatten().filter_map(|answer| answer.addresses) {
             if let Some(own) = &found.own
-                && let Err(reason) = peers.locate(NodeId(found.node_id), own, clock.monotonic_ms())
+                && let Err(status) = peers.locate(NodeId(found.node_id), own, clock.monotonic_ms())
             {
+                let reason = status.message();
                 debug!(peer = found.node_id, reason, "cannot use the new address of a peer");
             }
             addresses.extend(found.peers);

@@ -45,4 +45,6 @@ pub(crate) struct PeerContext {
     pub(crate) cluster_view: Arc<ClusterView>,
     pub(crate) groups: Groups,
     pub(crate) links: Arc<Links>,
+    /// See [`Peers::has_twin`](super::peers::Peers::has_twin).
+    pub(crate) has_twin: CancellationToken,
 }

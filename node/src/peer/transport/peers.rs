@@ -56,6 +56,8 @@ pub(crate) struct Peers {
     loops: Handle,
     tasks: TaskTracker,
     pub(super) stop: CancellationToken,
+    /// Cancelled once a peer has shown that another process is running as this node.
+    pub(crate) has_twin: CancellationToken,
 }
 
 impl Peers {
@@ -85,6 +87,7 @@ impl Peers {
             loops,
             tasks,
             stop,
+            has_twin: CancellationToken::new(),
         })
     }
 
@@ -125,6 +128,7 @@ impl Peers {
                 cluster_view: self.cluster_view.clone(),
                 groups: self.groups.clone(),
                 links: self.links.clone(),
+                has_twin: self.has_twin.clone(),
             };
             let raft = raft::send_loop(context.clone(), messages);
             let pubsub = pubsub::send_loop(context.clone(), self.broker.clone());
@@ -163,8 +167,9 @@ impl Peers {
     /// and the member has fallen silent at its previous address, this node calls it at the new one.
     ///
     /// # Errors
-    /// Returns the reason why the process may be a copy of the member.
-    pub(crate) fn locate(&self, node: NodeId, address: &str, now_ms: u64) -> Result<(), String> {
+    /// Returns the reason why the process may be a copy of the member. The code is `AlreadyExists`
+    /// if the member has not been silent for long enough.
+    pub(crate) fn locate(&self, node: NodeId, address: &str, now_ms: u64) -> Result<(), Status> {
         let Some(peer) = self.get(node) else { return Ok(()) };
         let previous = peer.address.host_port();
         if previous == address {
@@ -172,12 +177,14 @@ impl Peers {
         }
 
         if self.address_book.is_foreign(address) {
-            return Err(format!("{address} belongs to another copy of this cluster"));
+            let message = format!("{address} belongs to another copy of this cluster");
+            return Err(Status::unavailable(message));
         }
         let uptime_ms = self.started.elapsed().as_millis() as u64;
         let silent_ms = self.cluster_view.unresponsive_ms(node, now_ms).unwrap_or(uptime_ms);
         if silent_ms <= LIVENESS_TIMEOUT_MS {
-            return Err(format!("node {node} may still be running at {previous}"));
+            let message = format!("node {node} may still be running at {previous}");
+            return Err(Status::already_exists(message));
         }
 
         info!(peer = %node, previous, address, "a peer has moved");

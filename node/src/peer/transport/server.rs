@@ -198,7 +198,7 @@ impl PeerService {
             && batch.report.is_some()
         {
             let now_ms = self.clock.monotonic_ms();
-            self.peers.locate(from, address, now_ms).map_err(Status::unavailable)?;
+            self.peers.locate(from, address, now_ms)?;
         }
 
         if let Some(report) = &batch.report

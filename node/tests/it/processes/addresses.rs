@@ -94,6 +94,31 @@ async fn clone_that_has_not_noticed_its_original_does_not_displace_it() {
     cluster.wait_for_log(clone, "node 2 may still be running at").await;
     proxy.set_paused(false);
 
+    // The clone gives up, so that it cannot win later while the original restarts.
+    cluster.wait_for_log(clone, "this node is a copy from the cluster").await;
     assert_keys(&mut cluster.redis(1).await, "k", 100).await;
     cluster.poll_status(0, has_original).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn displaced_node_that_resumes_does_not_take_its_place_back() {
+    let mut cluster = cluster_with_keys(3).await;
+    let successor = cluster.reserve();
+    cluster.set_name(successor, "n1");
+    cluster.set(successor, "advertised-peer-address", cluster.peer_address(successor));
+    cluster.set(successor, "advertised-client-address", cluster.cluster_resp_address(successor));
+
+    cluster.suspend(1);
+    let directories = [cluster.data(1), cluster.data(successor)];
+    assert!(Command::new("cp").arg("-r").args(directories).status().expect("cp runs").success());
+    cluster.launch(successor);
+    let address = cluster.peer_address(successor);
+    let has_successor = |answer: &ClusterStatus| answer.members[1].peer_address == address;
+    cluster.poll_status(0, has_successor).await;
+
+    cluster.resume(1);
+    cluster.wait_for_log(1, "this node is a copy from the cluster").await;
+    cluster.poll_status(0, |answer| settled(answer, 3) && has_successor(answer)).await;
+    assert_keys(&mut cluster.redis(successor).await, "k", 100).await;
 }
