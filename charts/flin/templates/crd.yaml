@@ -381,7 +381,7 @@ spec:
                     nullable: true
                     type: boolean
                   leaseReads:
-                    description: Whether a leader serves reads without contacting other nodes for about half a second after a majority has confirmed its leadership. Turn this off if hosts can be paused without their clocks counting the pause, as happens with some hypervisors. Every read then costs a round trip between nodes.
+                    description: Whether a leader serves reads without contacting other nodes for about half a second after a majority has confirmed its leadership. This saves a round trip between nodes, but a leader serves stale reads if its host is paused and its clocks do not count the pause, as happens with some hypervisors.
                     nullable: true
                     type: boolean
                   logBudgetBytes:

@@ -64,8 +64,8 @@ fn unusable_file_is_reported_and_changes_nothing() {
         (CA_FILE, utf16, "ca.crt is not UTF-8"),
         (CA_FILE, vec![b'x'; 2 << 20], "larger than 1 MiB"),
         (CERTIFICATE_FILE, good.certificate[..200].into(), "tls.crt must hold certificates"),
-        (MODE_FILE, "on".into(), "must be off, optional or required"),
-        (MODE_FILE, Vec::new(), "must be off, optional or required"),
+        (MODE_FILE, "on".into(), "must be off, optional, internal or required"),
+        (MODE_FILE, Vec::new(), "must be off, optional, internal or required"),
     ];
 
     for (name, content, expected) in cases {

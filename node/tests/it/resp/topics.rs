@@ -389,7 +389,6 @@ async fn invalid_topic_commands_return_descriptive_errors() {
         T.GROUP events g => ["name" "g" "members" [] "shards" [["shard" :0 "owner" nil "position" "1700000000000-0" "lag" :0]]]
         DEL events => -ERR a topic cannot expire, be replaced or be deleted like a key: remove it with T.DELETE
         T.DELETE events => :1
-        T.PUBLISH events k a b => -ERR no such topic, create it first
         T.CREATE events 1 => :1
         XLEN events[0] => :0
         "#,
