@@ -4,7 +4,7 @@ import type { AddressInfo } from "node:net";
 import { describe, test } from "node:test";
 import { createServer } from "node:tls";
 import { Client, type ClientOptions, TimeoutError } from "flin-client";
-import { Fixture, FLIN_URL, range, SUITE, until } from "./fixture.js";
+import { Fixture, FLIN_URL, range, SUITE } from "./fixture.js";
 
 describe("a client", SUITE, () => {
   test("rejects a missing URL", () => {
