@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::groups::is_default;
 use crate::{
     Genesis, Placement, Position, RebalanceSettings, RebalanceUpdate, StoredUser, Tie, Workload,
     partition_ranges,
@@ -33,6 +34,10 @@ pub enum Change {
         /// and compute a different state. An unknown field of a change stops that version instead.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         feature_level: Option<FeatureLevel>,
+        /// See [`ClusterState::founding_nonce`](crate::ClusterState::founding_nonce). It must be 0
+        /// below level 6.
+        #[serde(default, skip_serializing_if = "is_default")]
+        founding_nonce: u64,
     },
     /// Confirms that the bootstrap has been recorded as complete. This change is idempotent.
     ConfirmFormed {
@@ -359,7 +364,8 @@ mod tests {
     fn founding_at_an_unknown_level_is_malformed() {
         let genesis = crate::genesis::tests::genesis(1, 1, &[""]);
         let feature_level = Some(FeatureLevel(FeatureLevel::NEWEST.0 + 1));
-        assert!(Change::decode(&Change::Form { genesis, feature_level }.encode()).is_err());
+        let change = Change::Form { genesis, feature_level, founding_nonce: 1 };
+        assert!(Change::decode(&change.encode()).is_err());
     }
 
     proptest! {

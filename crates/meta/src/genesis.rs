@@ -159,6 +159,7 @@ impl Genesis {
             self.members.iter().map(|member| member.node_id.0).max().unwrap_or(0) + 1;
         ClusterState {
             cluster_id: self.cluster_id,
+            founding_nonce: 0,
             partitions: self.partitions,
             replication_factor: self.replication_factor,
             formed: false,

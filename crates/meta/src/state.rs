@@ -26,6 +26,10 @@ use crate::workload::{ScaleUp, Workload};
 pub struct ClusterState {
     /// The id of the cluster.
     pub cluster_id: ClusterId,
+    /// A random number that tells this cluster from another one that was founded with the same id.
+    /// It is 0 if the cluster was founded before feature level 6.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub founding_nonce: u64,
     /// The number of partitions, which never changes.
     pub partitions: u16,
     /// The number of replicas per group.

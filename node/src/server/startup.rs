@@ -63,6 +63,7 @@ pub(super) async fn prepare(
     let book = copy::address_book(&data_dir.directory, settings, bootstrap)?;
 
     let cached_level = data_dir.cached_state.as_ref().map(|state| state.feature_level);
+    let founding_nonce = data_dir.cached_state.as_ref().map(|state| state.founding_nonce);
 
     // If the cached state is lost, an initial member can still be found in the bootstrap file.
     let state = data_dir.cached_state.take().or_else(|| bootstrap.genesis.begin().ok());
@@ -76,6 +77,9 @@ pub(super) async fn prepare(
 
     let is_copy = recorded.is_some_and(|address| book.is_foreign(address));
     let network = Arc::new(PeerNetwork::new(settings, bootstrap, book));
+    if let Some(nonce) = founding_nonce {
+        network.credentials.founding_nonce.observe(nonce);
+    }
 
     // The format is only an upper bound, because it rises before the cluster's level does.
     let format = data_dir.directory.identity().map(|identity| identity.format);

@@ -37,7 +37,9 @@ impl Node {
         let clock = || self.clock.clone();
         let groups = self.groups.clone();
         let level = FeatureLevel::NEWEST;
-        self.spawn_stoppable(form(genesis(), level, groups, cluster_view(), clock(), stop()));
+        let nonce = rand::random::<u64>().max(1);
+        let founding = form(genesis(), level, nonce, groups, cluster_view(), clock(), stop());
+        self.spawn_stoppable(founding);
 
         self.spawn(cluster::search_moved_members(self.network.clone(), peers(), clock()));
         let listed = self.bootstrap.own_genesis_member();

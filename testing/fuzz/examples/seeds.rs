@@ -299,7 +299,7 @@ fn changes() -> Vec<Vec<u8>> {
     let begun = Move { group, add: Some(node), remove: Some(replica) };
 
     let changes = [
-        Change::Form { genesis, feature_level: Some(FeatureLevel::NEWEST) },
+        Change::Form { genesis, feature_level: Some(FeatureLevel::NEWEST), founding_nonce: 1 },
         Change::ConfirmFormed { cluster_id: ClusterId(7) },
         Change::DescribeMember {
             node: NodeId(1),

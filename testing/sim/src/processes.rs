@@ -239,9 +239,12 @@ impl Simulator {
         let process = machine.process.as_ref().expect("it has just started");
         let clock = || -> Arc<dyn Clock> { process.clock.clone() };
 
+        // A simulated cluster is founded only once, and possibly at a level that has no nonce.
+        let founding_nonce = 0;
         let forming = form(
             self.genesis.clone(),
             self.founding_level,
+            founding_nonce,
             process.groups.clone(),
             process.cluster_view.clone(),
             clock(),

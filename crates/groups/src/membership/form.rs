@@ -24,6 +24,7 @@ const INTERVAL: Duration = Duration::from_millis(20);
 pub async fn form(
     genesis: Genesis,
     level: FeatureLevel,
+    founding_nonce: u64,
     groups: Groups,
     cluster_view: Arc<ClusterView>,
     clock: Arc<dyn Clock>,
@@ -38,7 +39,7 @@ pub async fn form(
 
         if cluster_view.leadership(GroupId::META).leader == Some(cluster_view.node()) {
             match check_members(&genesis, level, &cluster_view) {
-                Ok(()) => propose(&genesis, level, &groups).await,
+                Ok(()) => propose(&genesis, level, founding_nonce, &groups).await,
                 Err(reason) if filter.passes(&reason, clock.monotonic_ms()) => {
                     warn!(reason, "cannot found the cluster yet");
                 }
@@ -81,8 +82,9 @@ pub fn check_members(
     if silent.is_empty() { Ok(()) } else { Err(format!("not responding: {}", silent.join(", "))) }
 }
 
-async fn propose(genesis: &Genesis, level: FeatureLevel, groups: &Groups) {
-    let change = Change::Form { genesis: genesis.clone(), feature_level: Some(level) };
+async fn propose(genesis: &Genesis, level: FeatureLevel, founding_nonce: u64, groups: &Groups) {
+    let change =
+        Change::Form { genesis: genesis.clone(), feature_level: Some(level), founding_nonce };
     match groups.change(change).await {
         Ok(()) => info!("the initial cluster state is committed"),
         Err(RequestError::NotLeader { .. } | RequestError::TryLater(_)) => {}

@@ -123,10 +123,12 @@ impl ClusterView {
     }
 
     /// Publishes a meta state. Returns false and changes nothing if the same or a later revision is
-    /// already known.
+    /// already known, or if the state belongs to a cluster that was founded separately.
     pub fn set_cluster(&self, state: Arc<ClusterState>) -> bool {
         let is_new = self.cluster.send_if_modified(|current| {
-            let is_new = current.as_ref().is_none_or(|known| known.revision < state.revision);
+            let is_new = current.as_ref().is_none_or(|known| {
+                known.founding_nonce == state.founding_nonce && known.revision < state.revision
+            });
             if is_new {
                 *current = Some(state.clone());
             }

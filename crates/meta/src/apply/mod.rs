@@ -55,8 +55,9 @@ pub fn apply_cluster(
 
 /// Applies one change in full, or rejects it without any effect.
 pub(super) fn apply_change(cluster: &mut Option<ClusterState>, change: &Change) -> Result<()> {
-    if let Change::Form { genesis, feature_level } = change {
-        return form(cluster, genesis, feature_level.unwrap_or(FeatureLevel::FIRST));
+    if let Change::Form { genesis, feature_level, founding_nonce } = change {
+        let begun = genesis.begin_at(feature_level.unwrap_or(FeatureLevel::FIRST))?;
+        return form(cluster, ClusterState { founding_nonce: *founding_nonce, ..begun });
     }
     let cluster = cluster.as_mut().ok_or(Rejected::NotBegun)?;
     let before = cfg!(debug_assertions).then(|| cluster.clone());
@@ -162,8 +163,7 @@ fn apply_to(cluster: &mut ClusterState, change: &Change) -> Result {
     }
 }
 
-fn form(cluster: &mut Option<ClusterState>, genesis: &Genesis, level: FeatureLevel) -> Result<()> {
-    let begun = genesis.begin_at(level)?;
+fn form(cluster: &mut Option<ClusterState>, begun: ClusterState) -> Result<()> {
     match cluster {
         Some(existing) if evolved_from(existing, &begun) => Ok(()),
         Some(existing) => Err(Rejected::BegunOtherwise(existing.cluster_id)),
@@ -236,7 +236,20 @@ pub(super) mod tests {
     }
 
     fn form() -> Change {
-        Change::Form { genesis: genesis(8, 3, &[""; 3]), feature_level: Some(FeatureLevel::NEWEST) }
+        form_with_nonce(1)
+    }
+
+    fn form_with_nonce(founding_nonce: u64) -> Change {
+        let feature_level = Some(FeatureLevel::NEWEST);
+        Change::Form { genesis: genesis(8, 3, &[""; 3]), feature_level, founding_nonce }
+    }
+
+    #[test]
+    fn first_founding_nonce_stays_if_another_leader_repeats_the_founding() {
+        let mut cluster = None;
+        assert_eq!(apply_as_entry(&mut cluster, form_with_nonce(5)), Ok(()));
+        assert_eq!(apply_as_entry(&mut cluster, form_with_nonce(6)), Ok(()));
+        assert_eq!(cluster.unwrap().founding_nonce, 5);
     }
 
     #[test]
@@ -251,7 +264,7 @@ pub(super) mod tests {
         other.cluster_id = ClusterId(7);
         let existing = ClusterId(0xC0FFEE);
         let rejected = Err(Rejected::BegunOtherwise(existing));
-        let other = Change::Form { genesis: other, feature_level: None };
+        let other = Change::Form { genesis: other, feature_level: None, founding_nonce: 0 };
         assert_eq!(apply_as_entry(&mut cluster, other), rejected);
         assert_eq!(cluster, first);
     }

@@ -8,6 +8,7 @@ use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use tonic::{Request, Status};
 
 use super::dialer::Dialer;
+use super::founding::FoundingNonce;
 use crate::api::listener::Origin;
 use crate::settings::Settings;
 
@@ -25,6 +26,7 @@ const NO_NODE: NodeId = NodeId(0);
 #[derive(Clone)]
 pub(crate) struct Credentials {
     pub(crate) cluster: ClusterId,
+    pub(crate) founding_nonce: FoundingNonce,
     pub(crate) node: NodeId,
     /// The node's namespace, or `None` outside of Kubernetes.
     namespace: Option<String>,
@@ -44,7 +46,14 @@ impl Credentials {
         let namespace = settings.join_address.as_deref().and_then(namespace_of_service);
         let namespace =
             namespace.filter(|name| MetadataValue::try_from(*name).is_ok()).map(str::to_owned);
-        Credentials { cluster, node: NO_NODE, namespace, address, dialer: Dialer::new(settings) }
+        Credentials {
+            cluster,
+            founding_nonce: FoundingNonce::default(),
+            node: NO_NODE,
+            namespace,
+            address,
+            dialer: Dialer::new(settings),
+        }
     }
 
     /// Returns the credentials of the same process as the member `node`.
@@ -70,6 +79,7 @@ impl Credentials {
         metadata.insert(CLUSTER, ascii(&self.cluster.to_string()));
         metadata.insert(FROM, ascii(&from.to_string()));
         metadata.insert(TO, ascii(&to.to_string()));
+        self.founding_nonce.add_to(metadata);
 
         if let Some(namespace) = &self.namespace {
             metadata.insert(NAMESPACE, ascii(namespace));
@@ -90,6 +100,13 @@ impl Credentials {
 
     /// Checks that a call is addressed to this node in this cluster. Returns the calling node.
     pub(crate) fn check(&self, metadata: &MetadataMap) -> Result<NodeId, Status> {
+        let from = self.check_ids(metadata)?;
+        self.founding_nonce.check(metadata, true)?;
+        Ok(from)
+    }
+
+    /// Works like [`Credentials::check`], but accepts a cluster that was founded separately.
+    pub(super) fn check_ids(&self, metadata: &MetadataMap) -> Result<NodeId, Status> {
         self.check_cluster(metadata)?;
         if parse_node_id(metadata, TO) != Some(self.node) {
             return Err(Status::failed_precondition(format!(
@@ -108,7 +125,7 @@ impl Credentials {
         self.check_cluster(metadata)?;
         let nobody = |name| parse_node_id(metadata, name) == Some(NO_NODE);
         if nobody(FROM) && nobody(TO) {
-            Ok(())
+            self.founding_nonce.check(metadata, false)
         } else {
             Err(Status::failed_precondition("this call is made from node 0 to node 0"))
         }
@@ -154,6 +171,7 @@ mod tests {
     fn credentials(cluster: u128, node: u64) -> Credentials {
         Credentials {
             cluster: ClusterId(cluster),
+            founding_nonce: FoundingNonce::default(),
             node: NodeId(node),
             namespace: None,
             address: None,

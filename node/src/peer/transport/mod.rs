@@ -14,6 +14,7 @@
 pub(crate) mod connecting;
 pub(crate) mod dialer;
 pub(crate) mod forward;
+mod founding;
 pub(crate) mod handshake;
 pub(crate) mod inbox;
 pub(crate) mod link;

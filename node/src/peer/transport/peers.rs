@@ -143,6 +143,7 @@ impl Peers {
     /// their address.
     pub(crate) fn update_members(&self, state: &ClusterState) {
         self.credentials.dialer.observe_level(state.feature_level);
+        self.credentials.founding_nonce.observe(state.founding_nonce);
 
         let stays = |node: &NodeId| {
             state.members.get(node).is_some_and(|member| member.state != MemberState::Replaced)

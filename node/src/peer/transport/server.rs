@@ -25,6 +25,7 @@ use prost::Message as _;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::{ReceiverStream, WatchStream};
 use tokio_util::sync::CancellationToken;
+use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::inbox::Inbox;
@@ -72,8 +73,8 @@ impl Peer for PeerService {
     type WatchClusterStream = RpcStream<WireState>;
 
     async fn raft(&self, request: Request<Streaming<RaftBatch>>) -> GrpcResult<RaftEnd> {
+        self.check_founded_once(request.metadata())?;
         let from = self.peers.credentials.check(request.metadata())?;
-        self.check_founded_once()?;
         let address = request.metadata().get(raft::ADDRESS).cloned();
         let address = address.as_ref().and_then(|address| address.to_str().ok());
         let token =
@@ -179,8 +180,10 @@ impl Peer for PeerService {
 impl PeerService {
     /// Rejects a member that calls a sole founder before its cluster is formed. Only a formed
     /// cluster admits members, so the founder must have lost its disk.
-    fn check_founded_once(&self) -> Result<(), Status> {
+    fn check_founded_once(&self, metadata: &MetadataMap) -> Result<(), Status> {
         let Some(founded_again) = &self.founded_again else { return Ok(()) };
+        self.peers.credentials.check_ids(metadata)?;
+
         let state = self.peers.cluster_view.topology().cluster.clone();
         if state.is_some_and(|state| state.formed) && !founded_again.is_cancelled() {
             return Ok(());

@@ -125,6 +125,30 @@ async fn sole_founder_that_knows_no_other_node_gives_up_its_id_when_a_member_cal
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
+async fn cluster_that_is_founded_again_stays_apart_from_the_first_one() {
+    let mut cluster = founder_that_lost_its_disk().await;
+    cluster.kill(1);
+    cluster.kill(2);
+    cluster.form().await;
+    write_keys(&mut cluster.redis(0).await, "second", 100).await;
+
+    cluster.kill(0);
+    (0..3).for_each(|node| cluster.launch(node));
+    cluster.wait_for_log(0, "two clusters were founded separately").await;
+    cluster.ready().await;
+    assert_keys(&mut cluster.redis(0).await, "second", 100).await;
+    assert_keys(&mut cluster.redis(1).await, "k", 500).await;
+    cluster.poll_status(0, |answer| answer.members.len() == 1).await;
+
+    // The administrator gives up the second cluster.
+    cluster.kill(0);
+    fs::remove_dir_all(cluster.data(0)).expect("the data directory");
+    cluster.launch(0);
+    assert_node_0_came_back(&mut cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn empty_disk_that_starts_first_waits_for_the_others_and_joins_with_a_new_id() {
     let mut cluster = Cluster::start(3, PARTITIONS, &[]).await;
     write_keys(&mut cluster.redis(0).await, "k", 500).await;
