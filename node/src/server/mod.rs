@@ -393,12 +393,22 @@ impl Node {
         self.discard_data().await.err().unwrap_or(ServerError::Restarting)
     }
 
-    /// Marks this node as a copy, because its peers hear from another process with its id. The node
+    /// Marks this node as a copy, because its peers follow another process with its id. The node
     /// could otherwise take that process's place as soon as the process restarts.
     async fn yield_to_twin(&self) -> ServerError {
         warn!("another process is running as this node; restarting as a copy");
-        let state = self.cluster_view.topology().cluster.clone();
-        let original = state.as_deref().map(OriginalCluster::of).unwrap_or_default();
+
+        // The next start looks for its recorded address in the mark. It takes that address from the
+        // stored state, which may be older than the current one.
+        let path = self.data.cluster_cache.clone();
+        let stored = tokio::task::spawn_blocking(move || cluster::load_cached(&path)).await;
+        let stored = stored.ok().flatten();
+        let current = self.cluster_view.topology().cluster.clone();
+
+        let mut original = OriginalCluster::default();
+        for state in stored.iter().chain(current.as_deref()) {
+            original.0.extend(OriginalCluster::of(state).0);
+        }
         copy::mark(self.data.directory.clone(), original).await
     }
 

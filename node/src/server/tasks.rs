@@ -47,7 +47,7 @@ impl Node {
         if self.is_copy && listed.is_some() {
             description = description.for_copy(&genesis());
         }
-        self.spawn(description.advertise(cluster_view(), self.router.clone()));
+        self.spawn(description.advertise(peers(), self.router.clone()));
 
         let metrics = self.metrics.rebalance.clone();
         self.spawn_stoppable(rebalance(

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flin_engine::disk::if_exists;
-use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::routing::router::Router;
 use flin_meta::{Change, ClusterState, Genesis, GenesisMember};
 use flin_storage::ids::{ClusterId, FeatureLevel, NodeId};
@@ -18,6 +17,7 @@ use tokio::io::AsyncReadExt;
 use tracing::{info, warn};
 use xxhash_rust::xxh3::xxh3_128;
 
+use crate::peer::transport::peers::Peers;
 use crate::settings::Settings;
 
 /// How often the file is read and a failed update is retried.
@@ -126,7 +126,8 @@ impl AdvertisedMember {
     }
 
     /// Keeps this node's entry in the cluster state up to date, once a cluster state is available.
-    pub(crate) async fn advertise(self, cluster_view: Arc<ClusterView>, router: Router) {
+    pub(crate) async fn advertise(self, peers: Arc<Peers>, router: Router) {
+        let cluster_view = &peers.cluster_view;
         let mut states = cluster_view.cluster();
         let mut last_error = None;
         let mut was_recorded = false;
@@ -144,7 +145,8 @@ impl AdvertisedMember {
                     was_recorded = true;
                 } else if was_recorded {
                     let address = &member.peer_address;
-                    return warn!(address, "another process has taken the place of this node");
+                    warn!(address, "another process has taken the place of this node");
+                    return peers.has_twin.cancel();
                 }
             }
 

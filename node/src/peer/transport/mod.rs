@@ -28,6 +28,7 @@ mod rate_limiter;
 mod secret;
 pub(crate) mod server;
 pub(crate) mod snapshot;
+mod twin;
 
 use std::time::Duration;
 

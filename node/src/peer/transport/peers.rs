@@ -18,7 +18,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use tonic::Status;
+use tonic::{Code, Status};
 use tracing::info;
 
 use super::connecting::PeerAddress;
@@ -56,7 +56,7 @@ pub(crate) struct Peers {
     loops: Handle,
     tasks: TaskTracker,
     pub(super) stop: CancellationToken,
-    /// Cancelled once a peer has shown that another process is running as this node.
+    /// Cancelled once another process is known to be running as this node, or to have replaced it.
     pub(crate) has_twin: CancellationToken,
 }
 
@@ -169,7 +169,7 @@ impl Peers {
     ///
     /// # Errors
     /// Returns the reason why the process may be a copy of the member. The code is `AlreadyExists`
-    /// if the member has not been silent for long enough.
+    /// if this node has recently heard from the member.
     pub(crate) fn locate(&self, node: NodeId, address: &str, now_ms: u64) -> Result<(), Status> {
         let Some(peer) = self.get(node) else { return Ok(()) };
         let previous = peer.address.host_port();
@@ -182,10 +182,12 @@ impl Peers {
             return Err(Status::unavailable(message));
         }
         let uptime_ms = self.started.elapsed().as_millis() as u64;
-        let silent_ms = self.cluster_view.unresponsive_ms(node, now_ms).unwrap_or(uptime_ms);
-        if silent_ms <= LIVENESS_TIMEOUT_MS {
+        let silent_ms = self.cluster_view.unresponsive_ms(node, now_ms);
+        if silent_ms.unwrap_or(uptime_ms) <= LIVENESS_TIMEOUT_MS {
+            // A node that has just started has no evidence of a twin.
+            let code = if silent_ms.is_some() { Code::AlreadyExists } else { Code::Unavailable };
             let message = format!("node {node} may still be running at {previous}");
-            return Err(Status::already_exists(message));
+            return Err(Status::new(code, message));
         }
 
         info!(peer = %node, previous, address, "a peer has moved");

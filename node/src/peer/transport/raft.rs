@@ -3,7 +3,6 @@
 use std::time::{Duration, Instant};
 
 use flin_groups::Input;
-use flin_groups::routing::cluster_view::LIVENESS_TIMEOUT_MS;
 use flin_proto::peer::{LeaderReport, RaftBatch};
 use futures::StreamExt;
 use tokio::sync::{mpsc, watch};
@@ -11,7 +10,7 @@ use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
-use tonic::{Code, Status};
+use tonic::Status;
 use tracing::{debug, info};
 
 use super::RECONNECT_DELAY;
@@ -20,13 +19,10 @@ use super::inbox;
 use super::link::{self, LinkSender};
 use super::opening::{open, open_and_run};
 use super::peer::{PeerContext, Round};
+use super::twin::TwinDetector;
 
 /// The gRPC metadata key that holds the address that the caller advertises.
 pub(super) const ADDRESS: &str = "flin-peer-address";
-
-/// A peer accepts a node's new address once the old one has been silent for the liveness timeout.
-/// If the peer refuses for this long, it still hears from another process with this node's id.
-const TWIN_AFTER: Duration = Duration::from_millis(3 * LIVENESS_TIMEOUT_MS);
 
 /// The maximum number of rounds in one batch.
 const ROUNDS_PER_BATCH: usize = 64;
@@ -42,10 +38,8 @@ const LINK_BACKOFF_MAX: Duration = Duration::from_secs(30);
 pub(crate) async fn send_loop(context: PeerContext, mut outbox: mpsc::Receiver<Round>) {
     let mut reports = context.cluster_view.reports();
     let mut logged_error = None;
-    let mut refused_since: Option<Instant> = None;
+    let mut twin = TwinDetector::default();
     while !context.peer.stop.is_cancelled() {
-        let first_refusal = refused_since.take();
-        let began = Instant::now();
         let address = context.peer.address.host_port();
         match context.peer.address.connect().await {
             Ok(connection) => {
@@ -71,14 +65,8 @@ pub(crate) async fn send_loop(context: PeerContext, mut outbox: mpsc::Receiver<R
                     "lost the connection to peer"
                 );
 
-                // A stream that has lasted was accepted at first, so its end starts a new series.
-                if status.code() == Code::AlreadyExists {
-                    let is_prompt = began.elapsed() < Duration::from_millis(LIVENESS_TIMEOUT_MS);
-                    let since = first_refusal.filter(|_| is_prompt).unwrap_or_else(Instant::now);
-                    if since.elapsed() > TWIN_AFTER {
-                        context.has_twin.cancel();
-                    }
-                    refused_since = Some(since);
+                if twin.observe(&status, Instant::now()) {
+                    context.has_twin.cancel();
                 }
             }
             Err(error) if logged_error != Some(error.to_string()) => {

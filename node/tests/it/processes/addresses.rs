@@ -100,9 +100,8 @@ async fn clone_that_has_not_noticed_its_original_does_not_displace_it() {
     cluster.poll_status(0, has_original).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs running nodes"]
-async fn displaced_node_that_resumes_does_not_take_its_place_back() {
+/// Suspends node 1, and lets a clone take its place. Returns the cluster and the clone's index.
+async fn cluster_with_displaced_node() -> (Cluster, usize) {
     let mut cluster = cluster_with_keys(3).await;
     let successor = cluster.reserve();
     cluster.set_name(successor, "n1");
@@ -114,11 +113,30 @@ async fn displaced_node_that_resumes_does_not_take_its_place_back() {
     assert!(Command::new("cp").arg("-r").args(directories).status().expect("cp runs").success());
     cluster.launch(successor);
     let address = cluster.peer_address(successor);
+    cluster.poll_status(0, |answer| answer.members[1].peer_address == address).await;
+    (cluster, successor)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn displaced_node_that_resumes_does_not_take_its_place_back() {
+    let (cluster, successor) = cluster_with_displaced_node().await;
+    let address = cluster.peer_address(successor);
     let has_successor = |answer: &ClusterStatus| answer.members[1].peer_address == address;
-    cluster.poll_status(0, has_successor).await;
 
     cluster.resume(1);
     cluster.wait_for_log(1, "this node is a copy from the cluster").await;
     cluster.poll_status(0, |answer| settled(answer, 3) && has_successor(answer)).await;
     assert_keys(&mut cluster.redis(successor).await, "k", 100).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn displaced_node_does_not_vote_again_while_its_successor_is_down() {
+    let (mut cluster, successor) = cluster_with_displaced_node().await;
+    cluster.kill(successor);
+    cluster.poll_status(0, |answer| !answer.members[1].alive).await;
+
+    cluster.resume(1);
+    cluster.wait_for_log(1, "this node is a copy from the cluster").await;
 }
