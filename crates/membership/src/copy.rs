@@ -95,6 +95,12 @@ pub fn is_earlier_pod(recorded: &str, own: &str) -> bool {
     recorded == own && namespace_of_pod(own).is_some()
 }
 
+/// Returns whether a node that starts at `own` with the disk of the member at `recorded` may be a
+/// copy that cannot reach its original. A pod is recognized by its namespace instead.
+pub fn may_be_isolated_copy(recorded: &str, own: &str) -> bool {
+    recorded != own && namespace_of_pod(own).is_none()
+}
+
 /// Decides which address a node uses to reach each member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AddressBook {

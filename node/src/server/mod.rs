@@ -178,8 +178,8 @@ struct Node {
     groups: Groups,
     peers: Arc<Peers>,
     network: Arc<PeerNetwork>,
-    /// See [`PreparedNode::is_copy`].
-    is_copy: bool,
+    /// See [`PreparedNode::may_be_copy`].
+    may_be_copy: bool,
     /// Present if this process has founded a cluster alone. The peer port cancels the token when it
     /// finds out that the cluster already existed.
     founded_again: Option<CancellationToken>,
@@ -210,7 +210,7 @@ impl Node {
         prepared: &PreparedNode,
         data: OpenData,
     ) -> Result<Self, ServerError> {
-        let PreparedNode { id, ref network, is_copy, is_founder, .. } = *prepared;
+        let PreparedNode { id, ref network, is_copy, may_be_copy, is_founder, .. } = *prepared;
         let NodeContext { settings, bootstrap, clock, metrics, tasks, stop, .. } = &**context;
         let timing = Timing {
             tick: Duration::from_millis(settings.tick_ms),
@@ -315,7 +315,7 @@ impl Node {
             groups,
             peers,
             network: network.clone(),
-            is_copy,
+            may_be_copy,
             founded_again: is_sole_founder.then(CancellationToken::new),
             router,
             recovery,

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use flin_engine::data_dir::{CLUSTER_STATE_FILE, DataDir};
-use flin_membership::copy::{OriginalCluster, is_earlier_pod};
+use flin_membership::copy::{OriginalCluster, is_earlier_pod, may_be_isolated_copy};
 use flin_membership::fault::Fault;
 use flin_storage::ids::{FeatureLevel, NodeId};
 use tracing::warn;
@@ -28,6 +28,8 @@ pub(super) struct PreparedNode {
     pub(super) damage: DamageHandler,
     /// Whether the node is a copy that has just been made independent.
     pub(super) is_copy: bool,
+    /// Whether the node is such a copy, or cannot tell whether it has been moved or copied.
+    pub(super) may_be_copy: bool,
     /// See [`Identified::is_founder`].
     pub(super) is_founder: bool,
     pub(super) early_ports: EarlyPorts,
@@ -81,6 +83,11 @@ pub(super) async fn prepare(
         network.credentials.founding_nonce.observe(nonce);
     }
 
+    let mut may_be_copy = is_copy;
+    if let (Some(recorded), Some(own)) = (recorded, &network.credentials.address) {
+        may_be_copy |= may_be_isolated_copy(recorded, own);
+    }
+
     // The format is only an upper bound, because it rises before the cluster's level does.
     let format = data_dir.directory.identity().map(|identity| identity.format);
     let level = if data_dir.has_lost_identity { cached_level } else { format };
@@ -116,7 +123,16 @@ pub(super) async fn prepare(
     check_key_families(settings, &directory)?;
 
     let damage = DamageHandler::new(directory.clone(), network.clone(), context);
-    Ok(PreparedNode { id, directory, network, damage, is_copy, is_founder, early_ports })
+    Ok(PreparedNode {
+        id,
+        directory,
+        network,
+        damage,
+        is_copy,
+        may_be_copy,
+        is_founder,
+        early_ports,
+    })
 }
 
 /// Checks that the `key_families` setting matches the cluster. The setting only takes effect when a

@@ -44,10 +44,10 @@ impl Node {
         self.spawn(cluster::search_moved_members(self.network.clone(), peers(), clock()));
         let listed = self.bootstrap.own_genesis_member();
         let mut description = AdvertisedMember::of(&self.settings, listed);
-        if self.is_copy && listed.is_some() {
+        if self.may_be_copy {
             description = description.for_copy(&genesis());
         }
-        self.spawn(description.advertise(peers(), self.router.clone()));
+        self.spawn(description.advertise(peers(), self.router.clone(), clock()));
 
         let metrics = self.metrics.rebalance.clone();
         self.spawn_stoppable(rebalance(

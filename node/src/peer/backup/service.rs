@@ -55,6 +55,8 @@ pub(crate) struct BackupService {
     relay: Relay,
     layout: Layout,
     address_book: Arc<AddressBook>,
+    /// The peer address that this node advertises, if it is configured.
+    own_address: Option<String>,
     auth: Arc<Auth>,
     clock: Arc<dyn Clock>,
 }
@@ -77,6 +79,7 @@ impl BackupService {
             cluster_view: peers.cluster_view.clone(),
             layout,
             address_book: peers.address_book.clone(),
+            own_address: peers.credentials.address.clone(),
             relay: Relay::new(local, peers),
             auth,
             clock,
@@ -106,6 +109,13 @@ impl BackupService {
         let own = cluster.members.get(&self.router.topology().node);
         if own.is_some_and(|member| self.address_book.is_foreign(&member.peer_address)) {
             return Err(unavailable("this copy of a cluster is not independent yet"));
+        }
+
+        // A node decides whether its cluster needs a new id before it records its new address.
+        if let (Some(member), Some(address)) = (own, &self.own_address)
+            && member.peer_address != *address
+        {
+            return Err(unavailable("the cluster has not recorded this node's new address yet"));
         }
         Ok(cluster.backup_id.unwrap_or(cluster.cluster_id))
     }

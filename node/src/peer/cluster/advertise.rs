@@ -8,15 +8,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flin_engine::disk::if_exists;
+use flin_groups::clock::Clock;
 use flin_groups::routing::router::Router;
 use flin_meta::{Change, ClusterState, Genesis, GenesisMember};
-use flin_storage::ids::{ClusterId, FeatureLevel, NodeId};
+use flin_storage::ids::{ClusterId, FeatureLevel, GroupId, NodeId};
 use serde::Deserialize;
 use tokio::fs::File;
 use tokio::io::AsyncReadExt;
 use tracing::{info, warn};
 use xxhash_rust::xxh3::xxh3_128;
 
+use super::has_leader;
 use crate::peer::transport::peers::Peers;
 use crate::settings::Settings;
 
@@ -34,7 +36,7 @@ pub(crate) struct AdvertisedMember {
     zone: Option<String>,
     name: String,
     file: Option<PathBuf>,
-    /// The new backup id, if this node is a copy that is becoming independent.
+    /// The new backup id, if this node may belong to a copy of its cluster.
     backup_id: Option<ClusterId>,
 }
 
@@ -62,7 +64,7 @@ impl AdvertisedMember {
         }
     }
 
-    /// Adapts the member for a copy of a cluster, which needs its own backup id.
+    /// Adapts the member for what may be a copy of a cluster, which needs its own backup id.
     pub(crate) fn for_copy(self, genesis: &Genesis) -> Self {
         AdvertisedMember { backup_id: Some(backup_id_of_copy(genesis)), ..self }
     }
@@ -87,9 +89,11 @@ impl AdvertisedMember {
     async fn update(
         &self,
         state: &ClusterState,
-        node: NodeId,
+        peers: &Peers,
         router: &Router,
+        now_ms: u64,
     ) -> Result<(), String> {
+        let node = peers.cluster_view.node();
         let current = self.clone().with_file().await;
         let current = current.map_err(|error| format!("read advertise_file as JSON: {error}"))?;
         let Some(change) = current.change(state, node) else { return Ok(()) };
@@ -98,7 +102,21 @@ impl AdvertisedMember {
         // is recorded.
         let is_moving = current.peer_address.as_ref()
             != state.members.get(&node).map(|member| &member.peer_address);
-        let backup_id = self.backup_id.filter(|_| is_moving && state.allows(FeatureLevel::FIFTH));
+        let mut backup_id =
+            self.backup_id.filter(|_| is_moving && state.allows(FeatureLevel::FIFTH));
+        if backup_id.is_some() {
+            // Until there is a leader, the other members may not have found this node.
+            if !has_leader(&peers.cluster_view.leadership(GroupId::META), now_ms) {
+                return Ok(());
+            }
+
+            // A member at its recorded address either belongs to the original cluster, or has
+            // already set the new id.
+            if peers.has_heard_at_recorded_address(state, now_ms) {
+                backup_id = None;
+            }
+        }
+
         for change in backup_id.map(|id| Change::SetBackupId { id }).into_iter().chain([change]) {
             let changed = router.change(change).await;
             changed.map_err(|error| state.with_node_names(&error.to_string()))?;
@@ -126,7 +144,7 @@ impl AdvertisedMember {
     }
 
     /// Keeps this node's entry in the cluster state up to date, once a cluster state is available.
-    pub(crate) async fn advertise(self, peers: Arc<Peers>, router: Router) {
+    pub(crate) async fn advertise(self, peers: Arc<Peers>, router: Router, clock: Arc<dyn Clock>) {
         let cluster_view = &peers.cluster_view;
         let mut states = cluster_view.cluster();
         let mut last_error = None;
@@ -150,7 +168,7 @@ impl AdvertisedMember {
                 }
             }
 
-            let error = self.update(&state, cluster_view.node(), &router).await.err();
+            let error = self.update(&state, &peers, &router, clock.monotonic_ms()).await.err();
             if let Some(error) = error.as_ref().filter(|_| error != last_error) {
                 warn!(%error, "cannot update the addresses of this node in the cluster state");
             }

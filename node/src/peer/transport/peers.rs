@@ -195,6 +195,17 @@ impl Peers {
         Ok(())
     }
 
+    /// Returns whether this node has heard from a peer that is at the address that `state` records.
+    pub(crate) fn has_heard_at_recorded_address(&self, state: &ClusterState, now_ms: u64) -> bool {
+        state.members.iter().any(|(node, member)| {
+            // Check the report first, because a peer is followed before its report is applied.
+            self.cluster_view.unresponsive_ms(*node, now_ms).is_some()
+                && self
+                    .get(*node)
+                    .is_some_and(|peer| peer.address.host_port() == member.peer_address)
+        })
+    }
+
     /// Returns this node's address, and the addresses at which it calls its peers.
     pub(super) fn addresses(&self) -> PeerAddresses {
         let known = self.known.read().expect(POISON);

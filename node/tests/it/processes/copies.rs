@@ -142,3 +142,30 @@ async fn cloned_nodes_are_fenced_and_become_independent_with_their_newest_data()
     assert_eq!(leaked, [""; 0]);
     assert_is_unchanged(&original).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn clones_that_cannot_reach_their_originals_get_their_own_backup_id() {
+    let mut original = Cluster::start(3, PARTITIONS, &[]).await;
+    let mut copy = copy_of(&original);
+    original.poll_status(0, |answer| settled(answer, 3)).await;
+    (0..3).for_each(|node| clone_disk(&original, &copy, node));
+    original.terminate_all().await;
+
+    copy.write_bootstrap("Formed");
+    (0..3).for_each(|node| copy.launch(node));
+    for node in 0..3 {
+        assert_ne!(backup_id(&copy, node).await, CLUSTER_ID);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn cluster_keeps_its_backup_id_when_one_node_moves() {
+    let mut cluster = Cluster::start(3, PARTITIONS, &[]).await;
+    cluster.terminate(1).await;
+    cluster.change_ports(1);
+    cluster.write_bootstrap("Formed");
+    cluster.launch(1);
+    assert_eq!(backup_id(&cluster, 1).await, CLUSTER_ID);
+}
