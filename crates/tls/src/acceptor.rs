@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use rustls::server::ClientHello;
 use tokio::io::{AsyncWriteExt as _, copy, sink};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tokio_rustls::LazyConfigAcceptor;
 
+use crate::configuration::MUTUAL;
 use crate::socket::Socket;
 use crate::{NodeTls, Protocol, Refusal, Stream};
 
@@ -68,7 +70,8 @@ impl Acceptor {
             let current = self.tls.current();
             let certificates = current.certificates.as_ref().ok_or(Refusal::Off)?;
             let public = self.tls.public_for(hello.client_hello().server_name(), local);
-            hello.into_stream(certificates.server(self.protocol, public.as_deref()))
+            let protocol = self.protocol_for(&hello.client_hello());
+            hello.into_stream(certificates.server(protocol, public.as_deref()))
         };
 
         match rest.into_fallible().await {
@@ -78,6 +81,12 @@ impl Acceptor {
                 Err(Refusal::of(&error))
             }
         }
+    }
+
+    /// Returns the port's protocol, except for a gRPC client that asks for mutual TLS.
+    fn protocol_for(&self, hello: &ClientHello<'_>) -> Protocol {
+        let wants_mutual = hello.alpn().into_iter().flatten().any(|name| name == MUTUAL);
+        if self.protocol == Protocol::Grpc && wants_mutual { Protocol::Peer } else { self.protocol }
     }
 
     /// Sends `message` and closes the connection. Input is briefly read and discarded, because

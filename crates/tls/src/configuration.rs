@@ -14,6 +14,10 @@ use crate::{CA_FILE, Error, Mode, Pem, PublicCertificate, inspect};
 
 /// The ALPN protocol name for HTTP/2, which gRPC clients require.
 pub(crate) const HTTP2: &[u8] = b"h2";
+/// The ALPN name that a gRPC client offers besides [`HTTP2`] to be asked for its certificate. It is
+/// never selected, and nodes of 0.5.0 ignore it. Asking every client would break those that have a
+/// certificate from another CA.
+pub(crate) const MUTUAL: &[u8] = b"flin-mutual";
 
 /// A snapshot of a node's TLS mode and certificates.
 #[derive(Default)]
@@ -31,7 +35,7 @@ pub enum Protocol {
     Text,
     /// gRPC for clients.
     Grpc,
-    /// gRPC for other nodes, which must present a certificate.
+    /// gRPC for other nodes and the operator, which must present a certificate.
     Peer,
 }
 
@@ -88,7 +92,7 @@ impl Certificates {
     }
 
     /// Returns the configuration for a handshake. The `public` certificate replaces the node's own
-    /// certificate on all ports except the peer port.
+    /// certificate unless the protocol is [`Protocol::Peer`].
     pub(crate) fn server(
         &self,
         protocol: Protocol,

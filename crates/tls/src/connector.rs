@@ -13,7 +13,7 @@ use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::{Service, service_fn};
 
-use crate::configuration::HTTP2;
+use crate::configuration::{HTTP2, MUTUAL};
 use crate::pem::roots;
 use crate::proof::SharedSecret;
 use crate::socket::Socket;
@@ -104,6 +104,7 @@ impl Connector {
     }
 
     /// Presents `identity` to servers that ask for a certificate. A node always presents its own.
+    /// A gRPC channel also makes the node ask for the certificate, and verify it.
     #[must_use]
     pub fn with_identity(self, identity: Identity) -> Connector {
         Connector { identity: Some(identity), ..self }
@@ -231,6 +232,10 @@ impl Trust {
     ) -> io::Result<Stream> {
         let mut config = self.config(identity).map_err(io::Error::other)?;
         config.alpn_protocols.extend(protocol.map(<[u8]>::to_vec));
+        if protocol == Some(HTTP2) && identity.is_some() {
+            config.alpn_protocols.push(MUTUAL.to_vec());
+        }
+
         let mut tls = TlsConnector::from(Arc::new(config)).connect(name, Socket(tcp)).await?;
         if let Trust::Node(_) = self {
             // In TLS 1.3, the client finishes its handshake before the server has verified the

@@ -8,13 +8,21 @@ use rustls::client::ResolvesClientCert;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 
 use crate::pem::{certificates, private_key};
-use crate::{Error, files};
+use crate::{Error, Pem, files};
 
 /// A client certificate with its key.
 #[derive(Clone, Debug)]
 pub struct Identity(pub(crate) Arc<dyn ResolvesClientCert>);
 
 impl Identity {
+    /// Uses the certificate and the key of a node.
+    ///
+    /// # Errors
+    /// Fails if either is not usable, or if the key belongs to a different certificate.
+    pub fn from_pem(pem: &Pem) -> Result<Identity, Error> {
+        Ok(Identity(Arc::new(SingleCertAndKey::from(pem.certified_key()?))))
+    }
+
     /// Reads the certificate and the key from PEM files. Both paths may refer to the same file.
     ///
     /// # Errors

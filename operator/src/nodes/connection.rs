@@ -8,7 +8,7 @@ use base64::prelude::BASE64_STANDARD;
 use flin_crds::{TlsMode, names};
 use flin_proto::admin::GetClusterRequest;
 use flin_proto::admin::admin_client::AdminClient;
-use flin_tls::{Connector, grpc_endpoint};
+use flin_tls::{Connector, Identity, Pem, grpc_endpoint};
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
@@ -38,6 +38,11 @@ pub struct Credentials {
     pub is_tls_internal: bool,
     /// The CAs that signed the nodes' certificates, in PEM format.
     pub trust_bundle: String,
+    /// The certificate that the operator presents, in PEM format. It is the nodes' own, because the
+    /// operator cannot issue another one if the user provides the certificates.
+    pub certificate: String,
+    /// The certificate's private key, in PEM format.
+    pub key: String,
     /// A server name that all of the nodes' certificates contain.
     pub server_name: String,
 }
@@ -56,8 +61,16 @@ impl Credentials {
             return Ok(Connector::plain());
         }
 
+        let pem = Pem {
+            certificate: self.certificate.clone(),
+            key: self.key.clone(),
+            ca: self.trust_bundle.clone(),
+        };
+        let tls = Connector::from_ca_pem(&pem.ca)?
+            .with_server_name(&self.server_name)
+            .with_identity(Identity::from_pem(&pem)?);
+
         // While TLS is being turned on, some nodes still accept only plaintext.
-        let tls = Connector::from_ca_pem(&self.trust_bundle)?.with_server_name(&self.server_name);
         Ok(if self.is_tls_available { tls } else { tls.with_plaintext_fallback() })
     }
 }
@@ -166,10 +179,47 @@ fn invalid(address: &str, reason: &str) -> NodeError {
 
 #[cfg(test)]
 mod tests {
-    use flin_tls::{Authority, valid_for};
+    use flin_tls::{Acceptor, Authority, Mode, NodeTls, Protocol, Stream, valid_for};
     use tokio::net::TcpListener;
 
     use super::*;
+
+    const SERVER_NAME: &str = "demo.flin.svc";
+
+    fn issue() -> Pem {
+        let valid = valid_for(Duration::from_secs(600));
+        Authority::generate("test", valid.clone()).unwrap().issue(&[SERVER_NAME], valid).unwrap()
+    }
+
+    fn credentials(pem: Pem, tls_mode: TlsMode, is_tls_available: bool) -> Credentials {
+        Credentials {
+            tls_mode,
+            is_tls_available,
+            trust_bundle: pem.ca,
+            certificate: pem.certificate,
+            key: pem.key,
+            server_name: SERVER_NAME.to_owned(),
+            ..Credentials::default()
+        }
+    }
+
+    #[tokio::test]
+    async fn node_receives_a_certificate_from_the_operator() {
+        let pem = issue();
+        let directory = tempfile::tempdir().unwrap();
+        pem.write(directory.path(), Mode::Internal).unwrap();
+        let acceptor = Acceptor::new(NodeTls::load(directory.path()).unwrap(), Protocol::Grpc);
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+
+        let connector = credentials(pem, TlsMode::Internal, true).connector().unwrap();
+        let endpoint = grpc_endpoint(&address, Acceptor::TIMEOUT).unwrap();
+        let server = async { acceptor.accept(listener.accept().await.unwrap().0).await };
+        let (_channel, accepted) = tokio::join!(connector.channel(&endpoint), server);
+
+        let Stream::Tls(tls) = accepted.unwrap() else { panic!("the connection is plaintext") };
+        assert!(tls.get_ref().1.peer_certificates().is_some());
+    }
 
     #[tokio::test]
     async fn operator_falls_back_to_plaintext_only_until_all_nodes_accept_tls() {
@@ -177,18 +227,11 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let server = tokio::spawn(async move { while listener.accept().await.is_ok() {} });
-        let ca = Authority::generate("test", valid_for(Duration::from_secs(60))).unwrap();
 
         for (tls_mode, is_tls_available) in
             [(TlsMode::Optional, false), (TlsMode::Optional, true), (TlsMode::Internal, true)]
         {
-            let credentials = Credentials {
-                tls_mode,
-                is_tls_available,
-                trust_bundle: ca.certificate_pem().to_owned(),
-                server_name: "demo.flin.svc".to_owned(),
-                ..Credentials::default()
-            };
+            let credentials = credentials(issue(), tls_mode, is_tls_available);
             let connected = credentials.connector().unwrap().connect(&address).await;
             assert_eq!(connected.is_ok(), !is_tls_available, "{tls_mode:?}");
         }

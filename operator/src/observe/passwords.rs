@@ -98,6 +98,8 @@ fn classify_secret(
         is_tls_available: internal.tls.is_available,
         is_tls_internal: internal.tls.is_internal,
         trust_bundle: internal.tls.trust_bundle,
+        certificate: internal.tls.certificate,
+        key: internal.tls.key,
         server_name,
     });
     ObservedPasswords::Complete {

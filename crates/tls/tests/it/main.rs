@@ -1,6 +1,7 @@
 //! Tests TLS directories and handshake limits. The tests in `node/tests/it/processes/tls` cover
 //! whole nodes.
 
+mod mutual;
 mod proof;
 mod public;
 
