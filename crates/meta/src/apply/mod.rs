@@ -13,7 +13,7 @@ mod workload;
 use flin_storage::mutant::{Bug, is_active};
 
 use crate::apply::members::Description;
-use crate::{Change, ClusterState, Genesis, Rejected};
+use crate::{Change, ClusterState, Rejected};
 use flin_data::command::{Committed, Content};
 use flin_data::keys::GroupState;
 use flin_storage::engine::{Edit, WriteBatch};

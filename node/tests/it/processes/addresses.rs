@@ -67,18 +67,25 @@ async fn all_nodes_move_at_once_including_one_that_the_bootstrap_file_does_not_l
     assert_all_are_back(&cluster, 4).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs running nodes"]
-async fn clone_that_has_not_noticed_its_original_does_not_displace_it() {
+/// Forms a cluster whose nodes call node 1 through a proxy.
+async fn cluster_with_proxy() -> (Cluster, Proxy) {
     let places = (0..3).map(|_| Place::default()).collect();
     let mut cluster = Cluster::new(Version::Current, places, PARTITIONS, &[]);
     let proxy = Proxy::to(cluster.peer_address(1)).await;
     cluster.set(1, "advertised-peer-address", proxy.address());
     cluster.form().await;
-    let has_original = |answer: &ClusterStatus| {
-        settled(answer, 3) && answer.members[1].peer_address == proxy.address()
-    };
-    cluster.poll_status(1, has_original).await;
+    cluster.poll_status(1, |answer| has_original(answer, &proxy)).await;
+    (cluster, proxy)
+}
+
+fn has_original(answer: &ClusterStatus, proxy: &Proxy) -> bool {
+    settled(answer, 3) && answer.members[1].peer_address == proxy.address()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn clone_that_has_not_noticed_its_original_does_not_displace_it() {
+    let (mut cluster, proxy) = cluster_with_proxy().await;
     write_keys(&mut cluster.redis(1).await, "k", 100).await;
 
     let clone = cluster.reserve();
@@ -97,12 +104,11 @@ async fn clone_that_has_not_noticed_its_original_does_not_displace_it() {
     // The clone gives up, so that it cannot win later while the original restarts.
     cluster.wait_for_log(clone, "this node is a copy from the cluster").await;
     assert_keys(&mut cluster.redis(1).await, "k", 100).await;
-    cluster.poll_status(0, has_original).await;
+    cluster.poll_status(0, |answer| has_original(answer, &proxy)).await;
 }
 
-/// Suspends node 1, and lets a clone take its place. Returns the cluster and the clone's index.
-async fn cluster_with_displaced_node() -> (Cluster, usize) {
-    let mut cluster = cluster_with_keys(3).await;
+/// Suspends node 1, and lets a clone take its place. Returns the clone's index.
+async fn displace_node_1(cluster: &mut Cluster) -> usize {
     let successor = cluster.reserve();
     cluster.set_name(successor, "n1");
     cluster.set(successor, "advertised-peer-address", cluster.peer_address(successor));
@@ -114,13 +120,14 @@ async fn cluster_with_displaced_node() -> (Cluster, usize) {
     cluster.launch(successor);
     let address = cluster.peer_address(successor);
     cluster.poll_status(0, |answer| answer.members[1].peer_address == address).await;
-    (cluster, successor)
+    successor
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
 async fn displaced_node_that_resumes_does_not_take_its_place_back() {
-    let (cluster, successor) = cluster_with_displaced_node().await;
+    let mut cluster = cluster_with_keys(3).await;
+    let successor = displace_node_1(&mut cluster).await;
     let address = cluster.peer_address(successor);
     let has_successor = |answer: &ClusterStatus| answer.members[1].peer_address == address;
 
@@ -132,11 +139,14 @@ async fn displaced_node_that_resumes_does_not_take_its_place_back() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn displaced_node_does_not_vote_again_while_its_successor_is_down() {
-    let (mut cluster, successor) = cluster_with_displaced_node().await;
+async fn displaced_node_yields_even_if_its_successor_is_down() {
+    let (mut cluster, proxy) = cluster_with_proxy().await;
+    let successor = displace_node_1(&mut cluster).await;
     cluster.kill(successor);
     cluster.poll_status(0, |answer| !answer.members[1].alive).await;
 
+    // Without the leaders' messages, the node cannot notice that its log is incomplete instead.
+    proxy.set_paused(true);
     cluster.resume(1);
     cluster.wait_for_log(1, "this node is a copy from the cluster").await;
 }
