@@ -366,3 +366,26 @@ fn standby_below_the_level_of_its_source_waits_and_then_continues_without_reload
     assert_eq!(regions.promote_and_compare("finalized"), 30);
     assert_eq!(regions.standby.existing("ab"), "ab");
 }
+
+#[test]
+fn standby_keeps_its_data_while_its_leaders_have_not_heard_of_the_finalization() {
+    let source = Cluster::new(2);
+    source.set_levels(5, 5);
+    let regions = Regions::of(source);
+    regions.standby.set_levels(5, 5);
+    regions.set_and_archive("a", 10);
+    let mut follower = regions.follower();
+    follow(&mut follower);
+
+    regions.source.set_levels(6, 6);
+    regions.set_and_archive("b", 20);
+    regions.standby.set_levels(6, 5);
+    let error = follower.round().unwrap_err();
+    assert!(error.is_transient(), "{error}");
+
+    regions.standby.set_levels(6, 6);
+    follow(&mut follower);
+    assert_eq!(follower.reloaded_because(), None);
+    assert_eq!(regions.promote_and_compare("finalized"), 20);
+    assert_eq!(regions.standby.existing("ab"), "ab");
+}

@@ -46,6 +46,9 @@ pub(super) fn apply(
         {
             match ArchivedEntry::decode(replay.context.partition, encoded) {
                 Ok(entry) if entry.level <= replay.level => replay.entry(entry)?,
+                // This leader has not heard yet that the standby's upgrade is finalized, so a later
+                // step applies the entry. Earlier versions treat their own levels as divergence.
+                Ok(entry) if entry.level >= FeatureLevel::SIXTH => break,
                 _ => replay.has_diverged = true,
             }
             window.advance();
