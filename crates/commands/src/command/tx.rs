@@ -374,7 +374,12 @@ impl<'a, 't> Tx<'a, 't> {
     ) -> Result<Vec<(Value, Reply)>> {
         let mut found = Vec::new();
         for source in sources {
-            let reply = self.execute(source.operation.clone())?;
+            let reply = match (self.execute(source.operation.clone()), &source.first_page) {
+                (Err(HandlerStop::Refused(Refusal::ReplyTooLarge)), Some(page)) => {
+                    self.execute(Operation::Read(page.clone()))?
+                }
+                (result, _) => result?,
+            };
             if source.has_data(&reply) {
                 found.push((key_name(&source.key), reply));
                 if !uses_all {

@@ -182,7 +182,7 @@ async fn large_reads_return_every_requested_entry() {
 }
 
 #[tokio::test]
-async fn read_beyond_the_reply_limit_fails_unless_it_follows_the_stream() {
+async fn consumer_makes_progress_through_a_backlog_beyond_the_reply_limit() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     add_large_entries(&mut wire, 1..=65).await;
@@ -192,16 +192,23 @@ async fn read_beyond_the_reply_limit_fails_unless_it_follows_the_stream() {
         delivered += entry_counts(&mut wire, "XREADGROUP GROUP g c STREAMS big >").await[0];
     }
 
+    for (request, count) in [
+        ("XREAD STREAMS big 0", 4),
+        ("XREAD STREAMS big 4", 61),
+        ("XREAD COUNT 65 STREAMS big 0", 4),
+        ("XREAD BLOCK 0 STREAMS big 0", 4),
+        ("XREAD COUNT 65 BLOCK 0 STREAMS big 0", 4),
+        ("XREADGROUP GROUP g c STREAMS big 0", 32),
+        ("XREADGROUP GROUP g c STREAMS big 64", 1),
+    ] {
+        assert_eq!(entry_counts(&mut wire, request).await, [count], "{request}");
+    }
+
     wire.check_pipeline(
         r#"
-        XREAD STREAMS big 0 => -ERR reply exceeds*
-        XREAD COUNT 65 STREAMS big 0 => -ERR reply exceeds*
-        XREADGROUP GROUP g c STREAMS big 0 => -ERR reply exceeds*
-        XPENDING big g - + 1 => [["1-0" "c" :0 :1]]
+        EVAL "return #redis.call('XREAD', 'STREAMS', KEYS[1], 0)[1][2]" 1 big => :4
+        XRANGE big - + => -ERR reply exceeds*
         "#,
     )
     .await;
-    for request in ["XREAD BLOCK 0 STREAMS big 0", "XREAD COUNT 65 BLOCK 0 STREAMS big 0"] {
-        assert_eq!(entry_counts(&mut wire, request).await, [4], "{request}");
-    }
 }

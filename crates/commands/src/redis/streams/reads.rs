@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use flin_data::operation::{
-    ConsumerGroupWrite, EntryId, Read, StreamEntry, StreamRead, StreamWrite, WaitFor, Write,
-    split_shard,
+    ConsumerGroupWrite, ENTRIES_MAX, EntryId, Read, StreamEntry, StreamRead, StreamWrite, WaitFor,
+    Write, split_shard,
 };
 use flin_resp::Value;
 
@@ -34,22 +34,21 @@ pub(super) fn xread(tx: &mut Tx, args: &mut Args) -> Result {
 /// Returns the source for the entries after `id`.
 ///
 /// A client may take a short reply for the end of the stream, so it gets all the entries that it
-/// asked for, or an error. A client that blocks is following the stream and will ask again. It must
-/// make progress however far behind it is, so it may get a page instead.
+/// asked for if they fit in a reply. It must also make progress however far behind it is, so it
+/// gets a page otherwise. A client that blocks without a count will ask again, and always gets one.
 fn xread_source(key: &Bytes, id: EntryId, options: &ReadOptions<'_>) -> Source {
-    let follows = options.timeout != Some(Duration::ZERO);
-    let count = (options.count > 0).then_some(options.count);
     let page = StreamRead::After { id, count: options.count, with_keys: false };
+    let count = match options.count {
+        0 if options.timeout != Some(Duration::ZERO) => return stream_source(key, id, page),
+        0 => Some(ENTRIES_MAX),
+        count => Some(count.min(ENTRIES_MAX)),
+    };
+    let Some(from) = id.next() else { return stream_source(key, id, page) };
 
-    match id.next() {
-        Some(from) if !follows || count.is_some() => {
-            let to = EntryId::MAX;
-            let all = StreamRead::Range { from, to, count, reversed: false, with_keys: false };
-            let first_page = follows.then(|| Read::Stream { key: key.clone(), read: page });
-            Source { first_page, ..stream_source(key, id, all) }
-        }
-        _ => stream_source(key, id, page),
-    }
+    let to = EntryId::MAX;
+    let all = StreamRead::Range { from, to, count, reversed: false, with_keys: false };
+    let first_page = Some(Read::Stream { key: key.clone(), read: page });
+    Source { first_page, ..stream_source(key, id, all) }
 }
 
 pub(crate) fn t_read(tx: &mut Tx, args: &mut Args) -> Result {

@@ -22,9 +22,9 @@ use flin_storage::engine::Result;
 /// return, as in Redis.
 const EXAMINED_PER_CLAIM: usize = 10;
 
-/// The size that each redelivered entry counts for in addition to its fields. It covers the entry's
-/// id, and bounds the number of entries that one write updates.
-const PENDING_ENTRY_BYTES: usize = 128;
+/// The size at which a redelivery stops from feature level 6. It is large because a consumer may
+/// take a short reply for the end of its pending entries, but leaves room for the last entry.
+const REDELIVERY_BYTES: usize = REPLY_BYTES_MAX / 2;
 
 /// The result of claiming one entry.
 enum ClaimResult {
@@ -152,11 +152,12 @@ impl ConsumerGroup<'_, '_> {
             ConsumerGroupWrite::ClaimAndDeliver { consumer, count, acknowledged, idle_ms } => {
                 self.claim_and_deliver(&consumer, ReadLimit::of(count), acknowledged, idle_ms)?
             }
-            ConsumerGroupWrite::Redeliver { consumer, after, count } if self.stream.is_format_6 => {
-                self.redeliver_all(&consumer, after, count)?
-            }
             ConsumerGroupWrite::Redeliver { consumer, after, count } => {
-                self.redeliver(&consumer, after, ReadLimit::of(count))?
+                let mut limit = ReadLimit::of(count);
+                if self.stream.is_format_6 {
+                    limit.bytes = REDELIVERY_BYTES;
+                }
+                self.redeliver(&consumer, after, limit)?
             }
             ConsumerGroupWrite::Acknowledge { ids } => {
                 let removed = ids.into_iter().map(|id| self.remove_pending(id).map(i64::from));
@@ -234,27 +235,6 @@ impl ConsumerGroup<'_, '_> {
             replies.extend(new.into_iter().map(|entry| with_history(entry, [0, 0])));
         }
         Ok(if replies.is_empty() { Reply::Nil } else { Reply::Array(replies) })
-    }
-
-    /// Redelivers all the requested entries, or none if they do not fit in a reply. A consumer
-    /// would take a shorter reply for the end of its pending entries.
-    fn redeliver_all(&mut self, consumer: &Bytes, after: EntryId, count: u32) -> Result<Reply> {
-        let too_many = REPLY_BYTES_MAX / PENDING_ENTRY_BYTES + 1;
-        let entries = if count == 0 { too_many } else { too_many.min(count as usize) };
-        let ids = match after.next() {
-            Some(from) => self.pending_ids(Some(consumer), from, entries)?,
-            None => Vec::new(),
-        };
-
-        let mut bytes = 0;
-        for id in ids {
-            let fields = self.entry(id)?.map(|entry| entry.fields).unwrap_or_default();
-            bytes += PENDING_ENTRY_BYTES + fields.iter().map(Bytes::len).sum::<usize>();
-            if bytes > REPLY_BYTES_MAX {
-                return Ok(Refusal::ReplyTooLarge.into());
-            }
-        }
-        self.redeliver(consumer, after, ReadLimit { entries, bytes: usize::MAX, with_keys: false })
     }
 
     fn redeliver(&mut self, consumer: &Bytes, after: EntryId, limit: ReadLimit) -> Result<Reply> {

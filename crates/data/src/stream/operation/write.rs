@@ -142,9 +142,9 @@ pub enum ConsumerGroupWrite {
     /// `acknowledged` only applies to new entries. Each entry has two additional `Int`s: its idle
     /// time in milliseconds, and its number of previous deliveries.
     ClaimAndDeliver { consumer: Bytes, count: u32, acknowledged: bool, idle_ms: u64 } = 12,
-    /// Redelivers a consumer's pending entries with ids greater than `after`. `count` limits their
-    /// number unless it is 0. Returns an `Array` of the entries. If the reply would be too large,
-    /// the write is rejected from feature level 6, and returns fewer entries below that level.
+    /// Redelivers a consumer's pending entries with ids greater than `after`. `count` has the same
+    /// meaning as in `Deliver`, but the reply can be larger from feature level 6. Returns an
+    /// `Array` of the entries.
     Redeliver { consumer: Bytes, after: EntryId, count: u32 } = 7,
     /// Acknowledges entries. Returns `Int`: the number of entries that were pending.
     Acknowledge { ids: Vec<EntryId> } = 8,
