@@ -203,10 +203,10 @@ pub enum Refusal {
          or retention-ms"
     )]
     DelayOutlastsTtl = 82,
-    /// Adding shards would split FIFO groups across shards, or assign unique ids to other shards.
+    /// Adding shards would split FIFO groups across shards, or assign ids to other shards.
     #[error(
         "shards cannot be added while the queue has messages of groups, dead ones included: stop \
-         the producers until it has none. The same applies to messages with a UNIQUE ID"
+         the producers until it has none. The same applies to messages with an ID"
     )]
     GroupsFixShards = 83,
     /// Several shards have a message with this id.

@@ -408,6 +408,20 @@ pub(super) fn messages_with_id(
     Ok(messages)
 }
 
+/// Returns whether any message may have a deduplication id. The row of a recent id can outlive its
+/// message, but finding that out would mean reading all such rows.
+pub(super) fn may_have_messages_with_ids(queue: &dyn Elements) -> Result<bool> {
+    // The first byte of an element is its kind.
+    let has_rows_like = |element: Bytes| -> Result<bool> {
+        let kind = element[0];
+        Ok(!map_range(queue, (&[kind], Some(&[kind + 1])), 1, |_, _| ())?.is_empty())
+    };
+    if !has_rows_like(status(0))? {
+        return Ok(false);
+    }
+    Ok(has_rows_like(name_of(0))? || has_rows_like(deduplication(b""))?)
+}
+
 pub(super) fn load_schedule(queue: &dyn Elements) -> Result<Schedule> {
     Ok(load(queue, &SCHEDULE)?.unwrap_or_default())
 }

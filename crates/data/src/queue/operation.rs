@@ -159,7 +159,8 @@ pub enum QueueRead {
     /// A read for administrators. The inspection defines the reply.
     Inspect(Inspection) = 5,
     /// Returns `Int`: the number of messages that must stay in their shard, because they belong to
-    /// a FIFO group or have a unique id.
+    /// a FIFO group or have a unique id. From feature level 6, the number is at least 1 if a
+    /// message may have any other deduplication id.
     Pinned = 6,
     /// Returns an `Array` of `Int`: the subset of `ids` that refer to existing messages.
     Existing { ids: Vec<u64> } = 7,

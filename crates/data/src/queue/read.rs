@@ -11,8 +11,8 @@ use crate::keys::Kind;
 use crate::limits::RUN_REPLY_BYTES;
 use crate::queue::inspection::{Inspection, MessageState};
 use crate::queue::layout::{
-    Schedule, Timer, id_of, load_schedule, load_status, message_reply, messages_with_id,
-    next_ready, parse_timer, timer,
+    Schedule, Timer, id_of, load_schedule, load_status, may_have_messages_with_ids, message_reply,
+    messages_with_id, next_ready, parse_timer, timer,
 };
 use crate::queue::operation::{MESSAGES_MAX, QueueRead};
 use crate::queue::results::{QueueConfiguration, QueueLengths};
@@ -56,7 +56,10 @@ pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &QueueRead) -> Re
                 None => Reply::Nil,
             }
         }
-        QueueRead::Pinned => Reply::from_count(state.pinned),
+        QueueRead::Pinned => match state.pinned {
+            0 if state.is_format_6() => Reply::Int(may_have_messages_with_ids(&queue)?.into()),
+            pinned => Reply::from_count(pinned),
+        },
         QueueRead::Existing { ids } => {
             let existing = |id: &u64| Ok(load_status(&queue, *id)?.map(|_| Reply::of(*id)));
             let found = ids.iter().map(existing).filter_map(Result::transpose);

@@ -133,3 +133,20 @@ async fn redrive_finds_a_reason_behind_any_number_of_other_dead_letters() {
     )
     .await;
 }
+
+#[tokio::test]
+async fn shards_are_not_added_while_a_replacement_could_miss_a_job() {
+    // Without a deduplication window, the job goes straight to the id index.
+    for window_ms in [300_000, 0] {
+        let (_cluster, port) = proxy().await;
+        let mut wire = Wire::connect(port.address).await;
+        wire.check_pipeline(&format!(
+            r#"Q.CONFIG jobs deduplication-ms {window_ms} => OK
+            Q.PUSH jobs ID a VALUES 1 => [:*
+            Q.CONFIG jobs shards 4 => -ERR shards cannot be added*
+            Q.PURGE jobs => :1
+            Q.CONFIG jobs shards 4 => OK"#
+        ))
+        .await;
+    }
+}

@@ -51,8 +51,8 @@ impl<S: Store> Queues<S> {
                 (1..wanted.shards()).map(|shard| write(shard, of_shard(shard).clone(), None)),
             );
 
-            // Adding shards would reassign FIFO groups and unique ids, so the existing shards must
-            // have none.
+            // Adding shards would reassign FIFO groups and ids, so the existing shards must have no
+            // messages with either.
             let divided = if wanted.shards() > before.shards() { before.shards() } else { 0 };
             let mut conditions = vec![(read(0, QueueRead::Configuration), stored.clone())];
             conditions
