@@ -309,7 +309,7 @@ fn migration_exit_code(error: &flin_migrate::Error) -> u8 {
         File(_) | Rdb(_) | TrailingData | AppendOnlyDirectory => 2,
         ClusterTarget(_) | Sentinel { .. } | SameServer => 2,
         Refused { .. } | NotEmpty(_) | OtherLibrary { .. } | NoReplication(_) => 11,
-        Different(_) | SourceWritten => 14,
+        Different(_) | SourceWritten | ChangedDuringExport => 14,
     }
 }
 

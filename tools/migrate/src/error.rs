@@ -109,6 +109,12 @@ pub enum Error {
          copy, add --no-compare"
     )]
     SourceWritten,
+    /// The source's data changed during an export to a file, which was therefore discarded.
+    #[error(
+        "the data changed during the export, so no file was written\nstop the cluster's clients \
+         and export again; for a file that may lack keys and writes, add --no-compare"
+    )]
+    ChangedDuringExport,
     /// Keys may have moved between the source's shards.
     #[error(
         "the slots or primaries of the Redis Cluster are changing\nimport when no resharding or \

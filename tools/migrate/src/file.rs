@@ -88,7 +88,7 @@ pub struct FileTarget {
     pub flavor: Flavor,
     /// Whether an existing file may be replaced.
     pub replace: bool,
-    /// Whether to read the file back and compare it before giving it its final name.
+    /// Whether to compare the file with the source before giving it its final name.
     pub compare: bool,
 }
 
@@ -118,7 +118,7 @@ pub fn export_file(source: &Endpoint, target: &FileTarget, monitor: &Monitor) ->
     if target.compare {
         let mut file =
             BufReader::with_capacity(BUFFER_BYTES, partial.reopen().map_err(Error::File)?);
-        compare::compare_exported_file(&mut file, ledger, monitor)?;
+        compare::compare_after_export(source, &mut file, ledger, monitor)?;
     }
 
     partial.persist(&path).map_err(|failure| Error::File(failure.error))?;

@@ -192,7 +192,7 @@ impl<'a> Checker<'a> {
         Ok(findings)
     }
 
-    fn clock(&self) -> Clock {
+    pub(super) fn clock(&self) -> Clock {
         Clock { horizon_ms: now_ms() + self.lead_ms, is_exact: self.has_exact_expiries }
     }
 }

@@ -160,15 +160,37 @@ pub(super) struct Clock {
 }
 
 impl Fingerprint {
+    /// Returns a hash of the key's name and of its data that is not about to expire, or 0 if it has
+    /// no such data.
+    pub(super) fn lasting_hash(&self, clock: Clock) -> u64 {
+        let fields = self.lasting_fields(clock);
+        if self.is_due(clock) || (self.content == 0 && fields.is_empty()) {
+            return 0;
+        }
+
+        let expiry = match self.key.expiry_ms {
+            Some(ms) if clock.is_exact => ms.cast_unsigned(),
+            expiry_ms => expiry_ms.is_some().into(),
+        };
+        let mut numbers = vec![expiry, self.kind as u64, self.content, self.details];
+        numbers.extend(fields.iter().flat_map(|(ms, hash)| [*ms, *hash]));
+        hash(hash(self.key.database, [&self.key.name]), numbers.into_iter().map(u64::to_le_bytes))
+    }
+
+    fn is_due(&self, clock: Clock) -> bool {
+        self.key.expiry_ms.is_some_and(|ms| ms <= clock.horizon_ms.cast_signed())
+    }
+
+    fn lasting_fields(&self, clock: Clock) -> &[(u64, u64)] {
+        &self.expiring[self.expiring.partition_point(|(ms, _)| *ms <= clock.horizon_ms)..]
+    }
+
     /// Returns how `actual`, the target's key with the same name, differs from this key.
     pub(super) fn difference(&self, actual: Option<&Self>, clock: Clock) -> Option<Difference> {
-        let is_due = self.key.expiry_ms.is_some_and(|ms| ms <= clock.horizon_ms.cast_signed());
-        let lasting = |print: &Self| {
-            let due = print.expiring.partition_point(|(ms, _)| *ms <= clock.horizon_ms);
-            print.expiring[due..].to_vec()
-        };
+        let is_due = self.is_due(clock);
+        let fields = self.lasting_fields(clock);
         let Some(actual) = actual else {
-            let is_empty = self.failure.is_none() && self.content == 0 && lasting(self).is_empty();
+            let is_empty = self.failure.is_none() && self.content == 0 && fields.is_empty();
             return (!is_due && !is_empty).then_some(Difference::Missing);
         };
 
@@ -182,7 +204,7 @@ impl Fingerprint {
             Some(reason) if reason.starts_with("WRONGTYPE") => Some(Difference::Kind),
             Some(reason) => Some(Difference::Unreadable(reason.clone())),
             None if self.kind != actual.kind => Some(Difference::Kind),
-            None if self.content != actual.content || lasting(self) != lasting(actual) => {
+            None if self.content != actual.content || fields != actual.lasting_fields(clock) => {
                 Some(Difference::Content)
             }
             None if !has_same_expiry => Some(Difference::Expiry),

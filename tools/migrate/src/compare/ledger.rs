@@ -32,11 +32,12 @@ impl Ledger {
     }
 
     /// Returns the fingerprints in the order in which their keys were read.
-    pub(super) fn into_fingerprints(
-        self,
+    pub(super) fn fingerprints(
+        &mut self,
     ) -> io::Result<impl Iterator<Item = io::Result<Fingerprint>>> {
-        let mut file = BufReader::new(self.file?.into_inner().map_err(|error| error.into_error())?);
-        file.rewind()?;
+        let writer = self.file.as_mut().map_err(|error| io::Error::other(error.to_string()))?;
+        writer.rewind()?;
+        let mut file = BufReader::new(writer.get_mut());
         Ok(std::iter::from_fn(move || read(&mut file).transpose()))
     }
 }
@@ -98,7 +99,7 @@ mod tests {
                 expected.extend(printer.push(&event));
             }
         }
-        let actual: Vec<_> = ledger.into_fingerprints().unwrap().map(Result::unwrap).collect();
+        let actual: Vec<_> = ledger.fingerprints().unwrap().map(Result::unwrap).collect();
         assert!(actual.len() == 3 && actual == expected);
     }
 }

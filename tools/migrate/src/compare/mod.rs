@@ -11,9 +11,9 @@
 //! | any other server | its current state |
 //! | a file | the file, read a second time |
 //!
-//! An exported file is read back and must match the ledger. Keys that were reported as omitted are
-//! skipped, as is any data that has expired. If the comparison lacks permissions or temporary
-//! space, a notice reports this.
+//! After an export to a file, both the source and the file must match the ledger. Keys that were
+//! reported as omitted are skipped, as is any data that has expired. If the comparison lacks
+//! permissions or temporary space, a notice reports this.
 
 mod checker;
 mod findings;
@@ -26,11 +26,13 @@ use std::io::{self, Read};
 
 use flin_rdb::read_file;
 
-use crate::client::is_forbidden;
+use crate::client::{Client, is_forbidden};
 use crate::endpoint::Endpoint;
 use crate::error::{Error, Result};
 use crate::load::Target;
 use crate::monitor::{Monitor, Notice, Progress, Stage};
+use crate::source::read_all_keys;
+use crate::source::scan::ReadMode;
 use crate::threads::in_parallel;
 use checker::{Checker, Expect};
 use findings::Findings;
@@ -79,9 +81,9 @@ pub(crate) fn compare_after_copy(
         };
 
         monitor.update(|progress| progress.compared = 0);
-        let findings = Findings::merge(in_parallel(ledgers, |ledger| {
+        let findings = Findings::merge(in_parallel(ledgers, |mut ledger| {
             checker.check(|expect| {
-                let mut prints = ledger.into_fingerprints().map_err(Error::Ledger)?;
+                let mut prints = ledger.fingerprints().map_err(Error::Ledger)?;
                 prints.try_for_each(|print| expect(print.map_err(Error::Ledger)?))
             })
         })?);
@@ -102,43 +104,82 @@ pub(crate) fn compare_imported_file(
     })
 }
 
-/// Compares an exported file with its ledger, which lists the keys in the same order.
-pub(crate) fn compare_exported_file(
+/// Checks that both the source and an exported file still match the ledger of the export.
+pub(crate) fn compare_after_export(
+    source: &Endpoint,
     file: &mut dyn Read,
-    ledger: Ledger,
+    mut ledger: Ledger,
     monitor: &Monitor,
 ) -> Result {
+    run_and_report(monitor, || {
+        require_unchanged(source, &mut ledger, monitor)?;
+        check_exported_file(file, &mut ledger, monitor)
+    })
+}
+
+/// Reads the source a second time, and fails unless it has the same keys and values as `first`. If
+/// it has, they are the source's data at the moment between the two passes.
+fn require_unchanged(source: &Endpoint, first: &mut Ledger, monitor: &Monitor) -> Result {
+    let mut second = Ledger::new();
+    read_all_keys(&mut Client::lazy(source), ReadMode::Dump, &mut |event| {
+        second.record(&event);
+        Ok(())
+    })?;
+
+    // Only now is it known which data may have expired in the meantime.
+    let clock = Checker::new(&[], source, monitor)?.clock();
+    if lasting_hash(first, clock, monitor)? != lasting_hash(&mut second, clock, monitor)? {
+        return Err(Error::ChangedDuringExport);
+    }
+    Ok(())
+}
+
+/// Returns a hash of the keys in `ledger` that does not depend on their order.
+fn lasting_hash(ledger: &mut Ledger, clock: Clock, monitor: &Monitor) -> Result<u64> {
+    let mut sum = 0_u64;
+    for print in ledger.fingerprints().map_err(Error::Ledger)? {
+        let print = print.map_err(Error::Ledger)?;
+        if !monitor.is_omitted(print.key.database, &print.key.name) {
+            sum = sum.wrapping_add(print.lasting_hash(clock));
+        }
+    }
+    Ok(sum)
+}
+
+/// Compares an exported file with its ledger, which lists the keys in the same order.
+fn check_exported_file(
+    file: &mut dyn Read,
+    ledger: &mut Ledger,
+    monitor: &Monitor,
+) -> Result<Findings> {
     // Nothing expires in a file.
     const CLOCK: Clock = Clock { horizon_ms: 0, is_exact: true };
     let is_kept = |print: &Fingerprint| !monitor.is_omitted(print.key.database, &print.key.name);
 
-    run_and_report(monitor, || {
-        let prints = ledger.into_fingerprints().map_err(Error::Ledger)?;
-        let mut expected =
-            prints.filter(|print: &io::Result<_>| print.as_ref().map_or(true, is_kept));
-        let mut findings = Findings::default();
-        read_fingerprints(file, &mut |actual| {
-            if !is_kept(&actual) {
+    let prints = ledger.fingerprints().map_err(Error::Ledger)?;
+    let mut expected = prints.filter(|print: &io::Result<_>| print.as_ref().map_or(true, is_kept));
+    let mut findings = Findings::default();
+    read_fingerprints(file, &mut |actual| {
+        if !is_kept(&actual) {
+            return Ok(());
+        }
+        monitor.update(|progress| progress.compared += 1);
+        for print in expected.by_ref() {
+            let print = print.map_err(Error::Ledger)?;
+            if print.key.database == actual.key.database && print.key.name == actual.key.name {
+                findings.set(&print.key, print.difference(Some(&actual), CLOCK));
                 return Ok(());
             }
-            monitor.update(|progress| progress.compared += 1);
-            for print in expected.by_ref() {
-                let print = print.map_err(Error::Ledger)?;
-                if print.key.database == actual.key.database && print.key.name == actual.key.name {
-                    findings.set(&print.key, print.difference(Some(&actual), CLOCK));
-                    return Ok(());
-                }
-                findings.set(&print.key, Some(Difference::Missing));
-            }
-            findings.set(&actual.key, Some(Difference::Extra));
-            Ok(())
-        })?;
-
-        for print in expected {
-            findings.set(&print.map_err(Error::Ledger)?.key, Some(Difference::Missing));
+            findings.set(&print.key, Some(Difference::Missing));
         }
-        Ok(findings)
-    })
+        findings.set(&actual.key, Some(Difference::Extra));
+        Ok(())
+    })?;
+
+    for print in expected {
+        findings.set(&print.map_err(Error::Ledger)?.key, Some(Difference::Missing));
+    }
+    Ok(findings)
 }
 
 fn read_fingerprints(file: &mut dyn Read, visit: Expect<'_>) -> Result {
@@ -184,6 +225,25 @@ mod tests {
     }
 
     #[test]
+    fn hash_of_a_ledger_covers_names_and_values_but_not_order_or_expired_keys() {
+        let hash = |events: Vec<Event>| {
+            let mut ledger = Ledger::new();
+            events.iter().for_each(|event| ledger.record(event));
+            let clock = Clock { horizon_ms: 100, is_exact: true };
+            lasting_hash(&mut ledger, clock, &Monitor::default()).unwrap()
+        };
+        let original = hash(events(&[("a", "1"), ("b", "2")]).collect());
+
+        let mut same: Vec<_> = events(&[("brief", "0"), ("b", "2"), ("a", "1")]).collect();
+        same[0] = Event::Key(Key { name: "brief".into(), expiry_ms: Some(100), database: 0 });
+        assert_eq!(hash(same), original);
+
+        for changed in [&[("a", "1"), ("c", "2")][..], &[("a", "2"), ("b", "1")], &[("a", "1")]] {
+            assert_ne!(hash(events(changed).collect()), original, "{changed:?}");
+        }
+    }
+
+    #[test]
     fn keys_that_an_exported_file_lacks_or_changes_are_named() {
         let mut ledger = Ledger::new();
         let mut file = Vec::new();
@@ -195,10 +255,8 @@ mod tests {
 
         let (sender, notices) = channel();
         let monitor = Monitor::new(move |notice| sender.send(notice.to_string()).unwrap());
-        assert!(matches!(
-            compare_exported_file(&mut &file[..], ledger, &monitor),
-            Err(Error::Different(3))
-        ));
+        let findings = check_exported_file(&mut &file[..], &mut ledger, &monitor).unwrap();
+        assert!(matches!(findings.report(&monitor), Err(Error::Different(3))));
         assert_eq!(
             notices.try_iter().collect::<Vec<_>>(),
             [

@@ -1,5 +1,7 @@
 //! Tests the comparison that runs at the end of a migration.
 
+use std::io::{Read, Write};
+
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
@@ -203,4 +205,28 @@ async fn deliveries_that_redis_does_not_replicate_are_copied_at_the_cut_over() {
     migration.cut_over().await;
     let pending = reply::list(flin.run("XPENDING s g - + 9").await, reply::tuple::<4>).unwrap();
     assert_eq!(pending[0][3], Value::Integer(2));
+}
+
+#[tokio::test]
+#[ignore = "needs a Redis server"]
+async fn write_to_a_key_that_was_already_read_fails_the_export_to_a_file() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut flin = Server::flin().await;
+    flin.run("XADD limited 1 f v | T.CONFIG limited MAX-LENGTH 9").await;
+
+    // The export reports the stream's limits right after it has read the stream.
+    let address = flin.endpoint.address.clone();
+    let monitor = Monitor::new(move |_| {
+        let mut writer = std::net::TcpStream::connect(&address).unwrap();
+        writer.write_all(b"XADD limited 2 f v\r\n").unwrap();
+        writer.read_exact(&mut [0]).unwrap();
+    });
+
+    let source = flin.endpoint.clone();
+    let path = directory.path().join("dump.rdb");
+    let file = FileTarget { path, flavor: Flavor::Any, replace: false, compare: true };
+    let export = tokio::task::spawn_blocking(move || export_file(&source, &file, &monitor));
+    let result = export.await.unwrap();
+    assert!(matches!(result, Err(Error::ChangedDuringExport)), "{result:?}");
+    assert_eq!(directory.path().read_dir().unwrap().count(), 0);
 }
