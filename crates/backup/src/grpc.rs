@@ -73,10 +73,15 @@ impl<I: Interceptor + Clone> GrpcCluster<I> {
         Ok(response.users)
     }
 
-    /// Sends `request` with the name and the rules of `user`.
-    fn send_user(&self, user: &User, request: PutUserRequest) -> Result<()> {
-        let request =
-            PutUserRequest { name: user.name.clone(), rules: user.rules.clone(), ..request };
+    /// Replaces `user`, or applies its rules to the existing user if `update` is true.
+    fn send_user(&self, user: &User, update: bool) -> Result<()> {
+        let request = PutUserRequest {
+            name: user.name.clone(),
+            rules: user.rules.clone(),
+            update,
+            from_backup: true,
+            ..PutUserRequest::default()
+        };
         match self.call(RETRY_TIMEOUT, async |channel| {
             UsersClient::new(channel).put_user(request.clone()).await
         }) {
@@ -220,7 +225,7 @@ impl<I: Interceptor + Clone + Send> Target for GrpcCluster<I> {
     }
 
     fn put_user(&self, user: &User) -> Result<()> {
-        self.send_user(user, PutUserRequest::default())
+        self.send_user(user, false)
     }
 
     fn is_default_user_unrestricted(&self) -> Result<bool> {
@@ -231,7 +236,7 @@ impl<I: Interceptor + Clone + Send> Target for GrpcCluster<I> {
     }
 
     fn update_user(&self, user: &User) -> Result<()> {
-        self.send_user(user, PutUserRequest { update: true, ..PutUserRequest::default() })
+        self.send_user(user, true)
     }
 }
 
@@ -248,7 +253,8 @@ impl<I: Interceptor + Clone + Send> StandbyTarget for GrpcCluster<I> {
     }
 
     fn delete_user(&self, name: &str) -> Result<()> {
-        let request = DeleteUserRequest { name: name.into(), managed_by: String::new() };
+        let request =
+            DeleteUserRequest { name: name.into(), managed_by: String::new(), from_backup: true };
         let delete = async |channel| UsersClient::new(channel).delete_user(request.clone()).await;
         Ok(self.call(RETRY_TIMEOUT, delete).map(drop)?)
     }

@@ -79,7 +79,11 @@ pub async fn delete_orphans(
 
     let mut result = Ok(());
     for user in orphans {
-        let request = DeleteUserRequest { name: user.name.clone(), managed_by: user.managed_by };
+        let request = DeleteUserRequest {
+            name: user.name.clone(),
+            managed_by: user.managed_by,
+            from_backup: false,
+        };
         match users.delete(&endpoint, request).await {
             Ok(()) => {
                 info!(namespace, cluster, user = user.name, "deleted a user without a FlinUser")

@@ -139,7 +139,8 @@ impl Context {
             None if was_applied(user) => manager::marker_for(user),
             _ => return Ok(()),
         };
-        self.users.delete(endpoint, DeleteUserRequest { name, managed_by }).await.map_err(failed)
+        let request = DeleteUserRequest { name, managed_by, from_backup: false };
+        self.users.delete(endpoint, request).await.map_err(failed)
     }
 
     async fn find_endpoint(&self, user: &FlinUser) -> Result<ClusterEndpoint, SyncError> {
@@ -236,6 +237,7 @@ fn put_request(user: &FlinUser, passwords: &Passwords) -> PutUserRequest {
         rules: user.spec.rules.clone(),
         managed_by: manager::marker_for(user),
         update: false,
+        from_backup: false,
     }
 }
 

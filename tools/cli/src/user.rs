@@ -108,7 +108,8 @@ pub(crate) async fn run(connection: &Connection, format: Format, task: Task) -> 
             print(&password.put(connection, update(name, rules)).await?, format)
         }
         Task::Delete { name, managed_by } => {
-            let request = DeleteUserRequest { name, managed_by: managed_by.unwrap_or_default() };
+            let managed_by = managed_by.unwrap_or_default();
+            let request = DeleteUserRequest { name, managed_by, from_backup: false };
             let answer = UsersClient::new(connection.channel()).delete_user(request).await;
             let count = connection.answer(answer)?.deleted.into();
             print(&Count { count, thing: "user", done: "deleted" }, format)

@@ -21,6 +21,18 @@ const NAME_BYTES_MAX: usize = 256;
 /// The maximum number of attempts at an edit that keeps conflicting with concurrent edits.
 const ATTEMPTS_MAX: usize = 32;
 
+const STANDBY_COPIES_USERS: &str =
+    "this cluster is a standby, and copies its users from its source: change them there";
+
+/// The party on whose behalf a user is changed. The default is an administrator.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Author<'a> {
+    /// The user's manager, or an empty string.
+    pub(crate) manager: &'a str,
+    /// Whether a restore or a standby's follower process is copying the user from a backup.
+    pub(crate) is_backup_tool: bool,
+}
+
 /// A change to a user.
 pub(crate) enum Edit {
     /// Applies rules to a user, creating the user if it does not exist.
@@ -60,12 +72,12 @@ pub(crate) struct Edited {
 }
 
 impl Login {
-    /// Changes a user cluster-wide on behalf of `manager`, which may be empty. The caller must
-    /// already have checked the client's permission to do so.
+    /// Changes a user cluster-wide on behalf of `author`. The caller must already have checked the
+    /// client's permission to do so.
     pub(crate) async fn edit_user(
         &self,
         name: &[u8],
-        manager: &str,
+        author: Author<'_>,
         edit: &Edit,
     ) -> Result<Edited, EditError> {
         let name = parse_name(name)?;
@@ -74,7 +86,7 @@ impl Login {
         }
 
         for _ in 0..ATTEMPTS_MAX {
-            if let Some(edited) = self.try_edit(name, manager, edit).await? {
+            if let Some(edited) = self.try_edit(name, author, edit).await? {
                 // Wait until the users are current, because a newly started node would otherwise
                 // reject the client's next login.
                 self.auth.wait_until_caught_up().await;
@@ -88,20 +100,24 @@ impl Login {
     async fn try_edit(
         &self,
         name: &str,
-        manager: &str,
+        author: Author<'_>,
         edit: &Edit,
     ) -> Result<Option<Edited>, EditError> {
         let (store, state) = self.writable_store()?;
 
-        // The successor of a demoted cluster may never receive the change. A manager applies its
-        // users to each cluster itself.
-        if manager.is_empty() && matches!(store.router.role().role, ClusterRole::Demoted { .. }) {
-            return Err(RequestError::TryLater(Refusal::Demoted.to_string()).into());
+        // A manager applies its users to each cluster itself.
+        if author.manager.is_empty() {
+            // A follower process of 0.5.0 does not identify itself, and `default` keeps its own
+            // passwords in a standby.
+            let suits_standby = author.is_backup_tool
+                || !state.allows(FeatureLevel::SIXTH)
+                || (name == DEFAULT_USER && edit.changes_only_passwords());
+            check_role(store.router.role().role, suits_standby)?;
         }
 
         let account = |stored| Account::new(name, stored, &self.auth.secrets);
         let expected = state.users.get(name);
-        let user = edit.apply(name, manager, account(expected))?;
+        let user = edit.apply(name, author.manager, account(expected))?;
 
         let edited =
             Edited { has_changed: user.as_ref() != expected, account: account(user.as_ref()) };
@@ -148,6 +164,14 @@ impl Login {
 }
 
 impl Edit {
+    fn changes_only_passwords(&self) -> bool {
+        let (Edit::Set(rules) | Edit::Update(rules)) = self else { return false };
+        rules.iter().all(|rule| {
+            matches!(rule.first(), Some(b'>' | b'<' | b'#' | b'!'))
+                || rule.eq_ignore_ascii_case(b"resetpass")
+        })
+    }
+
     /// Returns the user to store after this edit, or `None` if the user is deleted.
     fn apply(
         &self,
@@ -168,6 +192,18 @@ impl Edit {
             (Edit::Set(rules) | Edit::Update(rules), Some(current)) => current.user.with(rules)?,
         };
         Ok(Some(StoredUser { rules: user.rules(), managed_by: manager.to_owned() }))
+    }
+}
+
+/// Rejects a change that would be lost. The successor of a demoted cluster may never receive it,
+/// and a standby overwrites its users with those of its source.
+fn check_role(role: ClusterRole, suits_standby: bool) -> Result<(), RequestError> {
+    match role {
+        ClusterRole::Demoted { .. } => Err(RequestError::TryLater(Refusal::Demoted.to_string())),
+        ClusterRole::Standby if !suits_standby => {
+            Err(RequestError::TryLater(STANDBY_COPIES_USERS.into()))
+        }
+        _ => Ok(()),
     }
 }
 

@@ -19,7 +19,7 @@ mod store;
 pub(crate) use accounts::{Account, DEFAULT_USER};
 pub(crate) use audit::Client;
 pub use authenticator::Auth;
-pub(crate) use edit::{Edit, EditError};
+pub(crate) use edit::{Author, Edit, EditError};
 pub(crate) use follow::follow;
 pub(crate) use header::HeaderError;
 pub(crate) use http::guard;

@@ -14,7 +14,7 @@ use tonic::{Request, Response, Status};
 use super::admin::AdminError;
 use super::caller::Caller;
 use crate::answer::GrpcResult;
-use crate::api::auth::{Account, Auth, Edit, EditError};
+use crate::api::auth::{Account, Auth, Author, Edit, EditError};
 
 const MANAGER_BYTES_MAX: usize = 512;
 
@@ -32,7 +32,8 @@ impl Users for UsersService {
         let Caller(login) = Caller::of(&request)?;
         let request = request.into_inner();
         let edit = parse_edit(&request)?;
-        let edited = login.edit_user(request.name.as_bytes(), &request.managed_by, &edit).await?;
+        let author = Author { manager: &request.managed_by, is_backup_tool: request.from_backup };
+        let edited = login.edit_user(request.name.as_bytes(), author, &edit).await?;
         Ok(Response::new(edited.account.as_ref().map(describe).unwrap_or_default()))
     }
 
@@ -41,8 +42,9 @@ impl Users for UsersService {
         request: Request<DeleteUserRequest>,
     ) -> GrpcResult<DeleteUserResponse> {
         let Caller(login) = Caller::of(&request)?;
-        let DeleteUserRequest { name, managed_by } = request.into_inner();
-        let edited = login.edit_user(name.as_bytes(), &managed_by, &Edit::Delete).await?;
+        let DeleteUserRequest { name, managed_by, from_backup } = request.into_inner();
+        let author = Author { manager: &managed_by, is_backup_tool: from_backup };
+        let edited = login.edit_user(name.as_bytes(), author, &Edit::Delete).await?;
         Ok(Response::new(DeleteUserResponse { deleted: edited.has_changed }))
     }
 }

@@ -110,3 +110,32 @@ async fn demoted_cluster_changes_only_managed_users() {
     UsersClient::new(cluster.channel(0)).put_user(managed).await.unwrap();
     assert_eq!(client.query("ACL USERS").await, r#"["ada" "default" "orders"]"#);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn standby_takes_its_users_only_from_its_source_and_from_managers() {
+    let (_source, remote, redis) = start(1, PARTITIONS).await;
+    let (standby, standby_remote, _) = start_standby_with(1, &[]).await;
+    let directory = tempfile::tempdir().unwrap();
+    let repository = Repository::new(DirectoryStore::new(directory.path()));
+    let mut follower = Follower::new(&repository, None, (&standby_remote, None), directory.path());
+    send::<()>(&redis, "ACL SETUSER ada on").await;
+    follow_until((&repository, &remote), &mut follower, |_| true);
+    assert_role(&standby, 0, "standby").await;
+
+    let mut client = Wire::connect(standby.resp_address(0).parse().unwrap()).await;
+    for request in ["SETUSER ada off", "SETUSER bob", "DELUSER ada", "SETUSER default -get"] {
+        let reply = client.query(&format!("ACL {request}")).await;
+        assert!(reply.starts_with("-TRYAGAIN this cluster is a standby"), "{request}: {reply}");
+    }
+
+    let managed_by = "FlinUser shop/orders".into();
+    let managed = PutUserRequest { name: "orders".into(), managed_by, ..Default::default() };
+    UsersClient::new(standby.channel(0)).put_user(managed).await.unwrap();
+
+    send::<()>(&redis, "ACL DELUSER ada").await;
+    send::<()>(&redis, "ACL SETUSER eve on").await;
+    follow_until((&repository, &remote), &mut follower, |_| true);
+    assert_eq!(client.query("ACL USERS").await, r#"["default" "eve" "orders"]"#);
+    assert_eq!(client.query("ACL SETUSER default >password").await, "OK");
+}

@@ -12,7 +12,7 @@ use flin_resp::Value;
 
 use super::DeferredReply;
 use crate::api::auth::{
-    Auth, DEFAULT_USER, Denied, Edit, EditError, LoggedRefusal, Login, RequestContext,
+    Auth, Author, DEFAULT_USER, Denied, Edit, EditError, LoggedRefusal, Login, RequestContext,
 };
 
 const PASSWORD_BITS: i64 = 256;
@@ -77,7 +77,7 @@ pub(super) fn edit(
     Ok(Box::pin(async move {
         let mut changed = 0;
         for name in &names {
-            match login.edit_user(name, "", &edit).await {
+            match login.edit_user(name, Author::default(), &edit).await {
                 Ok(edited) => changed += i64::from(edited.has_changed),
                 Err(error) if changed > 0 => {
                     return Value::error(format!(

@@ -196,8 +196,11 @@ async fn managed_user_is_changed_only_by_its_manager() {
     }
     let invalid = PutUserRequest { keys: vec!["a +@all".into()], ..managed.clone() };
     assert_eq!(code(users.put_user(invalid).await), Code::InvalidArgument);
-    let delete =
-        |manager: &str| DeleteUserRequest { name: "ada".into(), managed_by: manager.into() };
+    let delete = |manager: &str| DeleteUserRequest {
+        name: "ada".into(),
+        managed_by: manager.into(),
+        from_backup: false,
+    };
     assert_eq!(code(users.delete_user(delete("other")).await), Code::FailedPrecondition);
     assert!(users.delete_user(delete(&managed.managed_by)).await.unwrap().into_inner().deleted);
     assert_eq!(ada.reply().await, None);
@@ -210,7 +213,7 @@ async fn default_user_cannot_be_deleted_and_stays_disabled() {
     expect(&mut ada, "ACL SETUSER default off => OK").await;
 
     let mut users = UsersClient::new(cluster.channel(0));
-    let delete = DeleteUserRequest { name: "default".into(), managed_by: String::new() };
+    let delete = DeleteUserRequest { name: "default".into(), ..Default::default() };
     let deleted = users.delete_user(authenticated_request("ada", delete)).await;
     assert_eq!(code(deleted), Code::InvalidArgument);
     assert_eq!(code(users.list_users(ListUsersRequest {}).await), Code::Unauthenticated);
