@@ -62,7 +62,7 @@ use crate::routing::forward::{Forward, Forwarded, Run, decode_outcome};
 
 /// How long a round waits for the voters that it asked first, before it asks the others.
 const ASK_ALL_AFTER: Duration = Duration::from_millis(5);
-/// One in this many rounds asks all voters at once, so that the nearest ones are found.
+/// One in this many rounds asks all voters immediately, so that the nearest ones are found.
 const ASK_ALL_EVERY: u64 = 128;
 /// How long a round waits for all voters, before its reads use a read index instead.
 const ROUND_TIMEOUT: Duration = Duration::from_millis(500);

@@ -196,7 +196,7 @@ impl Edit {
 }
 
 /// Rejects a change that would be lost. The successor of a demoted cluster may never receive it,
-/// and a standby overwrites its users with those of its source.
+/// and a standby overwrites its users with its source's users.
 fn check_role(role: ClusterRole, suits_standby: bool) -> Result<(), RequestError> {
     match role {
         ClusterRole::Demoted { .. } => Err(RequestError::TryLater(Refusal::Demoted.to_string())),

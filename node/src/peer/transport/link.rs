@@ -5,8 +5,8 @@
 //! then read, sync and acknowledge on a single thread.
 //!
 //! ```text
-//! sender:   LINK_BYTE  (handshake)               token        length, RaftBatch, length, RaftBatch ...
-//! receiver:                             LINK_BYTE       LINK_BYTE
+//! sender:   LINK_BYTE  (handshake)             token             length, RaftBatch, length ...
+//! receiver:                         LINK_BYTE         LINK_BYTE
 //! ```
 //!
 //! The token is a random number from the metadata of the gRPC call, which has already authenticated

@@ -120,8 +120,8 @@ async fn standby_inherits_the_families_of_its_source_unless_it_sets_its_own() {
     assert_jobs(&standby_redis, "bull:loaded:").await;
     assert_jobs(&standby.redis(2).await, "bull:followed:").await;
 
-    let (fixed, fixed_remote, fixed_redis) =
-        start_standby_with(1, &[("key-families", "bull:*:")]).await;
+    let settings = [("key-families", "bull:*:")];
+    let (fixed, fixed_remote, fixed_redis) = start_standby_with(1, &settings).await;
     let mut follower = Follower::new(&repository, None, (&fixed_remote, None), directory.path());
     let error = block_in_place(|| follower.round()).unwrap_err().to_string();
     assert!(error.contains("key families"), "{error}");

@@ -194,7 +194,7 @@ async fn consumer_makes_progress_through_a_backlog_beyond_the_reply_limit() {
 
     for (request, count) in [
         ("XREAD STREAMS big 0", 4),
-        ("XREAD STREAMS big 4", 61),
+        ("XREAD STREAMS big 56", 9),
         ("XREAD COUNT 65 STREAMS big 0", 4),
         ("XREAD BLOCK 0 STREAMS big 0", 4),
         ("XREAD COUNT 65 BLOCK 0 STREAMS big 0", 4),

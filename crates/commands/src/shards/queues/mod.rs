@@ -128,8 +128,8 @@ impl<S: Store> Queues<S> {
                     && done < limit
                 {
                     let step = self.redrive(queue, (limit - done) as u32, reason.clone(), from);
-                    let (redriven, next) =
-                        step.await.map_err(|error| S::error_after_steps(error, done > 0))?;
+                    let failed = |error| S::error_after_steps(error, done > 0);
+                    let (redriven, next) = step.await.map_err(failed)?;
                     done += redriven;
                     cursor = next;
                 }

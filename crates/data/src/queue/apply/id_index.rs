@@ -72,7 +72,7 @@ impl Queue<'_> {
             return self.elements.remove(id_index(name)).map(drop);
         }
 
-        // The row that goes away is the message's own, or that of the message that moves up.
+        // Remove the message's own row or, if it is the first, the row of its successor.
         let mut vacated = id;
         if indexed.first == id {
             let next = later_indexed_ids(&self.elements, name, indexed, 1)?.pop();
