@@ -129,13 +129,20 @@ async fn standby_takes_its_users_only_from_its_source_and_from_managers() {
         assert!(reply.starts_with("-TRYAGAIN this cluster is a standby"), "{request}: {reply}");
     }
 
-    let managed_by = "FlinUser shop/orders".into();
-    let managed = PutUserRequest { name: "orders".into(), managed_by, ..Default::default() };
+    let managed = PutUserRequest {
+        name: "orders".into(),
+        role: "admin".into(),
+        passwords: vec!["secret".into()],
+        managed_by: "FlinUser shop/orders".into(),
+        ..Default::default()
+    };
     UsersClient::new(standby.channel(0)).put_user(managed).await.unwrap();
 
     send::<()>(&redis, "ACL DELUSER ada").await;
     send::<()>(&redis, "ACL SETUSER eve on").await;
     follow_until((&repository, &remote), &mut follower, |_| true);
     assert_eq!(client.query("ACL USERS").await, r#"["default" "eve" "orders"]"#);
-    assert_eq!(client.query("ACL SETUSER default >password").await, "OK");
+
+    // A password ends the logins of `default`, so another user has to set it.
+    client.check_pipeline("AUTH orders secret => OK \n ACL SETUSER default >password => OK").await;
 }
