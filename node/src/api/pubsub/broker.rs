@@ -14,6 +14,7 @@ use futures::future::join_all;
 use prometheus_client::metrics::counter::Counter;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
+use tracing::warn;
 
 use super::event_filter::{EventFilter, EventSetting};
 use super::link::{Link, QueuedRequest};
@@ -39,13 +40,22 @@ impl Default for PortPermits {
     }
 }
 
+/// What this node has received from another node's sender.
+#[derive(Default)]
+struct Received {
+    sender: u64,
+    /// The sequence number of the last batch.
+    sequence: u64,
+    /// The number of publications that have arrived or are known to be lost.
+    publications: u64,
+}
+
 /// A node's pub/sub broker, shared by all of its ports.
 #[derive(Default)]
 pub struct Broker {
     subscriptions: Mutex<Subscriptions>,
     links: Mutex<Vec<Arc<Link>>>,
-    /// The sender id and sequence number of the last batch received from each node.
-    last_batches: Mutex<HashMap<NodeId, (u64, u64)>>,
+    received: Mutex<HashMap<NodeId, Received>>,
     peer_subscribers: Mutex<HashMap<NodeId, PeerSubscribers>>,
     pub(crate) port_handler: OnceLock<PortHandler>,
     port_permits: PortPermits,
@@ -73,20 +83,41 @@ impl Broker {
     /// Executes a batch from another node, unless a later batch has overtaken it. That can happen
     /// because TCP may still deliver data from a connection that the sender has abandoned.
     pub(crate) fn receive(&self, from: NodeId, batch: &BrokerBatch) -> BrokerResponses {
-        let mut last_batches = self.last_batches.lock().expect(POISON);
-        let (sender, sequence) = last_batches.entry(from).or_default();
-        if batch.sender == *sender && batch.sequence < *sequence {
+        let mut by_node = self.received.lock().expect(POISON);
+        let received = by_node.entry(from).or_default();
+        if batch.sender != received.sender {
+            *received = Received { sender: batch.sender, ..Received::default() };
+        }
+        if batch.sequence < received.sequence {
             return BrokerResponses::default();
         }
-        (*sender, *sequence) = (batch.sender, batch.sequence);
+        received.sequence = batch.sequence;
 
         let peers = self.links.lock().expect(POISON).len();
         let mut subscribers = self.peer_subscribers.lock().expect(POISON);
         let lacks_subscribers = !subscribers.entry(from).or_default().update(batch, peers);
         drop(subscribers);
 
-        let responses = batch.requests.iter().map(|request| self.execute(request));
-        BrokerResponses { responses: responses.collect(), lacks_subscribers }
+        let mut responses = Vec::with_capacity(batch.requests.len());
+        for request in &batch.requests {
+            if request.earlier_publications > received.publications {
+                self.disconnect_subscribers(from);
+            }
+            received.publications =
+                request.earlier_publications.saturating_add(request.publications.len() as u64);
+            responses.push(self.execute(request));
+        }
+        BrokerResponses { responses, lacks_subscribers }
+    }
+
+    /// Disconnects all of this node's subscribers, because messages from `peer` were lost and their
+    /// channels are unknown. A closed connection is the only way to tell a Redis client so.
+    fn disconnect_subscribers(&self, peer: NodeId) {
+        let subscriptions = self.subscriptions();
+        if subscriptions.total() > 0 {
+            warn!(%peer, "disconnecting all subscribers, because published messages were lost");
+            subscriptions.close_inboxes();
+        }
     }
 
     pub(super) fn forget_subscribers(&self, node: NodeId) {
@@ -213,7 +244,89 @@ const POISON: &str = "no thread panics while it holds a part of the broker";
 
 #[cfg(test)]
 mod tests {
+    use std::future::ready;
+
+    use flin_dispatch::client_memory::ClientMemory;
+    use flin_proto::peer::SubscriptionKind;
+    use tonic::Status;
+
     use super::*;
+    use crate::api::pubsub::inbox::Inbox;
+    use crate::api::pubsub::sender::Sender;
+
+    /// Two brokers, of which the first publishes and the second has one subscriber of each kind.
+    struct Pair {
+        publisher: Arc<Broker>,
+        sender: Sender,
+        receiver: Broker,
+        inboxes: [Arc<Inbox>; 3],
+    }
+
+    impl Pair {
+        fn new() -> Self {
+            let publisher = Arc::default();
+            let sender = Sender::new(&publisher, NodeId(2), Duration::from_secs(1));
+            let receiver = Broker::default();
+
+            let kinds = [
+                SubscriptionKind::Channel,
+                SubscriptionKind::Pattern,
+                SubscriptionKind::ShardChannel,
+            ];
+            let inboxes = kinds.map(|kind| {
+                let inbox = Arc::new(Inbox::new(&ClientMemory::new(1 << 30)));
+                receiver.subscriptions().insert(kind, "news".into(), 1, inbox.clone());
+                inbox
+            });
+            Pair { publisher, sender, receiver, inboxes }
+        }
+
+        /// Publishes to a channel without subscribers, so that no inbox overflows.
+        fn publish(&self, payload: Bytes) {
+            self.publisher.publish(vec![Publication { payload, ..Publication::default() }]);
+        }
+
+        /// Delivers batches for a while, and returns which subscribers are still connected.
+        async fn deliver(&mut self) -> [bool; 3] {
+            let call = |batch| ready(Ok::<_, Status>(self.receiver.receive(NodeId(1), &batch)));
+            let _ = timeout(Duration::from_secs(10), self.sender.send_batches(call)).await;
+            self.inboxes.each_ref().map(|inbox| inbox.take().is_ok())
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn broken_link_disconnects_subscribers_only_if_it_has_lost_a_message() {
+        let mut pair = Pair::new();
+        pair.publish("delivered".into());
+        assert_eq!(pair.deliver().await, [true; 3]);
+
+        pair.sender.mark_unreachable();
+        assert_eq!(pair.deliver().await, [true; 3]);
+
+        pair.publish("dropped".into());
+        pair.sender.mark_unreachable();
+        assert_eq!(pair.deliver().await, [false; 3]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn overflow_of_a_link_disconnects_subscribers() {
+        let mut pair = Pair::new();
+        for _ in 0..4 {
+            pair.publish(vec![0; 10 << 20].into());
+        }
+        assert_eq!(pair.deliver().await, [false; 3]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn restart_of_a_publishing_node_keeps_subscribers_connected() {
+        let mut pair = Pair::new();
+        pair.publish("before".into());
+        pair.deliver().await;
+
+        pair.sender = Sender::new(&pair.publisher, NodeId(2), Duration::from_secs(1));
+        pair.publish("after".into());
+        assert_eq!(pair.deliver().await, [true; 3]);
+    }
 
     #[test]
     fn monitor_lines_leave_capacity_for_messages() {

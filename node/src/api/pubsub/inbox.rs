@@ -36,6 +36,15 @@ pub(crate) enum Subject<'a> {
 /// A callback that checks whether the receiver is currently allowed to see a subject.
 pub(crate) type PermissionCheck = Box<dyn FnMut(Subject<'_>) -> bool + Send>;
 
+/// The reason why a receiver has missed messages.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Loss {
+    /// The receiver has not read its messages fast enough.
+    Overflow,
+    /// Messages from another node have not reached this node.
+    BetweenNodes,
+}
+
 /// A buffer of encoded messages that a connection sends in a single write.
 pub(crate) struct Inbox {
     state: Mutex<State>,
@@ -46,8 +55,10 @@ pub(crate) struct Inbox {
 
 #[derive(Default)]
 struct State {
-    /// The pending messages, or `None` after the buffer has overflowed.
-    buffer: Option<BytesMut>,
+    /// The pending messages.
+    buffer: BytesMut,
+    /// Once this is set, the inbox accepts no more messages.
+    loss: Option<Loss>,
     /// The number of buffered messages that went to at least [`BUSY_SUBSCRIBERS`] subscribers.
     shared_messages: usize,
     gathers_until: Option<Instant>,
@@ -58,7 +69,7 @@ struct State {
 impl Inbox {
     pub(crate) fn new(memory: &Arc<ClientMemory>) -> Self {
         Inbox {
-            state: Mutex::new(State { buffer: Some(BytesMut::new()), ..State::default() }),
+            state: Mutex::default(),
             reservation: memory.reservation_above(STEP_BYTES),
             is_resp3: AtomicBool::new(false),
             filled: Notify::new(),
@@ -94,7 +105,11 @@ impl Inbox {
     }
 
     fn append(&self, state: &mut State, marker: u8, message: &[u8]) {
-        let Some(buffer) = &mut state.buffer else { return };
+        if state.loss.is_some() {
+            return;
+        }
+
+        let buffer = &mut state.buffer;
         if buffer.is_empty() {
             self.filled.notify_one();
         }
@@ -106,9 +121,20 @@ impl Inbox {
             buffer.put_u8(marker);
             buffer.put_slice(message);
         } else {
-            state.buffer = None;
-            self.reservation.resize(0);
+            self.discard(state, Loss::Overflow);
         }
+    }
+
+    /// Makes the receiver's connection close, because messages have not reached this node.
+    pub(super) fn close(&self) {
+        self.discard(&mut self.state(), Loss::BetweenNodes);
+    }
+
+    fn discard(&self, state: &mut State, loss: Loss) {
+        state.buffer = BytesMut::new();
+        state.loss = Some(loss);
+        self.reservation.resize(0);
+        self.filled.notify_one();
     }
 
     /// Waits until messages may be available.
@@ -120,14 +146,18 @@ impl Inbox {
         self.filled.notified().await;
     }
 
-    /// Takes all pending messages. Returns `None` if messages were lost, in which case the client
-    /// is disconnected so that it notices the loss.
-    pub(crate) fn take(&self) -> Option<BytesMut> {
+    /// Takes all pending messages. Fails if messages were lost, in which case the client is
+    /// disconnected so that it notices the loss.
+    pub(crate) fn take(&self) -> Result<BytesMut, Loss> {
         let mut state = self.state();
+        if let Some(loss) = state.loss {
+            return Err(loss);
+        }
+
         let is_busy = std::mem::take(&mut state.shared_messages) >= BUSY_MESSAGES;
         state.gathers_until = is_busy.then(|| Instant::now() + BUFFERING_DELAY);
         self.reservation.resize(0);
-        state.buffer.as_mut().map(std::mem::take)
+        Ok(std::mem::take(&mut state.buffer))
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -149,7 +179,7 @@ mod tests {
             (1, 100, Duration::ZERO),
         ] {
             (0..messages).for_each(|_| inbox.push(b"old", subscribers));
-            inbox.take();
+            inbox.take().unwrap();
             inbox.push(b"new", subscribers);
             let began = Instant::now();
             inbox.filled().await;

@@ -1,11 +1,12 @@
 //! The request queue from this node's broker to another node's broker.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use flin_proto::peer::{BrokerRequest, BrokerResponse};
 use flin_storage::ids::NodeId;
+use flin_storage::mutex::lock;
 use prost::Message;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
@@ -23,6 +24,10 @@ pub(super) struct Link {
     queue: mpsc::Sender<QueuedRequest>,
     room: Arc<Semaphore>,
     is_responsive: AtomicBool,
+    /// The number of publications so far, whether they were queued or dropped.
+    publications: Mutex<u64>,
+    /// Whether the node may have missed requests without having been told.
+    has_unreported_loss: AtomicBool,
 }
 
 /// A queued request, with the queue capacity that it occupies.
@@ -36,7 +41,9 @@ impl Link {
     pub(super) fn new(node: NodeId) -> (Arc<Self>, mpsc::Receiver<QueuedRequest>) {
         let (queue, requests) = mpsc::channel(QUEUE_REQUESTS_MAX);
         let room = Arc::new(Semaphore::new(QUEUE_BYTES_MAX));
-        (Arc::new(Link { node, queue, room, is_responsive: AtomicBool::new(false) }), requests)
+        let (is_responsive, publications, has_unreported_loss) = Default::default();
+        let link = Link { node, queue, room, is_responsive, publications, has_unreported_loss };
+        (Arc::new(link), requests)
     }
 
     pub(super) fn is_closed(&self) -> bool {
@@ -58,16 +65,44 @@ impl Link {
         self.is_responsive.store(is_responsive, Relaxed);
     }
 
+    /// Records that requests may not have reached the node.
+    pub(super) fn note_loss(&self) {
+        self.has_unreported_loss.store(true, Relaxed);
+    }
+
+    /// Queues an empty request if others may have been lost. Its count of earlier publications
+    /// reveals the loss to the node, even if nothing is ever published again.
+    pub(super) fn report_loss(&self) {
+        if self.has_unreported_loss.swap(false, Relaxed) {
+            self.send(&BrokerRequest::default());
+        }
+    }
+
     /// Queues a request unless the queue is full.
     pub(super) fn send(
         &self,
         request: &BrokerRequest,
     ) -> Option<oneshot::Receiver<BrokerResponse>> {
+        let mut request = request.clone();
+
+        // The lock is held until the request is queued, so that the counts in the queue ascend.
+        let mut publications = lock(&self.publications);
+        request.earlier_publications = *publications;
+        *publications += request.publications.len() as u64;
+
+        let response = self.enqueue(request);
+        if response.is_none() {
+            self.note_loss();
+        }
+        response
+    }
+
+    fn enqueue(&self, request: BrokerRequest) -> Option<oneshot::Receiver<BrokerResponse>> {
         let bytes = request.encoded_len() + size_of_val(request.publications.as_slice());
         let room =
             self.room.clone().try_acquire_many_owned(bytes.min(QUEUE_BYTES_MAX / 2) as u32).ok()?;
         let (response, receiver) = oneshot::channel();
-        self.queue.try_send(QueuedRequest { request: request.clone(), response, room }).ok()?;
+        self.queue.try_send(QueuedRequest { request, response, room }).ok()?;
         Some(receiver)
     }
 

@@ -1,7 +1,8 @@
 //! Cluster-wide pub/sub (see docs/internals/execution.md).
 //!
-//! Every message is sent to every node, at most once and in order per publisher. The same links
-//! also carry subscriber counts and the commands that affect clients on all nodes.
+//! Every message is sent to every node, at most once and in order per publisher. A node that has
+//! missed a message disconnects its subscribers. The same links also carry subscriber counts and
+//! the commands that affect clients on all nodes.
 
 mod broker;
 pub(crate) mod event_channel;

@@ -69,6 +69,9 @@ impl Sender {
             if self.queue.is_empty() || began.elapsed() < RESPONSIVE_LATENCY_MAX {
                 self.link.set_responsive(true);
             }
+            if self.queue.is_empty() {
+                self.link.report_loss();
+            }
 
             resets_subscribers = lacks_subscribers;
             if resets_subscribers {
@@ -87,6 +90,7 @@ impl Sender {
     /// responds again.
     pub(crate) fn mark_unreachable(&mut self) {
         self.link.set_responsive(false);
+        self.link.note_loss();
         self.broker.subscriptions().stop_reporting(self.id);
         // Skip a sequence number. The gap tells the node that it has missed changes, even if it
         // received the last batch.

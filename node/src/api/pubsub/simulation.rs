@@ -2,7 +2,7 @@
 //! batches. Each run is determined by its seed.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use flin_dispatch::client_memory::ClientMemory;
@@ -10,6 +10,7 @@ use flin_proto::peer::{
     BrokerBatch, BrokerRequest, BrokerResponses, Publication, SubscriptionKind,
 };
 use flin_storage::ids::NodeId;
+use flin_storage::mutex::lock;
 use futures::future::join_all;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -46,7 +47,7 @@ enum Fault {
 /// The network path from one node to another.
 struct Route {
     from: NodeId,
-    to: Arc<Broker>,
+    to: Arc<Mutex<Subscriber>>,
     random: SmallRng,
     start: Instant,
     /// Injects a deliberate bug.
@@ -79,7 +80,7 @@ impl Route {
         let to = self.to.clone();
         let arrival = async move {
             sleep(Duration::from_millis(delay_ms)).await;
-            to.receive(from, &batch)
+            lock(&to).receive(from, &batch)
         };
 
         async move {
@@ -128,16 +129,58 @@ fn subscribe(broker: &Broker) -> Arc<Inbox> {
     inbox
 }
 
-/// Returns the message numbers in `inbox`, grouped by publisher.
-fn received(inbox: &Inbox) -> BTreeMap<usize, Vec<usize>> {
-    let encoded = inbox.take().unwrap();
-    let mut numbers = BTreeMap::<_, Vec<_>>::new();
-    let payloads =
-        str::from_utf8(&encoded).unwrap().lines().filter_map(|line| line.split_once(':'));
-    for (publisher, number) in payloads {
-        numbers.entry(publisher.parse().unwrap()).or_default().push(number.parse().unwrap());
+/// A node's only subscriber, which reconnects as soon as it is disconnected.
+struct Subscriber {
+    broker: Arc<Broker>,
+    inbox: Arc<Inbox>,
+    /// The message numbers that have reached the node, by publisher.
+    numbers: BTreeMap<usize, Vec<usize>>,
+    /// The next message number of each publisher that the current connection has heard from.
+    expected: BTreeMap<usize, usize>,
+    has_seen_gap: bool,
+}
+
+impl Subscriber {
+    fn new(broker: &Arc<Broker>) -> Self {
+        let (numbers, expected, has_seen_gap) = Default::default();
+        let inbox = subscribe(broker);
+        Subscriber { broker: broker.clone(), inbox, numbers, expected, has_seen_gap }
     }
-    numbers
+
+    /// Passes a batch to the node's broker.
+    fn receive(&mut self, from: NodeId, batch: &BrokerBatch) -> BrokerResponses {
+        self.read();
+        let responses = self.broker.receive(from, batch);
+
+        // The batch's messages were counted for the connection that the batch has closed.
+        if !self.read() {
+            self.expected.clear();
+            for publication in batch.requests.iter().flat_map(|request| &request.publications) {
+                self.record(&publication.payload);
+            }
+            self.inbox = subscribe(&self.broker);
+        }
+        responses
+    }
+
+    /// Reads the pending messages, and returns whether the connection is still open.
+    fn read(&mut self) -> bool {
+        let Ok(encoded) = self.inbox.take() else { return false };
+        self.record(&encoded);
+        true
+    }
+
+    fn record(&mut self, text: &[u8]) {
+        let lines = str::from_utf8(text).unwrap().lines();
+        for (publisher, number) in lines.filter_map(|line| line.split_once(':')) {
+            let publisher: usize = publisher.parse().unwrap();
+            let number: usize = number.parse().unwrap();
+            self.numbers.entry(publisher).or_default().push(number);
+
+            let expected = self.expected.insert(publisher, number + 1);
+            self.has_seen_gap |= expected.is_some_and(|expected| expected != number);
+        }
+    }
 }
 
 /// Checks one publisher's messages against the message numbers that each node delivered.
@@ -165,11 +208,12 @@ async fn run(seed: u64, erases_sequence: bool) -> Result<(), &'static str> {
     let mut seeds = SmallRng::seed_from_u64(seed);
     let start = Instant::now();
     let brokers: [Arc<Broker>; NODES] = Default::default();
-    let inboxes = brokers.each_ref().map(|broker| subscribe(broker));
+    let subscribers =
+        brokers.each_ref().map(|broker| Arc::new(Mutex::new(Subscriber::new(broker))));
 
     let mut routes = tokio::task::JoinSet::new();
     for (node, broker) in (1..).zip(&brokers) {
-        for (other, to) in (1..).zip(brokers.clone()).filter(|(other, _)| *other != node) {
+        for (other, to) in (1..).zip(subscribers.clone()).filter(|(other, _)| *other != node) {
             let random = SmallRng::from_rng(&mut seeds);
             let route = Route { from: NodeId(node), to, random, start, erases_sequence };
             routes.spawn(route.run(Sender::new(broker, NodeId(other), KEEP_ALIVE_INTERVAL)));
@@ -181,14 +225,25 @@ async fn run(seed: u64, erases_sequence: bool) -> Result<(), &'static str> {
     });
     let published = join_all(publishers).await;
 
-    let received = inboxes.each_ref().map(|inbox| received(inbox));
-    published.iter().enumerate().try_for_each(|(publisher, published)| {
-        check(published, &received.each_ref().map(|numbers| &numbers[&publisher]))
-    })
+    let mut subscribers = subscribers.each_ref().map(|subscriber| lock(subscriber));
+    for subscriber in &mut subscribers {
+        subscriber.read();
+    }
+
+    for (publisher, published) in published.iter().enumerate() {
+        check(
+            published,
+            &subscribers.each_ref().map(|subscriber| &subscriber.numbers[&publisher]),
+        )?;
+    }
+    if subscribers.iter().any(|subscriber| subscriber.has_seen_gap) {
+        return Err("a subscriber missed a message and stayed connected");
+    }
+    Ok(())
 }
 
 #[tokio::test(start_paused = true)]
-async fn messages_arrive_at_most_once_and_in_order_under_faults() {
+async fn messages_arrive_once_and_in_order_or_the_subscriber_is_disconnected() {
     for seed in 0..SEEDS {
         assert_eq!(run(seed, false).await, Ok(()), "seed {seed}");
     }

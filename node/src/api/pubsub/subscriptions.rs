@@ -120,6 +120,13 @@ impl Subscriptions {
         count
     }
 
+    /// Makes every subscriber's connection close.
+    pub(super) fn close_inboxes(&self) {
+        for subscribers in self.by_kind.iter().flat_map(HashMap::values) {
+            subscribers.values().for_each(|inbox| inbox.close());
+        }
+    }
+
     pub(super) fn query(&self, query: &SubscriptionQuery) -> BrokerResponse {
         let all = &self.by_kind[query.kind() as usize];
         let count = |name| all.get(name).map_or(0, |subscribers| subscribers.len() as u64);

@@ -12,7 +12,7 @@ use flin_resp::{Protocol, Value};
 use futures::future::OptionFuture;
 
 use super::{Connection, Flow};
-use crate::api::pubsub::inbox::Inbox;
+use crate::api::pubsub::inbox::{Inbox, Loss};
 use crate::api::resp::INPUT_BYTES_MIN;
 use crate::api::resp::session::Session;
 use crate::api::resp::subscriber::{Subscriber, resp2_subscriber_reply};
@@ -83,7 +83,7 @@ impl Connection<'_> {
         // Flush pending messages first, because no message from a channel may follow the
         // unsubscribe confirmation.
         if command.name.ends_with("unsubscribe") {
-            let Some(messages) = subscriber.inbox.take() else { return Flow::Drop };
+            let Ok(messages) = subscriber.inbox.take() else { return Flow::Drop };
             self.output.unsplit(messages);
         }
 
@@ -125,9 +125,13 @@ impl Connection<'_> {
         }
 
         for inbox in self.session.inboxes().into_iter().flatten() {
-            let lost = || self.record_slow_client("it is not keeping up with its messages");
-            let messages = inbox.take().ok_or_else(lost)?;
-            self.output.unsplit(messages);
+            match inbox.take() {
+                Ok(messages) => self.output.unsplit(messages),
+                Err(Loss::Overflow) => {
+                    return Err(self.record_slow_client("it is not keeping up with its messages"));
+                }
+                Err(Loss::BetweenNodes) => return Err(io::ErrorKind::ConnectionAborted.into()),
+            }
         }
 
         let reservation = self.port.options.memory.reservation_above(INPUT_BYTES_MIN as u64);
