@@ -182,8 +182,7 @@ impl Stream {
         self.client.ask(Request::for_key("XLEN", &self.key, Effect::ReadOnly)).await
     }
 
-    /// Removes all but the newest `keep` entries, and returns how many were removed. A single call
-    /// removes at most 100,000 entries, unless `keep` is below 100,000.
+    /// Removes all but the newest `keep` entries, and returns how many were removed.
     pub async fn trim(&self, keep: u64) -> Result<u64> {
         let request = Request::for_key("XTRIM", &self.key, Effect::NotIdempotent);
         self.client.ask(request.arg("MAXLEN").arg(keep)).await

@@ -100,8 +100,7 @@ impl Stream {
         self.read(StreamRead::Length).map(parse)
     }
 
-    /// Removes all but the newest `length` entries, and returns the number of removed entries. One
-    /// call removes at most 100,000 entries, unless fewer than 100,000 are to be kept.
+    /// Removes all but the newest `length` entries, and returns the number of removed entries.
     pub fn trim(&self, length: u64) -> Result<u64> {
         let trim = Trim { keep: TrimStrategy::Length(length), roughly: false, most: 0 };
         self.write(StreamWrite::Trim(trim)).map(parse)

@@ -10,6 +10,7 @@ use crate::apply::write_buffer::PartitionBuffer;
 use crate::codec::put_varint;
 use crate::collection::{Elements, ReversibleElements};
 use crate::keys::{Extent, FieldExpiries, Kind, Layout, Record, successor, unreadable_record};
+use crate::limits::TRANSACTION_BYTES_MAX;
 use flin_storage::engine::{Reader, Result, Visit};
 use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
 use flin_storage::merge::Direction;
@@ -186,6 +187,12 @@ impl Collection<'_> {
     /// optimistic transaction never removes a range, because its `Prepare` lists each element.
     pub fn can_remove_as_range(&self, count: u64) -> bool {
         count >= RANGE_ELEMENTS_MIN && !self.entry.ledger.is_optimistic
+    }
+
+    /// Returns whether the changes belong to an optimistic transaction that has become too large.
+    /// Such a transaction is aborted when its current operation returns.
+    pub fn exceeds_transaction_limit(&self) -> bool {
+        self.entry.ledger.is_optimistic && *self.entry.memory_bytes > TRANSACTION_BYTES_MAX
     }
 
     /// Removes the `count` elements in `range`, which total `bytes` including their values. All

@@ -12,18 +12,22 @@ use crate::apply::OpenEntry;
 use crate::apply::element_changes::ElementChanges;
 use crate::operation::{
     ConsumerGroupWrite, Read, Reply, SortedRange, SortedSetRead, SortedSetWrite, StreamRead,
-    StreamWrite, Write,
+    StreamWrite, Trim, Write,
 };
+use crate::read::view::{PartitionView, ReadError};
+use crate::stream::read::Stream;
 use flin_storage::engine::Result;
 use flin_storage::ids::PartitionId;
 
 /// A pending entry is indexed under both its consumer group and its consumer.
 const ROWS_PER_PENDING_ENTRY: u64 = 2;
+/// A compaction key is indexed under both its name and its entry's id.
+const ROWS_PER_COMPACTION_KEY: u64 = 2;
 
 impl OpenEntry<'_> {
     /// Estimates how many rows `write` would remove individually without naming them. This covers a
-    /// range of a sorted set, a stream's pending entries, and the elements of small collections
-    /// that this log entry has already accessed. No key is changed.
+    /// range of a sorted set, a stream's pending entries and compaction keys, and the elements of
+    /// small collections that this log entry has already accessed. No key is changed.
     ///
     /// # Errors
     /// Returns the engine's errors.
@@ -54,7 +58,32 @@ impl OpenEntry<'_> {
                 let summary = self.read(partition, &Read::Stream { key: key.clone(), read })?;
                 Ok(ROWS_PER_PENDING_ENTRY * pending_entries(summary, consumer).unwrap_or(0))
             }
+            Write::Stream {
+                key,
+                write: StreamWrite::Trim(trim) | StreamWrite::Add { trim: Some(trim), .. },
+            } => Ok(ROWS_PER_COMPACTION_KEY * self.count_trimmed_keys(partition, key, *trim)?),
             _ => Ok(0),
+        }
+    }
+
+    fn count_trimmed_keys(
+        &mut self,
+        partition: PartitionId,
+        key: &Bytes,
+        trim: Trim,
+    ) -> Result<u64> {
+        let context = self.context(partition);
+        if !context.allows_format_6() {
+            return Ok(0);
+        }
+
+        let now = context.now();
+        let stored = PartitionView::new(context.buffer.reader, partition, context.state, now);
+        let view = PartitionView { buffer: Some(&context.buffer), ..stored };
+        match Stream::open(&view, key) {
+            Ok(stream) => stream.trimmed_keys(trim),
+            Err(ReadError::Engine(error)) => Err(error),
+            Err(ReadError::Refused(_) | ReadError::ExpireFirst) => Ok(0),
         }
     }
 

@@ -20,7 +20,7 @@ use crate::stream::layout::{
     Consumer, ConsumerGroupState, Entry, GROUPS, Pending, StreamState, consumers, entry, group,
     id_of, pending,
 };
-use crate::stream::operation::{EntryId, StreamRead};
+use crate::stream::operation::{ENTRIES_MAX, EntryId, StreamRead, Trim, TrimStrategy};
 use crate::stream::results::{StreamGroup, StreamSummary, entry_reply};
 use flin_storage::engine::Result;
 
@@ -138,6 +138,26 @@ impl<'a> Stream<'a> {
     /// Returns the stream's entry count, size in bytes and consumer group count.
     pub fn counts(&self) -> Reply {
         Reply::of(vec![self.state.entries, self.state.bytes, self.state.groups])
+    }
+
+    /// Estimates how many compaction keys `trim` would remove. Returns 0 if there are too few keys
+    /// to matter.
+    pub fn trimmed_keys(&self, trim: Trim) -> Result<u64> {
+        let StreamState { keys, entries, first, .. } = self.state;
+        let limit = if trim.most == 0 { keys } else { keys.min(trim.most) };
+        if limit <= ENTRIES_MAX.into() {
+            return Ok(0);
+        }
+
+        let mut count = 0;
+        match trim.keep {
+            TrimStrategy::Length(kept) => count = entries.saturating_sub(kept),
+            TrimStrategy::From(id) => visit_ids(&self.elements, first, &mut |ids, _| {
+                count += u64::from(ids.first < id);
+                continue_if(ids.first < id && count < limit)
+            })?,
+        }
+        Ok(count.min(limit))
     }
 
     pub fn has_entry_after(&self, id: EntryId) -> Result<bool> {

@@ -8,7 +8,7 @@ use flin_data::operation::{
 };
 use flin_data::transaction::Status;
 use flin_storage::engine::WriteBatch;
-use flin_storage::ids::{Term, Timestamp};
+use flin_storage::ids::{FeatureLevel, Term, Timestamp};
 
 use crate::partition::{PARTITION, Partition};
 use crate::transactions::{COMMIT, NOW, run, step};
@@ -102,4 +102,39 @@ fn trim_keeping_few_entries_is_unlimited_from_feature_level_4() {
         partition.run([command(add(count)), command(vec![trim(3)])]);
         assert!((left..left + 10).contains(&partition.store.0.len()));
     }
+}
+
+#[test]
+fn trim_removes_every_excess_entry_from_feature_level_6() {
+    let step_entries = u64::from(ENTRIES_MAX);
+    let excess = step_entries + 5_000;
+    let by_length = TrimStrategy::Length(step_entries);
+    let by_id = TrimStrategy::From(EntryId { ms: NOW, sequence: excess });
+
+    let mut filled = Partition::at_level_5();
+    filled.run([command(add((excess + step_entries) as usize))]);
+
+    for (level, keep, most, removed) in [
+        (FeatureLevel::FIFTH, by_id, 0, step_entries),
+        (FeatureLevel::SIXTH, by_id, 0, excess),
+        (FeatureLevel::SIXTH, by_length, 0, excess),
+        (FeatureLevel::SIXTH, by_id, excess - 1, excess - 1),
+    ] {
+        let store = filled.store.clone();
+        let mut partition = Partition { store, state: filled.state.clone(), level };
+        let trim = StreamWrite::Trim(Trim { keep, roughly: false, most });
+        let reply = partition.write(NOW, Write::Stream { key: "k".into(), write: trim });
+        assert_eq!(reply, Reply::Int(removed.cast_signed()), "{keep:?} at {level:?}");
+
+        let left = (excess + step_entries - removed) as usize;
+        assert!((left..left + 10).contains(&partition.store.0.len()));
+    }
+}
+
+#[test]
+fn trim_in_an_optimistic_transaction_removes_every_excess_entry() {
+    let mut partition = Partition::at_level_6();
+    partition.run([command(add(ENTRIES_MAX as usize + 500))]);
+    let (replies, _) = run(&partition, vec![trim(3)]);
+    assert_eq!(replies, [Reply::Int(i64::from(ENTRIES_MAX) + 497)]);
 }

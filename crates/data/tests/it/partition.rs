@@ -110,6 +110,11 @@ impl Partition {
         Partition { level: FeatureLevel::FIFTH, ..Partition::at_level_3() }
     }
 
+    /// Creates an empty partition whose entries are at feature level 6.
+    pub fn at_level_6() -> Self {
+        Partition { level: FeatureLevel::SIXTH, ..Partition::at_level_3() }
+    }
+
     /// Applies commands as one run.
     pub fn run(&mut self, commands: impl IntoIterator<Item = Command>) -> Vec<Vec<Reply>> {
         let contents = commands.into_iter().map(Content::Command);

@@ -173,8 +173,7 @@ pub(super) const COMMANDS: &[Command] = {
             ),
         command("xtrim", -4, &[Write], Stream).handler(xtrim).key_spec(ONE_KEY, Scope::Key).docs(
             "key MAXLEN|MINID [=|~] threshold [LIMIT count] [KEEPREF|DELREF|ACKED]",
-            "Removes the oldest entries and returns the number removed. One call removes at most \
-                 100,000 entries, unless only a few entries would remain.",
+            "Removes the oldest entries and returns the number removed.",
         ),
     ]
 };

@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use flin_data::operation::{
-    ConsumerGroupWrite, ENTRIES_MAX, EntryId, Refusal, Reply, StreamGroup, StreamRead, StreamWrite,
-    Trim, TrimStrategy, Write,
+    ConsumerGroupWrite, ENTRIES_MAX, EntryId, PREPARE_BYTES_MAX, Refusal, Reply, StreamGroup,
+    StreamRead, StreamWrite, Trim, TrimStrategy, Write,
 };
+use flin_data::transaction::Abort;
 use flin_resp::Value;
+use flin_storage::ids::FeatureLevel;
 
 use super::arguments::ids;
 use crate::arguments::item_count;
@@ -28,6 +30,8 @@ const PAGE: u64 = 100;
 const APPROXIMATE_TRIM_SKIP_LIMIT: usize = 100;
 /// The cost of examining one entry, in steps of an executor's time slice.
 const STEPS_PER_ENTRY: usize = 4;
+/// The number of removed entries whose ids alone exceed what a transaction may change.
+const REMOVED_IDS_MAX: usize = PREPARE_BYTES_MAX / size_of::<EntryId>();
 
 /// The policy for deleting an entry that consumer groups still refer to.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -180,13 +184,21 @@ impl<'s, 'a, 't> Stream<'s, 'a, 't> {
         let mut examined = 0;
         let mut after = EntryId::default();
 
-        while (ids.len() as u64) < count && examined < ENTRIES_MAX as usize {
+        // Below feature level 6, the trim operation could not remove more entries.
+        let is_limited = self.tx.environment()?.feature_level() < FeatureLevel::SIXTH;
+        let examined_max = if is_limited { ENTRIES_MAX as usize } else { usize::MAX };
+
+        while (ids.len() as u64) < count && examined < examined_max {
+            if ids.len() > REMOVED_IDS_MAX {
+                return Err(Abort::TooLarge.into());
+            }
+
             // Start with small pages, so that trimming a single entry reads little data.
             let page = PAGE.min(examined as u64 + 1);
             let mut page =
                 self.ids(StreamRead::After { id: after, count: page as u32, with_keys: false })?;
             page.retain(|id| *id <= end && !self.is_unread(*id));
-            page.truncate(ENTRIES_MAX as usize - examined);
+            page.truncate(examined_max - examined);
             let (Some(&first), Some(&last)) = (page.first(), page.last()) else { break };
 
             self.tx.transaction()?.spend(page.len() * STEPS_PER_ENTRY)?;

@@ -52,7 +52,7 @@ impl Stream<'_> {
         let oldest = self.now_ms.saturating_sub(ms);
         if ms > 0 && first.ms < oldest.saturating_sub(slack_ms) {
             let keep = TrimStrategy::From(EntryId { ms: oldest, sequence: 0 });
-            removed += self.trim(Trim { keep, roughly: true, most: 0 })?;
+            removed += self.trim_step(Trim { keep, roughly: true, most: 0 })?;
         }
 
         let (stored, entries) = self.state.map_or((0, 0), |state| (state.bytes, state.entries));
@@ -72,8 +72,24 @@ impl Stream<'_> {
         Ok(removed)
     }
 
-    /// Removes the oldest entries and returns the number removed.
-    pub(super) fn trim(&mut self, Trim { keep, roughly, most }: Trim) -> Result<u64> {
+    /// Executes a client's trim and returns the number of entries removed. It works in steps to
+    /// bound its memory usage. Below feature level 6, it stops after the first step.
+    pub(super) fn trim(&mut self, trim: Trim) -> Result<u64> {
+        let limit = if trim.most == 0 { u64::MAX } else { trim.most };
+        let mut removed = 0;
+        loop {
+            let step = self.trim_step(Trim { most: limit - removed, ..trim })?;
+            removed += step;
+
+            let is_done = step < self.removals_max || removed >= limit;
+            if is_done || !self.is_format_6 || self.elements.exceeds_transaction_limit() {
+                return Ok(removed);
+            }
+        }
+    }
+
+    /// Removes some of the oldest entries and returns the number removed.
+    fn trim_step(&mut self, Trim { keep, roughly, most }: Trim) -> Result<u64> {
         let entries = self.state.map_or(0, |state| state.entries);
         let limit = if most == 0 { u64::MAX } else { most };
         let (count, end) = match keep {

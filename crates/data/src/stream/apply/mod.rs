@@ -40,7 +40,7 @@ struct Stream<'o> {
     is_format_5: bool,
     /// Whether the log entry is at feature level 6.
     is_format_6: bool,
-    /// The maximum number of entries that one trim removes.
+    /// The maximum number of entries that one step of a trim removes.
     removals_max: u64,
 }
 

@@ -16,8 +16,8 @@ use std::str::FromStr;
 use crate::codec::{ZeroIsNone, wire};
 use crate::refusal::Refusal;
 
-/// The maximum number of entries that one operation delivers, claims or trims, regardless of the
-/// requested count. A trim that keeps fewer entries than this may remove more.
+/// The maximum number of entries that one operation delivers or claims, regardless of the requested
+/// count. It is also the size of one step of a trim.
 pub const ENTRIES_MAX: u32 = 100_000;
 
 /// The id of an entry, which determines its order in the stream.
@@ -55,8 +55,8 @@ pub struct Trim {
     /// Whether the trim is approximate. An approximate trim is cheaper, but may leave up to 100
     /// excess entries.
     pub roughly: bool,
-    /// The maximum number of entries to remove, or 0 to remove as many as possible (see
-    /// [`ENTRIES_MAX`]).
+    /// The maximum number of entries to remove, or 0 for no limit. Below feature level 6, most
+    /// trims also stop at [`ENTRIES_MAX`].
     pub most: u64,
 }
 
