@@ -32,6 +32,7 @@ use flin_groups::clock::Clock;
 use flin_groups::routing::router::Router;
 
 pub use client::{Caller, Client};
+pub use procedure::statistics::info_without_key_counts;
 
 use crate::client_memory::ClientMemory;
 use crate::keyspace::atomic_reads::CommitCounts;

@@ -169,8 +169,8 @@ impl Client {
             }
         }
 
-        // Fall back to `DBSIZE`. Flin's `INFO` omits partitions that do not reply, and some proxies
-        // have no keyspace section.
+        // Fall back to `DBSIZE`. Up to 0.5.0, Flin's `INFO` omits partitions that do not reply, and
+        // some proxies have no keyspace section.
         let mut databases = Vec::new();
         for database in 0..DATABASES {
             match self.call(database, request!["DBSIZE"])? {

@@ -16,7 +16,7 @@ pub(super) const COMMANDS: &[Command] = &[
     command("info", -1, &[Loading], Server).docs(
         "[section ...]",
         "Returns [statistics](metrics.md#info) as text. The `Keyspace` section estimates \
-             `expires`, skips unresponsive partitions, and is omitted inside `MULTI` and scripts.",
+             `expires`, and has no counts inside `MULTI` and scripts.",
     ),
     command("latency", -2, &[Admin, Loading], Server)
         .docs("subcommand", "Reports the latency of commands sent to this node.")

@@ -1,54 +1,83 @@
 //! Builds the `Keyspace` section of `INFO`.
+//!
+//! Tools find the databases to copy in this section, so it never contains a partial count.
 
 use std::time::Duration;
 
 use flin_commands::Mode;
 use flin_commands::redis::databases::Partitions as _;
 use flin_data::database::Database;
-use flin_data::operation::{DatabaseRead, Read, Reply};
+use flin_data::operation::{DatabaseRead, Read};
+use flin_groups::clock::with_timeout;
+use flin_groups::routing::requests::RequestError;
 use flin_resp::Value;
-use flin_storage::ids::PartitionId;
-use futures::future::join_all;
-use tokio::time::timeout;
+use futures::future::try_join_all;
 
 use super::Context;
 use crate::keyspace::partitions::VisiblePartitions;
+use crate::keyspace::{OperationError, Result};
 
-/// The timeout for reading a partition's statistics. Slower partitions are omitted, because clients
-/// send `INFO` when they connect, and that has to work even during a failover.
-const READ_TIMEOUT: Duration = Duration::from_millis(250);
+/// How long the other sections wait for the counts. It is long enough for an election, and shorter
+/// than the timeouts of clients that send `INFO` when they connect.
+const WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// The section in a reply that cannot contain the counts.
+const UNAVAILABLE: &str = "# Keyspace\r\nkeyspace_unavailable:1\r\n";
 
 /// Returns the reply to `INFO`, which consists of the `other` sections followed by the `Keyspace`
-/// section.
+/// section. Without other sections, the command waits and fails like `DBSIZE`.
 pub(crate) async fn info(context: &Context<'_>, other: &[u8]) -> Value {
+    if other.is_empty() {
+        return match keyspace_section(context).await {
+            Ok(section) => append(other, &section),
+            Err(error) => context.error(None, &error),
+        };
+    }
+
+    // The other sections are needed most while partitions are unavailable.
+    let clock = &*context.keyspace.services.clock;
+    match with_timeout(clock, WAIT_MAX, keyspace_section(context)).await {
+        Some(Ok(section)) => append(other, &section),
+        Some(Err(_)) | None => info_without_key_counts(other),
+    }
+}
+
+/// Returns a reply to `INFO` that consists of the `other` sections, and a `Keyspace` section which
+/// says that the counts are unavailable.
+pub fn info_without_key_counts(other: &[u8]) -> Value {
+    append(other, UNAVAILABLE)
+}
+
+fn append(other: &[u8], section: &str) -> Value {
+    let separator = if other.is_empty() { "" } else { "\r\n" };
+    Value::Verbatim([other, separator.as_bytes(), section.as_bytes()].concat().into())
+}
+
+async fn keyspace_section(context: &Context<'_>) -> Result<String> {
+    if let Err(why) = &context.topology.serving {
+        let error = RequestError::TryLater(why.clone());
+        return Err(OperationError::Failed { error, is_write: false });
+    }
+
     let only_led = (context.mode == Mode::Redirect).then_some(context.topology);
-    let all = VisiblePartitions::new(context.keyspace, None, only_led);
-    let included = if context.topology.serving.is_ok() { all.included() } else { Vec::new() };
+    let included = VisiblePartitions::new(context.keyspace, None, only_led).included();
+    let reads = included.into_iter().map(|partition| {
+        context.keyspace.read_partition(partition, Read::Database(DatabaseRead::Statistics))
+    });
 
     let mut totals = [[0_i64; 3]; Database::COUNT as usize];
-    for numbers in join_all(included.into_iter().map(|partition| numbers(context, partition))).await
-    {
-        for (total, number) in totals.as_flattened_mut().iter_mut().zip(numbers) {
-            *total = total.saturating_add(number.to_integer().unwrap_or(0));
+    for reply in try_join_all(reads).await? {
+        for (total, number) in totals.as_flattened_mut().iter_mut().zip(reply.into_array()?) {
+            *total = total.saturating_add(number.to_integer()?);
         }
     }
 
-    let mut text = String::from(if other.is_empty() { "" } else { "\r\n" }) + "# Keyspace\r\n";
+    let mut text = String::from("# Keyspace\r\n");
     for (number, [keys, expires, ttl_ms]) in totals.into_iter().enumerate() {
         if keys > 0 {
             let average = ttl_ms / expires.max(1);
             text += &format!("db{number}:keys={keys},expires={expires},avg_ttl={average}\r\n");
         }
     }
-    Value::Verbatim([other, text.as_bytes()].concat().into())
-}
-
-/// Returns a partition's reply to [`DatabaseRead::Statistics`], or an empty list if the reply does
-/// not arrive in time.
-async fn numbers(context: &Context<'_>, partition: PartitionId) -> Vec<Reply> {
-    let read = Read::Database(DatabaseRead::Statistics);
-    match timeout(READ_TIMEOUT, context.keyspace.read_partition(partition, read)).await {
-        Ok(Ok(Reply::Array(numbers))) => numbers,
-        _ => Vec::new(),
-    }
+    Ok(text)
 }

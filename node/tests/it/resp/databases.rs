@@ -3,8 +3,8 @@
 use flin_data::database::Database;
 
 use super::ports::{cluster_ports, follower, proxy};
-use super::wire::{Wire, converse};
-use crate::test_cluster::{Layout, all_partitions};
+use super::wire::{Wire, converse, shown};
+use crate::test_cluster::{Layout, all_partitions, partition};
 
 #[tokio::test]
 async fn the_prefix_of_a_database_cannot_be_forged() {
@@ -80,6 +80,32 @@ async fn info_replies_even_if_partitions_are_unresponsive() {
     let (cluster, port) = follower(Layout::ONE_GROUP).await;
     cluster.network.hold_requests(all_partitions());
     let info = Wire::connect(port.address).await.query("INFO").await;
-    assert!(info.contains("used_memory:") && info.contains("# Keyspace"), "{info}");
+    assert!(info.contains("used_memory:") && info.contains("keyspace_unavailable:1"), "{info}");
     cluster.network.wait_for_held_request().await;
+}
+
+#[tokio::test]
+async fn info_keyspace_waits_for_a_slow_partition_instead_of_omitting_its_keys() {
+    let (cluster, port) = follower(Layout::MANY_GROUPS).await;
+    let mut wire = Wire::connect(port.address).await;
+    wire.check_pipeline("SET a 1 => OK\nSET b 1 => OK").await;
+
+    cluster.network.hold_requests([partition("a")]);
+    wire.send("INFO keyspace\r\n").await;
+
+    // A request for all sections gives up on the counts, and shows none of them.
+    let all = Wire::connect(port.address).await.query("INFO").await;
+    assert!(all.contains("keyspace_unavailable:1") && !all.contains("db0:"), "{all}");
+
+    cluster.network.heal();
+    let keyspace = shown(&wire.reply().await.unwrap());
+    assert!(keyspace.contains("db0:keys=2,"), "{keyspace}");
+}
+
+#[tokio::test]
+async fn info_in_a_script_says_that_it_has_no_key_counts() {
+    let (_cluster, port) = proxy().await;
+    let script = r#"EVAL "return redis.call('INFO', 'keyspace')" 0"#;
+    let info = Wire::connect(port.address).await.query(script).await;
+    assert!(info.contains("keyspace_unavailable:1"), "{info}");
 }

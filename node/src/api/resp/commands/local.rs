@@ -129,7 +129,12 @@ pub(in crate::api::resp) fn reply_in_transaction(
 ) -> Option<DeferredReply> {
     let ready = |reply| -> DeferredReply { Box::pin(std::future::ready(reply)) };
     Some(match command.name {
-        "info" => ready(server::info(port, &port.services.router().topology(), rest)),
+        "info" => ready(match server::info(port, &port.services.router().topology(), rest) {
+            Value::Verbatim(other) if server::is_wanted("Keyspace", rest) => {
+                flin_dispatch::info_without_key_counts(&other)
+            }
+            reply => reply,
+        }),
         "function" | "object" => all_nodes::reply(port.clone(), 0, rest),
         "pubsub" => subcommand(command, rest)
             .and_then(|_| pubsub::query(&port.options, login.clone(), command, rest))
