@@ -254,8 +254,9 @@ settings! {
     /// than 4GiB, the default is 1/8 of the volume.
     log_budget_bytes: u64 = Some("512MiB"), Kind::Bytes { min: 4 * MIB, max: TIB }, in_spec;
     /// The amount of space to keep free on the data volume. A node with less free space rejects
-    /// writes that need space, but still serves reads and deletes. Defaults to 10% of the volume,
-    /// with a minimum of 512MiB and a maximum of 1GiB, but never more than half of the volume.
+    /// pops and writes that need space, but still serves reads and deletes. Defaults to 10% of the
+    /// volume, with a minimum of 512MiB and a maximum of 1GiB, but never more than half of the
+    /// volume.
     disk_reserve_bytes: Option<u64> = Some(""), Kind::OptionalBytes { min: MIB, max: TIB };
     /// The rate at which the node continuously rereads all its data in the background, to find
     /// corrupted files before a client or a repair needs them. At the default rate, reading 50GiB

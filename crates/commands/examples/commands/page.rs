@@ -34,7 +34,7 @@ others, its reply is `UNKNOWNOUTCOME`, and the parts that succeeded are not roll
 | error | meaning |
 |---|---|
 | `MOVED`, `CROSSSLOT`, `TRYAGAIN`, `CLUSTERDOWN`, `LOADING`, `NOAUTH` | the command was not executed |
-| `OOM` | the command was not executed, because it needs space and one of the partition's disks is nearly full; delete data to free space |
+| `OOM` | the command was not executed, because it needs space or pops a job, and one of the partition's disks is nearly full; delete data to free space |
 | `UNKNOWNOUTCOME` | a write may or may not have been applied: read before you retry |
 | `ERR`, `WRONGTYPE` | the command cannot be executed; retrying does not help |
 

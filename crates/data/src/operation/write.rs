@@ -14,7 +14,7 @@ use crate::queue::operation::QueueWrite;
 use crate::refusal::{Refusal, check_key, check_pair};
 use crate::restore::operation::RestoreWrite;
 use crate::sorted_set::operation::SortedSetWrite;
-use crate::stream::operation::StreamWrite;
+use crate::stream::operation::{ConsumerGroupWrite, StreamWrite};
 use crate::string::content::StringWrite;
 use crate::string::operation::{Condition, ExpireCondition, ExpireTime, Expiry, SetFlags};
 use crate::topic::operation::TopicWrite;
@@ -208,7 +208,7 @@ impl Write {
     }
 
     /// Returns whether this write may increase the partition's disk usage. Such writes are rejected
-    /// while a disk is nearly full. All other writes free up space.
+    /// while a disk is nearly full.
     pub fn grows(&self) -> bool {
         match self {
             Write::Database(_) | Write::Rename { .. } => false,
@@ -241,6 +241,41 @@ impl Write {
             | Write::Flush
             | Write::ExpireDue { .. }
             | Write::IndexTimers => false,
+        }
+    }
+
+    /// Returns whether this write hands out items that will never be delivered again. A nearly full
+    /// disk rejects such a write, because it would reject the worker's next write, and the job
+    /// would be lost. Leased messages and pending entries stay until they are acknowledged.
+    pub fn hands_out_jobs(&self) -> bool {
+        match self {
+            Write::List { write: ListWrite::Pop { .. } | ListWrite::Move { .. }, .. }
+            | Write::SortedSet { write: SortedSetWrite::Pop { .. }, .. }
+            | Write::Members { write: MembersWrite::Pop { .. }, .. }
+            | Write::Queue { write: QueueWrite::Lease { visible_ms: Some(0), .. }, .. } => true,
+            Write::Stream { write: StreamWrite::Group { write, .. }, .. } => matches!(
+                write,
+                ConsumerGroupWrite::Deliver { acknowledged: true, .. }
+                    | ConsumerGroupWrite::ClaimAndDeliver { acknowledged: true, .. }
+            ),
+            Write::Atomic(writes) | Write::IfUnchanged { writes, .. } => {
+                writes.iter().any(Write::hands_out_jobs)
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns whether this write removes items from the list or sorted set at `source`, without
+    /// returning them.
+    pub(crate) fn removes_items_of(&self, source: &Bytes) -> bool {
+        match self {
+            Write::List { key, write: ListWrite::Remove { .. } | ListWrite::Trim { .. } }
+            | Write::SortedSet {
+                key,
+                write: SortedSetWrite::Remove { .. } | SortedSetWrite::RemoveRange { .. },
+            } => key == source,
+            Write::Delete { keys } => keys.contains(source),
+            _ => false,
         }
     }
 

@@ -46,6 +46,9 @@ pub struct WriteDemand {
     pub is_sliced: bool,
     /// See [`Transaction::may_exceed_cache_limit`].
     pub may_exceed_cache_limit: bool,
+    /// Whether the write removes items from a list or sorted set that the transaction has just
+    /// read, as `LTRIM` does after `LRANGE`. Together they [hand out jobs](Write::hands_out_jobs).
+    pub completes_pop: bool,
 }
 
 struct InEntry<'e, 'a> {
@@ -197,6 +200,7 @@ impl Scope for InEntry<'_, '_> {
             removed_rows: self.check_time_slice(removed_rows)?,
             is_sliced: self.slice.is_some(),
             may_exceed_cache_limit: call.may_exceed_cache_limit,
+            completes_pop: call.completes_pop,
         };
         self.admission.admit_write(partition, &write, demand)?;
         self.note_used(partition, if let Write::Delete { keys } = &write { keys } else { keys });

@@ -85,7 +85,8 @@ pub enum Growth {
     None = 0,
     /// A write adds data, and is rejected by a full cache or a nearly full disk.
     WithinCacheLimit = 1,
-    /// A write adds data, but is only rejected by a nearly full disk. Needs feature level 5.
+    /// A write adds data or [hands out jobs](crate::operation::Write::hands_out_jobs), and is only
+    /// rejected by a nearly full disk. Needs feature level 5.
     BeyondCacheLimit = 2,
 }
 

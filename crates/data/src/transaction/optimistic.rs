@@ -203,13 +203,14 @@ impl Share {
 impl Scope for OptimisticTxn {
     fn write(
         &mut self,
-        _: PartitionId,
+        partition: PartitionId,
         keys: &[Bytes],
         mut write: Write,
         mut call: Call<'_>,
     ) -> Result<Reply, Abort> {
         let recorded = if call.accesses.is_some() { keys } else { &[] };
         let mut newly_changed = BTreeSet::new();
+        let hands_out_jobs = call.completes_pop || write.hands_out_jobs();
 
         let reply = self.run(keys, write.grows(), call.reborrow(), |context| {
             if let Some(reply) = context.skip_if_unchanged(&mut write)? {
@@ -226,6 +227,10 @@ impl Scope for OptimisticTxn {
             reply
         })?;
 
+        if hands_out_jobs {
+            let share = self.shares.get_mut(&partition).expect("a key of it was fetched");
+            share.growth = share.growth.and(Growth::BeyondCacheLimit);
+        }
         if let Some(accesses) = call.accesses {
             accesses.extend(newly_changed.into_iter().cloned().map(KeyAccess::BufferedWrite));
         }

@@ -80,6 +80,10 @@ impl<'a> BatchAdmission<'a> {
         if self.request.write_bytes > WRITE_BYTES_MAX {
             return Err(too_large_error());
         }
+        if demand.completes_pop {
+            self.executor.check_disks(self.group)?;
+        }
+
         let writes = slice::from_ref(write);
         self.executor.check_limits(
             self.group,
@@ -176,7 +180,9 @@ impl Executor {
         if is_cache_full && writes.iter().any(adds_to_cache) {
             return Err(RequestError::NoSpace(CACHE_IS_FULL.into()));
         }
-        self.check_disks(group, writes)
+
+        let needs_space = |write: &Write| write.grows() || write.hands_out_jobs();
+        if writes.iter().any(needs_space) { self.check_disks(group) } else { Ok(()) }
     }
 
     /// Rejects the removal of `rows` rows if it would exhaust the memory. Such a removal would
@@ -194,12 +200,11 @@ impl Executor {
         )))
     }
 
-    /// Rejects writes that add data if a member of `group` has a nearly full disk. Members that are
-    /// waiting for a snapshot are ignored, because they receive no entries and reject any snapshot
-    /// that does not fit.
-    fn check_disks(&self, group: GroupId, writes: &[Write]) -> Result<(), RequestError> {
+    /// Fails if a member of `group` has a nearly full disk. Members that are waiting for a snapshot
+    /// are ignored, because they receive no entries and reject any snapshot that does not fit.
+    fn check_disks(&self, group: GroupId) -> Result<(), RequestError> {
         let view = &self.cluster_view;
-        if !view.is_any_disk_low() || !writes.iter().any(Write::grows) {
+        if !view.is_any_disk_low() {
             return Ok(());
         }
 

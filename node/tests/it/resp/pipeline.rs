@@ -131,6 +131,63 @@ async fn full_disk_rejects_only_the_growing_commands_of_a_pipeline() {
 }
 
 #[tokio::test]
+async fn full_disk_hands_out_no_job_for_good_but_can_be_drained() {
+    let cluster = TestCluster::start(Layout::ONE_NODE).await;
+    let port = open(&cluster, 1, Mode::Proxy).await;
+    let mut wire = Wire::connect(port.address).await;
+    let setup = r#"
+        RPUSH list a b => :2
+        ZADD sorted 1 a => :1
+        SADD set a => :1
+        XADD stream 1-1 job a => "1-1"
+        XGROUP CREATE stream workers 0 => OK
+        Q.PUSH queue a => *
+    "#;
+    wire.check_pipeline(setup).await;
+    cluster.node(1).cluster_view.set_own_disk(FULL_DISK);
+
+    for pop in [
+        "LPOP list",
+        "BRPOP list 1",
+        "LMPOP 1 list LEFT",
+        "LMOVE list {list}taken LEFT RIGHT",
+        "ZPOPMIN sorted",
+        "BZPOPMAX sorted 1",
+        "SPOP set",
+        "Q.POP queue",
+        "XREADGROUP GROUP workers one NOACK STREAMS stream >",
+        r#"EVAL "return redis.call('RPOP', 'list')" 1 list"#,
+        r#"EVAL "return redis.call('ZREM', 'sorted', redis.call('ZRANGE', 'sorted', 0, 0)[1])" 1 sorted"#,
+    ] {
+        assert_eq!(wire.query(pop).await, NO_SPACE, "{pop}");
+    }
+
+    let drain = r#"
+        LRANGE list 0 -1 => ["a" "b"]
+        LTRIM list 2 -1 => OK
+        ZRANGE sorted 0 -1 => ["a"]
+        ZREM sorted a => :1
+        XREADGROUP GROUP workers one STREAMS stream > => [["stream" [["1-1" ["job" "a"]]]]]
+        XACK stream workers 1-1 => :1
+    "#;
+    wire.check_pipeline(drain).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn full_disk_rejects_a_pop_in_a_transaction_across_groups() {
+    let cluster = TestCluster::start(Layout::TWO_GROUPS).await;
+    let port = open(&cluster, 1, Mode::Proxy).await;
+    let mut wire = Wire::connect(port.address).await;
+    let [near, far] = [0, 4].map(key_in);
+    assert_eq!(wire.query(&format!("RPUSH {near} job")).await, ":1");
+    cluster.node(1).cluster_view.set_own_disk(FULL_DISK);
+
+    let script = "redis.call('GET', KEYS[2]) return redis.call('LPOP', KEYS[1])";
+    assert_eq!(wire.query(&format!("EVAL \"{script}\" 2 {near} {far}")).await, NO_SPACE);
+    assert_eq!(wire.query(&format!("LLEN {near}")).await, ":1");
+}
+
+#[tokio::test]
 async fn del_is_not_merged_with_a_multi_group_mset_that_a_full_disk_rejects() {
     let cluster = TestCluster::start(Layout::TWO_GROUPS).await;
     let port = open(&cluster, 1, Mode::Proxy).await;
