@@ -5,6 +5,7 @@ use flin_storage::mutant::{Bug, is_active};
 
 use crate::apply::context::ApplyContext;
 use crate::reply::Reply;
+use crate::transaction::all_keys::{self, ALL_KEYS};
 use crate::transaction::change::KeyChange;
 use crate::transaction::operation::{NEVER_REMOVED, Prepare, Status, TransactionWrite, Vote};
 use crate::transaction::table::{KeySet, Participation, Phase, TransactionId, TransactionTable};
@@ -93,8 +94,11 @@ fn lock(
     index: LogIndex,
 ) -> Status {
     let locked = KeySet::new(keys);
+    let wants_all_keys = locked.contains(&ALL_KEYS);
     let holds = |entry: &Participation| {
-        entry.locked.intersects(&locked) || keys.iter().any(|key| entry.flushes(key))
+        entry.locked.intersects(&locked)
+            || keys.iter().any(|key| entry.locks_database_of(key))
+            || (wants_all_keys && (entry.phase == Phase::Running || entry.is_flush()))
     };
     let mut holders =
         table.entries.iter().filter(|(other, entry)| **other != id && holds(entry)).peekable();
@@ -103,7 +107,12 @@ fn lock(
         return if dies { Status::Aborted } else { Status::Busy };
     }
 
-    let running = Participation::new(Phase::Running, Vec::new(), index);
+    // Locking again does not interrupt a lock on all keys.
+    let since = match table.entries.get(&id) {
+        Some(earlier) if earlier.locks_all_keys() => earlier.since,
+        _ => index,
+    };
+    let running = Participation::new(Phase::Running, Vec::new(), since);
     let last_page = table.last_page(id);
     table.entries.insert(id, Participation { locked, last_page, ..running });
     Status::Locked
@@ -113,16 +122,27 @@ fn prepare(context: &mut ApplyContext<'_>, id: TransactionId, share: Prepare) ->
     let locked = KeySet::new(share.marks.iter().map(|(key, _)| key));
     let changed = KeySet::new(share.changes.iter().map(|change| &change.key));
     let table = &mut context.state.transactions;
-    let last_page = table.entries.remove(&id).and_then(|running| running.last_page);
+    let running = table.entries.remove(&id);
+    let last_page = running.as_ref().and_then(|running| running.last_page);
 
+    let all_keys_since = share.all_keys_locked_since();
+    if let Some(index) = all_keys_since
+        && !running.is_some_and(|running| running.locks_all_keys() && running.since <= index)
+    {
+        return Ok(Status::Aborted);
+    }
+
+    let changes_clients_keys = share.changes.iter().any(|change| all_keys::is_covered(&change.key));
     let conflicts = |other: &Participation| match other.phase {
+        _ if changes_clients_keys && other.locks_all_keys() => true,
+        _ if all_keys_since.is_some() && other.is_flush() => true,
         Phase::Running => other.locked.intersects(&locked),
         _ if other.is_flush() => share.marks.iter().any(|(key, _)| other.flushes(key)),
         _ => other.locked.intersects(&changed) || other.changed.intersects(&locked),
     };
     if share.read_index < table.fence
         || table.entries.values().any(conflicts)
-        || !is_unchanged(context, &share.marks)?
+        || !is_unchanged(context, &share)?
         || !staging::is_complete(context, id, &share.changes)?
     {
         return Ok(Status::Aborted);
@@ -152,9 +172,9 @@ fn prepare(context: &mut ApplyContext<'_>, id: TransactionId, share: Prepare) ->
     Ok(status)
 }
 
-fn is_unchanged(context: &mut ApplyContext<'_>, marks: &[(Bytes, u64)]) -> Result<bool> {
+fn is_unchanged(context: &mut ApplyContext<'_>, share: &Prepare) -> Result<bool> {
     let all_have_versions = context.state.transactions.is_used();
-    for (key, mark) in marks {
+    for (key, mark) in share.versions() {
         let entry = context.entry(key)?;
         let has_version = all_have_versions
             || entry.record().is_none_or(|record| record.kind.is_always_versioned());

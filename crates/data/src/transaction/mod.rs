@@ -13,6 +13,7 @@
 //! and pass it to the participants with [`TransactionWrite::Finish`]. Until then, no other request
 //! can modify the transaction's keys or read the keys that it modifies.
 
+mod all_keys;
 pub(crate) mod apply;
 pub(crate) mod change;
 pub(crate) mod fetch;
@@ -29,6 +30,7 @@ mod scope;
 mod staging;
 pub(crate) mod table;
 
+pub use all_keys::ALL_KEYS;
 pub use change::KeyChange;
 pub use fetch::{Fetch, Rows};
 pub use in_entry::{Admission, WriteDemand};

@@ -66,6 +66,7 @@ pub struct Prepare {
     /// Each key that the transaction read or modifies, with the
     /// [version](crate::operation::Read::Version) that it observed. An absent key has version 0 and
     /// only needs to still be absent, unless it is watched or the transaction has allocated ids.
+    /// [`ALL_KEYS`](super::ALL_KEYS) has a log index instead of a version.
     pub marks: Vec<(Bytes, u64)>,
     /// The transaction's changes to this partition.
     pub changes: Vec<KeyChange>,

@@ -20,6 +20,7 @@ use crate::limits::{PREPARE_BYTES_MAX, TRANSACTION_BYTES_MAX};
 use crate::operation::{Read, Write};
 use crate::partitioner::Partitioner;
 use crate::reply::Reply;
+use crate::transaction::all_keys;
 use crate::transaction::change::KeyChange;
 use crate::transaction::fetch::{Fetch, Rows};
 use crate::transaction::operation::{Growth, NEVER_REMOVED, Prepare};
@@ -53,6 +54,12 @@ pub struct OptimisticTxn {
     paged_copy: Option<PagedCopy>,
     /// The keys to which the transaction has assigned a new value of more than one page.
     large_results: BTreeSet<Bytes>,
+    /// Whether the transaction has listed or counted the keys of a partition.
+    has_listed: bool,
+    /// Whether the transaction has tried to write a client's key.
+    has_written: bool,
+    /// See [`OptimisticTxn::with_restart_for_lock`].
+    restarts_for_lock: bool,
 }
 
 /// Everything that a coordinator needs to commit a transaction.
@@ -96,6 +103,9 @@ impl OptimisticTxn {
             page_elements: None,
             paged_copy: None,
             large_results: BTreeSet::new(),
+            has_listed: false,
+            has_written: false,
+            restarts_for_lock: false,
         }
     }
 
@@ -110,6 +120,26 @@ impl OptimisticTxn {
     #[must_use]
     pub fn with_feature_level(self, level: FeatureLevel) -> Self {
         OptimisticTxn { level, ..self }
+    }
+
+    /// Sets whether the transaction stops with [`Abort::Restart`] as soon as it [needs the lock on
+    /// all keys](OptimisticTxn::needs_all_keys_locked).
+    #[must_use]
+    pub fn with_restart_for_lock(self, restarts_for_lock: bool) -> Self {
+        OptimisticTxn { restarts_for_lock, ..self }
+    }
+
+    /// Returns whether the transaction both lists keys and writes, which is only atomic while it
+    /// holds the lock on [all keys](super::ALL_KEYS).
+    pub fn needs_all_keys_locked(&self) -> bool {
+        self.has_listed && self.has_written
+    }
+
+    fn check_all_keys_lock(&self) -> Result<(), Abort> {
+        if self.restarts_for_lock && self.needs_all_keys_locked() {
+            return Err(Abort::Restart);
+        }
+        Ok(())
     }
 
     /// Returns the copy that must be staged before the transaction can prepare, if any.
@@ -208,6 +238,9 @@ impl Scope for OptimisticTxn {
         mut write: Write,
         mut call: Call<'_>,
     ) -> Result<Reply, Abort> {
+        self.has_written |= !matches!(write, Write::Ask(_)) && all_keys::is_covered(&keys[0]);
+        self.check_all_keys_lock()?;
+
         let recorded = if call.accesses.is_some() { keys } else { &[] };
         let mut newly_changed = BTreeSet::new();
         let hands_out_jobs = call.completes_pop || write.hands_out_jobs();
@@ -251,6 +284,8 @@ impl Scope for OptimisticTxn {
         read: Read,
         call: Call<'_>,
     ) -> Result<Reply, Abort> {
+        self.has_listed |= read.keys().is_empty();
+        self.check_all_keys_lock()?;
         call.source.read(partition, read)
     }
 
@@ -280,6 +315,9 @@ impl Scope for OptimisticTxn {
     }
 
     fn copy(&mut self, from: &Bytes, to: &Bytes, mut call: Call<'_>) -> Result<bool, Abort> {
+        self.has_written = true;
+        self.check_all_keys_lock()?;
+
         let Some(record) = self.record(from, call.reborrow())? else { return Ok(false) };
         if let Some(copy) = self.plan_paged_copy(from, to, &record) {
             self.install(to, record, Vec::new(), call)?;

@@ -56,7 +56,7 @@ impl Prepare {
             NEVER_REMOVED => (Read::Version { key }, Reply::Int(0)),
             mark => (Read::Version { key }, Reply::Int(mark.cast_signed())),
         };
-        self.marks.iter().cloned().map(check).unzip()
+        self.versions().cloned().map(check).unzip()
     }
 }
 

@@ -220,7 +220,8 @@ impl<'a> Transaction<'a> {
     }
 
     /// Executes a read, such as a scan, outside of the transaction. The read is not validated and
-    /// may not see the transaction's changes.
+    /// may not see the transaction's changes. If it names no key, a transaction that also writes
+    /// has to lock [all keys](super::ALL_KEYS).
     pub fn read_committed(&mut self, partition: PartitionId, read: Read) -> Result<Reply, Abort> {
         self.record_reads(read.keys());
         let (scope, call) = self.call();

@@ -8,6 +8,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::codec::{Decoder, Encoder, Malformed, Wire, wire};
 use crate::database::Database;
+use crate::transaction::all_keys::{self, ALL_KEYS};
 use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
 
 /// The id of one attempt to commit a transaction. An older transaction has a smaller id and takes
@@ -151,6 +152,16 @@ impl Participation {
     pub(crate) fn flushes(&self, key: &[u8]) -> bool {
         self.flush.is_some_and(|flush| flush.covers(key))
     }
+
+    /// Returns whether the transaction has locked [all keys](ALL_KEYS).
+    pub fn locks_all_keys(&self) -> bool {
+        self.locked.contains(&ALL_KEYS)
+    }
+
+    /// Returns whether the transaction has locked `key` without naming it.
+    pub(crate) fn locks_database_of(&self, key: &[u8]) -> bool {
+        self.flushes(key) || (self.locks_all_keys() && all_keys::is_covered(key))
+    }
 }
 
 impl TransactionTable {
@@ -172,7 +183,9 @@ impl TransactionTable {
 
     /// Returns whether `key` is locked against modification.
     pub fn is_locked(&self, key: &[u8]) -> bool {
-        self.entries.values().any(|entry| entry.locked.contains(key) || entry.flushes(key))
+        self.entries
+            .values()
+            .any(|entry| entry.locked.contains(key) || entry.locks_database_of(key))
     }
 }
 

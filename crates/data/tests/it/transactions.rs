@@ -8,7 +8,7 @@ use flin_data::operation::{
 use flin_data::partitioner::Partitioner;
 use flin_data::read::ReadOutcome;
 use flin_data::transaction::{
-    Abort, Fetch, OptimisticTxn, Rows, Source, Status, TransactionId, TransactionRead,
+    ALL_KEYS, Abort, Fetch, OptimisticTxn, Rows, Source, Status, TransactionId, TransactionRead,
     TransactionWrite, Vote, is_locked,
 };
 use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
@@ -179,4 +179,55 @@ fn older_transaction_waits_for_a_lock_and_younger_one_gives_up() {
     let lock =
         |nonce| step(&mut partition, nonce, TransactionWrite::Lock { keys: vec!["a".into()] });
     assert_eq!([2, 1, 3].map(lock), [Status::Locked, Status::Busy, Status::Aborted]);
+}
+
+fn lock_all_keys() -> TransactionWrite {
+    TransactionWrite::Lock { keys: vec![ALL_KEYS.clone()] }
+}
+
+/// Runs a transaction that has locked all keys, counts them and adds one. Returns its `Prepare`.
+fn count_and_add(partition: &Partition) -> TransactionWrite {
+    let mut txn =
+        OptimisticTxn::new(Partitioner::new(1), Timestamp(NOW)).with_feature_level(partition.level);
+    let mut transaction = txn.transaction(partition);
+    transaction.read_committed(PartitionId(0), Read::Count).expect("a valid reply");
+    transaction.write(Write::set("seat", "1")).expect("a valid reply");
+    assert!(txn.needs_all_keys_locked());
+
+    let mut commit = txn.into_commit().expect("it is small");
+    commit.require_all_keys_locked(&[0, 1].map(|id| (PartitionId(id), partition.state.applied)));
+    let (_, prepare) = commit.prepares.pop_first().expect("it has a key");
+    TransactionWrite::Prepare(prepare.into())
+}
+
+#[test]
+fn lock_on_all_keys_stops_new_keys_until_its_transaction_finishes() {
+    let mut partition = Partition::at_level_6();
+    assert_eq!(step(&mut partition, 1, lock_all_keys()), Status::Locked);
+    assert_eq!(step(&mut partition, 2, lock_all_keys()), Status::Aborted);
+    assert_eq!(partition.write(NOW, Write::set("new", "1")), LOCKED);
+    let (_, other) = run(&partition, vec![Write::set("new", "1")]);
+    assert_eq!(step(&mut partition, 3, other), Status::Aborted);
+
+    let prepare = count_and_add(&partition);
+    assert_eq!(step(&mut partition, 1, prepare), Status::Prepared);
+    assert_eq!(partition.write(NOW, Write::set("new", "1")), LOCKED);
+
+    assert_eq!(step(&mut partition, 1, COMMIT), Status::Committed);
+    assert_eq!(partition.write(NOW, Write::set("new", "1")), Reply::Ok);
+}
+
+#[test]
+fn prepare_fails_if_the_lock_on_all_keys_was_interrupted() {
+    for locks_again in [false, true] {
+        let mut partition = Partition::at_level_6();
+        step(&mut partition, 1, lock_all_keys());
+        let prepare = count_and_add(&partition);
+
+        step(&mut partition, 1, TransactionWrite::Unlock);
+        if locks_again {
+            assert_eq!(step(&mut partition, 1, lock_all_keys()), Status::Locked);
+        }
+        assert_eq!(step(&mut partition, 1, prepare), Status::Aborted);
+    }
 }

@@ -13,10 +13,10 @@ use bytes::Bytes;
 use flin_data::operation::KEY_BYTES_MAX;
 use flin_data::partitioner::Partitioner;
 use flin_data::transaction::{
-    Abort, Commit, Fetch, OptimisticTxn, Prepare, Status, Transaction, TransactionId,
+    ALL_KEYS, Abort, Commit, Fetch, OptimisticTxn, Prepare, Status, Transaction, TransactionId,
     TransactionWrite,
 };
-use flin_storage::ids::{PartitionId, Timestamp};
+use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Timestamp};
 use futures::future::join_all;
 
 use super::participants::{Participants, Statuses, has_committed};
@@ -65,6 +65,8 @@ struct Attempt {
     deadline_ms: u64,
     /// Whether the attempt has to stage a large value.
     has_paged_copy: bool,
+    /// Whether the transaction has turned out to need the lock on [all keys](ALL_KEYS).
+    locks_all_keys: bool,
 }
 
 type Result<T, E = Failure> = std::result::Result<T, E>;
@@ -131,6 +133,7 @@ impl<R: Requests> Coordinator<R> {
 
         let mut conflicts = 0;
         let mut has_paged_copy = false;
+        let mut locks_all_keys = false;
         let mut is_extended = false;
         loop {
             let id = self.next_id(started);
@@ -141,6 +144,7 @@ impl<R: Requests> Coordinator<R> {
                 locked,
                 deadline_ms,
                 has_paged_copy: false,
+                locks_all_keys,
             };
 
             let locks_first = conflicts > 0 || has_paged_copy;
@@ -156,6 +160,7 @@ impl<R: Requests> Coordinator<R> {
                 .finish(id, &attempt.locked.into_iter().collect::<Vec<_>>(), false)
                 .await;
 
+            locks_all_keys = attempt.locks_all_keys;
             has_paged_copy |= attempt.has_paged_copy;
             // Staging may have used up the time limit, so extend the deadline. Do so only once, so
             // that a transaction that always fails eventually gives up.
@@ -203,7 +208,10 @@ impl<R: Requests> Coordinator<R> {
         body: &mut impl FnMut(&mut Transaction<'_>) -> Result<T, Abort>,
         locks_first: bool,
     ) -> Result<(T, Committed)> {
-        if locks_first {
+        let mut all_keys_indexes = Vec::new();
+        if attempt.locks_all_keys {
+            all_keys_indexes = self.lock_all_keys(attempt, keys).await?;
+        } else if locks_first {
             self.lock(attempt, keys).await?;
         }
         let (output, mut commit) = self.execute(attempt, keys, body).await?;
@@ -218,7 +226,24 @@ impl<R: Requests> Coordinator<R> {
             }
             self.stage(attempt, keys, &mut commit).await?;
         }
+
+        commit.require_all_keys_locked(&all_keys_indexes);
         Ok((output, self.commit(attempt, commit.prepares).await?))
+    }
+
+    /// Locks all keys in all partitions, and returns each partition's index after that.
+    async fn lock_all_keys(
+        &self,
+        attempt: &mut Attempt,
+        keys: &BTreeSet<Bytes>,
+    ) -> Result<Vec<(PartitionId, LogIndex)>> {
+        let all: Vec<_> = (0..attempt.partitioner.partitions()).map(PartitionId).collect();
+        // If a partition is unavailable, fail before the writes to the others have to wait.
+        self.applied_indexes(&all).await.map_err(definite_failure)?;
+
+        self.lock(attempt, keys).await?;
+        let indexes = self.applied_indexes(&all).await.map_err(definite_failure)?;
+        Ok(all.into_iter().zip(indexes).collect())
     }
 
     /// Locks `keys`, so that neither plain writes nor younger transactions can starve this
@@ -227,6 +252,11 @@ impl<R: Requests> Coordinator<R> {
         let mut missing: BTreeMap<PartitionId, Vec<Bytes>> = BTreeMap::new();
         for key in keys {
             missing.entry(attempt.partitioner.partition_of(key)).or_default().push(key.clone());
+        }
+        if attempt.locks_all_keys {
+            for partition in (0..attempt.partitioner.partitions()).map(PartitionId) {
+                missing.entry(partition).or_default().push(ALL_KEYS.clone());
+            }
         }
 
         let clock = &self.participants.clock;
@@ -264,16 +294,19 @@ impl<R: Requests> Coordinator<R> {
     /// Runs the body once and adds the keys that it used to `keys`.
     async fn execute<T>(
         &self,
-        attempt: &Attempt,
+        attempt: &mut Attempt,
         keys: &mut BTreeSet<Bytes>,
         body: &mut impl FnMut(&mut Transaction<'_>) -> Result<T, Abort>,
     ) -> Result<(T, Commit)> {
         let replicas = self.replicas(attempt);
         let failure = |abort| Failure::from_read_abort(abort, &replicas);
+        let level = self.participants.requests.topology().entry_feature_level();
+        let restarts_for_lock = level >= FeatureLevel::SIXTH && !attempt.locks_all_keys;
         let mut txn =
             OptimisticTxn::new(attempt.partitioner.clone(), self.participants.clock.now())
                 .with_page_elements(self.page_elements)
-                .with_feature_level(self.participants.requests.topology().entry_feature_level());
+                .with_feature_level(level)
+                .with_restart_for_lock(restarts_for_lock);
 
         for keys in keys.iter().collect::<Vec<_>>().chunks(CONCURRENT_FETCHES) {
             let fetches: Vec<_> =
@@ -284,6 +317,11 @@ impl<R: Requests> Coordinator<R> {
         }
 
         let output = body(&mut txn.transaction(&replicas));
+        if restarts_for_lock && txn.needs_all_keys_locked() {
+            attempt.locks_all_keys = true;
+            return Err(Failure::Aborted(Abort::Restart));
+        }
+
         // The restarted transaction omits the script that caused the restart, so prefetching that
         // script's keys would be wasted work.
         if !matches!(output, Err(Abort::Restart)) {

@@ -3,11 +3,13 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use flin_commands::Mode;
 use flin_resp::Value;
+use futures::future::join_all;
 
-use super::ports::{follower, proxy};
+use super::ports::{follower, open, proxy};
 use super::wire::{Wire, encode, shown};
-use crate::test_cluster::Layout;
+use crate::test_cluster::{Layout, TestCluster};
 
 async fn add_members(wire: &mut Wire, key: &str, numbers: Range<u32>) {
     let command = ["SADD".to_owned(), key.to_owned()].into_iter();
@@ -147,4 +149,36 @@ async fn client_can_continue_a_scan_that_a_script_has_read_ahead_for() {
     // The reply includes the final cursor 0, which is also a key.
     seen.extend(numbers(&mut wire, &format!("SCAN {cursor} COUNT 10000")).await);
     assert!(seen.into_iter().eq(0..2_000));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn scripts_that_count_keys_grant_no_more_seats_than_there_are() {
+    for layout in [Layout::ONE_GROUP, Layout::TWO_GROUPS] {
+        let cluster = TestCluster::start(layout).await;
+        let ports = [open(&cluster, 1, Mode::Proxy).await, open(&cluster, 2, Mode::Proxy).await];
+        let mut admin = Wire::connect(ports[0].address).await;
+
+        for is_sold_out in [
+            "#redis.call('KEYS', 'seat:*') >= 1",
+            "#redis.call('SCAN', 0, 'COUNT', 1000)[2] >= 1",
+            "redis.call('DBSIZE') >= 1",
+            "redis.call('RANDOMKEY')",
+        ] {
+            let script = &format!(
+                "if {is_sold_out} then return 0 end redis.call('SET', KEYS[1], 1) return 1"
+            );
+            let requests = (0..8).map(|client: usize| {
+                let address = ports[client % 2].address;
+                async move {
+                    let mut wire = Wire::connect(address).await;
+                    eval(&mut wire, script, &["1", &format!("seat:{client}")]).await
+                }
+            });
+
+            let mut replies = join_all(requests).await;
+            replies.sort();
+            assert_eq!(replies.concat(), ":0".repeat(7) + ":1", "{is_sold_out}");
+            assert_eq!(admin.query("FLUSHALL").await, "OK");
+        }
+    }
 }

@@ -71,7 +71,8 @@ pub trait Partitions {
 }
 
 /// The partitions as a transaction sees them: the committed data plus the transaction's own
-/// changes. Keys that other clients add or remove in the meantime do not cause a conflict.
+/// changes. Other clients can add or remove keys in the meantime, unless the transaction also
+/// writes and therefore locks [all keys](flin_data::transaction::ALL_KEYS).
 pub(crate) struct InTransaction<'r, 'a, 't> {
     tx: RefCell<&'r mut Tx<'a, 't>>,
     environment: &'a dyn Environment,
