@@ -157,7 +157,7 @@ async fn full_disk_hands_out_no_job_for_good_but_can_be_drained() {
         "Q.POP queue",
         "XREADGROUP GROUP workers one NOACK STREAMS stream >",
         r#"EVAL "return redis.call('RPOP', 'list')" 1 list"#,
-        r#"EVAL "return redis.call('ZREM', 'sorted', redis.call('ZRANGE', 'sorted', 0, 0)[1])" 1 sorted"#,
+        r#"EVAL "redis.call('ZRANGE', KEYS[1], 0, 0) redis.call('ZREM', KEYS[1], 'a')" 1 sorted"#,
     ] {
         assert_eq!(wire.query(pop).await, NO_SPACE, "{pop}");
     }
