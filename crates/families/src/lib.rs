@@ -76,9 +76,10 @@ impl KeyFamilies {
         }
     }
 
-    /// Returns the default families for a new cluster, which cover BullMQ's queues.
+    /// Returns the default families for a new cluster. Each BullMQ queue gets one partition. RQ and
+    /// arq get one for each kind of key, such as `rq:job:` and `arq:result:`.
     pub fn default_for_new_cluster() -> Self {
-        KeyFamilies([Family { start: "bull:".into(), end: ":".into() }].into())
+        KeyFamilies::new(&["arq:*:", "bull:*:", "rq:*:"]).expect("the patterns are valid")
     }
 
     /// Returns whether the list has no families.
@@ -215,6 +216,23 @@ mod tests {
         for (text, canonical) in [("none", "none"), ("rq:*:,bull:*:", "bull:*:,rq:*:")] {
             assert_eq!(text.parse::<KeyFamilies>().unwrap().to_string(), canonical);
         }
-        assert_eq!("bull:*:".parse(), Ok(KeyFamilies::default_for_new_cluster()));
+    }
+
+    #[test]
+    fn default_families_cover_the_keys_that_contain_a_job_id() {
+        let families = KeyFamilies::default_for_new_cluster();
+        for (name, prefix) in [
+            ("bull:mails:17", "bull:mails:"),
+            ("rq:job:5f1c", "rq:job:"),
+            ("rq:job:5f1c:dependents", "rq:job:"),
+            ("rq:execution:5f1c:9a", "rq:execution:"),
+            ("rq:results:5f1c", "rq:results:"),
+            ("arq:job:5f1c", "arq:job:"),
+            ("arq:in-progress:5f1c", "arq:in-progress:"),
+            ("arq:retry:5f1c", "arq:retry:"),
+            ("arq:result:5f1c", "arq:result:"),
+        ] {
+            assert_eq!(families.matched_prefix(name.as_bytes()), Some(prefix.as_bytes()));
+        }
     }
 }

@@ -227,7 +227,7 @@ mod tests {
     #[test]
     fn node_with_different_key_families_never_asks_to_join() {
         let network = TestNetwork::with_three_members();
-        let families = KeyFamilies::default_for_new_cluster();
+        let families: KeyFamilies = "bull:*:".parse().unwrap();
 
         let joined =
             run_ready_future(join_at(&network, "n1:1", &mut request("n4"), Some(&families)));

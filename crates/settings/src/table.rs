@@ -123,8 +123,8 @@ settings! {
     bootstrap_file: PathBuf = Some("/etc/flin/bootstrap/cluster.json"), Kind::Path;
     /// The key families of a new cluster. A key family is a prefix in which a single `*` stands for
     /// a name, and all keys with the same prefix share a partition. If this is empty, a new cluster
-    /// uses `bull:*:` and an existing cluster keeps its families. A node does not start if its
-    /// families differ from the cluster's.
+    /// uses `arq:*:,bull:*:,rq:*:` and an existing cluster keeps its families. A node does not
+    /// start if its families differ from the cluster's.
     key_families: Option<KeyFamilies> = Some(""), Kind::OptionalKeyFamilies;
     /// A TOML file that can contain any setting except this one. If the default file does not
     /// exist, the node starts without it. If an explicitly specified file does not exist, the node

@@ -110,7 +110,7 @@ mod tests {
 
         cluster.formed = true;
         assert_eq!(run(&mut cluster, set("bull:*:", false)), Ok(false));
-        let fixed = Rejected::FixedKeyFamilies(KeyFamilies::default_for_new_cluster());
+        let fixed = Rejected::FixedKeyFamilies("bull:*:".parse().unwrap());
         assert_eq!(run(&mut cluster, set("none", false)), Err(fixed));
 
         assert_eq!(run(&mut cluster, set("none", true)), Ok(true));

@@ -92,9 +92,12 @@ impl Layout {
             return Ok(());
         }
 
-        // If the layouts differ, those keys could be in any partition, so tie all partitions.
+        // If the layouts differ, those keys could be in any partition, so tie all partitions. An
+        // additional family does not count as a difference, because it only moves its own keys, and
+        // their few partitions are tied as soon as they are used.
+        let families = state.key_families.patterns();
         let is_alike = source.partitions == u32::from(state.partitions)
-            && source.key_families == state.key_families.patterns();
+            && source.key_families.iter().all(|family| families.contains(family));
         let is_tied = |id: &u16| !is_alike || source.tied_partitions.contains(&u32::from(*id));
         let partitions = (0..state.partitions).filter(is_tied).map(PartitionId).collect();
 

@@ -13,6 +13,7 @@ use super::scale::USAGE;
 use super::standby::{PARTITIONS, demote, follow_until, has_demotion, start_standby_with};
 use crate::processes::stored_data::backup::command;
 
+const DEFAULT_FAMILIES: [&str; 3] = ["arq:*:", "bull:*:", "rq:*:"];
 const JOBS: u32 = 40;
 const ADD_JOBS: &str = "for~id=1,ARGV[2]~do~redis.call('SET',ARGV[1]..id,id)~end";
 
@@ -35,7 +36,7 @@ async fn families(cluster: &Cluster) -> Vec<String> {
 #[ignore = "needs running nodes"]
 async fn script_on_a_family_stays_in_one_group_and_every_node_serves_its_keys() {
     let cluster = Cluster::start(3, 8, &[]).await;
-    assert_eq!(cluster.regroup(8).await.key_families, ["bull:*:"]);
+    assert_eq!(cluster.regroup(8).await.key_families, DEFAULT_FAMILIES);
 
     // Load the script up front. Otherwise the first `EVAL` would also store it, possibly in another
     // Raft group.
@@ -93,7 +94,7 @@ async fn backup_restores_into_a_cluster_with_different_families() {
 
     let (target, remote, redis) = connect(Cluster::start(1, 8, &[]).await, 1).await;
     restore(&repository, Until::Backup, &remote);
-    assert_eq!(families(&target).await, ["bull:*:"]);
+    assert_eq!(families(&target).await, DEFAULT_FAMILIES);
     assert_jobs(&redis, "jobs:a:").await;
     assert_jobs(&redis, "bull:a:").await;
     assert_eq!(send::<u32>(&redis, "DBSIZE").await, 2 * JOBS);

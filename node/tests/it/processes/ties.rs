@@ -131,3 +131,23 @@ async fn five_nodes_gather_scattered_keys_and_their_backup_keeps_the_ties() {
     restore(&repository, Until::Backup, &remote);
     target.poll_status(0, |answer| answer.tied_partitions == [0, 1, 2, 3]).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn restore_into_a_cluster_with_more_families_ties_only_the_same_partitions() {
+    let source = Cluster::start(1, PARTITIONS, &[("key-families", "bull:*:")]).await;
+    let (source, remote, redis) = connect(source, 1).await;
+    let load = repeat(&redis, vec![script(&["a", "b"])]);
+    let answer = source.poll_status(0, |answer| answer.tied_partitions.len() == 2).await;
+    drop(load);
+
+    let directory = tempfile::tempdir().unwrap();
+    let repository = Repository::new(DirectoryStore::new(directory.path()));
+    block_in_place(|| repository.create(&remote, None)).unwrap();
+    drop(source);
+
+    let (target, remote, _) = connect(Cluster::start(1, PARTITIONS, &[]).await, 1).await;
+    restore(&repository, Until::Backup, &remote);
+    let restored = target.poll_status(0, |restored| !restored.tied_partitions.is_empty()).await;
+    assert_eq!(restored.tied_partitions, answer.tied_partitions);
+}
