@@ -2,6 +2,8 @@
 //!
 //! With the default key families, the cache spreads across the nodes. Without key families, BullMQ
 //! ties all partitions together, so they stay on three nodes until those nodes' disks fill up.
+//! That tie needs 100 uses of scattered partitions per second, and each of the 50 jobs per second
+//! causes several.
 
 use std::process::Stdio;
 use std::time::Duration;

@@ -6,6 +6,7 @@ use std::mem;
 use flin_storage::ids::{NodeId, PartitionId};
 
 use super::usage::{NodeUsage, PartitionUsage, Usage};
+use crate::ClusterState;
 
 /// The minimum time between samples. Nodes report about once a second, so sampling more often adds
 /// nothing.
@@ -27,7 +28,14 @@ pub(super) const STEADY_S: u64 = PERIOD_S * STEADY_PERIODS as u64;
 const STEADY_RATE: f64 = 2.0;
 /// The steadiness threshold for the combined joint work of all partitions that are not steady on
 /// their own. Each request is counted in at least two partitions.
-const SCATTERED_STEADY_RATE: f64 = 4.0;
+const COMBINED_STEADY_RATE: f64 = 4.0;
+/// The steadiness threshold for joint work that is scattered over more partitions than a node
+/// should hold. Such a tie keeps the whole cluster from spreading, whereas this little work only
+/// gets a few milliseconds slower without it.
+const SCATTERED_STEADY_RATE: f64 = 100.0;
+/// A partition stands out from scattered joint work if its rate is this many times higher. Random
+/// variation stays far below this factor.
+const STANDOUT_FACTOR: f64 = 4.0;
 
 const SATURATED_PERCENT: f64 = 85.0;
 const SATURATED_S: u64 = 180;
@@ -120,9 +128,13 @@ impl History {
         self.periods.push_back(period);
     }
 
-    /// Returns the average rates for a cluster with the given number of `partitions`. The caller
-    /// fills in the sizes, the disk information and the current time.
-    pub fn usage(&self, partitions: u16) -> Usage {
+    /// Returns the average rates for the cluster in `state`. The caller fills in the sizes, the
+    /// disk information and the current time.
+    pub fn usage(&self, state: &ClusterState) -> Usage {
+        self.averages(state.partitions, normal_share(state))
+    }
+
+    fn averages(&self, partitions: u16, share: usize) -> Usage {
         let weight = 1.0 / self.periods.len().max(1) as f64;
         let mut operations = vec![0.0; partitions.into()];
         let mut joint = vec![0.0; partitions.into()];
@@ -144,7 +156,7 @@ impl History {
         Usage {
             now_s: 0,
             observed_s: self.periods.len() as u64 * PERIOD_S,
-            steady: self.steady_partitions(&joint),
+            steady: self.steady_partitions(&joint, share),
             required: self.required.clone(),
             partitions: operations.into_iter().zip(joint).map(partition).collect(),
             nodes,
@@ -152,23 +164,61 @@ impl History {
     }
 
     /// Returns the partitions that have steady joint work, given the `average` joint rate of each
-    /// partition.
-    fn steady_partitions(&self, average: &[f64]) -> BTreeSet<PartitionId> {
+    /// partition and a node's normal `share` of the partitions.
+    fn steady_partitions(&self, average: &[f64], share: usize) -> BTreeSet<PartitionId> {
         let all = || (0..).map(PartitionId).take(average.len());
-        let used = all().filter(|partition| average[usize::from(partition.0)] > 0.0);
-        let (busy, scattered): (Vec<_>, Vec<_>) =
-            used.partition(|partition| self.check_joint_rate(&[*partition], STEADY_RATE).0);
+        let (mut candidates, scattered) = self.split_off_scattered(average, share);
+        if self.check_joint_rate(&scattered, SCATTERED_STEADY_RATE) == (true, true) {
+            candidates.extend(scattered);
+        }
+
+        let (busy, quiet): (Vec<_>, Vec<_>) = candidates
+            .into_iter()
+            .partition(|partition| self.check_joint_rate(&[*partition], STEADY_RATE).0);
 
         let mut steady: BTreeSet<_> = busy
             .into_iter()
             .filter(|partition| self.check_joint_rate(&[*partition], STEADY_RATE).1)
             .collect();
-        if self.check_joint_rate(&scattered, SCATTERED_STEADY_RATE) == (true, true) {
-            steady.extend(scattered);
+        if self.check_joint_rate(&quiet, COMBINED_STEADY_RATE) == (true, true) {
+            steady.extend(quiet);
         }
 
         // A workload whose keys span most partitions will soon touch the remaining ones too.
         if steady.len() * 4 > average.len() * 3 { all().collect() } else { steady }
+    }
+
+    /// Divides the partitions with joint work into at most `share` partitions on which the work is
+    /// concentrated, and the scattered rest.
+    fn split_off_scattered(
+        &self,
+        average: &[f64],
+        share: usize,
+    ) -> (Vec<PartitionId>, Vec<PartitionId>) {
+        // The busiest partition that does not fit into the share shows the level of scattered work.
+        let mut descending = average.to_vec();
+        descending.sort_by(|one, other| other.total_cmp(one));
+        let scattered_rate = descending.get(share).copied().unwrap_or(0.0);
+
+        let mut concentrated = Vec::new();
+        let mut scattered = Vec::new();
+        for (partition, rate) in (0..).map(PartitionId).zip(average) {
+            // With many partitions, a trickle on random keys fits into the share in any one minute,
+            // but its ties would add up. It differs from a small set in that it does not recur.
+            if *rate > scattered_rate * STANDOUT_FACTOR && self.is_recurring(partition) {
+                concentrated.push(partition);
+            } else if *rate > 0.0 {
+                scattered.push(partition);
+            }
+        }
+        (concentrated, scattered)
+    }
+
+    /// Returns whether `partition` had any joint work in enough periods to be steady.
+    fn is_recurring(&self, partition: PartitionId) -> bool {
+        let index = usize::from(partition.0);
+        let rates = self.periods.iter().filter_map(|period| period.joint.get(index));
+        rates.filter(|rate| **rate > 0.0).count() >= STEADY_PERIODS
     }
 
     /// Compares the combined joint work of `partitions` with `rate`. Returns whether it reached the
@@ -195,6 +245,14 @@ impl From<&NodeSample> for NodeUsage {
     }
 }
 
+/// Returns the number of partitions that each node holds in an even layout. Ties must be known
+/// before a scale-up, so a small cluster counts as having twice as many nodes as replicas.
+fn normal_share(state: &ClusterState) -> usize {
+    let replicas = usize::from(state.replication_factor);
+    let nodes = state.serving().count().max(2 * replicas);
+    usize::from(state.partitions) * replicas / nodes
+}
+
 fn add_rates(sums: &mut Vec<f64>, rates: &[impl Into<f64> + Copy], weight: f64) {
     sums.resize(sums.len().max(rates.len()), 0.0);
     for (sum, rate) in sums.iter_mut().zip(rates) {
@@ -213,16 +271,27 @@ fn add_node(sum: &mut NodeUsage, node: &NodeUsage, weight: f64) {
 mod tests {
     use super::*;
 
-    /// Returns the steady partitions after `seconds` seconds. `joint` lists the partitions that are
-    /// used in each second.
+    /// Returns which of 64 partitions are steady after `seconds` seconds. `joint` lists the
+    /// partitions that are used in each second.
     fn steady_after(seconds: u64, joint: impl Fn(u64) -> Vec<u64>) -> Vec<u16> {
+        steady_among(64, seconds, joint)
+    }
+
+    fn steady_among(partitions: u16, seconds: u64, joint: impl Fn(u64) -> Vec<u64>) -> Vec<u16> {
         let mut history = History::default();
         for second in 0..=seconds {
-            let mut rates = vec![0; 64];
+            let mut rates = vec![0; partitions.into()];
             joint(second).into_iter().for_each(|partition| rates[partition as usize] += 1);
             history.record(second * 1_000, || Sample { joint: rates, ..Sample::default() });
         }
-        history.usage(64).steady.iter().map(|partition| partition.0).collect()
+
+        let usage = history.averages(partitions, usize::from(partitions / 2));
+        usage.steady.iter().map(|partition| partition.0).collect()
+    }
+
+    /// Returns the partitions of `uses` keys in the given second, which cycle through 61 partitions.
+    fn scatter(second: u64, uses: u64) -> Vec<u64> {
+        (0..uses).map(|key| (second * uses + key) * 7 % 61).collect()
     }
 
     #[test]
@@ -237,9 +306,26 @@ mod tests {
     }
 
     #[test]
-    fn three_requests_per_second_on_scattered_keys_tie_all_partitions_within_a_minute() {
-        let joint = |second: u64| (0..6).map(|key| (second * 6 + key) * 7 % 61).collect();
-        assert_eq!(steady_after(60, joint).len(), 64);
+    fn scattered_keys_are_steady_only_from_100_uses_per_second() {
+        let steady = |uses| steady_after(60, |second| scatter(second, uses)).len();
+        assert_eq!([6, 90, 110].map(steady), [0, 0, 64]);
+    }
+
+    #[test]
+    fn busy_pair_stays_steady_beside_a_trickle_and_does_not_make_it_steady() {
+        let joint = |second| [[3, 9].repeat(500), scatter(second, 20)].concat();
+        assert_eq!(steady_after(60, joint), [3, 9]);
+    }
+
+    #[test]
+    fn small_set_is_steady_at_one_request_per_second() {
+        assert_eq!(steady_after(20, |_| vec![1, 2, 3, 4, 5]), [1, 2, 3, 4, 5]);
+    }
+
+    #[test]
+    fn trickle_that_wanders_over_many_partitions_is_not_steady() {
+        let joint = |second: u64| (0..6).map(|key| second * 6 + key).collect();
+        assert_eq!(steady_among(1_024, 60, joint), [0; 0]);
     }
 
     #[test]
@@ -260,7 +346,7 @@ mod tests {
                 history
                     .record(second * 1_000, || Sample { nodes: nodes.into(), ..Sample::default() });
             }
-            history.usage(1).nodes[&NodeId(1)].is_saturated
+            history.averages(1, 1).nodes[&NodeId(1)].is_saturated
         };
         assert_eq!(
             [(170, 999), (185, 999), (185, 100)].map(|(s, p)| is_saturated(s, p)),

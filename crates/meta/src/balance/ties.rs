@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use flin_data::partitioner::KeyFamilies;
 use flin_storage::ids::{NodeId, PartitionId};
 use proptest::prelude::*;
 
 use super::simulation::Simulation;
 use crate::{
-    Change, NodeUsage, PartitionUsage, Separation, UnevenReason, Usage, adapt, advice,
-    describe_scale_up,
+    Change, History, NodeUsage, PartitionUsage, Sample, Separation, UnevenReason, Usage, adapt,
+    advice, describe_scale_up,
 };
 
 const GIB: u64 = 1 << 30;
@@ -62,7 +63,7 @@ impl Loaded {
             ..Usage::default()
         };
         let all = || (0..state.partitions).map(PartitionId);
-        usage.steady = all().filter(|id| usage.sum([id]).joint > 0.0).collect();
+        usage.steady = self.steady();
 
         for node in state.members.keys().copied() {
             let held: Vec<_> =
@@ -80,6 +81,49 @@ impl Loaded {
             usage.nodes.insert(node, reported);
         }
         usage
+    }
+
+    /// Returns the partitions that are steady after 20 seconds of the current joint work.
+    fn steady(&self) -> BTreeSet<PartitionId> {
+        let mut history = History::default();
+        for second in 0..=20_u32 {
+            let uses = |partition: &PartitionUsage| {
+                let until = |second: u32| (partition.joint * f64::from(second)) as u32;
+                until(second + 1) - until(second)
+            };
+            let joint = self.partitions.iter().map(uses).collect();
+            history.record(u64::from(second) * 1_000, || Sample { joint, ..Sample::default() });
+        }
+        history.usage(&self.simulation.state).steady
+    }
+
+    /// Returns the nodes that store each partition.
+    fn locations(&self) -> Vec<BTreeSet<NodeId>> {
+        let state = &self.simulation.state;
+        let nodes = |id| state.nodes_of(state.group_of(PartitionId(id))).into_iter().collect();
+        (0..state.partitions).map(nodes).collect()
+    }
+
+    /// Adds the joint work of arq at two jobs per second, averaged over a minute.
+    fn add_arq_jobs(&mut self) {
+        let partitioner = self.simulation.state.partitioner();
+        for id in 0..120 {
+            // These transactions add a job, start it and finish it. Each ID is replaced by the
+            // job's id.
+            for keys in [
+                "job:ID queue",
+                "job:ID retry:ID",
+                "result:ID retry:ID in-progress:ID job:ID abort queue",
+            ] {
+                let keys = keys.replace("ID", &id.to_string());
+                let names = keys.split(' ').map(|key| format!("arq:{key}"));
+                let used: BTreeSet<_> =
+                    names.map(|name| partitioner.partition_of(name.as_bytes())).collect();
+                for partition in used {
+                    self.partitions[usize::from(partition.0)].joint += 1.0 / 60.0;
+                }
+            }
+        }
     }
 
     /// Runs the balancer for `seconds`, divided into `steps`. Returns the number of moves and
@@ -154,6 +198,48 @@ fn free_partitions_spread_around_a_small_home_group() {
 }
 
 #[test]
+fn cache_spreads_beside_arq_at_two_jobs_per_second_with_or_without_families() {
+    for families in [KeyFamilies::default_for_new_cluster(), KeyFamilies::default()] {
+        let mut cluster = Loaded::new(64, 3, 1);
+        cluster.simulation.state.key_families = families.clone();
+        cluster.add_arq_jobs();
+        cluster.run(HOUR_S, 10);
+
+        cluster.scale(6);
+        cluster.run(HOUR_S, 10);
+        let state = &cluster.simulation.state;
+        let tied = state.workload.tied();
+        assert!(tied.len() <= 6, "{families}: {tied:?}");
+        assert!(tied.contains(&state.partitioner().partition_of(b"arq:queue")), "{families}");
+
+        let held = cluster.simulation.held();
+        assert!(held.iter().all(|held| held.abs_diff(32) <= 4), "{families}: {held:?}");
+    }
+}
+
+#[test]
+fn daily_load_that_falls_to_a_trickle_at_night_moves_a_partition_at_most_once() {
+    let mut cluster = Loaded::new(64, 6, 1);
+    cluster.change(0..64, |partition| partition.bytes = 1 << 10);
+    let mut moves = [0; 64];
+
+    for hour in 0..4 * 24 {
+        let rate = if hour % 24 < 16 { 0.25 } else { 5.0 };
+        cluster.change(0..64, |partition| partition.joint = rate);
+
+        let before = cluster.locations();
+        cluster.run(HOUR_S, 1);
+        for (partition, nodes) in cluster.locations().iter().enumerate() {
+            moves[partition] += usize::from(*nodes != before[partition]);
+        }
+
+        // The first night's trickle gathers nothing, and the later nights spread nothing.
+        assert_eq!(cluster.groups_of(0..64) == 1, hour >= 16, "hour {hour}");
+    }
+    assert_eq!(moves.into_iter().max(), Some(1));
+}
+
+#[test]
 fn scale_up_claims_no_relief_while_one_partition_gets_most_requests() {
     let mut cluster = Loaded::new(64, 3, 1);
     cluster.change(0..64, |partition| partition.operations = 0.0);
@@ -191,7 +277,7 @@ fn ties_are_gathered_after_ten_times_the_move_time_and_spread_when_they_end() {
 fn least_tied_partitions_move_out_at_70_percent_disk_usage_and_do_not_return() {
     let mut cluster = Loaded::new(64, 3, 1);
     cluster.disk_bytes = 64 * GIB;
-    cluster.change(0..64, |partition| partition.joint = 1.0);
+    cluster.change(0..64, |partition| partition.joint = 2.0);
     cluster.change(56..64, joint);
     cluster.run(10, 1);
     cluster.scale(6);

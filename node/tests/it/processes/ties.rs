@@ -112,7 +112,8 @@ async fn five_nodes_gather_scattered_keys_and_their_backup_keeps_the_ties() {
     let (cluster, remote, mut redis) = start(5, PARTITIONS).await;
     write_keys(&mut redis, "k", 500).await;
 
-    let keys: Vec<_> = (0..60).map(|number| format!("job:{number}")).collect();
+    // Each round of scripts uses partitions about 70 times, and a tie needs 100 uses per second.
+    let keys: Vec<_> = (0..120).map(|number| format!("job:{number}")).collect();
     let load = repeat(&redis, keys.chunks(20).map(script).collect());
     cluster.poll_status(0, |answer| !answer.tied_partitions.is_empty()).await;
     let answer =

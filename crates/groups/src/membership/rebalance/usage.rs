@@ -47,7 +47,7 @@ fn sample(view: &ClusterView, state: &ClusterState, now_ms: u64) -> Sample {
 /// Returns the last minute's measurements along with the current sizes. The caller must set the
 /// wall-clock time.
 pub fn usage(view: &ClusterView, state: &ClusterState, now_ms: u64) -> Usage {
-    let mut usage = lock(&view.history).usage(state.partitions);
+    let mut usage = lock(&view.history).usage(state);
 
     for (id, partition) in (0..).map(PartitionId).zip(&mut usage.partitions) {
         partition.bytes = view.partition_leadership(id).bytes;
