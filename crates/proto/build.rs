@@ -18,7 +18,7 @@ const FILES: [&str; 8] = [
 ];
 
 /// The messages that the console or the `flin` CLI output as JSON.
-const JSON_MESSAGES: [&str; 16] = [
+const JSON_MESSAGES: [&str; 17] = [
     ".flin.admin.v1.Cluster",
     ".flin.admin.v1.Member",
     ".flin.admin.v1.Defect",
@@ -28,6 +28,7 @@ const JSON_MESSAGES: [&str; 16] = [
     ".flin.admin.v1.Partition",
     ".flin.admin.v1.RaftGroup",
     ".flin.admin.v1.Handover",
+    ".flin.admin.v1.TieCause",
     ".flin.admin.v1.Backlog",
     ".flin.admin.v1.QueueBacklog",
     ".flin.admin.v1.GroupBacklog",

@@ -21,6 +21,9 @@ pub trait Client: Sync {
 /// A client's authenticated user. The node has already authorized the client's requests. This trait
 /// authorizes what those requests do while they run, such as the commands that a script calls.
 pub trait Caller: Send + Sync {
+    /// Returns the user's name.
+    fn name(&self) -> &str;
+
     /// Returns the user's permissions.
     fn user(&self) -> &User;
 

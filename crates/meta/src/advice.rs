@@ -164,7 +164,11 @@ fn advise_more_groups(state: &ClusterState, usage: &Usage) -> Option<String> {
 
 fn advise_on_unused_nodes(state: &ClusterState, usage: &Usage) -> Option<String> {
     let first_new = state.scale_up?.first_new_node;
-    let (new, old): (Vec<_>, Vec<_>) = state.serving().partition(|node| *node >= first_new);
+
+    // A node without data would only forward the requests of its clients.
+    let has_data = |node: &_| state.data_groups().any(|group| state.nodes_of(group).contains(node));
+    let (new, old): (Vec<_>, Vec<_>) =
+        state.serving().filter(has_data).partition(|node| *node >= first_new);
     let average = |nodes: &[_]| {
         let total: f64 = nodes.iter().map(|node| usage.node(*node).connections).sum();
         total / nodes.len() as f64

@@ -27,7 +27,7 @@ impl RequestBatch {
             if is_any(first, &["sadd"]) && is_any(second, &["lpush", "rpush"]) {
                 let partitions = [first, second].map(|request| request.location.partition);
                 JointWork::new(partitions.into_iter().flatten().collect(), false)
-                    .report(&self.submission.services.router);
+                    .report(&self.submission, &[&first.content, &second.content]);
             }
         }
     }

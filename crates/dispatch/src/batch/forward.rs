@@ -135,7 +135,11 @@ impl RequestBatch {
             requests().flat_map(|request| request.content.calls()).any(may_use_others);
         let user = self.submission.user().filter(|_| needs_rights);
 
+        let may_tie = needs_rights || requests().any(|request| request.location.spans_partitions);
+        let user_name = if may_tie { self.submission.user_name() } else { "" };
+
         peer::Part {
+            user_name: user_name.to_owned(),
             rights: user.map_or_else(Vec::new, User::permissions),
             requests: requests().map(encode_request).collect(),
             has_flushed_scripts: needs_rights
@@ -229,7 +233,7 @@ fn decode(
     message: Bytes,
     proof: Option<LeadershipProof>,
 ) -> Option<RequestBatch> {
-    let peer::Part { rights, requests, has_flushed_scripts, reports_writes } =
+    let peer::Part { rights, requests, has_flushed_scripts, reports_writes, user_name } =
         peer::Part::decode(message).ok()?;
     let topology = services.router.topology();
 
@@ -258,7 +262,8 @@ fn decode(
 
     let user =
         if rights.is_empty() { None } else { Some(User::default().with(&rights).ok()?.into()) };
-    let origin = Origin::Peer { user, has_flushed_scripts, is_returned: false.into(), proof };
+    let origin =
+        Origin::Peer { user, user_name, has_flushed_scripts, is_returned: false.into(), proof };
     let mut submission = Submission::new(services.clone(), origin, Mode::Proxy);
     submission.own_writes = reports_writes.then(OwnWrites::default);
     Some(RequestBatch::new(submission.into(), topology, requests))

@@ -296,7 +296,7 @@ impl flin_groups::RequestBatch for RequestBatch {
 
     fn committed(&mut self, count: usize) {
         let requests = self.requests.iter_mut().take(count);
-        requests.for_each(|request| request.committed(&self.submission.services));
+        requests.for_each(|request| request.committed(&self.submission));
     }
 
     fn is_bulk(&self) -> bool {

@@ -19,7 +19,6 @@ use super::joint::JointWork;
 use super::reply::ClientReply;
 use super::scheduling::{Bulk, Obstacle, next_place};
 use super::typed::TypedRequest;
-use crate::Services;
 use crate::own_writes::OwnWrite;
 use crate::transaction::optimistic::Interrupt;
 use crate::transaction::submission::Submission;
@@ -284,9 +283,9 @@ impl LocatedRequest {
             Err(HandlerStop::Aborted(abort)) => return Err(abort.into()),
             Err(HandlerStop::Rollback(mut reply)) => {
                 if report.has_timed_out {
-                    let router = &submission.services.router;
+                    let keys = transaction.fetched_keys();
                     let work = self.joint_work(transaction, scheduling);
-                    reply = work.report_timeout(router, transaction.fetched_keys(), reply);
+                    reply = work.report_timeout(submission, &self.content, keys, reply);
                 }
 
                 self.rolled_back = Some(reply.into());
@@ -385,14 +384,15 @@ impl LocatedRequest {
     }
 
     /// Applies the effects of the request's latest run, which has committed.
-    pub(super) fn committed(&mut self, services: &Services) {
+    pub(super) fn committed(&mut self, submission: &Submission) {
+        let services = &submission.services;
         let RunOutput { report, joint_work, .. } =
             self.output.as_mut().expect("a committed request has run");
 
         services.usage.add(report.lookups);
         if report.is_transaction {
             services.metrics.committed.inc();
-            joint_work.report(&services.router);
+            joint_work.report(submission, &[&self.content]);
         }
 
         mem::take(&mut report.effects).into_iter().for_each(|effect| effect());

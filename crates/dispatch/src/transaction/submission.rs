@@ -36,6 +36,8 @@ pub(crate) enum Origin {
     Peer {
         /// The client's permissions, if the forwarding node sent them.
         user: Option<Box<User>>,
+        /// The name of the client's user, or empty if the forwarding node did not send it.
+        user_name: String,
         /// Whether this node's cache may still contain scripts that a client of the forwarding node
         /// has flushed.
         has_flushed_scripts: bool,
@@ -57,6 +59,14 @@ impl Submission {
         match &self.origin {
             Origin::Client(caller) => caller.as_deref().map(Caller::user),
             Origin::Peer { user, .. } => user.as_deref(),
+        }
+    }
+
+    /// Returns the name of the client's user, which is empty if it is unknown.
+    pub(crate) fn user_name(&self) -> &str {
+        match &self.origin {
+            Origin::Client(caller) => caller.as_deref().map_or("", Caller::name),
+            Origin::Peer { user_name, .. } => user_name,
         }
     }
 

@@ -16,7 +16,7 @@ use crate::error::Result;
 use crate::executor::task::Task;
 use crate::raft::group::{CatchUp, RaftGroup};
 use crate::raft::pace::CommitTimes;
-use crate::raft::traffic::Traffic;
+use crate::raft::traffic::{Traffic, widest_requests};
 use crate::raft::worker::Worker;
 use crate::read::lease;
 use crate::routing::cluster_view::UPGRADING;
@@ -393,7 +393,14 @@ impl Worker {
         };
         let dominant_names = busiest.into_iter().chain(largest).filter_map(named).collect();
 
-        WorkReport { joint_per_second, required_partitions, dominant_names }
+        let ties = self.cluster.iter().flat_map(|state| &state.workload.ties);
+        let samples: Vec<_> = ties
+            .flat_map(|tie| &tie.partitions)
+            .filter_map(|id| self.shared.partitions.of(*id).traffic.joint_sample(now_ms))
+            .collect();
+        let tie_causes = widest_requests(samples.iter().map(AsRef::as_ref));
+
+        WorkReport { joint_per_second, required_partitions, dominant_names, tie_causes }
     }
 
     fn load(&self, partition: PartitionId) -> PartitionLoad {

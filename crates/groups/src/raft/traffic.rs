@@ -1,11 +1,14 @@
 //! Measures how each partition is used on this node, for the reports to other nodes.
 
-use std::sync::Mutex;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use flin_data::database::Database;
 use flin_data::operation::Read;
+use flin_proto::peer::JointRequest;
 use flin_storage::mutex::lock;
 
 use crate::batch::RequestBatch;
@@ -13,6 +16,11 @@ use crate::batch::RequestBatch;
 /// How long reports keep stating that a script needs its partitions tied together. The statement is
 /// repeated so that a lost report does no harm.
 const TIE_REPORT_DURATION_MS: u64 = 10_000;
+
+/// How long a sample of joint work is kept. No unused tie lasts longer than this.
+const JOINT_SAMPLE_LIFETIME_MS: u64 = 25 * 3_600_000;
+/// The maximum number of causes of ties in a report.
+const TIE_CAUSES_MAX: usize = 3;
 
 /// One in this many requests is sampled to vote for the dominant name.
 const REQUESTS_PER_VOTE: u32 = 64;
@@ -36,6 +44,13 @@ pub(crate) struct Traffic {
     since_ms: AtomicU64,
     required_until_ms: AtomicU64,
     candidate: Mutex<Candidate>,
+    joint_sample: Mutex<Option<JointSample>>,
+}
+
+/// The first joint request in the latest measuring period that had any.
+struct JointSample {
+    request: Arc<JointRequest>,
+    sampled_ms: u64,
 }
 
 #[derive(Default)]
@@ -67,8 +82,21 @@ impl Traffic {
         self.writes.count.fetch_add(count, Relaxed);
     }
 
-    pub(crate) fn add_joint(&self, count: u64) {
-        self.joint.count.fetch_add(count, Relaxed);
+    /// Counts joint requests. Only the first call in each measuring period calls `describe`, so the
+    /// cost of sampling does not grow with the load.
+    pub(crate) fn add_joint(&self, count: u64, describe: impl FnOnce() -> Arc<JointRequest>) {
+        if self.joint.count.fetch_add(count, Relaxed) == 0 {
+            let sampled_ms = self.since_ms.load(Relaxed);
+            let sample = JointSample { request: describe(), sampled_ms };
+            *lock(&self.joint_sample) = Some(sample);
+        }
+    }
+
+    /// Returns a recent request that used this partition together with others.
+    pub(crate) fn joint_sample(&self, now_ms: u64) -> Option<Arc<JointRequest>> {
+        let sample = lock(&self.joint_sample);
+        let JointSample { request, sampled_ms } = sample.as_ref()?;
+        (now_ms < sampled_ms + JOINT_SAMPLE_LIFETIME_MS).then(|| request.clone())
     }
 
     /// Records that a script cannot finish unless this partition is in the same Raft group as the
@@ -133,9 +161,55 @@ impl Traffic {
     }
 }
 
+/// Merges equal kinds of `requests`, and returns the few that use the most partitions. Their rates
+/// do not matter, because a busy queue in two partitions keeps no node empty.
+pub(crate) fn widest_requests<'r>(
+    requests: impl IntoIterator<Item = &'r JointRequest>,
+) -> Vec<JointRequest> {
+    let mut kinds = BTreeMap::new();
+    for request in requests {
+        let kind = (&request.commands, &request.user, request.database, &request.key_prefixes);
+        let (_, partitions) = kinds.entry(kind).or_insert((request, 0_u32));
+        *partitions = partitions.saturating_add(request.partitions);
+    }
+
+    let mut ranked: Vec<_> = kinds.into_values().collect();
+    ranked.sort_by_key(|(_, partitions)| Reverse(*partitions));
+    ranked
+        .into_iter()
+        .take(TIE_CAUSES_MAX)
+        .map(|(request, partitions)| JointRequest { partitions, ..request.clone() })
+        .collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn request(commands: &str) -> JointRequest {
+        JointRequest { commands: commands.into(), partitions: 1, ..JointRequest::default() }
+    }
+
+    #[test]
+    fn joint_work_is_sampled_once_per_period_and_kept_as_long_as_a_tie() {
+        let traffic = Traffic::default();
+        traffic.add_joint(1, || request("MSET").into());
+        traffic.add_joint(1, || unreachable!("the period already has a sample"));
+
+        traffic.measure(1_000);
+        traffic.add_joint(1, || request("EVAL").into());
+        assert_eq!(traffic.joint_sample(JOINT_SAMPLE_LIFETIME_MS), Some(request("EVAL").into()));
+        assert_eq!(traffic.joint_sample(JOINT_SAMPLE_LIFETIME_MS + 1_000), None);
+    }
+
+    #[test]
+    fn only_the_three_requests_in_the_most_partitions_are_reported() {
+        let samples = ["A", "D", "B", "D", "C", "D", "C"].map(request);
+        let widest = widest_requests(&samples);
+        let counts: Vec<_> =
+            widest.iter().map(|request| (request.commands.as_str(), request.partitions)).collect();
+        assert_eq!(counts, [("D", 3), ("C", 2), ("A", 1)]);
+    }
 
     #[test]
     fn rates_cover_the_last_period_and_exclude_scans() {

@@ -181,6 +181,11 @@ fn scale_up_under_scattered_transactions_moves_nothing_and_reports_why() {
         because"
     ));
     assert!(summary.contains("64 of 64 partitions") && summary.contains("hash tag"), "{summary}");
+
+    // Reconnecting to the empty nodes would not help.
+    let mut usage = cluster.usage();
+    usage.nodes.values_mut().take(3).for_each(|node| node.connections = 100.0);
+    assert_eq!(advice(&cluster.simulation.state, &usage), [""; 0]);
 }
 
 #[test]

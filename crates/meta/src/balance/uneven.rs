@@ -84,7 +84,7 @@ fn explain_ties(state: &ClusterState, outline: &Outline) -> Option<(UnevenReason
                 "transactions and scripts use {home} of {} partitions together, so these stay in \
                  one Raft group and the nodes hold from {least} to {most} partitions: to spread \
                  them, give keys that are used together a hash tag, or restore into a cluster \
-                 whose keyFamilies cover them",
+                 whose keyFamilies cover them (`flin cluster status` names the requests)",
                 state.partitions
             );
             (UnevenReason::KeysUsedTogether, message)

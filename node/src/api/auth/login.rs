@@ -192,6 +192,10 @@ impl Login {
 }
 
 impl Caller for Login {
+    fn name(&self) -> &str {
+        Login::name(self)
+    }
+
     fn user(&self) -> &User {
         Login::user(self)
     }

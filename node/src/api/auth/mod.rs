@@ -15,6 +15,7 @@ mod login;
 mod metrics;
 mod refusals;
 mod store;
+mod tie_causes;
 
 pub(crate) use accounts::{Account, DEFAULT_USER};
 pub(crate) use audit::Client;
@@ -27,3 +28,4 @@ pub(crate) use login::{Denied, Login, LoginError};
 pub use metrics::AuthMetrics;
 pub(crate) use refusals::{LoggedRefusal, RequestContext};
 pub(crate) use store::UserStore;
+pub(crate) use tie_causes::redact_tie_causes;

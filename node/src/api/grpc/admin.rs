@@ -20,6 +20,7 @@ use flin_storage::ids::{BadClusterId, ClusterId, NodeId};
 use tonic::{Request, Response, Status};
 
 use crate::answer::GrpcResult;
+use crate::api::auth::{Login, redact_tie_causes};
 
 /// The result of an administrative request.
 pub type AdminResult<T> = Result<T, AdminError>;
@@ -143,8 +144,13 @@ impl From<AdminError> for Status {
 
 #[tonic::async_trait]
 impl Admin for AdminService {
-    async fn get_cluster(&self, _: Request<GetClusterRequest>) -> GrpcResult<Cluster> {
-        Ok(Response::new(self.0.get_cluster().await?))
+    async fn get_cluster(&self, request: Request<GetClusterRequest>) -> GrpcResult<Cluster> {
+        let mut cluster = self.0.get_cluster().await?;
+        match request.extensions().get::<Login>() {
+            Some(login) => redact_tie_causes(&mut cluster.tie_causes, login.name(), login.user()),
+            None => cluster.tie_causes.clear(),
+        }
+        Ok(Response::new(cluster))
     }
 
     async fn list_partitions(

@@ -68,6 +68,10 @@ struct PortCaller {
 }
 
 impl Caller for PortCaller {
+    fn name(&self) -> &str {
+        self.login.name()
+    }
+
     fn user(&self) -> &User {
         self.login.user()
     }

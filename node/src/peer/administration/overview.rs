@@ -3,17 +3,17 @@
 
 use flin_data::slot::slots_of;
 use flin_groups::membership::rebalance::{
-    Progress, RebalanceMetrics, balancer_input, describe_stalls, usage,
+    Progress, RebalanceMetrics, balancer_input, describe_stalls, tie_causes, usage,
 };
 use flin_groups::routing::cluster_view::{ClusterView, Leadership};
 use flin_groups::routing::roles::{ClusterRole, RoleStatus};
 use flin_meta::{
-    ClusterState, MemberState, Plan, advice, describe_scale_up, exposed_to_zone, plan_moves,
-    uneven_zones,
+    ClusterState, MemberState, Plan, UnevenReason, advice, describe_scale_up, exposed_to_zone,
+    plan_moves, uneven_zones,
 };
 use flin_proto::admin::member::State;
 use flin_proto::admin::{
-    Cluster, Handover, Member, Partition, RaftGroup, Rebalance, RebalanceSettings,
+    Cluster, Handover, Member, Partition, RaftGroup, Rebalance, RebalanceSettings, TieCause,
 };
 use flin_storage::ids::{GroupId, HandoverId, NodeId, PartitionId, Timestamp};
 
@@ -69,6 +69,7 @@ impl Overview<'_> {
             splits: state.regrouped.splits,
             merges: state.regrouped.merges,
             last_scale_up: describe_scale_up(state, &plan, &usage).unwrap_or_default(),
+            tie_causes: self.tie_causes(&plan),
             uneven_reason: plan.uneven.as_ref().map_or("", |uneven| uneven.reason.name()).into(),
             uneven: plan.uneven.map(|uneven| uneven.message).unwrap_or_default(),
             advice: advice(state, &usage),
@@ -92,6 +93,24 @@ impl Overview<'_> {
     /// Returns the number of partitions that have no leader with a recent report.
     pub(super) fn leaderless(&self) -> u32 {
         self.count_partitions(|group| !self.has_live_leader(&self.cluster_view.leadership(group)))
+    }
+
+    /// Returns the requests that cause ties, if ties make the layout uneven.
+    fn tie_causes(&self, plan: &Plan) -> Vec<TieCause> {
+        let reason = plan.uneven.as_ref().map(|uneven| uneven.reason);
+        if matches!(reason, None | Some(UnevenReason::TooFewRaftGroups)) {
+            return Vec::new();
+        }
+
+        let requests = tie_causes(self.cluster_view, self.state, self.now_ms).into_iter();
+        requests
+            .map(|request| TieCause {
+                commands: request.commands,
+                user: request.user,
+                database: request.database,
+                key_prefixes: request.key_prefixes,
+            })
+            .collect()
     }
 
     fn member(&self, node: NodeId, member: &flin_meta::Member) -> Member {

@@ -121,6 +121,9 @@ async fn five_nodes_gather_scattered_keys_and_their_backup_keeps_the_ties() {
     drop(load);
 
     assert_eq!((answer.raft_groups.len(), answer.uneven_reason.as_str()), (1, "KeysUsedTogether"));
+    let cause = "partitions are tied by EVAL from the user \"default\" on keys that start with \
+                 \"job:\"";
+    cluster.poll_status(4, |answer| answer.hints().iter().any(|hint| hint == cause)).await;
     assert_keys(&mut cluster.redis(4).await, "k", 500).await;
 
     let directory = tempfile::tempdir().unwrap();

@@ -94,6 +94,10 @@ impl Client for DefaultUser {
 }
 
 impl Caller for DefaultUser {
+    fn name(&self) -> &'static str {
+        "default"
+    }
+
     fn user(&self) -> &User {
         &self.0
     }

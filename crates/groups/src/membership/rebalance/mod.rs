@@ -39,7 +39,7 @@ use decide::{Observation, ObservedGroup, decide};
 pub use metrics::RebalanceMetrics;
 pub use progress::Progress;
 pub use stall::{Stall, describe_stalls};
-pub use usage::usage;
+pub use usage::{tie_causes, usage};
 
 /// The interval between passes while the meta state does not change.
 const INTERVAL: Duration = Duration::from_secs(1);

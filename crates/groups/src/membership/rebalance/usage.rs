@@ -1,9 +1,11 @@
 //! Turns the reports of all nodes into the measurements that [`flin_meta::adapt`] needs.
 
 use flin_meta::{ClusterState, NodeSample, Sample, Usage};
+use flin_proto::peer::JointRequest;
 use flin_storage::ids::{NodeId, PartitionId};
 use flin_storage::mutex::lock;
 
+use crate::raft::traffic::widest_requests;
 use crate::routing::cluster_view::ClusterView;
 
 /// Adds the latest reports to the history. Every node does this, so a new leader of the meta group
@@ -69,6 +71,13 @@ pub fn usage(view: &ClusterView, state: &ClusterState, now_ms: u64) -> Usage {
         entry.is_short_of_space = disk.is_short || disk.free < disk.reserve + disk.reserve / 2;
     }
     usage
+}
+
+/// Returns the few kinds of requests that the nodes have seen in the most tied partitions.
+pub fn tie_causes(view: &ClusterView, state: &ClusterState, now_ms: u64) -> Vec<JointRequest> {
+    let reports: Vec<_> =
+        live_members(view, state, now_ms).filter_map(|node| view.work(node)).collect();
+    widest_requests(reports.iter().flat_map(|work| &work.tie_causes))
 }
 
 fn live_members(

@@ -2,6 +2,10 @@
 //! on another node. Each call makes one attempt and may execute only a prefix of the batch. The
 //! caller is responsible for finding the leader.
 
+use std::cell::LazyCell;
+use std::sync::Arc;
+
+use flin_proto::peer::JointRequest;
 use flin_storage::blocking::Blocking;
 use flin_storage::ids::{NodeId, PartitionId};
 use flin_storage::mutex::lock;
@@ -94,10 +98,17 @@ impl Router {
     }
 
     /// Records that this many `requests` each used all of `partitions` together
-    /// (docs/internals/placement.md).
-    pub fn count_joint_work(&self, partitions: &[PartitionId], requests: u64) {
+    /// (docs/internals/placement.md). `describe` is called only if the requests are sampled.
+    pub fn count_joint_work(
+        &self,
+        partitions: &[PartitionId],
+        requests: u64,
+        describe: impl FnOnce() -> JointRequest,
+    ) {
+        let sample = LazyCell::new(|| Arc::new(describe()));
         for partition in partitions {
-            self.groups.partitions.of(*partition).traffic.add_joint(requests);
+            let traffic = &self.groups.partitions.of(*partition).traffic;
+            traffic.add_joint(requests, || Arc::clone(&sample));
         }
     }
 
