@@ -289,7 +289,7 @@ mod tests {
         usage.steady.iter().map(|partition| partition.0).collect()
     }
 
-    /// Returns the partitions of `uses` keys in the given second, which cycle through 61 partitions.
+    /// Returns the partitions of `uses` keys in the given second. The keys cover 61 partitions.
     fn scatter(second: u64, uses: u64) -> Vec<u64> {
         (0..uses).map(|key| (second * uses + key) * 7 % 61).collect()
     }

@@ -100,7 +100,7 @@ impl Loaded {
     /// Returns the nodes that store each partition.
     fn locations(&self) -> Vec<BTreeSet<NodeId>> {
         let state = &self.simulation.state;
-        let nodes = |id| state.nodes_of(state.group_of(PartitionId(id))).into_iter().collect();
+        let nodes = |id| state.nodes_of(state.group_of(PartitionId(id)));
         (0..state.partitions).map(nodes).collect()
     }
 
