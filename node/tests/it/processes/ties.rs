@@ -1,7 +1,7 @@
 //! Tests that when scripts use several partitions together, those partitions stay in one Raft group
 //! or are moved back into one.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use flin_backup::{DirectoryStore, Repository, Until};
@@ -112,9 +112,14 @@ async fn five_nodes_gather_scattered_keys_and_their_backup_keeps_the_ties() {
     let (cluster, remote, mut redis) = start(5, PARTITIONS).await;
     write_keys(&mut redis, "k", 500).await;
 
-    // Each round of scripts uses partitions about 70 times, and a tie needs 100 uses per second.
-    let keys: Vec<_> = (0..120).map(|number| format!("job:{number}")).collect();
-    let load = repeat(&redis, keys.chunks(20).map(script).collect());
+    // A tie of scattered keys needs 100 uses per second. Each script uses all 16 partitions, so two
+    // rounds per second are enough.
+    let mut keys = BTreeMap::new();
+    for key in (0..120).map(|number| format!("job:{number}")) {
+        keys.insert(partition_of(&key), key);
+    }
+    let keys: Vec<_> = keys.into_values().collect();
+    let load = repeat(&redis, vec![script(&keys); 4]);
     cluster.poll_status(0, |answer| !answer.tied_partitions.is_empty()).await;
     let answer =
         cluster.poll_status(0, |answer| tied_groups(answer) == 1 && settled(answer, 5)).await;
