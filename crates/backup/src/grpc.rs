@@ -231,12 +231,20 @@ impl<I: Interceptor + Clone + Send> Target for GrpcCluster<I> {
     fn is_default_user_unrestricted(&self) -> Result<bool> {
         let default = self.list_users()?.into_iter().find(|user| user.name == DEFAULT_USER);
         Ok(default.is_some_and(|user| {
-            user.enabled && user.rules.trim_start_matches("nopass ") == ALL_PERMISSIONS
+            let rules = user.rules.trim_start_matches("nopass ").trim_start_matches("unordered ");
+            user.enabled && rules == ALL_PERMISSIONS
         }))
     }
 
     fn update_user(&self, user: &User) -> Result<()> {
-        self.send_user(user, true)
+        // Clear the `unordered` flag only if it is set, because nodes of 0.5.0 reject the rule.
+        let mut user = user.clone();
+        let current = self.list_users()?.into_iter().find(|other| other.name == user.name);
+        if current.is_some_and(|user| user.rules.split(' ').any(|rule| rule == "unordered")) {
+            user.rules.insert(0, "ordered".to_owned());
+        }
+
+        self.send_user(&user, PutUserRequest { update: true, ..PutUserRequest::default() })
     }
 }
 

@@ -39,6 +39,8 @@ enum State {
     /// Waiting for the reply to the password, or to a `PING` that was sent to complete the TLS
     /// handshake.
     Authenticating,
+    /// Waiting for the reply to `CLIENT UNORDERED`.
+    OptingOut,
     /// Requests can be sent.
     Ready,
 }
@@ -157,6 +159,8 @@ impl Connection {
                     if let Reply::Other(Value::Error(text)) = reply {
                         return Err(ConnectionError { kind: "refused", text: text.into_owned() });
                     }
+                    *state = opt_out(workload.plan, &mut socket.outgoing.bytes);
+                } else if *state == State::OptingOut {
                     *state = State::Ready;
                 } else if let Some(request) = self.pipeline.pop_oldest() {
                     workload.complete(request, reply, now_ns);
@@ -207,9 +211,18 @@ fn greet(socket: &mut Socket, plan: &Plan, name: &str) -> io::Result<State> {
         request.get_or_insert_with(|| vec!["PING"]);
     }
 
-    let Some(request) = request else { return Ok(State::Ready) };
+    let Some(request) = request else { return Ok(opt_out(plan, &mut socket.outgoing.bytes)) };
     encode(&request, &mut socket.outgoing.bytes);
     Ok(State::Authenticating)
+}
+
+/// Requests unordered pipelines if the plan asks for them. Returns the next state.
+fn opt_out(plan: &Plan, output: &mut Vec<u8>) -> State {
+    if !plan.unordered {
+        return State::Ready;
+    }
+    encode(&["CLIENT", "UNORDERED", "ON"], output);
+    State::OptingOut
 }
 
 fn protocol_error(text: impl ToString) -> ConnectionError {

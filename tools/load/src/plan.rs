@@ -32,6 +32,9 @@ pub struct Plan {
     pub connections: usize,
     /// The maximum number of requests in flight on each connection.
     pub pipeline: usize,
+    /// Whether connections send `CLIENT UNORDERED ON`. A server that rejects it is used anyway, so
+    /// that the same plan can run against Redis and older versions of Flin.
+    pub unordered: bool,
     /// The number of threads.
     pub threads: usize,
     /// The percentage of requests that are reads.

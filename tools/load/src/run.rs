@@ -101,6 +101,7 @@ pub fn ceiling(plan: &Plan) -> Result<Outcome, LoadError> {
     let plan = Plan {
         servers: vec![null_server.address.to_string()],
         cluster: false,
+        unordered: false,
         connector: flin_tls::Connector::plain(),
         password: None,
         rate: None,

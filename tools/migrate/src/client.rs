@@ -27,6 +27,8 @@ pub(crate) struct Client {
     connection: Option<(Connection, u64)>,
     /// Whether any requests were sent but never got a reply.
     has_lost_requests: bool,
+    /// Whether new connections send `CLIENT UNORDERED ON`.
+    is_unordered: bool,
 }
 
 impl Client {
@@ -65,7 +67,32 @@ impl Client {
 
     /// Creates a client that connects on the first request.
     pub(crate) fn lazy(endpoint: &Endpoint) -> Self {
-        Self { endpoint: endpoint.clone(), connection: None, has_lost_requests: false }
+        Self {
+            endpoint: endpoint.clone(),
+            connection: None,
+            has_lost_requests: false,
+            is_unordered: false,
+        }
+    }
+
+    /// Creates a [lazy](Client::lazy) client whose pipelines only need to keep the order of the
+    /// requests on each key.
+    pub(crate) fn unordered(endpoint: &Endpoint) -> Self {
+        Self { is_unordered: true, ..Self::lazy(endpoint) }
+    }
+
+    fn open(&mut self) -> Result<Connection> {
+        let mut connection = Connection::open(&self.endpoint)?;
+        if self.is_unordered {
+            // Only the speed depends on this request. A server may reject it, and a proxy may even
+            // close the connection.
+            let reply = connection.call(&request!["CLIENT", "UNORDERED", "ON"]);
+            if matches!(reply, Err(_) | Ok(Value::Error(_))) {
+                self.is_unordered = false;
+                return Connection::open(&self.endpoint);
+            }
+        }
+        Ok(connection)
     }
 
     /// Sends requests once, without retrying. If the database cannot be selected, that error is
@@ -81,7 +108,7 @@ impl Client {
 
         let (mut connection, selected) = match self.connection.take() {
             Some(open) => open,
-            None => (Connection::open(&self.endpoint)?, 0),
+            None => (self.open()?, 0),
         };
         let unavailable = |error| self.endpoint.broken(error);
         if selected != database {

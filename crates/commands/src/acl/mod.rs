@@ -3,8 +3,9 @@
 //!
 //! A [`User`] is built from rules, and has passwords and one or more [`Selector`]s. A request is
 //! allowed if a single selector allows its command and all of its keys and channels. Flin extends
-//! Redis's rules in three ways: it adds roles such as `role:read`, it adds the categories `@queue`
-//! and `@topic`, and a pattern that matches a queue or topic also covers its shards.
+//! Redis's rules in four ways: it adds roles such as `role:read`, the categories `@queue` and
+//! `@topic`, and the flag `unordered`, and a pattern that matches a queue or topic also covers its
+//! shards.
 //!
 //! Some requests cover many keys without naming any of them. For these requests, a [`User`] also
 //! determines which names are visible.

@@ -21,6 +21,7 @@ pub struct User {
     selectors: Vec<Selector>,
     /// Whether `root` allows everything, in which case requests do not need to be checked.
     is_unrestricted: bool,
+    is_unordered: bool,
 }
 
 impl Default for User {
@@ -31,6 +32,7 @@ impl Default for User {
             root: Selector::new(),
             selectors: Vec::new(),
             is_unrestricted: false,
+            is_unordered: false,
         }
     }
 }
@@ -66,6 +68,8 @@ impl User {
             (b"" | b"sanitize-payload" | b"skip-sanitize-payload", _) => {}
             (b"on", _) => self.is_enabled = true,
             (b"off", _) => self.is_enabled = false,
+            (b"unordered", _) => self.is_unordered = true,
+            (b"ordered", _) => self.is_unordered = false,
             (b"nopass", _) => self.passwords = None,
             (b"resetpass", _) => self.passwords = Some(Vec::new()),
             (b"clearselectors", _) => self.selectors.clear(),
@@ -117,10 +121,16 @@ impl User {
         self.root.rules().into_iter().chain(selectors).collect()
     }
 
-    /// Returns `on` or `off`, followed by `nopass` if the user needs no password.
+    /// Returns `on` or `off`, followed by `nopass` and `unordered` if they are set.
     pub fn flags(&self) -> Vec<&'static str> {
-        let state = if self.is_enabled { "on" } else { "off" };
-        if self.needs_password() { vec![state] } else { vec![state, "nopass"] }
+        let mut flags = vec![if self.is_enabled { "on" } else { "off" }];
+        if !self.needs_password() {
+            flags.push("nopass");
+        }
+        if self.is_unordered {
+            flags.push("unordered");
+        }
+        flags
     }
 
     /// Returns the root selector (the rules outside of parentheses) and the additional selectors.
@@ -131,6 +141,12 @@ impl User {
     /// Returns whether the user may log in.
     pub fn is_enabled(&self) -> bool {
         self.is_enabled
+    }
+
+    /// Returns whether the commands of this user's pipelines may run concurrently if they are for
+    /// different Raft groups. A connection can override this with `CLIENT UNORDERED`.
+    pub fn is_unordered(&self) -> bool {
+        self.is_unordered
     }
 
     /// Returns whether the user needs a password, which is the case unless `nopass` is set.

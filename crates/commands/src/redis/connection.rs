@@ -79,6 +79,13 @@ const CLIENT: &[Command] = &[
         "client-id [TIMEOUT|ERROR]",
         "Unblocks a connection, on any node, that is waiting in a blocking command.",
     ),
+    command("unordered", 3, &[Loading], Connection).docs(
+        "ON|OFF",
+        "With `ON`, the following commands of a pipeline may run concurrently if they are for \
+         different Raft groups. Commands on the same key and all replies keep their order. \
+         Overrides the [user's setting](../operate/users.md#unordered-pipelines) until `RESET`. \
+         Not allowed inside `MULTI`.",
+    ),
     command("unpause", 2, &[Admin, Loading], Connection)
         .docs("", "Cancels `CLIENT PAUSE`. This command itself is never paused."),
 ];

@@ -209,3 +209,15 @@ fn comparing_a_value_needs_read_permission() {
             .any(allows)
     );
 }
+
+#[test]
+fn unordered_flag_is_kept_in_the_rules_until_it_is_cleared() {
+    let unordered = user("on nopass UNORDERED role:read ~*");
+    assert_eq!(unordered.flags(), ["on", "nopass", "unordered"]);
+    assert!(User::default().with(&unordered.rules()).unwrap().is_unordered());
+
+    for rules in ["on", "unordered ordered", "unordered reset"] {
+        assert!(!user(rules).is_unordered(), "{rules}");
+    }
+    assert_eq!(user("on unordered ordered").rules(), user("on").rules());
+}

@@ -59,6 +59,8 @@ pub struct Pipeline {
     used: Vec<Bucket>,
     /// The changes that the requests have made, if they are [recorded](Pipeline::record_writes).
     own_writes: Option<OwnWrites>,
+    /// Whether the client allows requests for different Raft groups to run concurrently.
+    pub is_unordered: bool,
 }
 
 /// The last request of a pipeline, which starts after all earlier requests have finished.
@@ -86,6 +88,7 @@ impl Pipeline {
             may_push_unawaited: false,
             used: Vec::new(),
             own_writes: None,
+            is_unordered: false,
         }
     }
 

@@ -20,6 +20,8 @@ use super::store::UserStore;
 const NAME_BYTES_MAX: usize = 256;
 /// The maximum number of attempts at an edit that keeps conflicting with concurrent edits.
 const ATTEMPTS_MAX: usize = 32;
+/// The rules that need feature level 6. Older nodes cannot read them, and would disable the user.
+const RULES_OF_LEVEL_6: [&str; 3] = ["unordered", "+client|unordered", "-client|unordered"];
 
 const STANDBY_COPIES_USERS: &str =
     "this cluster is a standby, and copies its users from its source: change them there";
@@ -61,6 +63,8 @@ pub(crate) enum EditError {
     NotFound(String),
     #[error("The user '{name}' is managed by {manager}; change it there")]
     Managed { name: String, manager: String },
+    #[error("The rule '{0}' is not available until the upgrade to Flin 0.6.0 is finalized")]
+    NotFinalized(&'static str),
     #[error(transparent)]
     Request(#[from] RequestError),
 }
@@ -117,7 +121,12 @@ impl Login {
 
         let account = |stored| Account::new(name, stored, &self.auth.secrets);
         let expected = state.users.get(name);
-        let user = edit.apply(name, author.manager, account(expected))?;
+        let user = edit.apply(name, manager, account(expected))?;
+        if !state.allows(FeatureLevel::SIXTH)
+            && let Some(rule) = user.as_ref().and_then(rule_of_level_6)
+        {
+            return Err(EditError::NotFinalized(rule));
+        }
 
         let edited =
             Edited { has_changed: user.as_ref() != expected, account: account(user.as_ref()) };
@@ -195,16 +204,10 @@ impl Edit {
     }
 }
 
-/// Rejects a change that would be lost. The successor of a demoted cluster may never receive it,
-/// and a standby overwrites its users with its source's users.
-fn check_role(role: ClusterRole, suits_standby: bool) -> Result<(), RequestError> {
-    match role {
-        ClusterRole::Demoted { .. } => Err(RequestError::TryLater(Refusal::Demoted.to_string())),
-        ClusterRole::Standby if !suits_standby => {
-            Err(RequestError::TryLater(STANDBY_COPIES_USERS.into()))
-        }
-        _ => Ok(()),
-    }
+/// Returns one of the [`RULES_OF_LEVEL_6`] that `user` has, either directly or in a selector.
+fn rule_of_level_6(user: &StoredUser) -> Option<&'static str> {
+    let words = user.rules.iter().flat_map(|rule| rule.trim_matches(['(', ')']).split(' '));
+    RULES_OF_LEVEL_6.into_iter().find(|rule| words.clone().any(|word| word == *rule))
 }
 
 fn parse_name(name: &[u8]) -> Result<&str, EditError> {

@@ -81,10 +81,11 @@ fn parse_edit(request: &PutUserRequest) -> Result<Edit, Status> {
 fn describe(account: &Account) -> User {
     let user = &account.user;
     let nopass = if user.needs_password() { "" } else { "nopass " };
+    let unordered = if user.is_unordered() { "unordered " } else { "" };
     User {
         name: account.name.clone(),
         enabled: user.is_enabled(),
-        rules: format!("{nopass}{}", user.permissions().join(" ")),
+        rules: format!("{nopass}{unordered}{}", user.permissions().join(" ")),
         passwords: u32::try_from(user.passwords().len()).unwrap_or(u32::MAX),
         managed_by: account.managed_by().to_owned(),
     }
@@ -99,7 +100,9 @@ impl From<EditError> for Status {
             | EditError::DeletesDefault
             | EditError::Rule(_) => Status::invalid_argument(message),
             EditError::NotFound(_) => Status::not_found(message),
-            EditError::Managed { .. } => Status::failed_precondition(message),
+            EditError::Managed { .. } | EditError::NotFinalized(_) => {
+                Status::failed_precondition(message)
+            }
             EditError::Request(RequestError::Unknown(_)) => Status::unknown(message),
             EditError::Request(error) => AdminError::from(error).into(),
         }

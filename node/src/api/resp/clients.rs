@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::session::is_unordered;
 use super::tracking::invalidations::Invalidations;
 use crate::api::auth::{DEFAULT_USER, Login};
 
@@ -62,6 +63,8 @@ pub(super) struct Labels {
     pub(super) database: u8,
     /// The number of requests queued since MULTI.
     pub(super) queued: Option<usize>,
+    /// The choice made with CLIENT UNORDERED, if any.
+    pub(super) unordered: Option<bool>,
 }
 
 impl Labels {
@@ -148,6 +151,7 @@ impl ConnectionInfo {
             .map_or("NULL", |command| command.name);
         let Labels { subscriptions: [sub, psub, ssub], database, queued, .. } = labels;
         let multi = queued.map_or(-1, |queued| queued as i64);
+        let unordered = u8::from(is_unordered(labels.unordered, labels.login.as_ref()));
         let flags = match *self.blocking.borrow() {
             Blocking::Waiting => 'b',
             _ if labels.is_monitor => 'O',
@@ -159,7 +163,7 @@ impl ConnectionInfo {
         format!(
             "id={} addr={} laddr={} name={} age={} idle={} flags={flags} db={database} \
              sub={sub} psub={psub} ssub={ssub} multi={multi} cmd={command} user={} \
-             lib-name={} lib-ver={} resp={}",
+             lib-name={} lib-ver={} resp={} unordered={unordered}",
             self.id,
             self.peer,
             self.local,

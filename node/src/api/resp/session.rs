@@ -41,6 +41,8 @@ pub(super) struct Session {
     /// The tracking registration, if CLIENT TRACKING is on.
     pub(super) tracking: Option<Registration>,
     pub(super) reply_mode: ReplyMode,
+    /// The choice made with CLIENT UNORDERED, if any.
+    pub(super) unordered: Option<bool>,
     /// The login, or `None` until the client has authenticated.
     pub(super) login: Option<Login>,
     /// The blocking request in progress, or empty if there is none.
@@ -83,6 +85,7 @@ impl Session {
             monitor: None,
             tracking: None,
             reply_mode: ReplyMode::On,
+            unordered: None,
             login: None,
             blocking_request: Vec::new(),
         };
@@ -90,10 +93,11 @@ impl Session {
         session
     }
 
-    /// Updates the database and transaction state that CLIENT LIST shows.
+    /// Updates the parts of the session state that CLIENT LIST shows.
     pub(super) fn update_labels(&self) {
         let mut labels = self.info.labels();
         (labels.database, labels.queued) = (self.database.number(), self.transaction.queued());
+        labels.unordered = self.unordered;
     }
 
     /// Returns the inboxes for this connection's pub/sub messages and monitor lines.
@@ -269,6 +273,7 @@ impl Session {
         self.monitor = None;
         self.tracking = None;
         self.reply_mode = ReplyMode::On;
+        self.unordered = None;
         self.database = Database::DEFAULT;
         *self.info.labels() = Labels::default();
         self.set_login(self.anonymous(options));
@@ -282,6 +287,12 @@ impl Session {
         }
         self.info.protocol.store(if protocol == Protocol::Resp3 { 3 } else { 2 }, Relaxed);
     }
+}
+
+/// Returns whether a connection's pipelines are unordered. The connection's own `choice` takes
+/// precedence over its user's flag.
+pub(super) fn is_unordered(choice: Option<bool>, login: Option<&Login>) -> bool {
+    choice.unwrap_or_else(|| login.is_some_and(|login| login.user().is_unordered()))
 }
 
 fn hello_reply(id: u64, protocol: Protocol, options: &RespOptions, is_master: bool) -> Value {

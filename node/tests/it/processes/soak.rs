@@ -30,6 +30,7 @@ pub(super) fn plan(cluster: &Cluster, time: Duration, rate: Option<u32>) -> Plan
     Plan {
         servers: vec![cluster.resp_address(0)],
         cluster: false,
+        unordered: false,
         connector: flin_load::Connector::plain(),
         user: None,
         password: None,

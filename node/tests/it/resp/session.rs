@@ -120,6 +120,26 @@ async fn client_commands_identify_list_and_kill_connections() {
 }
 
 #[tokio::test]
+async fn connection_is_unordered_from_its_request_until_reset() {
+    let (_cluster, port) = proxy().await;
+    let mut wire = Wire::connect(port.address).await;
+    for (request, reply, shown) in [
+        ("CLIENT UNORDERED maybe", "-ERR syntax", "unordered=0"),
+        ("CLIENT UNORDERED on", "OK", "unordered=1"),
+        ("CLIENT UNORDERED OFF", "OK", "unordered=0"),
+        ("CLIENT UNORDERED ON", "OK", "unordered=1"),
+        ("RESET", "RESET", "unordered=0"),
+    ] {
+        assert!(wire.query(request).await.starts_with(reply), "{request}");
+        assert!(wire.query("CLIENT INFO").await.contains(shown), "{request}");
+    }
+
+    assert_eq!(wire.query("MULTI").await, "OK");
+    assert!(wire.query("CLIENT UNORDERED ON").await.starts_with("-ERR"));
+    assert!(wire.query("EXEC").await.starts_with("-EXECABORT"));
+}
+
+#[tokio::test]
 async fn quit_answers_earlier_requests_and_closes_the_connection() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;

@@ -41,6 +41,10 @@ pub(crate) struct Options {
         value_parser = value_parser!(u32).range(1..=1_024)
     )]
     pipeline: u32,
+    /// Let the requests of a pipeline run concurrently if they are for different Raft groups. Has
+    /// no effect on servers without CLIENT UNORDERED
+    #[arg(long)]
+    unordered: bool,
     /// The percentage of requests that are reads (GET). The rest are writes (SET)
     #[arg(
         long,
@@ -193,6 +197,7 @@ impl Options {
             password: target.password()?,
             connections: self.connections as usize,
             pipeline: self.pipeline as usize,
+            unordered: self.unordered,
             threads: self.threads as usize,
             reads_percent: self.reads,
             prefix: self.prefix.clone(),

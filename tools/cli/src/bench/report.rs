@@ -202,6 +202,7 @@ mod tests {
         Plan {
             servers: vec!["a:6380".into(), "b:6380".into()],
             cluster: false,
+            unordered: false,
             connector: flin_load::Connector::plain(),
             user: None,
             password: None,

@@ -2,6 +2,8 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use flin_load::{LoadError, Plan, run};
 use flin_resp::Value;
@@ -26,10 +28,9 @@ fn errors_are_counted_by_kind() {
 
 #[test]
 fn broken_connection_reconnects_and_its_requests_count_as_errors() {
-    let hung_up = std::sync::atomic::AtomicBool::new(false);
+    let hung_up = AtomicBool::new(false);
     let server = Server::with(move |store, _| {
-        let should_disconnect =
-            store.sets == 500 && !hung_up.swap(true, std::sync::atomic::Ordering::SeqCst);
+        let should_disconnect = store.sets == 500 && !hung_up.swap(true, Ordering::SeqCst);
         if should_disconnect { Behavior::Disconnect } else { Behavior::Normal }
     });
     let plan = Plan { verify: true, ..plan(&server.address, 2_000) };
@@ -84,5 +85,25 @@ fn inconsistent_plan_is_rejected_with_a_remedy() {
     for (plan, expected) in rows {
         let failure = run(&plan, |_| {}).unwrap_err().to_string();
         assert!(failure.contains(expected), "{failure}");
+    }
+}
+
+#[test]
+fn every_connection_opts_out_of_ordering_even_if_the_server_rejects_it() {
+    for password in [None, Some("secret".to_owned())] {
+        let requests = Arc::new(AtomicUsize::new(0));
+        let counter = requests.clone();
+        let server = Server::with(move |_, request| {
+            if request == ["CLIENT", "UNORDERED", "ON"] {
+                counter.fetch_add(1, Ordering::SeqCst);
+            }
+            if request[0] == "AUTH" { Behavior::Reply(Value::OK) } else { Behavior::Normal }
+        });
+
+        let plan = Plan { unordered: true, password, ..plan(&server.address, 100) };
+        let measurements = run_plan(&plan).measurements;
+        assert_eq!(measurements.all().answered, 100);
+        assert!(measurements.errors.is_empty(), "{:?}", measurements.errors);
+        assert!(requests.load(Ordering::SeqCst) >= plan.connections);
     }
 }

@@ -18,6 +18,7 @@ fn plan(server: &str, requests: u64) -> Plan {
     Plan {
         servers: vec![server.to_owned()],
         cluster: false,
+        unordered: false,
         connector: flin_load::Connector::plain(),
         user: None,
         password: None,

@@ -118,7 +118,7 @@ impl<'a> Followers<'a> {
 
         Ok(Replayer {
             source: Client::lazy(source),
-            target: Client::lazy(&self.target.endpoint),
+            target: Client::unordered(&self.target.endpoint),
             expiries: &self.expiries,
             stale: stale.into_inner().unwrap_or_else(PoisonError::into_inner),
             database,

@@ -25,7 +25,7 @@ impl<'a> Worker<'a> {
         monitor: &'a Monitor,
         on_omitted: &'a (dyn Fn(&Key) + Sync),
     ) -> Self {
-        Self { client: Client::lazy(target), monitor, on_omitted, omitted: None }
+        Self { client: Client::unordered(target), monitor, on_omitted, omitted: None }
     }
 
     pub(super) fn run(mut self, batches: Receiver<Vec<Piece>>) -> Result {

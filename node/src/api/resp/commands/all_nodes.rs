@@ -18,7 +18,8 @@ pub(super) const CLIENT_SUBCOMMANDS: [&str; 5] = ["kill", "list", "pause", "unbl
 /// The CLIENT LIST placeholder line for a node that did not reply. Parsers accept it, and it
 /// matches no client. The node's name is appended.
 const MISSING_LINE: &str = "id=0 addr=0.0.0.0:0 laddr=0.0.0.0:0 name= age=0 idle=0 flags=N db=0 \
-    sub=0 psub=0 ssub=0 multi=-1 cmd=NULL user= lib-name= lib-ver= resp=2 missing-node=";
+    sub=0 psub=0 ssub=0 multi=-1 cmd=NULL user= lib-name= lib-ver= resp=2 unordered=0 \
+    missing-node=";
 
 /// Lets `port` execute requests from other nodes for as long as it is open.
 pub(in crate::api::resp) fn serve_peers(port: &Arc<Port>) {

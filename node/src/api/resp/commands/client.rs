@@ -39,6 +39,8 @@ pub(super) fn answer(
         "setinfo" => set_info(info, &arguments[0], validate_label(&arguments[1])?)?,
         "setname" => info.labels().name = validate_label(&arguments[0])?,
         "tracking" => tracking::set_tracking(port, session, arguments)?,
+        "unordered" if arguments[0].eq_ignore_ascii_case(b"on") => session.unordered = Some(true),
+        "unordered" if arguments[0].eq_ignore_ascii_case(b"off") => session.unordered = Some(false),
         _ => return Err(SYNTAX),
     }
     Ok(Value::OK)

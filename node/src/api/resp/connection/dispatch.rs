@@ -15,6 +15,7 @@ use crate::api::resp::clients::Blocking;
 use crate::api::resp::commands::local::{self, Reply};
 use crate::api::resp::commands::{DeferredReply, server};
 use crate::api::resp::role::pubsub_rejection;
+use crate::api::resp::session::is_unordered;
 use crate::api::resp::transaction::QueuedRequests;
 
 impl Connection<'_> {
@@ -59,12 +60,12 @@ impl Connection<'_> {
             return Flow::Barrier;
         }
 
-        // Earlier requests must run with the permissions of the user who sent them.
-        if !pipeline.is_empty()
-            && command.is_some_and(|known| matches!(known.name, "auth" | "hello" | "reset"))
-        {
+        // Earlier requests must run with the permissions and the ordering that applied when they
+        // were sent.
+        if !pipeline.is_empty() && command.is_some_and(|known| starts_pipeline(known, arguments)) {
             return Flow::Barrier;
         }
+        pipeline.is_unordered = is_unordered(self.session.unordered, self.session.login.as_ref());
 
         self.session.info.requested(position);
         let protocol = self.session.protocol;
@@ -203,12 +204,22 @@ impl Connection<'_> {
     }
 }
 
+/// Returns whether a request may change the user or the ordering, which apply to a whole pipeline.
+fn starts_pipeline(command: &Command, arguments: &[Bytes]) -> bool {
+    match command.name {
+        "auth" | "hello" | "reset" => true,
+        "client" => arguments.get(1).is_some_and(|name| name.eq_ignore_ascii_case(b"unordered")),
+        _ => false,
+    }
+}
+
 /// Returns whether a request can take effect atomically with other requests. A request that cannot
 /// aborts its transaction before anything has run.
 fn is_allowed_in_transaction(command: &Command, arguments: &[Bytes]) -> bool {
     let innermost = command.innermost(arguments).map(|subcommand| subcommand.name);
     match command.name {
         "acl" => !matches!(innermost, Some("setuser" | "deluser")),
+        "client" => innermost != Some("unordered"),
         "export" | "monitor" => false,
         name => !name.ends_with("subscribe"),
     }

@@ -118,6 +118,14 @@ impl Upgrade {
         let reply = wire.query("ACL SETUSER ada").await;
         assert_eq!(reply, "OK");
 
+        // The release would disable a user whose rules it cannot read.
+        if self.release.level() < FeatureLevel::SIXTH {
+            for rule in ["unordered", "-client|unordered", "(+client|unordered)"] {
+                let reply = wire.query(&format!("ACL SETUSER ada {rule}")).await;
+                assert!(reply.contains("is finalized"), "{rule}: {reply}");
+            }
+        }
+
         wire.check_pipeline(
             "Q.ADD probe ID a PAYLOAD a => [*
             Q.DELETE probe => :1",

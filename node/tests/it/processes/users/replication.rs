@@ -156,3 +156,22 @@ async fn password_files_enable_authentication_on_an_open_node_and_its_metrics() 
         assert_eq!(status_of_metrics(&cluster, user).await, status, "{user}");
     }
 }
+
+#[tokio::test]
+#[ignore = "needs running nodes"]
+async fn connections_follow_the_unordered_flag_of_their_user_unless_they_override_it() {
+    let (_cluster, mut admin, mut ada) = with_user("role:read unordered").await;
+    assert!(admin.query("ACL GETUSER ada").await.contains("unordered"));
+    assert!(admin.query("ACL LIST").await.contains("user ada on unordered #"));
+    assert!(ada.query("CLIENT INFO").await.contains("unordered=1"));
+
+    let login = format!("AUTH ada {PASSWORD}");
+    assert_eq!(ada.query("CLIENT UNORDERED OFF").await, "OK");
+    assert!(ada.query("CLIENT INFO").await.contains("unordered=0"));
+    assert_eq!(ada.query("RESET").await, "RESET");
+    assert_eq!(ada.query(&login).await, "OK");
+    assert!(ada.query("CLIENT INFO").await.contains("unordered=1"));
+
+    set_user(&mut admin, "ada ordered").await;
+    wait_for_reply(&mut ada, "CLIENT INFO", "unordered=0").await;
+}
