@@ -201,6 +201,25 @@ func TestWriteThatWasNotExecutedIsRetried(t *testing.T) {
 	equal(t, len(proxy.seen("SET")), 2)
 }
 
+func TestWritesBehindAnErrorThatClosesTheConnectionAreRetried(t *testing.T) {
+	t.Parallel()
+	proxy := newProxy(t)
+	client, _ := proxy.connect()
+	proxy.on("DEL", func(_ []string, forward func() string) string {
+		switch len(proxy.seen("DEL")) {
+		case 2:
+			return "-TRYAGAIN no leader\r\n"
+		case 3:
+			return ""
+		default:
+			return forward()
+		}
+	})
+
+	succeed(t, errorOf(client.DeleteMany(t.Context(), "unused-a", "unused-b", "unused-c")))
+	equal(t, len(proxy.seen("DEL")), 5)
+}
+
 func TestCallsEndWithTheirContext(t *testing.T) {
 	t.Parallel()
 	proxy := newProxy(t)

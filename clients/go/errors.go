@@ -83,6 +83,12 @@ func isTransient(err error) bool {
 	}
 }
 
+// endsConnection reports whether err is a reply after which a node closes the connection.
+func endsConnection(err error) bool {
+	code := errorCode(err)
+	return code == "TRYAGAIN" || code == "UNKNOWNOUTCOME"
+}
+
 // classify attaches the matching exported error to an error reply.
 func classify(err error) error {
 	switch code := errorCode(err); {

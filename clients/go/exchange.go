@@ -3,6 +3,7 @@ package flin
 import (
 	"context"
 	"errors"
+	"io"
 	"net"
 	"strings"
 	"sync/atomic"
@@ -53,6 +54,32 @@ func process(ctx context.Context, client redis.UniversalClient, commands []comma
 		if cmd.Val() == nil && cmd.Err() == nil {
 			cmd.SetErr(err)
 		}
+	}
+
+	// Other kinds of clients spread a pipeline across several connections.
+	if _, ok := client.(*redis.Client); ok {
+		explainClose(commands)
+	}
+}
+
+// explainClose corrects the results of a pipeline if the node closed the connection after an error
+// reply. The earlier commands keep their replies, and the later ones fail with the same error.
+func explainClose(commands []command) {
+	for last := range len(commands) - 1 {
+		cause := commands[last].Err()
+		if !endsConnection(cause) || !errors.Is(commands[last+1].Err(), io.EOF) {
+			continue
+		}
+
+		for _, cmd := range commands[:last] {
+			if errors.Is(cmd.Err(), io.EOF) {
+				cmd.SetErr(nil)
+			}
+		}
+		for _, cmd := range commands[last+1:] {
+			cmd.SetErr(cause)
+		}
+		return
 	}
 }
 

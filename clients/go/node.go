@@ -113,6 +113,7 @@ func (n *node) exchange(ctx context.Context, requests []*request) {
 // inspect reacts to the failures in a pipeline, even if its caller is no longer waiting.
 func (n *node) inspect(pools *pools, commands []command) {
 	timedOut := false
+	ended := false
 	failed := false
 	for _, cmd := range commands {
 		err := cmd.Err()
@@ -120,10 +121,12 @@ func (n *node) inspect(pools *pools, commands []command) {
 			timedOut = true
 			cmd.SetErr(fmt.Errorf("%w: %s", errNoReply, n.settings.Addr))
 		}
+		ended = ended || endsConnection(err)
 		failed = failed || (isTransient(err) && !errors.Is(err, errAbandoned))
 	}
 
-	if timedOut {
+	// go-redis cannot always tell that a node has closed a connection in its pool.
+	if timedOut || ended {
 		n.retire(pools)
 	}
 	if failed {

@@ -31,6 +31,8 @@ const READ_BYTES: usize = 16 * 1024;
 pub struct Connection {
     requests: WriteHalf<Box<dyn Stream>>,
     replies: BoxStream<'static, RedisResult<Value>>,
+    /// Whether the last reply was an error after which a node closes the connection.
+    pub(super) has_ended: bool,
     pub(super) opened: Instant,
     /// The remote address, or `None` for a port-forward.
     pub(super) peer: Option<SocketAddr>,
@@ -96,7 +98,8 @@ impl Connection {
     ) -> Result<Self, String> {
         let (incoming, requests) = tokio::io::split(stream);
         let replies = parse_replies(BufReader::with_capacity(READ_BYTES, incoming));
-        let mut connection = Self { requests, replies, opened: Instant::now(), peer: None };
+        let mut connection =
+            Self { requests, replies, has_ended: false, opened: Instant::now(), peer: None };
 
         if let Some(command) = credentials.auth_command() {
             let reply = connection.exchange(&encode(&command)).await?;
@@ -110,7 +113,7 @@ impl Connection {
     /// Returns whether the server has closed the connection. Like most client libraries, the client
     /// checks this before it sends a request.
     pub fn is_closed(&mut self) -> bool {
-        self.replies.next().now_or_never().is_some()
+        self.has_ended || self.replies.next().now_or_never().is_some()
     }
 
     /// Sends a request and waits up to `time_limit` for the reply.
@@ -141,7 +144,12 @@ impl Connection {
         self.requests.write_all(request).await.map_err(|e| e.to_string())?;
         self.requests.flush().await.map_err(|e| e.to_string())?;
         let reply = self.replies.next().await.expect("the reply stream never ends");
-        reply.map_err(|e| e.to_string())
+        let reply = reply.map_err(|e| e.to_string())?;
+
+        self.has_ended = reply.error().is_some_and(|error| {
+            error.starts_with("TRYAGAIN ") || error.starts_with("UNKNOWNOUTCOME ")
+        });
+        Ok(reply)
     }
 }
 
@@ -216,6 +224,14 @@ mod tests {
         let mut sent = Vec::new();
         server.read_to_end(&mut sent).await.expect("the stream ends");
         assert_eq!(sent, b"*2\r\n$3\r\nGET\r\n$0\r\n\r\n");
+    }
+
+    #[tokio::test]
+    async fn connection_counts_as_closed_after_an_error_that_ends_it() {
+        let (mut connection, mut server) = connect().await;
+        server.write_all(b"-TRYAGAIN later\r\n").await.expect("there is room");
+        connection.call(&[b"PING"], LOGIN_TIMEOUT).await.expect("there is a reply");
+        assert!(connection.is_closed());
     }
 
     #[tokio::test]

@@ -159,7 +159,9 @@ impl Client {
         // Keep the connection only after it has replied. A connection with an outstanding reply
         // must not be reused.
         let answer = connection.call(parts, self.target.timeout).await?;
-        self.connections.insert(Arc::clone(address), connection);
+        if !connection.has_ended {
+            self.connections.insert(Arc::clone(address), connection);
+        }
         Ok(answer)
     }
 }

@@ -99,6 +99,13 @@ impl Node {
         connection.requests.set_response_timeout(REPLY_TIMEOUT + request.wait);
         match connection.requests.send_packed_command(&request.command).await {
             Ok(answer) => {
+                // The node closes the connection after these errors.
+                if let Value::ServerError(error) = &answer
+                    && matches!(error.code(), "TRYAGAIN" | "UNKNOWNOUTCOME")
+                {
+                    connection.is_lost.store(true, Ordering::Relaxed);
+                }
+
                 let mut idle = self.idle.lock().expect(POISON);
                 if waits && idle.len() < IDLE_MAX {
                     idle.push(connection);

@@ -116,14 +116,18 @@ impl Client {
             // against the wrong database.
             let reply = connection.call(&request!["SELECT", database]).map_err(unavailable)?;
             if reply.is_error() {
-                self.connection = Some((connection, selected));
+                if !connection.is_closed() {
+                    self.connection = Some((connection, selected));
+                }
                 return Ok(requests.into_iter().map(|_| reply.clone()).collect());
             }
         }
 
         let replies = connection.pipeline(requests).map_err(unavailable);
         self.has_lost_requests = replies.is_err();
-        self.connection = replies.is_ok().then_some((connection, database));
+        if replies.is_ok() && !connection.is_closed() {
+            self.connection = Some((connection, database));
+        }
         replies
     }
 
@@ -283,4 +287,52 @@ pub(crate) fn is_forbidden(reason: &str) -> bool {
 /// permissions.
 pub(crate) fn is_key_error(reason: &str) -> bool {
     ["ERR ", "WRONGTYPE ", "NOGROUP ", "BUSYGROUP "].iter().any(|code| reason.starts_with(code))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read as _, Write as _};
+    use std::net::{Shutdown, TcpListener};
+
+    use flin_tls::Connector;
+
+    use super::*;
+
+    /// Starts a server that answers the first input on each connection with the next of `outputs`,
+    /// and then closes that connection.
+    fn server(outputs: &'static [&'static str]) -> Endpoint {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        std::thread::spawn(move || {
+            for output in outputs {
+                let (mut stream, _) = listener.accept().unwrap();
+                stream.read_exact(&mut [0]).unwrap();
+                stream.write_all(output.as_bytes()).unwrap();
+                stream.shutdown(Shutdown::Write).unwrap();
+                stream.read_to_end(&mut Vec::new()).ok();
+            }
+        });
+
+        let connector = Connector::plain();
+        Endpoint { address, user: None, password: None, connector, reconnect_delay: Duration::ZERO }
+    }
+
+    #[test]
+    fn requests_behind_an_error_that_closes_the_connection_fail_with_that_error() {
+        let mut client = Client::lazy(&server(&["+OK\r\n-TRYAGAIN later\r\n", "+OK\r\n"]));
+        let write = request!["SET", "a", "b"];
+
+        let later = Value::error("TRYAGAIN later");
+        assert_eq!(client.attempt(0, [&write; 3]).unwrap(), [Value::OK, later.clone(), later]);
+        assert!(!client.has_lost_requests);
+        assert_eq!(client.attempt(0, [&write]).unwrap(), [Value::OK]);
+    }
+
+    #[test]
+    fn server_without_unordered_pipelines_is_still_written_to() {
+        for outputs in [&["-ERR unknown subcommand\r\n", "+OK\r\n"], &["", "+OK\r\n"]] {
+            let mut client = Client::unordered(&server(outputs));
+            assert_eq!(client.attempt(0, [&request!["SET", "a", "b"]]).unwrap(), [Value::OK]);
+        }
+    }
 }

@@ -49,6 +49,10 @@ impl Connection {
         Ok(Self { inner, runtime })
     }
 
+    pub(crate) fn is_closed(&self) -> bool {
+        self.inner.is_closed()
+    }
+
     pub(crate) fn call(&mut self, request: &Request) -> io::Result<Value> {
         block_on(&self.runtime, self.inner.call(request))
     }

@@ -18,6 +18,7 @@ const READ_BYTES: usize = 256 << 10;
 pub struct Connection {
     stream: Stream,
     options: Options,
+    is_closed: bool,
     /// The bytes that have been received but not decoded yet. A replica reads the stream after
     /// `PSYNC` from this buffer.
     pub input: BytesMut,
@@ -57,7 +58,13 @@ impl Connection {
     /// expires.
     pub async fn open(connector: &Connector, address: &str, options: Options) -> io::Result<Self> {
         let stream = tokio::time::timeout(options.connect_timeout, connector.connect(address));
-        Ok(Connection { stream: stream.await??, options, input: BytesMut::new() })
+        Ok(Connection { stream: stream.await??, options, is_closed: false, input: BytesMut::new() })
+    }
+
+    /// Returns whether a reply was `TRYAGAIN` or `UNKNOWNOUTCOME`. A node closes the connection
+    /// after these errors, so further requests need a new one.
+    pub fn is_closed(&self) -> bool {
+        self.is_closed
     }
 
     /// Logs in as `user`, or as the default user if it is `None`. Returns the reply, which is an
@@ -74,6 +81,9 @@ impl Connection {
 
     /// Sends the requests, and returns one reply for each. Reads and writes concurrently, because a
     /// server may stop reading until its replies have been consumed.
+    ///
+    /// If the server [closes](Self::is_closed) the connection after an error, that error is also
+    /// the reply to the remaining requests.
     pub async fn pipeline(
         &mut self,
         requests: impl IntoIterator<Item = impl AsRef<[Bytes]>>,
@@ -88,16 +98,24 @@ impl Connection {
         let Options { io_timeout, limits, .. } = self.options;
         let (mut reader, mut writer) = tokio::io::split(&mut self.stream);
         let receiving = async {
-            let mut replies = Vec::with_capacity(count);
+            let mut replies: Vec<Value> = Vec::with_capacity(count);
             while replies.len() < count {
                 match ReplyDecoder::new(limits).decode(&mut self.input)? {
                     Some(reply) => replies.push(reply),
-                    None => receive(&mut reader, &mut self.input, io_timeout).await?,
+                    None => match receive(&mut reader, &mut self.input, io_timeout).await {
+                        Err(Error::Closed) if replies.last().is_some_and(ends_connection) => {
+                            replies.resize(count, replies[replies.len() - 1].clone());
+                        }
+                        received => received?,
+                    },
                 }
             }
             Ok(replies)
         };
-        Ok(tokio::try_join!(send(&mut writer, &output, io_timeout), receiving)?.1)
+
+        let ((), replies) = tokio::try_join!(send(&mut writer, &output, io_timeout), receiving)?;
+        self.is_closed |= replies.iter().any(ends_connection);
+        Ok(replies)
     }
 
     /// Sends a request without waiting for a reply.
@@ -111,6 +129,11 @@ impl Connection {
     pub async fn receive(&mut self, timeout: Duration) -> Result<(), Error> {
         receive(&mut self.stream, &mut self.input, timeout).await
     }
+}
+
+fn ends_connection(reply: &Value) -> bool {
+    let Value::Error(text) = reply else { return false };
+    text.starts_with("TRYAGAIN ") || text.starts_with("UNKNOWNOUTCOME ")
 }
 
 fn encode(request: &[Bytes], output: &mut BytesMut) {

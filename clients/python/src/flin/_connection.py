@@ -11,7 +11,7 @@ from typing import Any
 from redis import exceptions
 
 from ._arguments import Duration, Encoder, Word, Words, seconds, size
-from ._errors import is_transient, log
+from ._errors import ends_connection, is_transient, log
 from ._nodes import Node, Router, is_cluster, seeds_of
 from ._runtime import Limiter, Local, Runtime
 
@@ -153,9 +153,9 @@ class Connection:
             value = await self.runtime.exchange(socket, words, max(deadline - time.monotonic(), 0.001))
             reusable = True
             return value
-        except exceptions.ResponseError:
+        except exceptions.ResponseError as error:
             # On a new connection, the error may have interrupted the handshake.
-            reusable = not is_new
+            reusable = not is_new and not ends_connection(error)
             raise
         except OSError as error:
             raise exceptions.ConnectionError(f"the connection to {node} failed: {error}") from error

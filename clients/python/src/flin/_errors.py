@@ -98,6 +98,13 @@ def is_transient(error: object) -> bool:
     )
 
 
+def ends_connection(error: exceptions.ResponseError) -> bool:
+    """Returns whether a node closes the connection after this reply."""
+    return isinstance(error, exceptions.TryAgainError) or str(error).startswith(
+        ("TRYAGAIN ", "UNKNOWNOUTCOME ")
+    )
+
+
 def is_missing_topic(error: Exception) -> bool:
     return isinstance(error, exceptions.ResponseError) and "no such topic" in str(error)
 

@@ -31,7 +31,12 @@ impl fmt::Display for Written {
     }
 }
 
-pub(super) struct Session(pub(super) Connection);
+/// A client of a cluster's first node.
+pub(super) struct Session {
+    cluster: FlinCluster,
+    credentials: Credentials,
+    connection: Connection,
+}
 
 impl Session {
     pub(super) async fn open(cluster: &FlinCluster) -> Result<Self> {
@@ -39,7 +44,18 @@ impl Session {
     }
 
     pub(super) async fn open_as(cluster: &FlinCluster, credentials: &Credentials) -> Result<Self> {
-        cluster.namespace.connect(&format!("{}-0", cluster.name), credentials).await.map(Self)
+        let pod = format!("{}-0", cluster.name);
+        let connection = cluster.namespace.connect(&pod, credentials).await?;
+        Ok(Self { cluster: cluster.clone(), credentials: credentials.clone(), connection })
+    }
+
+    /// Sends a command once. Reconnects first if the node has closed the connection, as it does
+    /// after `TRYAGAIN` and `UNKNOWNOUTCOME`.
+    pub(super) async fn attempt(&mut self, words: &[&[u8]]) -> Result<Value> {
+        if self.connection.is_closed() {
+            *self = Self::open_as(&self.cluster, &self.credentials).await?;
+        }
+        Ok(self.connection.call(words, TIMEOUT).await?)
     }
 
     /// Sends a command, retrying it during elections. A retried write may take effect twice, which
@@ -52,7 +68,7 @@ impl Session {
 
         let start = Instant::now();
         loop {
-            let reply = self.0.call(&words, TIMEOUT).await.with_context(|| command.to_owned())?;
+            let reply = self.attempt(&words).await.with_context(|| command.to_owned())?;
             match reply.error() {
                 Some(error) if is_transient(&error) && start.elapsed() < TIMEOUT => {
                     sleep(Duration::from_millis(100)).await

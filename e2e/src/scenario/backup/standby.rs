@@ -160,7 +160,7 @@ impl Bank {
         let [from, to] = accounts(self.0.len()).map(|account| format!("account{account}"));
         let number = number.to_string();
         let words = ["EVAL", TRANSFER, "2", &from, &to, &number].map(str::as_bytes);
-        let Some(error) = session.0.call(&words, TIMEOUT).await?.error() else {
+        let Some(error) = session.attempt(&words).await?.error() else {
             self.0.push(Instant::now());
             return Ok(true);
         };

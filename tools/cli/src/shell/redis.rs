@@ -59,13 +59,17 @@ pub(super) struct Redis {
     user: Option<Bytes>,
     password: Option<Bytes>,
     connection: Option<Connection>,
+    /// The commands that chose the user, the protocol and the database. They are repeated on a new
+    /// connection, so that later commands keep their meaning.
+    setup: Vec<Vec<Bytes>>,
 }
 
 impl Redis {
     pub(super) fn new(address: String, target: &Target) -> Result<Redis> {
         let user = target.user().map(|user| Bytes::from(user.to_owned()));
         let password = target.password()?.map(Bytes::from);
-        Ok(Redis { address, connector: target.connector()?, user, password, connection: None })
+        let connector = target.connector()?;
+        Ok(Redis { address, connector, user, password, connection: None, setup: Vec::new() })
     }
 
     /// Sends a command and prints the reply.
@@ -79,11 +83,21 @@ impl Redis {
         // Otherwise, the next command would read the interrupted command's reply.
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
-            None => self.connect().await?,
+            None => self.resume().await?,
         };
         let reply =
             connection.call(&words).await.map_err(|error| self.broken_connection_error(&error))?;
-        self.connection = Some(connection);
+        if !connection.is_closed() {
+            self.connection = Some(connection);
+        }
+
+        if !reply.is_error() && reply != Value::Simple("QUEUED".into()) {
+            match words[0].to_ascii_lowercase().as_slice() {
+                b"auth" | b"hello" | b"select" => self.setup.push(words),
+                b"reset" => self.setup = vec![words],
+                _ => {}
+            }
+        }
 
         match reply {
             Value::Error(message) => Err(Failure::Reply(message.into_owned())),
@@ -92,6 +106,19 @@ impl Redis {
             }
             reply => print(&Reply(reply), format),
         }
+    }
+
+    /// Connects and repeats the setup. If the node rejects the setup, it is forgotten.
+    async fn resume(&mut self) -> Result<Connection> {
+        let mut connection = self.connect().await?;
+        let replies = connection.pipeline(&self.setup).await;
+        for reply in replies.map_err(|error| self.broken_connection_error(&error))? {
+            if let Value::Error(message) = reply {
+                self.setup.clear();
+                return Err(Failure::Reply(message.into_owned()));
+            }
+        }
+        Ok(connection)
     }
 
     async fn connect(&self) -> Result<Connection> {

@@ -43,7 +43,7 @@ impl Checker {
             sleep(WRITE_INTERVAL).await;
             let key = format!("counter{counter}");
             let highest = self.highest(counter);
-            let reply = session.0.call(&[b"INCR".as_slice(), key.as_bytes()], TIMEOUT).await;
+            let reply = session.attempt(&[b"INCR".as_slice(), key.as_bytes()]).await;
             let reply = reply.with_context(|| format!("increment {key} in {name}"))?;
 
             let error = reply.error().unwrap_or_default();
