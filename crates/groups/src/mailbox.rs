@@ -239,7 +239,7 @@ impl Groups {
         reads: Vec<Read>,
         proof: Option<LeadershipProof>,
     ) -> BatchResult {
-        match self.partitions.read_as_leader(partition, &reads, proof).await {
+        match self.partitions.read_if_confirmed(partition, &reads, proof).await {
             Some(result) => result,
             None => self.run(partition, Operations::Reads(reads)).await,
         }

@@ -284,16 +284,18 @@ impl RaftGroup {
     /// Publishes the replica's term and leadership to other threads. This must precede every
     /// message in a new term, and every message with a new configuration change.
     pub(crate) fn publish_standing(&self) {
-        let mut other_voters = None;
-        if self.replica.may_confirm() {
-            let Configuration { voters, nodes, .. } = self.replica.configuration();
-            let others = voters.iter().filter(|voter| **voter != self.id);
-            other_voters = Some(Arc::new(others.map(|voter| (*voter, nodes[voter])).collect()));
-        }
-
         let group = self.replica.group();
         let term = self.replica.term();
-        self.lease.publish(Standing { group, replica: self.id, term, other_voters });
+        let Configuration { voters, nodes, .. } = self.replica.configuration();
+        let others = voters.iter().filter(|voter| **voter != self.id);
+        let others = others.map(|voter| (*voter, nodes[voter]));
+        let others = self.replica.may_confirm().then_some(others);
+
+        // This runs in every round, and the standing rarely changes.
+        if !self.lease.has_standing(term, others.clone()) {
+            let other_voters = others.map(|others| Arc::new(others.collect()));
+            self.lease.publish(Standing { group, replica: self.id, term, other_voters });
+        }
     }
 
     /// Starts transferring the leadership to another replica.

@@ -29,6 +29,7 @@
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use flin_storage::ids::{NodeId, ReplicaId, Term};
 use flin_storage::mutant::{Bug, is_active};
 use flin_storage::mutex::lock;
 
@@ -120,6 +121,26 @@ impl Lease {
             self.grant(u64::MAX);
         }
         *published = Some(standing);
+    }
+
+    /// Returns whether publishing a standing with this `term` and these `other_voters` would change
+    /// nothing.
+    pub(crate) fn has_standing(
+        &self,
+        term: Term,
+        other_voters: Option<impl Iterator<Item = (ReplicaId, NodeId)>>,
+    ) -> bool {
+        let published = lock(&self.standing);
+        let Some(standing) = published.as_ref().filter(|standing| standing.term == term) else {
+            return false;
+        };
+
+        match (&standing.other_voters, other_voters) {
+            // A sole voter has to renew its lease after a revocation.
+            (Some(known), Some(_)) if known.is_empty() => false,
+            (Some(known), Some(others)) => known.iter().map(|(id, node)| (*id, *node)).eq(others),
+            (known, others) => known.is_none() && others.is_none(),
+        }
     }
 
     /// Returns the published standing, and the role that the replica has with it.

@@ -90,7 +90,7 @@ impl RequestBatch for ReadOperations<'_> {
 
 impl Partitions {
     /// Answers `reads` if this node leads their group and can confirm that without the Raft thread.
-    pub(crate) async fn read_as_leader(
+    pub(crate) async fn read_if_confirmed(
         &self,
         partition: PartitionId,
         reads: &[Read],

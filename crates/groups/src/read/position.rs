@@ -7,7 +7,7 @@ use std::sync::Arc;
 use flin_data::keys::PartitionState;
 use flin_data::operation::Reply;
 use flin_proto::peer::{PositionsQuestion, ReplicaTerm};
-use flin_storage::ids::PartitionId;
+use flin_storage::ids::{GroupId, PartitionId};
 use futures::future::join_all;
 
 use crate::read::partitions::Partitions;
@@ -27,16 +27,24 @@ impl Position {
     }
 
     pub(crate) fn into_reply(self) -> Reply {
-        Reply::Array(self.0.map(|part| Reply::Int(part.cast_signed())).into())
+        numbers_into_reply(self.0)
     }
 
     pub(crate) fn from_reply(reply: &Reply) -> Option<Self> {
-        let Reply::Array(parts) = reply else { return None };
-        let [Reply::Int(index), Reply::Int(term), Reply::Int(time)] = parts[..] else {
-            return None;
-        };
-        Some(Position([index, term, time].map(i64::cast_unsigned)))
+        numbers_from_reply(reply).map(Position)
     }
+}
+
+/// Encodes a position or a replica's term for the node that has asked for it.
+pub(super) fn numbers_into_reply(numbers: [u64; 3]) -> Reply {
+    Reply::Array(numbers.map(|number| Reply::Int(number.cast_signed())).into())
+}
+
+/// Performs the inverse of [`numbers_into_reply`].
+pub(super) fn numbers_from_reply(reply: &Reply) -> Option<[u64; 3]> {
+    let Reply::Array(parts) = reply else { return None };
+    let [Reply::Int(first), Reply::Int(second), Reply::Int(third)] = parts[..] else { return None };
+    Some([first, second, third].map(i64::cast_unsigned))
 }
 
 impl Partitions {
@@ -48,15 +56,18 @@ impl Partitions {
         question: &PositionsQuestion,
         terms: &[ReplicaTerm],
     ) -> Vec<Reply> {
-        let id = |partition: u32| u16::try_from(partition).ok().map(PartitionId);
-
-        // Confirm each group once.
+        // Look up each partition's group once, and confirm each group once.
+        let mut asked = Vec::with_capacity(question.partitions.len());
         let mut groups = BTreeMap::new();
-        for partition in question.partitions.iter().copied().filter_map(id) {
-            if let Some(group) = self.group_of(partition) {
+        for (partition, reads) in question.partitions.iter().zip(&question.reads) {
+            let partition = u16::try_from(*partition).ok().map(PartitionId);
+            let placed = partition.and_then(|id| Some((id, self.group_of(id)?)));
+            if let Some((partition, group)) = placed {
                 groups.entry(group).or_insert(partition);
             }
+            asked.push((placed, *reads));
         }
+
         let confirm = async |(group, partition)| {
             let proof = self.prove_leadership(partition, terms);
             Some((group, self.leader_access(partition, proof).await?))
@@ -65,25 +76,23 @@ impl Partitions {
         let accesses: BTreeMap<_, _> = accesses.into_iter().flatten().collect();
 
         let boot_us = self.reader().map_or(u64::MAX, |reader| reader.clock.boot_us());
-        let position = |partition: u32, reads: u32| {
-            let partition = id(partition)?;
-            let open =
-                self.open_for(partition, accesses.get(&self.group_of(partition)?)?, boot_us)?;
+        let position = |placed: Option<(PartitionId, GroupId)>, reads: u32| {
+            // An access is tied to a replica, so it does not open a partition that has moved.
+            let (partition, group) = placed?;
+            let open = self.open_for(partition, accesses.get(&group)?, boot_us)?;
             let local = self.of(partition);
             local.traffic.add_reads(reads.into());
             local.current_position().filter(|_| open.is_valid() && !self.differs())
         };
-
-        let asked = || question.partitions.iter().zip(&question.reads);
-        let first: Vec<_> =
-            asked().map(|(partition, reads)| position(*partition, *reads)).collect();
+        let first: Vec<_> = asked.iter().map(|(placed, reads)| position(*placed, *reads)).collect();
 
         // Read the positions again. Any position that has not changed was current at the end of the
         // first pass.
-        let unchanged = |((partition, _), first): ((&u32, _), Option<Position>)| {
-            let is_unchanged = question.partitions.len() == 1 || position(*partition, 0) == first;
-            first.filter(|_| is_unchanged).map_or(Reply::Nil, Position::into_reply)
-        };
-        asked().zip(first).map(unchanged).collect()
+        let mut replies = Vec::with_capacity(first.len());
+        for ((placed, _), first) in asked.iter().zip(first) {
+            let is_unchanged = asked.len() == 1 || position(*placed, 0) == first;
+            replies.push(first.filter(|_| is_unchanged).map_or(Reply::Nil, Position::into_reply));
+        }
+        replies
     }
 }

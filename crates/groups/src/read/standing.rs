@@ -9,6 +9,8 @@ use flin_proto::peer::ReplicaTerm;
 use flin_storage::ids::{GroupId, NodeId, ReplicaId, Term};
 use flin_storage::mutant::{Bug, is_active};
 
+use crate::read::position::{numbers_from_reply, numbers_into_reply};
+
 /// The voters of a group other than its leader, with their nodes.
 pub(crate) type OtherVoters = BTreeMap<ReplicaId, NodeId>;
 
@@ -55,18 +57,13 @@ pub(crate) fn others_needed(others: &OtherVoters) -> usize {
 
 /// Encodes the reply to a term query.
 pub(crate) fn term_into_reply(term: ReplicaTerm) -> Reply {
-    let parts = [term.group.into(), term.replica, term.term];
-    Reply::Array(parts.map(|part| Reply::Int(part.cast_signed())).into())
+    numbers_into_reply([term.group.into(), term.replica, term.term])
 }
 
 /// Performs the inverse of [`term_into_reply`].
 pub(crate) fn term_from_reply(reply: &Reply) -> Option<ReplicaTerm> {
-    let Reply::Array(parts) = reply else { return None };
-    let [Reply::Int(group), Reply::Int(replica), Reply::Int(term)] = parts[..] else {
-        return None;
-    };
-    let group = u32::try_from(group).ok()?;
-    Some(ReplicaTerm { group, replica: replica.cast_unsigned(), term: term.cast_unsigned() })
+    let [group, replica, term] = numbers_from_reply(reply)?;
+    Some(ReplicaTerm { group: u32::try_from(group).ok()?, replica, term })
 }
 
 #[cfg(test)]
