@@ -244,7 +244,7 @@ impl<I: Interceptor + Clone + Send> Target for GrpcCluster<I> {
             user.rules.insert(0, "ordered".to_owned());
         }
 
-        self.send_user(&user, PutUserRequest { update: true, ..PutUserRequest::default() })
+        self.send_user(&user, true)
     }
 }
 

@@ -87,6 +87,23 @@ impl Call {
                 .is_some_and(|command| command.has(Flag::ReadOnly))
     }
 
+    /// Returns whether the call deletes its keys.
+    pub fn only_deletes(&self) -> bool {
+        matches!(self.command.name, "del" | "unlink")
+    }
+
+    /// Returns whether the call overwrites or deletes its keys without reading their values.
+    pub fn ignores_values(&self) -> bool {
+        match (self.command.name, &self.arguments[..]) {
+            ("set", [_, _, _]) | ("mset" | "setex" | "psetex", _) => true,
+            ("set", [_, _, _, option, _]) => {
+                let is_option = |name: &&str| option.eq_ignore_ascii_case(name.as_bytes());
+                ["ex", "px", "exat", "pxat"].iter().any(is_option)
+            }
+            _ => self.only_deletes(),
+        }
+    }
+
     /// Returns the total size of the arguments in bytes.
     pub fn size_bytes(&self) -> usize {
         self.arguments.iter().map(Bytes::len).sum()

@@ -33,6 +33,7 @@ pub mod operation;
 pub mod partitioner;
 mod queue;
 pub mod read;
+pub mod receipt;
 mod refusal;
 mod reply;
 mod reply_form;

@@ -16,6 +16,9 @@ pub trait Client: Sync {
     /// Resolves when a blocking command must stop waiting, because a value that it popped would no
     /// longer reach the client.
     fn gone(&self) -> BoxFuture<'_, ()>;
+
+    /// Returns whether the client has closed its side of the connection.
+    fn has_left(&self) -> bool;
 }
 
 /// A client's authenticated user. The node has already authorized the client's requests. This trait

@@ -1,8 +1,8 @@
 //! Routes client requests to the nodes that store their data. The crate knows nothing about sockets
 //! or sessions, so RESP, gRPC, the console and the simulation can all use it.
 //!
-//! A [`pipeline`] holds the requests that arrived together. It splits them into one [request
-//! batch](batch) per Raft group, and each group's leader runs the command handlers from
+//! A [`pipeline`] holds the requests that arrived together. It sends them as [request
+//! batches](batch) to the leaders of their Raft groups, which run the command handlers from
 //! [`flin_commands`]. [`keyspace`] does the same for typed operations, and also serves as the store
 //! for queues and topics that span partitions.
 //!
@@ -20,6 +20,8 @@ pub mod keyspace;
 pub mod own_writes;
 pub mod pipeline;
 mod procedure;
+pub mod repeats;
+mod tickets;
 pub mod transaction;
 mod usage;
 
@@ -35,8 +37,8 @@ pub use client::{Caller, Client};
 pub use procedure::statistics::info_without_key_counts;
 
 use crate::client_memory::ClientMemory;
-use crate::keyspace::atomic_reads::CommitCounts;
 use crate::keyspace::shard_counts::ShardCounts;
+use crate::tickets::Tickets;
 use crate::transaction::backoff::Backoff;
 use crate::transaction::{TransactionMetrics, Transactions};
 use crate::usage::{KeyUsage, now_s};
@@ -55,6 +57,8 @@ pub struct Dependencies {
     pub metrics: TransactionMetrics,
     /// The runner for optimistic transactions.
     pub transactions: Transactions,
+    /// A random number that distinguishes this process from all others.
+    pub incarnation: u64,
 }
 
 /// The dependencies and caches that commands use. Each node has one instance, shared by all its
@@ -73,7 +77,7 @@ pub struct Services {
     failed_bulk: Backoff,
     scripting: Arc<Scripting>,
     shard_counts: ShardCounts,
-    commit_counts: CommitCounts,
+    tickets: Tickets,
     usage: KeyUsage,
     routed_requests: AtomicU64,
 }
@@ -81,7 +85,8 @@ pub struct Services {
 impl Services {
     /// Creates the services with empty caches.
     pub fn new(dependencies: Dependencies) -> Arc<Self> {
-        let Dependencies { router, clock, messages, memory, metrics, transactions } = dependencies;
+        let Dependencies { router, clock, messages, memory, metrics, transactions, incarnation } =
+            dependencies;
         let monotonic = clock.clone();
         Arc::new(Services {
             usage: KeyUsage::new(now_s(&*clock)),
@@ -95,7 +100,7 @@ impl Services {
             failed_bulk: Backoff::default(),
             scripting: Arc::new(Scripting::new(Box::new(move || monotonic.monotonic_us()))),
             shard_counts: ShardCounts::default(),
-            commit_counts: CommitCounts::default(),
+            tickets: Tickets::new(incarnation),
             routed_requests: AtomicU64::new(0),
         })
     }

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use flin_data::partitioner::Partitioner;
+use flin_data::receipt::{Ticket, Verdict};
 use flin_data::transaction::{Abort, Slice, Transaction};
 use flin_storage::ids::PartitionId;
 
@@ -57,9 +58,29 @@ pub trait RequestBatch: Send {
         self.run(position, transaction)
     }
 
-    /// Fails the request with `error`. The request has no effect, and the following requests still
-    /// run.
+    /// Fails the request with `error`. The request has no effect.
     fn refuse(&mut self, position: usize, error: RequestError);
+
+    /// Returns whether the step must end before the request at `position`, although the request
+    /// before it has just run.
+    fn ends_before(&self, _position: usize) -> bool {
+        false
+    }
+
+    /// Returns the ticket under which the batch's writes run, and the partition of its
+    /// [receipt](flin_data::receipt).
+    fn ticket(&self) -> Option<(PartitionId, &Ticket)> {
+        None
+    }
+
+    /// Notifies the batch that no request may run, because of the `verdict` on its ticket.
+    fn reject_ticket(&mut self, _verdict: Verdict) {}
+
+    /// Returns the content of the receipt for the latest runs of the first `count` requests, or
+    /// `None` if these requests can safely run again.
+    fn receipt(&self, _count: usize) -> Option<Bytes> {
+        None
+    }
 
     /// Notifies the batch that the latest runs of its first `count` requests are committed. The
     /// batches of a Raft group are notified in log order, even if their senders have stopped

@@ -52,6 +52,9 @@ impl Prefetch {
         for position in 0..count.min(RECORDS_MAX - self.ends.len()) {
             batch.each_key(position, &mut |partition, key| self.add(partition, key));
         }
+        if let Some((partition, ticket)) = batch.ticket() {
+            self.add(partition, &ticket.key);
+        }
     }
 
     pub(crate) fn add_writes(&mut self, partition: PartitionId, writes: &[Write]) {

@@ -75,12 +75,12 @@ fn has_one_busy_leader(state: &ClusterState, usage: &Usage) -> bool {
 }
 
 /// Returns suggestions for making the cluster faster or better balanced. Each suggestion starts in
-/// lower case.
-pub fn advice(state: &ClusterState, usage: &Usage) -> Vec<String> {
+/// lower case. Unless `names_keys` is set, the suggestions name partitions instead of keys.
+pub fn advice(state: &ClusterState, usage: &Usage, names_keys: bool) -> Vec<String> {
     let all = [
         advise_on_separated_ties(state),
-        advise_on_hot_key(state, usage),
-        advise_on_oversized_key(state, usage),
+        advise_on_hot_key(state, usage, names_keys),
+        advise_on_oversized_key(state, usage, names_keys),
         advise_more_groups(state, usage),
         advise_on_unused_nodes(state, usage),
     ];
@@ -106,10 +106,14 @@ fn advise_on_separated_ties(state: &ClusterState) -> Option<String> {
     ))
 }
 
-fn advise_on_hot_key(state: &ClusterState, usage: &Usage) -> Option<String> {
+fn advise_on_hot_key(state: &ClusterState, usage: &Usage, names_keys: bool) -> Option<String> {
     let total = usage.operations();
-    let hot = usage.partitions.iter().find(|partition| partition.operations > total / 2.0)?;
-    let name = describe_name(state, hot)?;
+    let mut partitions = (0..).map(PartitionId).zip(&usage.partitions);
+    let (partition, hot) = partitions.find(|(_, partition)| partition.operations > total / 2.0)?;
+    let mut name = describe_name(state, hot)?;
+    if !names_keys {
+        name = format!("one key or key family in partition {partition}");
+    }
 
     let has_other_leaders = state.serving().count() > usize::from(state.replication_factor);
     (has_other_leaders && total >= MEASURABLE_OPERATIONS).then(|| {
@@ -120,7 +124,11 @@ fn advise_on_hot_key(state: &ClusterState, usage: &Usage) -> Option<String> {
     })
 }
 
-fn advise_on_oversized_key(state: &ClusterState, usage: &Usage) -> Option<String> {
+fn advise_on_oversized_key(
+    state: &ClusterState,
+    usage: &Usage,
+    names_keys: bool,
+) -> Option<String> {
     let partitions = (0..).map(PartitionId).zip(&usage.partitions);
     let (partition, largest) = partitions.max_by_key(|(_, partition)| partition.bytes)?;
     let nodes = state.nodes_of(state.group_of(partition)).into_iter();
@@ -129,7 +137,8 @@ fn advise_on_oversized_key(state: &ClusterState, usage: &Usage) -> Option<String
     // With few partitions, each one takes up much of a disk even if no single key is to blame.
     let total: u64 = usage.partitions.iter().map(|partition| partition.bytes).sum();
     let is_outlier = largest.bytes > 4 * (total / u64::from(state.partitions));
-    let name = describe_name(state, largest).unwrap_or_else(|| format!("partition {partition}"));
+    let name = describe_name(state, largest).filter(|_| names_keys);
+    let name = name.unwrap_or_else(|| format!("partition {partition}"));
     (is_outlier && largest.bytes > capacity / 2).then(|| {
         format!(
             "{name} uses more than half of a node's disk, and cannot be spread over more nodes: \

@@ -290,6 +290,7 @@ impl Change {
     pub fn feature_level(&self) -> FeatureLevel {
         match self {
             Change::Form { feature_level: Some(level), .. } => *level,
+            Change::SetWorkload { workload, .. } if workload.hold.is_some() => FeatureLevel::SIXTH,
             Change::SetBackupId { .. }
             | Change::SetKeyFamilies { .. }
             | Change::ConfirmKeyFamilies { .. }

@@ -24,7 +24,11 @@ pub struct Workload {
     /// The partitions that transactions and scripts steadily use together. A partition is in at
     /// most one tie.
     pub ties: Vec<Tie>,
-    /// The tied partitions that the planner keeps together in the home group.
+    /// The period of the ordered work that holds the group with most partitions, if it is held.
+    /// Only set from feature level 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hold: Option<TiePeriod>,
+    /// The tied or held partitions that the planner keeps together in the home group.
     #[serde(with = "partition_ranges")]
     pub home: BTreeSet<PartitionId>,
     /// The reason why the remaining tied partitions are not in `home`.

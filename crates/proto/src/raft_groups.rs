@@ -23,14 +23,18 @@ impl Cluster {
             }
         }
 
-        hints.extend(self.advice.iter().cloned());
+        match self.advice_with_keys.is_empty() {
+            true => hints.extend_from_slice(&self.advice),
+            false => hints.extend_from_slice(&self.advice_with_keys),
+        }
         hints
     }
 }
 
 impl TieCause {
     fn describe(&self) -> String {
-        let mut parts = vec![format!("partitions are tied by {}", self.commands)];
+        let verb = if self.is_ordered_work { "held" } else { "tied" };
+        let mut parts = vec![format!("partitions are {verb} by {}", self.commands)];
         if !self.user.is_empty() {
             parts.push(format!("from the user {:?}", self.user));
         }
@@ -74,6 +78,7 @@ mod tests {
             user: "shop".into(),
             database: 8,
             key_prefixes: vec!["cart:".into(), "user:".into()],
+            is_ordered_work: false,
         };
         let tie_causes = vec![visible, hidden.clone(), hidden];
 

@@ -49,7 +49,8 @@ pub const LEVELS: [Level; 6] = [
         adds: "clusters that are founded at their level, with their final raft groups; embedded \
                databases whose log entries state their level; nodes that never send the peer \
                secret without TLS; job ids that last as long as their messages; topics that only \
-               T.DELETE removes; users with unordered pipelines",
+               T.DELETE removes; trims of any length; transactions that lock all keys; receipts \
+               for forwarded writes; users with unordered pipelines",
     },
 ];
 

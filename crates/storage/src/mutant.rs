@@ -96,9 +96,6 @@ pub enum Bug {
     /// The log keeps the writes of a transaction that the leader rolled back, so followers compute
     /// a different result.
     LogUndoneWrites,
-    /// A single-entry transaction is not counted in its partitions, so a read across several of
-    /// those partitions sees only part of the transaction.
-    HideLinkedSections,
     /// A delayed freeze takes effect after its handover has finished.
     FreezeAgain,
     /// A confirmation of an earlier handover is counted toward a later handover.
@@ -150,8 +147,20 @@ pub enum Bug {
     AdmitCopies,
     /// Two log positions with the same index and term are assumed to share the same history.
     IgnoreForks,
-    /// A script runs concurrently with the requests of its pipeline for other Raft groups.
-    SkipScriptBarrier,
+    /// The requests of a pipeline for different Raft groups run concurrently.
+    RunGroupsConcurrently,
+    /// A pipeline continues behind a request that has failed.
+    ContinueBehindFailure,
+    /// Concurrent reads in several Raft groups are answered without validation.
+    SkipReadValidation,
+    /// The validation of reads only checks that an absent key is still absent.
+    IgnoreRemovalStamps,
+    /// Settling a ticket does not shut out its writes.
+    SettleStoresNothing,
+    /// A receipt is stored in a later entry than its writes.
+    LoseReceipts,
+    /// A receipt lacks the replies to the reads before its writes, so these reads run again.
+    OmitEarlierReads,
     /// A transaction's coordinator assigns keys to partitions by hash slot alone, ignoring key
     /// families.
     CoordinateWithoutFamilies,

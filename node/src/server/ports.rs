@@ -146,6 +146,7 @@ pub(super) fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports, Serv
         node.stop.clone(),
     );
     let services = Services::new(Dependencies {
+        incarnation: rand::random(),
         router: node.router.clone(),
         clock: node.clock.clone(),
         messages: node.peers.broker.clone(),

@@ -9,6 +9,7 @@ use flin_commands::Messages;
 use flin_data::database::Database;
 use flin_data::event::KeyEvent;
 use flin_dispatch::client_memory::ClientMemory;
+use flin_dispatch::repeats::RepeatFilter;
 use flin_dispatch::transaction::{TransactionMetrics, Transactions};
 use flin_dispatch::{Dependencies, Services};
 use flin_groups::clock::Clock;
@@ -20,7 +21,10 @@ use crate::outgoing::ONE_THREAD;
 
 /// The messages that transactions have published on any node.
 #[derive(Default)]
-pub struct Published(Mutex<Vec<Bytes>>);
+pub struct Published {
+    payloads: Mutex<Vec<Bytes>>,
+    repeats: Mutex<RepeatFilter>,
+}
 
 /// Returns a process's services, and the task that runs its optimistic transactions.
 pub(crate) fn start(
@@ -33,15 +37,22 @@ pub(crate) fn start(
     let (transactions, runner) = Transactions::without_threads(router.clone(), clock.clone(), seed);
     let memory = ClientMemory::new(u64::MAX);
     let metrics = TransactionMetrics::default();
-    let dependencies =
-        Dependencies { router, clock, messages: published, memory, metrics, transactions };
+    let dependencies = Dependencies {
+        router,
+        clock,
+        messages: published,
+        memory,
+        metrics,
+        transactions,
+        incarnation: seed,
+    };
     (Services::new(dependencies), runner)
 }
 
 impl Published {
     /// Returns how many times `payload` was published.
     pub(crate) fn count(&self, payload: &Bytes) -> usize {
-        self.0.lock().expect(ONE_THREAD).iter().filter(|known| *known == payload).count()
+        self.payloads.lock().expect(ONE_THREAD).iter().filter(|known| *known == payload).count()
     }
 }
 
@@ -51,7 +62,9 @@ impl Messages for Published {
     }
 
     fn publish(&self, publication: Publication) {
-        self.0.lock().expect(ONE_THREAD).push(publication.payload);
+        if self.repeats.lock().expect(ONE_THREAD).is_new(&publication) {
+            self.payloads.lock().expect(ONE_THREAD).push(publication.payload);
+        }
     }
 
     fn delivered(&self) -> futures::future::BoxFuture<'_, ()> {

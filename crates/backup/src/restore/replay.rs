@@ -106,12 +106,12 @@ impl Replay<'_> {
         }
     }
 
-    /// Moves a partition's keys from the scratch engine to the target. Intents, locks and staged
-    /// elements are not sent.
+    /// Moves a partition's keys from the scratch engine to the target. Intents, locks, receipts
+    /// and staged elements are not sent.
     pub fn send(&self, partition: PartitionId) -> Result<()> {
         read_pages(&self.scratch.engine, partition, |page| {
             let mut rows = decode("the scratch folder", page)?;
-            rows.retain(|row| row.user_key().is_some_and(|key| !Database::is_staging_key(key)));
+            rows.retain(|row| row.user_key().is_some_and(|key| !Database::is_temporary_key(key)));
             self.send_rows(rows)
         })??;
         self.scratch
@@ -164,7 +164,7 @@ impl Replay<'_> {
             match EngineKey::parse(&row.key).map(|(_, key)| key) {
                 Some(EngineKey::Data(key) | EngineKey::Element(key, _)) => {
                     let is_needed = touched.contains(key)
-                        || Database::is_staging_key(key)
+                        || Database::is_temporary_key(key)
                         || state.transactions.is_locked(key);
                     if is_needed { needed.push(row) } else { others.push(row) }
                 }

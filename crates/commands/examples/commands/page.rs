@@ -25,9 +25,10 @@ The *scope* column summarizes them:
 | partitions | all partitions, one at a time | the partitions that the node leads |
 | cluster | all partitions; a write is one [transaction](../build/transactions.md) | the same |
 
-Keys with the same `{hash tag}` share a slot and a partition. If a write to several partitions \
-succeeds in some and fails in
-others, its reply is `UNKNOWNOUTCOME`, and the parts that succeeded are not rolled back.
+Keys with the same `{hash tag}` share a slot and a partition. Only topic commands have the scope \
+*partition*. If such a write succeeds in some
+partitions and fails in others, its reply is `UNKNOWNOUTCOME`, and the parts that succeeded are \
+not rolled back.
 
 ## Errors
 
@@ -37,6 +38,11 @@ others, its reply is `UNKNOWNOUTCOME`, and the parts that succeeded are not roll
 | `OOM` | the command was not executed, because it needs space or pops a job, and one of the partition's disks is nearly full; delete data to free space |
 | `UNKNOWNOUTCOME` | a write may or may not have been applied: read before you retry |
 | `ERR`, `WRONGTYPE` | the command cannot be executed; retrying does not help |
+
+After `TRYAGAIN` or `UNKNOWNOUTCOME`, port 6380 starts no later command of the connection, and \
+closes it. The failure of a leader
+[causes neither error](../concepts/guarantees.md#a-failover-is-a-pause) for the clients of other \
+nodes.
 
 ## Reads from replicas
 
@@ -79,8 +85,8 @@ which counts towards the key size limit.
 
 Inside [transactions](../build/transactions.md) and scripts, `KEYS`, `SCAN`, `RANDOMKEY`, \
 `DBSIZE`, `FLUSHDB` and `FLUSHALL` see the
-transaction's own changes, but are not isolated from keys that other clients add or remove \
-concurrently.
+transaction's own changes. They are isolated from keys that other clients add or remove \
+concurrently only if the transaction also writes.
 ";
 
 const NOT_SUPPORTED: &str = "

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use flin_data::database::Database;
 use flin_data::event::KeyEvent;
-use flin_proto::peer::Publication;
+use flin_proto::peer::{Publication, PublicationId};
 use flin_resp::Value;
 use flin_storage::ids::FeatureLevel;
 use futures::future::BoxFuture;
@@ -51,6 +51,12 @@ pub trait Environment {
 
     /// Returns the sink for pub/sub messages, keyspace events and `MONITOR` output.
     fn messages(&self) -> &Arc<dyn Messages>;
+
+    /// Returns the id of the message that the run publishes after this many `earlier` messages, or
+    /// `None` if no other node will publish that message.
+    fn publication_id(&self, _earlier: usize) -> Option<PublicationId> {
+        None
+    }
 
     /// Returns whether the client has permission to send `request`.
     fn allows(&self, request: &[Bytes]) -> bool;

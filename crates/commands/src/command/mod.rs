@@ -42,9 +42,6 @@ pub struct Command {
     pub summary: &'static str,
     /// The command's subcommands, such as `ID` for `CLIENT`.
     pub subcommands: &'static [Command],
-    /// Whether the command adds an element that a worker may pick up, as `LPUSH` does. In a
-    /// pipeline, such a command waits for the earlier writes.
-    pub is_push: bool,
     /// The command's handler. It is not used for commands that the connection answers itself.
     pub(crate) function: Handler,
 }
@@ -123,8 +120,8 @@ pub enum Scope {
     /// The command accesses several keys atomically, and is fastest if they are in one partition.
     /// Port 6384 replies `CROSSSLOT` unless all keys share a slot.
     Partition,
-    /// The command accesses several keys, and is atomic within each partition but not as a whole.
-    /// Port 6384 replies `CROSSSLOT` unless all keys share a slot.
+    /// The command accesses the shards of a topic, and is atomic within each shard but not as a
+    /// whole.
     PartitionEach,
     /// The command visits partitions one at a time: all of the cluster's partitions on port 6380,
     /// and only the partitions that the node leads on port 6384.

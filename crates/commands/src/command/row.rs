@@ -31,7 +31,6 @@ pub(crate) const fn command(
         syntax: "",
         summary: "",
         subcommands: &[],
-        is_push: false,
         function: |_, args| Ok(errors::not_in_transaction(args.name)),
     }
 }
@@ -43,10 +42,6 @@ impl Command {
 
     pub(crate) const fn key_spec(self, keys: Keys, scope: Scope) -> Command {
         Command { keys, scope, ..self }
-    }
-
-    pub(crate) const fn pushes(self) -> Command {
-        Command { is_push: true, ..self }
     }
 
     pub(crate) const fn docs(self, syntax: &'static str, summary: &'static str) -> Command {

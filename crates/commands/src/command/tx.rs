@@ -20,6 +20,7 @@ use flin_data::operation::{
 };
 use flin_data::partitioner::Partitioner;
 use flin_data::transaction::{Abort, Slice, Transaction};
+use flin_proto::peer::Publication;
 use flin_resp::Value;
 
 use super::arguments::Args;
@@ -82,8 +83,8 @@ pub struct RunReport {
     pub lookups: Lookups,
     /// Whether the run has [begun](Tx::begin) a transaction.
     pub is_transaction: bool,
-    /// Whether one of the effects publishes a message.
-    pub has_published: bool,
+    /// The messages that the effects publish.
+    pub publications: Vec<Publication>,
     /// Whether the run pops an entire large collection, which takes at most a few seconds.
     pub is_large_pop: bool,
     /// Whether a script was stopped at its time limit.

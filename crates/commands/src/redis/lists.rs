@@ -55,7 +55,6 @@ pub(super) const COMMANDS: &[Command] = {
         command("linsert", 5, &[Write, DenyOom], List)
             .handler(linsert)
             .key_spec(ONE_KEY, Scope::Key)
-            .pushes()
             .docs(
                 "key BEFORE|AFTER pivot value",
                 "Inserts a value before or after the pivot. Returns the new length, or -1 if the \
@@ -68,7 +67,6 @@ pub(super) const COMMANDS: &[Command] = {
         command("lmove", 5, &[Write, DenyOom], List)
             .handler(lmove)
             .key_spec(TWO_KEYS, Scope::Partition)
-            .pushes()
             .docs(
                 "source destination LEFT|RIGHT LEFT|RIGHT",
                 "Atomically moves a value from one end of a list to one end of another list.",
@@ -91,12 +89,10 @@ pub(super) const COMMANDS: &[Command] = {
         command("lpush", -3, &[Write, DenyOom, Fast], List)
             .handler(|tx, args| push(tx, args, End::Front, false))
             .key_spec(ONE_KEY, Scope::Key)
-            .pushes()
             .docs("key value [value ...]", "Prepends values to a list and returns its new length."),
         command("lpushx", -3, &[Write, DenyOom, Fast], List)
             .handler(|tx, args| push(tx, args, End::Front, true))
             .key_spec(ONE_KEY, Scope::Key)
-            .pushes()
             .docs("key value [value ...]", "Like `LPUSH`, but only if the list exists."),
         command("lrange", 4, &[ReadOnly], List).handler(lrange).key_spec(ONE_KEY, Scope::Key).docs(
             "key start stop",
@@ -122,17 +118,14 @@ pub(super) const COMMANDS: &[Command] = {
         command("rpoplpush", 3, &[Write, DenyOom], List)
             .handler(lmove)
             .key_spec(TWO_KEYS, Scope::Partition)
-            .pushes()
             .docs("source destination", "Equivalent to `LMOVE source destination RIGHT LEFT`."),
         command("rpush", -3, &[Write, DenyOom, Fast], List)
             .handler(|tx, args| push(tx, args, End::Back, false))
             .key_spec(ONE_KEY, Scope::Key)
-            .pushes()
             .docs("key value [value ...]", "Appends values to a list and returns its new length."),
         command("rpushx", -3, &[Write, DenyOom, Fast], List)
             .handler(|tx, args| push(tx, args, End::Back, true))
             .key_spec(ONE_KEY, Scope::Key)
-            .pushes()
             .docs("key value [value ...]", "Like `RPUSH`, but only if the list exists."),
     ]
 };

@@ -73,12 +73,13 @@ pub(super) const COMMANDS: &[Command] = {
 /// Publishes a message after the transaction has committed. The messages of one Raft group are
 /// therefore sent in log order.
 fn publish(tx: &mut Tx, args: &mut Args, is_sharded: bool) -> Result {
-    let publication = publication(args.rest(), is_sharded)?;
+    let mut publication = publication(args.rest(), is_sharded)?;
 
     tx.begin()?;
+    publication.id = tx.environment()?.publication_id(tx.report.publications.len());
     let messages = tx.environment()?.messages().clone();
     let count = messages.subscribers(&publication);
-    tx.report.has_published = true;
+    tx.report.publications.push(publication.clone());
     tx.after_commit(move || messages.publish(publication));
     Ok(Value::Integer(count.cast_signed()))
 }
@@ -92,7 +93,7 @@ fn refuse(tx: &mut Tx, _: &mut Args) -> Result {
 /// Parses the arguments `rest` of `PUBLISH` or `SPUBLISH` into a publication.
 pub fn publication(rest: &[Bytes], is_sharded: bool) -> Result<Publication, Value> {
     check_name(SubscriptionKind::Channel, &rest[0])?;
-    Ok(Publication { channel: rest[0].clone(), payload: rest[1].clone(), is_sharded })
+    Ok(Publication { channel: rest[0].clone(), payload: rest[1].clone(), is_sharded, id: None })
 }
 
 /// Checks the length of a channel name or pattern. The lengths are limited because the cost of

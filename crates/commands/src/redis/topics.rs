@@ -28,7 +28,6 @@ pub(super) const COMMANDS: &[Command] = {
         command("t.batch", -3, &[Write, DenyOom], Topic)
             .handler(t_batch)
             .key_spec(ONE_KEY, Scope::PartitionEach)
-            .pushes()
             .docs(
                 "stream batch [ONCE producer sequence]",
                 "Appends the entries of a compressed batch to a stream or shard. The entries get \
@@ -131,7 +130,6 @@ pub(super) const COMMANDS: &[Command] = {
         command("t.mpublish", -5, &[Write, DenyOom], Topic)
             .handler(t_mpublish)
             .key_spec(ONE_KEY, Scope::PartitionEach)
-            .pushes()
             .docs(
                 "topic|stream [ONCE producer sequence] ENTRY entry-key count [field value ...] \
                  [ENTRY ...]",
@@ -142,7 +140,6 @@ pub(super) const COMMANDS: &[Command] = {
         command("t.publish", -5, &[Write, DenyOom], Topic)
             .handler(t_publish)
             .key_spec(ONE_KEY, Scope::PartitionEach)
-            .pushes()
             .docs(
                 "topic|stream entry-key [ONCE producer sequence] field value [field value ...]",
                 "Appends an entry to the shard for `entry-key`, or to any shard if that is empty. \

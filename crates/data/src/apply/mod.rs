@@ -54,7 +54,9 @@ use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::restore::{self, RestoreWrite};
 use crate::standby::StandbyWrite;
-use crate::{json, list, members, queue, sorted_set, stream, string, timers, topic, transaction};
+use crate::{
+    json, list, members, queue, receipt, sorted_set, stream, string, timers, topic, transaction,
+};
 use flin_storage::engine::{Reader, Result, WriteBatch};
 use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Term, Timestamp};
 
@@ -243,10 +245,9 @@ impl<'a> Apply<'a> {
 impl ApplyContext<'_> {
     fn end_section(&mut self, is_linked: bool) {
         self.state.separate();
-        // This counter lets a reader that spans several partitions detect that it may have seen
-        // only part of a transaction.
-        let is_counted = is_linked && !is_active(Bug::HideLinkedSections);
-        self.state.transactions.commits += u64::from(is_counted);
+        // This counter lets a node of 0.5.0 that reads several partitions detect that it may have
+        // seen only part of a transaction.
+        self.state.transactions.commits += u64::from(is_linked);
         self.end_entry(self.state.applied.next(), self.state.applied_term);
     }
 
@@ -340,13 +341,20 @@ impl ApplyContext<'_> {
         Ok(reply)
     }
 
-    fn execute(&mut self, write: Write) -> WriteResult {
-        write.check()?;
-        restore::apply::admit(self, &write)?;
+    /// Rejects `write` if the partition, the command's size or the key's contents do not allow it.
+    fn admit(&mut self, write: &Write) -> WriteResult<()> {
+        restore::apply::admit(self, write)?;
         if self.command.value_bytes > COMMAND_BYTES_MAX {
             return Err(Refusal::BatchTooLarge.into());
         }
-        string::apply::admit(self, &write)?;
+        string::apply::admit(self, write)
+    }
+
+    fn execute(&mut self, write: Write) -> WriteResult {
+        write.check()?;
+        if !matches!(write, Write::Receipt { .. }) {
+            self.admit(&write)?;
+        }
 
         let reply = match write {
             Write::Set { key, value, expiry, condition, return_old } => {
@@ -384,6 +392,7 @@ impl ApplyContext<'_> {
                 return Ok(standby::apply(self, id, write)?);
             }
             Write::Restore { id, write } => restore::apply::apply(self, id, write)?,
+            Write::Receipt { ticket, write } => receipt::apply(self, &ticket, write)?,
             Write::IndexTimers => self.backfill_timers().map(|()| Reply::Ok)?,
             Write::Database(write) => self.change_databases(write)?,
             Write::Flush => {

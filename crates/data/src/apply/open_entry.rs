@@ -8,6 +8,7 @@
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::slice;
 
 use bytes::Bytes;
 use flin_storage::mutant::{Bug, is_active};
@@ -21,7 +22,8 @@ use crate::event::EventLog;
 use crate::keys::PartitionState;
 use crate::operation::{Read, Write};
 use crate::read::{ReadOutcome, read_buffered, read_partition};
-use crate::refusal::Refusal;
+use crate::receipt::{Ticket, Verdict};
+use crate::refusal::{Refusal, check_level};
 use crate::reply::Reply;
 use flin_storage::engine::{Result, WriteBatch};
 use flin_storage::ids::{FeatureLevel, GroupId, LogIndex, PartitionId, Timestamp};
@@ -171,6 +173,30 @@ impl<'a> OpenEntry<'a> {
             transactions.has_locks()
                 && keys.iter().any(|key| transactions.is_locked(key))
                 && !is_active(Bug::ExecuteThroughLocks)
+        })
+    }
+
+    /// Checks whether this entry may contain the writes of `ticket`, whose receipt is in
+    /// `partition`. The inner error says why the entry cannot store any receipt there.
+    ///
+    /// # Errors
+    /// Returns the engine's errors. After an error, the entry must be discarded.
+    pub fn check_ticket(
+        &mut self,
+        partition: PartitionId,
+        ticket: &Ticket,
+    ) -> Result<std::result::Result<Verdict, Refusal>> {
+        if let Err(refusal) = check_level(self.level, FeatureLevel::SIXTH) {
+            return Ok(Err(refusal));
+        }
+        if self.has_locked_key(partition, slice::from_ref(&ticket.key)) {
+            return Ok(Err(Refusal::Locked));
+        }
+
+        Ok(match self.read(partition, &Read::Get { key: ticket.key.clone() })? {
+            Reply::Refused(refusal) => Err(refusal),
+            Reply::Bytes(stored) => Ok(ticket.verdict(Some(&stored), self.now(partition))),
+            _ => Ok(ticket.verdict(None, self.now(partition))),
         })
     }
 

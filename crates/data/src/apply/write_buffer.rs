@@ -109,6 +109,12 @@ impl WriteBuffer {
         self.keys.contains_key(&Name { partition, generation: 0, key })
     }
 
+    /// Returns whether an optimistic transaction has changed the record of `key`.
+    pub fn has_changed(&self, partition: PartitionId, key: &[u8]) -> bool {
+        let buffered = self.keys.get(&Name { partition, generation: 0, key });
+        buffered.is_some_and(|buffered| buffered.changed)
+    }
+
     pub fn names(&self) -> impl Iterator<Item = &Bytes> {
         self.keys.keys().map(|name| &name.key)
     }

@@ -16,6 +16,8 @@ const PREFIX: &[u8] = b"\xff\xdb\x9c\xe1\x87\xf4\xa6\xb3\xc8\x92\xee";
 
 /// The first byte in the name of a staging key in [`Database::SYSTEM`].
 const STAGING: u8 = 1;
+/// The first byte in the name of a [receipt](crate::receipt) in [`Database::SYSTEM`].
+const RECEIPT: u8 = 2;
 
 /// A numbered database, whose keys are separate from the keys of all other databases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -74,10 +76,22 @@ impl Database {
         [PREFIX, &[Self::SYSTEM.0, STAGING], name].concat().into()
     }
 
-    /// Returns whether a stored key holds elements that a transaction is still copying. Such a key
-    /// has no meaning outside its partition.
-    pub fn is_staging_key(key: &[u8]) -> bool {
-        key.strip_prefix(PREFIX).is_some_and(|rest| rest.starts_with(&[Self::SYSTEM.0, STAGING]))
+    /// Returns the key of the [receipt](crate::receipt) called `name`.
+    pub fn receipt_key(name: &[u8]) -> Bytes {
+        [PREFIX, &[Self::SYSTEM.0, RECEIPT], name].concat().into()
+    }
+
+    /// Returns whether a stored key holds a [receipt](crate::receipt).
+    pub fn is_receipt_key(key: &[u8]) -> bool {
+        key.strip_prefix(PREFIX).is_some_and(|rest| rest.starts_with(&[Self::SYSTEM.0, RECEIPT]))
+    }
+
+    /// Returns whether a stored key serves a request that is under way: it holds a receipt, or
+    /// elements that a transaction is still copying. Such a key has no meaning outside its
+    /// partition, and does not count towards the partition's size.
+    pub fn is_temporary_key(key: &[u8]) -> bool {
+        let rest = key.strip_prefix(PREFIX).unwrap_or_default();
+        matches!(rest, [number, STAGING | RECEIPT, ..] if *number == Self::SYSTEM.0)
     }
 
     /// Checks that a stored key belongs to this database.

@@ -8,6 +8,8 @@ pub use changes::{Changes, ChangesRequest};
 
 use bytes::Bytes;
 
+use crate::database::Database;
+
 /// An event that happened to a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyEvent {
@@ -37,8 +39,13 @@ pub struct EventLog {
 }
 
 impl EventLog {
-    /// Adds an event if the log is enabled.
+    /// Adds an event if the log is enabled. Clients do not know about receipts, so a receipt has no
+    /// events.
     pub fn record(&mut self, key: &Bytes, name: &'static str) {
+        if Database::is_receipt_key(key) {
+            return;
+        }
+
         self.expired_keys += u64::from(name == "expired");
         if self.is_enabled {
             self.events.push(KeyEvent { key: key.clone(), name });

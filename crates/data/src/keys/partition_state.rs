@@ -302,7 +302,7 @@ impl PartitionState {
 /// incrementally, in order of database and hash.
 ///
 /// The invariant is that **`bytes` is the size of exactly the keys before `counted_until`**,
-/// excluding [staging keys](Database::is_staging_key).
+/// excluding [temporary keys](Database::is_temporary_key).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DataSize {
     pub(crate) bytes: u64,
@@ -333,7 +333,7 @@ impl DataSize {
     pub(crate) fn replace(&mut self, key: &[u8], old: Option<u64>, new: Option<u64>) {
         let is_counted = self.total().is_some()
             || DataSize::position(Database::of(key), hash_of(key)) < self.counted_until;
-        if is_counted && !Database::is_staging_key(key) {
+        if is_counted && !Database::is_temporary_key(key) {
             let with_key = |bytes: Option<u64>| bytes.map_or(0, |bytes| bytes + key.len() as u64);
             self.bytes = (self.bytes + with_key(new)).saturating_sub(with_key(old));
         }

@@ -220,11 +220,13 @@ impl Record {
 
     /// Returns whether this record of `key` may be evicted when the cluster is used as a cache and
     /// is full. A key without an expiry can only be evicted under an `all_keys` policy, and even
-    /// that policy spares queues, streams, topics and the nodes' internal data.
+    /// that policy spares queues, streams and topics. Receipts are never evicted, and other
+    /// internal data only if it has an expiry.
     pub fn is_evictable(&self, key: &[u8], all_keys: bool) -> bool {
         let has_messages = matches!(self.kind, Kind::Queue | Kind::Stream | Kind::Topic);
-        self.expires.is_some()
-            || (all_keys && !has_messages && Database::of(key) != Database::SYSTEM)
+        let is_internal = Database::is_receipt_key(key)
+            || (self.expires.is_none() && Database::of(key) == Database::SYSTEM);
+        !is_internal && (self.expires.is_some() || (all_keys && !has_messages))
     }
 
     /// Returns the record's header.

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use crate::database::Database;
 use crate::keys::{EngineKey, Record, hash_of, unreadable_record};
 use flin_storage::engine::{Reader, Result};
 use flin_storage::ids::{PartitionId, Timestamp};
@@ -19,7 +20,13 @@ const BUCKETS: u64 = 4096;
 /// The bucket to which a flush writes its stamp.
 pub(crate) const ALL_KEYS: u16 = u16::MAX;
 
+/// The bucket of all receipts, whose expiry must not abort the transactions of clients.
+const RECEIPTS: u16 = u16::MAX - 1;
+
 pub(crate) fn bucket_of(key: &[u8]) -> u16 {
+    if Database::is_receipt_key(key) {
+        return RECEIPTS;
+    }
     (hash_of(key) % BUCKETS) as u16
 }
 

@@ -56,7 +56,7 @@ impl PartitionBuffer<'_> {
                 until = DataSize::position(database, same[0].0);
                 break;
             }
-            for (_, key) in same.iter().filter(|(_, key)| !Database::is_staging_key(key)) {
+            for (_, key) in same.iter().filter(|(_, key)| !Database::is_temporary_key(key)) {
                 let entry = self.entry_without_value(key, Timestamp(0))?;
                 bytes += entry.data_bytes().map_or(0, |value| value + key.len() as u64);
             }

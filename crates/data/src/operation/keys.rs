@@ -48,6 +48,7 @@ impl Write {
                 | Write::Database(DatabaseWrite::CountBytes | DatabaseWrite::ResetTime { .. })
                 | Write::ExpireDue { .. }
                 | Write::IndexTimers
+                | Write::Receipt { .. }
                 | Write::Transaction { .. } => {}
                 Write::Atomic(writes) | Write::IfUnchanged { writes, .. } => {
                     keys.extend(Write::written_keys(writes)?)
@@ -98,6 +99,7 @@ impl Write {
                 writes.iter().for_each(|write| write.each_key(visit));
             }
             Write::Ask(read) => read.keys().iter().for_each(visit),
+            Write::Receipt { ticket, .. } => visit(&ticket.key),
             Write::Flush
             | Write::ExpireDue { .. }
             | Write::IndexTimers

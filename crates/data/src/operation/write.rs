@@ -11,6 +11,7 @@ use crate::list::operation::ListWrite;
 use crate::members::operation::{HashOrSet, MembersWrite};
 use crate::operation::Read;
 use crate::queue::operation::QueueWrite;
+use crate::receipt::{ReceiptWrite, Ticket};
 use crate::refusal::{Refusal, check_key, check_pair};
 use crate::restore::operation::RestoreWrite;
 use crate::sorted_set::operation::SortedSetWrite;
@@ -112,6 +113,8 @@ pub enum Write {
     Topic { key: Bytes, write: TopicWrite } = 21,
     /// A step in committing a transaction.
     Transaction { id: TransactionId, write: TransactionWrite } = 22,
+    /// Stores or settles the [receipt](crate::receipt) of a ticket.
+    Receipt { ticket: Ticket, write: ReceiptWrite } = 44,
     /// A step of a restore. `id` identifies the restored data and is never 0.
     Restore { id: u64, write: RestoreWrite } = 40,
     /// A write that applies to entire databases.
@@ -208,7 +211,7 @@ impl Write {
     }
 
     /// Returns whether this write may increase the partition's disk usage. Such writes are rejected
-    /// while a disk is nearly full.
+    /// while a disk is nearly full. A receipt is not, because it only accompanies accepted writes.
     pub fn grows(&self) -> bool {
         match self {
             Write::Database(_) | Write::Rename { .. } => false,
@@ -238,6 +241,7 @@ impl Write {
             | Write::Persist { .. }
             | Write::CompareAndSet { value: None, .. }
             | Write::Ask(_)
+            | Write::Receipt { .. }
             | Write::Flush
             | Write::ExpireDue { .. }
             | Write::IndexTimers => false,
@@ -311,6 +315,7 @@ impl Write {
             Write::Topic { key, write } => check_key(key).and_then(|()| write.check(key)),
             Write::Rename { key, to } => check_key(key).and(check_key(to)),
             Write::Delete { keys } => keys.iter().try_for_each(check_key),
+            Write::Receipt { ticket, .. } => check_key(&ticket.key),
             Write::GetDel { key }
             | Write::GetEx { key, .. }
             | Write::Increment { key, .. }
@@ -329,6 +334,7 @@ impl Write {
     pub fn required_level(&self) -> FeatureLevel {
         match self {
             Write::Json { .. } => FeatureLevel::FIFTH,
+            Write::Receipt { .. } => FeatureLevel::SIXTH,
             Write::Queue { write, .. } => write.required_level(),
             Write::Topic { write, .. } => write.required_level(),
             Write::Transaction { write: TransactionWrite::Prepare(share), .. }
@@ -345,6 +351,16 @@ impl Write {
             Write::Restore { write: RestoreWrite::InquireFormat6, .. } => FeatureLevel::SIXTH,
             _ => FeatureLevel::FIRST,
         }
+    }
+
+    /// Returns whether this write replaces or removes its keys without looking at their values.
+    pub(crate) fn ignores_values(&self) -> bool {
+        matches!(
+            self,
+            Write::Set { condition: Condition::Always, return_old: false, .. }
+                | Write::SetMany { .. }
+                | Write::Delete { .. }
+        )
     }
 
     /// Returns whether this write contains other writes.

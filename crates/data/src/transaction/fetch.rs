@@ -20,6 +20,9 @@ pub enum Fetch {
     /// extends through the last element. `direction` determines which end of the range the page
     /// starts from.
     Range { from: Bytes, to: Option<Bytes>, direction: Direction, limit: u32 } = 3,
+    /// Like `Record`, but a long string or document is returned without its value. Needs feature
+    /// level 6.
+    Header = 4,
 }
 
 /// The reply to a [`Fetch`]. All fields are read at the same point in time.
@@ -32,9 +35,10 @@ pub struct Rows {
     pub(super) record: Option<Record>,
     /// The fetched elements. If more may follow, `next` is the last element in this page.
     pub(super) page: PairPage,
-    /// The key's version if the key is absent, and 0 otherwise. This is only set by a partition
-    /// whose future entries will all be at feature level 3 or higher.
-    pub(super) absent_mark: Option<u64>,
+    /// The key's version if it cannot be computed from `record`, because the key is absent or its
+    /// value is omitted, and 0 otherwise. This is only set by a partition whose future entries will
+    /// all be at feature level 3 or higher.
+    pub(super) mark: Option<u64>,
 }
 
 impl Rows {
@@ -46,7 +50,7 @@ impl Rows {
             Reply::from_value(self.record.as_ref().map(Record::encode)),
             Reply::Pairs(self.page),
         ];
-        let mark = self.absent_mark.map(|mark| Reply::Int(mark.cast_signed()));
+        let mark = self.mark.map(|mark| Reply::Int(mark.cast_signed()));
         Reply::Array(parts.into_iter().chain(mark).collect())
     }
 
@@ -54,7 +58,7 @@ impl Rows {
     pub fn from_reply(reply: Reply) -> Option<Rows> {
         let Reply::Array(mut parts) = reply else { return None };
         let mark = parts.pop_if(|last| matches!(last, Reply::Int(_)));
-        let absent_mark = mark.and_then(|mark| mark.to_integer().ok()).map(i64::cast_unsigned);
+        let mark = mark.and_then(|mark| mark.to_integer().ok()).map(i64::cast_unsigned);
         let [Reply::Int(applied), Reply::Int(offset), Reply::Int(time), record, Reply::Pairs(page)] =
             Reply::Array(parts).into_parts().ok()?
         else {
@@ -67,6 +71,6 @@ impl Rows {
         };
         let applied = LogIndex(applied.unsigned_abs());
         let time = Timestamp(time.unsigned_abs());
-        Some(Rows { applied, index_offset: offset.unsigned_abs(), time, record, page, absent_mark })
+        Some(Rows { applied, index_offset: offset.unsigned_abs(), time, record, page, mark })
     }
 }

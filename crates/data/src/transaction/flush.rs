@@ -18,6 +18,7 @@ use flin_storage::mutant::{Bug, is_active};
 
 use crate::apply::context::ApplyContext;
 use crate::database::Database;
+use crate::receipt::flush_around_receipts;
 use crate::restore;
 use crate::transaction::operation::{PrepareFlush, Status};
 use crate::transaction::table::{Flush, Participation, Phase, TransactionId};
@@ -86,8 +87,13 @@ pub(super) fn step(
 
 /// Removes the next batch of keys, and returns whether the flush is complete.
 fn remove_keys(context: &mut ApplyContext<'_>, flush: &mut Flush) -> Result<bool> {
+    let selected = Database::selected(flush.database);
+    if flush_around_receipts(context, &selected)? {
+        return Ok(true);
+    }
+
     let mut remaining = STEP_KEYS;
-    for database in context.buffer.flush_if_all_selected(&Database::selected(flush.database)) {
+    for database in context.buffer.flush_if_all_selected(&selected) {
         let position = match database.cmp(&flush.next.0) {
             Ordering::Less => continue,
             Ordering::Equal => flush.next.1,

@@ -54,6 +54,8 @@ pub struct OptimisticTxn {
     paged_copy: Option<PagedCopy>,
     /// The keys to which the transaction has assigned a new value of more than one page.
     large_results: BTreeSet<Bytes>,
+    /// See [`OptimisticTxn::lacks_values`].
+    lacks_values: bool,
     /// Whether the transaction has listed or counted the keys of a partition.
     has_listed: bool,
     /// Whether the transaction has tried to write a client's key.
@@ -103,6 +105,7 @@ impl OptimisticTxn {
             page_elements: None,
             paged_copy: None,
             large_results: BTreeSet::new(),
+            lacks_values: false,
             has_listed: false,
             has_written: false,
             restarts_for_lock: false,
@@ -161,6 +164,29 @@ impl OptimisticTxn {
         self.check_size()
     }
 
+    /// Returns whether the transaction has restarted because it needs a value that was
+    /// [not fetched](Fetch::Header).
+    pub fn lacks_values(&self) -> bool {
+        self.lacks_values
+    }
+
+    /// Restarts the transaction if one of `keys`, which belong to one partition, still has a value
+    /// that was not fetched.
+    fn require_values(&mut self, keys: &[Bytes]) -> Result<(), Abort> {
+        let partition = self.partitioner.partition_of(&keys[0]);
+        let Some(share) = self.shares.get(&partition) else { return Ok(()) };
+
+        for key in keys {
+            if share.read_set.omitted_marks.contains_key(key)
+                && !share.buffered.has_changed(partition, key)
+            {
+                self.lacks_values = true;
+                return Err(Abort::Restart);
+            }
+        }
+        Ok(())
+    }
+
     fn check_size(&self) -> Result<(), Abort> {
         if self.bytes > TRANSACTION_BYTES_MAX { Err(Abort::TooLarge) } else { Ok(()) }
     }
@@ -196,8 +222,12 @@ impl OptimisticTxn {
         let participants: Vec<PartitionId> = self.shares.keys().copied().collect();
         let prepare = |(partition, Share { read_set, buffered, watched, ids_given, growth })| {
             let mark = |key: &Bytes| {
-                let absent = watched.get(key).map_or(0, |mark| NEVER_REMOVED.max(*mark));
-                (key.clone(), read_set.records[key].as_ref().map_or(absent, Record::mark))
+                let mark = match (&read_set.records[key], read_set.omitted_marks.get(key)) {
+                    (_, Some(mark)) => *mark,
+                    (Some(record), None) => record.mark(),
+                    (None, None) => watched.get(key).map_or(0, |mark| NEVER_REMOVED.max(*mark)),
+                };
+                (key.clone(), mark)
             };
             let mut prepare = Prepare {
                 participants: participants.clone(),
@@ -238,6 +268,9 @@ impl Scope for OptimisticTxn {
         mut write: Write,
         mut call: Call<'_>,
     ) -> Result<Reply, Abort> {
+        if !write.ignores_values() {
+            self.require_values(keys)?;
+        }
         self.has_written |= !matches!(write, Write::Ask(_)) && all_keys::is_covered(&keys[0]);
         self.check_all_keys_lock()?;
 
@@ -399,6 +432,7 @@ impl OptimisticTxn {
 
     /// Returns the record of `key` as the transaction sees it.
     fn record(&mut self, key: &Bytes, call: Call<'_>) -> Result<Option<Record>, Abort> {
+        self.require_values(slice::from_ref(key))?;
         self.run(slice::from_ref(key), false, call, |context| {
             Ok(context.entry(key)?.record().cloned())
         })

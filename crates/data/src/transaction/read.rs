@@ -19,6 +19,9 @@ use crate::transaction::table::{Participation, TransactionTable};
 use flin_storage::engine::Result;
 use flin_storage::ids::LogIndex;
 
+/// The size up to which [`Fetch::Header`] returns a value anyway.
+const SHORT_VALUE_BYTES: usize = 64;
+
 /// Returns whether `reads` must wait for a transaction to finish, given that `arrived` was the
 /// commit index when they arrived. Waiting is necessary because the transaction's client may
 /// already know that it has committed.
@@ -63,17 +66,26 @@ impl Prepare {
 pub(crate) fn read(view: &PartitionView<'_>, read: &TransactionRead) -> ReadResult {
     Ok(match read {
         TransactionRead::Rows { key, fetch } => {
-            let record = view.record(key)?;
+            let mut record = view.record(key)?;
             let page = elements(view, key, record.as_ref(), fetch)?;
-            let absent_mark = || if record.is_none() { view.mark(key) } else { Ok(0) };
-            let absent_mark = view.state.is_separate().then(absent_mark).transpose()?;
+
+            let mark = match &mut record {
+                _ if !view.state.is_separate() => None,
+                None => Some(view.mark(key)?),
+                Some(record) if *fetch == Fetch::Header && has_long_value(record) => {
+                    let mark = record.mark();
+                    record.value = Bytes::new();
+                    Some(mark)
+                }
+                Some(_) => Some(0),
+            };
             Rows {
                 applied: view.state.applied,
                 index_offset: view.state.restore.index_offset,
                 time: view.state.last_time,
                 record: record.map(Record::without_namespace),
                 page,
-                absent_mark,
+                mark,
             }
             .into_reply()
         }
@@ -81,6 +93,13 @@ pub(crate) fn read(view: &PartitionView<'_>, read: &TransactionRead) -> ReadResu
         TransactionRead::Commits => Reply::from_count(view.state.transactions.commits),
         TransactionRead::Applied => Reply::from_count(view.state.applied.0),
     })
+}
+
+/// Returns whether the record contains a value that is worth omitting.
+fn has_long_value(record: &Record) -> bool {
+    !record.header().has_elements()
+        && !record.kind.is_collection()
+        && record.value.len() > SHORT_VALUE_BYTES
 }
 
 fn elements(
@@ -93,7 +112,7 @@ fn elements(
     let stored = unchanged.over(view.reader, view.partition, key);
     let mut page = PairPage::default();
     match fetch {
-        Fetch::Record => {}
+        Fetch::Record | Fetch::Header => {}
         Fetch::Element(element) => {
             page.pairs.extend(stored.get(element)?.map(|value| (element.clone(), value)));
         }

@@ -80,6 +80,8 @@ pub(super) struct ReadSet {
     pub records: KeyMap<Option<Record>>,
     /// The versions of the absent keys, at feature level 3 and above.
     pub absent_marks: KeyMap<u64>,
+    /// The versions of the keys whose records were fetched [without their values](Fetch::Header).
+    pub omitted_marks: KeyMap<u64>,
     /// The lowest and highest applied indexes at which a record was read.
     pub indexes: (LogIndex, LogIndex),
     /// The time at which the transaction runs in this partition.
@@ -104,12 +106,12 @@ impl ReadSet {
     }
 
     pub fn insert(&mut self, key: Bytes, rows: Rows) {
-        let Rows { applied, index_offset, time, record, absent_mark, .. } = rows;
-        if let Some(mark) = absent_mark
-            && record.is_none()
-            && !self.records.contains_key(&key)
-        {
-            self.absent_marks.insert(key.clone(), mark);
+        let Rows { applied, index_offset, time, record, mark, .. } = rows;
+        match mark {
+            Some(_) if self.records.contains_key(&key) => {}
+            Some(mark) if record.is_none() => _ = self.absent_marks.insert(key.clone(), mark),
+            Some(mark @ 1..) => _ = self.omitted_marks.insert(key.clone(), mark),
+            _ => {}
         }
 
         // The replica found the key alive, so keep the transaction's time before the key's expiry.

@@ -25,6 +25,7 @@ mod pending_entries;
 mod properties;
 mod queue_life;
 mod queues;
+mod receipts;
 mod recorded_logs;
 mod removed;
 mod replies;

@@ -244,7 +244,7 @@ fn staged_pages_are_neither_counted_nor_evicted() {
     let (pages, _) = begin(&mut partition, 1);
     stage(&mut partition, &pages);
     let mut keys = keys(&partition);
-    keys.retain(|key| Database::is_staging_key(key));
+    keys.retain(|key| Database::is_temporary_key(key));
     assert_eq!(keys.len(), 1);
     let evict = DatabaseWrite::Evict { keys, down_to_bytes: 0, all_keys: true };
     assert_eq!(partition.write(NOW, Write::Database(evict)), Reply::Int(0));

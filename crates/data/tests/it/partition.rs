@@ -230,7 +230,7 @@ impl Partition {
         assert_eq!(extents.len(), recorded_extents.clone().count(), "each has its own namespace");
         assert_eq!(extents, recorded_extents.collect());
 
-        let counted = records.iter().filter(|(key, _)| !Database::is_staging_key(key));
+        let counted = records.iter().filter(|(key, _)| !Database::is_temporary_key(key));
         let bytes: u64 = counted.map(|(key, record)| key.len() as u64 + record.data_bytes()).sum();
         assert_eq!(self.state.data_bytes().unwrap_or(bytes), bytes);
         records

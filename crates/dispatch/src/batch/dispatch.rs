@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 
-use flin_commands::Mode;
 use flin_groups::clock::yield_now;
 use flin_groups::routing::requests::{RequestError, Requests, Route};
 use flin_groups::routing::router::LeaderSearch;
@@ -14,96 +13,106 @@ use flin_storage::mutant::{Bug, is_active};
 use futures::future::join_all;
 
 use super::request::Content;
-use super::rounds::Rounds;
+use super::shortcuts::Shortcuts;
 use super::{ClientReply, FinishedRequest, RequestBatch, StepError};
 use crate::client_memory::{Exhausted, MemoryReservation};
-use crate::errors;
+use crate::transaction::submission::Order;
+use crate::{Client, errors};
+
+/// The time for which a request looks for a leader even if its client has closed the connection. It
+/// outlasts a leadership transfer or a split, so a client that sends a write and does not wait for
+/// the reply only loses that write during an election.
+const ABANDONED_AFTER_US: u64 = 100_000;
+
+/// The maximum number of times that a request's leader may fail before its search times out.
+const FAILOVERS_MAX: usize = 3;
+
+/// The client that waits for a batch's replies.
+#[derive(Clone, Copy)]
+pub(crate) struct Requester<'a> {
+    /// The reservation that grows by the size of the replies.
+    pub(crate) reservation: &'a MemoryReservation,
+    /// The client's connection, or `None` if the batch's future is dropped when the client leaves.
+    pub(crate) client: Option<&'a dyn Client>,
+}
 
 impl RequestBatch {
     /// Runs the requests of a pipeline, which may belong to any Raft groups. Returns the replies in
-    /// no particular order, and grows `reservation` by their size.
-    pub(crate) async fn run_all(mut self, reservation: &MemoryReservation) -> Vec<FinishedRequest> {
+    /// no particular order, and the place of the failure that has stopped the pipeline, if any. The
+    /// requests without a reply have not run.
+    pub(crate) async fn run_all(
+        mut self,
+        requester: Requester<'_>,
+    ) -> (Vec<FinishedRequest>, Option<usize>) {
         self.report_enqueues();
+        self.report_ordered_work();
         let replies_due = self.finished.len() + self.requests.len();
+        let is_ordered =
+            self.submission.order == Order::Total && !is_active(Bug::RunGroupsConcurrently);
+        let mut shortcuts = Shortcuts::default();
 
-        while let Some(first) = self.requests.front().map(|request| request.location.group) {
+        while let Some(first) = self.requests.front().map(|request| request.location.group)
+            && self.stopped_at.is_none()
+        {
             // A request that spans several groups is a barrier, so it runs alone. Otherwise, take
             // all requests up to the next barrier.
             let groups = || self.requests.iter().map_while(|request| request.location.group);
             let count = groups().count().max(1);
+            let run = groups().take_while(|group| Some(*group) == first).count().max(1);
 
-            if groups().all(|group| Some(group) == first)
-                && !(count > 1 && is_active(Bug::SplitPartsByPartition))
-            {
-                self.run_first(count, reservation).await;
-            } else {
-                let finished = Box::pin(self.split_front(count).run_by_group(reservation)).await;
-                self.finished.extend(finished);
+            if count > 1 && is_active(Bug::SplitPartsByPartition) {
+                Box::pin(self.run_by_group(count, requester)).await;
+            } else if run == count {
+                self.run_first(run, requester).await;
+            } else if !is_ordered {
+                Box::pin(self.run_by_group(count, requester)).await;
+            } else if !Box::pin(shortcuts.take(&mut self, requester)).await {
+                self.run_first(run, requester).await;
             }
         }
 
-        assert_eq!(self.finished.len(), replies_due, "each request must get exactly one reply");
-        self.finished
+        assert!(
+            self.finished.len() == replies_due || self.stopped_at.is_some(),
+            "each request must get exactly one reply"
+        );
+        (self.finished, self.stopped_at)
     }
 
-    /// Runs requests that belong to several Raft groups, as concurrently as the ordering rules
-    /// allow.
-    async fn run_by_group(self, reservation: &MemoryReservation) -> Vec<FinishedRequest> {
-        let mut finished = Vec::with_capacity(self.requests.len());
-        for round in self.into_rounds() {
-            // The batches of a round run concurrently. They are sorted by group.
-            assert!(
-                round.is_sorted_by(
-                    |a, b| a.requests[0].location.group < b.requests[0].location.group
-                ),
-                "the requests for one Raft group must not run concurrently"
-            );
-
-            let batches = round.into_iter().map(|mut batch| async move {
-                batch.run_first(batch.requests.len(), reservation).await;
-                batch.finished
-            });
-            finished.extend(join_all(batches).await.into_iter().flatten());
-        }
-        finished
-    }
-
-    /// Splits the batch into rounds, each of which has one batch per Raft group.
-    fn into_rounds(self) -> Vec<Vec<RequestBatch>> {
-        // A cluster-aware client sends its requests to several nodes in no particular order, so
-        // only the proxying port needs rounds.
-        let mut rounds = (self.submission.mode == Mode::Proxy).then(Rounds::default);
-        let mut batches = BTreeMap::<usize, BTreeMap<_, RequestBatch>>::new();
-
-        for request in self.requests {
-            let round = match (&mut rounds, &request.content) {
-                (None, _) | (_, Content::Typed(_)) => 0,
-                (Some(rounds), _) => rounds.assign(&request, &self.topology.partitioner),
-            };
+    /// Runs the first `count` requests, concurrently for different Raft groups.
+    pub(super) async fn run_by_group(&mut self, count: usize, requester: Requester<'_>) {
+        let mut batches = BTreeMap::new();
+        for request in self.requests.drain(..count) {
             let partition =
                 request.location.partition.filter(|_| is_active(Bug::SplitPartsByPartition));
-
             let new =
                 || RequestBatch::new(self.submission.clone(), self.topology.clone(), [].into());
-            let batch =
-                batches.entry(round).or_default().entry((request.location.group, partition));
-            batch.or_insert_with(new).requests.push_back(request);
+            let batch = batches.entry((request.location.group, partition)).or_insert_with(new);
+            batch.requests.push_back(request);
         }
 
-        batches.into_values().map(|round| round.into_values().collect()).collect()
+        let batches = batches.into_values().map(|mut batch| async move {
+            batch.run_first(batch.requests.len(), requester).await;
+            batch
+        });
+        for batch in join_all(batches).await {
+            self.finished.extend(batch.finished);
+            if let Some(place) = batch.stopped_at {
+                self.stop_at(place);
+            }
+        }
     }
 
-    /// Finishes at least the first `count` requests, in order.
-    async fn run_first(&mut self, count: usize, reservation: &MemoryReservation) {
+    /// Finishes at least the first `count` requests, in order, unless a failure stops the batch.
+    async fn run_first(&mut self, count: usize, requester: Requester<'_>) {
         let later = self.requests.len() - count;
-        while self.requests.len() > later {
-            if let Err(exhausted) = reservation.check_memory_available() {
+        while self.requests.len() > later && self.stopped_at.is_none() {
+            if let Err(exhausted) = requester.reservation.check_memory_available() {
                 let is_typed = matches!(self.requests[0].content, Content::Typed(_));
-                self.reply_to_first(out_of_memory_answer(is_typed, exhausted));
+                self.fail_first(out_of_memory_answer(is_typed, exhausted));
                 continue;
             }
 
-            self.advance(reservation).await;
+            self.advance(requester).await;
 
             // Reads from memory never suspend. Yield, or they would occupy the event loop until the
             // whole pipeline is done.
@@ -115,10 +124,12 @@ impl RequestBatch {
 
     /// Runs steps until at least one request has finished, retrying while the leader is unknown or
     /// changing.
-    async fn advance(&mut self, reservation: &MemoryReservation) {
+    async fn advance(&mut self, requester: Requester<'_>) {
         let services = self.submission.services.clone();
         let earlier = self.finished.len();
-        let mut search = LeaderSearch::new(&services.router, self.may_forward(&self.requests[0]));
+        let may_forward = self.may_forward(&self.requests[0]);
+        let mut search = LeaderSearch::new(&services.router, may_forward);
+        let mut failovers = 0;
 
         while self.finished.len() == earlier {
             self.locate(services.router.topology());
@@ -126,6 +137,14 @@ impl RequestBatch {
                 Ok(()) if self.finished.len() > earlier => break,
                 Ok(()) => "the leader has done nothing".to_owned(),
                 Err(StepError::Retry(reason)) => reason,
+                Err(StepError::ShutOut) => {
+                    // Waiting for the lost reply may have used up the time for the search.
+                    failovers += 1;
+                    if failovers <= FAILOVERS_MAX {
+                        search = LeaderSearch::new(&services.router, may_forward);
+                    }
+                    "its leader has failed".to_owned()
+                }
                 Err(StepError::Failed { count, error }) => {
                     self.fail(count, &error);
                     break;
@@ -136,7 +155,8 @@ impl RequestBatch {
             let location = self.requests[0].location;
             let seen = self.topology.clone();
             let partition = location.partition.unwrap_or_default();
-            if let Err(error) = Box::pin(search.pause(partition, &seen, &reason)).await {
+            let paused = Box::pin(search.pause(partition, &seen, &reason)).await;
+            if let Err(error) = paused.and_then(|()| self.check_client(requester)) {
                 // After a timeout, fail the group's following requests too, because each of them
                 // would only wait just as long.
                 let groups = self.requests.iter().map(|request| request.location.group);
@@ -156,7 +176,20 @@ impl RequestBatch {
         );
 
         self.deliver_messages().await;
-        charge_replies(&mut self.finished[earlier..], reservation);
+        self.charge_replies(earlier, requester.reservation);
+    }
+
+    /// Fails if the client has stopped waiting. It has probably sent the request again on another
+    /// connection, so the request must not run later.
+    fn check_client(&self, requester: Requester<'_>) -> Result<(), RequestError> {
+        let now_us = self.submission.services.clock.monotonic_us();
+        if now_us >= self.submission.received_us + ABANDONED_AFTER_US
+            && requester.client.is_some_and(Client::has_left)
+        {
+            let reason = "the client closed the connection while there was no leader";
+            return Err(RequestError::TryLater(reason.into()));
+        }
+        Ok(())
     }
 
     /// Returns whether the finished requests from position `first` on are in pipeline order, and
@@ -224,36 +257,49 @@ impl RequestBatch {
 
     /// Fails the first `count` requests with `error`.
     ///
-    /// If the outcome is unknown, the reads after the last write stay in the batch and are retried.
-    /// The reads before that write fail along with it, because a retry could let them see a write
-    /// that comes later in the pipeline.
+    /// If the outcome is unknown, the reads after the last write stay in the batch. The reads
+    /// before that write fail along with it, because a retry could let them see a write that comes
+    /// later in the pipeline.
     pub(super) fn fail(&mut self, count: usize, error: &RequestError) {
         let last_write = self.requests.iter().take(count).rposition(|request| !request.only_reads);
-        let count = match (error, last_write) {
-            (RequestError::Unknown(_), Some(position)) => position + 1,
-            _ => count,
+        let (count, error) = match (error, last_write) {
+            (RequestError::Unknown(_), Some(position)) => (position + 1, error.clone()),
+            (RequestError::Unknown(reason), None) => {
+                (count, RequestError::TryLater(reason.clone()))
+            }
+            _ => (count, error.clone()),
         };
 
         for _ in 0..count {
-            self.reply_to_first(self.error_reply(&self.requests[0], error));
+            self.fail_first(self.error_reply(&self.requests[0], &error));
         }
     }
-}
 
-/// Charges replies to the client's memory reservation. The reply to a read is replaced with an
-/// error if it does not fit. A write has already taken effect, so its reply is sent regardless of
-/// the limit, and the following requests are rejected instead.
-pub(super) fn charge_replies(finished: &mut [FinishedRequest], reservation: &MemoryReservation) {
-    for run in finished.chunk_by_mut(|previous, next| previous.only_reads == next.only_reads) {
-        let bytes = reservation.bytes() + run.iter().map(|reply| reply.bytes as u64).sum::<u64>();
-        if !run[0].only_reads {
-            reservation.resize(bytes);
-        } else if let Err(exhausted) = reservation.try_resize(bytes) {
-            for read in run {
+    /// Charges the replies from position `first` on to the client's memory reservation. The replies
+    /// to the reads at the end are replaced with errors if they do not fit. A write has already
+    /// taken effect, so the replies up to it are sent regardless of the limit, and the following
+    /// requests are rejected instead.
+    pub(super) fn charge_replies(&mut self, first: usize, reservation: &MemoryReservation) {
+        let finished = &mut self.finished[first..];
+        let last_write = finished.iter().rposition(|request| !request.only_reads);
+        let (kept, reads) = finished.split_at_mut(last_write.map_or(0, |position| position + 1));
+        let with = |replies: &[FinishedRequest]| {
+            reservation.bytes() + replies.iter().map(|reply| reply.bytes as u64).sum::<u64>()
+        };
+
+        if !kept.is_empty() {
+            reservation.resize(with(kept));
+        }
+        if !reads.is_empty()
+            && let Err(exhausted) = reservation.try_resize(with(reads))
+        {
+            for read in reads.iter_mut() {
                 read.bytes = 0;
                 read.reply =
                     out_of_memory_answer(matches!(read.reply, ClientReply::Typed(_)), exhausted);
             }
+            let place = reads[0].place;
+            self.stop_at(place);
         }
     }
 }

@@ -7,6 +7,7 @@ use flin_commands::errors::NOAUTH;
 use flin_commands::redis::scripting::Scripting;
 use flin_commands::{Command, Environment, Flag, Messages, Mode, Scheduling};
 use flin_groups::routing::requests::Requests;
+use flin_proto::peer::PublicationId;
 use flin_resp::Value;
 use flin_storage::ids::FeatureLevel;
 
@@ -21,6 +22,8 @@ pub(super) struct RunEnvironment<'a> {
     /// A function that computes the request's [kind](flin_commands::Call::kind). It is lazy because
     /// only transactions need the kind.
     pub(super) kind: &'a dyn Fn() -> u64,
+    /// The position of the request in its batch.
+    pub(super) place: usize,
 }
 
 impl Environment for RunEnvironment<'_> {
@@ -73,6 +76,12 @@ impl Environment for RunEnvironment<'_> {
 
     fn messages(&self) -> &Arc<dyn Messages> {
         &self.submission.services.messages
+    }
+
+    fn publication_id(&self, earlier: usize) -> Option<PublicationId> {
+        let ticket = &self.submission.ticket()?.ticket;
+        let position = (self.place as u64) << 32 | earlier as u64;
+        Some(PublicationId { key: ticket.key.clone(), sequence: ticket.sequence, position })
     }
 
     fn allows(&self, request: &[Bytes]) -> bool {

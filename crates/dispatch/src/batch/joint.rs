@@ -86,7 +86,7 @@ impl JointWork {
 }
 
 /// Describes `requests` for the cluster's status, as a sample of one partition.
-fn describe(requests: &[&Content], user: &str) -> JointRequest {
+pub(super) fn describe(requests: &[&Content], user: &str) -> JointRequest {
     let mut database = Database::DEFAULT;
     let mut key_prefixes = Vec::new();
     for request in requests {
@@ -109,6 +109,7 @@ fn describe(requests: &[&Content], user: &str) -> JointRequest {
         database: database.number().into(),
         key_prefixes,
         partitions: 1,
+        is_ordered_work: false,
     }
 }
 
@@ -161,6 +162,7 @@ mod tests {
             database: 8,
             key_prefixes: vec!["b:".into(), "c/".into(), "job:".into()],
             partitions: 1,
+            is_ordered_work: false,
         };
         assert_eq!(describe(&[&exec], "shop"), expected);
     }

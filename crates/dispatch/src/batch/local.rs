@@ -12,10 +12,10 @@ use flin_groups::routing::router::Attempt;
 use flin_groups::{BatchProgress, RequestBatch as _, STEP_BYTES_MAX, SharedBatch};
 use flin_storage::mutex::lock;
 
-use super::request::LocatedRequest;
+use super::request::{Content, LocatedRequest};
 use super::scheduling::{Bulk, Obstacle, Place, next_place};
 use super::{OPTIMISTIC_REQUESTS_MAX, RequestBatch, StepError};
-use crate::transaction::optimistic::{Interrupt, OptimisticBatch};
+use crate::transaction::optimistic::{Interrupt, Lane, NamedKey, OptimisticBatch};
 
 impl RequestBatch {
     /// Runs some of the first `count` requests. This node must be the leader of the first key's
@@ -32,14 +32,19 @@ impl RequestBatch {
         if reads > 0 {
             progress = self.read_here(reads, Route::LOCAL).await?;
         }
-        if progress == BatchProgress::default() && !self.submission.is_returned_to_origin() {
+        if progress == BatchProgress::default() && self.may_continue() {
             progress = self.execute(count).await?;
         }
 
-        if progress.is_declined && !self.submission.is_returned_to_origin() {
+        if progress.is_declined && self.may_continue() {
             return Box::pin(self.run_slow(count - progress.done)).await;
         }
         Ok(())
+    }
+
+    /// Returns whether this node may run the remaining requests.
+    pub(super) fn may_continue(&self) -> bool {
+        self.stopped_at.is_none() && !self.submission.is_given_up() && self.ticket_allows_step()
     }
 
     /// Runs the first request after this node's executor has declined it.
@@ -48,13 +53,13 @@ impl RequestBatch {
 
         // The optimistic transaction stops early if the request turns out to be a bulk script.
         let mut result = self.run_declined(count).await.map(|()| BatchProgress::default());
-        if result.is_ok() && self.is_bulk() {
+        if result.is_ok() && self.is_bulk() && self.may_continue() {
             result = self.execute(1).await;
         }
 
         // If the executor declines the bulk script too, fall back to an optimistic transaction.
         self.requests.iter_mut().take(1).for_each(|request| request.bulk = Bulk::No);
-        match result?.is_declined && !self.submission.is_returned_to_origin() {
+        match result?.is_declined && self.may_continue() {
             true => self.run_optimistically(1).await,
             false => Ok(()),
         }
@@ -99,10 +104,11 @@ impl RequestBatch {
     /// Runs some of the first `count` requests as one optimistic transaction.
     pub(super) async fn run_optimistically(&mut self, mut count: usize) -> Result<(), StepError> {
         let done = loop {
-            match self.commit_together(count).await {
+            match self.commit_together(Lane::Atomic, count).await {
                 Ok(done) => break done,
-                // The requests may be too large together, so retry with half as many.
-                Err(RequestError::Refused(_)) if count > 1 => count /= 2,
+                // The requests may be too large together, or a full disk may reject only some of
+                // them, so retry with half as many.
+                Err(RequestError::Refused(_) | RequestError::NoSpace(_)) if count > 1 => count /= 2,
                 Err(error) => return Err(StepError::Failed { count, error }),
             }
         };
@@ -117,13 +123,22 @@ impl RequestBatch {
 
     /// Submits the first `count` requests as one optimistic transaction, and returns how many of
     /// them committed.
-    async fn commit_together(&mut self, count: usize) -> Result<usize, RequestError> {
+    pub(super) async fn commit_together(
+        &mut self,
+        lane: Lane,
+        count: usize,
+    ) -> Result<usize, RequestError> {
         let mut keys = Vec::new();
-        (0..count)
-            .for_each(|position| self.each_key(position, &mut |_, key| keys.push(key.clone())));
+        for LocatedRequest { content, .. } in self.requests.iter().take(count) {
+            let ignores_value = matches!(content, Content::Call(call) if call.ignores_values());
+            content.each_key(&mut |key| keys.push(NamedKey { key: key.clone(), ignores_value }));
+        }
+        if let Some((_, ticket)) = self.ticket() {
+            keys.push(NamedKey { key: ticket.key.clone(), ignores_value: false });
+        }
 
         let submitted = Arc::new(Mutex::new(self.split_front(count)));
-        let result = self.submission.services.transactions.run(keys, submitted.clone()).await;
+        let result = self.submission.services.transactions.run(lane, keys, submitted.clone()).await;
 
         self.take_back(&submitted, matches!(result, Err(RequestError::Unknown(_))));
         result
@@ -151,42 +166,57 @@ impl OptimisticBatch for RequestBatch {
         transaction: &mut Transaction<'_>,
         scheduling: Scheduling,
     ) -> Result<usize, Interrupt> {
-        let submission = &*self.submission;
-        let partitioner = &self.topology.partitioner;
-        if submission.is_returned_to_origin() || self.is_bulk() {
+        if self.submission.is_given_up() || self.is_bulk() {
             return Ok(0);
         }
 
+        let result = self.run_prefix(transaction, scheduling);
+        if self.submission.is_returned_to_origin() {
+            // Restart the transaction, so that the other clients' requests in it can commit without
+            // this batch's requests.
+            return Err(Abort::Restart.into());
+        }
+
+        let done = result?;
+        self.store_receipt(done, transaction)?;
+        Ok(done)
+    }
+}
+
+impl RequestBatch {
+    /// Runs as many requests in the optimistic `transaction` as belong into one step, and returns
+    /// their number.
+    fn run_prefix(
+        &mut self,
+        transaction: &mut Transaction<'_>,
+        scheduling: Scheduling,
+    ) -> Result<usize, Interrupt> {
+        let submission = self.submission.clone();
+
         // A slow request commits alone, and the requests after it return to the executor.
         let count = if scheduling == Scheduling::DedicatedThread { 1 } else { self.requests.len() };
-        let mut done = 0;
         let mut reply_bytes = 0;
 
-        let result = self.requests.iter_mut().take(count).try_for_each(|request| {
+        for position in 0..count {
             // The replies to a forwarded batch must all fit into one message.
-            if submission.is_forwarded() && reply_bytes >= STEP_BYTES_MAX {
-                return Ok(());
+            let is_full = submission.is_forwarded() && reply_bytes >= STEP_BYTES_MAX;
+            if position > 0 && (is_full || self.ends_before(position)) {
+                return Ok(position);
             }
 
-            reply_bytes += request.run(transaction, scheduling, submission, partitioner)?;
-            done += 1;
+            let request = &mut self.requests[position];
+            let partitioner = &self.topology.partitioner;
+            reply_bytes += request.run(transaction, scheduling, &submission, partitioner)?;
 
             // Staging the elements of a large copy is slow, and has no time limit.
             if transaction.has_paged_copy() {
                 let obstacle = Obstacle::Slow { has_time_limit: false };
                 match next_place(obstacle, scheduling, submission.is_forwarded()) {
                     Place::DedicatedThread if scheduling == Scheduling::DedicatedThread => {}
-                    place => return Err(request.move_to(place, submission)),
+                    place => return Err(request.move_to(place, &submission)),
                 }
             }
-            Ok(())
-        });
-
-        match submission.is_returned_to_origin() {
-            // Restart the transaction, so that the other clients' requests in it can commit without
-            // this batch's requests.
-            true => Err(Abort::Restart.into()),
-            false => result.map(|()| done),
         }
+        Ok(count)
     }
 }

@@ -1,9 +1,9 @@
 //! Delivers a client's requests to the nodes that store their data (docs/internals/execution.md).
 //!
-//! A pipeline is split into one *request batch* per Raft group, and each batch keeps its
-//! requests in pipeline order. The batches are sent concurrently. A batch carries the client's
-//! original arguments to the group's leader, which runs the commands one after another. gRPC, the
-//! console and loops over shards send [typed operations](typed) in batches in the same way.
+//! A pipeline is a sequence of *runs*, each of which consists of consecutive requests for one Raft
+//! group. A *request batch* carries the client's original arguments to the group's leader, which
+//! runs the commands one after another. gRPC, the console and loops over shards send [typed
+//! operations](typed) in batches in the same way.
 //!
 //! ```text
 //!                        this node leads         +--> only reads: a snapshot
@@ -28,12 +28,12 @@
 //! A batch thus advances in *steps*. Each step finishes a prefix of the batch and leaves the
 //! remaining requests untouched. This guarantees two invariants:
 //!
-//! - **Within a Raft group, a request starts only after all earlier requests have run**, including
-//!   reads. A request that spans several groups or has no keys is a barrier: it waits for all
-//!   earlier requests and blocks all later ones. Across groups, only scripts and pushes are ordered
-//!   ([rounds]).
-//! - **A write is only retried if it definitely had no effect.** If its outcome is unknown, its
-//!   reply says so. The reads that follow it are retried.
+//! - **A request starts only after all earlier requests have run**, including reads. Runs therefore
+//!   go one after another, unless a [shortcut](shortcuts) has the same effect. With a weaker
+//!   [order](crate::transaction::submission::Order), the requests for different groups run
+//!   concurrently, and only a request that spans groups or has no keys waits for all others.
+//! - **A write is only retried if it definitely had no effect.** If the reply to a forwarded write
+//!   is lost, its [receipt] tells. If the outcome remains unknown, the reply says so.
 
 mod dispatch;
 mod enqueues;
@@ -41,10 +41,13 @@ mod environment;
 mod forward;
 mod joint;
 mod local;
+mod ordered;
+mod receipt;
 mod reply;
 pub(crate) mod request;
-mod rounds;
 mod scheduling;
+mod serve;
+mod shortcuts;
 pub(crate) mod typed;
 
 use std::collections::VecDeque;
@@ -54,16 +57,20 @@ use std::sync::Arc;
 use bytes::Bytes;
 use flin_commands::{Mode, RunReport, Scheduling};
 use flin_data::partitioner::Partitioner;
+use flin_data::receipt::{Ticket, Verdict};
 use flin_data::transaction::{Abort, Slice, Transaction};
 use flin_groups::routing::requests::{RequestError, Topology};
 use flin_groups::routing::router::Attempt;
 use flin_groups::{LeadershipProof, STEP_BYTES_MAX};
-use flin_storage::ids::PartitionId;
+use flin_resp::Protocol;
+use flin_storage::ids::{PartitionId, Timestamp};
 
-pub use self::forward::serve_batch;
+pub(crate) use self::dispatch::Requester;
+use self::receipt::EarlierReplies;
 pub(crate) use self::reply::ClientReply;
 use self::request::{Content, LocatedRequest, Location};
 use self::scheduling::Bulk;
+pub use self::serve::serve_batch;
 use crate::errors;
 use crate::transaction::optimistic::Interrupt;
 use crate::transaction::submission::Submission;
@@ -83,6 +90,15 @@ pub(crate) struct RequestBatch {
     /// Whether finished requests have published messages that may not have reached the other nodes
     /// yet.
     has_published: bool,
+    /// Whether a finished request has written or published.
+    has_written: bool,
+    /// The place of the failure behind which no request may run.
+    stopped_at: Option<usize>,
+    /// The replies that precede these requests in their receipt.
+    earlier: EarlierReplies,
+    /// The earliest time at which the next ticket may be issued. It is only set if a partition's
+    /// time is far ahead of this node's clock.
+    issued_min: Timestamp,
 }
 
 /// A finished request and its reply.
@@ -93,6 +109,7 @@ pub(crate) struct FinishedRequest {
     /// The approximate size of the reply.
     bytes: usize,
     only_reads: bool,
+    protocol: Protocol,
 }
 
 /// The reason why a step made no progress, or why its outcome is unknown.
@@ -100,6 +117,8 @@ enum StepError {
     /// The Raft group may have a different leader, so the step should be retried. Contains the
     /// reason.
     Retry(String),
+    /// The step's reply was lost, and its receipt has shown that it did not run.
+    ShutOut,
     /// The first `count` requests of the batch fail with `error`.
     Failed { count: usize, error: RequestError },
 }
@@ -121,7 +140,17 @@ impl RequestBatch {
         topology: Arc<Topology>,
         requests: VecDeque<LocatedRequest>,
     ) -> Self {
-        RequestBatch { submission, topology, requests, finished: Vec::new(), has_published: false }
+        RequestBatch {
+            submission,
+            topology,
+            requests,
+            finished: Vec::new(),
+            has_published: false,
+            has_written: false,
+            stopped_at: None,
+            earlier: EarlierReplies::default(),
+            issued_min: Timestamp(0),
+        }
     }
 
     /// Recomputes the request locations if the topology has changed, for example because a Raft
@@ -174,17 +203,23 @@ impl RequestBatch {
         let partitioner = &self.topology.partitioner;
         let run =
             self.requests[position].run(transaction, scheduling, &self.submission, partitioner);
-        run.map_err(|interrupt| match interrupt {
+        let bytes = run.map_err(|interrupt| match interrupt {
             Interrupt::Aborted(abort) => abort,
             Interrupt::NeedsDedicatedThread => Abort::Declined,
-        })
+        })?;
+
+        if !self.requests[position].output().has_written {
+            self.earlier.read_bytes += bytes;
+        }
+        Ok(bytes)
     }
 
     /// Moves the first `count` requests into a new batch.
     fn split_front(&mut self, count: usize) -> RequestBatch {
         let rest = self.requests.split_off(count);
         let front = mem::replace(&mut self.requests, rest);
-        RequestBatch::new(self.submission.clone(), self.topology.clone(), front)
+        let batch = RequestBatch::new(self.submission.clone(), self.topology.clone(), front);
+        RequestBatch { earlier: self.earlier_replies(), ..batch }
     }
 
     /// Finishes the first `count` requests with the replies from their latest runs, which must have
@@ -193,7 +228,11 @@ impl RequestBatch {
         self.finished.reserve(count);
         for mut request in self.requests.drain(..count) {
             let output = request.take_output();
-            self.has_published |= output.report.has_published;
+            self.has_published |= !output.report.publications.is_empty();
+            self.has_written |= output.has_written;
+            if output.is_failure && self.submission.stops_at_failure() {
+                self.stopped_at.get_or_insert(request.place);
+            }
             self.finished.push(FinishedRequest::of(&request, output.reply, output.bytes));
         }
     }
@@ -214,6 +253,21 @@ impl RequestBatch {
         );
     }
 
+    /// Finishes the first request with an error, and stops the batch if that is a failure.
+    fn fail_first(&mut self, error: ClientReply) {
+        if error.is_failure() {
+            self.stop_at(self.requests[0].place);
+        }
+        self.reply_to_first(error);
+    }
+
+    /// Lets no request run behind the failure at `place`, if the client relies on that.
+    fn stop_at(&mut self, place: usize) {
+        if self.submission.stops_at_failure() {
+            self.stopped_at = Some(self.stopped_at.map_or(place, |earlier| earlier.min(place)));
+        }
+    }
+
     /// Returns the reply for a `request` that failed with `error`, and counts the failure if the
     /// request is a transaction.
     fn error_reply(&self, request: &LocatedRequest, error: &RequestError) -> ClientReply {
@@ -222,7 +276,9 @@ impl RequestBatch {
         }
 
         let slot = request.location.slot;
-        let is_write = !request.only_reads;
+        // A read only has an unknown outcome if it precedes a write in its step. `TRYAGAIN` would
+        // then promise that the write has not run either.
+        let is_write = !request.only_reads || self.submission.stops_at_failure();
         let mode = if self.may_forward(request) { Mode::Proxy } else { Mode::Redirect };
         let topology = &self.topology;
 
@@ -239,7 +295,8 @@ impl RequestBatch {
 
 impl FinishedRequest {
     fn of(request: &LocatedRequest, reply: ClientReply, bytes: usize) -> Self {
-        FinishedRequest { place: request.place, reply, bytes, only_reads: request.only_reads }
+        let LocatedRequest { place, only_reads, protocol, .. } = *request;
+        FinishedRequest { place, reply, bytes, only_reads, protocol }
     }
 }
 
@@ -292,6 +349,26 @@ impl flin_groups::RequestBatch for RequestBatch {
     fn refuse(&mut self, position: usize, error: RequestError) {
         let reply = self.error_reply(&self.requests[position], &error);
         self.requests[position].set_output(reply, RunReport::default());
+    }
+
+    fn ends_before(&self, position: usize) -> bool {
+        let has_failed = self.requests[position - 1].output().is_failure;
+        (has_failed && self.submission.stops_at_failure())
+            || (!self.requests[position].only_reads && self.has_long_reads())
+    }
+
+    fn ticket(&self) -> Option<(PartitionId, &Ticket)> {
+        self.submission.ticket().map(|received| (received.partition, &received.ticket))
+    }
+
+    fn reject_ticket(&mut self, verdict: Verdict) {
+        if let Some(received) = self.submission.ticket() {
+            received.rejection.get_or_init(|| verdict);
+        }
+    }
+
+    fn receipt(&self, count: usize) -> Option<Bytes> {
+        self.encode_receipt(count)
     }
 
     fn committed(&mut self, count: usize) {

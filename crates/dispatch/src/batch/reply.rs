@@ -8,6 +8,8 @@ use flin_proto::peer::ForwardResult;
 use flin_resp::{Limits, Protocol, ReplyDecoder, Value};
 use prost::Message as _;
 
+use crate::errors;
+
 /// The reply to a request.
 pub(crate) enum ClientReply {
     /// A reply that has not been encoded yet.
@@ -22,6 +24,26 @@ impl ClientReply {
     /// Decodes the `encoded` reply to a typed request.
     pub(super) fn decode_typed(encoded: Bytes) -> Option<ClientReply> {
         decode_outcome(ForwardResult::decode(encoded).ok()?.result?).ok().map(ClientReply::Typed)
+    }
+
+    /// Returns whether this node has produced the reply, and it is a [failure](errors::is_failure).
+    pub(crate) fn is_failure(&self) -> bool {
+        matches!(self, ClientReply::Value(value) if errors::is_failure(value))
+    }
+
+    /// Returns the result of a typed request.
+    pub(crate) fn into_typed(self) -> BatchResult {
+        match self {
+            ClientReply::Typed(result) => result,
+            ClientReply::Value(_) | ClientReply::Encoded(_) => unreachable!("the request is typed"),
+        }
+    }
+
+    /// Returns the reply, encoded in the request's `protocol`.
+    pub(super) fn to_bytes(&self, protocol: Protocol) -> Bytes {
+        let mut encoded = BytesMut::new();
+        self.encode(protocol, &mut encoded);
+        encoded.freeze()
     }
 
     /// Returns the approximate size of the reply in bytes.

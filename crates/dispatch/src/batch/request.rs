@@ -2,10 +2,10 @@
 
 use std::{mem, slice};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use flin_commands::errors::static_error;
 use flin_commands::{
-    Call, CommandCategory, Exec, HandlerStop, Procedure, RunReport, Scheduling, Scope, Tx,
+    Call, CommandCategory, Exec, HandlerStop, Procedure, RunReport, Scheduling, Tx,
 };
 use flin_data::operation::REPLY_BYTES_MAX;
 use flin_data::partitioner::{KeyLocation, Partitioner};
@@ -75,6 +75,10 @@ pub(super) struct RunOutput {
     /// The approximate size of the reply.
     pub(super) bytes: usize,
     pub(super) report: RunReport,
+    /// Whether the run has written or published, so that it must not be repeated.
+    pub(super) has_written: bool,
+    /// Whether the reply is a [failure](crate::errors::is_failure).
+    pub(super) is_failure: bool,
     joint_work: JointWork,
 }
 
@@ -192,21 +196,13 @@ impl LocatedRequest {
                 (self.location.group, self.stale_reads) == (first.location.group, first.stale_reads)
             }
             // An `MSET` may have all its keys in one group by chance, and that must not split up a
-            // pipeline of `MSET`s. A `DEL` does not join the step, because a full disk rejects a
-            // transaction as a whole.
+            // pipeline of `MSET`s.
             None => {
-                self.location.group.is_none()
-                    || (self.writes_partitions_atomically() && !self.content.has_script())
+                let Location { group, spans_partitions, .. } = self.location;
+                group.is_none()
+                    || (spans_partitions && !self.only_reads && !self.content.has_script())
             }
         }
-    }
-
-    /// Returns whether the request writes to several partitions in one transaction. `MSET` does,
-    /// for example, but `DEL` does not.
-    fn writes_partitions_atomically(&self) -> bool {
-        let is_each = |call: &Call| call.command.scope == Scope::PartitionEach;
-        let is_each = matches!(&self.content, Content::Call(call) if is_each(call));
-        self.location.spans_partitions && !self.only_reads && !is_each
     }
 
     /// Returns whether the request counts as a transaction, as far as that can be known without
@@ -233,14 +229,16 @@ impl LocatedRequest {
         }
 
         let allows_bulk = self.bulk == Bulk::Possible;
+        let place = self.place;
         let kind = &|| self.content.kind(partitioner);
-        let environment = RunEnvironment { submission, scheduling, allows_bulk, kind };
+        let environment = RunEnvironment { submission, scheduling, allows_bulk, kind, place };
 
         // A shared commit merges the writes of several clients, so no change belongs to just one.
         let counts_writes = !self.only_reads && !transaction.is_shared;
         let own_writes = submission.own_writes.as_ref().filter(|_| counts_writes);
         transaction.accesses = own_writes.map(|_| Vec::new());
 
+        let earlier_writes = transaction.writes();
         let mut tx = Tx::new(transaction, &environment);
         let result = self.run_commands(&mut tx, &environment);
         let mut report = tx.report;
@@ -271,7 +269,12 @@ impl LocatedRequest {
                     false => JointWork::default(),
                 };
                 let bytes = reply.size_bytes();
-                self.output = Some(RunOutput { reply, bytes, report, joint_work });
+                let has_written =
+                    transaction.writes() > earlier_writes || !report.publications.is_empty();
+                // A script can return any error, including one that looks like a failure.
+                let is_failure = reply.is_failure() && !self.content.has_script();
+                self.output =
+                    Some(RunOutput { reply, bytes, report, has_written, is_failure, joint_work });
                 return Ok(bytes);
             }
             Ok(_) | Err(HandlerStop::NeedsOrigin) => Obstacle::NeedsOrigin,
@@ -307,11 +310,10 @@ impl LocatedRequest {
 
     /// Returns the joint work of the run that has just finished in `transaction`.
     fn joint_work(&self, transaction: &Transaction<'_>, scheduling: Scheduling) -> JointWork {
-        // `MGET` and `DEL` are barely slower across groups, and counting them would tie the
-        // partitions of every cache together.
+        // Counting `MGET` and `DEL` would tie the partitions of every cache together.
         let is_joint = match &self.content {
             Content::Exec(_) => true,
-            Content::Call(call) if call.command.scope == Scope::PartitionEach => false,
+            Content::Call(call) if call.only_deletes() => false,
             Content::Call(_) | Content::Typed(_) => !self.only_reads,
         };
 
@@ -342,9 +344,14 @@ impl LocatedRequest {
         tx: &mut Tx<'_, '_>,
         environment: &RunEnvironment<'_>,
     ) -> Result<ClientReply, HandlerStop> {
-        let is_call = matches!(self.content, Content::Call(_));
+        // A command begins its own transaction if it needs one.
+        let is_single_action = match &self.content {
+            Content::Call(_) => true,
+            Content::Exec(_) => false,
+            Content::Typed(typed) => typed.only_reads_versions(),
+        };
         if environment.scheduling != Scheduling::Executor
-            || (!is_call && self.location.spans_partitions)
+            || (!is_single_action && self.location.spans_partitions)
         {
             tx.begin()?;
         }
@@ -377,10 +384,22 @@ impl LocatedRequest {
         }
     }
 
-    /// Stores the output of a run, and returns the approximate size of `reply`.
+    /// Stores the output of a run that has changed nothing, and returns the size of `reply`.
     pub(super) fn set_output(&mut self, reply: ClientReply, report: RunReport) -> usize {
-        let joint_work = JointWork::default();
-        self.output.insert(RunOutput { bytes: reply.size_bytes(), reply, report, joint_work }).bytes
+        let output = RunOutput {
+            bytes: reply.size_bytes(),
+            has_written: false,
+            is_failure: reply.is_failure(),
+            joint_work: JointWork::default(),
+            reply,
+            report,
+        };
+        self.output.insert(output).bytes
+    }
+
+    /// Returns the output of the request's latest run.
+    pub(super) fn output(&self) -> &RunOutput {
+        self.output.as_ref().expect("the request has run")
     }
 
     /// Applies the effects of the request's latest run, which has committed.
@@ -412,7 +431,5 @@ fn fits_into_message(reply: &ClientReply, protocol: Protocol) -> bool {
         return true;
     }
 
-    let mut encoded = BytesMut::new();
-    reply.encode(protocol, &mut encoded);
-    encoded.len() <= REPLY_BYTES_MAX + (1 << 20)
+    reply.to_bytes(protocol).len() <= REPLY_BYTES_MAX + (1 << 20)
 }

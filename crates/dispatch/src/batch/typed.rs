@@ -2,7 +2,7 @@
 //! over shards use them.
 
 use bytes::Bytes;
-use flin_commands::{HandlerStop, Operation, Tx};
+use flin_commands::{HandlerStop, Tx};
 use flin_data::operation::{Read, Refusal, Reply, Write};
 use flin_groups::routing::requests::Operations;
 use flin_proto::peer;
@@ -31,6 +31,12 @@ impl TypedRequest {
             Operations::Writes(writes) => writes.iter().for_each(|write| write.each_key(visit)),
             Operations::Reads(reads) => reads.iter().flat_map(Read::keys).for_each(visit),
         }
+    }
+
+    /// Returns whether the request does nothing but read the versions of keys.
+    pub(super) fn only_reads_versions(&self) -> bool {
+        let Operations::Reads(reads) = &self.operations else { return false };
+        self.conditions.is_empty() && reads.iter().all(|read| matches!(read, Read::Version { .. }))
     }
 
     pub(super) fn size_bytes(&self) -> usize {
@@ -101,13 +107,5 @@ impl TypedRequest {
         };
         let conditions = conditions.into_iter().zip(expected).collect();
         Some(TypedRequest { conditions, operations })
-    }
-}
-
-/// Wraps a single `operation` in a batch.
-pub(crate) fn batch_of(operation: Operation) -> Operations {
-    match operation {
-        Operation::Read(read) => Operations::Reads(vec![read]),
-        Operation::Write(write) => Operations::Writes(vec![write]),
     }
 }

@@ -1,36 +1,38 @@
 //! Presents all partitions as a single keyspace, with the key, queue and topic operations that RESP
 //! and gRPC share.
 
-pub(crate) mod atomic_reads;
 pub(crate) mod partitions;
 pub mod reply;
 pub(crate) mod shard_counts;
 pub mod status;
 mod store;
 mod take;
+pub(crate) mod versions;
 mod wait;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use flin_commands::{Call, Command, Exec, Mode, Step};
 use flin_data::database::Database;
-use flin_data::operation::{Read, Refusal, Reply, Write};
+use flin_data::operation::{
+    Read, Refusal, Reply, WaitFor, WaiterId, WaiterRequest, WaiterStep, Write,
+};
 use flin_groups::routing::requests::{
     BatchResult, Operations, RequestError, Requests, Route, Topology,
 };
 use flin_resp::{Protocol, Value};
-use flin_storage::ids::PartitionId;
+use flin_storage::ids::{PartitionId, Timestamp};
+use futures::future::join_all;
 
 pub use wait::{Deadline, SeenStreams, WaitOutcome};
 
 use crate::batch::request::{Content, LocatedRequest};
 use crate::batch::typed::TypedRequest;
-use crate::batch::{ClientReply, RequestBatch};
-use crate::own_writes::OwnWrites;
+use crate::batch::{ClientReply, RequestBatch, Requester};
 use crate::transaction::submission::{Origin, Submission};
-use crate::{Services, errors};
+use crate::{Client, Services, errors};
 
 /// Access to all keys of the cluster, regardless of which nodes lead their partitions.
 #[derive(Clone, Copy)]
@@ -44,8 +46,8 @@ pub struct Keyspace<'a> {
     /// The only database that operations may use, or `None` if the caller has already checked the
     /// keys.
     pub database: Option<Database>,
-    /// The list that records the changes, if the client caches keys.
-    pub own_writes: Option<&'a OwnWrites>,
+    /// The connection that waits for the operations, if they do not end when it is closed.
+    pub client: Option<&'a dyn Client>,
 }
 
 /// The result of a keyspace operation.
@@ -112,7 +114,7 @@ impl<'a> Keyspace<'a> {
     /// Returns a linearizable view of the keyspace.
     pub fn new(services: &'a Arc<Services>) -> Self {
         let partitions = services.router.topology().partitions();
-        Keyspace { services, partitions, route: Route::LEADER, database: None, own_writes: None }
+        Keyspace { services, partitions, route: Route::LEADER, database: None, client: None }
     }
 
     /// Executes a single write and returns its reply.
@@ -220,6 +222,20 @@ impl<'a> Keyspace<'a> {
         )?)
     }
 
+    /// Waits until the clients that are blocked on `keys` have had their turn to pop a value.
+    pub(crate) async fn yield_to_waiters(&self, keys: BTreeSet<Bytes>) {
+        let router = &self.services.router;
+        let id = WaiterId { since: Timestamp(0), node: router.topology().node, sequence: 0 };
+
+        let mut yields = Vec::new();
+        for key in keys {
+            let partition = self.partition_of(&key);
+            let request = WaiterRequest { key, id, what: WaitFor::Value, step: WaiterStep::Yield };
+            yields.push(router.read(partition, vec![Read::Waiter(request.into())]));
+        }
+        join_all(yields).await;
+    }
+
     /// Returns the partition that stores `key`.
     pub fn partition_of(&self, key: &[u8]) -> PartitionId {
         self.services.router.topology().partitioner.partition_of(key)
@@ -237,11 +253,7 @@ impl<'a> Keyspace<'a> {
         checked?;
 
         let replies = self.run_batch(requests.into_iter().map(Content::Typed).collect()).await;
-        let result = |reply| match reply {
-            ClientReply::Typed(result) => result,
-            ClientReply::Value(_) | ClientReply::Encoded(_) => unreachable!("the request is typed"),
-        };
-        Ok(replies.into_iter().map(result).collect())
+        Ok(replies.into_iter().map(ClientReply::into_typed).collect())
     }
 
     /// Runs `contents` as a request batch and returns the replies in request order.
@@ -254,14 +266,14 @@ impl<'a> Keyspace<'a> {
         let requests = contents.into_iter().enumerate().map(request).collect();
 
         let mode = if forward { Mode::Proxy } else { Mode::Redirect };
-        let mut submission = Submission::new(self.services.clone(), Origin::Client(None), mode);
-        submission.own_writes = self.own_writes.cloned();
+        let submission = Submission::new(self.services.clone(), Origin::Client(None), mode);
 
         // Each caller charges the replies to its own client's memory, so do not count them here.
         let uncounted = self.services.memory.reservation_above(u64::MAX);
         let batch = RequestBatch::new(Arc::new(submission), topology, requests);
+        let requester = Requester { reservation: &uncounted, client: self.client };
         // Box the future so that it does not inflate every future that loops over shards.
-        let mut finished = Box::pin(batch.run_all(&uncounted)).await;
+        let (mut finished, _) = Box::pin(batch.run_all(requester)).await;
 
         finished.sort_unstable_by_key(|finished| finished.place);
         finished.into_iter().map(|finished| finished.reply).collect()

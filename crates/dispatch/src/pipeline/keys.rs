@@ -3,15 +3,12 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use flin_commands::{Command, CommandCategory, Flag, Operation, Procedure, Scope};
+use flin_commands::{Command, CommandCategory, Flag};
 use flin_data::keys::hash_of;
-use flin_data::operation::{Read, WaitFor, WaiterId, WaiterRequest, WaiterStep};
-use flin_groups::routing::requests::Requests;
-use flin_storage::ids::Timestamp;
-use futures::future::join_all;
 
-use super::{LastRequest, Pipeline};
+use super::Pipeline;
 use crate::batch::request::{Content, LocatedRequest};
+use crate::keyspace::Keyspace;
 use crate::own_writes::{OwnWrite, OwnWrites};
 
 /// The maximum number of keys that a connection remembers from its latest transactions.
@@ -19,17 +16,10 @@ const REMEMBERED_KEYS_MAX: usize = 256;
 
 impl Pipeline {
     /// Makes the pipeline record the changes that its requests make, and returns the keys that they
-    /// may change. The changes of a procedure that waits or loops are not recorded.
+    /// may change. The changes of a procedure are not recorded.
     pub fn record_writes(&mut self) -> Vec<Bytes> {
         let writers = self.requests.iter().filter(|request| !request.only_reads);
-        let mut keys: Vec<_> = writers.flat_map(|request| request.content.keys()).collect();
-        if let Some(LastRequest::Procedure {
-            procedure: Procedure::Operations(operations), ..
-        }) = self.last_request.as_deref()
-        {
-            keys.extend(operations.iter().flat_map(written_by));
-        }
-
+        let keys: Vec<_> = writers.flat_map(|request| request.content.keys()).collect();
         self.own_writes = (!keys.is_empty()).then(OwnWrites::default);
         keys
     }
@@ -50,27 +40,19 @@ impl Pipeline {
     /// this pipeline can pop them (docs/internals/execution.md). `remembered` contains the hashes
     /// of those transactions' keys.
     pub async fn yield_to_waiters(&mut self, remembered: &mut BTreeSet<u64>) {
-        let router = &self.services.router;
-        let mut yields = Vec::new();
-        let id = WaiterId { since: Timestamp(0), node: self.topology.node, sequence: 0 };
-        let remembers = !remembered.is_empty();
-
         // For each remembered key that this pipeline may pop from, wait until the blocked clients
         // have had their turn.
+        let remembers = !remembered.is_empty();
+        let mut awaited = BTreeSet::new();
         for request in self.requests.iter().filter(|request| remembers && may_pop(request)) {
             request.content.each_key(&mut |key| {
-                if let Some(partition) = request.location.partition
-                    && remembered.remove(&hash_of(key))
-                {
-                    let key = key.clone();
-                    let step = WaiterStep::Yield;
-                    let request = WaiterRequest { key, id, what: WaitFor::Value, step };
-                    yields.push(router.read(partition, vec![Read::Waiter(request.into())]));
+                if remembered.remove(&hash_of(key)) {
+                    awaited.insert(key.clone());
                 }
             });
         }
-        if !yields.is_empty() {
-            Box::pin(join_all(yields)).await;
+        if !awaited.is_empty() {
+            Box::pin(Keyspace::new(&self.services).yield_to_waiters(awaited)).await;
         }
 
         // Remember the keys that this pipeline's transactions may push to.
@@ -84,13 +66,6 @@ impl Pipeline {
                 });
             }
         }
-    }
-}
-
-fn written_by(operation: &Operation) -> Vec<Bytes> {
-    match operation {
-        Operation::Write(write) => write.keys(),
-        Operation::Read(_) => Vec::new(),
     }
 }
 
@@ -117,9 +92,9 @@ pub(super) fn may_push_unawaited(request: &LocatedRequest) -> bool {
         Content::Typed(_) => false,
         Content::Exec(_) => request.location.spans_partitions || request.content.has_script(),
         Content::Call(call) => {
-            let Command { category, scope, .. } = *call.command;
+            let category = call.command.category;
             let is_plain = category == CommandCategory::String
-                || scope == Scope::PartitionEach
+                || call.only_deletes()
                 || (category == CommandCategory::List && !request.location.spans_partitions);
             category == CommandCategory::Scripting || (request.location.keys > 1 && !is_plain)
         }

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use flin_commands::errors::{CROSSSLOT, LOADING, static_error};
-use flin_commands::{Call, Command, CommandCategory, Exec, Flag, Mode, Procedure, Scope};
+use flin_commands::{Call, Command, CommandCategory, Exec, Flag, Mode, Procedure};
 use flin_data::operation::PREPARE_BYTES_MAX;
 use flin_groups::routing::requests::{Requests, Topology};
 use flin_resp::{Protocol, Value};
@@ -28,10 +28,6 @@ use crate::batch::ClientReply;
 use crate::batch::request::{Content, LocatedRequest};
 use crate::own_writes::OwnWrites;
 use crate::usage::Bucket;
-
-/// The maximum number of keys that a non-atomic command such as `DEL` handles in one request. With
-/// more keys, the command runs partition by partition, so that other clients can run in between.
-const UNSPLIT_KEYS_MAX: usize = 1_024;
 
 /// The error for an oversized transaction. The executor would reject the transaction too, but with
 /// a different message.
@@ -59,7 +55,9 @@ pub struct Pipeline {
     used: Vec<Bucket>,
     /// The changes that the requests have made, if they are [recorded](Pipeline::record_writes).
     own_writes: Option<OwnWrites>,
-    /// Whether the client allows requests for different Raft groups to run concurrently.
+    /// See [`Pipeline::failure`].
+    failure: Option<usize>,
+    /// Whether the requests for different Raft groups may run concurrently.
     pub is_unordered: bool,
 }
 
@@ -88,6 +86,7 @@ impl Pipeline {
             may_push_unawaited: false,
             used: Vec::new(),
             own_writes: None,
+            failure: None,
             is_unordered: false,
         }
     }
@@ -123,6 +122,13 @@ impl Pipeline {
     /// Returns whether the pipeline is closed, which means that no more requests may be appended.
     pub fn is_closed(&self) -> bool {
         self.last_request.is_some()
+    }
+
+    /// Returns the position of the request that has stopped the pipeline with `TRYAGAIN` or
+    /// `UNKNOWNOUTCOME`, after the pipeline has run. The caller must then run nothing that the
+    /// client has sent behind that request, and close the connection after the replies.
+    pub fn failure(&self) -> Option<usize> {
+        self.failure
     }
 
     /// Appends a reply that is already known. `position` is the index of its command in the command
@@ -202,7 +208,7 @@ impl Pipeline {
         match &request.content {
             Content::Call(call) if may_be_procedure(call, &request) => {
                 let procedure = call.procedure(&self.topology.partitioner)?;
-                match procedure.filter(|planned| !self.fits_batch(planned, call, &request)) {
+                match procedure.filter(|planned| !self.fits_batch(planned, &request)) {
                     None => {}
                     Some(procedure) if self.can_choose_shard(&procedure, &request) => {
                         self.unplaced.push_back((request.place, procedure));
@@ -233,11 +239,11 @@ impl Pipeline {
         Ok(())
     }
 
-    /// Returns whether a leader can run the `procedure` of `call` on its own, as part of a request
-    /// batch.
-    fn fits_batch(&self, procedure: &Procedure, call: &Call, request: &LocatedRequest) -> bool {
+    /// Returns whether a leader can run the `procedure` of `request` on its own, as part of a
+    /// request batch.
+    fn fits_batch(&self, procedure: &Procedure, request: &LocatedRequest) -> bool {
         match procedure {
-            Procedure::Operations(_) => !is_split(call, request),
+            Procedure::Operations(_) => !is_split(request),
             // A queue that is known to have a single shard behaves like any other key.
             Procedure::Queue(key, action) if action.fits_one_shard() => {
                 self.services.shard_counts.shards(key) == Some(1)
@@ -255,17 +261,11 @@ fn may_be_procedure(call: &Call, request: &LocatedRequest) -> bool {
         CommandCategory::Queue | CommandCategory::Topic | CommandCategory::Transactions
     ) || call.command.has(Flag::Blocking)
         || request.location.keys == 0
-        || is_split(call, request)
+        || is_split(request)
 }
 
-/// Returns whether `call` should be executed partition by partition, provided that it has a
+/// Returns whether `request` should be read in each Raft group separately, provided that it has a
 /// separate operation for each partition.
-fn is_split(call: &Call, request: &LocatedRequest) -> bool {
-    let location = request.location;
-    let is_atomic = call.command.scope != Scope::PartitionEach;
-    location.spans_partitions
-        && match location.group {
-            None => !is_atomic || request.only_reads,
-            Some(_) => !is_atomic && location.keys > UNSPLIT_KEYS_MAX,
-        }
+fn is_split(request: &LocatedRequest) -> bool {
+    request.only_reads && request.location.spans_partitions && request.location.group.is_none()
 }

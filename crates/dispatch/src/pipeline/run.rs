@@ -4,17 +4,18 @@ use std::mem;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use flin_commands::{Lookups, Mode, Procedure};
+use flin_commands::{Lookups, Mode};
 use flin_resp::Value;
+use flin_storage::mutant::{Bug, is_active};
 
 use super::{LastRequest, Pipeline, PipelineReply};
-use crate::Client;
-use crate::batch::{ClientReply, RequestBatch};
+use crate::batch::{ClientReply, RequestBatch, Requester};
 use crate::client_memory::MemoryReservation;
 use crate::keyspace::Keyspace;
 use crate::procedure::{Context, statistics};
-use crate::transaction::submission::{Origin, Submission};
+use crate::transaction::submission::{Order, Origin, Submission};
 use crate::usage::now_s;
+use crate::{Client, errors};
 
 impl Pipeline {
     /// Executes all requests, removes their replies from the pipeline, and returns them in request
@@ -38,9 +39,17 @@ impl Pipeline {
             let origin = Origin::Client(client.caller());
             let mut submission = Submission::new(self.services.clone(), origin, mode);
             submission.own_writes = self.own_writes.clone();
+            submission.order = self.order();
 
             let batch = RequestBatch::new(Arc::new(submission), self.topology.clone(), requests);
-            for finished in batch.run_all(reservation).await {
+            let (finished, stopped_at) =
+                batch.run_all(Requester { reservation, client: Some(client) }).await;
+
+            // Requests behind the failure may have been in flight, so their replies take priority.
+            if let Some(place) = stopped_at {
+                self.stop_at(place);
+            }
+            for finished in finished {
                 self.replies[finished.place].content = finished.reply;
             }
         }
@@ -53,17 +62,48 @@ impl Pipeline {
             // The request has already taken effect, so its reply is sent regardless of the memory
             // limit.
             reservation.resize(reservation.bytes() + value.approximate_bytes() as u64);
-            self.replies[last].content = ClientReply::Value(value);
+            self.reply_at(last, value);
         }
 
         mem::take(&mut self.replies).into_iter()
+    }
+
+    fn order(&self) -> Order {
+        match self.mode {
+            Mode::Redirect => Order::WithinGroups,
+            Mode::Proxy if self.is_unordered => Order::WithinGroupsUntilFailure,
+            Mode::Proxy => Order::Total,
+        }
+    }
+
+    /// Sets the reply at `place`, and stops the pipeline if that reply is a failure.
+    pub(super) fn reply_at(&mut self, place: usize, reply: Value) {
+        if self.mode == Mode::Proxy
+            && errors::is_failure(&reply)
+            && !is_active(Bug::ContinueBehindFailure)
+        {
+            self.stop_at(place);
+        }
+        self.replies[place].content = ClientReply::Value(reply);
+    }
+
+    /// Rejects all requests behind the failure at `place`.
+    fn stop_at(&mut self, place: usize) {
+        for reply in &mut self.replies[place + 1..] {
+            reply.content = ClientReply::Value(errors::BEHIND_FAILURE);
+        }
+
+        self.failure = Some(place);
+        self.requests.clear();
+        self.unplaced.clear();
+        self.last_request = None;
     }
 
     async fn run_last(&mut self, last_request: LastRequest, client: &dyn Client) -> Value {
         let watched = &mut self.replies.last_mut().expect("each request has a reply").watched;
         let context = |command, stale_reads, mode| Context {
             command,
-            keyspace: Keyspace::new(&self.services),
+            keyspace: Keyspace { client: Some(client), ..Keyspace::new(&self.services) },
             client,
             caller: client.caller(),
             mode,
@@ -77,10 +117,7 @@ impl Pipeline {
                 statistics::info(&context(command, false, self.mode), &sections).await
             }
             LastRequest::Procedure { call, procedure, stale_reads, mode } => {
-                let mut context = context(call.command, stale_reads, mode);
-                if let Procedure::Operations(_) = procedure {
-                    context.keyspace.own_writes = self.own_writes.as_ref();
-                }
+                let context = context(call.command, stale_reads, mode);
                 let reply = context.run(&call, procedure, watched).await;
 
                 let mut lookups = Lookups::default();

@@ -12,7 +12,6 @@ use flin_commands::{CommandCategory, Mode, Procedure};
 use flin_data::operation::{QueueWrite, queue_shard_key, shard_key, split_shard};
 
 use super::Pipeline;
-use crate::batch::ClientReply;
 use crate::batch::request::{Content, LocatedRequest, Location};
 use crate::keyspace::{Keyspace, Result};
 
@@ -105,7 +104,7 @@ impl Pipeline {
                     Ok(shard) => call.shard = shard,
                     Err(error) => {
                         let reply = error.reply(call.command, None, self.mode, &self.topology);
-                        self.replies[request.place].content = ClientReply::Value(reply);
+                        self.reply_at(request.place, reply);
                         continue;
                     }
                 }

@@ -6,9 +6,13 @@
 //! transactions run one after another in a single optimistic transaction, and commit together
 //! in a *shared commit*, a technique that is also known as group commit.
 //!
+//! The [shortcuts](crate::batch) of long pipelines have a [`Lane`] of their own, so that they delay
+//! no script.
+//!
 //! A transaction blocks its thread while it computes or fetches rows, so shared commits run on
 //! blocking threads.
 
+use std::collections::BTreeSet;
 use std::mem;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -20,9 +24,9 @@ use flin_data::operation::Reply;
 use flin_data::transaction::{Abort, Transaction};
 use flin_groups::clock::Clock;
 use flin_groups::routing::requests::{RequestError, Requests};
-use flin_groups::transaction::Coordinator;
+use flin_groups::transaction::{Coordinator, Plan};
 use flin_storage::mutex::lock;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -33,17 +37,48 @@ const WAITING_MAX: usize = 4_096;
 
 /// The maximum number of transactions in one shared commit.
 const SHARED_COMMIT_TXNS_MAX: usize = 256;
-/// How long a shared commit waits for the previous one to finish. Overlapping commits conflict with
-/// each other, but a commit that takes longer than this is probably waiting for an election.
-const SHARED_COMMIT_TIME: Duration = Duration::from_secs(1);
-/// The maximum number of concurrent shared commits. The same limit applies separately to dedicated
-/// threads.
+/// The maximum number of concurrent shared commits in each lane. The same limit applies separately
+/// to dedicated threads.
 const THREADS_MAX: usize = 16;
+
+/// The time after which a shared commit of shortcuts starts no further pipeline. Fetching elements
+/// one by one is slower than letting many pipelines go run by run.
+const SHORTCUTS_TIME_US: u64 = 25_000;
+
+/// A queue of transactions that share their commits only with each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Lane {
+    /// Requests that must be atomic. They are retried until they commit.
+    Atomic,
+    /// Requests that only need to stay in order. They get one attempt, because they can also run
+    /// one after another.
+    Shortcut,
+}
+
+impl Lane {
+    /// Returns how long a shared commit waits for the previous one to finish. Overlapping commits
+    /// may conflict with each other, but a commit that takes longer than this is probably waiting
+    /// for an election or fetching many elements.
+    fn patience(self) -> Duration {
+        match self {
+            Lane::Atomic => Duration::from_secs(1),
+            Lane::Shortcut => Duration::from_millis(50),
+        }
+    }
+}
+
+/// A key that a transaction names.
+pub(crate) struct NamedKey {
+    pub(crate) key: Bytes,
+    /// Whether the transaction only overwrites or deletes the key.
+    pub(crate) ignores_value: bool,
+}
 
 /// A handle to the transaction runner. It is cheap to clone.
 #[derive(Clone)]
 pub struct Transactions {
-    txns: mpsc::Sender<QueuedTxn>,
+    atomic: mpsc::Sender<QueuedTxn>,
+    shortcuts: mpsc::Sender<QueuedTxn>,
     pub(crate) coordinator: Arc<dyn AnyCoordinator>,
     tasks: TaskTracker,
 }
@@ -70,7 +105,7 @@ pub(crate) enum Interrupt {
 
 /// One client's transaction, as submitted to the runner.
 struct QueuedTxn {
-    keys: Vec<Bytes>,
+    keys: Vec<NamedKey>,
     requests: Arc<Mutex<dyn OptimisticBatch>>,
     /// The number of requests that the latest run completed.
     done: usize,
@@ -85,6 +120,11 @@ impl QueuedTxn {
             lock(&self.requests).committed(self.done);
         }
         let _ = self.sender.send(outcome.map(|()| self.done));
+    }
+
+    /// Returns a shortcut to its caller without committing any of its requests.
+    fn give_back(self) {
+        let _ = self.sender.send(Ok(0));
     }
 }
 
@@ -114,9 +154,10 @@ impl<R: Requests> AnyCoordinator for Runner<R> {
 impl Transactions {
     /// Starts a runner, which stops when its last handle is dropped.
     pub fn start(requests: impl Requests, clock: Arc<dyn Clock>) -> Self {
-        let (transactions, runner, waiting) =
-            Self::new(Coordinator::new(requests, clock, rand::random()));
-        tokio::spawn(runner.dispatch(waiting));
+        let (transactions, runner, [atomic, shortcuts]) =
+            Self::new(Coordinator::new(requests, clock.clone(), rand::random()), clock);
+        tokio::spawn(runner.clone().dispatch(Lane::Atomic, atomic));
+        tokio::spawn(runner.dispatch(Lane::Shortcut, shortcuts));
         transactions
     }
 
@@ -127,39 +168,30 @@ impl Transactions {
         clock: Arc<dyn Clock>,
         seed: u64,
     ) -> (Self, impl Future<Output = ()>) {
-        let (transactions, runner, mut waiting) =
-            Self::new(Coordinator::new(requests, clock, seed).without_blocking());
+        let (transactions, runner, [atomic, shortcuts]) =
+            Self::new(Coordinator::new(requests, clock.clone(), seed).without_blocking(), clock);
 
         let work = async move {
-            let mut queued = Vec::new();
-            let mut alone = Vec::new();
-            while waiting.recv_many(&mut queued, SHARED_COMMIT_TXNS_MAX).await > 0 {
-                runner
-                    .run(mem::take(&mut queued), Scheduling::SharedCommit, |txn| alone.push(txn))
-                    .await;
-                for txn in alone.drain(..) {
-                    runner.run(vec![txn], Scheduling::DedicatedThread, drop).await;
-                }
-            }
+            let atomic = runner.dispatch_without_threads(Lane::Atomic, atomic);
+            join(atomic, runner.dispatch_without_threads(Lane::Shortcut, shortcuts)).await;
         };
-
         (transactions, work)
     }
 
     fn new<R: Requests>(
         coordinator: Coordinator<R>,
-    ) -> (Self, Arc<Runner<R>>, mpsc::Receiver<QueuedTxn>) {
-        let (txns, waiting) = mpsc::channel(WAITING_MAX);
+        clock: Arc<dyn Clock>,
+    ) -> (Self, Arc<Runner<R>>, [mpsc::Receiver<QueuedTxn>; 2]) {
+        let (atomic, waiting_atomic) = mpsc::channel(WAITING_MAX);
+        let (shortcuts, waiting_shortcuts) = mpsc::channel(WAITING_MAX);
         let tasks = TaskTracker::new();
         tasks.close();
 
-        let runner = Arc::new(Runner {
-            coordinator,
-            shared_commits: Arc::new(Semaphore::new(THREADS_MAX)),
-            dedicated_threads: Semaphore::new(THREADS_MAX),
-            tasks: tasks.clone(),
-        });
-        (Transactions { txns, coordinator: runner.clone(), tasks }, runner, waiting)
+        let dedicated_threads = Semaphore::new(THREADS_MAX);
+        let runner =
+            Arc::new(Runner { coordinator, clock, dedicated_threads, tasks: tasks.clone() });
+        let transactions = Transactions { atomic, shortcuts, coordinator: runner.clone(), tasks };
+        (transactions, runner, [waiting_atomic, waiting_shortcuts])
     }
 
     /// Resolves when no transaction is running and all locks have been released.
@@ -175,11 +207,13 @@ impl Transactions {
     /// Returns the same errors as [`Coordinator::run`].
     pub(crate) async fn run(
         &self,
-        keys: Vec<Bytes>,
+        lane: Lane,
+        keys: Vec<NamedKey>,
         requests: Arc<Mutex<dyn OptimisticBatch>>,
     ) -> Result<usize, RequestError> {
+        let queue = if lane == Lane::Atomic { &self.atomic } else { &self.shortcuts };
         let (sender, outcome) = oneshot::channel();
-        if self.txns.send(QueuedTxn { keys, requests, done: 0, sender }).await.is_err() {
+        if queue.send(QueuedTxn { keys, requests, done: 0, sender }).await.is_err() {
             return Err(RequestError::TryLater("the node is stopping".into()));
         }
 
@@ -191,7 +225,7 @@ impl Transactions {
 
 struct Runner<R> {
     coordinator: Coordinator<R>,
-    shared_commits: Arc<Semaphore>,
+    clock: Arc<dyn Clock>,
     dedicated_threads: Semaphore,
     tasks: TaskTracker,
 }
@@ -199,24 +233,64 @@ struct Runner<R> {
 impl<R: Requests> Runner<R> {
     /// Collects the waiting transactions into shared commits and runs each of them on a blocking
     /// thread, until all handles are dropped.
-    async fn dispatch(self: Arc<Self>, mut waiting: mpsc::Receiver<QueuedTxn>) {
+    async fn dispatch(self: Arc<Self>, lane: Lane, mut waiting: mpsc::Receiver<QueuedTxn>) {
+        let shared_commits = Arc::new(Semaphore::new(THREADS_MAX));
         loop {
-            let permit = self.shared_commits.clone().acquire_owned().await;
             let mut queued = Vec::new();
             if waiting.recv_many(&mut queued, SHARED_COMMIT_TXNS_MAX).await == 0 {
                 return;
             }
 
+            // The running commits may be waiting for a group that these pipelines do not use.
+            if lane == Lane::Shortcut && shared_commits.available_permits() == 0 {
+                queued.into_iter().for_each(QueuedTxn::give_back);
+                continue;
+            }
+            let permit = shared_commits.clone().acquire_owned().await;
+
             let runner = self.clone();
             let running = self.tasks.spawn_blocking(move || {
                 let run_dedicated = |txn| runner.run_on_dedicated_thread(txn);
-                pollster::block_on(runner.run(queued, Scheduling::SharedCommit, run_dedicated));
+                pollster::block_on(runner.run_shared(lane, queued, run_dedicated));
                 drop(permit);
             });
 
             // Overlapping commits would conflict, so give this commit time to finish.
-            let _ = timeout(SHARED_COMMIT_TIME, running).await;
+            let _ = timeout(lane.patience(), running).await;
         }
+    }
+
+    /// Works like [`Runner::dispatch`], but runs one commit at a time on the current thread.
+    async fn dispatch_without_threads(&self, lane: Lane, mut waiting: mpsc::Receiver<QueuedTxn>) {
+        let mut queued = Vec::new();
+        let mut alone = Vec::new();
+        while waiting.recv_many(&mut queued, SHARED_COMMIT_TXNS_MAX).await > 0 {
+            self.run_shared(lane, mem::take(&mut queued), |txn| alone.push(txn)).await;
+            for txn in alone.drain(..) {
+                self.run_alone(txn).await;
+            }
+        }
+    }
+
+    /// Runs `txns` in one shared commit. An atomic transaction that cannot share the commit is
+    /// passed to `run_dedicated`.
+    async fn run_shared(
+        &self,
+        lane: Lane,
+        txns: Vec<QueuedTxn>,
+        mut run_dedicated: impl FnMut(QueuedTxn),
+    ) {
+        let plan = Plan { yields_to_conflicts: lane == Lane::Shortcut, ..plan_of(&txns) };
+        let leave = |txn: QueuedTxn| match lane {
+            Lane::Atomic => run_dedicated(txn),
+            Lane::Shortcut => txn.give_back(),
+        };
+        self.run(plan, txns, Scheduling::SharedCommit, leave).await;
+    }
+
+    async fn run_alone(&self, txn: QueuedTxn) {
+        let txns = vec![txn];
+        self.run(plan_of(&txns), txns, Scheduling::DedicatedThread, drop).await;
     }
 
     /// Runs `txn` on a dedicated thread, with its own commit.
@@ -225,25 +299,30 @@ impl<R: Requests> Runner<R> {
         self.tasks.spawn(async move {
             let _permit = runner.dedicated_threads.acquire().await;
             let runner = runner.clone();
-            let run = move || {
-                pollster::block_on(runner.run(vec![txn], Scheduling::DedicatedThread, drop))
-            };
-            let _ = spawn_blocking(run).await;
+            let _ = spawn_blocking(move || pollster::block_on(runner.run_alone(txn))).await;
         });
     }
 
     /// Runs `txns` and commits them together. A transaction that cannot share the commit is passed
-    /// to `run_dedicated`.
+    /// to `leave`.
     async fn run(
         &self,
+        plan: Plan,
         mut txns: Vec<QueuedTxn>,
         scheduling: Scheduling,
-        mut run_dedicated: impl FnMut(QueuedTxn),
+        mut leave: impl FnMut(QueuedTxn),
     ) {
-        let keys = txns.iter().flat_map(|txn| &txn.keys).cloned().collect();
+        let is_shortcut = plan.yields_to_conflicts;
         let body = |transaction: &mut Transaction<'_>| {
             transaction.is_shared = txns.len() > 1;
+            let deadline_us = self.clock.monotonic_us() + SHORTCUTS_TIME_US;
+
             for position in 0..txns.len() {
+                if is_shortcut && self.clock.monotonic_us() > deadline_us {
+                    txns.drain(position..).for_each(QueuedTxn::give_back);
+                    break;
+                }
+
                 let run =
                     lock(&txns[position].requests).run_in_optimistic_txn(transaction, scheduling);
                 match run {
@@ -252,7 +331,7 @@ impl<R: Requests> Runner<R> {
                     Err(Interrupt::NeedsDedicatedThread) => {
                         // Move the slow transaction out of the shared commit, and restart to
                         // discard its writes.
-                        run_dedicated(txns.remove(position));
+                        leave(txns.remove(position));
                         return Err(Abort::Restart);
                     }
                 }
@@ -260,7 +339,7 @@ impl<R: Requests> Runner<R> {
             Ok(())
         };
 
-        match self.coordinator.run(keys, body).await {
+        match self.coordinator.run(plan, body).await {
             Ok(((), committed)) => {
                 txns.into_iter().for_each(|txn| txn.reply(Ok(())));
                 self.coordinator.release(committed).await;
@@ -269,7 +348,22 @@ impl<R: Requests> Runner<R> {
                 txns.into_iter().for_each(|txn| txn.reply(Err(error.clone())));
             }
             // Nothing was committed, and only one transaction may be at fault, so retry each alone.
-            Err(_) => txns.into_iter().for_each(run_dedicated),
+            Err(_) => txns.into_iter().for_each(leave),
         }
     }
+}
+
+/// Combines the keys of transactions that commit together.
+fn plan_of(txns: &[QueuedTxn]) -> Plan {
+    let mut plan = Plan::default();
+    let mut read = BTreeSet::new();
+    for NamedKey { key, ignores_value } in txns.iter().flat_map(|txn| &txn.keys) {
+        plan.keys.insert(key.clone());
+        if !ignores_value {
+            read.insert(key.clone());
+        }
+    }
+
+    plan.overwritten = &plan.keys - &read;
+    plan
 }

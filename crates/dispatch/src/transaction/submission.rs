@@ -1,12 +1,15 @@
 //! The state that all requests of a pipeline share: which client sent them, and whether another
 //! node forwarded them.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 
 use flin_commands::Mode;
 use flin_commands::acl::User;
+use flin_data::receipt::{Ticket, Verdict};
 use flin_groups::LeadershipProof;
+use flin_storage::ids::PartitionId;
+use flin_storage::mutant::{Bug, is_active};
 
 use crate::own_writes::OwnWrites;
 use crate::{Caller, Services};
@@ -21,10 +24,32 @@ pub(crate) struct Submission {
     pub(crate) services: Arc<Services>,
     pub(crate) origin: Origin,
     pub(crate) mode: Mode,
+    pub(crate) order: Order,
     /// The time on the monotonic clock at which the last of the requests arrived.
     pub(crate) received_us: u64,
     /// The changes that the requests have made, if the client caches keys.
     pub(crate) own_writes: Option<OwnWrites>,
+}
+
+/// The order in which the requests of a pipeline take effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Order {
+    /// The requests keep their order within each Raft group, and a failure affects no other
+    /// request.
+    WithinGroups,
+    /// Like `WithinGroups`, but no request starts behind a [failure](crate::errors::is_failure).
+    WithinGroupsUntilFailure,
+    /// All requests keep their order, and no request starts behind a failure.
+    Total,
+}
+
+/// The ticket of a forwarded batch, on the node that executes the batch.
+pub(crate) struct ReceivedTicket {
+    pub(crate) ticket: Ticket,
+    /// The partition of the ticket's receipt.
+    pub(crate) partition: PartitionId,
+    /// The reason why the ticket was rejected, if it was.
+    pub(crate) rejection: OnceLock<Verdict>,
 }
 
 /// The sender of a pipeline's requests.
@@ -45,13 +70,44 @@ pub(crate) enum Origin {
         is_returned: AtomicBool,
         /// The proof that covers the reads, if this node and the forwarding node form a majority.
         proof: Option<LeadershipProof>,
+        ticket: Option<ReceivedTicket>,
     },
 }
 
 impl Submission {
     pub(crate) fn new(services: Arc<Services>, origin: Origin, mode: Mode) -> Self {
         let received_us = services.clock.monotonic_us();
-        Submission { services, origin, mode, received_us, own_writes: None }
+        let order = Order::WithinGroups;
+        Submission { services, origin, mode, order, received_us, own_writes: None }
+    }
+
+    /// Returns a submission in which the reads of a client's `pipeline` run concurrently.
+    pub(crate) fn concurrent_reads_of(pipeline: &Submission) -> Self {
+        let Origin::Client(caller) = &pipeline.origin else {
+            unreachable!("a forwarded batch takes no shortcuts")
+        };
+        Submission::new(pipeline.services.clone(), Origin::Client(caller.clone()), pipeline.mode)
+    }
+
+    pub(crate) fn stops_at_failure(&self) -> bool {
+        self.order != Order::WithinGroups && !is_active(Bug::ContinueBehindFailure)
+    }
+
+    pub(crate) fn ticket(&self) -> Option<&ReceivedTicket> {
+        match &self.origin {
+            Origin::Client(_) => None,
+            Origin::Peer { ticket, .. } => ticket.as_ref(),
+        }
+    }
+
+    /// Returns the verdict on the requests' ticket, if that has been rejected.
+    pub(crate) fn rejection(&self) -> Option<Verdict> {
+        self.ticket()?.rejection.get().copied()
+    }
+
+    /// Returns whether this node must not run any more of the forwarded requests.
+    pub(crate) fn is_given_up(&self) -> bool {
+        self.is_returned_to_origin() || self.rejection().is_some()
     }
 
     /// Returns the client's permissions.

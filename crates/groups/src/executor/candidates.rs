@@ -10,6 +10,7 @@ use std::ops::ControlFlow;
 use std::{iter, mem};
 
 use bytes::Bytes;
+use flin_data::database::Database;
 use flin_data::keys::{EngineKey, hash_of, indexes};
 use flin_storage::engine::{Edit, Engine, Result};
 use flin_storage::ids::{PartitionId, Timestamp};
@@ -90,6 +91,7 @@ impl Candidates {
                 && let Some(expires) = indexes::expiry_of(&indexes::entry_of(value.as_deref()))
                 && expires < self.expiries_from
                 && let Some((partition, EngineKey::Data(key))) = EngineKey::parse(key)
+                && !Database::is_receipt_key(key)
             {
                 let rank = (expires.0, 0);
                 let key = Bytes::copy_from_slice(key);
@@ -192,6 +194,10 @@ impl Search<'_> {
             let share = led.1.keys * count as u64 / self.keys();
             let end = sample.keys.len() + SAMPLED_PER_EVICTION + share as usize;
             sample::visit_by_expiry(self.engine, led, from, |key, expires| {
+                if Database::is_receipt_key(key) {
+                    return ControlFlow::Continue(());
+                }
+
                 let flow = sample.add(self.candidate(led.0, key, expires));
                 if flow.is_continue() && sample.keys.len() < end {
                     return flow;

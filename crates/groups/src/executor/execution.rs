@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::collections::VecDeque;
+use std::ops::ControlFlow;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::OnceLock;
 use std::{mem, slice};
@@ -259,6 +260,10 @@ impl Execution<'_> {
             return Ok(None);
         }
 
+        if let ControlFlow::Break(result) = self.check_ticket(batch)? {
+            return Ok(result);
+        }
+
         let fetched = &submitted.fetched[..];
         let partitions = &*self.executor.worker.partitions;
         let others = OtherPartitions { fetched, partitions, needed: OnceLock::new() };
@@ -273,6 +278,7 @@ impl Execution<'_> {
         while done < batch.count()
             && self.entry.has(batch.partition(done))
             && (done == 0 || (!self.entry.is_exhausted() && reply_bytes < batch::STEP_BYTES_MAX))
+            && (done == 0 || !batch.ends_before(done))
         {
             // A panic must not stop the executor. The request is retried as an optimistic
             // transaction, where a panic fails only the requests that are committed together with
@@ -321,6 +327,8 @@ impl Execution<'_> {
             done += 1;
         }
 
+        self.store_receipt(batch, done)?;
+
         let needed = others.needed.into_inner().map(Box::new);
         let awaited = admission.into_keys_with_waiters();
         let outcome =
@@ -364,10 +372,11 @@ impl Execution<'_> {
 }
 
 /// The result of running a batch's requests in an entry.
-struct ExecutedBatch {
-    outcome: BatchOutcome,
+#[derive(Default)]
+pub(super) struct ExecutedBatch {
+    pub outcome: BatchOutcome,
     /// The number of finished requests that were refused.
-    refused: usize,
+    pub refused: usize,
     events: Vec<KeyEvent>,
     reply_bytes: usize,
 }

@@ -91,6 +91,7 @@ mod ownership;
 pub(crate) mod progress;
 pub(crate) mod queue;
 mod reads;
+mod receipts;
 pub mod replay;
 mod sample;
 mod sweep;

@@ -373,10 +373,17 @@ impl Worker {
         (0..partitions).map(|partition| &self.shared.partitions.of(PartitionId(partition)).traffic)
     }
 
+    /// Returns the `rate` of every partition, without trailing zeros.
+    fn rates(&self, rate: impl Fn(&Traffic) -> u32) -> Vec<u32> {
+        let mut rates: Vec<_> = self.traffic().map(rate).collect();
+        let used = rates.iter().rposition(|rate| *rate > 0);
+        rates.truncate(used.map_or(0, |last| last + 1));
+        rates
+    }
+
     fn work_report(&self, led: &[LedGroup]) -> WorkReport {
-        let mut joint_per_second: Vec<_> = self.traffic().map(Traffic::joint_rate).collect();
-        let used = joint_per_second.iter().rposition(|rate| *rate > 0);
-        joint_per_second.truncate(used.map_or(0, |last| last + 1));
+        let joint_per_second = self.rates(|traffic| traffic.joint.rate());
+        let ordered_per_second = self.rates(|traffic| traffic.ordered.rate());
 
         let now_ms = self.deps.clock.monotonic_ms();
         let required =
@@ -394,13 +401,22 @@ impl Worker {
         let dominant_names = busiest.into_iter().chain(largest).filter_map(named).collect();
 
         let ties = self.cluster.iter().flat_map(|state| &state.workload.ties);
-        let samples: Vec<_> = ties
+        let mut samples: Vec<_> = ties
             .flat_map(|tie| &tie.partitions)
-            .filter_map(|id| self.shared.partitions.of(*id).traffic.joint_sample(now_ms))
+            .filter_map(|id| self.shared.partitions.of(*id).traffic.joint.sample(now_ms))
             .collect();
+        if self.cluster.as_ref().is_some_and(|state| state.workload.hold.is_some()) {
+            samples.extend(self.traffic().filter_map(|traffic| traffic.ordered.sample(now_ms)));
+        }
         let tie_causes = widest_requests(samples.iter().map(AsRef::as_ref));
 
-        WorkReport { joint_per_second, required_partitions, dominant_names, tie_causes }
+        WorkReport {
+            joint_per_second,
+            ordered_per_second,
+            required_partitions,
+            dominant_names,
+            tie_causes,
+        }
     }
 
     fn load(&self, partition: PartitionId) -> PartitionLoad {

@@ -39,15 +39,25 @@ pub(crate) struct Traffic {
     requests: AtomicU32,
     /// The requests that use this partition together with others. Unlike reads and writes, these
     /// are also counted on nodes that do not lead the partition.
-    joint: Meter,
+    pub(crate) joint: SampledMeter,
+    /// The ordered work in this partition, which is counted on the client's node.
+    pub(crate) ordered: SampledMeter,
     /// The monotonic time at which the current counts started.
     since_ms: AtomicU64,
     required_until_ms: AtomicU64,
     candidate: Mutex<Candidate>,
-    joint_sample: Mutex<Option<JointSample>>,
 }
 
-/// The first joint request in the latest measuring period that had any.
+/// A meter that also keeps a sample of the requests that it counts.
+#[derive(Default)]
+pub(crate) struct SampledMeter {
+    meter: Meter,
+    /// The monotonic time at which the current count started.
+    since_ms: AtomicU64,
+    sample: Mutex<Option<JointSample>>,
+}
+
+/// The first request in the latest measuring period that had any.
 struct JointSample {
     request: Arc<JointRequest>,
     sampled_ms: u64,
@@ -80,23 +90,6 @@ impl Traffic {
 
     pub(crate) fn add_writes(&self, count: u64) {
         self.writes.count.fetch_add(count, Relaxed);
-    }
-
-    /// Counts joint requests. Only the first call in each measuring period calls `describe`, so the
-    /// cost of sampling does not grow with the load.
-    pub(crate) fn add_joint(&self, count: u64, describe: impl FnOnce() -> Arc<JointRequest>) {
-        if self.joint.count.fetch_add(count, Relaxed) == 0 {
-            let sampled_ms = self.since_ms.load(Relaxed);
-            let sample = JointSample { request: describe(), sampled_ms };
-            *lock(&self.joint_sample) = Some(sample);
-        }
-    }
-
-    /// Returns a recent request that used this partition together with others.
-    pub(crate) fn joint_sample(&self, now_ms: u64) -> Option<Arc<JointRequest>> {
-        let sample = lock(&self.joint_sample);
-        let JointSample { request, sampled_ms } = sample.as_ref()?;
-        (now_ms < sampled_ms + JOINT_SAMPLE_LIFETIME_MS).then(|| request.clone())
     }
 
     /// Records that a script cannot finish unless this partition is in the same Raft group as the
@@ -143,7 +136,10 @@ impl Traffic {
     /// Converts the counts since the last call into rates.
     pub(crate) fn measure(&self, now_ms: u64) {
         let elapsed_ms = now_ms.saturating_sub(self.since_ms.swap(now_ms, Relaxed)).max(1);
-        for meter in [&self.reads, &self.writes, &self.joint] {
+        self.joint.since_ms.store(now_ms, Relaxed);
+        self.ordered.since_ms.store(now_ms, Relaxed);
+
+        for meter in [&self.reads, &self.writes, &self.joint.meter, &self.ordered.meter] {
             let per_second = (meter.count.swap(0, Relaxed) * 1_000 + elapsed_ms / 2) / elapsed_ms;
             meter.per_second.store(u32::try_from(per_second).unwrap_or(u32::MAX), Relaxed);
         }
@@ -153,11 +149,29 @@ impl Traffic {
     pub(crate) fn rates(&self) -> (u32, u32) {
         (self.reads.per_second.load(Relaxed), self.writes.per_second.load(Relaxed))
     }
+}
 
-    /// Returns the most recently measured rate of requests that use this partition together with
-    /// others.
-    pub(crate) fn joint_rate(&self) -> u32 {
-        self.joint.per_second.load(Relaxed)
+impl SampledMeter {
+    /// Counts requests. Only the first call in each measuring period calls `describe`, so the cost
+    /// of sampling does not grow with the load.
+    pub(crate) fn add(&self, count: u64, describe: impl FnOnce() -> Arc<JointRequest>) {
+        if self.meter.count.fetch_add(count, Relaxed) == 0 {
+            let sampled_ms = self.since_ms.load(Relaxed);
+            let sample = JointSample { request: describe(), sampled_ms };
+            *lock(&self.sample) = Some(sample);
+        }
+    }
+
+    /// Returns a recent request.
+    pub(crate) fn sample(&self, now_ms: u64) -> Option<Arc<JointRequest>> {
+        let sample = lock(&self.sample);
+        let JointSample { request, sampled_ms } = sample.as_ref()?;
+        (now_ms < sampled_ms + JOINT_SAMPLE_LIFETIME_MS).then(|| request.clone())
+    }
+
+    /// Returns the most recently measured requests per second.
+    pub(crate) fn rate(&self) -> u32 {
+        self.meter.per_second.load(Relaxed)
     }
 }
 
@@ -193,13 +207,13 @@ mod tests {
     #[test]
     fn joint_work_is_sampled_once_per_period_and_kept_as_long_as_a_tie() {
         let traffic = Traffic::default();
-        traffic.add_joint(1, || request("MSET").into());
-        traffic.add_joint(1, || unreachable!("the period already has a sample"));
+        traffic.joint.add(1, || request("MSET").into());
+        traffic.joint.add(1, || unreachable!("the period already has a sample"));
 
         traffic.measure(1_000);
-        traffic.add_joint(1, || request("EVAL").into());
-        assert_eq!(traffic.joint_sample(JOINT_SAMPLE_LIFETIME_MS), Some(request("EVAL").into()));
-        assert_eq!(traffic.joint_sample(JOINT_SAMPLE_LIFETIME_MS + 1_000), None);
+        traffic.joint.add(1, || request("EVAL").into());
+        assert_eq!(traffic.joint.sample(JOINT_SAMPLE_LIFETIME_MS), Some(request("EVAL").into()));
+        assert_eq!(traffic.joint.sample(JOINT_SAMPLE_LIFETIME_MS + 1_000), None);
     }
 
     #[test]

@@ -3,7 +3,8 @@
 //! The router retries a write only if it was definitely not executed, for example because there was
 //! no leader, the leadership had moved, or there was no connection. Reads are retried whatever
 //! happened. If a write may have been proposed and its outcome is lost, it fails with
-//! [`RequestError::Unknown`] and is never sent again.
+//! [`RequestError::Unknown`] and is never sent again. The caller can then [settle](Router::settle)
+//! the write's ticket, if it has one.
 
 mod batches;
 mod follower_reads;
@@ -14,6 +15,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use flin_data::operation::{Read, Reply, Write};
+use flin_data::receipt::ReceiptWrite;
 use flin_data::transaction::TransactionTable;
 use flin_meta::Change;
 use flin_proto::peer::ReplicaTerm;
@@ -36,6 +38,8 @@ const OUTCOME_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a read waits for a follower to learn the leader's position before the read is
 /// forwarded.
 const FOLLOWER_READ_TIMEOUT: Duration = Duration::from_millis(500);
+/// How often a change that has been forwarded checks whether the meta group has a new leader.
+const META_LEADER_POLL: Duration = Duration::from_millis(100);
 
 /// Routes requests from the protocol handlers to partition leaders. Cloning is cheap.
 #[derive(Clone)]
@@ -69,14 +73,25 @@ enum Destination {
 struct Encoded {
     to: Destination,
     run: Run,
-    /// Whether the request can safely be executed twice.
-    is_idempotent: bool,
+    recovery: Recovery,
+}
+
+/// What the sender of a request can do if the reply is lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Recovery {
+    /// The request can safely be executed twice, so the sender sends it again.
+    Resend,
+    /// The sender finds out what has happened from the next leader, for example by
+    /// [settling](Router::settle) a ticket.
+    Settle,
+    /// Only the node that has received the request knows its outcome.
+    None,
 }
 
 /// A request that a leader executes, either on this node or on another.
 trait Execute: Clone + Send + Sync + 'static {
-    /// Returns whether the request can safely be executed twice.
-    fn is_idempotent(&self) -> bool;
+    /// Returns what the sender can do if the reply is lost.
+    fn recovery(&self) -> Recovery;
 
     /// Encodes the request for sending to another node.
     fn encode(&self) -> Run;
@@ -86,8 +101,13 @@ trait Execute: Clone + Send + Sync + 'static {
 }
 
 impl Execute for Operations {
-    fn is_idempotent(&self) -> bool {
-        !self.are_writes()
+    fn recovery(&self) -> Recovery {
+        let settles =
+            |write: &Write| matches!(write, Write::Receipt { write: ReceiptWrite::Settle, .. });
+        match self {
+            Operations::Writes(writes) if !writes.iter().all(settles) => Recovery::None,
+            _ => Recovery::Resend,
+        }
     }
 
     fn encode(&self) -> Run {
@@ -109,10 +129,10 @@ impl Execute for Operations {
 }
 
 /// A meta state change is idempotent, because proposing it again is either rejected or has no
-/// effect.
+/// effect. The sender of a change to a user also has to know whether an attempt was lost.
 impl Execute for Change {
-    fn is_idempotent(&self) -> bool {
-        true
+    fn recovery(&self) -> Recovery {
+        if matches!(self, Change::SetUser { .. }) { Recovery::Settle } else { Recovery::Resend }
     }
 
     fn encode(&self) -> Run {
@@ -180,7 +200,18 @@ impl Router {
     /// Returns [`RequestError::Refused`] with the reason if the change is rejected. All other
     /// errors are worth retrying.
     pub async fn change(&self, change: Change) -> Result<(), RequestError> {
-        self.execute(Destination::Meta, change, Route::LEADER).await.map(|_| ())
+        let attempt = || self.execute(Destination::Meta, change.clone(), Route::LEADER);
+        let result = match attempt().await {
+            // Only an answer from a leader tells whether the lost attempt has taken effect.
+            Err(lost @ RequestError::Unknown(_)) if change.recovery() == Recovery::Settle => {
+                match attempt().await {
+                    result @ (Ok(_) | Err(RequestError::Refused(_))) => result,
+                    Err(_) => Err(lost),
+                }
+            }
+            result => result,
+        };
+        result.map(|_| ())
     }
 
     /// Returns the transactions in the applied state of each partition that this node leads.
@@ -213,8 +244,8 @@ impl Router {
                 }
                 Some(leader) => {
                     let run = request.encode();
-                    let is_idempotent = request.is_idempotent();
-                    self.forward(leader, Encoded { to, run, is_idempotent }).await
+                    let recovery = request.recovery();
+                    self.forward(leader, Encoded { to, run, recovery }).await
                 }
                 None => Attempt::Retry("no leader is known".into()),
             };
@@ -229,38 +260,47 @@ impl Router {
     }
 
     async fn on_this_node(&self, to: Destination, request: impl Execute) -> BatchResult {
-        let is_idempotent = request.is_idempotent();
+        let is_idempotent = request.recovery() == Recovery::Resend;
         let work = request.execute(&self.groups, to);
         with_timeout(&*self.clock, OUTCOME_TIMEOUT, work)
             .await
             .unwrap_or_else(|| Err(lost_outcome_error(is_idempotent, OUTCOME_TIMEOUT_MESSAGE)))
     }
 
-    /// Forwards a request to `leader`. A frozen leader never responds, so a read abandons it as
-    /// soon as there is a new leader. A write has to keep waiting, because only the original leader
-    /// knows its outcome.
+    /// Forwards a request to `leader`. A frozen leader never responds, so the request abandons it
+    /// as soon as there is a new leader, unless only the original leader can know its outcome.
     async fn forward(&self, leader: NodeId, request: Encoded) -> Attempt {
-        let to = request.to;
-        let is_read = request.is_idempotent && matches!(to, Destination::Partition(_));
+        let Encoded { to, recovery, .. } = request;
+        let is_meta = matches!(to, Destination::Meta);
+        let may_abandon =
+            recovery == Recovery::Settle || (recovery == Recovery::Resend && !is_meta);
         let is_replaced = async {
             loop {
                 let changed = self.cluster_view.topology_changed();
                 if self.leader_of(to).is_some_and(|current| current != leader) {
                     break;
                 }
-                changed.await;
+
+                // The topology does not include the meta group's leader.
+                match is_meta {
+                    true => self.clock.sleep(META_LEADER_POLL).await,
+                    false => changed.await,
+                }
             }
         };
 
         tokio::select! {
             biased;
             attempt = self.on_peer(leader, request) => attempt,
-            () = is_replaced, if is_read => Attempt::Retry("its leadership moved".into()),
+            () = is_replaced, if may_abandon => {
+                retry_or_fail(recovery == Recovery::Resend, "its leadership moved")
+            }
         }
     }
 
     async fn on_peer(&self, leader: NodeId, request: Encoded) -> Attempt {
-        let Encoded { to, run, is_idempotent } = request;
+        let Encoded { to, run, recovery } = request;
+        let is_idempotent = recovery == Recovery::Resend;
         let group = match to {
             Destination::Meta => GroupId::META,
             Destination::Partition(partition) => partition.first_group(),

@@ -1,6 +1,7 @@
 //! Runs a transaction until it commits.
 
 mod flush;
+mod prefetch;
 mod staging;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,11 +14,10 @@ use bytes::Bytes;
 use flin_data::operation::KEY_BYTES_MAX;
 use flin_data::partitioner::Partitioner;
 use flin_data::transaction::{
-    ALL_KEYS, Abort, Commit, Fetch, OptimisticTxn, Prepare, Status, Transaction, TransactionId,
+    ALL_KEYS, Abort, Commit, OptimisticTxn, Prepare, Status, Transaction, TransactionId,
     TransactionWrite,
 };
 use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Timestamp};
-use futures::future::join_all;
 
 use super::participants::{Participants, Statuses, has_committed};
 use super::source::Replicas;
@@ -31,8 +31,6 @@ const CONTENTION_MS: u64 = 10_000;
 /// The initial pause while other transactions hold locks. It doubles each time, up to the maximum.
 const PAUSE_MIN: Duration = Duration::from_micros(500);
 const PAUSE_MAX: Duration = Duration::from_millis(50);
-/// The number of records that are fetched concurrently before the body runs.
-const CONCURRENT_FETCHES: usize = 28;
 /// The maximum number of elements in one page of a large value. The group's other requests wait
 /// while a page is being staged.
 const PAGE_ELEMENTS: u32 = 4_096;
@@ -44,6 +42,24 @@ pub struct Coordinator<R> {
     may_block: bool,
     page_elements: u32,
     contended_until_ms: AtomicU64,
+}
+
+/// What a coordinator knows about a transaction before it runs.
+#[derive(Default)]
+pub struct Plan {
+    /// The keys that the transaction is expected to use.
+    pub keys: BTreeSet<Bytes>,
+    /// The subset of `keys` that the transaction is expected to overwrite or delete without reading
+    /// their values.
+    pub overwritten: BTreeSet<Bytes>,
+    /// Whether the transaction fails at its first conflict instead of being retried.
+    pub yields_to_conflicts: bool,
+}
+
+impl FromIterator<Bytes> for Plan {
+    fn from_iter<I: IntoIterator<Item = Bytes>>(keys: I) -> Self {
+        Plan { keys: keys.into_iter().collect(), ..Plan::default() }
+    }
 }
 
 /// A transaction that is durable and visible to all subsequent reads.
@@ -114,22 +130,22 @@ impl<R: Requests> Coordinator<R> {
     /// Runs `body` as a strictly serializable transaction, retrying as often as necessary, and
     /// returns the result of the run that committed.
     ///
-    /// The records of `keys` are prefetched. The body blocks its thread to fetch any other keys and
-    /// the elements of collections.
+    /// The records of the `plan`'s keys are prefetched. The body blocks its thread to fetch any
+    /// other keys and the elements of collections.
     ///
     /// # Errors
     /// After [`RequestError::Unknown`], the transaction may still take effect atomically. After any
     /// other error, it has no effect.
     pub async fn run<T>(
         &self,
-        mut keys: BTreeSet<Bytes>,
+        mut plan: Plan,
         mut body: impl FnMut(&mut Transaction<'_>) -> Result<T, Abort>,
     ) -> Result<(T, Committed), RequestError> {
         let clock = &self.participants.clock;
         let partitioner = self.participants.partitioner()?;
         let started = clock.now();
         let mut deadline_ms = clock.monotonic_ms() + CONFLICT_RETRY_TIMEOUT_MS;
-        keys.retain(|key| key.len() <= KEY_BYTES_MAX);
+        plan.keys.retain(|key| key.len() <= KEY_BYTES_MAX);
 
         let mut conflicts = 0;
         let mut has_paged_copy = false;
@@ -148,7 +164,7 @@ impl<R: Requests> Coordinator<R> {
             };
 
             let locks_first = conflicts > 0 || has_paged_copy;
-            let outcome = self.try_once(&mut attempt, &mut keys, &mut body, locks_first);
+            let outcome = self.try_once(&mut attempt, &mut plan, &mut body, locks_first);
             let failure = match outcome.await {
                 Ok(committed) => return Ok(committed),
                 Err(Failure::Request(unknown @ RequestError::Unknown(_))) => return Err(unknown),
@@ -172,7 +188,9 @@ impl<R: Requests> Coordinator<R> {
 
             match failure {
                 Failure::Aborted(Abort::Restart) => {}
-                Failure::Aborted(Abort::Conflict) if clock.monotonic_ms() < deadline_ms => {
+                Failure::Aborted(Abort::Conflict)
+                    if !plan.yields_to_conflicts && clock.monotonic_ms() < deadline_ms =>
+                {
                     self.contended_until_ms
                         .store(clock.monotonic_ms() + CONTENTION_MS, Ordering::Relaxed);
                     if conflicts > 0 {
@@ -204,17 +222,17 @@ impl<R: Requests> Coordinator<R> {
     async fn try_once<T>(
         &self,
         attempt: &mut Attempt,
-        keys: &mut BTreeSet<Bytes>,
+        plan: &mut Plan,
         body: &mut impl FnMut(&mut Transaction<'_>) -> Result<T, Abort>,
         locks_first: bool,
     ) -> Result<(T, Committed)> {
         let mut all_keys_indexes = Vec::new();
         if attempt.locks_all_keys {
-            all_keys_indexes = self.lock_all_keys(attempt, keys).await?;
+            all_keys_indexes = self.lock_all_keys(attempt, &plan.keys).await?;
         } else if locks_first {
-            self.lock(attempt, keys).await?;
+            self.lock(attempt, &plan.keys).await?;
         }
-        let (output, mut commit) = self.execute(attempt, keys, body).await?;
+        let (output, mut commit) = self.execute(attempt, plan, body).await?;
 
         if commit.copy.is_some() || !commit.results.is_empty() {
             attempt.has_paged_copy = true;
@@ -224,7 +242,7 @@ impl<R: Requests> Coordinator<R> {
             if !locks_first && (commit.copy.is_some() || !commit.with_messages.is_empty()) {
                 return Err(Failure::Aborted(Abort::Restart));
             }
-            self.stage(attempt, keys, &mut commit).await?;
+            self.stage(attempt, &plan.keys, &mut commit).await?;
         }
 
         commit.require_all_keys_locked(&all_keys_indexes);
@@ -291,11 +309,11 @@ impl<R: Requests> Coordinator<R> {
         }
     }
 
-    /// Runs the body once and adds the keys that it used to `keys`.
+    /// Runs the body once and adds the keys that it used to the `plan`.
     async fn execute<T>(
         &self,
         attempt: &mut Attempt,
-        keys: &mut BTreeSet<Bytes>,
+        plan: &mut Plan,
         body: &mut impl FnMut(&mut Transaction<'_>) -> Result<T, Abort>,
     ) -> Result<(T, Commit)> {
         let replicas = self.replicas(attempt);
@@ -308,15 +326,13 @@ impl<R: Requests> Coordinator<R> {
                 .with_feature_level(level)
                 .with_restart_for_lock(restarts_for_lock);
 
-        for keys in keys.iter().collect::<Vec<_>>().chunks(CONCURRENT_FETCHES) {
-            let fetches: Vec<_> =
-                keys.iter().map(|key| replicas.rows(key, Fetch::Record)).collect();
-            for (key, rows) in keys.iter().zip(join_all(fetches).await) {
-                rows.and_then(|rows| txn.insert((*key).clone(), rows)).map_err(failure)?;
-            }
-        }
+        self.prefetch(&replicas, plan, &mut txn).await.map_err(failure)?;
 
         let output = body(&mut txn.transaction(&replicas));
+        if txn.lacks_values() {
+            plan.overwritten.clear();
+            return Err(Failure::Aborted(Abort::Restart));
+        }
         if restarts_for_lock && txn.needs_all_keys_locked() {
             attempt.locks_all_keys = true;
             return Err(Failure::Aborted(Abort::Restart));
@@ -325,7 +341,7 @@ impl<R: Requests> Coordinator<R> {
         // The restarted transaction omits the script that caused the restart, so prefetching that
         // script's keys would be wasted work.
         if !matches!(output, Err(Abort::Restart)) {
-            keys.extend(txn.keys().cloned());
+            plan.keys.extend(txn.keys().cloned());
         }
         Ok((output.map_err(failure)?, txn.into_commit().map_err(failure)?))
     }

@@ -17,5 +17,5 @@ mod participants;
 mod resolver;
 mod source;
 
-pub use coordinator::{Committed, Coordinator};
+pub use coordinator::{Committed, Coordinator, Plan};
 pub use resolver::resolve_abandoned;

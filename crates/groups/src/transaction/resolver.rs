@@ -25,9 +25,9 @@ fn timeout_ms(entry: &Participation) -> u64 {
         // The transaction is between two pages. Timing out would lose the whole copy, so this
         // timeout is long enough to outlast an election. Writers wait even longer.
         Phase::Running if entry.last_page.is_some() => 5_000,
-        // Listing many keys takes long. All writes wait for this lock, and must still outlast it
-        // together with an election.
-        Phase::Running if entry.locks_all_keys() => 4_000,
+        // The lock outlasts the time limit of a script, and the writes that wait for it outlast
+        // the lock.
+        Phase::Running if entry.locks_all_keys() => 6_000,
         Phase::Running => 2_000,
         Phase::Prepared => 1_000,
         Phase::Committed => 30_000,

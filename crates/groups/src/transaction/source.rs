@@ -26,22 +26,41 @@ pub(super) struct Replicas<'a, R> {
 impl<R: Requests> Replicas<'_, R> {
     pub async fn rows(&self, key: &Bytes, fetch: Fetch) -> Result<Rows, Abort> {
         let partition = self.partitioner.partition_of(key);
-        let read = Read::Transaction(TransactionRead::Rows { key: key.clone(), fetch });
+        Ok(self.leading_rows(partition, &[(key.clone(), fetch)]).await?.remove(0))
+    }
+
+    /// Performs as many leading `fetches` in `partition` as fit in one request, and at least one.
+    pub async fn leading_rows(
+        &self,
+        partition: PartitionId,
+        fetches: &[(Bytes, Fetch)],
+    ) -> Result<Vec<Rows>, Abort> {
+        let read = |(key, fetch)| Read::Transaction(TransactionRead::Rows { key, fetch });
+        let reads: Vec<_> = fetches.iter().cloned().map(read).collect();
+        let parse = |replies: Vec<Reply>| -> Vec<_> {
+            replies.into_iter().map_while(Rows::from_reply).collect()
+        };
+
         if let Some(index) = self.participants.recent_index(partition) {
-            let reads = Operations::Reads(vec![read.clone()]);
+            let reads = Operations::Reads(reads.clone());
             let replies = self.participants.requests.run(partition, reads, Route::NEAREST).await;
-            let rows = replies.ok().and_then(|mut list| list.pop()).and_then(Rows::from_reply);
-            if let Some(rows) = rows.filter(|rows| rows.applied >= index) {
+            let rows = parse(replies.unwrap_or_default());
+            if rows.first().is_some_and(|rows| rows.applied >= index) {
                 return Ok(rows);
             }
         }
 
-        match self.read_leader(partition, read).await? {
-            Reply::Refused(why @ (Refusal::Standby | Refusal::Demoted | Refusal::Restoring)) => {
-                Err(Abort::Closed(why))
-            }
-            reply => Rows::from_reply(reply).ok_or(Abort::Unavailable),
+        let replies = self.read_all(partition, reads).await?;
+        if let [
+            Reply::Refused(why @ (Refusal::Standby | Refusal::Demoted | Refusal::Restoring)),
+            ..,
+        ] = replies[..]
+        {
+            return Err(Abort::Closed(why));
         }
+
+        let rows = parse(replies);
+        if rows.is_empty() { Err(Abort::Unavailable) } else { Ok(rows) }
     }
 
     fn wait_for<T>(&self, read: impl Future<Output = Result<T, Abort>>) -> Result<T, Abort> {

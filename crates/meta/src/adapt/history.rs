@@ -37,6 +37,11 @@ const SCATTERED_STEADY_RATE: f64 = 100.0;
 /// variation stays far below this factor.
 const STANDOUT_FACTOR: f64 = 4.0;
 
+/// The rate of ordered work that can hold a group, in operations per second.
+const HOLD_RATE: f64 = 1_000.0;
+/// The share of a group's operations that must be ordered work for a hold.
+const HOLD_SHARE: f64 = 1.0 / 3.0;
+
 const SATURATED_PERCENT: f64 = 85.0;
 const SATURATED_S: u64 = 180;
 
@@ -47,6 +52,8 @@ pub struct Sample {
     pub operations: Vec<u32>,
     /// The rate of joint requests in each partition, summed over all nodes.
     pub joint: Vec<u32>,
+    /// The rate of ordered work in each partition, summed over all nodes.
+    pub ordered: Vec<u32>,
     /// See [`Usage::required`].
     pub required: BTreeSet<PartitionId>,
     /// The reports of the nodes that are up.
@@ -82,6 +89,7 @@ pub struct History {
 struct Period {
     operations: Vec<f64>,
     joint: Vec<f64>,
+    ordered: Vec<f64>,
     nodes: BTreeMap<NodeId, NodeUsage>,
 }
 
@@ -113,6 +121,7 @@ impl History {
         for sample in &samples {
             add_rates(&mut period.operations, &sample.operations, weight);
             add_rates(&mut period.joint, &sample.joint, weight);
+            add_rates(&mut period.ordered, &sample.ordered, weight);
             for (node, reported) in &sample.nodes {
                 add_node(period.nodes.entry(*node).or_default(), &reported.into(), weight);
             }
@@ -131,7 +140,28 @@ impl History {
     /// Returns the average rates for the cluster in `state`. The caller fills in the sizes, the
     /// disk information and the current time.
     pub fn usage(&self, state: &ClusterState) -> Usage {
-        self.averages(state.partitions, normal_share(state))
+        let mut usage = self.averages(state.partitions, normal_share(state));
+        for group in state.data_groups() {
+            if self.has_heavy_ordered_work(state.partitions_of(group), &usage.steady) {
+                usage.ordered_groups.insert(group);
+            }
+        }
+        usage
+    }
+
+    /// Returns whether ordered work justifies a hold on a group with these `partitions`. The work
+    /// in `steady` partitions does not count, because their ties keep them together anyway.
+    fn has_heavy_ordered_work(
+        &self,
+        partitions: &BTreeSet<PartitionId>,
+        steady: &BTreeSet<PartitionId>,
+    ) -> bool {
+        let untied = partitions - steady;
+        let is_heavy = |period: &Period| {
+            let operations = sum_rates(&period.operations, partitions);
+            sum_rates(&period.ordered, &untied) >= HOLD_RATE.max(operations * HOLD_SHARE)
+        };
+        self.check_periods(is_heavy) == (true, true)
     }
 
     fn averages(&self, partitions: u16, share: usize) -> Usage {
@@ -158,6 +188,7 @@ impl History {
             observed_s: self.periods.len() as u64 * PERIOD_S,
             steady: self.steady_partitions(&joint, share),
             required: self.required.clone(),
+            ordered_groups: BTreeSet::new(),
             partitions: operations.into_iter().zip(joint).map(partition).collect(),
             nodes,
         }
@@ -224,10 +255,12 @@ impl History {
     /// Compares the combined joint work of `partitions` with `rate`. Returns whether it reached the
     /// rate often enough to be steady, and whether it reached the rate in the last period.
     fn check_joint_rate(&self, partitions: &[PartitionId], rate: f64) -> (bool, bool) {
-        let is_reached = |period: &Period| {
-            let rates = partitions.iter().filter_map(|id| period.joint.get(usize::from(id.0)));
-            rates.sum::<f64>() >= rate
-        };
+        self.check_periods(|period| sum_rates(&period.joint, partitions) >= rate)
+    }
+
+    /// Returns whether a threshold was reached often enough to be steady, and whether it was
+    /// reached in the last period.
+    fn check_periods(&self, is_reached: impl Fn(&Period) -> bool) -> (bool, bool) {
         let count = self.periods.iter().filter(|period| is_reached(period)).count();
         (count >= STEADY_PERIODS, self.periods.back().is_some_and(is_reached))
     }
@@ -251,6 +284,10 @@ fn normal_share(state: &ClusterState) -> usize {
     let replicas = usize::from(state.replication_factor);
     let nodes = state.serving().count().max(2 * replicas);
     usize::from(state.partitions) * replicas / nodes
+}
+
+fn sum_rates<'p>(rates: &[f64], partitions: impl IntoIterator<Item = &'p PartitionId>) -> f64 {
+    partitions.into_iter().filter_map(|id| rates.get(usize::from(id.0))).sum()
 }
 
 fn add_rates(sums: &mut Vec<f64>, rates: &[impl Into<f64> + Copy], weight: f64) {

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use flin_storage::ids::{GroupId, NodeId, PartitionId};
 
+use super::hold;
 use super::usage::{PartitionUsage, Usage, has_spare_group_ids};
 use crate::balance::group_owning_most;
 use crate::workload::DAY_S;
@@ -36,7 +37,8 @@ const REGROUPING_S: u64 = 2;
 /// Updates the home set by removing partitions whose ties have expired, and adding partitions that
 /// can be gathered.
 pub(super) fn update(workload: &mut Workload, state: &ClusterState, usage: &Usage) {
-    let tied = workload.tied();
+    // Held partitions count as tied here. They are already in the home group.
+    let tied = &workload.tied() | &hold::partitions(workload, state);
     if !state.groups_follow_workload() {
         // Keep the home set up to date anyway, since the planner needs it as soon as a node joins.
         workload.home = if state.raft_groups.is_none() { tied } else { BTreeSet::new() };
@@ -135,7 +137,7 @@ pub(super) fn release(workload: &mut Workload, state: &ClusterState, usage: &Usa
         }
     }
 
-    let is_saturated = state.preferred_leader(group).is_some_and(|n| usage.node(n).is_saturated);
+    let is_saturated = has_saturated_leader(state, usage, group);
     if is_saturated && total.joint_share() < JOINT_SHARE_MIN && usage.may_balance_load(state) {
         let load = |partition: &PartitionUsage| partition.operations;
         if shrink(&mut workload.home, usage, load, total.operations / 2.0, 1) {
@@ -144,6 +146,16 @@ pub(super) fn release(workload: &mut Workload, state: &ClusterState, usage: &Usa
             workload.overloaded_s = Some(usage.now_s);
         }
     }
+}
+
+/// Returns whether a disk of `group` is so full that partitions should leave it.
+pub(super) fn has_full_disk(state: &ClusterState, usage: &Usage, group: GroupId) -> bool {
+    let mut nodes = state.nodes_of(group).into_iter();
+    nodes.any(|node| is_fuller_than(RELEASE_DISK_USAGE, 0, state, usage, node))
+}
+
+pub(super) fn has_saturated_leader(state: &ClusterState, usage: &Usage, group: GroupId) -> bool {
+    state.preferred_leader(group).is_some_and(|node| usage.node(node).is_saturated)
 }
 
 /// Removes partitions from `home`, starting with the smallest share of joint work, until the

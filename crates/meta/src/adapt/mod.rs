@@ -11,9 +11,11 @@
 //! reversed.
 //!
 //! *Joint work* means requests, such as transactions and scripts, that atomically use keys in
-//! several partitions.
+//! several partitions. *Ordered work* means pipelines that keep their order across partitions, and
+//! reads of several partitions.
 
 mod history;
+mod hold;
 mod home;
 mod ties;
 mod usage;
@@ -37,9 +39,11 @@ pub fn adapt(state: &ClusterState, usage: &Usage, is_balanced: bool) -> Option<W
 
     let mut workload = state.workload.clone();
     ties::update(&mut workload, usage);
+    hold::update(&mut workload, state, usage, is_balanced);
     home::update(&mut workload, state, usage);
 
-    if is_balanced && workload.home == state.workload.home {
+    // A hold has its own limits for space and load, and ends before any tied partition is released.
+    if is_balanced && workload.home == state.workload.home && workload.hold.is_none() {
         home::release(&mut workload, state, usage);
     }
     if is_balanced && workload.home == state.workload.home {

@@ -27,8 +27,7 @@ pub(super) fn update(workload: &mut Workload, usage: &Usage) {
     let active = &usage.steady | &usage.required;
     let is_due = |partition: &PartitionId| {
         periods.get(partition).is_none_or(|period| {
-            let interval_s = (period.used_s() / 10).clamp(RENEWAL_MIN_S, RENEWAL_MAX_S);
-            now_s.abs_diff(period.until_s) >= interval_s
+            is_renewal_due(*period, now_s)
                 || (usage.required.contains(partition) && !period.is_required)
         })
     };
@@ -54,7 +53,12 @@ pub(super) fn update(workload: &mut Workload, usage: &Usage) {
         ties.into_iter().map(|(period, partitions)| Tie { partitions, period }).collect();
 }
 
-fn renewed(earlier: Option<TiePeriod>, is_required: bool, now_s: u64) -> TiePeriod {
+pub(super) fn is_renewal_due(period: TiePeriod, now_s: u64) -> bool {
+    let interval_s = (period.used_s() / 10).clamp(RENEWAL_MIN_S, RENEWAL_MAX_S);
+    now_s.abs_diff(period.until_s) >= interval_s
+}
+
+pub(super) fn renewed(earlier: Option<TiePeriod>, is_required: bool, now_s: u64) -> TiePeriod {
     let since_s = now_s.saturating_sub(if is_required { REQUIRED_TIE_CREDIT_S } else { STEADY_S });
     TiePeriod {
         since_s: earlier.map_or(since_s, |earlier| earlier.since_s.min(since_s)),

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use flin_storage::ids::{NodeId, PartitionId};
+use flin_storage::ids::{GroupId, NodeId, PartitionId};
 
 use crate::ClusterState;
 
@@ -28,6 +28,8 @@ pub struct Usage {
     pub steady: BTreeSet<PartitionId>,
     /// The partitions used by recent scripts that cannot finish if they span Raft groups.
     pub required: BTreeSet<PartitionId>,
+    /// The groups whose ordered work is heavy enough for a hold, steady and still ongoing.
+    pub ordered_groups: BTreeSet<GroupId>,
 }
 
 /// The measurements of a partition. Rates are per second.

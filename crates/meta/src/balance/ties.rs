@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use flin_data::partitioner::KeyFamilies;
-use flin_storage::ids::{NodeId, PartitionId};
+use flin_storage::ids::{FeatureLevel, NodeId, PartitionId};
 use proptest::prelude::*;
 
 use super::simulation::Simulation;
@@ -21,6 +21,8 @@ const ZONES: [&str; 3] = ["a", "b", "c"];
 struct Loaded {
     simulation: Simulation,
     partitions: Vec<PartitionUsage>,
+    /// The rate of ordered work in each partition.
+    ordered: u32,
     disk_bytes: u64,
     /// The operations per second that saturate a leader.
     leader_capacity: f64,
@@ -37,6 +39,7 @@ impl Loaded {
         Loaded {
             simulation,
             partitions: vec![partition; partitions.into()],
+            ordered: 0,
             disk_bytes: 100 * GIB,
             leader_capacity: 100_000.0,
             now_s: 1_000_000,
@@ -63,7 +66,9 @@ impl Loaded {
             ..Usage::default()
         };
         let all = || (0..state.partitions).map(PartitionId);
-        usage.steady = self.steady();
+        let measured = self.measure();
+        usage.steady = measured.steady;
+        usage.ordered_groups = measured.ordered_groups;
 
         for node in state.members.keys().copied() {
             let held: Vec<_> =
@@ -83,18 +88,40 @@ impl Loaded {
         usage
     }
 
-    /// Returns the partitions that are steady after 20 seconds of the current joint work.
-    fn steady(&self) -> BTreeSet<PartitionId> {
+    /// Returns what a history reports after 20 seconds of the current load.
+    fn measure(&self) -> Usage {
         let mut history = History::default();
         for second in 0..=20_u32 {
             let uses = |partition: &PartitionUsage| {
                 let until = |second: u32| (partition.joint * f64::from(second)) as u32;
                 until(second + 1) - until(second)
             };
-            let joint = self.partitions.iter().map(uses).collect();
-            history.record(u64::from(second) * 1_000, || Sample { joint, ..Sample::default() });
+            let sample = Sample {
+                operations: self.partitions.iter().map(|usage| usage.operations as u32).collect(),
+                joint: self.partitions.iter().map(uses).collect(),
+                ordered: vec![self.ordered; self.partitions.len()],
+                ..Sample::default()
+            };
+            history.record(u64::from(second) * 1_000, || sample);
         }
-        history.usage(&self.simulation.state).steady
+        history.usage(&self.simulation.state)
+    }
+
+    /// Sets the rates of ordered work and of all operations in each partition.
+    fn pipeline(&mut self, ordered: u32, operations: u32) {
+        self.ordered = ordered;
+        self.partitions.iter_mut().for_each(|usage| usage.operations = operations.into());
+    }
+
+    /// Returns six nodes, of which three are empty because pipelines have run for an hour.
+    fn held() -> Self {
+        let mut cluster = Loaded::new(64, 3, 1);
+        cluster.pipeline(100, 100);
+        cluster.run(HOUR_S, 10);
+        cluster.scale(6);
+        cluster.run(60, 3);
+        assert_eq!(cluster.simulation.held(), [64, 64, 64, 0, 0, 0]);
+        cluster
     }
 
     /// Returns the nodes that store each partition.
@@ -185,7 +212,7 @@ fn scale_up_under_scattered_transactions_moves_nothing_and_reports_why() {
     // Reconnecting to the empty nodes would not help.
     let mut usage = cluster.usage();
     usage.nodes.values_mut().take(3).for_each(|node| node.connections = 100.0);
-    assert_eq!(advice(&cluster.simulation.state, &usage), [""; 0]);
+    assert_eq!(advice(&cluster.simulation.state, &usage, true), [""; 0]);
 }
 
 #[test]
@@ -245,6 +272,101 @@ fn daily_load_that_falls_to_a_trickle_at_night_moves_a_partition_at_most_once() 
 }
 
 #[test]
+fn bulk_load_postpones_a_scale_up_for_its_own_duration_and_moves_a_partition_at_most_once() {
+    let mut cluster = Loaded::held();
+    assert!(cluster.summary().contains("CLIENT UNORDERED ON"), "{}", cluster.summary());
+    assert_eq!(cluster.simulation.state.workload.tied(), [].into(), "backups record only ties");
+
+    cluster.pipeline(0, 10);
+    assert_eq!(cluster.run(3_000, 10), 0);
+    cluster.run(1_200, 4);
+    assert!(cluster.simulation.held().iter().all(|held| held.abs_diff(32) <= 1));
+
+    // The load returns every day, and moves nothing back.
+    let spread = cluster.locations();
+    for hour in 0..72 {
+        cluster.pipeline(if hour % 24 < 8 { 100 } else { 0 }, 100);
+        cluster.run(HOUR_S, 1);
+        assert_eq!(cluster.locations(), spread, "hour {hour}");
+    }
+}
+
+#[test]
+fn hold_never_gathers_partitions() {
+    let mut cluster = Loaded::new(64, 6, 1);
+    cluster.pipeline(1_000, 1_000);
+    assert_eq!(cluster.run(72 * HOUR_S, 72), 0);
+}
+
+#[test]
+fn ordered_work_holds_a_group_only_if_it_is_heavy_and_a_third_of_the_requests() {
+    let is_held = |(ordered, operations)| {
+        let mut cluster = Loaded::new(64, 3, 1);
+        cluster.pipeline(ordered, operations);
+        cluster.run(10, 1);
+        cluster.simulation.state.workload.hold.is_some()
+    };
+    assert_eq!(
+        [(15, 15), (16, 16), (100, 290), (100, 310)].map(is_held),
+        [false, true, true, false]
+    );
+}
+
+#[test]
+fn hold_is_not_recorded_below_feature_level_6() {
+    let mut cluster = Loaded::new(64, 3, 1);
+    cluster.simulation.state.feature_level = FeatureLevel::FIFTH;
+    cluster.pipeline(100, 100);
+    cluster.run(10, 1);
+    assert_eq!(cluster.simulation.state.workload.hold, None);
+}
+
+#[test]
+fn hold_outlasts_a_long_load_by_25_hours() {
+    let mut cluster = Loaded::held();
+    cluster.run(72 * HOUR_S, 72);
+
+    cluster.pipeline(0, 10);
+    assert_eq!(cluster.run(24 * HOUR_S, 24), 0);
+    assert!(cluster.run(3 * HOUR_S, 3) > 0);
+}
+
+#[test]
+fn hold_ends_at_70_percent_disk_usage() {
+    let mut cluster = Loaded::held();
+    cluster.disk_bytes = 64 * GIB;
+    cluster.change(0..64, |partition| partition.bytes = GIB * 71 / 100);
+
+    cluster.run(60, 3);
+    assert!(cluster.simulation.held().iter().all(|held| held.abs_diff(32) <= 1));
+}
+
+#[test]
+fn saturated_leader_ends_a_hold_only_after_its_load_has_stopped() {
+    let mut cluster = Loaded::held();
+    cluster.pipeline(1_500, 1_500);
+    assert_eq!(cluster.run(HOUR_S, 10), 0);
+
+    cluster.pipeline(0, 1_500);
+    assert!(cluster.run(60, 3) > 0);
+}
+
+#[test]
+fn held_group_is_repaired_and_survives_a_scale_down() {
+    let mut cluster = Loaded::held();
+    cluster.simulation.change(Change::SetLost { node: NodeId(1), lost: true }).unwrap();
+    cluster.run(60, 3);
+    assert!(cluster.locations().iter().all(|nodes| !nodes.contains(&NodeId(1))));
+    assert_eq!(cluster.groups_of(0..64), 1);
+
+    cluster.clear_lost_members();
+    cluster.scale(3);
+    cluster.run(60, 3);
+    let serving: BTreeSet<_> = cluster.simulation.state.serving().collect();
+    assert!(cluster.locations().iter().all(|nodes| *nodes == serving));
+}
+
+#[test]
 fn scale_up_claims_no_relief_while_one_partition_gets_most_requests() {
     let mut cluster = Loaded::new(64, 3, 1);
     cluster.change(0..64, |partition| partition.operations = 0.0);
@@ -266,7 +388,7 @@ fn ties_are_gathered_after_ten_times_the_move_time_and_spread_when_they_end() {
 
     cluster.run(1_200, 12);
     assert!(cluster.groups_of(0..64) > 1);
-    let hints = advice(&cluster.simulation.state, &cluster.usage());
+    let hints = advice(&cluster.simulation.state, &cluster.usage(), true);
     assert!(hints[0].contains("Flin moves them into one Raft group"), "{hints:?}");
 
     cluster.run(1_200, 12);
@@ -353,7 +475,7 @@ fn fixed_number_of_groups_takes_priority_and_ties_are_reported() {
 
     cluster.run(HOUR_S, 10);
     assert_eq!(cluster.groups_of(0..64), 6);
-    let hints = advice(&cluster.simulation.state, &cluster.usage());
+    let hints = advice(&cluster.simulation.state, &cluster.usage(), true);
     assert!(hints[0].contains("unset spec.raftGroups"), "{hints:?}");
 }
 
@@ -366,9 +488,13 @@ fn advice_names_a_hot_key_and_a_family_that_outgrows_its_node() {
     cluster.partitions[9].bytes = 60 * GIB;
     cluster.partitions[9].dominant_name = Some(b"bull:mails:".to_vec());
 
-    let hints = advice(&cluster.simulation.state, &cluster.usage());
+    let hints = advice(&cluster.simulation.state, &cluster.usage(), true);
     assert!(hints[0].starts_with(r#"the key or hash tag "counter\n" receives most"#), "{hints:?}");
     assert!(hints[1].starts_with(r#"the key family "bull:mails:" uses more"#), "{hints:?}");
+
+    let hidden = advice(&cluster.simulation.state, &cluster.usage(), false).concat();
+    assert!(hidden.starts_with("one key or key family in partition "), "{hidden}");
+    assert!(!hidden.contains("counter") && !hidden.contains("bull"), "{hidden}");
 }
 
 #[derive(Clone, Debug)]

@@ -79,6 +79,17 @@ fn explain_ties(state: &ClusterState, outline: &Outline) -> Option<(UnevenReason
             Some((UnevenReason::SplitForLoad, message))
         }
         _ if home == 0 => None,
+        _ if home > tied => uneven_range(state, outline).map(|(least, most)| {
+            let message = format!(
+                "pipelines or multi-key reads would get slower across Raft groups, so they hold \
+                 {home} of {} partitions in one group and the nodes hold from {least} to {most} \
+                 partitions: to spread them, send CLIENT UNORDERED ON or give the user the ACL \
+                 rule `unordered` if the order of its commands does not matter (`flin cluster \
+                 status` names the requests)",
+                state.partitions
+            );
+            (UnevenReason::KeysUsedTogether, message)
+        }),
         _ => uneven_range(state, outline).map(|(least, most)| {
             let message = format!(
                 "transactions and scripts use {home} of {} partitions together, so these stay in \

@@ -121,7 +121,7 @@ impl Login {
 
         let account = |stored| Account::new(name, stored, &self.auth.secrets);
         let expected = state.users.get(name);
-        let user = edit.apply(name, manager, account(expected))?;
+        let user = edit.apply(name, author.manager, account(expected))?;
         if !state.allows(FeatureLevel::SIXTH)
             && let Some(rule) = user.as_ref().and_then(rule_of_level_6)
         {
@@ -201,6 +201,18 @@ impl Edit {
             (Edit::Set(rules) | Edit::Update(rules), Some(current)) => current.user.with(rules)?,
         };
         Ok(Some(StoredUser { rules: user.rules(), managed_by: manager.to_owned() }))
+    }
+}
+
+/// Rejects a change that would be lost. The successor of a demoted cluster may never receive it,
+/// and a standby overwrites its users with its source's users.
+fn check_role(role: ClusterRole, suits_standby: bool) -> Result<(), RequestError> {
+    match role {
+        ClusterRole::Demoted { .. } => Err(RequestError::TryLater(Refusal::Demoted.to_string())),
+        ClusterRole::Standby if !suits_standby => {
+            Err(RequestError::TryLater(STANDBY_COPIES_USERS.into()))
+        }
+        _ => Ok(()),
     }
 }
 

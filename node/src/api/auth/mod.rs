@@ -14,8 +14,8 @@ mod http;
 mod login;
 mod metrics;
 mod refusals;
+mod status;
 mod store;
-mod tie_causes;
 
 pub(crate) use accounts::{Account, DEFAULT_USER};
 pub(crate) use audit::Client;
@@ -27,5 +27,5 @@ pub(crate) use http::guard;
 pub(crate) use login::{Denied, Login, LoginError};
 pub use metrics::AuthMetrics;
 pub(crate) use refusals::{LoggedRefusal, RequestContext};
+pub(crate) use status::redact_status;
 pub(crate) use store::UserStore;
-pub(crate) use tie_causes::redact_tie_causes;

@@ -10,7 +10,7 @@ use super::call::Call;
 use super::error::{ApiError, ApiResult};
 use super::history::Window;
 use super::queues::mark_paused;
-use crate::api::auth::redact_tie_causes;
+use crate::api::auth::redact_status;
 use crate::api::grpc::admin::Administration as _;
 
 /// The command that a user must be allowed to run for these calls. `flin cluster status` requires
@@ -40,7 +40,7 @@ pub(super) fn session(call: &Call) -> Value {
 pub(super) async fn overview(call: &Call) -> ApiResult {
     call.check(OBSERVER_COMMAND)?;
     let mut cluster = call.console.node.admin.get_cluster().await.map_err(ApiError::unavailable)?;
-    redact_tie_causes(&mut cluster.tie_causes, call.login.name(), call.login.user());
+    redact_status(&mut cluster, Some(&call.login));
     Ok(json!({ "problems": problems(&cluster), "hints": cluster.hints(), "cluster": cluster }))
 }
 

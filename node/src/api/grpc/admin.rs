@@ -20,7 +20,7 @@ use flin_storage::ids::{BadClusterId, ClusterId, NodeId};
 use tonic::{Request, Response, Status};
 
 use crate::answer::GrpcResult;
-use crate::api::auth::{Login, redact_tie_causes};
+use crate::api::auth::{Login, redact_status};
 
 /// The result of an administrative request.
 pub type AdminResult<T> = Result<T, AdminError>;
@@ -146,10 +146,7 @@ impl From<AdminError> for Status {
 impl Admin for AdminService {
     async fn get_cluster(&self, request: Request<GetClusterRequest>) -> GrpcResult<Cluster> {
         let mut cluster = self.0.get_cluster().await?;
-        match request.extensions().get::<Login>() {
-            Some(login) => redact_tie_causes(&mut cluster.tie_causes, login.name(), login.user()),
-            None => cluster.tie_causes.clear(),
-        }
+        redact_status(&mut cluster, request.extensions().get::<Login>());
         Ok(Response::new(cluster))
     }
 

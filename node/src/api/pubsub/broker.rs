@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use flin_dispatch::repeats::RepeatFilter;
 use flin_proto::peer::{
     BrokerBatch, BrokerRequest, BrokerResponse, BrokerResponses, PortReply, PortRequest,
     Publication,
@@ -57,6 +58,7 @@ pub struct Broker {
     links: Mutex<Vec<Arc<Link>>>,
     received: Mutex<HashMap<NodeId, Received>>,
     peer_subscribers: Mutex<HashMap<NodeId, PeerSubscribers>>,
+    repeats: Mutex<RepeatFilter>,
     pub(crate) port_handler: OnceLock<PortHandler>,
     port_permits: PortPermits,
     pub(crate) monitors: Monitors,
@@ -190,9 +192,12 @@ impl Broker {
             return subscriptions.query(query);
         }
 
-        let counts =
-            request.publications.iter().map(|publication| subscriptions.deliver(publication));
-        let counts: Vec<u64> = counts.collect();
+        let mut counts = Vec::with_capacity(request.publications.len());
+        for publication in &request.publications {
+            let is_new =
+                publication.id.is_none() || self.repeats.lock().expect(POISON).is_new(publication);
+            counts.push(if is_new { subscriptions.deliver(publication) } else { 0 });
+        }
         self.delivered.inc_by(counts.iter().sum());
         BrokerResponse { counts, ..BrokerResponse::default() }
     }

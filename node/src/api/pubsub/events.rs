@@ -40,7 +40,7 @@ fn publications(event: &KeyEvent, filter: EventFilter) -> [Option<Publication>; 
                     .concat()
                     .into(),
                 payload: Bytes::copy_from_slice(payload),
-                is_sharded: false,
+                ..Publication::default()
             })
         },
     )

@@ -113,7 +113,7 @@ async fn publish(
     while start.elapsed() < END {
         let payload = format!("{publisher}:{}", published.len()).into();
         let publications =
-            vec![Publication { channel: CHANNEL.into(), payload, is_sharded: false }];
+            vec![Publication { channel: CHANNEL.into(), payload, ..Publication::default() }];
         let sent = start.elapsed();
         let request = BrokerRequest { publications, ..BrokerRequest::default() };
         let receivers = broker.broadcast(request).await.counts[0];

@@ -8,6 +8,7 @@ use flin_commands::Command;
 use flin_commands::acl::User;
 use flin_dispatch::{Caller, Client};
 use flin_resp::Value;
+use futures::FutureExt as _;
 use futures::future::{BoxFuture, OptionFuture};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
@@ -36,7 +37,8 @@ impl Client for ConnectedClient<'_> {
     }
 
     /// Resolves when the client closes its side, the connection is marked for closing, CLIENT
-    /// UNBLOCK is called, or the user loses permission for the request.
+    /// UNBLOCK is called, or the user loses permission for the request. In the first case, it marks
+    /// the connection for closing.
     fn gone(&self) -> BoxFuture<'_, ()> {
         let Session { info, login, blocking_request, .. } = self.session;
         Box::pin(async {
@@ -44,12 +46,17 @@ impl Client for ConnectedClient<'_> {
             let revoked = login.as_ref().map(|login| login.wait_until_revoked(blocking_request));
             tokio::select! {
                 _ = OptionFuture::from(revoked) => {}
-                _ = info.close.run_until_cancelled(closed(self.stream)) => {}
+                _ = info.close.run_until_cancelled(closed(self.stream)) => info.close.cancel(),
                 _ = blocking.wait_for(|state| {
                     matches!(state, Blocking::TimedOut | Blocking::Failed)
                 }) => {}
             }
         })
+    }
+
+    fn has_left(&self) -> bool {
+        let readiness = self.stream.ready(Interest::READABLE).now_or_never();
+        readiness.is_some_and(|readiness| readiness.is_ok_and(|ready| ready.is_read_closed()))
     }
 }
 

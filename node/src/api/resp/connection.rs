@@ -6,7 +6,8 @@
 //! accepted the pipeline's replies, and requests are only read ahead while memory is available. The
 //! total for all connections is limited by
 //! [`ClientMemory`](flin_dispatch::client_memory::ClientMemory). A request that does not fit is
-//! rejected immediately, and the rest of it is discarded as it arrives.
+//! rejected immediately. Port 6380 then closes the connection, as it does after every `TRYAGAIN`,
+//! and port 6384 discards the rest of the request as it arrives.
 
 mod dispatch;
 mod input;
@@ -23,7 +24,7 @@ use std::time::Duration;
 use std::{io, mem};
 
 use bytes::{Bytes, BytesMut};
-use flin_commands::errors;
+use flin_commands::{Mode, errors};
 use flin_dispatch::client_memory::{MemoryReservation, progress_timeout};
 use flin_dispatch::pipeline::Pipeline;
 use flin_groups::routing::requests::Requests;
@@ -207,6 +208,7 @@ impl Connection<'_> {
 
                 let has_requests = !pipeline.is_empty();
                 let has_reads = pipeline.reads() > 0;
+                let may_block = self.may_block;
                 if has_requests {
                     self.answer(&mut pipeline, began).await?;
                 }
@@ -214,7 +216,11 @@ impl Connection<'_> {
                     bursts::yield_if_busy().await;
                 }
 
-                let is_last = flow == Flow::Close || self.is_closing();
+                // More requests may be on their way. None of them may run behind a failure, or
+                // behind a blocking command that has stopped waiting before its time.
+                let has_failed =
+                    pipeline.failure().is_some() || (may_block && close.is_cancelled());
+                let is_last = flow == Flow::Close || has_failed || self.is_closing();
                 if is_last {
                     // Cork the socket so that the last replies and the FIN go out in one packet. A
                     // client that has read the replies then knows that it must not send another
@@ -242,7 +248,9 @@ impl Connection<'_> {
                 coop::consume_budget().await;
             }
 
-            self.reserve_request_memory().await?;
+            if !self.reserve_request_memory().await? && self.port.options.mode == Mode::Proxy {
+                return self.close_gracefully().await;
+            }
             self.release_input();
         }
     }
@@ -339,6 +347,9 @@ impl Connection<'_> {
             may_block && self.session.info.blocking.send_replace(Blocking::No) == Blocking::Failed;
         let blocking_request = mem::take(&mut self.session.blocking_request);
         let muted = mem::take(&mut self.muted);
+        if let Some(failure) = pipeline.failure() {
+            self.publications.retain(|(index, _)| *index < failure);
+        }
         let mut receivers = self.publish().await.into_iter().peekable();
         self.session.stale_reads.note_replies();
 

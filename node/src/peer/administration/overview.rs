@@ -72,7 +72,8 @@ impl Overview<'_> {
             tie_causes: self.tie_causes(&plan),
             uneven_reason: plan.uneven.as_ref().map_or("", |uneven| uneven.reason.name()).into(),
             uneven: plan.uneven.map(|uneven| uneven.message).unwrap_or_default(),
-            advice: advice(state, &usage),
+            advice: advice(state, &usage, false),
+            advice_with_keys: advice(state, &usage, true),
             key_families: state.key_families.patterns(),
             tied_partitions: state.workload.tied().iter().map(|id| id.0.into()).collect(),
             uneven_zones: uneven_zones(state).unwrap_or_default(),
@@ -109,6 +110,7 @@ impl Overview<'_> {
                 user: request.user,
                 database: request.database,
                 key_prefixes: request.key_prefixes,
+                is_ordered_work: request.is_ordered_work,
             })
             .collect()
     }

@@ -84,19 +84,19 @@ impl AdvertisedMember {
         Ok(self)
     }
 
-    /// Updates `state` to match the settings and the file. On failure, returns a message for the
-    /// log.
+    /// Updates `state` to match the settings and the file. Returns whether a change was committed,
+    /// or a message for the log.
     async fn update(
         &self,
         state: &ClusterState,
         peers: &Peers,
         router: &Router,
         now_ms: u64,
-    ) -> Result<(), String> {
+    ) -> Result<bool, String> {
         let node = peers.cluster_view.node();
         let current = self.clone().with_file().await;
         let current = current.map_err(|error| format!("read advertise_file as JSON: {error}"))?;
-        let Some(change) = current.change(state, node) else { return Ok(()) };
+        let Some(change) = current.change(state, node) else { return Ok(false) };
 
         // Set the backup id first, because the node starts serving backups as soon as its address
         // is recorded.
@@ -107,7 +107,7 @@ impl AdvertisedMember {
         if backup_id.is_some() {
             // Until there is a leader, the other members may not have found this node.
             if !has_leader(&peers.cluster_view.leadership(GroupId::META), now_ms) {
-                return Ok(());
+                return Ok(false);
             }
 
             // A member at its recorded address either belongs to the original cluster, or has
@@ -123,7 +123,7 @@ impl AdvertisedMember {
         }
 
         info!("updated the addresses of this node in the cluster state");
-        Ok(())
+        Ok(true)
     }
 
     /// Returns the change that makes `state` match the settings of `node`. Returns `None` if the
@@ -149,6 +149,8 @@ impl AdvertisedMember {
         let mut states = cluster_view.cluster();
         let mut last_error = None;
         let mut was_recorded = false;
+        // The address that this process has replaced. The state may still show it for a moment.
+        let mut replaced = None;
         loop {
             let Ok(Some(state)) = states.wait_for(Option::is_some).await.map(|state| state.clone())
             else {
@@ -161,14 +163,21 @@ impl AdvertisedMember {
             if let (Some(member), Some(own)) = (member, &self.peer_address) {
                 if member.peer_address == *own {
                     was_recorded = true;
-                } else if was_recorded {
+                } else if was_recorded
+                    || replaced.as_ref().is_some_and(|replaced| *replaced != member.peer_address)
+                {
                     let address = &member.peer_address;
                     warn!(address, "another process has taken the place of this node");
                     return peers.has_twin.cancel();
                 }
             }
 
-            let error = self.update(&state, &peers, &router, clock.monotonic_ms()).await.err();
+            let updated = self.update(&state, &peers, &router, clock.monotonic_ms()).await;
+            if updated == Ok(true) {
+                replaced = member.map(|member| member.peer_address.clone());
+            }
+
+            let error = updated.err();
             if let Some(error) = error.as_ref().filter(|_| error != last_error) {
                 warn!(%error, "cannot update the addresses of this node in the cluster state");
             }

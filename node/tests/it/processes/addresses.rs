@@ -75,6 +75,7 @@ async fn cluster_with_proxy() -> (Cluster, Proxy) {
     cluster.set(1, "advertised-peer-address", proxy.address());
     cluster.form().await;
     cluster.poll_status(1, |answer| has_original(answer, &proxy)).await;
+    cluster.wait_for_log(1, "updated the addresses of this node").await;
     (cluster, proxy)
 }
 

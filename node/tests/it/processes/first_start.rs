@@ -1,7 +1,7 @@
 //! Tests the first moments of a cluster that `flin-node dev` starts.
 
 use std::fs;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpListener};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
@@ -12,6 +12,7 @@ use tokio::net::TcpStream;
 use crate::processes::cluster::TIMEOUT;
 use crate::processes::stored_data::dev_cluster::{FIRST_PORT, PORTS};
 use crate::resp::wire::Wire;
+use crate::test_cluster::wait_until;
 
 /// Checks that only the owner can use the files and directories that the command has created.
 fn assert_entries_are_private(directory: &Path) {
@@ -29,6 +30,10 @@ fn assert_entries_are_private(directory: &Path) {
 async fn first_connection_that_the_port_accepts_can_write() {
     let _ports = PORTS.lock().await;
     let address = SocketAddr::from(([127, 0, 0, 1], FIRST_PORT));
+
+    // The nodes of the previous test may outlive their `flin-node dev` for a moment.
+    let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
+    wait_until(async || (FIRST_PORT..FIRST_PORT + 3 * node::PORTS_PER_NODE).all(is_free)).await;
 
     for nodes in ["1", "3"] {
         let directory = tempfile::tempdir().expect("a temporary directory");

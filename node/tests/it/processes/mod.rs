@@ -15,6 +15,7 @@ mod copies;
 mod damage;
 mod differential;
 mod exporter;
+mod failover;
 mod families;
 mod first_start;
 mod followers;

@@ -52,9 +52,10 @@ fn value(number: usize, bytes: usize) -> Vec<u8> {
 async fn retry_request(wire: &mut Wire, request: &[u8]) -> (Value, usize) {
     let deadline = Instant::now() + 2 * TIMEOUT;
     let mut rejections = 0;
+    let address = wire.stream.peer_addr().unwrap();
     loop {
         wire.send(request).await;
-        match wire.reply().await.expect("the connection stays") {
+        match wire.reply().await.expect("the connection stays until there is an error") {
             Value::Error(message) if message.starts_with("TRYAGAIN ") => rejections += 1,
             Value::Error(message) if message.starts_with("UNKNOWNOUTCOME ") => {}
             Value::Error(message) => panic!("an error that does not say what to do: {message}"),
@@ -62,6 +63,7 @@ async fn retry_request(wire: &mut Wire, request: &[u8]) -> (Value, usize) {
         }
         assert!(Instant::now() < deadline, "rejected {rejections} times and never completed");
         tokio::time::sleep(PAUSE).await;
+        *wire = Wire::connect(address).await;
     }
 }
 

@@ -35,7 +35,10 @@ async fn list_of_70_mb_is_renamed_while_a_writer_keeps_pushing() {
         while !is_renamed.get() {
             match writer.rpush::<_, _, ()>("a", "more").await {
                 Ok(()) => pushed.set(pushed.get() + 1),
-                Err(error) => assert_eq!(error.code(), Some("TRYAGAIN"), "{error}"),
+                Err(error) => {
+                    assert_eq!(error.code(), Some("TRYAGAIN"), "{error}");
+                    writer = cluster.redis(0).await;
+                }
             }
         }
     };

@@ -101,7 +101,7 @@ async fn demoted_cluster_changes_only_managed_users() {
 
     let mut client = Wire::connect(cluster.resp_address(0).parse().unwrap()).await;
     for request in ["ACL SETUSER ada off", "ACL SETUSER bob", "ACL DELUSER ada"] {
-        let reply = client.query(request).await;
+        let reply = client.query_failing(request).await;
         assert!(reply.starts_with("-TRYAGAIN this cluster is demoted"), "{request}: {reply}");
     }
 
@@ -125,7 +125,7 @@ async fn standby_takes_its_users_only_from_its_source_and_from_managers() {
 
     let mut client = Wire::connect(standby.resp_address(0).parse().unwrap()).await;
     for request in ["SETUSER ada off", "SETUSER bob", "DELUSER ada", "SETUSER default -get"] {
-        let reply = client.query(&format!("ACL {request}")).await;
+        let reply = client.query_failing(&format!("ACL {request}")).await;
         assert!(reply.starts_with("-TRYAGAIN this cluster is a standby"), "{request}: {reply}");
     }
 

@@ -57,9 +57,10 @@ pub async fn demote(cluster: &Cluster) {
     answer(cluster, "cluster demote").await;
 }
 
-async fn assert_rejects(redis: &MultiplexedConnection, reason: &str) {
+/// Sends each request on its own connection, because the node closes it after a rejection.
+async fn assert_rejects(cluster: &Cluster, reason: &str) {
     for request in REQUESTS {
-        let reply = command(request).query_async::<Value>(&mut redis.clone()).await;
+        let reply = command(request).query_async::<Value>(&mut cluster.redis(0).await).await;
         assert!(
             reply.as_ref().is_err_and(|error| error.to_string().contains(reason)),
             "{request}: {reply:?}"
@@ -106,18 +107,19 @@ async fn planned_switch_under_load_loses_nothing_and_the_old_source_takes_over_a
     follow_until(archive, &mut follower, |_| true);
     send_all(&old_redis, &format_4::WRITES).await;
     let expected = send_all(&old_redis, &reads).await;
-    assert_rejects(&new_redis, "is a standby").await;
+    assert_rejects(&new, "is a standby").await;
 
     let acknowledged = Arc::new(AtomicUsize::new(0));
     let count = acknowledged.clone();
-    let mut redis = old_redis.clone();
+    let client = redis::Client::open(format!("redis://{}", old.resp_address(0))).unwrap();
+    let mut redis = old.redis(0).await;
     let load = tokio::spawn(async move {
         loop {
             let transfer = command(&format!("{TRANSFER} {}", count.load(SeqCst)));
             match transfer.query_async::<()>(&mut redis).await {
                 Ok(()) => _ = count.fetch_add(1, SeqCst),
                 Err(error) if error.to_string().contains("is demoted") => return,
-                Err(_) => {}
+                Err(_) => redis = client.get_multiplexed_async_connection().await.unwrap(),
             }
         }
     });
@@ -131,7 +133,7 @@ async fn planned_switch_under_load_loses_nothing_and_the_old_source_takes_over_a
     new.kill(2);
     demote(&old).await;
     load.await.unwrap();
-    assert_rejects(&old_redis, "is demoted").await;
+    assert_rejects(&old, "is demoted").await;
     follow_until(archive, &mut follower, has_demotion);
     block_in_place(|| follower.promote()).unwrap();
     new.launch(2);
@@ -204,8 +206,8 @@ async fn planned_promotion_does_not_accept_a_reverted_demotion() {
 
     let undo = failure(&source, "cluster demote --undo").await;
     assert!(undo.contains(&format!("cluster {} has taken over", standby.id)), "{undo}");
-    assert_rejects(&redis, "is demoted").await;
-    let user = command("ACL SETUSER late on").query_async::<()>(&mut redis.clone()).await;
+    assert_rejects(&source, "is demoted").await;
+    let user = command("ACL SETUSER late on").query_async::<()>(&mut source.redis(0).await).await;
     assert!(user.unwrap_err().to_string().contains("is demoted"));
     answer(&source, "cluster demote --undo --force").await;
     send::<()>(&redis, "SET forced 1").await;
@@ -237,7 +239,7 @@ async fn promotion_fails_on_what_the_user_can_correct_and_states_what_it_left_be
         let error = failure(&standby, &format!("backup promote --force --store {store}")).await;
         assert!(error.contains("the standby was not promoted"), "{error}");
     }
-    assert_rejects(&standby_redis, "is a standby").await;
+    assert_rejects(&standby, "is a standby").await;
 
     let result = answer(&standby, "backup promote --force --skip-store").await;
     assert!(result.contains("left behind: any writes") && result.contains("skipped"), "{result}");
@@ -253,7 +255,7 @@ async fn standby_without_a_backup_rejects_clients_until_that_is_undone() {
     let repository = Repository::new(DirectoryStore::new(directory.path()));
     let mut follower = Follower::new(&repository, None, (&remote, None), directory.path());
     block_in_place(|| follower.round()).unwrap_err();
-    assert_rejects(&redis, "is a standby").await;
+    assert_rejects(&standby, "is a standby").await;
 
     answer(&standby, "cluster demote --undo").await;
     send::<()>(&redis, "MSET a 1 b 2 c 3").await;

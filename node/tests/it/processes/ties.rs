@@ -106,6 +106,69 @@ async fn pipelined_enqueue_ties_its_two_keys_and_other_pipelined_writes_tie_noth
     assert_eq!(answer.tied_partitions, partitions.into_iter().collect::<Vec<_>>());
 }
 
+/// Sends pipelines of `GET`s on 500 scattered keys until the returned task is dropped.
+fn load_pipelines(mut redis: MultiplexedConnection) -> JoinSet<()> {
+    let mut pipeline = redis::pipe();
+    for number in 0..500 {
+        pipeline.get(format!("page:{number}"));
+    }
+
+    let mut tasks = JoinSet::new();
+    tasks.spawn(async move {
+        loop {
+            pipeline.exec_async(&mut redis).await.unwrap();
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    });
+    tasks
+}
+
+/// Starts three nodes, and adds three more once a load of pipelines has run for long enough to hold
+/// their group.
+async fn scale_up_under_pipelines(unordered: &str) -> (Cluster, JoinSet<()>) {
+    let mut cluster = Cluster::start(3, PARTITIONS, &[]).await;
+    let redis = cluster.redis(0).await;
+    send::<()>(&redis, &format!("CLIENT UNORDERED {unordered}")).await;
+    let load = load_pipelines(redis);
+    cluster.poll_status(0, |answer| answer.raft_groups.len() == 1).await;
+
+    // A tie takes as long to form as a hold. The second tie starts after the first, so the
+    // pipelines have had twice that time.
+    let redis = cluster.redis(0).await;
+    for keys in [["a", "b"], ["c", "d"]] {
+        let _scripts = repeat(&redis, vec![script(&keys)]);
+        let partitions = keys.map(partition_of);
+        let is_tied = |answer: &ClusterStatus| {
+            partitions.iter().all(|partition| answer.tied_partitions.contains(partition))
+        };
+        cluster.poll_status(0, is_tied).await;
+    }
+
+    (0..3).for_each(|_| _ = cluster.add());
+    (cluster, load)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn ordered_pipelines_hold_their_group_and_the_status_names_them() {
+    let (cluster, _load) = scale_up_under_pipelines("OFF").await;
+    let answer = cluster.poll_status(0, |answer| settled(answer, 6)).await;
+    assert_eq!(answer.raft_groups.len(), 1);
+    assert!(answer.uneven.contains("CLIENT UNORDERED ON"), "{}", answer.uneven);
+
+    let cause = "partitions are held by pipelines with GET from the user \"default\" on keys that \
+                 start with \"page:\"";
+    cluster.poll_status(4, |answer| answer.hints().iter().any(|hint| hint == cause)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn unordered_pipelines_do_not_hold_their_group() {
+    let (cluster, _load) = scale_up_under_pipelines("ON").await;
+    let answer = cluster.poll_status(0, |answer| settled(answer, 6)).await;
+    assert!(answer.members.iter().all(|member| (7..=9).contains(&member.replicas)), "{answer:?}");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
 async fn five_nodes_gather_scattered_keys_and_their_backup_keeps_the_ties() {

@@ -167,21 +167,25 @@ async fn waiter_survives_a_key_of_another_type_and_a_lost_quorum() {
     let mut cluster = Cluster::start(3, 4, &[]).await;
     cluster.ready().await;
     let mut waiter = blocked(&cluster, 0, "BLPOP jobs 0").await;
-    let mut other = connect(&cluster, 0).await;
-    assert_eq!(other.query("XADD jobs 1-1 f v").await, r#""1-1""#);
+    assert_eq!(query_once(&cluster, "XADD jobs 1-1 f v").await, r#""1-1""#);
 
     cluster.kill(1);
     cluster.kill(2);
     // If the blocked client were subject to the same timeout as these requests, it would have timed
     // out by the third failure.
     for _ in 0..3 {
-        while !other.query("EXISTS jobs").await.starts_with('-') {}
+        while !query_once(&cluster, "EXISTS jobs").await.starts_with('-') {}
     }
 
     cluster.launch(1);
-    while other.query("DEL jobs").await.starts_with('-') {}
-    while other.query("RPUSH jobs v").await.starts_with('-') {}
+    while query_once(&cluster, "DEL jobs").await.starts_with('-') {}
+    while query_once(&cluster, "RPUSH jobs v").await.starts_with('-') {}
     assert_eq!(next_reply(&mut waiter).await, r#"["jobs" "v"]"#);
+}
+
+/// Sends `request` to node 0 on a new connection, because a failure closes the connection.
+async fn query_once(cluster: &Cluster, request: &str) -> String {
+    connect(cluster, 0).await.query(request).await
 }
 
 /// The messages that all the workers together have taken and acknowledged.

@@ -60,29 +60,16 @@ async fn errors_describe_the_outcome_of_a_write() {
         (ForwardOutcome::Refused("too large".into()), "-ERR too large", "-ERR too large"),
     ] {
         cluster.network.fail_requests([partition("a")], answer);
-        assert_eq!(wire.query("SET a 1").await, write);
-        assert_eq!(wire.query("GET a").await, read);
+        for (request, expected) in [("SET a 1", write), ("GET a", read)] {
+            let reply = match read.starts_with("-TRYAGAIN") {
+                true => wire.query_failing(request).await,
+                false => wire.query(request).await,
+            };
+            assert_eq!(reply, expected);
+        }
     }
     cluster.network.heal();
     assert_eq!(wire.query("SET a 1").await, "OK");
-}
-
-#[tokio::test]
-async fn lost_reply_gives_writes_an_unknown_outcome_and_later_reads_are_answered() {
-    let (cluster, port) = follower(Layout::ONE_GROUP).await;
-    let mut wire = Wire::connect(port.address).await;
-    assert_eq!(wire.query("SET b 7").await, "OK");
-    // The reads are retried as a batch that starts with `b`, so the reply to that batch is not
-    // lost.
-    cluster.network.lose_replies([partition("a")]);
-    let script = r#"
-        INCR a => -UNKNOWNOUTCOME *
-        GET c => -TRYAGAIN *
-        INCR c => -UNKNOWNOUTCOME *
-        GET b => "7"
-        MGET a c => ["1" "1"]
-    "#;
-    wire.check_pipeline(script).await;
 }
 
 #[tokio::test]
@@ -92,27 +79,25 @@ async fn multi_partition_command_fails_if_any_partition_fails() {
     cluster.network.fail_requests([partition("b")], ForwardOutcome::TryLater("busy".into()));
     assert_eq!(wire.query("MGET a c").await, "[nil nil]");
     for request in ["MGET a b c", "EXISTS a b c", "DBSIZE", "SCAN 0"] {
-        assert_eq!(wire.query(request).await, "-TRYAGAIN busy", "{request}");
+        assert_eq!(wire.query_failing(request).await, "-TRYAGAIN busy", "{request}");
     }
 }
 
 #[tokio::test]
-async fn partly_applied_write_is_never_reported_as_not_executed() {
+async fn write_to_several_groups_has_no_effect_if_one_group_fails() {
     let (cluster, port) = follower(Layout::MANY_GROUPS).await;
     let mut wire = Wire::connect(port.address).await;
-    cluster.network.fail_requests([partition("b")], ForwardOutcome::TryLater("busy".into()));
-    assert_eq!(wire.query("FLUSHALL").await, "-TRYAGAIN busy");
-    for request in ["DEL a b c", "UNLINK a b c"] {
-        let error = wire.query(request).await;
-        assert!(error.starts_with("-UNKNOWNOUTCOME"), "{request}: {error}");
-        assert!(error.contains("1 did not: busy"), "{request}: {error}");
-    }
-    assert_eq!(wire.query("MSET a 1 b 2 c 3").await, "-TRYAGAIN busy");
+    assert_eq!(wire.query("MSET a 0 b 0 c 0").await, "OK");
 
-    // If only one partition is involved, the outcome of the whole command is known.
-    assert_eq!(wire.query("DEL {b}1 {b}2").await, "-TRYAGAIN busy");
+    // The transaction has finished everywhere once its keys can be read.
+    assert_eq!(wire.query("EXISTS a b c").await, ":3");
+    cluster.network.fail_requests([partition("b")], ForwardOutcome::TryLater("busy".into()));
+    for request in ["FLUSHALL", "DEL a b c", "UNLINK a b c", "MSET a 1 b 2 c 3", "DEL {b}1 {b}2"] {
+        assert_eq!(wire.query_failing(request).await, "-TRYAGAIN busy", "{request}");
+    }
+
     cluster.network.heal();
-    assert_eq!(wire.query("EXISTS a b c").await, ":0");
+    assert_eq!(wire.query("MGET a b c").await, r#"["0" "0" "0"]"#);
 }
 
 #[tokio::test]

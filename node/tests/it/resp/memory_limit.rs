@@ -34,7 +34,9 @@ async fn request_fails_with_try_later_when_memory_is_exhausted() {
     assert_eq!(shown(&wire.reply().await.unwrap()), "OK");
     let rejection = shown(&wire.reply().await.unwrap());
     assert!(rejection.starts_with("-TRYAGAIN ") && rejection.ends_with("try later"), "{rejection}");
-    assert_eq!(shown(&wire.reply().await.unwrap()), "\"1\"", "what follows is served");
+    assert_eq!(wire.reply().await, None, "nothing may run behind the rejected request");
+
+    let mut wire = Wire::connect(port.address).await;
     assert_eq!(wire.query("EXISTS a").await, ":0");
 
     drop(others);
@@ -58,8 +60,10 @@ async fn request_aborts_its_transaction_when_memory_is_exhausted() {
     assert!(rejection.starts_with("-TRYAGAIN "), "{rejection}");
 
     drop(others);
-    let aborted = wire.query("EXEC").await;
-    assert!(aborted.starts_with("-EXECABORT "), "{aborted}");
+    wire.send("EXEC\r\n").await;
+    assert_eq!(wire.reply().await, None);
+
+    let mut wire = Wire::connect(port.address).await;
     assert_eq!(wire.query("EXISTS b").await, ":0");
 }
 
@@ -73,12 +77,15 @@ async fn pipeline_of_writes_stops_when_their_replies_have_taken_all_memory() {
 
     wire.send("GETEX a PERSIST\r\n".repeat(20) + "SET b 1\r\n").await;
     let mut replies = Vec::new();
-    for _ in 0..21 {
-        replies.push(wire.reply().await.unwrap());
+    while let Some(reply) = wire.reply().await {
+        replies.push(reply);
     }
     let values = replies.iter().take_while(|reply| matches!(reply, Value::Bulk(_))).count();
     assert!((3..=5).contains(&values), "{values}");
     assert!(replies[values..].iter().all(|reply| shown(reply).starts_with("-TRYAGAIN ")));
+    assert!(replies.len() > values);
+
+    let mut wire = Wire::connect(port.address).await;
     assert_eq!(wire.query("EXISTS b").await, ":0");
 }
 

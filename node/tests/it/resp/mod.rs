@@ -12,6 +12,7 @@ mod jobs;
 mod json;
 mod keys;
 mod memory_limit;
+mod one_server;
 mod pipeline;
 pub mod ports;
 mod pubsub;

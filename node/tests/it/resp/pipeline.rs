@@ -6,7 +6,7 @@ use flin_groups::routing::cluster_view::DiskSpace;
 
 use super::ports::{follower, open, proxy, proxy_with};
 use super::wire::{Wire, shown};
-use crate::test_cluster::{Layout, TestCluster, key_in, partition, wait_until};
+use crate::test_cluster::{Layout, TestCluster, key_in, partition};
 
 /// Two keys in different partitions.
 const A: &str = "a";
@@ -16,23 +16,6 @@ const FULL_DISK: DiskSpace =
     DiskSpace { total: 1 << 30, free: 1 << 10, is_short: true, reserve: 0 };
 const NO_SPACE: &str = "-OOM command not allowed: the disk of node node-1 is nearly full; delete \
                         keys, or give the nodes larger disks";
-
-#[tokio::test]
-async fn replies_keep_request_order_even_if_groups_finish_out_of_order() {
-    let (cluster, port) = follower(Layout::MANY_GROUPS).await;
-    assert_ne!(partition(A), partition(B));
-    cluster.network.hold_requests([partition(A)]);
-    let mut wire = Wire::connect(port.address).await;
-    wire.send("SET a 1\r\nSET b 2\r\nGET b\r\nPING\r\nGET a\r\n").await;
-    // The write to `b` takes effect while the write to `a` is held back.
-    cluster.network.wait_for_held_request().await;
-    let mut other = Wire::connect(port.address).await;
-    wait_until(async || other.query("GET b").await == "\"2\"").await;
-    cluster.network.heal();
-    for expected in ["OK", "OK", "\"2\"", "PONG", "\"1\""] {
-        assert_eq!(shown(&wire.reply().await.unwrap()), expected);
-    }
-}
 
 #[tokio::test]
 async fn a_read_sees_the_writes_before_it_and_none_after_it() {

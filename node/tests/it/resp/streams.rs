@@ -60,7 +60,7 @@ async fn leaderless_stream_does_not_block_other_streams() {
     cluster.network.fail_requests([partition("a")], ForwardOutcome::TryLater("no leader".into()));
     let found = wire.query("XREAD STREAMS a b 0 0").await;
     assert_eq!(found, r#"[["b" [["2-2" ["n" "2"]]]]]"#);
-    assert_eq!(wire.query("XREAD STREAMS a none 0 0").await, "-TRYAGAIN no leader");
+    assert_eq!(wire.query_failing("XREAD STREAMS a none 0 0").await, "-TRYAGAIN no leader");
 }
 
 #[tokio::test]

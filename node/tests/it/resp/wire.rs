@@ -25,6 +25,19 @@ impl Wire {
     pub async fn connect(address: SocketAddr) -> Wire {
         Wire::new(TcpStream::connect(address).await.unwrap())
     }
+
+    /// Sends a request that fails with `TRYAGAIN` or `UNKNOWNOUTCOME`, and returns its reply.
+    /// Checks that the node then closes the connection, and connects again.
+    pub async fn query_failing(&mut self, request: &str) -> String {
+        let address = self.stream.peer_addr().unwrap();
+        let reply = self.query(request).await;
+        let is_failure = reply.starts_with("-TRYAGAIN ") || reply.starts_with("-UNKNOWNOUTCOME ");
+        assert!(is_failure, "{request}: {reply}");
+
+        assert_eq!(self.reply().await, None, "{request}");
+        *self = Wire::connect(address).await;
+        reply
+    }
 }
 
 impl<S: AsyncRead + Unpin> Wire<S> {

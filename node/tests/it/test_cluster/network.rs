@@ -16,7 +16,7 @@ pub use flin_proto::peer::forward_result::Result as ForwardOutcome;
 use flin_replica::Message;
 use flin_storage::ids::{NodeId, PartitionId};
 use tokio::runtime::Handle;
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
 use super::clock::TestClock;
 use super::wait_until;
@@ -32,6 +32,7 @@ pub struct Network {
     faults: watch::Sender<BTreeMap<PartitionId, Fault>>,
     forwarded_requests: AtomicUsize,
     held_requests: AtomicUsize,
+    late_requests: Arc<AtomicUsize>,
     raft_bytes: AtomicUsize,
 }
 
@@ -41,7 +42,10 @@ pub struct Network {
 enum Fault {
     Hold,
     Fail(ForwardOutcome),
+    /// A request batch runs, but its reply is lost.
     LoseReply,
+    /// The connection breaks, and a request batch still arrives once the network has healed.
+    DeliverLate,
 }
 
 impl Network {
@@ -54,6 +58,7 @@ impl Network {
             faults: watch::Sender::new(BTreeMap::new()),
             forwarded_requests: AtomicUsize::new(0),
             held_requests: AtomicUsize::new(0),
+            late_requests: Arc::default(),
             raft_bytes: AtomicUsize::new(0),
         }
     }
@@ -84,7 +89,18 @@ impl Network {
         self.add_fault(partitions, Fault::Hold);
     }
 
-    /// Lets forwarded requests for `partitions` execute but drops their replies, until
+    /// Breaks the connection of each request batch for `partitions`, and delivers the batch when
+    /// [`Network::heal`] is called.
+    pub fn deliver_late(&self, partitions: impl IntoIterator<Item = PartitionId>) {
+        self.add_fault(partitions, Fault::DeliverLate);
+    }
+
+    /// Waits until the leaders have dealt with all requests that were delivered late.
+    pub async fn wait_for_late_requests(&self) {
+        wait_until(async || self.late_requests.load(Ordering::SeqCst) == 0).await;
+    }
+
+    /// Lets request batches for `partitions` execute but drops their replies, until
     /// [`Network::heal`] is called.
     pub fn lose_replies(&self, partitions: impl IntoIterator<Item = PartitionId>) {
         self.add_fault(partitions, Fault::LoseReply);
@@ -132,7 +148,11 @@ impl Network {
         if matches!(request.run, Run::Positions(_)) && !faults.is_empty() {
             return Some(Fault::Fail(ForwardOutcome::TryLater("the network has a fault".into())));
         }
-        faults.get(&request.group.first_partition()?).cloned()
+
+        match faults.get(&request.group.first_partition()?)? {
+            Fault::LoseReply | Fault::DeliverLate if !matches!(request.run, Run::Part(_)) => None,
+            fault => Some(fault.clone()),
+        }
     }
 }
 
@@ -149,12 +169,13 @@ impl Forward for Network {
         }
 
         let is_reply_lost = matches!(fault, Some(Fault::LoseReply));
+        let is_late = matches!(fault, Some(Fault::DeliverLate));
         let held_by = match fault {
             Some(Fault::Fail(answer)) => {
                 let _ = request.answer.send(Ok(answer));
                 return Ok(());
             }
-            Some(Fault::Hold) => {
+            Some(Fault::Hold | Fault::DeliverLate) => {
                 self.held_requests.fetch_add(1, Ordering::SeqCst);
                 Some(self.faults.subscribe())
             }
@@ -162,7 +183,13 @@ impl Forward for Network {
         };
 
         let groups = self.mailboxes[&node].clone();
-        let (request, answer) = request.into_message(0);
+        let (request, mut answer) = request.into_message(0);
+        let late_requests = self.late_requests.clone();
+        if is_late {
+            late_requests.fetch_add(1, Ordering::SeqCst);
+            let _ = std::mem::replace(&mut answer, oneshot::channel().0).send(Err(Lost::Sent));
+        }
+
         // The task cannot outlive the test's runtime.
         self.runtime.spawn(async move {
             if let Some(mut faults) = held_by {
@@ -171,6 +198,7 @@ impl Forward for Network {
             let run_batch = |message, proof| Box::pin(serve_batch(&services, message, proof));
             let outcome = forward::serve(&groups, request, run_batch).await;
             let _ = answer.send(if is_reply_lost { Err(Lost::Sent) } else { Ok(outcome) });
+            late_requests.fetch_sub(usize::from(is_late), Ordering::SeqCst);
         });
         Ok(())
     }

@@ -76,6 +76,7 @@ impl TestNode {
         let memory = ClientMemory::new(256 << 20);
         let transaction_metrics = TransactionMetrics::default();
         let services = Services::new(flin_dispatch::Dependencies {
+            incarnation: rand::random(),
             router: router.clone(),
             clock: clock.clone(),
             messages: broker.clone(),

@@ -48,6 +48,12 @@ pub(super) async fn run(
             request.push(&mut pipeline);
         }
         pipeline.run(&memory, &client).await.for_each(|reply| reply.encode(&mut out));
+
+        // The node closes the connection, so the remaining requests never arrive.
+        if pipeline.failure().is_some() {
+            let closed = Value::error("TRYAGAIN the connection is closed");
+            requests.by_ref().for_each(|_| closed.encode(Protocol::Resp2, &mut out));
+        }
     }
 
     let next = || ReplyDecoder::default().decode(&mut out).expect("a node sends valid replies");
@@ -90,6 +96,10 @@ impl Client for DefaultUser {
 
     fn gone(&self) -> BoxFuture<'_, ()> {
         Box::pin(std::future::pending())
+    }
+
+    fn has_left(&self) -> bool {
+        false
     }
 }
 

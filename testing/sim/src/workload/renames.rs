@@ -177,7 +177,7 @@ impl RenameClient {
         };
 
         self.coordinators.spawn(&mut self.client, node, async move |coordinator| {
-            let keys = [from.clone(), to.clone()].into();
+            let keys = [from.clone(), to.clone()].into_iter().collect();
             let result = coordinator.run(keys, |transaction| transaction.rename(&from, &to)).await;
             {
                 let race = &mut history.borrow_mut()[position];

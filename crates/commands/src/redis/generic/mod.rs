@@ -49,7 +49,7 @@ pub(super) const COMMANDS: &[Command] = {
             ),
         command("del", -2, &[Write], Generic)
             .handler(del)
-            .key_spec(ALL_KEYS, Scope::PartitionEach)
+            .key_spec(ALL_KEYS, Scope::Partition)
             .docs("key [key ...]", "Deletes keys and returns how many of them existed."),
         command("dump", 2, &[ReadOnly], Generic)
             .handler(dump::dump)
@@ -57,7 +57,7 @@ pub(super) const COMMANDS: &[Command] = {
             .docs("key", "Serializes any value except a queue or topic in the Redis format."),
         command("exists", -2, &[ReadOnly, Fast], Generic)
             .handler(exists)
-            .key_spec(ALL_KEYS, Scope::PartitionEach)
+            .key_spec(ALL_KEYS, Scope::Partition)
             .docs(
                 "key [key ...]",
                 "Returns how many of the keys exist. A key that is given twice counts twice.",
@@ -164,7 +164,7 @@ pub(super) const COMMANDS: &[Command] = {
             ),
         command("touch", -2, &[ReadOnly, Fast], Generic)
             .handler(exists)
-            .key_spec(ALL_KEYS, Scope::PartitionEach)
+            .key_spec(ALL_KEYS, Scope::Partition)
             .docs("key [key ...]", "Equivalent to `EXISTS`."),
         command("ttl", 2, &[ReadOnly, Fast], Generic)
             .handler(|tx, args| ttl(tx, args, TtlUnit::Seconds, false))
@@ -183,7 +183,7 @@ pub(super) const COMMANDS: &[Command] = {
             ),
         command("unlink", -2, &[Write, Fast], Generic)
             .handler(del)
-            .key_spec(ALL_KEYS, Scope::PartitionEach)
+            .key_spec(ALL_KEYS, Scope::Partition)
             .docs("key [key ...]", "Equivalent to `DEL`."),
     ]
 };

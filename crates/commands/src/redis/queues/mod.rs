@@ -35,7 +35,6 @@ pub(super) const COMMANDS: &[Command] = {
         command("q.add", -4, &[Write, DenyOom], Queue)
             .handler(q_add)
             .key_spec(ONE_KEY, Scope::Key)
-            .pushes()
             .docs(
                 "key <[ID words [UNIQUE|REPLACE]] [TOKEN words] [GROUP name] [PRIORITY 0-9] [DELAY \
                  ms] [TTL ms] [TIMEOUT ms] [HEADER name value ...] PAYLOAD payload> ...",
@@ -134,7 +133,6 @@ pub(super) const COMMANDS: &[Command] = {
         command("q.push", -3, &[Write, DenyOom, Fast], Queue)
             .handler(q_push)
             .key_spec(ONE_KEY, Scope::Key)
-            .pushes()
             .docs(
                 "key <payload | [DELAY ms] [PRIORITY 0-9] [TTL ms] [GROUP name] [HEADER name value \
                  ...] <VALUES payload [payload ...] | ID words VALUES payload>>",

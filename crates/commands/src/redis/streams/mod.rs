@@ -76,7 +76,6 @@ pub(super) const COMMANDS: &[Command] = {
         command("xadd", -5, &[Write, DenyOom, Fast], Stream)
             .handler(xadd)
             .key_spec(ONE_KEY, Scope::Key)
-            .pushes()
             .docs(
                 "key [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [MAXLEN|MINID [=|~] threshold [LIMIT \
                  count]] *|id field value [field value ...]",

@@ -197,6 +197,7 @@ fn coordinator_read_encoding_is_stable() {
     let direction = Direction::Descending;
     let range = Fetch::Range { from: a(), to: Some(b()), direction, limit: 300 };
     pin(Rows { key: k(), fetch: Fetch::Record }, "1401016b01");
+    pin(Rows { key: k(), fetch: Fetch::Header }, "1401016b04");
     pin(Rows { key: k(), fetch: Fetch::Element(a()) }, "1401016b020161");
     pin(Rows { key: k(), fetch: range }, "1401016b03016101016201ac02");
     pin(Unlocked { keys: vec![a(), b()] }, "14020201610162");

@@ -5,6 +5,7 @@ use std::num::NonZeroU32;
 use flin_batch::Batch;
 use flin_data::database::Database;
 use flin_data::operation::*;
+use flin_data::receipt::{ReceiptWrite, Ticket};
 use flin_data::restore::{RestoreWrite, Row};
 use flin_data::transaction::{PrepareFlush, TransactionId, TransactionWrite};
 use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
@@ -351,4 +352,12 @@ fn json_write_encoding_is_stable() {
     let splice = Splice { offset: 300, removed_bytes: 2, inserted: a() };
     pin(JsonWrite::Set { text: a() }, "2b016b010161");
     pin(JsonWrite::Edit { splices: vec![splice] }, "2b016b0201ac02020161");
+}
+
+#[test]
+fn receipt_writes_keep_their_encoding() {
+    let ticket = Ticket { key: k(), sequence: 300, issued: flin_storage::ids::Timestamp(5) };
+    let receipt = |write| Write::Receipt { ticket: ticket.clone(), write };
+    pin_write(receipt(ReceiptWrite::Store(a())), "2c016bac0205010161");
+    pin_write(receipt(ReceiptWrite::Settle), "2c016bac020502");
 }

@@ -49,6 +49,7 @@ fn recording_of_level_1_has_every_write_of_that_level() {
         "QueueWrite::Reject",
         "TopicGroupWrite::Drain",
         // Added in level 6.
+        "Write::Receipt",
         "TopicWrite::Delete",
     ]);
 }
@@ -82,6 +83,7 @@ fn recording_of_level_2_has_every_write_of_that_level() {
         "RestoreWrite::InquireFormat5",
         "TopicGroupWrite::Drain",
         // Added in level 6.
+        "Write::Receipt",
         "RestoreWrite::InquireFormat6",
         "TopicWrite::Delete",
     ]);
@@ -116,6 +118,7 @@ fn recordings_have_every_write_of_level_3() {
         "RestoreWrite::InquireFormat5",
         "TopicGroupWrite::Drain",
         // Added in level 6.
+        "Write::Receipt",
         "RestoreWrite::InquireFormat6",
         "TopicWrite::Delete",
     ]);
@@ -170,6 +173,7 @@ impl Coverage {
         for write in writes {
             note! { self, write, Write:
                 Set SetMany GetDel GetEx Delete Increment Append SetRange Expire Persist Rename
+                Receipt
                 CompareAndSet Atomic IfUnchanged Ask String Members List SortedSet Json Queue
                 Stream Topic Transaction Restore Database Flush ExpireDue IndexTimers
             }

@@ -344,6 +344,9 @@ fn log_workload(old: &Workload, new: &Workload) {
         let together = new.home.len();
         info!(tied, together, separation, "changed the partitions that stay in one Raft group");
     }
+    if old.hold.is_some() != new.hold.is_some() {
+        info!(is_held = new.hold.is_some(), "changed the hold of pipelines on a Raft group");
+    }
     if old.weights != new.weights {
         info!("balancing the leaders by measured load");
     }

@@ -23,6 +23,7 @@ fn sample(view: &ClusterView, state: &ClusterState, now_ms: u64) -> Sample {
     let mut sample = Sample {
         operations: (0..state.partitions).map(operations).collect(),
         joint: vec![0; state.partitions.into()],
+        ordered: vec![0; state.partitions.into()],
         ..Sample::default()
     };
 
@@ -38,6 +39,9 @@ fn sample(view: &ClusterView, state: &ClusterState, now_ms: u64) -> Sample {
 
         let Some(work) = view.work(node) else { continue };
         for (sum, rate) in sample.joint.iter_mut().zip(&work.joint_per_second) {
+            *sum = sum.saturating_add(*rate);
+        }
+        for (sum, rate) in sample.ordered.iter_mut().zip(&work.ordered_per_second) {
             *sum = sum.saturating_add(*rate);
         }
         let required = work.required_partitions.iter().filter_map(|id| u16::try_from(*id).ok());
@@ -73,7 +77,7 @@ pub fn usage(view: &ClusterView, state: &ClusterState, now_ms: u64) -> Usage {
     usage
 }
 
-/// Returns the few kinds of requests that the nodes have seen in the most tied partitions.
+/// Returns the few kinds of requests that the nodes have seen in the most tied or held partitions.
 pub fn tie_causes(view: &ClusterView, state: &ClusterState, now_ms: u64) -> Vec<JointRequest> {
     let reports: Vec<_> =
         live_members(view, state, now_ms).filter_map(|node| view.work(node)).collect();

@@ -4,7 +4,11 @@
 
 use std::cell::LazyCell;
 use std::sync::Arc;
+use std::time::Duration;
 
+use bytes::Bytes;
+use flin_data::operation::{Reply, Write};
+use flin_data::receipt::{ReceiptWrite, Ticket};
 use flin_proto::peer::JointRequest;
 use flin_storage::blocking::Blocking;
 use flin_storage::ids::{NodeId, PartitionId};
@@ -13,7 +17,7 @@ use futures::future::join_all;
 use tokio::sync::oneshot;
 
 use super::{
-    Attempt, Destination, Encoded, OUTCOME_TIMEOUT, OUTCOME_TIMEOUT_MESSAGE, Router,
+    Attempt, Destination, Encoded, OUTCOME_TIMEOUT, OUTCOME_TIMEOUT_MESSAGE, Recovery, Router,
     lost_outcome_error,
 };
 use crate::batch::{BatchProgress, SharedBatch};
@@ -27,6 +31,11 @@ use crate::routing::requests::{RequestError, Requests};
 /// The maximum number of reads from other groups that a request may need before it counts as
 /// declined.
 const FETCHES_MAX: usize = 5;
+
+/// The time after which no further attempt to settle a ticket starts, and the pause between the
+/// attempts. A single attempt already outlasts an election.
+const SETTLE_TIMEOUT_MS: u64 = 4_000;
+const SETTLE_PAUSE: Duration = Duration::from_millis(20);
 
 impl Router {
     /// Runs a prefix of the requests in `batch` in this node's executor. After
@@ -91,10 +100,27 @@ impl Router {
         leader: NodeId,
         partition: PartitionId,
         run: Run,
-        only_reads: bool,
+        recovery: Recovery,
     ) -> Attempt {
         let to = Destination::Partition(partition);
-        self.forward(leader, Encoded { to, run, is_idempotent: only_reads }).await
+        self.forward(leader, Encoded { to, run, recovery }).await
+    }
+
+    /// Finds out what has become of the writes of `ticket`, whose receipt is in `partition`.
+    /// Returns the content of the receipt, which is empty if the writes have not run and never
+    /// will. Returns `None` if their outcome remains unknown.
+    pub async fn settle(&self, partition: PartitionId, ticket: &Ticket) -> Option<Bytes> {
+        let settle = Write::Receipt { ticket: ticket.clone(), write: ReceiptWrite::Settle };
+        let deadline_ms = self.clock.monotonic_ms() + SETTLE_TIMEOUT_MS;
+        loop {
+            match self.write(partition, vec![settle.clone()]).await.as_deref() {
+                Ok([Reply::Bytes(content)]) => return Some(content.clone()),
+                Ok([Reply::Nil]) => return None,
+                _ if self.clock.monotonic_ms() >= deadline_ms => return None,
+                _ => {}
+            }
+            self.clock.sleep(SETTLE_PAUSE).await;
+        }
     }
 
     /// Records that this many `requests` each used all of `partitions` together
@@ -108,8 +134,20 @@ impl Router {
         let sample = LazyCell::new(|| Arc::new(describe()));
         for partition in partitions {
             let traffic = &self.groups.partitions.of(*partition).traffic;
-            traffic.add_joint(requests, || Arc::clone(&sample));
+            traffic.joint.add(requests, || Arc::clone(&sample));
         }
+    }
+
+    /// Records this many `requests` of ordered work in `partition` (docs/internals/placement.md).
+    /// `describe` is called only if the requests are sampled.
+    pub fn count_ordered_work(
+        &self,
+        partition: PartitionId,
+        requests: u64,
+        describe: impl FnOnce() -> JointRequest,
+    ) {
+        let traffic = &self.groups.partitions.of(partition).traffic;
+        traffic.ordered.add(requests, || Arc::new(describe()));
     }
 
     /// Asks the balancer to tie the `partitions` of a script that cannot finish across groups.

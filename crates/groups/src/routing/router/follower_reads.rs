@@ -17,7 +17,7 @@ use flin_proto::peer::PositionsQuestion;
 use flin_storage::ids::{NodeId, PartitionId};
 use flin_storage::mutex::lock;
 
-use super::{Attempt, Destination, Encoded, FOLLOWER_READ_TIMEOUT, Router};
+use super::{Attempt, Destination, Encoded, FOLLOWER_READ_TIMEOUT, Recovery, Router};
 use crate::batch::{BatchProgress, RequestBatch};
 use crate::clock::with_timeout;
 use crate::read::batches::{ReadAccess, ReadStepOutcome};
@@ -108,7 +108,7 @@ impl Router {
     async fn ask(&self, leader: NodeId, partitions: BTreeSet<PartitionId>) -> Positions {
         let question = lock(&self.follower_reads).question(&partitions);
         let to = Destination::Partition(partitions.first().copied().unwrap_or(PartitionId(0)));
-        let request = Encoded { to, run: Run::Positions(question), is_idempotent: true };
+        let request = Encoded { to, run: Run::Positions(question), recovery: Recovery::Resend };
         let attempt =
             with_timeout(&*self.clock, FOLLOWER_READ_TIMEOUT, self.on_peer(leader, request));
         let replies = match attempt.await {

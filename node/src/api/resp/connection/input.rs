@@ -69,8 +69,9 @@ impl Connection<'_> {
     }
 
     /// Reserves memory for the request that is being received. If no memory is available, replies
-    /// that the request was not executed and skips the rest of it.
-    pub(super) async fn reserve_request_memory(&mut self) -> io::Result<()> {
+    /// that the request was not executed and skips the rest of it. Returns whether the request was
+    /// accepted.
+    pub(super) async fn reserve_request_memory(&mut self) -> io::Result<bool> {
         let bytes = self.decoder.request_bytes().max(self.input.len());
         if !self.reservation.is_open() {
             self.progress_timeout = progress_timeout(self.port.options.stall);
@@ -88,7 +89,8 @@ impl Connection<'_> {
             flin_dispatch::errors::exhausted(exhausted)
                 .encode(self.session.protocol, &mut self.output);
             self.send_reading_ahead(0).await?;
+            return Ok(false);
         }
-        Ok(())
+        Ok(true)
     }
 }

@@ -139,8 +139,8 @@ async fn check(directory: &Path) {
 /// Starts a cluster, and checks that it rejects reads and writes because of its `role`.
 async fn start_and_assert_rejects(data: &Path, role: &str) -> DevCluster {
     let cluster = DevCluster::start_small(data).await;
-    let mut redis = cluster.redis().await;
     for request in ["LRANGE phases 0 -1", "RPUSH phases rejected", "MSET a 1 b 2 c 3 d 4"] {
+        let mut redis = cluster.redis().await;
         let error = command(request).exec_async(&mut redis).await.expect_err(request);
         assert!(error.to_string().contains(role), "{request}: {error}");
     }

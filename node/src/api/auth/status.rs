@@ -1,11 +1,25 @@
-//! Hides the names in the causes of ties that a reader of the cluster's status may not see.
+//! Hides the names of keys and users that a reader of the cluster's status may not see.
 
 use bytes::Bytes;
 use flin_commands::acl::User;
-use flin_proto::admin::TieCause;
+use flin_proto::admin::{Cluster, TieCause};
+
+use super::Login;
+
+/// Removes the names that `reader` may not see from the status. Without a reader, removes all.
+pub(crate) fn redact_status(cluster: &mut Cluster, reader: Option<&Login>) {
+    if !reader.is_some_and(|reader| reader.user().sees_all_under(b"")) {
+        cluster.advice_with_keys.clear();
+    }
+
+    match reader {
+        Some(reader) => redact_tie_causes(&mut cluster.tie_causes, reader.name(), reader.user()),
+        None => cluster.tie_causes.clear(),
+    }
+}
 
 /// Removes the key prefixes and the names of other users that `reader` may not see.
-pub(crate) fn redact_tie_causes(causes: &mut [TieCause], reader_name: &str, reader: &User) {
+fn redact_tie_causes(causes: &mut [TieCause], reader_name: &str, reader: &User) {
     let sees_users = reader.check(&["acl", "users"].map(Bytes::from)).is_ok();
 
     for cause in causes {
