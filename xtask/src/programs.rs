@@ -85,6 +85,11 @@ impl<'a> Programs<'a> {
         self.installed.join("node_modules")
     }
 
+    /// Returns the directory that contains the programs' Python packages.
+    pub(crate) fn python_packages(&self) -> PathBuf {
+        self.installed.join("packages")
+    }
+
     /// Prepares a command that runs a script, a Java class, or the executable of a Go module or
     /// Rust package.
     pub(crate) fn command(&self, name: &str) -> Run {
@@ -111,7 +116,7 @@ impl<'a> Programs<'a> {
 
     /// Makes the installed packages available to any Python interpreter that `command` starts.
     pub(crate) fn with_python_packages(&self, command: Run) -> Run {
-        let packages = self.installed.join("packages");
+        let packages = self.python_packages();
         let path = std::env::var("PATH").unwrap_or_default();
         command
             .env("PATH", format!("{}/bin:{path}", packages.display()))
@@ -125,7 +130,7 @@ impl<'a> Programs<'a> {
             .args(["--root-user-action=ignore", "--requirement"])
             .arg(self.source.join("requirements.txt"))
             .arg("--target")
-            .arg(self.installed.join("packages"))
+            .arg(self.python_packages())
             .logged(step.log())
     }
 

@@ -14,6 +14,9 @@
 //! [`list_append::check`] checks that multi-key transactions are strictly serializable, as Elle
 //! does.
 //!
+//! [`one_server::check`] checks that the pipelines of many connections take effect in order,
+//! exactly once and each command atomically, as on one Redis server.
+//!
 //! [`queue::check`] checks message queues: every message is either acknowledged once or becomes a
 //! dead letter, no message is leased to two workers at the same time, and no message is redelivered
 //! after it was acknowledged.
@@ -28,6 +31,7 @@ pub mod history;
 pub mod jobs;
 pub mod linear;
 pub mod list_append;
+pub mod one_server;
 pub mod queue;
 pub mod register;
 pub mod verdict;

@@ -340,7 +340,8 @@ fn has_staging_key(engine: &dyn Reader, partition: PartitionId) -> bool {
     let read = engine.scan(&from, &to, &mut |row, _| {
         found |= matches!(
             EngineKey::parse(row),
-            Some((_, EngineKey::Data(key))) if Database::is_staging_key(key)
+            Some((_, EngineKey::Data(key)))
+                if Database::is_temporary_key(key) && !Database::is_receipt_key(key)
         );
         std::ops::ControlFlow::Continue(())
     });

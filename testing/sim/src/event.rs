@@ -13,6 +13,8 @@ use crate::upgrade::UpgradeStep;
 pub(crate) enum Event {
     /// A packet arrives.
     Deliver { to: MachineId, packet: Packet, sender: ProcessId, sent_us: u64 },
+    /// A forwarded request arrives after its sender has noticed that the connection broke.
+    DeliverLate { to: ProcessId, packet: Packet, sender: ProcessId },
     /// A process's Raft worker runs one round.
     RunWorker(ProcessId),
     /// A process's executor runs.
@@ -64,6 +66,7 @@ impl Event {
             Event::RunInstaller(process) => (12, process.machine),
             Event::SendFrame(process, _) => (13, process.machine),
             Event::Upgrade(_) => (14, MachineId(0)),
+            Event::DeliverLate { to, .. } => (15, to.machine),
         };
         (kind << 8) | u64::from(machine.0)
     }
@@ -73,6 +76,7 @@ impl Event {
     pub(crate) fn runs_on(&self) -> Option<MachineId> {
         match self {
             Event::Deliver { to, .. } => Some(*to),
+            Event::DeliverLate { to, .. } => Some(to.machine),
             Event::RunWorker(process)
             | Event::RunExecutor(process)
             | Event::RunInstaller(process)

@@ -66,6 +66,10 @@ pub enum Fault {
     Reorder(u16),
     /// Delays all packets.
     Delay(u16),
+    /// Breaks connections, so that forwarded requests are lost or late, or lose their responses.
+    BreakConnections(u16),
+    /// Delays each request that a machine forwards by a different time.
+    SlowRequests(u16),
     /// Interrupts and corrupts snapshot transfers.
     SnapshotFaults(u16),
     /// Repeatedly transfers all of a node's leaderships away and back again.
@@ -206,6 +210,18 @@ impl Fault {
         matches!(self, Fault::FarClockJump { .. })
     }
 
+    /// Returns whether the fault makes its target stop responding immediately.
+    pub(crate) fn silences_its_target(&self) -> bool {
+        matches!(
+            self,
+            Fault::Kill
+                | Fault::PowerLoss
+                | Fault::Pause(_)
+                | Fault::Suspend(_)
+                | Fault::Isolate(_)
+        )
+    }
+
     /// Returns whether the fault affects the whole cluster instead of a single node.
     pub fn is_global(&self) -> bool {
         matches!(
@@ -217,6 +233,7 @@ impl Fault {
                 | Fault::PacketLoss(_)
                 | Fault::Reorder(_)
                 | Fault::Delay(_)
+                | Fault::BreakConnections(_)
                 | Fault::SnapshotFaults(_)
                 | Fault::Join
                 | Fault::Leave
@@ -250,6 +267,8 @@ impl Fault {
             Fault::PacketLoss(_) => "packet loss",
             Fault::Reorder(_) => "packet reordering",
             Fault::Delay(_) => "packet delay",
+            Fault::BreakConnections(_) => "broken connections",
+            Fault::SlowRequests(_) => "slow requests",
             Fault::SnapshotFaults(_) => "snapshot faults",
             Fault::LeaderTransfers(_) => "leader transfers",
             Fault::DiskLoss => "disk loss",

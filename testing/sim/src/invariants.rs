@@ -77,8 +77,20 @@ pub struct Counts {
     pub scripts: u64,
     /// The number of request batches that were forwarded from one node to another.
     pub forwarded: u64,
-    /// The number of pipelines whose order was checked across two partitions of one Raft group.
+    /// The number of forwarded requests that arrived after their connection had broken.
+    pub late_requests: u64,
+    /// The number of rounds of the pipeline workload.
+    pub pipeline_rounds: u64,
+    /// The number of these rounds that the checker could not decide within its budget.
+    pub undecided_rounds: u64,
+    /// The number of pipelines that were found to fit one Redis server.
     pub ordered_pipelines: u64,
+    /// The number of these pipelines that had writes behind an error that closed the connection.
+    pub stopped_pipelines: u64,
+    /// The number of pipelines whose node had to know every outcome.
+    pub promised_pipelines: u64,
+    /// The number of these pipelines that were in flight when a leader failed, and got no error.
+    pub failover_pipelines: u64,
     /// The number of acknowledged `FLUSHDB` commands.
     pub flushes: u64,
     /// The number of acknowledged paged renames.
@@ -131,7 +143,13 @@ impl Counts {
             ("transactions", self.transactions),
             ("scripts", self.scripts),
             ("forwarded pipelines", self.forwarded),
+            ("late requests", self.late_requests),
+            ("pipeline rounds", self.pipeline_rounds),
+            ("undecided rounds", self.undecided_rounds),
             ("ordered pipelines", self.ordered_pipelines),
+            ("stopped pipelines", self.stopped_pipelines),
+            ("promised pipelines", self.promised_pipelines),
+            ("failover pipelines", self.failover_pipelines),
             ("flushes", self.flushes),
             ("renames", self.renames),
             ("queue messages", self.queue_messages),
@@ -178,7 +196,13 @@ impl Counts {
         self.transactions += other.transactions;
         self.scripts += other.scripts;
         self.forwarded += other.forwarded;
+        self.late_requests += other.late_requests;
+        self.pipeline_rounds += other.pipeline_rounds;
+        self.undecided_rounds += other.undecided_rounds;
         self.ordered_pipelines += other.ordered_pipelines;
+        self.stopped_pipelines += other.stopped_pipelines;
+        self.promised_pipelines += other.promised_pipelines;
+        self.failover_pipelines += other.failover_pipelines;
         self.flushes += other.flushes;
         self.renames += other.renames;
         self.queue_messages += other.queue_messages;

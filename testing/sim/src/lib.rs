@@ -17,6 +17,7 @@
 //! verifies this. Seeds that have failed in the past are stored in `seeds.txt` and replayed in
 //! every test run.
 
+mod availability;
 pub mod clock;
 pub mod control_plane;
 mod convergence;

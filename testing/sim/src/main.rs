@@ -61,6 +61,9 @@ struct Size {
     /// Faults per seed
     #[arg(long, default_value_t = PlanSize::default().faults)]
     faults: u32,
+    /// Initial members of each cluster, which then has 8 partitions [default: 3 to 6, by seed]
+    #[arg(long, value_parser = clap::value_parser!(u8).range(3..=100))]
+    members: Option<u8>,
 }
 
 #[derive(clap::Args)]
@@ -103,7 +106,7 @@ struct Replay {
 
 impl Size {
     fn plan_size(&self) -> PlanSize {
-        PlanSize { operations: self.operations, faults: self.faults }
+        PlanSize { operations: self.operations, faults: self.faults, members: self.members }
     }
 }
 
@@ -215,6 +218,7 @@ fn size_options(size: PlanSize) -> String {
     let options = BTreeMap::from([
         ("operations", (size.operations, default.operations)),
         ("faults", (size.faults, default.faults)),
+        ("members", (size.members.map_or(0, u32::from), 0)),
     ]);
     let changed = options.into_iter().filter(|(_, (value, default))| value != default);
     changed.map(|(name, (value, _))| format!(" --{name} {value}")).collect()

@@ -106,6 +106,10 @@ impl Simulator {
 
     /// Starts a fault and returns whether it had an effect.
     fn start_fault(&mut self, fault: Fault, machine_id: MachineId, choice: u64) -> bool {
+        if fault.silences_its_target() {
+            self.record_failure(machine_id);
+        }
+
         match fault {
             Fault::Kill => self.crash_and_restart(machine_id, Crash::Kill),
             Fault::PowerLoss => {
@@ -177,6 +181,13 @@ impl Simulator {
             }
             Fault::Delay(ms) => {
                 self.degrade_links(ms, LinkFault { delay_us: DELAY_US, ..LinkFault::default() });
+            }
+            Fault::BreakConnections(ms) => {
+                self.degrade_links(ms, LinkFault { break_percent: 10, ..LinkFault::default() });
+            }
+            Fault::SlowRequests(ms) => {
+                let slow_sender = Some(machine_id);
+                self.degrade_links(ms, LinkFault { slow_sender, ..LinkFault::default() });
             }
             Fault::SnapshotFaults(ms) => {
                 self.snapshot_faults += 1;

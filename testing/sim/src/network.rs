@@ -53,6 +53,8 @@ pub(crate) const LATENCY_US: (u64, u64) = (100, 1_500);
 pub(crate) const DELAY_US: u64 = 300_000;
 /// The maximum extra latency of a packet that may be reordered.
 const REORDER_US: u64 = 20_000;
+/// The maximum extra latency of a slow forwarded request. Several commits fit into this time.
+const SLOW_REQUEST_US: u64 = 60_000;
 
 /// The links between machines.
 #[derive(Clone, Debug, Default)]
@@ -88,6 +90,10 @@ pub struct LinkFault {
     pub reorder: bool,
     /// The maximum extra latency, which applies to all packets.
     pub delay_us: u64,
+    /// The percentage of forwarded requests and responses whose connection breaks.
+    pub break_percent: u64,
+    /// The machine whose forwarded requests are each delayed by a different time.
+    pub slow_sender: Option<MachineId>,
 }
 
 impl Network {
@@ -133,11 +139,45 @@ impl Network {
         }
     }
 
+    /// Returns whether Raft messages are being lost or delayed on all links.
+    pub(crate) fn is_degraded(&self) -> bool {
+        self.faults.iter().any(|fault| fault.loss_percent > 0 || fault.delay_us > 0)
+    }
+
+    /// Returns the `machines` whose links are all blocked in both directions, or `None` if any
+    /// other link is blocked too.
+    pub(crate) fn isolated(&self, machines: &BTreeSet<MachineId>) -> Option<BTreeSet<MachineId>> {
+        let mut isolated = BTreeSet::new();
+        for &machine in machines {
+            let mut others = machines.iter().filter(|other| **other != machine);
+            if others.all(|&to| self.is_blocked(machine, to) && self.is_blocked(to, machine)) {
+                isolated.insert(machine);
+            }
+        }
+
+        let blocked = self.blocked.0.borrow();
+        let is_explained =
+            blocked.keys().all(|(from, to)| isolated.contains(from) || isolated.contains(to));
+        is_explained.then_some(isolated)
+    }
+
+    /// Decides whether the connection breaks while it carries `payload`.
+    pub(crate) fn breaks_connection(
+        &self,
+        (from, to): (MachineId, MachineId),
+        payload: &Payload,
+        prng: &mut Prng,
+    ) -> bool {
+        let percent = self.faults.iter().map(|fault| fault.break_percent).max().unwrap_or(0);
+        let is_forwarded = matches!(payload, Payload::Request(_) | Payload::Response { .. });
+        percent > 0 && is_forwarded && !self.is_blocked(from, to) && prng.percent(percent)
+    }
+
     /// Returns the arrival times of a packet that is sent at `sent_us`. The list is empty if the
     /// packet is dropped, and has two entries if it is duplicated.
     ///
-    /// Only Raft messages are individually dropped, duplicated or reordered, because all other
-    /// packets travel over streams.
+    /// Only Raft messages are individually dropped or duplicated, because all other packets travel
+    /// over streams. Slow requests can overtake each other, since a node serves them concurrently.
     pub fn arrivals(
         &mut self,
         (from, to): (MachineId, MachineId),
@@ -155,6 +195,8 @@ impl Network {
         let duplicate_percent = worst(|fault| fault.duplicate_percent);
         let delay_us = worst(|fault| fault.delay_us);
         let reorder = is_raft && self.faults.iter().any(|fault| fault.reorder);
+        let is_slow = matches!(payload, Payload::Request(_))
+            && self.faults.iter().any(|fault| fault.slow_sender == Some(from));
 
         if is_raft && prng.percent(loss_percent) {
             return Vec::new();
@@ -167,6 +209,8 @@ impl Network {
             let mut arrival_us = sent_us + latency_us;
             if reorder {
                 arrival_us += prng.below(REORDER_US);
+            } else if is_slow {
+                arrival_us += prng.below(SLOW_REQUEST_US);
             } else {
                 let last = self.last_arrival_us.entry((from, to)).or_default();
                 arrival_us = arrival_us.max(*last + 1);

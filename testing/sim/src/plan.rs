@@ -15,6 +15,8 @@ use crate::upgrade::{LAST_RELEASE, UpgradeStep, plan_steps};
 const FIRST_FAULT_US: u64 = 500_000;
 /// The number of times that a wall clock jumps far ahead, in runs that have such jumps.
 const FAR_JUMPS: u64 = 4;
+/// The number of partitions in plans with a chosen size, which is enough for a group on each node.
+const SIZED_PARTITIONS: u16 = 8;
 
 /// Everything that determines a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,6 +63,8 @@ pub struct Plan {
     /// Whether some coordinators stall until the outcomes of their transactions have been dropped.
     /// Such a run takes longer, and only ends once no outcomes remain.
     pub stalls_coordinators: bool,
+    /// The maximum pause between two rounds of the pipeline workload.
+    pub round_pause_us: u64,
     /// Whether `FLUSHDB` races with transactions.
     pub flushes: bool,
     /// Whether values are renamed page by page.
@@ -104,11 +108,13 @@ pub struct PlanSize {
     pub operations: u32,
     /// The number of faults.
     pub faults: u32,
+    /// The number of initial members, or `None` to derive it from the seed.
+    pub members: Option<u8>,
 }
 
 impl Default for PlanSize {
     fn default() -> Self {
-        PlanSize { operations: 2_000, faults: 20 }
+        PlanSize { operations: 2_000, faults: 20, members: None }
     }
 }
 
@@ -138,6 +144,7 @@ impl Plan {
             initial_level: FeatureLevel::NEWEST,
             upgrade: Vec::new(),
             stalls_coordinators: seed.is_multiple_of(8),
+            round_pause_us: 6_000_000,
             flushes: true,
             renames: true,
             documents: true,
@@ -158,9 +165,11 @@ impl Plan {
             at_us += prng.range(100_000, 2_500_000);
         }
 
+        plan.choose_members(size.members);
         plan.add_far_jumps();
         plan.add_repair_faults();
         plan.add_disaster();
+        plan.add_forwarding_faults();
 
         // One plan in five is an upgrade, and 33% of the upgrades start at an unserved level.
         let mut prng = Prng::new(!seed);
@@ -183,6 +192,70 @@ impl Plan {
     /// Returns this plan for a cluster that the current version has founded.
     pub fn without_upgrade(self) -> Plan {
         Plan { initial_level: FeatureLevel::NEWEST, upgrade: Vec::new(), ..self }
+    }
+
+    /// Returns this plan with frequent rounds of pipelines and little other work. Its only faults
+    /// are `faults`, which hit leaders, with `interval_us` before and after each of them.
+    pub fn focused_on_pipelines(self, faults: &[Fault], interval_us: u64) -> Plan {
+        // The last fault has no effect. It only makes the run last for one more interval.
+        let faults = faults.iter().copied().chain([Fault::ClockDrift(0)]);
+        let mut prng = Prng::new(self.seed ^ 0xf0c5);
+        let mut planned = Vec::new();
+        for (number, fault) in (1..).zip(faults) {
+            let at_us = number * interval_us;
+            planned.push(PlannedFault {
+                at_us,
+                fault,
+                role: Role::Leader,
+                choice: prng.next_u64(),
+            });
+        }
+
+        Plan {
+            operations: 100,
+            workers: 0,
+            round_pause_us: 800_000,
+            stalls_coordinators: false,
+            flushes: false,
+            renames: false,
+            documents: false,
+            handover_fault_percent: 0,
+            disaster: None,
+            faults: planned,
+            ..self.without_upgrade()
+        }
+    }
+
+    /// Gives the cluster `members` initial members. If that is `None`, 10% of the plans get five or
+    /// six members, and the others stay small, because large clusters take longer to simulate.
+    fn choose_members(&mut self, members: Option<u8>) {
+        let mut prng = Prng::new(self.seed ^ 0x512e);
+        let members = match members {
+            Some(members) => members,
+            None if prng.percent(10) => 5 + u8::from(prng.percent(50)),
+            None => return,
+        };
+
+        self.initial_members = members;
+        self.machines = members + 2;
+        self.partitions = SIZED_PARTITIONS;
+    }
+
+    /// Adds two periods in which connections break, and one in which a node's requests are slow.
+    fn add_forwarding_faults(&mut self) {
+        if self.faults.is_empty() {
+            return;
+        }
+
+        let mut prng = Prng::new(self.seed ^ 0xf02d);
+        let last_us = self.last_fault_us();
+        for kind in [Fault::BreakConnections, Fault::BreakConnections, Fault::SlowRequests] {
+            let fault = kind(u16::try_from(prng.range(200, 2_000)).unwrap_or(200));
+            let at_us = prng.range(FIRST_FAULT_US, last_us);
+            let role = Role::random(&mut prng);
+            self.faults.push(PlannedFault { at_us, fault, role, choice: prng.next_u64() });
+        }
+        self.faults.sort_by_key(|planned| planned.at_us);
     }
 
     /// Spreads large clock jumps among the other faults, in half of the plans that use TTLs and

@@ -165,6 +165,10 @@ impl Simulator {
         self.invariants.check_packet(&packet);
         let Some(to) = self.machine_of(packet.to) else { return self.drop_packet(sender, packet) };
         let link = (sender.machine, to);
+        if self.network.breaks_connection(link, &packet.payload, &mut self.prng) {
+            return self.break_connection(sender, to, packet);
+        }
+
         let arrivals = self.network.arrivals(link, &packet.payload, sent_us, &mut self.prng);
         if arrivals.is_empty() {
             return self.drop_packet(sender, packet);

@@ -11,6 +11,7 @@ use flin_meta::{ClusterState, Genesis};
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{GroupId, NodeId};
 
+use crate::availability::Availability;
 use crate::control_plane::{ControlPlane, DiskStatus, StartRequest};
 use crate::coverage::Coverage;
 use crate::endpoints::Endpoints;
@@ -36,6 +37,7 @@ pub struct Simulator {
     pub(crate) endpoints: Endpoints,
     pub(crate) published: Arc<Published>,
     pub(crate) invariants: Invariants,
+    pub(crate) availability: Availability,
     pub(crate) trace: Trace,
     pub(crate) genesis: Genesis,
     /// The feature level at which the initial members found the cluster.
@@ -88,6 +90,7 @@ impl Simulator {
             endpoints: Endpoints::default(),
             published: Arc::default(),
             invariants: Invariants::default(),
+            availability: Availability::default(),
             trace,
             genesis,
             founding_level: FeatureLevel::NEWEST,
@@ -166,6 +169,7 @@ impl Simulator {
     ) -> bool {
         loop {
             self.run_tasks();
+            self.sample_availability();
             if done(self) {
                 return true;
             }
@@ -248,6 +252,7 @@ impl Simulator {
 
         match event {
             Event::Deliver { to, packet, sender, .. } => self.deliver(sender, to, packet),
+            Event::DeliverLate { to, packet, sender } => self.deliver_late(sender, to, packet),
             Event::RunWorker(process) => self.run_worker(process),
             Event::RunExecutor(process) => self.run_executor(process),
             Event::RunInstaller(process) => self.run_installer(process),

@@ -67,7 +67,8 @@ impl Simulator {
         Role::ALL.into_iter().filter(|role| self.target(*role, 0, false).is_some()).collect()
     }
 
-    fn data_groups(&self) -> Vec<GroupId> {
+    /// Returns the Raft groups that own partitions.
+    pub(crate) fn data_groups(&self) -> Vec<GroupId> {
         self.newest_state().map(|state| state.data_groups().collect()).unwrap_or_default()
     }
 
@@ -113,7 +114,11 @@ impl Simulator {
     }
 
     /// Returns the voter sets in which a Raft group needs a majority, now or after a move.
-    fn voter_sets(&self, group: GroupId, state: &ClusterState) -> Vec<Vec<(ReplicaId, NodeId)>> {
+    pub(crate) fn voter_sets(
+        &self,
+        group: GroupId,
+        state: &ClusterState,
+    ) -> Vec<Vec<(ReplicaId, NodeId)>> {
         let mut voter_sets = Vec::new();
         for machine in self.machines.values() {
             let process = machine.process.as_ref();

@@ -11,11 +11,18 @@ use flin_proto::peer::{ForwardRequest, LeaderReport};
 use flin_storage::ids::NodeId;
 
 use crate::endpoints::Endpoint;
+use crate::event::Event;
 use crate::ids::{MachineId, ProcessId};
 use crate::network::{Packet, Payload};
 use crate::outgoing::ONE_THREAD;
 use crate::runtime::Owner;
 use crate::simulator::Simulator;
+
+/// The range of times that a node takes to notice that a connection was reset.
+const RESET_DELAY_US: (u64, u64) = (1_000, 30_000);
+/// The maximum times by which a late request follows the reset. With the short time, the request
+/// races with the sender's next requests. With the long time, it may also find a new leader.
+const LATENESS_US: [u64; 2] = [12_000, 3_000_000];
 
 impl Simulator {
     /// Delivers a packet to a machine.
@@ -82,6 +89,32 @@ impl Simulator {
         }
 
         self.after_step(machine_id);
+    }
+
+    /// Breaks the connection that carries a forwarded request or its response. A response is lost,
+    /// and a request is either lost or arrives after its sender has given up.
+    pub(crate) fn break_connection(&mut self, sender: ProcessId, to: MachineId, packet: Packet) {
+        let is_late = matches!(packet.payload, Payload::Request(_)) && self.prng.percent(75);
+        let to = match self.process_on(to) {
+            Some(process) if is_late => process,
+            _ => return self.drop_packet(sender, packet),
+        };
+
+        let reset_us = self.prng.range(RESET_DELAY_US.0, RESET_DELAY_US.1);
+        self.schedule(reset_us, Event::Disconnect(sender, packet.to));
+
+        let lateness_us = *self.prng.pick(&LATENESS_US).expect("the list is not empty");
+        let after_us = reset_us + self.prng.below(lateness_us);
+        self.schedule(after_us, Event::DeliverLate { to, packet, sender });
+    }
+
+    /// Delivers a request whose connection has broken. The request is lost if its receiver has
+    /// stopped, or if the faults have ended, because the final checks expect no more writes.
+    pub(crate) fn deliver_late(&mut self, sender: ProcessId, to: ProcessId, packet: Packet) {
+        if !self.healed && self.process(to).is_some() {
+            self.invariants.counts.late_requests += 1;
+            self.deliver(sender, to.machine, packet);
+        }
     }
 
     /// Drops a packet. The processes that depend on the packet notice a broken connection.

@@ -13,6 +13,8 @@ use flin_storage::mutant::{Bug, activate};
 
 /// The number of seeds that a normal test runs.
 const SEEDS: u64 = 150;
+/// The words with which the checker of the pipelines reports a wrong history.
+const NOT_ONE_SERVER: &str = "do not fit one Redis server";
 
 /// Returns a seed's plan, adjusted to the workload that `bug` needs.
 fn plan(bug: Bug, seed: u64) -> Plan {
@@ -44,16 +46,26 @@ fn plan(bug: Bug, seed: u64) -> Plan {
         | Bug::ThawOnDeadline
         | Bug::AdoptIndexOfTarget
         | Bug::DeleteAwaitedPartitions => Plan { regroups: true, partitions: 4, ..plan },
-        // This bug needs one Raft group with several partitions, plus a second group. By default,
-        // three nodes have a single group and four nodes have one group per partition.
-        Bug::HideLinkedSections => Plan {
-            regroups: true,
-            handover_fault_percent: 0,
-            partitions: 4,
-            initial_members: 3,
-            ..plan
-        },
-        Bug::SkipScriptBarrier | Bug::CoordinateWithoutFamilies => {
+        // Three nodes keep all partitions in one Raft group, unless they regroup.
+        Bug::SplitPartsByPartition => {
+            let faults = [Fault::SlowRequests(10_000); 2];
+            Plan { regroups: false, ..pipeline_plan(seed, 3, &faults, 5_000_000) }
+        }
+        // Requests must arrive late or lose their replies, and leaders must die between entries.
+        Bug::SettleStoresNothing | Bug::LoseReceipts | Bug::OmitEarlierReads => {
+            let faults = [Fault::BreakConnections(8_000), Fault::Kill].repeat(3);
+            pipeline_plan(seed, 3, &faults, 4_000_000)
+        }
+        // A request fails only after 5 or 10 seconds, and the requests behind it must then succeed.
+        Bug::ContinueBehindFailure => {
+            pipeline_plan(seed, 5, &[Fault::Isolate(8_000), Fault::Isolate(12_000)], 13_000_000)
+        }
+        // Several commits must fit between the requests of one pipeline to different groups.
+        Bug::IgnoreRemovalStamps | Bug::SkipReadValidation | Bug::RunGroupsConcurrently => {
+            let faults = [Fault::SlowRequests(8_000); 6];
+            Plan { regroups: false, ..pipeline_plan(seed, 6, &faults, 3_000_000) }
+        }
+        Bug::CoordinateWithoutFamilies => {
             Plan { partitions: 4, initial_members: 4, machines: 6, ..plan }
         }
         Bug::IgnoreFeatureLevel => plan.with_upgrade(FeatureLevel::FOURTH),
@@ -76,6 +88,12 @@ fn plan(bug: Bug, seed: u64) -> Plan {
         }
         _ => plan,
     }
+}
+
+/// Returns a plan in which pipelines run on `members` nodes, and only `faults` are injected.
+fn pipeline_plan(seed: u64, members: u8, faults: &[Fault], interval_us: u64) -> Plan {
+    let size = PlanSize { members: Some(members), ..PlanSize::default() };
+    Plan::from_seed(seed, size).focused_on_pipelines(faults, interval_us)
 }
 
 /// Runs seeds with `bug` until one fails.
@@ -115,12 +133,42 @@ fn follower_that_computes_another_result_is_detected() {
 
 #[test]
 fn pipeline_ordered_only_within_a_partition_is_detected() {
-    assert_detected_as(Bug::SplitPartsByPartition, "lost its order");
+    assert_detected_as(Bug::SplitPartsByPartition, NOT_ONE_SERVER);
 }
 
 #[test]
-fn missing_script_barrier_for_other_groups_is_detected() {
-    assert_detected_as(Bug::SkipScriptBarrier, "lost its order");
+fn pipeline_that_runs_its_groups_concurrently_is_detected() {
+    assert_detected_as(Bug::RunGroupsConcurrently, NOT_ONE_SERVER);
+}
+
+#[test]
+fn pipeline_that_continues_behind_a_failure_is_detected() {
+    assert_detected_as(Bug::ContinueBehindFailure, NOT_ONE_SERVER);
+}
+
+#[test]
+fn settlement_that_admits_a_late_request_is_detected() {
+    assert_detected_as(Bug::SettleStoresNothing, NOT_ONE_SERVER);
+}
+
+#[test]
+fn write_without_its_receipt_is_detected() {
+    assert_detected_as(Bug::LoseReceipts, NOT_ONE_SERVER);
+}
+
+#[test]
+fn receipt_without_the_earlier_reads_is_detected() {
+    assert_detected_as(Bug::OmitEarlierReads, NOT_ONE_SERVER);
+}
+
+#[test]
+fn read_across_groups_without_validation_is_detected() {
+    assert_detected_as(Bug::SkipReadValidation, NOT_ONE_SERVER);
+}
+
+#[test]
+fn absent_key_validated_without_its_removal_stamp_is_detected() {
+    assert_detected_as(Bug::IgnoreRemovalStamps, NOT_ONE_SERVER);
 }
 
 #[test]
@@ -246,7 +294,6 @@ detected! {
     handover_that_is_both_taken_and_called_off: ThawOnDeadline,
     partitions_deleted_before_their_takeover: DeleteAwaitedPartitions,
     index_of_a_partition_that_runs_backwards: AdoptIndexOfTarget,
-    read_of_half_a_transaction_in_one_entry: HideLinkedSections,
     read_from_a_lagging_follower: ReadAtAnyPosition,
     follower_read_that_reuses_an_earlier_position_query: ShareEarlierQuestion,
 }

@@ -37,6 +37,9 @@ pub(crate) struct Options {
     /// The first seed. If omitted, an arbitrary seed is chosen
     #[arg(long)]
     from: Option<u64>,
+    /// The number of initial members of every cluster. If omitted, each seed chooses one
+    #[arg(long, conflicts_with = "mutants")]
+    members: Option<u8>,
     /// Instead, print the events of this seed. If the seed fails, they are shrunk to as few events
     /// as possible
     #[arg(long, conflicts_with_all = ["seeds", "from", "out"])]
@@ -77,6 +80,11 @@ pub(crate) fn sim(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
                 None => program,
             }
         }
+    };
+
+    let program = match options.members {
+        Some(members) => program.args(["--members", &members.to_string()]),
+        None => program,
     };
 
     // `flin-sim` has already printed the failures.

@@ -82,15 +82,12 @@ pub(crate) fn run(
     let stop_file = data.join("stop");
     let start = |framework: &&Framework| {
         // Run at low priority, because starving the nodes of CPU would cause spurious elections.
-        let mut command = (framework.programs(workspace)?.command(framework.program))
+        let command = (framework.programs(workspace)?.command(framework.program))
             .low_priority()
             .dir(&data)
             .env("REDIS_PORT", server.port.to_string())
             .env("REDIS_OTHER_PORT", server.other_port.to_string())
             .env("STOP_FILE", &stop_file);
-        if setup == Setup::Failover {
-            command = command.env("FAILOVER", "1");
-        }
         command.background(&data.join(format!("{}.log", framework.name)))
     };
     let processes = wait_until_working(frameworks.iter().map(start).collect::<Result<_>>()?);

@@ -20,9 +20,6 @@ pub(super) fn finish(mut process: Process, deadline: Instant) -> Result<String> 
 }
 
 fn summary(output: &str) -> String {
-    let count = |prefix| output.lines().filter(|line| line.starts_with(prefix)).count();
-    match (count("ok "), count("repeating: ")) {
-        (checks, 0) => format!("{checks} checks"),
-        (checks, repeated) => format!("{checks} checks, {repeated} repeated after the failover"),
-    }
+    let checks = output.lines().filter(|line| line.starts_with("ok ")).count();
+    format!("{checks} checks")
 }

@@ -5,6 +5,7 @@ mod injected;
 mod jobs;
 mod linear;
 mod list_append;
+mod one_server;
 mod queue;
 mod rules;
 

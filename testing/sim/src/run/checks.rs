@@ -15,7 +15,7 @@ impl Run<'_> {
         let history = self.key_history.operations();
         self.check_linearizability(&history);
         self.check_serializability();
-        self.check_order();
+        self.check_pipelines();
         self.count_deliveries();
 
         let anomalies = [
@@ -97,9 +97,9 @@ impl Run<'_> {
         }
     }
 
-    fn check_order(&mut self) {
-        self.simulator.invariants.counts.ordered_pipelines = self.order_history.checked_pipelines();
-        if let Some(anomaly) = self.order_history.anomaly() {
+    fn check_pipelines(&mut self) {
+        let counts = &mut self.simulator.invariants.counts;
+        if let Some(anomaly) = self.pipeline_history.check(&self.simulator.availability, counts) {
             self.report_violation(anomaly);
         }
     }

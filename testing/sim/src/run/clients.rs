@@ -10,7 +10,7 @@ use crate::workload::field_expiry::FieldClient;
 use crate::workload::flushes::FlushClient;
 use crate::workload::jobs::JobClient;
 use crate::workload::keys::KeyClient;
-use crate::workload::order::OrderClient;
+use crate::workload::pipelines::PipelineClient;
 use crate::workload::queue::QueueWorker;
 use crate::workload::renames::RenameClient;
 use crate::workload::sorted_set::SortedSetClient;
@@ -89,8 +89,8 @@ impl Run<'_> {
         DocumentClient { client: self.client(), history: self.document_history.clone() }
     }
 
-    pub(super) fn order_client(&mut self) -> OrderClient {
-        OrderClient { client: self.client(), history: self.order_history.clone() }
+    pub(super) fn pipeline_client(&mut self) -> PipelineClient {
+        PipelineClient::new(self.client(), self.pipeline_history.clone())
     }
 
     pub(super) fn key_client(&mut self, number: u32, pause_us: u64) -> KeyClient {

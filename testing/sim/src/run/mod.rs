@@ -10,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::coverage::Coverage;
 use crate::event::Event;
+use crate::fault::{Fault, Role};
 use crate::ids::MachineId;
 use crate::invariants::Counts;
 use crate::operator::Operator;
@@ -29,7 +30,7 @@ use crate::workload::field_expiry::FieldHistory;
 use crate::workload::flushes::FlushHistory;
 use crate::workload::jobs::JobHistory;
 use crate::workload::keys::{FIRST_REPLICA_READER, KeyHistory, Keyspace};
-use crate::workload::order::OrderHistory;
+use crate::workload::pipelines::PipelineHistory;
 use crate::workload::queue::QueueHistory;
 use crate::workload::renames::RenameHistory;
 use crate::workload::sorted_set::SortedSetHistory;
@@ -121,7 +122,7 @@ struct Run<'a> {
     transaction_history: TransactionHistory,
     flush_history: FlushHistory,
     rename_history: RenameHistory,
-    order_history: OrderHistory,
+    pipeline_history: PipelineHistory,
     document_history: DocumentHistory,
     coordinators: CoordinatorActivity,
     activity: Activity,
@@ -189,7 +190,7 @@ impl<'a> Run<'a> {
             transaction_history: TransactionHistory::default(),
             flush_history: FlushHistory::default(),
             rename_history: RenameHistory::default(),
-            order_history: OrderHistory::default(),
+            pipeline_history: PipelineHistory::default(),
             document_history: DocumentHistory::default(),
             coordinators: CoordinatorActivity::default(),
             activity: Activity::default(),
@@ -357,7 +358,7 @@ impl<'a> Run<'a> {
         if self.plan.renames {
             spawner.spawn(Owner::External, self.rename_client().run());
         }
-        spawner.spawn(Owner::External, self.order_client().run());
+        self.start_pipeline_client();
         if self.has_jobs() {
             self.start_job_clients();
         }
@@ -380,6 +381,22 @@ impl<'a> Run<'a> {
         let activity = self.activity.clone();
         activity.stop();
         self.simulator.run_until(end_us + WORKLOAD_TIMEOUT_US, |_| activity.is_idle());
+    }
+
+    /// Starts the pipeline workload, which aims at the faults of leaders and of forwarded requests.
+    fn start_pipeline_client(&mut self) {
+        let faults_start_us = self.faults_end_us - self.plan.last_fault_us();
+        let mut fault_times_us = Vec::new();
+        for planned in &self.plan.faults {
+            if planned.role == Role::Leader
+                || matches!(planned.fault, Fault::BreakConnections(_) | Fault::SlowRequests(_))
+            {
+                fault_times_us.push(faults_start_us + planned.at_us);
+            }
+        }
+
+        let rounds = self.pipeline_client().run(self.plan.round_pause_us, fault_times_us);
+        self.simulator.spawner().spawn(Owner::External, rounds);
     }
 
     fn start_job_clients(&mut self) {
@@ -429,7 +446,7 @@ impl<'a> Run<'a> {
             run.key_client(u32::from(run.plan.clients), 0).read_all()
         });
         self.run_to_end("read all lists", |run| run.transaction_client().read_all());
-        self.run_to_end("race pipelines", |run| run.order_client().run_once());
+        self.run_to_end("read the pipelines' keys", |run| run.pipeline_client().read_all());
         if self.plan.flushes {
             self.run_to_end("read the flushed databases", |run| run.flush_client().read_all());
         }

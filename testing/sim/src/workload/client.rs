@@ -85,6 +85,18 @@ pub(super) enum RequestOutcome {
 }
 
 impl Client {
+    /// Returns another client, with its own random number generator.
+    pub(super) fn fork(&mut self) -> Client {
+        Client {
+            time: self.time.clone(),
+            endpoints: self.endpoints.clone(),
+            spawner: self.spawner.clone(),
+            prng: self.prng.fork(),
+            partitioner: self.partitioner.clone(),
+            activity: self.activity.clone(),
+        }
+    }
+
     /// Picks a random running node.
     pub(super) fn random_node(&mut self) -> Option<(MachineId, Endpoint)> {
         self.prng.pick(&self.endpoints.all()).cloned()

@@ -11,7 +11,7 @@ pub mod field_expiry;
 pub(crate) mod flushes;
 pub mod jobs;
 pub mod keys;
-pub(crate) mod order;
+pub(crate) mod pipelines;
 pub mod queue;
 mod read_batch;
 mod redis;

@@ -14,13 +14,16 @@ use bytes::Bytes;
 use flin_check::Outcome;
 use flin_check::list_append::{Operation, Transaction};
 use flin_data::operation::{Read, Reply, Write};
-use flin_groups::routing::requests::{Batch, BatchResult, Operations, Requests, Route};
+use flin_groups::routing::requests::{
+    Batch, BatchResult, Operations, RequestError, Requests, Route,
+};
 use flin_resp::Value;
 use flin_script::Digest;
 
 use super::client::Client;
 use super::coordinators::{Coordinators, coordinate, outcome_of};
 use super::redis::{self, RedisRequest};
+use crate::endpoints::Endpoint;
 use crate::runtime::Owner;
 
 /// The number of keys per burst.
@@ -112,12 +115,12 @@ impl TransactionClient {
     }
 
     /// Appends to some new keys with one `MULTI` or `MSET`, while `MGET` reads them repeatedly. No
-    /// other request writes these keys, because `MGET` may see only the later of two separate
-    /// writes to different partitions.
+    /// other request writes these keys, because below feature level 6, `MGET` may see only the
+    /// later of two separate writes to different Raft groups.
     async fn race_reads_with_a_write(&mut self, first_key: u32) {
         let keys = first_key..first_key + BURST_KEYS;
         // Within one Raft group, `MGET` reads a single snapshot. If its keys span several groups,
-        // it reads partition by partition instead, and only then could it see half of a log entry.
+        // it needs several reads, and only then could it see half of a log entry.
         let far_key = self.key_of_another_group(first_key).filter(|_| self.client.prng.percent(85));
 
         for round in 0..RACING_READS {
@@ -211,7 +214,7 @@ impl TransactionClient {
         let requests = operations.iter().map(to_command).map(RedisRequest::Command).collect();
         let completions = operations.map(|operation| self.invoke(vec![operation]));
         self.client.spawner.spawn(Owner::Process(machine_id), async move {
-            let results = redis::run(&endpoint, requests).await;
+            let results = run_pipeline(&endpoint, requests).await;
             for (complete, result) in completions.into_iter().zip(results) {
                 complete(result.map(|value| vec![to_reply(value)]));
             }
@@ -266,7 +269,7 @@ impl TransactionClient {
 
         let scripts = self.history.scripts.clone();
         self.client.spawner.spawn(Owner::Process(machine_id), async move {
-            let results = redis::run(&endpoint, requests).await;
+            let results = run_pipeline(&endpoint, requests).await;
             for ((complete, is_script, message), result) in completions.into_iter().zip(results) {
                 scripts.set(scripts.get() + u64::from(is_script && result.is_ok()));
                 if let Some(message) = message {
@@ -325,6 +328,24 @@ impl TransactionClient {
             transaction.operations.iter_mut().zip(replies).for_each(record_reply);
         }
     }
+}
+
+/// Runs `requests` on one connection. The requests behind an unknown outcome get no reply, but they
+/// may have been in flight too, so their outcomes are also unknown.
+async fn run_pipeline(
+    endpoint: &Endpoint,
+    requests: Vec<RedisRequest>,
+) -> Vec<Result<Value, RequestError>> {
+    let mut results = redis::run(endpoint, requests).await;
+
+    let mut is_behind_unknown = false;
+    for result in &mut results {
+        is_behind_unknown |= matches!(result, Err(RequestError::Unknown(_)));
+        if is_behind_unknown && let Err(error) = result {
+            *error = RequestError::Unknown(error.to_string());
+        }
+    }
+    results
 }
 
 fn operation_key(operation: &Operation) -> Bytes {

@@ -12,7 +12,7 @@ use flin_sim::workload::commit_faults::{CommitCoverage, CommitFault};
 use flin_sim::workload::keys::FIRST_REPLICA_READER;
 use flin_storage::feature_level::FeatureLevel;
 
-const SMALL: PlanSize = PlanSize { operations: 300, faults: 6 };
+const SMALL: PlanSize = PlanSize { operations: 300, faults: 6, members: None };
 /// A fault that has no effect. It only makes a run last 20 seconds.
 const AFTER_20_SECONDS: PlannedFault =
     PlannedFault { at_us: 20_000_000, fault: Fault::ClockDrift(0), role: Role::Leader, choice: 0 };
@@ -127,16 +127,60 @@ fn scripts_stay_serializable_under_faults_on_whichever_node_they_arrive() {
 }
 
 #[test]
-fn pipelines_keep_their_order_within_a_group_under_faults() {
-    let checked = |seed| {
-        // With more partitions than nodes, some partitions share a group.
-        let plan = Plan { partitions: 8, ..Plan::from_seed(seed, SMALL) };
-        let outcome = run(&Plan { workers: 0, ..plan }, false);
-        assert_eq!(outcome.violations, [""; 0], "seed {seed}");
-        outcome.counts.ordered_pipelines
-    };
-    let pipelines: u64 = (1..=10).map(checked).sum();
-    assert!(pipelines > 100, "{pipelines}");
+fn pipelines_fit_one_server_on_three_five_and_six_nodes_under_faults() {
+    for members in [3, 5, 6] {
+        let size = PlanSize { members: Some(members), ..SMALL };
+        let plans = (1..=4).map(|seed| Plan::from_seed(seed, size));
+        let counts =
+            run_all(plans.map(|plan| Plan { workers: 0, round_pause_us: 1_000_000, ..plan }));
+
+        assert!(counts.ordered_pipelines > 100 && counts.late_requests > 0, "{counts:?}");
+        assert!(counts.undecided_rounds * 5 < counts.pipeline_rounds, "{counts:?}");
+    }
+}
+
+/// Runs plans with only `faults` on three and on six nodes, until `is_covered` accepts the counts.
+fn run_pipelines_until(faults: &[Fault], interval_us: u64, is_covered: impl Fn(&Counts) -> bool) {
+    for members in [3, 6] {
+        let size = PlanSize { members: Some(members), ..SMALL };
+        let mut counts = Counts::default();
+        let is_done = (1..=20).any(|seed| {
+            let plan = Plan::from_seed(seed, size).focused_on_pipelines(faults, interval_us);
+            counts.add(&run_all(once(plan)));
+            is_covered(&counts)
+        });
+        assert!(is_done, "{members} members, {faults:?}: {counts:?}");
+    }
+}
+
+#[test]
+fn pipelines_get_no_error_when_a_leader_is_killed_paused_or_isolated() {
+    for fault in [Fault::Kill, Fault::Pause(3_000), Fault::Isolate(3_000)] {
+        run_pipelines_until(&[fault; 2], 6_000_000, |counts| counts.failover_pipelines >= 3);
+    }
+}
+
+#[test]
+fn pipelines_know_their_outcomes_when_connections_break_and_leaderships_move() {
+    let faults = [Fault::BreakConnections(4_000), Fault::LeaderTransfers(2_000)];
+    run_pipelines_until(&faults, 3_000_000, |counts| {
+        counts.promised_pipelines > 200 && counts.late_requests > 20
+    });
+}
+
+#[test]
+fn pipelines_stop_behind_a_failure_on_an_isolated_node() {
+    let faults = [Fault::Isolate(12_000)];
+    run_pipelines_until(&faults, 13_000_000, |counts| counts.stopped_pipelines >= 3);
+}
+
+#[test]
+fn some_plans_have_five_or_six_members() {
+    let plans: Vec<_> = (0..1_000).map(|seed| Plan::from_seed(seed, SMALL)).collect();
+    for members in [5, 6] {
+        let count = plans.iter().filter(|plan| plan.initial_members == members).count();
+        assert!((20..80).contains(&count), "{count} plans have {members} members");
+    }
 }
 
 #[test]
@@ -294,8 +338,8 @@ fn every_kind_of_fault_is_planned_for_every_role() {
         kinds.insert((planned.fault.kind(), planned.role));
     }
 
-    // Read errors and clones are planned in addition to the random faults.
-    assert_eq!(kinds.len(), (Fault::KINDS + 2) * Role::ALL.len());
+    // Read errors, clones and the two faults of forwarded requests are added to the random faults.
+    assert_eq!(kinds.len(), (Fault::KINDS + 4) * Role::ALL.len());
 }
 
 /// Runs 100 nodes with 1,024 partitions and checks that no election takes place. Returns the number

@@ -49,7 +49,7 @@ const SCENARIO_PARTS: [(&str, &[&str]); 9] = [
         &["scale", "scale-faults", "bad-scale", "no-room", "workers", "replication-factor"],
     ),
     ("kind-large", &["scale-large", "many-clusters"]),
-    ("kind-jobs", &["scale-jobs", "scale-tied"]),
+    ("kind-jobs", &["scale-jobs", "scale-tied", "one-server"]),
     (
         "kind-data",
         &[

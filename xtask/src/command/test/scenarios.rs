@@ -5,6 +5,7 @@ use std::slice;
 use anyhow::Result;
 
 use crate::libtest::{self, Tests};
+use crate::packages::{self, Purpose};
 use crate::programs::{Language, Programs};
 use crate::progress::Step;
 use crate::record::Units;
@@ -16,7 +17,10 @@ use crate::{cluster, conda, released};
 const SOAK_ROUNDS: usize = 10;
 
 /// The scenarios that run BullMQ on the host.
-const BULLMQ_SCENARIOS: [&str; 2] = ["scale-jobs", "scale-tied"];
+const BULLMQ_SCENARIOS: [&str; 3] = ["scale-jobs", "scale-tied", FRAMEWORKS_SCENARIO];
+
+/// The scenario that also runs Python and Ruby frameworks on the host.
+const FRAMEWORKS_SCENARIO: &str = "one-server";
 
 /// The label on the namespaces that scenarios and benchmarks create.
 const LABEL: &str = "flin.io/e2e=true";
@@ -91,6 +95,16 @@ fn run_with(
 ) -> Result<Tests> {
     if names.iter().any(|name| name.contains("upgrade")) {
         released::load_images(workspace, step)?;
+    }
+    if names.iter().any(|name| name == FRAMEWORKS_SCENARIO) {
+        packages::ensure(step, Purpose::Frameworks)?;
+        for (group, variable) in
+            [("frameworks", "PYTHONPATH"), ("frameworks/unmodified", "ARQ_PYTHONPATH")]
+        {
+            let programs = Programs::new(workspace, group, Language::Python)?;
+            programs.install(step)?;
+            runner = runner.env(variable, programs.python_packages());
+        }
     }
     if names.iter().any(|name| BULLMQ_SCENARIOS.contains(&name.as_str())) {
         let bullmq = Programs::new(workspace, "frameworks", Language::Node)?;
