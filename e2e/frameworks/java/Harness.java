@@ -5,7 +5,6 @@ import java.time.Instant;
 import java.util.Objects;
 import java.util.function.BooleanSupplier;
 import java.util.function.IntConsumer;
-import java.util.regex.Pattern;
 
 /** Shared code for the Java test programs. ../README.md describes how to run them. */
 final class Harness {
@@ -14,7 +13,6 @@ final class Harness {
 
   private static final int PAUSE_MS = 100;
   private static final int STEPS_AFTER_STOP = 5;
-  private static final Pattern FAILOVER_ERRORS = Pattern.compile("UNKNOWNOUTCOME|TRYAGAIN");
 
   static {
     // The client's threads would otherwise keep the process alive after a failure.
@@ -44,27 +42,14 @@ final class Harness {
     }
   }
 
-  /**
-   * Calls the idempotent step with 0, 1, 2... until the test signals it to stop. Returns the number
-   * of steps.
-   */
+  /** Calls the step with 0, 1, 2... until the test signals it to stop. Returns the number of steps. */
   static int keepWorking(IntConsumer step) throws InterruptedException {
     int done = 0;
     for (int left = STEPS_AFTER_STOP; left > 0; Thread.sleep(PAUSE_MS)) {
-      try {
-        step.accept(done);
-      } catch (RuntimeException error) {
-        if (System.getenv("FAILOVER") == null || !isFailover(error)) throw error;
-        System.out.println("repeating: " + error);
-        continue;
-      }
+      step.accept(done);
       if (++done == 1) System.out.println("working");
       if (Files.exists(Path.of(System.getenv("STOP_FILE")))) left--;
     }
     return done;
-  }
-
-  private static boolean isFailover(Throwable error) {
-    return error != null && (FAILOVER_ERRORS.matcher(error.toString()).find() || isFailover(error.getCause()));
   }
 }

@@ -19,22 +19,11 @@ async function until(what, condition) {
   }
 }
 
-/** Returns whether the error is of a kind that a node failure causes. */
-function isFailover(error) {
-  return Boolean(process.env.FAILOVER) && /UNKNOWNOUTCOME|TRYAGAIN/.test(error.message);
-}
-
-/** Calls the idempotent `step` with 0, 1, 2... until told to stop, and returns the numbers. */
+/** Calls `step` with 0, 1, 2... until told to stop, and returns the numbers. */
 async function keepWorking(step) {
   const done = [];
   for (let left = STEPS_AFTER_STOP; left > 0; await sleep(PAUSE_MS)) {
-    try {
-      await step(done.length);
-    } catch (error) {
-      if (!isFailover(error)) throw error;
-      console.log(`repeating: ${error.message}`);
-      continue;
-    }
+    await step(done.length);
     if (done.push(done.length) === 1) console.log("working");
     if (fs.existsSync(process.env.STOP_FILE)) left--;
   }
@@ -43,10 +32,6 @@ async function keepWorking(step) {
 
 /** Runs the checks in order, then exits the process. */
 async function run(...checks) {
-  // Frameworks send some requests in the background without handling their errors.
-  process.on("unhandledRejection", (error) => {
-    if (!isFailover(error)) throw error;
-  });
   try {
     for (const check of checks) {
       await check();

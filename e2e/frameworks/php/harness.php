@@ -28,20 +28,12 @@ function until(string $what, callable $condition): void
     }
 }
 
-/** Calls the idempotent step with 0, 1, 2... until told to stop, and returns the numbers. */
+/** Calls the step with 0, 1, 2... until told to stop, and returns the numbers. */
 function keepWorking(callable $step): array
 {
     $done = 0;
     for ($left = STEPS_AFTER_STOP; $left > 0; usleep(PAUSE_MICROSECONDS)) {
-        try {
-            $step($done);
-        } catch (RedisException $error) {
-            if (!getenv('FAILOVER') || !preg_match('/UNKNOWNOUTCOME|TRYAGAIN/', $error->getMessage())) {
-                throw $error;
-            }
-            echo "repeating: {$error->getMessage()}\n";
-            continue;
-        }
+        $step($done);
         if (++$done === 1) {
             echo "working\n";
         }

@@ -2,7 +2,6 @@
 
 import contextlib
 import os
-import re
 import signal
 import subprocess
 import sys
@@ -16,9 +15,7 @@ import redis
 TIMEOUT_SECONDS = 150
 PAUSE_SECONDS = 0.1
 STEPS_AFTER_STOP = 5
-LOST_JOBS_MAX = 5
 
-FAILOVER = "FAILOVER" in os.environ
 URL = f"redis://127.0.0.1:{os.environ['REDIS_PORT']}"
 OTHER_URL = f"redis://127.0.0.1:{os.environ['REDIS_OTHER_PORT']}"
 
@@ -45,20 +42,11 @@ def expect_records(key: str, expected: list[str]) -> None:
 
 
 def keep_working(step: Callable[[int], object]) -> range:
-    """Calls the idempotent `step` with 0, 1, 2... until told to stop, and returns the numbers."""
+    """Calls `step` with 0, 1, 2... until told to stop, and returns the numbers."""
     done, left = 0, STEPS_AFTER_STOP
     while left:
         time.sleep(PAUSE_SECONDS)
-        try:
-            step(done)
-        except Exception as error:
-            # The repr of a redis-py error omits its message, and TryAgainError's message omits the
-            # error code.
-            words = f"{error!r}: {error}"
-            if not FAILOVER or not re.search("UNKNOWNOUTCOME|TRYAGAIN|TryAgain", words):
-                raise
-            print(f"repeating: {words}")
-            continue
+        step(done)
         done += 1
         if done == 1:
             print("working")
@@ -71,33 +59,17 @@ def keep_enqueuing(key: str, enqueue: Callable[[str, str], object]) -> None:
     enqueue(key, "first")
     expect_records(key, ["first"])
     values = [str(n) for n in keep_working(lambda n: enqueue(key, str(n)))]
-
-    def missing() -> set[str]:
-        return set(values) - set(records.lrange(key, 0, -1))
-
-    if FAILOVER:
-        # A worker loses the job that it popped if the outcome of a request is unknown.
-        until("the last job has run", lambda: values[-1] not in missing())
-        lost = missing()
-        assert len(lost) <= LOST_JOBS_MAX, f"lost jobs: {lost}"
-        for value in lost:
-            print(f"repeating: job {value}")
-            enqueue(key, value)
-    until("all jobs have run", lambda: not missing())
+    until("all jobs have run", lambda: set(values) <= set(records.lrange(key, 0, -1)))
 
 
 @contextlib.contextmanager
 def worker(arguments: str) -> Iterator[None]:
-    """Runs `python -m ARGUMENTS`.
-
-    In a failover test, the worker is restarted whenever it exits, as a supervisor would do.
-    """
+    """Runs `python -m ARGUMENTS`, which must not exit on its own."""
     command = [sys.executable, "-m", *arguments.split()]
-    if FAILOVER:
-        command = ["sh", "-c", 'while :; do "$@"; echo "repeating: the worker has exited"; done', "sh", *command]
     with subprocess.Popen(command, start_new_session=True) as process:
         try:
             yield
+            assert process.poll() is None, f"`{arguments}` has exited"
         finally:
             os.killpg(process.pid, signal.SIGKILL)
 

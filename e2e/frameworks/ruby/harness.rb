@@ -3,7 +3,6 @@
 TIMEOUT_SECONDS = 90
 PAUSE_SECONDS = 0.1
 STEPS_AFTER_STOP = 5
-FAILOVER = ENV.key?("FAILOVER")
 
 $stdout.sync = true
 
@@ -24,7 +23,7 @@ def wait_until(what)
   end
 end
 
-# Calls the idempotent block with 0, 1, 2... until told to stop, and returns the numbers.
+# Calls the block with 0, 1, 2... until told to stop, and returns the numbers.
 def keep_working
   left = STEPS_AFTER_STOP
   0.step do |n|
@@ -33,9 +32,5 @@ def keep_working
     puts "working" if n.zero?
     left -= 1 if File.exist?(ENV.fetch("STOP_FILE"))
     return 0..n if left.zero?
-  rescue => error
-    raise unless FAILOVER && error.message.match?(/UNKNOWNOUTCOME|TRYAGAIN/)
-    puts "repeating: #{error}"
-    retry
   end
 end

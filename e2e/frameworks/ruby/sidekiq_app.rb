@@ -4,8 +4,6 @@ require_relative "harness"
 require_relative "jobs"
 require "sidekiq/api"
 
-LOST_JOBS_MAX = 5
-
 def records(name)
   Sidekiq.redis { |redis| redis.lrange("sidekiq:#{name}", 0, -1) }
 end
@@ -25,18 +23,7 @@ end
 
 check "steady work" do
   jobs = keep_working { |n| RecordJob.perform_async("steady", n) }.to_a
-  missing = -> { jobs - records("steady").map(&:to_i) }
-  if FAILOVER
-    # A job is lost if the outcome of the worker's BRPOP is unknown.
-    wait_until("the last job has run") { !missing.call.include?(jobs.last) }
-    lost = missing.call
-    raise "lost jobs: #{lost}" if lost.size > LOST_JOBS_MAX
-    lost.each do |n|
-      puts "repeating: job #{n}"
-      RecordJob.perform_async("steady", n)
-    end
-  end
-  wait_until("all jobs have run") { missing.call.empty? }
+  wait_until("all jobs have run") { (jobs - records("steady").map(&:to_i)).empty? }
 end
 
 check "delays" do

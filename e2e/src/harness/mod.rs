@@ -9,6 +9,7 @@ mod diagnostics;
 mod exec;
 mod failpoints;
 mod flincluster;
+mod host_program;
 mod idle_check;
 mod job;
 mod kill;

@@ -10,9 +10,9 @@ use futures::future::LocalBoxFuture;
 use super::{
     backup, bad_input, bad_scale, chart_upgrade, collections, control_plane_away, copied_cluster,
     default_tls, durability, external_access, install, interrupted_install, invalid_specs, lease,
-    many_clusters, no_room, openshift, operations, operator_steps, overload, quorum_lost, recreate,
-    refusals, replication_factor, rollout, scale, scale_faults, scale_jobs, scale_large, security,
-    tenants, topology, upgrade, volume_lost, worker_stopped, workers,
+    many_clusters, no_room, one_server, openshift, operations, operator_steps, overload,
+    quorum_lost, recreate, refusals, replication_factor, rollout, scale, scale_faults, scale_jobs,
+    scale_large, security, tenants, topology, upgrade, volume_lost, worker_stopped, workers,
 };
 use crate::harness::Kubernetes;
 
@@ -180,6 +180,14 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         about: "the same without key families: the data stays on three nodes until their disks \
                 fill up",
         run: |kubernetes| scale_jobs::tied(kubernetes).boxed_local(),
+    },
+    Scenario {
+        name: "one-server",
+        tier: Tier::Long,
+        time_max: one_server::TIME_MAX,
+        about: "five job frameworks see no error and run every job once, while three leaders are \
+                killed and the cluster scales",
+        run: |kubernetes| one_server::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "bad-scale",

@@ -18,6 +18,7 @@ mod invalid_specs;
 mod lease;
 mod many_clusters;
 mod no_room;
+mod one_server;
 mod openshift;
 mod operations;
 mod operator_steps;

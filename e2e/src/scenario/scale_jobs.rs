@@ -5,13 +5,10 @@
 //! That tie needs 100 uses of scattered partitions per second, and each of the 50 jobs per second
 //! causes several.
 
-use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
-use tokio::io::{AsyncBufReadExt as _, BufReader};
-use tokio::net::TcpListener;
 use tokio::process::Command;
 use tokio::time::{Instant, sleep};
 
@@ -190,29 +187,7 @@ async fn with_bullmq(
     cluster: &FlinCluster,
     changes: impl Future<Output = Result<String>>,
 ) -> Result<String> {
-    let listener = TcpListener::bind("127.0.0.1:0").await?;
-    let mut program = Command::new("node")
-        .args([BULLMQ, &listener.local_addr()?.port().to_string()])
-        .env("CREDENTIALS", serde_json::to_string(&cluster.admin_credentials().await?)?)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .kill_on_drop(true)
-        .spawn()
-        .context("start BullMQ")?;
-
-    let work = async {
-        let mut lines = BufReader::new(program.stdout.take().context("stdout is missing")?).lines();
-        lines.next_line().await?.context("BullMQ has completed no job")?;
-        let summary = changes.await?;
-
-        drop(program.stdin.take());
-        let jobs = lines.next_line().await?.context("BullMQ has failed")?;
-        Ok(format!("{summary}; {jobs}"))
-    };
-
-    let pod = format!("{}-0", cluster.name);
-    tokio::select! {
-        result = work => result,
-        error = cluster.namespace.relay(&listener, &pod) => match error? {},
-    }
+    let mut command = Command::new("node");
+    command.arg(BULLMQ).kill_on_drop(true);
+    cluster.with_host_program(&mut command, &format!("{}-0", cluster.name), changes).await
 }

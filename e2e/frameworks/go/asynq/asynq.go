@@ -67,9 +67,6 @@ func steadyWork() {
 	count := harness.KeepWorking(func(n int) error {
 		id := strconv.Itoa(n)
 		_, err := client.Enqueue(newTask("echo", id), asynq.TaskID(id))
-		if errors.Is(err, asynq.ErrTaskIDConflict) {
-			return nil
-		}
 		return err
 	})
 	for n := range count {

@@ -7,7 +7,6 @@ import (
 	"log"
 	"os"
 	"reflect"
-	"regexp"
 	"time"
 )
 
@@ -18,8 +17,6 @@ const (
 	stepsAfterStop = 5
 )
 
-var failoverErrors = regexp.MustCompile("UNKNOWNOUTCOME|TRYAGAIN")
-
 // Until waits until the condition holds.
 func Until(what string, condition func() bool) {
 	for deadline := time.Now().Add(Timeout); !condition(); time.Sleep(Pause) {
@@ -29,17 +26,12 @@ func Until(what string, condition func() bool) {
 	}
 }
 
-// KeepWorking calls the idempotent step with 0, 1, 2... until the test signals it to stop, and
-// returns the number of steps.
+// KeepWorking calls step with 0, 1, 2... until the test signals it to stop, and returns the number
+// of steps.
 func KeepWorking(step func(int) error) int {
 	done := 0
 	for left := stepsAfterStop; left > 0; time.Sleep(Pause) {
-		err := step(done)
-		if err != nil && os.Getenv("FAILOVER") != "" && failoverErrors.MatchString(err.Error()) {
-			fmt.Println("repeating:", err)
-			continue
-		}
-		Expect(err, nil)
+		Expect(step(done), nil)
 		if done++; done == 1 {
 			fmt.Println("working")
 		}
