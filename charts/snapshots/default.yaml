@@ -552,8 +552,8 @@ spec:
                 description: |-
                   Key prefixes in which one `*` matches a name, such as `bull:*:`. Keys with the same prefix
                   share a partition, so scripts on them stay fast on any number of nodes. If unset, a new
-                  cluster uses `bull:*:`, a standby inherits its source's families, and an existing cluster
-                  keeps its own. Cannot be changed.
+                  cluster uses `arq:*:`, `bull:*:` and `rq:*:`, a standby inherits its source's families, and
+                  an existing cluster keeps its own. Cannot be changed.
                 items:
                   maxLength: 64
                   type: string
