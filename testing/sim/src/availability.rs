@@ -107,7 +107,8 @@ impl Simulator {
     /// Returns the processes that no fault affects at the moment, with their nodes.
     fn sound_processes(&self) -> Vec<(ProcessId, NodeId)> {
         let true_ms = EPOCH_MS + self.time.now_us() / 1_000;
-        let is_far_off = |it: &Machine| it.clock.now().0.abs_diff(true_ms) > CLOCK_ERROR_MAX_MS;
+        let is_far_off =
+            |machine: &Machine| machine.clock.now().0.abs_diff(true_ms) > CLOCK_ERROR_MAX_MS;
         if self.network.is_degraded()
             || self.snapshot_faults > 0
             || self.machines.values().any(is_far_off)

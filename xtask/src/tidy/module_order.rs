@@ -30,8 +30,8 @@ const ORDERS: &[(&str, &str)] = &[
         "data",
         "arena, codec, glob, key_map, limits, slot, handover, refusal, apply + collection + \
          command + database + digest + envelope + event + json + keys + legacy + list + members + \
-         operation + partitioner + queue + read + reply + reply_form + restore + sorted_set + \
-         standby + stream + string + timers + topic + transaction",
+         operation + partitioner + queue + read + receipt + reply + reply_form + restore + \
+         sorted_set + standby + stream + string + timers + topic + transaction",
     ),
     (
         "data",

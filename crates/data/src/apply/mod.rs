@@ -27,6 +27,7 @@ mod keys;
 mod ledger;
 pub(crate) mod meter;
 mod open_entry;
+pub(crate) mod receipts;
 mod record_edits;
 mod removal_size;
 mod replace;
@@ -54,9 +55,7 @@ use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::restore::{self, RestoreWrite};
 use crate::standby::StandbyWrite;
-use crate::{
-    json, list, members, queue, receipt, sorted_set, stream, string, timers, topic, transaction,
-};
+use crate::{json, list, members, queue, sorted_set, stream, string, timers, topic, transaction};
 use flin_storage::engine::{Reader, Result, WriteBatch};
 use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Term, Timestamp};
 
@@ -392,7 +391,7 @@ impl ApplyContext<'_> {
                 return Ok(standby::apply(self, id, write)?);
             }
             Write::Restore { id, write } => restore::apply::apply(self, id, write)?,
-            Write::Receipt { ticket, write } => receipt::apply(self, &ticket, write)?,
+            Write::Receipt { ticket, write } => receipts::apply(self, &ticket, write)?,
             Write::IndexTimers => self.backfill_timers().map(|()| Reply::Ok)?,
             Write::Database(write) => self.change_databases(write)?,
             Write::Flush => {

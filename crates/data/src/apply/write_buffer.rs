@@ -4,6 +4,7 @@
 //! little more than the write itself. Operations work on a [`PartitionBuffer`], which exposes only
 //! the keys of their own partition.
 
+mod optimistic;
 mod scans;
 
 use std::collections::BTreeMap;
@@ -103,18 +104,6 @@ pub(crate) struct PartitionBuffer<'a> {
 }
 
 impl WriteBuffer {
-    /// Returns whether the buffer contains `key`. This is only valid for an optimistic transaction,
-    /// which never flushes a partition.
-    pub fn contains(&self, partition: PartitionId, key: &[u8]) -> bool {
-        self.keys.contains_key(&Name { partition, generation: 0, key })
-    }
-
-    /// Returns whether an optimistic transaction has changed the record of `key`.
-    pub fn has_changed(&self, partition: PartitionId, key: &[u8]) -> bool {
-        let buffered = self.keys.get(&Name { partition, generation: 0, key });
-        buffered.is_some_and(|buffered| buffered.changed)
-    }
-
     pub fn names(&self) -> impl Iterator<Item = &Bytes> {
         self.keys.keys().map(|name| &name.key)
     }

@@ -17,8 +17,8 @@ use std::cmp::Ordering;
 use flin_storage::mutant::{Bug, is_active};
 
 use crate::apply::context::ApplyContext;
+use crate::apply::receipts::flush_around_receipts;
 use crate::database::Database;
-use crate::receipt::flush_around_receipts;
 use crate::restore;
 use crate::transaction::operation::{PrepareFlush, Status};
 use crate::transaction::table::{Flush, Participation, Phase, TransactionId};

@@ -85,7 +85,7 @@ pub enum Failure {
 pub fn check(history: &[Pipeline], states_max: usize) -> Result<(), Failure> {
     let mut sequences = Vec::new();
     for (position, pipeline) in history.iter().enumerate() {
-        if pipeline.behind_failure().iter().any(|(_, it)| matches!(it, Response::Reply(_))) {
+        if pipeline.behind_failure().iter().any(|(_, reply)| matches!(reply, Response::Reply(_))) {
             return Err(Failure::ContinuedBehindFailure { pipeline: position });
         }
         sequences.push(Sequence::new(pipeline));

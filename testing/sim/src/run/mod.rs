@@ -1,5 +1,4 @@
-//! Runs one plan: forms a cluster, runs the workloads under faults, heals the cluster, and checks
-//! the results.
+//! Runs one plan: forms a cluster, runs the workloads under faults, heals it and checks the run.
 
 mod checks;
 mod clients;
