@@ -68,6 +68,11 @@ impl Pipeline {
         mem::take(&mut self.replies).into_iter()
     }
 
+    /// Returns whether each request has to take effect after all earlier ones.
+    pub fn is_ordered(&self) -> bool {
+        self.order() == Order::Total
+    }
+
     fn order(&self) -> Order {
         match self.mode {
             Mode::Redirect => Order::WithinGroups,

@@ -99,8 +99,8 @@ async fn nothing_runs_behind_a_failure() {
             SET a 1 => OK
             PUBLISH news before => :1
             SET b 1 => {error}
-            PUBLISH news behind => {NOT_EXECUTED}
             SET a 2 => {NOT_EXECUTED}
+            PUBLISH news behind => {NOT_EXECUTED}
             "
         );
         wire.check_pipeline(&script).await;

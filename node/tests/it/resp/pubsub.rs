@@ -59,6 +59,37 @@ async fn message_waits_for_the_write_before_it() {
 }
 
 #[tokio::test]
+async fn message_precedes_the_command_behind_it() {
+    let (cluster, port) = follower(Layout::ONE_GROUP).await;
+    cluster.network.hold_requests([partition("lock")]);
+    let mut subscriber = Wire::connect(port.address).await;
+    subscriber.query("SUBSCRIBE a").await;
+
+    let mut publisher = Wire::connect(port.address).await;
+    publisher.send("PUBLISH a guarded\r\nDEL lock\r\n").await;
+    cluster.network.wait_for_held_request().await;
+    converse(port.address, "PUBLISH a next => :1").await;
+    cluster.network.heal();
+
+    assert_eq!(next(&mut subscriber).await, r#"["message" "a" "guarded"]"#);
+    assert_eq!(next(&mut subscriber).await, r#"["message" "a" "next"]"#);
+}
+
+#[tokio::test]
+async fn unordered_pipeline_needs_no_round_for_each_message() {
+    let (cluster, port) = follower(Layout::ONE_GROUP).await;
+    let script = r#"
+        CLIENT UNORDERED ON => OK
+        SET k 1 => OK
+        PUBLISH a 1 => :0
+        SET k 2 => OK
+        PUBLISH a 2 => :0
+    "#;
+    Wire::connect(port.address).await.check_pipeline(script).await;
+    assert_eq!(cluster.network.forwarded_requests(), 1);
+}
+
+#[tokio::test]
 async fn subscriber_that_does_not_read_is_disconnected() {
     let (_cluster, port) = proxy().await;
     let mut subscriber = Wire::connect(port.address).await;

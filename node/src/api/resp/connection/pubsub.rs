@@ -36,14 +36,18 @@ impl Connection<'_> {
             return Some(Flow::Continue);
         }
 
+        // Messages are published at the end of their pipeline, so a later command would overtake
+        // them. Even without an order, the messages of a script or transaction must not do that.
+        let must_follow_messages = match command.category {
+            CommandCategory::PubSub => false,
+            CommandCategory::Scripting | CommandCategory::Transactions => true,
+            _ => pipeline.is_ordered(),
+        };
+        if must_follow_messages && !self.publications.is_empty() {
+            return Some(Flow::Barrier);
+        }
+
         match (command.category, command.name) {
-            // Messages from scripts and transactions would overtake the messages that are only
-            // published at the end of the pipeline.
-            (CommandCategory::Scripting | CommandCategory::Transactions, _)
-                if !self.publications.is_empty() =>
-            {
-                Some(Flow::Barrier)
-            }
             (CommandCategory::PubSub, "pubsub") => None,
             (CommandCategory::PubSub, "publish" | "spublish") => {
                 let queued = publication(rest, command.name == "spublish")
