@@ -14,16 +14,9 @@ use flin_resp::Value;
 
 use crate::client_memory::Exhausted;
 
-/// The reply to the requests that follow a [failure](is_failure) in their pipeline.
+/// The reply to the requests that follow a [failure](Value::is_failure) in their pipeline.
 pub(crate) const BEHIND_FAILURE: Value =
     static_error("TRYAGAIN the command was not executed, because an earlier command has failed");
-
-/// Returns whether `reply` is an error that a single Redis server would not have returned. No
-/// request may run behind such a failure, because the client relies on their order.
-pub(crate) fn is_failure(reply: &Value) -> bool {
-    let Value::Error(text) = reply else { return false };
-    text.starts_with("TRYAGAIN ") || text.starts_with("UNKNOWNOUTCOME ")
-}
 
 /// Returns the error reply for a failed request. `write` is whether the request would have changed
 /// data, and `slot` is the hash slot of its first key, if it has one.

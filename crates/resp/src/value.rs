@@ -91,6 +91,13 @@ impl Value {
         matches!(self, Value::Error(_))
     }
 
+    /// Returns whether this reply is a *failure*: an error that a single Redis server would not
+    /// have returned. Port 6380 runs no request behind a failure, and closes the connection.
+    pub fn is_failure(&self) -> bool {
+        let Value::Error(text) = self else { return false };
+        text.starts_with("TRYAGAIN ") || text.starts_with("UNKNOWNOUTCOME ")
+    }
+
     /// Estimates the encoded size. The estimate is used to limit the size of the replies that are
     /// waiting to be sent.
     pub fn approximate_bytes(&self) -> usize {

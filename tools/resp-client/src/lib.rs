@@ -103,7 +103,7 @@ impl Connection {
                 match ReplyDecoder::new(limits).decode(&mut self.input)? {
                     Some(reply) => replies.push(reply),
                     None => match receive(&mut reader, &mut self.input, io_timeout).await {
-                        Err(Error::Closed) if replies.last().is_some_and(ends_connection) => {
+                        Err(Error::Closed) if replies.last().is_some_and(Value::is_failure) => {
                             replies.resize(count, replies[replies.len() - 1].clone());
                         }
                         received => received?,
@@ -114,7 +114,7 @@ impl Connection {
         };
 
         let ((), replies) = tokio::try_join!(send(&mut writer, &output, io_timeout), receiving)?;
-        self.is_closed |= replies.iter().any(ends_connection);
+        self.is_closed |= replies.iter().any(Value::is_failure);
         Ok(replies)
     }
 
@@ -129,11 +129,6 @@ impl Connection {
     pub async fn receive(&mut self, timeout: Duration) -> Result<(), Error> {
         receive(&mut self.stream, &mut self.input, timeout).await
     }
-}
-
-fn ends_connection(reply: &Value) -> bool {
-    let Value::Error(text) = reply else { return false };
-    text.starts_with("TRYAGAIN ") || text.starts_with("UNKNOWNOUTCOME ")
 }
 
 fn encode(request: &[Bytes], output: &mut BytesMut) {

@@ -152,6 +152,7 @@ pub enum TransactionRead {
     /// keys.
     Unlocked { keys: Vec<Bytes> } = 2,
     /// Returns `Int`: the number of multi-partition transactions that have modified this partition.
+    /// Only nodes of the last release send this read, during a rolling upgrade.
     Commits = 3,
     /// Returns `Int`: the index of the last applied entry.
     Applied = 4,

@@ -54,17 +54,19 @@ impl RequestBatch {
         while let Some(first) = self.requests.front().map(|request| request.location.group)
             && self.stopped_at.is_none()
         {
-            // A request that spans several groups is a barrier, so it runs alone. Otherwise, take
-            // all requests up to the next barrier.
+            // A request that spans several groups is a barrier, so it runs alone. Otherwise, look
+            // at the requests up to the next barrier.
             let groups = || self.requests.iter().map_while(|request| request.location.group);
-            let count = groups().count().max(1);
             let run = groups().take_while(|group| Some(*group) == first).count().max(1);
+            let is_only_run = groups().nth(run).is_none();
 
-            if count > 1 && is_active(Bug::SplitPartsByPartition) {
+            if is_active(Bug::SplitPartsByPartition) && groups().nth(1).is_some() {
+                let count = groups().count();
                 Box::pin(self.run_by_group(count, requester)).await;
-            } else if run == count {
+            } else if is_only_run {
                 self.run_first(run, requester).await;
             } else if !is_ordered {
+                let count = groups().count();
                 Box::pin(self.run_by_group(count, requester)).await;
             } else if !Box::pin(shortcuts.take(&mut self, requester)).await {
                 self.run_first(run, requester).await;

@@ -226,14 +226,19 @@ impl RequestBatch {
     /// committed.
     fn finish_first(&mut self, count: usize) {
         self.finished.reserve(count);
+        let mut failure = None;
         for mut request in self.requests.drain(..count) {
             let output = request.take_output();
             self.has_published |= !output.report.publications.is_empty();
             self.has_written |= output.has_written;
-            if output.is_failure && self.submission.stops_at_failure() {
-                self.stopped_at.get_or_insert(request.place);
+            if output.is_failure {
+                failure.get_or_insert(request.place);
             }
             self.finished.push(FinishedRequest::of(&request, output.reply, output.bytes));
+        }
+
+        if let Some(place) = failure {
+            self.stop_at(place);
         }
     }
 

@@ -8,8 +8,6 @@ use flin_proto::peer::ForwardResult;
 use flin_resp::{Limits, Protocol, ReplyDecoder, Value};
 use prost::Message as _;
 
-use crate::errors;
-
 /// The reply to a request.
 pub(crate) enum ClientReply {
     /// A reply that has not been encoded yet.
@@ -26,9 +24,9 @@ impl ClientReply {
         decode_outcome(ForwardResult::decode(encoded).ok()?.result?).ok().map(ClientReply::Typed)
     }
 
-    /// Returns whether this node has produced the reply, and it is a [failure](errors::is_failure).
+    /// Returns whether this node has produced the reply, and it is a [failure](Value::is_failure).
     pub(crate) fn is_failure(&self) -> bool {
-        matches!(self, ClientReply::Value(value) if errors::is_failure(value))
+        matches!(self, ClientReply::Value(value) if value.is_failure())
     }
 
     /// Returns the result of a typed request.

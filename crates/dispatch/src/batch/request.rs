@@ -77,7 +77,7 @@ pub(super) struct RunOutput {
     pub(super) report: RunReport,
     /// Whether the run has written or published, so that it must not be repeated.
     pub(super) has_written: bool,
-    /// Whether the reply is a [failure](crate::errors::is_failure).
+    /// Whether the reply is a [failure](Value::is_failure).
     pub(super) is_failure: bool,
     joint_work: JointWork,
 }

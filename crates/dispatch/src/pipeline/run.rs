@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use flin_commands::{Lookups, Mode};
 use flin_resp::Value;
-use flin_storage::mutant::{Bug, is_active};
 
 use super::{LastRequest, Pipeline, PipelineReply};
 use crate::batch::{ClientReply, RequestBatch, Requester};
@@ -83,10 +82,7 @@ impl Pipeline {
 
     /// Sets the reply at `place`, and stops the pipeline if that reply is a failure.
     pub(super) fn reply_at(&mut self, place: usize, reply: Value) {
-        if self.mode == Mode::Proxy
-            && errors::is_failure(&reply)
-            && !is_active(Bug::ContinueBehindFailure)
-        {
+        if self.order().stops_at_failure() && reply.is_failure() {
             self.stop_at(place);
         }
         self.replies[place].content = ClientReply::Value(reply);

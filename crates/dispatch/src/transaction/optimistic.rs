@@ -280,17 +280,15 @@ impl<R: Requests> Runner<R> {
         txns: Vec<QueuedTxn>,
         mut run_dedicated: impl FnMut(QueuedTxn),
     ) {
-        let plan = Plan { yields_to_conflicts: lane == Lane::Shortcut, ..plan_of(&txns) };
         let leave = |txn: QueuedTxn| match lane {
             Lane::Atomic => run_dedicated(txn),
             Lane::Shortcut => txn.give_back(),
         };
-        self.run(plan, txns, Scheduling::SharedCommit, leave).await;
+        self.run(lane, txns, Scheduling::SharedCommit, leave).await;
     }
 
     async fn run_alone(&self, txn: QueuedTxn) {
-        let txns = vec![txn];
-        self.run(plan_of(&txns), txns, Scheduling::DedicatedThread, drop).await;
+        self.run(Lane::Atomic, vec![txn], Scheduling::DedicatedThread, drop).await;
     }
 
     /// Runs `txn` on a dedicated thread, with its own commit.
@@ -307,12 +305,13 @@ impl<R: Requests> Runner<R> {
     /// to `leave`.
     async fn run(
         &self,
-        plan: Plan,
+        lane: Lane,
         mut txns: Vec<QueuedTxn>,
         scheduling: Scheduling,
         mut leave: impl FnMut(QueuedTxn),
     ) {
-        let is_shortcut = plan.yields_to_conflicts;
+        let is_shortcut = lane == Lane::Shortcut;
+        let plan = Plan { yields_to_conflicts: is_shortcut, ..plan_of(&txns) };
         let body = |transaction: &mut Transaction<'_>| {
             transaction.is_shared = txns.len() > 1;
             let deadline_us = self.clock.monotonic_us() + SHORTCUTS_TIME_US;

@@ -37,10 +37,17 @@ pub(crate) enum Order {
     /// The requests keep their order within each Raft group, and a failure affects no other
     /// request.
     WithinGroups,
-    /// Like `WithinGroups`, but no request starts behind a [failure](crate::errors::is_failure).
+    /// Like `WithinGroups`, but no request starts behind a failure.
     WithinGroupsUntilFailure,
     /// All requests keep their order, and no request starts behind a failure.
     Total,
+}
+
+impl Order {
+    /// Returns whether no request may start behind a [failure](flin_resp::Value::is_failure).
+    pub(crate) fn stops_at_failure(self) -> bool {
+        self != Order::WithinGroups && !is_active(Bug::ContinueBehindFailure)
+    }
 }
 
 /// The ticket of a forwarded batch, on the node that executes the batch.
@@ -90,7 +97,7 @@ impl Submission {
     }
 
     pub(crate) fn stops_at_failure(&self) -> bool {
-        self.order != Order::WithinGroups && !is_active(Bug::ContinueBehindFailure)
+        self.order.stops_at_failure()
     }
 
     pub(crate) fn ticket(&self) -> Option<&ReceivedTicket> {
