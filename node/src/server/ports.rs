@@ -352,7 +352,7 @@ fn serve_peers(
         peers: node.peers.clone(),
         stats: node.metrics.resp.clone(),
         services,
-        inbox: inbox.clone(),
+        inbox,
         responder: Responder {
             cluster_view: node.cluster_view.clone(),
             groups: node.groups.clone(),
@@ -386,7 +386,7 @@ fn serve_peers(
             .add_service(service)
             .add_service(replicas);
         let incoming = listener.sockets(CONNECTIONS_MAX).with_secret(secret);
-        let accept_link = move |first, incoming| links.accept(first, incoming, inbox.clone());
+        let accept_link = move |first, incoming| links.accept(first, incoming);
         let incoming = incoming.with_diversion(link::FIRST_BYTES, accept_link).into_stream();
         run("peer", server.serve_with_incoming_shutdown(incoming, stop.cancelled_owned())).await;
     }

@@ -1,10 +1,10 @@
 //! The threads that run the replicas and serve the clients (docs/internals/execution.md).
 //!
-//! Raft and the snapshot installer each have their own thread. Redis client connections, the
-//! connections that forward requests to leaders, and the executors are tasks on one runtime, whose
-//! workers are the *event loops*. With a single loop, a request only switches threads on its way
-//! through Raft. With several loops, an idle loop steals tasks from a busy one, so a constantly
-//! busy executor ends up with a loop to itself.
+//! Raft and the snapshot installer each have their own thread. Redis client connections, the links
+//! that carry forwarded requests, and the executors are tasks on one runtime, whose workers are the
+//! *event loops*. With a single loop, a request only switches threads on its way through Raft. With
+//! several loops, an idle loop steals tasks from a busy one, so a constantly busy executor ends up
+//! with a loop to itself.
 //!
 //! Everything else runs on the general runtime, so that clients cannot delay probes or handshakes.
 
@@ -118,7 +118,7 @@ impl Threads {
         }
 
         let runtime = Builder::new_current_thread().enable_all().build()?;
-        peers.links.runtime.get_or_init(|| runtime.handle().clone());
+        peers.links.raft_runtime.get_or_init(|| runtime.handle().clone());
         let run_raft = move || {
             // Run Raft as a task so that other tasks can wake it without a system call.
             let outcome = runtime.block_on(runtime.spawn(run_raft(raft)));

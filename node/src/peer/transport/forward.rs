@@ -1,23 +1,31 @@
 //! Forwards requests to the peer that leads their partition.
+//!
+//! The requests travel through a gRPC call until the [link](super::link) that the peer has offered
+//! is open. Each result returns the way that its request came. If either the call or the link
+//! breaks, both are closed and opened again.
 
 use std::collections::BTreeMap;
+use std::future::pending;
 use std::iter;
-use std::pin::pin;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use flin_groups::routing::forward::{Forwarded, Lost};
 use flin_proto::peer::forward_result::Result as Outcome;
 use flin_proto::peer::{ForwardBatch, ForwardResults};
+use flin_storage::ids::NodeId;
+use flin_tls::Stream;
+use futures::future::join_all;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
-use tonic::Streaming;
 use tracing::debug;
 
 use super::RECONNECT_DELAY;
-use super::dialer::PeerConnection;
+use super::carrier::{self, Receiver, Sender};
+use super::dialer::{Destination, PeerConnection};
+use super::link::{self, Purpose, Token};
 use super::opening::open;
 use super::peer::PeerContext;
 
@@ -31,7 +39,7 @@ const BATCH_REQUESTS_MAX: usize = 256;
 const BATCH_BYTES: usize = 1 << 20;
 /// The maximum number of requests awaiting a result. Further requests wait in the queue.
 const IN_FLIGHT_MAX: usize = 16_384;
-/// The maximum number of batches queued for the connection.
+/// The maximum number of batches queued for a call.
 const BATCHES_MAX: usize = 8;
 /// How long to wait for results on a connection that has been replaced. The router has given up by
 /// then.
@@ -82,39 +90,30 @@ async fn exchange(
     connection: PeerConnection,
     requests: &mut mpsc::Receiver<Forwarded>,
 ) -> Option<(PeerConnection, Call)> {
-    let mut upgrade = pin!(context.peer.address.upgrade(connection.is_plain));
+    let upgrade = context.peer.address.upgrade(connection.is_plain);
     let opening = Call::open(context, connection);
     let mut call = reject_during(opening, &context.peer.stop, requests).await??;
 
     context.peer.is_forwarding.store(true, Ordering::Relaxed);
-    let mut waiting = Vec::with_capacity(BATCH_REQUESTS_MAX);
-    let secure = loop {
-        tokio::select! {
-            () = context.peer.stop.cancelled() => break None,
-            secure = &mut upgrade => break Some(secure),
-            message = call.results.message() => match message {
-                Ok(Some(results)) => call.sent.answer(results),
-                Ok(None) | Err(_) => break None,
-            },
-            permit = call.batches.reserve(), if !waiting.is_empty() => {
-                let Ok(permit) = permit else { break None };
-                permit.send(call.sent.batch(&mut waiting));
-            }
-            // 0 means that the channel is closed, because the node is stopping.
-            n = requests.recv_many(&mut waiting, BATCH_REQUESTS_MAX),
-                if waiting.is_empty() && call.sent.answers.len() < IN_FLIGHT_MAX =>
-            {
-                if n == 0 { break None }
-                fill_batch(requests, &mut waiting).await;
-            }
-        }
+    let mut queue = Queue { requests, waiting: Vec::with_capacity(BATCH_REQUESTS_MAX) };
+    let secure = tokio::select! {
+        () = context.peer.stop.cancelled() => None,
+        secure = upgrade => Some(secure),
+        () = call.run(context.peer.node, &mut queue) => None,
     };
 
     context.peer.is_forwarding.store(false, Ordering::Relaxed);
-    for request in waiting {
+    for request in queue.waiting {
         let _ = request.answer.send(Err(Lost::NotSent));
     }
     Some((secure?, call))
+}
+
+/// The requests that have not been sent yet.
+struct Queue<'a> {
+    requests: &'a mut mpsc::Receiver<Forwarded>,
+    /// The requests that have been taken for the next batches.
+    waiting: Vec<Forwarded>,
 }
 
 /// Adds the requests of other ready client connections to `batch`. Tokio runs a woken task next, so
@@ -127,15 +126,18 @@ async fn fill_batch(requests: &mut mpsc::Receiver<Forwarded>, batch: &mut Vec<Fo
     batch.extend(iter::from_fn(|| requests.try_recv().ok()).take(room));
 }
 
-/// The two streams of a call, and the requests that may have reached the peer.
+/// An open call, with its link.
 struct Call {
-    batches: mpsc::Sender<ForwardBatch>,
-    results: Streaming<ForwardResults>,
-    sent: PendingRequests,
+    grpc: Carrier,
+    link: Option<Carrier>,
+    destination: Destination,
+    /// The token for the link, if the peer has offered one.
+    token: Option<Token>,
 }
 
 impl Call {
     async fn open(context: &PeerContext, connection: PeerConnection) -> Option<Call> {
+        let destination = connection.destination.clone();
         let (batches, stream) = mpsc::channel(BATCHES_MAX);
         let request = context.credentials.request(context.peer.node, ReceiverStream::new(stream));
         let response = open(connection.client().forward(request)).await.inspect_err(|status| {
@@ -145,16 +147,113 @@ impl Call {
                 "peer rejects forwarded requests"
             );
         });
-        let results = response.ok()?.into_inner();
-        Some(Call { batches, results, sent: PendingRequests::default() })
+
+        let response = response.ok()?;
+        let token = Token::from_metadata(response.metadata());
+        let results = Receiver::Call(response.into_inner().into());
+        let grpc = Carrier::new((results, Sender::Call(batches)));
+        Some(Call { grpc, link: None, destination, token })
+    }
+
+    /// Sends the requests in `queue` until the call or its link breaks. This method is cancel-safe.
+    async fn run(&mut self, peer: NodeId, queue: &mut Queue<'_>) {
+        let stream = tokio::select! {
+            () = self.grpc.run(queue) => return,
+            stream = open_link(peer, &self.destination, self.token) => stream,
+        };
+
+        let link = self.link.insert(Carrier::new(carrier::split(stream)));
+        let follow_call = async {
+            while let Some(results) = self.grpc.results.next().await {
+                self.grpc.sent.answer(results);
+            }
+        };
+        tokio::select! {
+            () = link.run(queue) => {}
+            () = follow_call => {}
+        }
     }
 
     /// Waits for the results of all requests that were sent.
     async fn drain(mut self) {
-        while !self.sent.answers.is_empty()
-            && let Ok(Some(results)) = self.results.message().await
-        {
-            self.sent.answer(results);
+        join_all(iter::once(&mut self.grpc).chain(&mut self.link).map(Carrier::drain)).await;
+    }
+}
+
+/// Tries to open a link until that succeeds. Never returns if the peer has offered no link.
+async fn open_link(peer: NodeId, destination: &Destination, token: Option<Token>) -> Stream {
+    let Some(token) = token else { return pending().await };
+    let mut pause = link::BACKOFF_MIN;
+    loop {
+        match link::open(destination, Purpose::Forward, token).await {
+            Ok(stream) => {
+                debug!(%peer, "opened a link for forwarded requests");
+                return stream;
+            }
+            Err(error) => debug!(%peer, %error, "no link to peer: requests go through gRPC"),
+        }
+        tokio::time::sleep(pause).await;
+        pause = (pause * 2).min(link::BACKOFF_MAX);
+    }
+}
+
+/// The two halves of a call or a link, and the requests that may have reached the peer that way.
+struct Carrier {
+    batches: Sender<ForwardBatch, Stream>,
+    results: Receiver<ForwardResults, Stream>,
+    sent: PendingRequests,
+}
+
+impl Carrier {
+    fn new(
+        (results, batches): (Receiver<ForwardResults, Stream>, Sender<ForwardBatch, Stream>),
+    ) -> Self {
+        Carrier { batches, results, sent: PendingRequests::default() }
+    }
+
+    /// Sends the requests in `queue` until the connection breaks. This method is cancel-safe.
+    async fn run(&mut self, Queue { requests, waiting }: &mut Queue<'_>) {
+        loop {
+            tokio::select! {
+                biased;
+                is_open = self.batches.ready(),
+                    if !waiting.is_empty() || self.batches.needs_flush() =>
+                {
+                    if !is_open {
+                        return;
+                    }
+                    if !waiting.is_empty() {
+                        self.batches.push(self.sent.batch(waiting));
+                    }
+                }
+                results = self.results.next() => {
+                    let Some(results) = results else { return };
+                    self.sent.answer(results);
+                }
+                count = requests.recv_many(waiting, BATCH_REQUESTS_MAX),
+                    if waiting.is_empty() && self.sent.answers.len() < IN_FLIGHT_MAX =>
+                {
+                    // The channel is only closed when the node stops.
+                    if count == 0 {
+                        return;
+                    }
+                    fill_batch(requests, waiting).await;
+                }
+            }
+        }
+    }
+
+    async fn drain(&mut self) {
+        while !self.sent.answers.is_empty() {
+            tokio::select! {
+                is_open = self.batches.ready(), if self.batches.needs_flush() => if !is_open {
+                    return;
+                },
+                results = self.results.next() => {
+                    let Some(results) = results else { return };
+                    self.sent.answer(results);
+                }
+            }
         }
     }
 }

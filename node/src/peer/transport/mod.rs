@@ -1,20 +1,23 @@
 //! The protocol between nodes, which is gRPC on the peer port.
 //!
 //! For each pair of nodes and each direction, one stream carries the Raft messages of all groups
-//! ([`raft`], [`link`]), and another carries the requests that one node forwards to a leader on the
-//! other node ([`forward`]). Each snapshot uses its own connection ([`snapshot`]), subject to the
-//! cluster's rate limit ([`rate_limiter`]). Host names are resolved again for every connection
-//! ([`connecting`]).
+//! ([`raft`]), and another carries the requests that one node forwards to a leader on the other
+//! node ([`forward`]). Both streams move their messages to a [`link`] if they can. Each snapshot
+//! uses its own connection ([`snapshot`]), subject to the cluster's rate limit ([`rate_limiter`]).
+//! Host names are resolved again for every connection ([`connecting`]).
 //!
 //! Every call carries the cluster id and the ids of both nodes ([`handshake`]), and [`server`]
 //! checks and answers the calls. The only caller without an id is a node that is asking to join
 //! ([`flin_membership::answer`]). Nodes authenticate each other with the peer secret ([`secret`]).
 //! With TLS, both ends also present certificates ([`dialer`]).
 
+mod carrier;
 pub(crate) mod connecting;
 pub(crate) mod dialer;
 pub(crate) mod forward;
+mod forward_server;
 mod founding;
+mod frames;
 pub(crate) mod handshake;
 pub(crate) mod inbox;
 pub(crate) mod link;
@@ -24,6 +27,7 @@ mod peer;
 pub(crate) mod peers;
 mod pubsub;
 pub(crate) mod raft;
+mod raft_link;
 mod rate_limiter;
 mod secret;
 pub(crate) mod server;

@@ -13,7 +13,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::connecting::PeerAddress;
 use super::handshake::Credentials;
-use super::link::{LinkSender, Links};
+use super::link::Links;
+use super::raft_link::LinkSender;
 
 /// Another node in the cluster.
 pub(crate) struct Peer {

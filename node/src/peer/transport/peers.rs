@@ -51,8 +51,7 @@ pub(crate) struct Peers {
     known: RwLock<BTreeMap<NodeId, Arc<Peer>>>,
     started: Instant,
     runtime: Handle,
-    /// The event loops. Requests are forwarded from their clients' event loops to avoid switching
-    /// threads.
+    /// The event loops, which send and serve forwarded requests to avoid switching threads.
     loops: Handle,
     tasks: TaskTracker,
     pub(super) stop: CancellationToken,
@@ -72,7 +71,7 @@ impl Peers {
         tasks: TaskTracker,
         stop: CancellationToken,
     ) -> Arc<Self> {
-        let links = Arc::new(Links::new(credentials.dialer.shared_secret()));
+        let links = Arc::new(Links::new(credentials.dialer.secret.clone(), loops.clone()));
         Arc::new(Peers {
             credentials,
             address_book,
@@ -219,6 +218,11 @@ impl Peers {
     /// Runs `task` on the general runtime until the node stops. Any thread may call this.
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.tasks.spawn_on(self.stop.clone().run_until_cancelled_owned(task), &self.runtime);
+    }
+
+    /// Works like [`Peers::spawn`], but runs `task` on the event loops.
+    pub(super) fn spawn_on_loops(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.tasks.spawn_on(self.stop.clone().run_until_cancelled_owned(task), &self.loops);
     }
 
     pub(crate) fn get(&self, node: NodeId) -> Option<Arc<Peer>> {

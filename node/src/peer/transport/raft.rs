@@ -1,6 +1,6 @@
 //! Sends Raft messages to one peer.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use flin_groups::Input;
 use flin_proto::peer::{LeaderReport, RaftBatch};
@@ -16,7 +16,7 @@ use tracing::{debug, info};
 use super::RECONNECT_DELAY;
 use super::dialer::{Destination, PeerConnection};
 use super::inbox;
-use super::link::{self, LinkSender};
+use super::link::{self, Purpose, Token};
 use super::opening::{open, open_and_run};
 use super::peer::{PeerContext, Round};
 use super::twin::TwinDetector;
@@ -28,9 +28,6 @@ pub(super) const ADDRESS: &str = "flin-peer-address";
 const ROUNDS_PER_BATCH: usize = 64;
 /// The maximum number of batches queued for the connection.
 const BATCHES_MAX: usize = 8;
-/// The bounds of the delay before opening a link. The delay doubles after each failure.
-const LINK_BACKOFF_MIN: Duration = Duration::from_millis(20);
-const LINK_BACKOFF_MAX: Duration = Duration::from_secs(30);
 
 /// Sends Raft messages to the peer of `context` until told to stop, and reconnects whenever
 /// necessary. If messages cannot be sent, they are dropped and the peer is reported as unreachable,
@@ -91,9 +88,9 @@ async fn stream(
 ) -> Option<Status> {
     let address = context.peer.address.host_port();
     let (batches, stream) = mpsc::channel(BATCHES_MAX);
-    let token = link::new_token();
+    let token = Token::random();
     let link = maintain_link(context.clone(), connection.destination.clone(), token);
-    let raft_runtime = context.links.runtime.get();
+    let raft_runtime = context.links.raft_runtime.get();
     let _link = raft_runtime.map(|runtime| AbortOnDropHandle::new(runtime.spawn(link)));
 
     let mut client = connection.client();
@@ -102,9 +99,7 @@ async fn stream(
     let stream = ReceiverStream::new(stream).inspect(move |_| taken.cancel());
 
     let mut request = context.credentials.request(context.peer.node, stream);
-    request
-        .metadata_mut()
-        .insert(link::TOKEN, token.to_string().parse().expect("digits are ASCII"));
+    token.add_to(request.metadata_mut());
     if let Some(Ok(own)) = context.credentials.address.as_deref().map(str::parse) {
         request.metadata_mut().insert(ADDRESS, own);
     }
@@ -146,23 +141,23 @@ async fn stream(
 }
 
 /// Maintains a link alongside the call identified by `token`.
-async fn maintain_link(context: PeerContext, destination: Destination, token: u128) {
+async fn maintain_link(context: PeerContext, destination: Destination, token: Token) {
     let peer = &context.peer;
-    let mut pause = LINK_BACKOFF_MIN;
+    let mut pause = link::BACKOFF_MIN;
     loop {
         tokio::time::sleep(pause).await;
-        let error = match LinkSender::open(&destination, token).await {
+        let error = match link::open(&destination, Purpose::Raft, token).await {
             Ok(stream) => {
                 debug!(peer = %peer.node, "opened a link to peer");
                 let error = peer.link.run(stream).await;
                 context.groups.send(Input::Unreachable(peer.node));
-                pause = LINK_BACKOFF_MIN;
+                pause = link::BACKOFF_MIN;
                 error
             }
             Err(error) => error,
         };
         debug!(peer = %peer.node, %error, "no link to peer: raft messages go through gRPC");
-        pause = (pause * 2).min(LINK_BACKOFF_MAX);
+        pause = (pause * 2).min(link::BACKOFF_MAX);
     }
 }
 

@@ -3,49 +3,37 @@
 use std::sync::Arc;
 
 use flin_dispatch::Services;
-use flin_dispatch::batch::serve_batch;
+use flin_groups::Input;
 use flin_groups::agreed_clock::AgreedClock;
 use flin_groups::clock::Clock as _;
-use flin_groups::{Groups, Input, routing::forward};
 use flin_membership::answer::{Refusal, Responder};
 use flin_membership::network::encode_state;
 use flin_proto::peer::peer_server::Peer;
 use flin_proto::peer::{
     BrokerBatch, BrokerResponses, ClusterState as WireState, DiagnoseRequest, Diagnostics,
-    ForceRecoverRequest, ForceRecoverResponse, ForwardBatch, ForwardRequest, ForwardResult,
-    ForwardResults, JoinRequest, JoinResponse, PrepareFeatureLevelRequest,
-    PrepareFeatureLevelResponse, RaftBatch, RaftEnd, SnapshotFrame, SurveyRequest, SurveyResponse,
-    WatchClusterRequest,
+    ForceRecoverRequest, ForceRecoverResponse, ForwardBatch, ForwardResults, JoinRequest,
+    JoinResponse, PrepareFeatureLevelRequest, PrepareFeatureLevelResponse, RaftBatch, RaftEnd,
+    SnapshotFrame, SurveyRequest, SurveyResponse, WatchClusterRequest,
 };
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::NodeId;
 use futures::StreamExt;
-use futures::stream::{BoxStream, FuturesUnordered};
-use prost::Message as _;
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::{ReceiverStream, WatchStream};
+use futures::stream::BoxStream;
+use tokio_stream::wrappers::WatchStream;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::inbox::Inbox;
+use super::link::{Purpose, Token};
 use super::peers::Peers;
 use super::snapshot::{self, SnapshotReceiver};
-use super::{link, raft};
+use super::{forward_server, raft, raft_link};
 use crate::answer::GrpcResult;
 use crate::api::resp::{self, Stats};
 use crate::peer::cluster::UpgradeCoordinator;
 use crate::peer::recovery::RecoveryCoordinator;
-
-/// The maximum number of requests from one peer that are in progress. The stream is not read while
-/// this limit is reached.
-const FORWARDED_MAX: usize = 16_384;
-/// The maximum number of results in one response.
-const RESULTS_MAX: usize = 256;
-/// The size at which a response is full.
-const RESULTS_BYTES: usize = 1 << 20;
-/// The maximum number of responses queued for the connection.
-const QUEUED_RESPONSES_MAX: usize = 8;
 
 /// The service on the peer port. It ends its streams when the node stops, because a graceful
 /// shutdown would otherwise wait for them.
@@ -77,11 +65,10 @@ impl Peer for PeerService {
         let from = self.peers.credentials.check(request.metadata())?;
         let address = request.metadata().get(raft::ADDRESS).cloned();
         let address = address.as_ref().and_then(|address| address.to_str().ok());
-        let token =
-            request.metadata().get(link::TOKEN).and_then(|token| token.to_str().ok()?.parse().ok());
+        let mut token = Token::from_metadata(request.metadata());
 
         let mut stream = request.into_inner();
-        let mut expected_link = None;
+        let mut _link_receiver = None;
         loop {
             tokio::select! {
                 () = self.peers.stop.cancelled() => {
@@ -94,8 +81,14 @@ impl Peer for PeerService {
             }
 
             // Admit the link only after the first report, which must precede all messages.
-            expected_link =
-                expected_link.or_else(|| token.map(|token| self.peers.links.expect(token)));
+            let links = &self.peers.links;
+            if let Some(runtime) = links.raft_runtime.get()
+                && let Some(token) = token.take()
+            {
+                let receive =
+                    raft_link::receive(links.expect(Purpose::Raft, token), self.inbox.clone());
+                _link_receiver = Some(AbortOnDropHandle::new(runtime.spawn(receive)));
+            }
         }
     }
 
@@ -104,13 +97,7 @@ impl Peer for PeerService {
         request: Request<Streaming<ForwardBatch>>,
     ) -> GrpcResult<Self::ForwardStream> {
         self.peers.credentials.check(request.metadata())?;
-        let (answers, stream) = mpsc::channel(QUEUED_RESPONSES_MAX);
-        let groups = self.peers.groups.clone();
-        let services = self.services.clone();
-        // The task ends when either stream does. The peer ends one of them, and stopping this node
-        // ends the other.
-        self.peers.spawn(serve_forwarded(groups, services, request.into_inner(), answers));
-        Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
+        Ok(forward_server::start(&self.peers, &self.services, request.into_inner()))
     }
 
     async fn publish(&self, request: Request<BrokerBatch>) -> GrpcResult<BrokerResponses> {
@@ -213,43 +200,5 @@ impl PeerService {
         }
         self.inbox.take(batch.messages);
         Ok(())
-    }
-}
-
-async fn serve_forwarded(
-    groups: Groups,
-    services: Arc<Services>,
-    mut requests: Streaming<ForwardBatch>,
-    answers: mpsc::Sender<Result<ForwardResults, Status>>,
-) {
-    let serve = async |request: ForwardRequest| {
-        let id = request.id;
-        // Box this future so that the futures of plain operations stay small.
-        let run_batch = |message, proof| Box::pin(serve_batch(&services, message, proof));
-        ForwardResult { id, result: Some(forward::serve(&groups, request, run_batch).await) }
-    };
-
-    let mut working = FuturesUnordered::new();
-    let mut results = Vec::new();
-    let mut bytes = 0;
-    loop {
-        tokio::select! {
-            biased;
-            Some(result) = working.next(),
-                if results.len() < RESULTS_MAX && bytes < RESULTS_BYTES =>
-            {
-                bytes += ForwardResult::encoded_len(&result);
-                results.push(result);
-            }
-            permit = answers.reserve(), if !results.is_empty() => {
-                let Ok(permit) = permit else { return };
-                permit.send(Ok(ForwardResults { results: std::mem::take(&mut results) }));
-                bytes = 0;
-            }
-            batch = requests.message(), if working.len() < FORWARDED_MAX => match batch {
-                Ok(Some(batch)) => working.extend(batch.requests.into_iter().map(serve)),
-                Ok(None) | Err(_) => return,
-            },
-        }
     }
 }
