@@ -24,6 +24,7 @@ mod forwarding;
 mod groups;
 mod io_errors;
 mod large_values;
+mod links;
 mod liveness;
 mod monitor;
 mod overload;

@@ -23,6 +23,8 @@ struct Link {
     /// [`Link::cuts_left`] is above zero.
     cut_after: usize,
     cuts_left: AtomicUsize,
+    /// The first byte of the connections that may be cut, or `None` for all connections.
+    first_byte: Option<u8>,
     /// Whether forwarding is paused. Connections stay open while it is.
     jammed: watch::Sender<bool>,
 }
@@ -31,10 +33,22 @@ impl Proxy {
     /// Starts a proxy for `target` that cuts a connection once it has sent more than `cut_after`
     /// bytes. At most `cuts` connections are cut.
     pub async fn cutting(target: String, cut_after: usize, cuts: usize) -> Self {
+        Proxy::cutting_some(target, None, cut_after, cuts).await
+    }
+
+    /// Works like [`Proxy::cutting`], but cuts only connections that start with `first_byte`, if
+    /// that is given.
+    pub async fn cutting_some(
+        target: String,
+        first_byte: Option<u8>,
+        cut_after: usize,
+        cuts: usize,
+    ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
         let jammed = watch::Sender::new(false);
-        let link = Arc::new(Link { target, cut_after, cuts_left: AtomicUsize::new(cuts), jammed });
+        let cuts_left = AtomicUsize::new(cuts);
+        let link = Arc::new(Link { target, cut_after, cuts_left, first_byte, jammed });
         let mut passing = JoinSet::new();
         passing.spawn(accept_loop(listener, link.clone()));
         Proxy { address, link, _passing: passing }
@@ -77,6 +91,15 @@ async fn accept_loop(listener: TcpListener, link: Arc<Link>) {
 }
 
 async fn forward_connection(mut from: TcpStream, link: &Link) -> io::Result<()> {
+    let mut cut_after = link.cut_after;
+    if let Some(expected) = link.first_byte {
+        let mut first = [0];
+        from.peek(&mut first).await?;
+        if first != [expected] {
+            cut_after = usize::MAX;
+        }
+    }
+
     let mut to = TcpStream::connect(&link.target).await?;
     from.set_nodelay(true)?;
     to.set_nodelay(true)?;
@@ -84,7 +107,7 @@ async fn forward_connection(mut from: TcpStream, link: &Link) -> io::Result<()> 
     let (mut to_read, mut to_write) = to.split();
     // When either direction finishes, close both.
     tokio::select! {
-        outbound = pump(&mut from_read, &mut to_write, link, link.cut_after) => outbound,
+        outbound = pump(&mut from_read, &mut to_write, link, cut_after) => outbound,
         inbound = pump(&mut to_read, &mut from_write, link, usize::MAX) => inbound,
     }
 }
