@@ -6,7 +6,7 @@
 //! several loops, an idle loop steals tasks from a busy one, so a constantly busy executor ends up
 //! with a loop to itself.
 //!
-//! Everything else runs on the general runtime, so that clients cannot delay probes or handshakes.
+//! Everything else runs on the general runtime, so that clients cannot delay probes or gRPC.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -18,6 +18,7 @@ use flin_commands::{Call, Command, Exec, Mode, Step};
 use flin_data::database::Database;
 use flin_data::operation::Reply;
 use flin_data::receipt::{Ticket, Verdict};
+use flin_groups::clock::yield_now;
 use flin_groups::routing::requests::{BatchResult, RequestError, Requests};
 use flin_groups::{LeadershipProof, STEP_BYTES_MAX};
 use flin_proto::peer;
@@ -165,6 +166,11 @@ impl RequestBatch {
                 || services.clock.monotonic_us() > received_us + SERVE_TIME_BUDGET_US
             {
                 break;
+            }
+
+            // Reads from memory never suspend, so let the event loop run its other tasks.
+            if !self.requests.is_empty() && self.may_continue() {
+                yield_now().await;
             }
         }
         Ok(())

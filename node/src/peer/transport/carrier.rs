@@ -1,6 +1,7 @@
 //! Lets the same code exchange messages through a gRPC call or through its [link](super::link).
 
 use std::future::poll_fn;
+use std::task::{Context, Waker};
 
 use prost::Message;
 use tokio::io::{AsyncRead, AsyncWrite, ReadHalf, WriteHalf};
@@ -41,7 +42,7 @@ impl<M: Message + Default, S: AsyncRead> Receiver<M, S> {
 }
 
 impl<M: Message, S: AsyncWrite> Sender<M, S> {
-    /// Returns whether a message only leaves once [`Sender::ready`] is awaited.
+    /// Returns whether part of a message only leaves once [`Sender::ready`] is awaited.
     pub(super) fn needs_flush(&self) -> bool {
         matches!(self, Sender::Link(writer) if !writer.is_flushed())
     }
@@ -57,12 +58,16 @@ impl<M: Message, S: AsyncWrite> Sender<M, S> {
         }
     }
 
-    /// Queues `message`. The sender must be [ready](Sender::ready). If the connection has ended
-    /// since then, the message is lost with it.
+    /// Starts to send `message`. The sender must be [ready](Sender::ready). If the connection
+    /// has ended since then, the message is lost with it.
     pub(super) fn push(&mut self, message: M) {
         match self {
             Sender::Call(queue) => drop(queue.try_send(message)),
-            Sender::Link(writer) => writer.push(&message),
+            Sender::Link(writer) => {
+                // Write what the socket accepts now. `ready` sends the rest, or finds the error.
+                writer.push(&message);
+                let _ = writer.poll_flush(&mut Context::from_waker(Waker::noop()));
+            }
         }
     }
 }

@@ -44,6 +44,8 @@ const BATCHES_MAX: usize = 8;
 /// How long to wait for results on a connection that has been replaced. The router has given up by
 /// then.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long to wait for results on a link whose call has ended.
+const LAST_RESULTS_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// Sends requests to the peer of `context` until told to stop, and reconnects whenever necessary.
 pub(crate) async fn send_loop(context: PeerContext, mut requests: mpsc::Receiver<Forwarded>) {
@@ -169,9 +171,12 @@ impl Call {
             }
         };
         tokio::select! {
-            () = link.run(queue) => {}
+            () = link.run(queue) => return,
             () = follow_call => {}
         }
+
+        // The end of the call may have overtaken the last results of a peer that is stopping.
+        let _ = timeout(LAST_RESULTS_TIMEOUT, link.drain()).await;
     }
 
     /// Waits for the results of all requests that were sent.

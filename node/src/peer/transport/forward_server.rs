@@ -2,6 +2,7 @@
 
 use std::mem;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use flin_dispatch::Services;
 use flin_dispatch::batch::serve_batch;
@@ -12,6 +13,7 @@ use futures::StreamExt;
 use futures::stream::{BoxStream, FuturesUnordered};
 use prost::Message as _;
 use tokio::sync::mpsc;
+use tokio::task::yield_now;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Response, Status, Streaming};
@@ -28,6 +30,9 @@ const FORWARDED_MAX: usize = 16_384;
 const RESULTS_MAX: usize = 256;
 /// The size at which a response is full.
 const RESULTS_BYTES: usize = 1 << 20;
+/// The time after which a response is full. Reads from memory never suspend, so they would
+/// otherwise occupy the event loop.
+const RESULTS_TIME: Duration = Duration::from_millis(2);
 /// The maximum number of responses queued for a call.
 const QUEUED_RESPONSES_MAX: usize = 8;
 
@@ -81,24 +86,23 @@ impl Server {
         mut responses: Sender<ForwardResults, Socket>,
     ) {
         let mut working = FuturesUnordered::new();
-        let mut results = Vec::new();
-        let mut bytes = 0;
+        let mut response = OpenResponse::default();
         loop {
+            let has_results = !response.results.is_empty();
             tokio::select! {
                 biased;
-                Some(result) = working.next(),
-                    if results.len() < RESULTS_MAX && bytes < RESULTS_BYTES =>
-                {
-                    bytes += ForwardResult::encoded_len(&result);
-                    results.push(result);
-                }
-                is_open = responses.ready(), if !results.is_empty() || responses.needs_flush() => {
+                Some(result) = working.next(), if !response.is_full => response.add(result),
+                is_open = responses.ready(), if has_results || responses.needs_flush() => {
                     if !is_open {
                         return;
                     }
-                    if !results.is_empty() {
-                        responses.push(ForwardResults { results: mem::take(&mut results) });
-                        bytes = 0;
+
+                    let OpenResponse { results, is_full, .. } = mem::take(&mut response);
+                    if has_results {
+                        responses.push(ForwardResults { results });
+                    }
+                    if is_full {
+                        yield_now().await;
                     }
                 }
                 batch = requests.next(), if working.len() < FORWARDED_MAX => {
@@ -114,5 +118,27 @@ impl Server {
         // Box this future so that the futures of plain operations stay small.
         let run_batch = |message, proof| Box::pin(serve_batch(&self.services, message, proof));
         ForwardResult { id, result: Some(forward::serve(&self.groups, request, run_batch).await) }
+    }
+}
+
+/// The results that are being collected for the next response.
+#[derive(Default)]
+struct OpenResponse {
+    results: Vec<ForwardResult>,
+    bytes: usize,
+    /// The time at which the first result was added.
+    started: Option<Instant>,
+    is_full: bool,
+}
+
+impl OpenResponse {
+    fn add(&mut self, result: ForwardResult) {
+        self.bytes += result.encoded_len();
+        self.results.push(result);
+
+        let elapsed = self.started.get_or_insert_with(Instant::now).elapsed();
+        self.is_full = self.results.len() >= RESULTS_MAX
+            || self.bytes >= RESULTS_BYTES
+            || elapsed >= RESULTS_TIME;
     }
 }

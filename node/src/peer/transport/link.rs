@@ -51,8 +51,8 @@ pub(super) const BACKOFF_MIN: Duration = Duration::from_millis(20);
 pub(super) const BACKOFF_MAX: Duration = Duration::from_secs(30);
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The maximum number of concurrent handshakes. They happen before the peer is authenticated, and
-/// they use time on the thread that serves the link.
+/// The maximum number of concurrent handshakes for each purpose. They happen before the peer is
+/// authenticated, and they use time on the thread that serves the link.
 const HANDSHAKES_MAX: usize = 32;
 
 /// What a link carries.
@@ -73,7 +73,8 @@ pub(crate) struct Links {
     loops: Handle,
     /// The incoming calls that accept links.
     expected: Mutex<BTreeMap<(Purpose, Token), mpsc::Sender<Socket>>>,
-    handshakes: Arc<Semaphore>,
+    raft_handshakes: Arc<Semaphore>,
+    forward_handshakes: Arc<Semaphore>,
     secret: Option<PeerSecret>,
 }
 
@@ -118,7 +119,8 @@ impl Links {
             raft_runtime: OnceLock::new(),
             loops,
             expected: Mutex::default(),
-            handshakes: Arc::new(Semaphore::new(HANDSHAKES_MAX)),
+            raft_handshakes: Arc::new(Semaphore::new(HANDSHAKES_MAX)),
+            forward_handshakes: Arc::new(Semaphore::new(HANDSHAKES_MAX)),
             secret,
         }
     }
@@ -133,12 +135,12 @@ impl Links {
     /// Passes a connection that started with `first`, which is one of [`FIRST_BYTES`], to its call.
     pub(crate) fn accept(self: &Arc<Self>, first: u8, incoming: Incoming) {
         let is_raft = [false, true].map(|proven| Purpose::Raft.first_byte(proven)).contains(&first);
-        let (purpose, runtime) = match is_raft {
-            true => (Purpose::Raft, self.raft_runtime.get()),
-            false => (Purpose::Forward, Some(&self.loops)),
+        let (purpose, runtime, handshakes) = match is_raft {
+            true => (Purpose::Raft, self.raft_runtime.get(), &self.raft_handshakes),
+            false => (Purpose::Forward, Some(&self.loops), &self.forward_handshakes),
         };
         let Some(runtime) = runtime else { return };
-        let Ok(permit) = self.handshakes.clone().try_acquire_owned() else { return };
+        let Ok(permit) = handshakes.clone().try_acquire_owned() else { return };
 
         // A socket belongs to the runtime on which its handshake has run.
         let links = self.clone();
