@@ -1,18 +1,16 @@
 //! Tests the first moments of a cluster that `flin-node dev` starts.
 
 use std::fs;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
 
-use flin_kit::{Process, node};
+use flin_kit::{Process, free_ports, node};
 use tokio::net::TcpStream;
 
 use crate::processes::cluster::TIMEOUT;
-use crate::processes::stored_data::dev_cluster::{FIRST_PORT, PORTS};
 use crate::resp::wire::Wire;
-use crate::test_cluster::wait_until;
 
 /// Checks that only the owner can use the files and directories that the command has created.
 fn assert_entries_are_private(directory: &Path) {
@@ -28,12 +26,8 @@ fn assert_entries_are_private(directory: &Path) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
 async fn first_connection_that_the_port_accepts_can_write() {
-    let _ports = PORTS.lock().await;
-    let address = SocketAddr::from(([127, 0, 0, 1], FIRST_PORT));
-
-    // The nodes of the previous test may outlive their `flin-node dev` for a moment.
-    let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
-    wait_until(async || (FIRST_PORT..FIRST_PORT + 3 * node::PORTS_PER_NODE).all(is_free)).await;
+    let first_port = free_ports(3 * node::PORTS_PER_NODE).expect("free ports");
+    let address = SocketAddr::from(([127, 0, 0, 1], first_port));
 
     for nodes in ["1", "3"] {
         let directory = tempfile::tempdir().expect("a temporary directory");
@@ -41,7 +35,7 @@ async fn first_connection_that_the_port_accepts_can_write() {
         // The second start finds the data of the first.
         for start in 1..=2 {
             let mut command = Command::new(env!("CARGO_BIN_EXE_flin-node"));
-            command.args(node::dev_args(FIRST_PORT, directory.path())).args(["--nodes", nodes]);
+            command.args(node::dev_args(first_port, directory.path())).args(["--nodes", nodes]);
             let log = directory.path().join(format!("start-{start}.log"));
             let mut process = Process::start(&mut command, &log).expect("flin-node starts");
 
