@@ -104,9 +104,14 @@ impl Execute for Operations {
     fn recovery(&self) -> Recovery {
         let settles =
             |write: &Write| matches!(write, Write::Receipt { write: ReceiptWrite::Settle, .. });
+        // A coordinator repeats a lost step of the commit protocol, or inquires about it.
+        let is_step = |write: &Write| matches!(write, Write::Transaction { .. });
+
         match self {
-            Operations::Writes(writes) if !writes.iter().all(settles) => Recovery::None,
-            _ => Recovery::Resend,
+            Operations::Reads(_) => Recovery::Resend,
+            Operations::Writes(writes) if writes.iter().all(settles) => Recovery::Resend,
+            Operations::Writes(writes) if writes.iter().all(is_step) => Recovery::Settle,
+            Operations::Writes(_) => Recovery::None,
         }
     }
 

@@ -3,13 +3,14 @@
 use std::sync::{Arc, Mutex};
 
 use flin_data::operation::{Expiry, Read, Reply, Write};
+use flin_data::transaction::{TransactionId, TransactionWrite};
 use flin_groups::Input;
 use flin_groups::routing::forward::{Forward, Forwarded};
 use flin_groups::routing::requests::{BatchResult, Operations, RequestError, Requests, Route};
 use flin_groups::routing::router::Router;
 use flin_meta::{ClusterState, MemberState};
 use flin_proto::peer::LeaderReport;
-use flin_storage::ids::{NodeId, PartitionId};
+use flin_storage::ids::{NodeId, PartitionId, Timestamp};
 
 use crate::test_cluster::node::{TestNode, poll};
 use crate::test_cluster::{GROUP, TestCluster};
@@ -61,7 +62,7 @@ impl Forward for Frozen {
 }
 
 #[test]
-fn read_fails_over_from_a_frozen_leader_but_a_write_does_not() {
+fn only_a_write_that_cannot_be_settled_waits_for_a_frozen_leader() {
     let (mut cluster, leader, follower) = TestCluster::start();
     cluster.write(leader, "a", "0", Expiry::None);
     let peers = Arc::new(Frozen::default());
@@ -72,7 +73,10 @@ fn read_fails_over_from_a_frozen_leader_but_a_write_does_not() {
     let get = Operations::Reads(vec![Read::Get { key: "a".into() }]);
     let mut read = Box::pin(router.run(PartitionId(0), get, Route::LEADER));
     let mut write = Box::pin(set(router.clone(), Route::LEADER));
-    assert_eq!((poll(&mut read), poll(&mut write)), (None, None));
+    let id = TransactionId { started: Timestamp(1), nonce: 1 };
+    let finish = Write::Transaction { id, write: TransactionWrite::Finish { commit: true } };
+    let mut step = Box::pin(router.write(PartitionId(0), vec![finish]));
+    assert_eq!((poll(&mut read), poll(&mut write), poll(&mut step)), (None, None, None));
 
     // Only the follower can win the election, because the third node is missing an entry.
     cluster.isolated = Some((leader + 2) % 3);
@@ -81,6 +85,7 @@ fn read_fails_over_from_a_frozen_leader_but_a_write_does_not() {
     let before = cluster.elapsed;
     assert_eq!(cluster.wait(read), Ok(vec![Reply::Bytes("2".into())]));
     assert!((cluster.elapsed - before).as_secs() < 5);
+    assert!(matches!(poll(&mut step), Some(Err(RequestError::Unknown(_)))));
     assert_eq!(poll(&mut write), None);
 }
 
