@@ -63,7 +63,9 @@ impl RoundPlanner {
             Command::Atomic(vec![Command::GetDel(from), Command::Set(to, value.clone())])
         };
 
-        let mut connections = vec![vec![vec![moved(0, 1), moved(1, 0)]; 5]];
+        // Two moves in one pipeline would commit together, and no reader could see the first one.
+        let moves = (0..16).map(|step| vec![moved(step % 2, 1 - step % 2)]);
+        let mut connections: Vec<Connection> = vec![moves.collect()];
         for _ in 0..3 {
             connections.push(self.repeat(5, 8, |this| match this.prng.percent(70) {
                 true => vec![Command::Mget(vec![0, 1])],
