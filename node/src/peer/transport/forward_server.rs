@@ -36,8 +36,8 @@ const RESULTS_TIME: Duration = Duration::from_millis(2);
 /// The maximum number of responses queued for a call.
 const QUEUED_RESPONSES_MAX: usize = 8;
 
-/// Starts to serve the `requests` of a call, and those of the link that the response offers. The
-/// call and the link end together, or when this node stops.
+/// Starts to serve the `requests` of a call, and the link that the response offers. The call and
+/// the link end together, or when this node stops.
 pub(super) fn start(
     peers: &Peers,
     services: &Arc<Services>,
