@@ -83,8 +83,13 @@ impl<S: Survivors> Coordinator<'_, S> {
         // committed once no orders remain.
         let orders = self.orders(&verdicts, &newest);
         if orders.is_empty() {
-            self.accept_loss(&newest, gone, &verdicts).await?;
-            answer.done = true;
+            self.accept_loss(&newest, gone.clone(), &verdicts).await?;
+
+            // Until the loss was committed, a split could still place a new group on the lost
+            // nodes. The next call has to recover that group.
+            let (_, latest) = self.survey_all(&newest, &gone).await?;
+            let is_missed = |group| is_new_without_quorum(&latest, group, &gone, &seen);
+            answer.done = !latest.groups().any(is_missed);
         } else {
             self.send_orders(&newest, orders).await?;
         }
@@ -269,6 +274,22 @@ fn has_missed_handovers(state: &ClusterState, group: GroupId, sighting: &Sightin
         false => group.first_partition().into_iter().collect(),
     };
     !state.contains_replica(group, sighting.replica) && partitions != *state.partitions_of(group)
+}
+
+/// Returns whether `group` is the target of a split that was too new to be `seen`, and has only a
+/// minority of its replicas on surviving nodes.
+fn is_new_without_quorum(
+    state: &ClusterState,
+    group: GroupId,
+    gone: &BTreeSet<NodeId>,
+    seen: &ReplicasByGroup,
+) -> bool {
+    if group == GroupId::META || seen.contains_key(&group) {
+        return false;
+    }
+
+    let nodes = state.nodes_of(group);
+    state.partitions_of(group).is_empty() && nodes.difference(gone).count() * 2 <= nodes.len()
 }
 
 /// Fails if a group that needs recovery still has a leader. A leader takes a moment to notice that
