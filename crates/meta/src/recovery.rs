@@ -51,6 +51,9 @@ pub enum Verdict {
     },
     /// No replica with data survives.
     Empty,
+    /// A split has placed the group without a majority on surviving nodes, and these nodes have not
+    /// created their replicas yet. The group can only be recovered once they have.
+    Pending,
 }
 
 /// Decides how to recover each group, assuming that the nodes in `lost` never return. `sightings`
@@ -73,6 +76,8 @@ fn plan_group_recovery(
     group: GroupId,
     seen: &[Sighting],
 ) -> Verdict {
+    let is_new = group != GroupId::META && seen.is_empty() && state.partitions_of(group).is_empty();
+
     // Ignore replicas that are waiting for their first snapshot. They have neither data nor a
     // configuration.
     let seen: Vec<&Sighting> =
@@ -80,13 +85,17 @@ fn plan_group_recovery(
     let newest =
         seen.iter().max_by_key(|sighting| (sighting.state.applied_term, sighting.state.applied));
     let Some(newest) = newest else {
-        let all_lost = state.nodes_of(group).is_subset(lost);
-        return if all_lost { Verdict::Empty } else { Verdict::Keeps };
+        let nodes = state.nodes_of(group);
+        return match nodes.difference(lost).count() {
+            0 => Verdict::Empty,
+            surviving if is_new && !is_majority(surviving, nodes.len()) => Verdict::Pending,
+            _ => Verdict::Keeps,
+        };
     };
 
     let survivors: BTreeSet<ReplicaId> = seen.iter().map(|sighting| sighting.replica).collect();
     let has_quorum = |voters: &BTreeSet<ReplicaId>| {
-        voters.is_empty() || voters.intersection(&survivors).count() * 2 > voters.len()
+        voters.is_empty() || is_majority(voters.intersection(&survivors).count(), voters.len())
     };
     let configuration = &newest.state.configuration;
     if has_quorum(&configuration.voters) && has_quorum(&configuration.voters_outgoing) {
@@ -106,6 +115,10 @@ fn plan_group_recovery(
         .max()
         .expect("there is one");
     Verdict::Alone { node: best.node, replica: best.replica, last: best.last, term }
+}
+
+fn is_majority(part: usize, whole: usize) -> bool {
+    part * 2 > whole
 }
 
 #[cfg(test)]

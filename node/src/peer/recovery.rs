@@ -9,10 +9,11 @@ use flin_engine::data_dir::RECOVERY_FILE;
 use flin_engine::disk::{if_exists, sync_dir, write_durably};
 use flin_groups::clock::Clock;
 use flin_groups::routing::cluster_view::ClusterView;
+use flin_groups::routing::requests::RequestError;
 use flin_groups::routing::router::Router;
 use flin_membership::answer::Refusal;
 use flin_membership::recovery::{Coordinator, ForceError, Order, Survivors, carry_out, survey};
-use flin_meta::{ClusterState, Sighting};
+use flin_meta::{Change, ClusterState, Sighting};
 use flin_proto::admin::RecoverResponse;
 use flin_proto::peer::{ForceRecoverRequest, SurveyRequest, SurveyResponse};
 use flin_storage::engine::Engine;
@@ -79,12 +80,8 @@ impl RecoveryCoordinator {
         lost: BTreeSet<NodeId>,
         accept: bool,
     ) -> AdminResult<RecoverResponse> {
-        let coordinator = Coordinator {
-            cluster_view: &self.cluster_view,
-            router: &self.router,
-            clock: &*self.clock,
-            survivors: self,
-        };
+        let coordinator =
+            Coordinator { cluster_view: &self.cluster_view, clock: &*self.clock, survivors: self };
         coordinator.recover(state, lost, accept).await.map_err(|refusal| match refusal {
             Refusal::Rejected(reason) => AdminError::Refused(reason),
             Refusal::Unavailable(reason) => AdminError::TryLater(reason),
@@ -160,5 +157,9 @@ impl Survivors for RecoveryCoordinator {
             self.peers.client(node).await?.go_on_alone(request).await.map(drop)
         };
         call.await.map_err(|status| status.message().to_owned())
+    }
+
+    async fn commit(&self, change: Change) -> Result<(), RequestError> {
+        self.router.change(change).await
     }
 }

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use flin_groups::routing::requests::RequestError;
 use flin_membership::recovery::{Coordinator, Order, Survivors, survey};
-use flin_meta::Sighting;
+use flin_meta::{Change, Sighting};
 use flin_proto::peer::SurveyResponse;
 use flin_storage::ids::{ClusterId, GroupId, NodeId};
 use tokio::sync::oneshot;
@@ -59,7 +60,6 @@ impl ForcedRecovery {
         let state = endpoint.cluster_view.topology().cluster.clone().ok_or("it has no state")?;
         let coordinator = Coordinator {
             cluster_view: &endpoint.cluster_view,
-            router: &endpoint.router,
             clock: &*endpoint.clock,
             survivors: self,
         };
@@ -87,6 +87,11 @@ impl Survivors for ForcedRecovery {
         order.check(self.cluster_id, endpoint.node, &replicas(&endpoint)?)?;
         self.control_plane.store_order(machine_id, order.clone());
         Ok(())
+    }
+
+    async fn commit(&self, change: Change) -> Result<(), RequestError> {
+        let endpoint = self.endpoints.get(self.machine_id).expect("the coordinator is running");
+        endpoint.router.change(change).await
     }
 }
 

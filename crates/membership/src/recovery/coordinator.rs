@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use flin_groups::clock::{Clock, with_timeout};
 use flin_groups::routing::cluster_view::ClusterView;
-use flin_groups::routing::router::Router;
+use flin_groups::routing::requests::RequestError;
 use flin_meta::{Change, ClusterState, Member, MemberState, Sighting, Verdict, judge};
 use flin_proto::admin::RecoverResponse;
 use flin_proto::admin::recover_response::Meta;
@@ -34,14 +34,15 @@ pub trait Survivors {
 
     /// Sends `order` to its node, which checks the order, stores it and restarts.
     fn send_order(&self, order: &Order) -> impl Future<Output = Result<(), String>>;
+
+    /// Sends `change` to the meta group's leader, and waits until it is committed.
+    fn commit(&self, change: Change) -> impl Future<Output = Result<(), RequestError>>;
 }
 
 /// The node that an administrator has asked to recover the cluster.
 pub struct Coordinator<'a, S> {
     /// The node's view of the cluster.
     pub cluster_view: &'a ClusterView,
-    /// The router that sends changes to the meta group's leader.
-    pub router: &'a Router,
     /// The node's clock.
     pub clock: &'a dyn Clock,
     /// The client for calling the surviving nodes.
@@ -88,8 +89,8 @@ impl<S: Survivors> Coordinator<'_, S> {
             // Until the loss was committed, a split could still place a new group on the lost
             // nodes. The next call has to recover that group.
             let (_, latest) = self.survey_all(&newest, &gone).await?;
-            let is_missed = |group| is_new_without_quorum(&latest, group, &gone, &seen);
-            answer.done = !latest.groups().any(is_missed);
+            let verdicts = judge(&latest, &gone, &seen);
+            answer.done = verdicts.values().all(|verdict| *verdict == Verdict::Keeps);
         } else {
             self.send_orders(&newest, orders).await?;
         }
@@ -197,7 +198,7 @@ impl<S: Survivors> Coordinator<'_, S> {
         let meta = match verdicts.get(&GroupId::META) {
             Some(Verdict::Alone { node, .. }) => Some(*node),
             Some(Verdict::Empty) => Some(self.cluster_view.node()),
-            Some(Verdict::Keeps) | None => None,
+            Some(Verdict::Keeps | Verdict::Pending) | None => None,
         };
         if let Some(node) = meta {
             orders.entry(node).or_insert_with(|| blank(node)).meta = Some(newest.clone());
@@ -251,7 +252,7 @@ impl<S: Survivors> Coordinator<'_, S> {
         info!(gone = ?names, ?empty, "accepted the data loss");
 
         let change = Change::AcceptLoss { gone, empty };
-        let changed = self.router.change(change).await;
+        let changed = self.survivors.commit(change).await;
         changed.map_err(|error| Refusal::from_change_error(error, newest))
     }
 
@@ -274,22 +275,6 @@ fn has_missed_handovers(state: &ClusterState, group: GroupId, sighting: &Sightin
         false => group.first_partition().into_iter().collect(),
     };
     !state.contains_replica(group, sighting.replica) && partitions != *state.partitions_of(group)
-}
-
-/// Returns whether `group` is the target of a split that was too new to be `seen`, and has only a
-/// minority of its replicas on surviving nodes.
-fn is_new_without_quorum(
-    state: &ClusterState,
-    group: GroupId,
-    gone: &BTreeSet<NodeId>,
-    seen: &ReplicasByGroup,
-) -> bool {
-    if group == GroupId::META || seen.contains_key(&group) {
-        return false;
-    }
-
-    let nodes = state.nodes_of(group);
-    state.partitions_of(group).is_empty() && nodes.difference(gone).count() * 2 <= nodes.len()
 }
 
 /// Fails if a group that needs recovery still has a leader. A leader takes a moment to notice that
@@ -321,7 +306,7 @@ fn answer(state: &ClusterState, verdicts: &BTreeMap<GroupId, Verdict>) -> Recove
     let meta = match verdicts.get(&GroupId::META) {
         Some(Verdict::Alone { .. }) => Meta::Alone,
         Some(Verdict::Empty) => Meta::Rebuilt,
-        Some(Verdict::Keeps) | None => Meta::Kept,
+        Some(Verdict::Keeps | Verdict::Pending) | None => Meta::Kept,
     };
 
     RecoverResponse {
@@ -337,5 +322,153 @@ fn label(state: &ClusterState, node: NodeId) -> String {
     match state.members.get(&node) {
         Some(member) => format!("node {node} ({})", member.name),
         None => format!("node {node}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+
+    use flin_data::command::{Committed, Content};
+    use flin_data::keys::GroupState;
+    use flin_groups::clock::Sleep;
+    use flin_meta::{PlannedHandover, apply_cluster};
+    use flin_storage::engine::WriteBatch;
+    use flin_storage::ids::{LogIndex, Timestamp};
+    use flin_storage::membership::Configuration;
+
+    use super::*;
+    use crate::test_network::{genesis_at, run_ready_future};
+
+    const SURVIVOR: NodeId = NodeId(1);
+
+    struct StoppedClock;
+
+    impl Clock for StoppedClock {
+        fn now(&self) -> Timestamp {
+            Timestamp(0)
+        }
+
+        fn monotonic_us(&self) -> u64 {
+            0
+        }
+
+        fn sleep(&self, _: Duration) -> Sleep {
+            Box::pin(std::future::pending())
+        }
+    }
+
+    /// The only surviving node of three. It is already the only voter of the groups that it hosts.
+    struct Survivor {
+        state: RefCell<ClusterState>,
+        replicas: RefCell<BTreeMap<GroupId, Sighting>>,
+        /// A split that the balancer commits just before the next change.
+        split: RefCell<Option<PlannedHandover>>,
+        orders: RefCell<Vec<Order>>,
+    }
+
+    impl Survivor {
+        fn new() -> Self {
+            let state = genesis_at(&["n1:1", "n2:1", "n3:1"]).begin().unwrap();
+            let survivor = Survivor {
+                state: ClusterState { formed: true, ..state.clone() }.into(),
+                replicas: RefCell::default(),
+                split: RefCell::default(),
+                orders: RefCell::default(),
+            };
+
+            for group in state.groups() {
+                let replica = state.first_configuration(group).replica_on(SURVIVOR).unwrap();
+                survivor.host(group, Configuration::from_voters([(replica, SURVIVOR)]));
+            }
+            survivor
+        }
+
+        fn host(&self, group: GroupId, configuration: Configuration) {
+            let sighting = Sighting {
+                node: SURVIVOR,
+                replica: configuration.replica_on(SURVIVOR).unwrap(),
+                state: GroupState::initial(configuration),
+                term: Term(9),
+                last: LogIndex(9),
+                last_term: Term(9),
+                leads: false,
+            };
+            self.replicas.borrow_mut().insert(group, sighting);
+        }
+
+        fn apply(&self, change: Change) {
+            let content = Content::Command(change);
+            let entries = [Committed { index: LogIndex(1), term: Term(1), content }];
+            let mut cluster = Some(self.state.borrow().clone());
+            let group = &mut GroupState::default();
+            let batch = &mut WriteBatch::default();
+
+            apply_cluster(group, &mut cluster, &entries, batch).remove(0).unwrap();
+            self.state.replace(cluster.unwrap());
+        }
+
+        /// Runs one step of the recovery, and returns whether the recovery is complete.
+        fn recover(&self) -> bool {
+            let coordinator = Coordinator {
+                cluster_view: &ClusterView::new(SURVIVOR),
+                clock: &StoppedClock,
+                survivors: self,
+            };
+            let state = self.state.borrow().clone();
+            let lost = [2, 3].map(NodeId).into();
+            run_ready_future(coordinator.recover(&state, lost, true)).unwrap().done
+        }
+    }
+
+    impl Survivors for Survivor {
+        async fn survey(&self, node: NodeId) -> Result<SurveyResponse, String> {
+            if node != SURVIVOR {
+                return Err("it is down".into());
+            }
+            Ok(survey::encode(self.replicas.borrow().clone(), Some(&self.state.borrow())))
+        }
+
+        async fn send_order(&self, order: &Order) -> Result<(), String> {
+            self.orders.borrow_mut().push(order.clone());
+            Ok(())
+        }
+
+        async fn commit(&self, change: Change) -> Result<(), RequestError> {
+            if let Some(split) = self.split.take() {
+                let based_on = self.state.borrow().revision;
+                self.apply(Change::StartHandovers { based_on, handovers: vec![split] });
+            }
+            self.apply(change);
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn recovery_is_complete_once_every_group_has_a_majority() {
+        let survivor = Survivor::new();
+        assert!(survivor.recover());
+        assert!(survivor.orders.borrow().is_empty());
+    }
+
+    #[test]
+    fn recovery_includes_a_group_that_a_split_places_on_the_lost_nodes_meanwhile() {
+        let survivor = Survivor::new();
+        let source = survivor.state.borrow().group_of(PartitionId(1));
+        let partitions = [PartitionId(1)].into();
+        survivor.split.replace(Some(PlannedHandover { source, target: None, partitions }));
+
+        // The recovery waits until the surviving node has created its replica of the new group.
+        assert!(!survivor.recover());
+        assert!(!survivor.recover());
+        assert!(survivor.orders.borrow().is_empty());
+
+        let target = survivor.state.borrow().handover_of(source).unwrap().1.target;
+        survivor.host(target, survivor.state.borrow().first_configuration(target));
+        assert!(!survivor.recover());
+
+        let orders = survivor.orders.take();
+        let recovered: Vec<_> = orders.iter().flat_map(|order| order.replicas.keys()).collect();
+        assert_eq!(recovered, [&target]);
     }
 }
