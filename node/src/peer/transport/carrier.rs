@@ -1,7 +1,7 @@
 //! Lets the same code exchange messages through a gRPC call or through its [link](super::link).
 
 use std::future::poll_fn;
-use std::task::{Context, Waker};
+use std::task::Waker;
 
 use prost::Message;
 use tokio::io::{AsyncRead, AsyncWrite, ReadHalf, WriteHalf};
@@ -63,11 +63,7 @@ impl<M: Message, S: AsyncWrite> Sender<M, S> {
     pub(super) fn push(&mut self, message: M) {
         match self {
             Sender::Call(queue) => drop(queue.try_send(message)),
-            Sender::Link(writer) => {
-                // Write what the socket accepts now. `ready` sends the rest, or finds the error.
-                writer.push(&message);
-                let _ = writer.poll_flush(&mut Context::from_waker(Waker::noop()));
-            }
+            Sender::Link(writer) => writer.send([message], Waker::noop()),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::io::{self, ErrorKind};
 use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
 
 use bytes::{Buf, BufMut, BytesMut};
 use prost::Message;
@@ -72,13 +72,20 @@ impl<S: AsyncWrite + Unpin> FrameWriter<S> {
         FrameWriter { socket, unsent: BytesMut::new(), is_flushed: true }
     }
 
-    /// Appends `message` to the data that the next flush sends.
-    pub(super) fn push(&mut self, message: &impl Message) {
-        let length = message.encoded_len();
-        self.unsent.reserve(LENGTH_BYTES + length);
-        self.unsent.put_u32(u32::try_from(length).expect("a message is less than 4 GiB"));
-        message.encode(&mut self.unsent).expect("the buffer grows");
+    /// Appends `messages` to the unsent data, and writes what the socket accepts now. A later flush
+    /// sends the rest, or finds the error. `waker` is woken when that flush is due.
+    pub(super) fn send(&mut self, messages: impl IntoIterator<Item: Message>, waker: &Waker) {
+        for message in messages {
+            let length = message.encoded_len();
+            self.unsent.reserve(LENGTH_BYTES + length);
+            self.unsent.put_u32(u32::try_from(length).expect("a message is less than 4 GiB"));
+            message.encode(&mut self.unsent).expect("the buffer grows");
+        }
+
         self.is_flushed = false;
+        if let Poll::Ready(Err(_)) = self.poll_flush(&mut Context::from_waker(waker)) {
+            waker.wake_by_ref();
+        }
     }
 
     pub(super) fn unsent_bytes(&self) -> usize {
@@ -138,9 +145,7 @@ mod tests {
         for piece_bytes in [61, 4_096, 8 << 20] {
             let (sender, receiver) = tokio::io::duplex(piece_bytes);
             let mut writer = FrameWriter::new(sender);
-            for bytes in sizes {
-                writer.push(&batch(bytes));
-            }
+            writer.send(sizes.map(batch), Waker::noop());
 
             let mut reader = FrameReader::new(receiver);
             let mut received = Vec::<RaftBatch>::new();

@@ -8,7 +8,7 @@ use std::future::poll_fn;
 use std::io::{self, ErrorKind};
 use std::pin::Pin;
 use std::sync::Mutex;
-use std::task::{Context, Poll, Waker};
+use std::task::{Poll, Waker};
 
 use flin_proto::peer::RaftBatch;
 use flin_replica::Message;
@@ -48,14 +48,7 @@ impl LinkSender {
             return Ok(false);
         }
 
-        for batch in batches(messages) {
-            writer.push(&batch);
-        }
-
-        // Try to write immediately. On an error, wake the link's task so that it closes the link.
-        if let Poll::Ready(Err(_)) = writer.poll_flush(&mut Context::from_waker(waker)) {
-            waker.wake_by_ref();
-        }
+        writer.send(batches(messages), waker);
         Ok(true)
     }
 
