@@ -196,6 +196,7 @@ impl RequestBatch {
         // A slow request commits alone, and the requests after it return to the executor.
         let count = if scheduling == Scheduling::DedicatedThread { 1 } else { self.requests.len() };
         let mut reply_bytes = 0;
+        self.earlier.restart_step();
 
         for position in 0..count {
             // The replies to a forwarded batch must all fit into one message.
@@ -206,7 +207,9 @@ impl RequestBatch {
 
             let request = &mut self.requests[position];
             let partitioner = &self.topology.partitioner;
-            reply_bytes += request.run(transaction, scheduling, &submission, partitioner)?;
+            let bytes = request.run(transaction, scheduling, &submission, partitioner)?;
+            reply_bytes += bytes;
+            self.earlier.note(request, bytes);
 
             // Staging the elements of a large copy is slow, and has no time limit.
             if transaction.has_paged_copy() {

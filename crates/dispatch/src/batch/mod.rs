@@ -208,9 +208,7 @@ impl RequestBatch {
             Interrupt::NeedsDedicatedThread => Abort::Declined,
         })?;
 
-        if !self.requests[position].output().has_written {
-            self.earlier.read_bytes += bytes;
-        }
+        self.earlier.note(&self.requests[position], bytes);
         Ok(bytes)
     }
 

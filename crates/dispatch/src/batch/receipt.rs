@@ -15,6 +15,7 @@ use flin_proto::peer;
 use flin_storage::mutant::{Bug, is_active};
 use prost::Message as _;
 
+use super::request::LocatedRequest;
 use super::{RequestBatch, StepError};
 use crate::tickets::IssuedTicket;
 
@@ -28,7 +29,21 @@ pub(super) struct EarlierReplies {
     /// The encoded replies from earlier steps, none of which has written.
     encoded: Vec<Bytes>,
     /// The approximate size of the replies to reads, in earlier steps and in the current one.
-    pub(super) read_bytes: usize,
+    read_bytes: usize,
+}
+
+impl EarlierReplies {
+    /// Records that `request` has run in the current step, with a reply of about `bytes`.
+    pub(super) fn note(&mut self, request: &LocatedRequest, bytes: usize) {
+        if !request.output().has_written {
+            self.read_bytes += bytes;
+        }
+    }
+
+    /// Forgets the requests of the current step, which is about to run again.
+    pub(super) fn restart_step(&mut self) {
+        self.read_bytes = self.encoded.iter().map(Bytes::len).sum();
+    }
 }
 
 impl RequestBatch {

@@ -10,6 +10,7 @@
 //! ticket has only one [receipt](super::receipt).
 
 use std::collections::VecDeque;
+use std::mem;
 use std::sync::{Arc, OnceLock};
 
 use bytes::{Bytes, BytesMut};
@@ -131,7 +132,13 @@ impl RequestBatch {
         let services = self.submission.services.clone();
         let received_us = self.submission.received_us;
 
+        let mut is_first_step = true;
         while !self.requests.is_empty() && self.may_continue() {
+            // Reads from memory never suspend, so let the event loop run its other tasks.
+            if !mem::take(&mut is_first_step) {
+                yield_now().await;
+            }
+
             self.locate(services.router.topology());
             let partition = self.requests[0].location.partition;
 
@@ -166,11 +173,6 @@ impl RequestBatch {
                 || services.clock.monotonic_us() > received_us + SERVE_TIME_BUDGET_US
             {
                 break;
-            }
-
-            // Reads from memory never suspend, so let the event loop run its other tasks.
-            if !self.requests.is_empty() && self.may_continue() {
-                yield_now().await;
             }
         }
         Ok(())
