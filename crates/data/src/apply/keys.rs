@@ -10,6 +10,7 @@ use crate::keys::{Kind, Layout, Record};
 use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::string::operation::{ExpireCondition, ExpireTime};
+use crate::transaction::change::KeyChange;
 use flin_storage::ids::Timestamp;
 
 impl ApplyContext<'_> {
@@ -56,6 +57,16 @@ impl ApplyContext<'_> {
         if record.kind == Kind::Stream {
             self.note_record(&record);
         }
+        Ok(Reply::Ok)
+    }
+
+    pub(super) fn put_record(&mut self, key: Bytes, record: Record) -> WriteResult {
+        self.check_removable(&key)?;
+        self.note_record(&record);
+        self.count_replaced_value(&key, record.value.len());
+
+        let change = KeyChange { key, record: Some(record), clears: true, elements: Vec::new() };
+        self.buffer.install(change, self.state.last_time)?;
         Ok(Reply::Ok)
     }
 

@@ -381,6 +381,7 @@ impl ApplyContext<'_> {
             Write::Delete { keys } => self.delete(&keys)?,
             Write::Expire { key, at, condition } => self.expire(&key, at, condition)?,
             Write::Rename { key, to } => self.rename(&key, &to)?,
+            Write::PutRecord { key, record } => self.put_record(key, *record)?,
             Write::Persist { key } => self.persist(&key)?,
             Write::Ask(read) => read_buffered(&self.buffer, self.state, &read)?,
             Write::Atomic(_) | Write::IfUnchanged { .. } | Write::Transaction { .. } => {

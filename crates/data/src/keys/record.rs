@@ -311,6 +311,14 @@ impl Record {
         decoded.and_then(Result::ok).map(|(extent, _)| extent).unwrap_or_default()
     }
 
+    /// Returns whether the record is all there is to its key, so that it can be copied to another
+    /// partition on its own. Messages never qualify, because they have ids and timers.
+    pub fn is_self_contained(&self) -> bool {
+        !matches!(self.kind, Kind::Queue | Kind::Stream | Kind::Topic)
+            && self.layout != Layout::Pointer
+            && self.extent().count == 0
+    }
+
     /// Returns the size of the value and its elements. A partition's size counts these bytes plus
     /// the length of the key.
     pub fn data_bytes(&self) -> u64 {

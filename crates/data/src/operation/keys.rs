@@ -83,6 +83,7 @@ impl Write {
             | Write::SetRange { key, .. }
             | Write::Expire { key, .. }
             | Write::Persist { key }
+            | Write::PutRecord { key, .. }
             | Write::CompareAndSet { key, .. }
             | Write::Members { key, .. }
             | Write::List { key, .. }

@@ -6,7 +6,7 @@ use flin_storage::ids::FeatureLevel;
 use crate::codec::{self, Malformed, Nested, Nesting, Wire, wire};
 use crate::database::operation::DatabaseWrite;
 use crate::json::operation::JsonWrite;
-use crate::keys::Kind;
+use crate::keys::{Kind, Record};
 use crate::list::operation::ListWrite;
 use crate::members::operation::{HashOrSet, MembersWrite};
 use crate::operation::Read;
@@ -67,6 +67,9 @@ pub enum Write {
     /// Moves a value and its expiry to another key in the same partition, overwriting that key.
     /// Neither key may hold a queue or a topic. Returns `Ok`.
     Rename { key: Bytes, to: Bytes } = 41,
+    /// Overwrites a key with the copy of a record, which must be
+    /// [self-contained](Record::is_self_contained). Returns `Ok`.
+    PutRecord { key: Bytes, record: Box<Record> } = 45,
     /// Replaces the value and removes the expiry, but only if the current value equals `expected`.
     /// Returns `Ok` on success, and otherwise the current value (`Bytes` or `Nil`).
     CompareAndSet {
@@ -184,6 +187,7 @@ impl Write {
             Write::Rename { key, to } => {
                 [key, to].into_iter().for_each(|key| note(key, usize::MAX))
             }
+            Write::PutRecord { key, .. } => note(key, usize::MAX),
             Write::Queue { key, write } => match write {
                 QueueWrite::Push { messages, .. } => note(key, messages.len()),
                 QueueWrite::Add { jobs, .. } => note(key, jobs.len()),
@@ -222,6 +226,7 @@ impl Write {
             | Write::Append { .. }
             | Write::SetRange { .. }
             | Write::String { .. }
+            | Write::PutRecord { .. }
             | Write::CompareAndSet { value: Some(_), .. } => true,
             Write::Atomic(writes) | Write::IfUnchanged { writes, .. } => {
                 writes.iter().any(Write::grows)
@@ -314,6 +319,10 @@ impl Write {
             Write::Stream { key, write } => check_key(key).and_then(|()| write.check()),
             Write::Topic { key, write } => check_key(key).and_then(|()| write.check(key)),
             Write::Rename { key, to } => check_key(key).and(check_key(to)),
+            Write::PutRecord { record, .. } if !record.is_self_contained() => {
+                Err(Refusal::WrongType)
+            }
+            Write::PutRecord { key, .. } => check_key(key),
             Write::Delete { keys } => keys.iter().try_for_each(check_key),
             Write::Receipt { ticket, .. } => check_key(&ticket.key),
             Write::GetDel { key }
@@ -334,7 +343,7 @@ impl Write {
     pub fn required_level(&self) -> FeatureLevel {
         match self {
             Write::Json { .. } => FeatureLevel::FIFTH,
-            Write::Receipt { .. } => FeatureLevel::SIXTH,
+            Write::PutRecord { .. } | Write::Receipt { .. } => FeatureLevel::SIXTH,
             Write::Queue { write, .. } => write.required_level(),
             Write::Topic { write, .. } => write.required_level(),
             Write::Transaction { write: TransactionWrite::Prepare(share), .. }

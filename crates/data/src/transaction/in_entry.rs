@@ -16,8 +16,12 @@ use crate::operation::{Read, Write};
 use crate::partitioner::Partitioner;
 use crate::refusal::Refusal;
 use crate::reply::Reply;
+use crate::transaction::fetch::{Fetch, Rows};
+use crate::transaction::operation::TransactionRead;
 use crate::transaction::remote::{Abort, Source};
-use crate::transaction::scope::{Call, KeyAccess, OPERATION_STEPS, Scope, Slice, Transaction};
+use crate::transaction::scope::{
+    Call, KeyAccess, Located, OPERATION_STEPS, Scope, Slice, Transaction,
+};
 
 /// The approximate memory overhead of tracking a used key, excluding its name.
 const USED_KEY_BYTES: usize = 96;
@@ -280,5 +284,26 @@ impl Scope for InEntry<'_, '_> {
 
     fn renames(&self) -> bool {
         true
+    }
+
+    fn copy(
+        &mut self,
+        from: Located<'_>,
+        to: Located<'_>,
+        mut call: Call<'_>,
+    ) -> Result<bool, Abort> {
+        let read = TransactionRead::Rows { key: from.1.clone(), fetch: Fetch::Record };
+        let rows = Rows::from_reply(self.read(from.0, Read::Transaction(read), call.reborrow())?);
+        let Some(record) = rows.ok_or(Abort::Declined)?.record else { return Ok(false) };
+        if !record.is_self_contained() {
+            return Err(Abort::Declined);
+        }
+
+        // The write is rejected below feature level 6.
+        let write = Write::PutRecord { key: to.1.clone(), record: record.into() };
+        match self.write(to.0, slice::from_ref(to.1), write, call)? {
+            Reply::Ok => Ok(true),
+            _ => Err(Abort::Declined),
+        }
     }
 }

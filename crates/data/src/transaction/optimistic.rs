@@ -25,7 +25,7 @@ use crate::transaction::fetch::{Fetch, Rows};
 use crate::transaction::operation::{Growth, NEVER_REMOVED, Prepare};
 use crate::transaction::paged_copy::{PagedCopy, PagedResult, is_staged};
 use crate::transaction::remote::{Abort, ReadSet, RemoteReader, Source};
-use crate::transaction::scope::{Call, KeyAccess, Scope, Transaction};
+use crate::transaction::scope::{Call, KeyAccess, Located, Scope, Transaction};
 use flin_storage::engine;
 use flin_storage::ids::{FeatureLevel, PartitionId, Timestamp};
 
@@ -344,7 +344,12 @@ impl Scope for OptimisticTxn {
         Ok(self.record(key, call)?.is_some_and(|record| record.field_expiries().is_some()))
     }
 
-    fn copy(&mut self, from: &Bytes, to: &Bytes, mut call: Call<'_>) -> Result<bool, Abort> {
+    fn copy(
+        &mut self,
+        (_, from): Located<'_>,
+        (_, to): Located<'_>,
+        mut call: Call<'_>,
+    ) -> Result<bool, Abort> {
         self.has_written = true;
         self.check_all_keys_lock()?;
 

@@ -121,15 +121,17 @@ pub(super) trait Scope {
     fn renames(&self) -> bool {
         false
     }
-    /// Copies a key. Only optimistic transactions support this, because the log has no write that
-    /// copies a key.
-    fn copy(&mut self, _from: &Bytes, _to: &Bytes, _: Call<'_>) -> Result<bool, Abort> {
+    /// Copies a key. A leader's entry only supports values that have no elements.
+    fn copy(&mut self, _from: Located<'_>, _to: Located<'_>, _: Call<'_>) -> Result<bool, Abort> {
         Err(Abort::Declined)
     }
     fn has_paged_copy(&self) -> bool {
         false
     }
 }
+
+/// A key and its partition.
+pub(super) type Located<'a> = (PartitionId, &'a Bytes);
 
 /// The context that a [`Scope`] receives with each operation.
 pub(super) struct Call<'a> {
@@ -289,8 +291,9 @@ impl<'a> Transaction<'a> {
     /// neither holds a queue or a topic, since these may have shards.
     pub fn copy(&mut self, from: &Bytes, to: &Bytes) -> Result<bool, Abort> {
         self.writes += 1;
+        let [source, target] = [from, to].map(|key| (self.partitioner.partition_of(key), key));
         let (scope, call) = self.call();
-        let exists = scope.copy(from, to, call)?;
+        let exists = scope.copy(source, target, call)?;
         if exists {
             self.event_log.record(to, "copy_to");
         }
