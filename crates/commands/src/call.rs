@@ -80,11 +80,19 @@ impl Call {
 
     /// Returns whether the call is guaranteed to change nothing, which makes it safe to retry.
     pub fn only_reads(&self) -> bool {
-        self.command.category != CommandCategory::Scripting
-            && self
+        match self.command.category {
+            CommandCategory::Scripting => false,
+            CommandCategory::Transactions => self.is_watch(),
+            _ => self
                 .command
                 .innermost(&self.arguments)
-                .is_some_and(|command| command.has(Flag::ReadOnly))
+                .is_some_and(|command| command.has(Flag::ReadOnly)),
+        }
+    }
+
+    /// Returns whether the call is `WATCH`.
+    pub fn is_watch(&self) -> bool {
+        self.command.name == "watch"
     }
 
     /// Returns whether the call deletes its keys.

@@ -67,6 +67,12 @@ pub trait RequestBatch: Send {
         false
     }
 
+    /// Returns whether the request may pop a value outside a script. Such a request must not
+    /// overtake the clients that are blocked on its keys.
+    fn may_pop(&self, _position: usize) -> bool {
+        false
+    }
+
     /// Returns the ticket under which the batch's writes run, and the partition of its
     /// [receipt](flin_data::receipt).
     fn ticket(&self) -> Option<(PartitionId, &Ticket)> {

@@ -139,6 +139,11 @@ impl RequestDecoder {
         }
     }
 
+    /// Returns whether [`RequestDecoder::decode`] has failed, and will return the same error again.
+    pub fn has_failed(&self) -> bool {
+        matches!(self.state, State::Failed(..))
+    }
+
     /// Discards the current request, because memory is low or because the request has turned out to
     /// be [too big](ProtocolError::TooBig). [`RequestDecoder::decode`] then skips the rest of that
     /// request. Returns false if no multi-bulk request is being received, or if its end cannot be

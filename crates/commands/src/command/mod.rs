@@ -7,6 +7,7 @@ pub mod procedure;
 pub(crate) mod row;
 pub(crate) mod syntax;
 pub(crate) mod tx;
+mod waits;
 
 use bytes::Bytes;
 use strum::IntoStaticStr;

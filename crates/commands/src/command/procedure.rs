@@ -16,21 +16,21 @@ use flin_data::operation::{
 /// entry has a greater id.
 pub const LAST_ENTRY: EntryId = EntryId::MAX;
 
-/// Work that takes several steps or that blocks. The first three variants produce replies, from
+/// Work that takes several steps or that blocks. The first four variants produce replies, from
 /// which the handler then [builds the command's reply](crate::Call::reply_to).
 pub enum Procedure {
     /// Runs independent operations on different partitions. Produces one reply per operation.
     Operations(Vec<Operation>),
     /// Waits for data. Produces one reply per source, which is nil if the source had no data.
     Wait(Wait),
+    /// Reads the versions that `EXEC` checks. Produces one reply per key.
+    Watch(Vec<Bytes>),
     /// Runs an action that involves all shards of the queue at this key. Produces one reply.
     Queue(Bytes, QueueAction),
     /// Runs an action that involves all shards of the topic at this key.
     Topic(Bytes, TopicAction),
     /// Visits all partitions.
     Database(DatabaseAction),
-    /// Records the versions of the keys, so that `EXEC` can check them.
-    Watch(Vec<Bytes>),
 }
 
 /// A single read or write.

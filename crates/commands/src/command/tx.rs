@@ -25,12 +25,11 @@ use flin_resp::Value;
 
 use super::arguments::Args;
 use super::environment::{Environment, Scheduling};
-use super::procedure::{Operation, Procedure, Source, Wait};
+use super::procedure::{Operation, Procedure};
 use super::{Command, CommandCategory};
 use crate::errors;
 use crate::lookups::Lookups;
 use crate::redis::databases::ScanReadAhead;
-use crate::reply::key_name;
 
 /// The maximum number of attempts for one lease. Each attempt fires up to 1,000 timers, and the
 /// lease is retried if it finds no message while more timers are due.
@@ -61,6 +60,9 @@ pub struct Tx<'a, 't> {
     pub(crate) monitored_bytes: usize,
     /// The keys that the latest `SCAN` has read ahead.
     pub(crate) scan_read_ahead: Option<Box<ScanReadAhead>>,
+    /// Whether the request is a blocking command outside a transaction. Such an *attempt* is
+    /// [declined](Abort::Declined) unless it finds data.
+    pub is_attempt: bool,
     /// What the run has done so far.
     pub report: RunReport,
 }
@@ -171,6 +173,7 @@ impl<'a, 't> Tx<'a, 't> {
             renames_events: false,
             monitored_bytes: 0,
             scan_read_ahead: None,
+            is_attempt: false,
             report,
         }
     }
@@ -351,44 +354,6 @@ impl<'a, 't> Tx<'a, 't> {
                 Ok(self.transaction()?.write(write)?)
             }
         }
-    }
-
-    /// Waits until a source has data. Inside a transaction, the sources are only tried once.
-    /// Returns the key name and the reply for each source that was used.
-    pub(crate) fn wait(&mut self, wait: Wait) -> Result<Vec<(Value, Reply)>> {
-        wait.sources.iter().try_for_each(|source| source.operation.check())?;
-        if let Rows::Of(..) = self.rows {
-            return self.take_now(wait.sources, wait.uses_all);
-        }
-
-        let names: Vec<_> = wait.sources.iter().map(|source| key_name(&source.key)).collect();
-        let found = names.into_iter().zip(self.defer(Procedure::Wait(wait))?);
-        Ok(found.filter(|(_, reply)| *reply != Reply::Nil).collect())
-    }
-
-    /// Tries each source once without waiting. Returns the key name and the reply for each source
-    /// that was used.
-    pub(crate) fn take_now(
-        &mut self,
-        sources: Vec<Source>,
-        uses_all: bool,
-    ) -> Result<Vec<(Value, Reply)>> {
-        let mut found = Vec::new();
-        for source in sources {
-            let reply = match (self.execute(source.operation.clone()), &source.first_page) {
-                (Err(HandlerStop::Refused(Refusal::ReplyTooLarge)), Some(page)) => {
-                    self.execute(Operation::Read(page.clone()))?
-                }
-                (result, _) => result?,
-            };
-            if source.has_data(&reply) {
-                found.push((key_name(&source.key), reply));
-                if !uses_all {
-                    break;
-                }
-            }
-        }
-        Ok(found)
     }
 
     /// Delegates the command `name` to the client's node, which runs `procedure` and builds the

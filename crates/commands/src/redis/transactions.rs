@@ -1,7 +1,11 @@
 //! Transaction commands.
 
+use bytes::Bytes;
+use flin_data::operation::{Read, Reply};
+
 use crate::command::row::*;
-use crate::{Args, Command, Procedure, Result, Tx};
+use crate::reply::to_resp;
+use crate::{Args, Command, Operation, Procedure, Result, Tx};
 
 pub(super) const COMMANDS: &[Command] = &[
     command("discard", 1, &[Fast, Loading, NoMulti], Transactions)
@@ -25,6 +29,15 @@ pub(super) const COMMANDS: &[Command] = &[
         ),
 ];
 
+/// Returns the versions of the keys. The client's node remembers them, and replies `OK`.
 fn watch(tx: &mut Tx, args: &mut Args) -> Result {
-    tx.delegate_to_client_node(args.name, Procedure::Watch(args.rest().to_vec()))
+    let keys = args.rest();
+    let read = |key: &Bytes| Operation::Read(Read::Version { key: key.clone() });
+    keys.iter().try_for_each(|key| read(key).check())?;
+
+    let versions = match tx.is_dry() {
+        true => tx.defer(Procedure::Watch(keys.to_vec()))?,
+        false => tx.execute_each(keys.iter().map(read).collect())?,
+    };
+    Ok(to_resp(Reply::Array(versions)))
 }

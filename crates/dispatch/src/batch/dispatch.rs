@@ -14,6 +14,7 @@ use futures::future::join_all;
 
 use super::request::Content;
 use super::shortcuts::Shortcuts;
+use super::waiters::PushedKeys;
 use super::{ClientReply, FinishedRequest, RequestBatch, StepError};
 use crate::client_memory::{Exhausted, MemoryReservation};
 use crate::transaction::submission::Order;
@@ -36,14 +37,20 @@ pub(crate) struct Requester<'a> {
     pub(crate) client: Option<&'a dyn Client>,
 }
 
+/// The result of running a batch. The requests without a reply have not run.
+pub(crate) struct Outcome {
+    /// The replies, in no particular order.
+    pub(crate) finished: Vec<FinishedRequest>,
+    /// The place of the failure that has stopped the batch.
+    pub(crate) failure: Option<usize>,
+    /// The place of the declined attempt that has stopped the batch.
+    pub(crate) declined: Option<usize>,
+    pub(crate) pushed: PushedKeys,
+}
+
 impl RequestBatch {
-    /// Runs the requests of a pipeline, which may belong to any Raft groups. Returns the replies in
-    /// no particular order, and the place of the failure that has stopped the pipeline, if any. The
-    /// requests without a reply have not run.
-    pub(crate) async fn run_all(
-        mut self,
-        requester: Requester<'_>,
-    ) -> (Vec<FinishedRequest>, Option<usize>) {
+    /// Runs the requests of a pipeline, which may belong to any Raft groups.
+    pub(crate) async fn run_all(mut self, requester: Requester<'_>) -> Outcome {
         self.report_enqueues();
         self.report_ordered_work();
         let replies_due = self.finished.len() + self.requests.len();
@@ -52,8 +59,10 @@ impl RequestBatch {
         let mut shortcuts = Shortcuts::default();
 
         while let Some(first) = self.requests.front().map(|request| request.location.group)
-            && self.stopped_at.is_none()
+            && !self.is_stopped()
         {
+            self.yield_to_waiters().await;
+
             // A request that spans several groups is a barrier, so it runs alone. Otherwise, look
             // at the requests up to the next barrier.
             let groups = || self.requests.iter().map_while(|request| request.location.group);
@@ -66,18 +75,22 @@ impl RequestBatch {
             } else if is_only_run {
                 self.run_first(run, requester).await;
             } else if !is_ordered {
-                let count = groups().count();
-                Box::pin(self.run_by_group(count, requester)).await;
+                let requests = self.requests.iter().take(groups().count());
+                match requests.take_while(|request| !request.guards_later_requests()).count() {
+                    count if count <= run => self.run_first(run, requester).await,
+                    count => Box::pin(self.run_by_group(count, requester)).await,
+                }
             } else if !Box::pin(shortcuts.take(&mut self, requester)).await {
                 self.run_first(run, requester).await;
             }
         }
 
         assert!(
-            self.finished.len() == replies_due || self.stopped_at.is_some(),
+            self.finished.len() == replies_due || self.is_stopped(),
             "each request must get exactly one reply"
         );
-        (self.finished, self.stopped_at)
+        let declined = self.has_to_wait.then(|| self.requests[0].place);
+        Outcome { finished: self.finished, failure: self.stopped_at, declined, pushed: self.pushed }
     }
 
     /// Runs the first `count` requests, concurrently for different Raft groups.
@@ -98,16 +111,17 @@ impl RequestBatch {
         });
         for batch in join_all(batches).await {
             self.finished.extend(batch.finished);
+            self.pushed.merge(batch.pushed);
             if let Some(place) = batch.stopped_at {
                 self.stop_at(place);
             }
         }
     }
 
-    /// Finishes at least the first `count` requests, in order, unless a failure stops the batch.
+    /// Finishes at least the first `count` requests, in order, unless the batch is stopped.
     async fn run_first(&mut self, count: usize, requester: Requester<'_>) {
         let later = self.requests.len() - count;
-        while self.requests.len() > later && self.stopped_at.is_none() {
+        while self.requests.len() > later && !self.is_stopped() {
             if let Err(exhausted) = requester.reservation.check_memory_available() {
                 let is_typed = matches!(self.requests[0].content, Content::Typed(_));
                 self.fail_first(out_of_memory_answer(is_typed, exhausted));
@@ -118,14 +132,15 @@ impl RequestBatch {
 
             // Reads from memory never suspend. Yield, or they would occupy the event loop until the
             // whole pipeline is done.
-            if self.requests.len() > later {
+            if self.requests.len() > later && !self.is_stopped() {
                 yield_now().await;
+                self.yield_to_waiters().await;
             }
         }
     }
 
-    /// Runs steps until at least one request has finished, retrying while the leader is unknown or
-    /// changing.
+    /// Runs steps until at least one request has finished or has to wait, retrying while the leader
+    /// is unknown or changing.
     async fn advance(&mut self, requester: Requester<'_>) {
         let services = self.submission.services.clone();
         let earlier = self.finished.len();
@@ -136,7 +151,7 @@ impl RequestBatch {
         while self.finished.len() == earlier {
             self.locate(services.router.topology());
             let reason = match self.step().await {
-                Ok(()) if self.finished.len() > earlier => break,
+                Ok(()) if self.finished.len() > earlier || self.has_to_wait => break,
                 Ok(()) => "the leader has done nothing".to_owned(),
                 Err(StepError::Retry(reason)) => reason,
                 Err(StepError::ShutOut) => {
@@ -224,7 +239,9 @@ impl RequestBatch {
         // This node is a follower, but its replica may be recent enough to serve reads.
         if location.group.is_some() && self.only_reads(count) {
             let route = Route { forward: may_forward, stale_reads };
-            if self.read_here(count, route).await?.done > 0 {
+            let progress = self.read_here(count, route).await?;
+            self.has_to_wait = progress.is_declined && self.requests[0].is_attempt;
+            if progress.done > 0 || self.has_to_wait {
                 return Ok(());
             }
         }

@@ -44,7 +44,7 @@ impl RequestBatch {
 
     /// Returns whether this node may run the remaining requests.
     pub(super) fn may_continue(&self) -> bool {
-        self.stopped_at.is_none() && !self.submission.is_given_up() && self.ticket_allows_step()
+        !self.is_stopped() && !self.submission.is_given_up() && self.ticket_allows_step()
     }
 
     /// Runs the first request after this node's executor has declined it.
@@ -101,8 +101,16 @@ impl RequestBatch {
         self.run_optimistically(count).await
     }
 
-    /// Runs some of the first `count` requests as one optimistic transaction.
+    /// Runs some of the first `count` requests as one optimistic transaction. An attempt stops the
+    /// batch instead, because its procedure can do everything that a transaction could.
     pub(super) async fn run_optimistically(&mut self, mut count: usize) -> Result<(), StepError> {
+        if self.requests[0].is_attempt {
+            self.has_to_wait = true;
+            self.submission.return_to_origin();
+            return Ok(());
+        }
+        count = self.requests.iter().take(count).take_while(|request| !request.is_attempt).count();
+
         let done = loop {
             match self.commit_together(Lane::Atomic, count).await {
                 Ok(done) => break done,
@@ -206,6 +214,8 @@ impl RequestBatch {
             }
 
             let request = &mut self.requests[position];
+            assert!(!request.is_attempt, "an attempt must not run as an optimistic transaction");
+
             let partitioner = &self.topology.partitioner;
             let bytes = request.run(transaction, scheduling, &submission, partitioner)?;
             reply_bytes += bytes;

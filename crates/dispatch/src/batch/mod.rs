@@ -41,6 +41,7 @@ mod environment;
 mod forward;
 mod joint;
 mod local;
+pub(crate) mod location;
 mod ordered;
 mod receipt;
 mod reply;
@@ -49,6 +50,7 @@ mod scheduling;
 mod serve;
 mod shortcuts;
 pub(crate) mod typed;
+pub(crate) mod waiters;
 
 use std::collections::VecDeque;
 use std::mem;
@@ -65,12 +67,14 @@ use flin_groups::{LeadershipProof, STEP_BYTES_MAX};
 use flin_resp::Protocol;
 use flin_storage::ids::{PartitionId, Timestamp};
 
-pub(crate) use self::dispatch::Requester;
+pub(crate) use self::dispatch::{Outcome, Requester};
+use self::location::Location;
 use self::receipt::EarlierReplies;
 pub(crate) use self::reply::ClientReply;
-use self::request::{Content, LocatedRequest, Location};
+use self::request::{Content, LocatedRequest};
 use self::scheduling::Bulk;
 pub use self::serve::serve_batch;
+use self::waiters::PushedKeys;
 use crate::errors;
 use crate::transaction::optimistic::Interrupt;
 use crate::transaction::submission::Submission;
@@ -94,6 +98,10 @@ pub(crate) struct RequestBatch {
     has_written: bool,
     /// The place of the failure behind which no request may run.
     stopped_at: Option<usize>,
+    /// Whether the first request is an attempt that has been declined. No request may run then.
+    has_to_wait: bool,
+    /// The keys of the client's latest transactions.
+    pub(crate) pushed: PushedKeys,
     /// The replies that precede these requests in their receipt.
     earlier: EarlierReplies,
     /// The earliest time at which the next ticket may be issued. It is only set if a partition's
@@ -148,6 +156,8 @@ impl RequestBatch {
             has_published: false,
             has_written: false,
             stopped_at: None,
+            has_to_wait: false,
+            pushed: PushedKeys::default(),
             earlier: EarlierReplies::default(),
             issued_min: Timestamp(0),
         }
@@ -178,7 +188,7 @@ impl RequestBatch {
 
         match first.location.group {
             Some(_) => together.count(),
-            None => together.take(OPTIMISTIC_REQUESTS_MAX).count(),
+            None => together.take(OPTIMISTIC_REQUESTS_MAX).count().max(1),
         }
     }
 
@@ -187,6 +197,12 @@ impl RequestBatch {
     /// their leader.
     fn may_forward(&self, request: &LocatedRequest) -> bool {
         self.submission.mode == Mode::Proxy || request.location.has_family
+    }
+
+    /// Returns whether a failure or a declined attempt prevents the remaining requests from
+    /// running.
+    fn is_stopped(&self) -> bool {
+        self.stopped_at.is_some() || self.has_to_wait
     }
 
     fn only_reads(&self, count: usize) -> bool {
@@ -232,6 +248,7 @@ impl RequestBatch {
             if output.is_failure {
                 failure.get_or_insert(request.place);
             }
+            self.pushed.remember(&request, &self.submission);
             self.finished.push(FinishedRequest::of(&request, output.reply, output.bytes));
         }
 
@@ -250,10 +267,10 @@ impl RequestBatch {
 
     /// Finishes the first request with `reply`.
     fn reply_to_first(&mut self, reply: ClientReply) {
+        let request = self.requests.pop_front().expect("each reply has a request");
         let bytes = reply.size_bytes();
-        self.finished.extend(
-            self.requests.pop_front().map(|request| FinishedRequest::of(&request, reply, bytes)),
-        );
+        self.pushed.remember(&request, &self.submission);
+        self.finished.push(FinishedRequest::of(&request, reply, bytes));
     }
 
     /// Finishes the first request with an error, and stops the batch if that is a failure.
@@ -333,9 +350,11 @@ impl flin_groups::RequestBatch for RequestBatch {
 
     fn slice_on_own_thread(&self, position: usize) -> Option<Slice> {
         // A script or an `EXEC` may ask the client's node, as `INFO` does.
-        let LocatedRequest { content, only_reads, .. } = &self.requests[position];
-        let is_self_contained =
-            *only_reads && matches!(content, Content::Call(_)) && !content.has_script();
+        let LocatedRequest { content, only_reads, is_attempt, .. } = &self.requests[position];
+        let is_self_contained = *only_reads
+            && !is_attempt
+            && matches!(content, Content::Call(_))
+            && !content.has_script();
 
         let slice = if self.submission.is_forwarded() { Slice::Forwarded } else { Slice::Bulk };
         (is_self_contained && !self.submission.is_returned_to_origin()).then_some(slice)
@@ -358,6 +377,10 @@ impl flin_groups::RequestBatch for RequestBatch {
         let has_failed = self.requests[position - 1].output().is_failure;
         (has_failed && self.submission.stops_at_failure())
             || (!self.requests[position].only_reads && self.has_long_reads())
+    }
+
+    fn may_pop(&self, position: usize) -> bool {
+        waiters::may_pop(&self.requests[position])
     }
 
     fn ticket(&self) -> Option<(PartitionId, &Ticket)> {

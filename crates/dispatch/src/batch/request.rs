@@ -1,21 +1,21 @@
-//! A single request in a batch: where its keys are located, and how it is run.
+//! A single request in a batch, and how it is run.
 
 use std::{mem, slice};
 
 use bytes::Bytes;
 use flin_commands::errors::static_error;
 use flin_commands::{
-    Call, CommandCategory, Exec, HandlerStop, Procedure, RunReport, Scheduling, Tx,
+    Call, CommandCategory, Exec, Flag, HandlerStop, Procedure, RunReport, Scheduling, Tx,
 };
 use flin_data::operation::REPLY_BYTES_MAX;
-use flin_data::partitioner::{KeyLocation, Partitioner};
+use flin_data::partitioner::Partitioner;
 use flin_data::transaction::{Abort, Transaction};
 use flin_groups::routing::requests::{RequestError, Topology};
 use flin_resp::{Protocol, Value};
-use flin_storage::ids::{GroupId, PartitionId};
 
 use super::environment::RunEnvironment;
 use super::joint::JointWork;
+use super::location::Location;
 use super::reply::ClientReply;
 use super::scheduling::{Bulk, Obstacle, next_place};
 use super::typed::TypedRequest;
@@ -33,6 +33,8 @@ pub(crate) struct LocatedRequest {
     pub(crate) content: Content,
     pub(crate) location: Location,
     pub(crate) only_reads: bool,
+    /// Whether the request is an [attempt](crate::pipeline::attempts) at a blocking command.
+    pub(crate) is_attempt: bool,
     /// Whether a follower may serve the request from stale data.
     pub(super) stale_reads: bool,
     /// The protocol to encode the reply in.
@@ -49,24 +51,6 @@ pub(crate) enum Content {
     Call(Call),
     Exec(Exec),
     Typed(TypedRequest),
-}
-
-/// The location of a request's keys.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct Location {
-    /// The hash slot of the first key.
-    pub(crate) slot: Option<u16>,
-    /// The partition of the first key.
-    pub(crate) partition: Option<PartitionId>,
-    /// The Raft group that owns all the keys, or `None` if there is no such group.
-    pub(crate) group: Option<GroupId>,
-    pub(crate) spans_slots: bool,
-    pub(crate) spans_partitions: bool,
-    /// Whether any of the keys belongs to a key family.
-    pub(crate) has_family: bool,
-    pub(crate) keys: usize,
-    /// The total size of the request's arguments.
-    pub(crate) bytes: usize,
 }
 
 /// The output of one run of a request: its reply, and the effects to apply if the run commits.
@@ -121,33 +105,6 @@ impl Content {
     }
 }
 
-impl Location {
-    pub(crate) fn of(content: &Content, topology: &Topology) -> Self {
-        let bytes = match content {
-            Content::Typed(typed) => typed.size_bytes(),
-            _ => content.calls().map(Call::size_bytes).sum(),
-        };
-        let mut location = Location { bytes, ..Location::default() };
-
-        content.each_key(&mut |key| {
-            let KeyLocation { slot, partition, has_family } = topology.partitioner.locate(key);
-            let group = topology.group_of(partition);
-
-            if location.keys == 0 {
-                (location.slot, location.partition) = (Some(slot), Some(partition));
-                location.group = group;
-            }
-
-            location.keys += 1;
-            location.has_family |= has_family;
-            location.spans_slots |= location.slot != Some(slot);
-            location.spans_partitions |= location.partition != Some(partition);
-            location.group.take_if(|first| Some(*first) != group);
-        });
-        location
-    }
-}
-
 impl LocatedRequest {
     pub(crate) fn new(
         place: usize,
@@ -162,6 +119,10 @@ impl LocatedRequest {
             _ => content.calls().all(Call::only_reads),
         };
 
+        // Commands on queues only enter a batch if they do not wait.
+        let is_attempt = matches!(&content, Content::Call(Call { command, .. })
+            if command.has(Flag::Blocking) && command.category != CommandCategory::Queue);
+
         // A follower may have applied a transaction to only some of its partitions. That is only
         // acceptable for commands whose operations are independent of each other, such as `MGET`.
         let is_independent = |call: &Call| {
@@ -169,6 +130,7 @@ impl LocatedRequest {
         };
         let stale_reads = stale_reads
             && only_reads
+            && !is_attempt
             && (!location.spans_partitions || content.calls().all(is_independent));
 
         LocatedRequest {
@@ -176,6 +138,7 @@ impl LocatedRequest {
             content,
             location,
             only_reads,
+            is_attempt,
             stale_reads,
             protocol,
             bulk: Bulk::No,
@@ -199,10 +162,22 @@ impl LocatedRequest {
             // pipeline of `MSET`s.
             None => {
                 let Location { group, spans_partitions, .. } = self.location;
-                group.is_none()
-                    || (spans_partitions && !self.only_reads && !self.content.has_script())
+                let is_plain_write = !self.only_reads && !self.content.has_script();
+                !self.guards_later_requests()
+                    && (group.is_none() || (spans_partitions && is_plain_write))
             }
         }
+    }
+
+    /// Returns whether the request is `WATCH`.
+    pub(crate) fn is_watch(&self) -> bool {
+        matches!(&self.content, Content::Call(call) if call.is_watch())
+    }
+
+    /// Returns whether later requests must wait for this one even if their client has not asked
+    /// for an order across groups.
+    pub(super) fn guards_later_requests(&self) -> bool {
+        self.is_attempt || self.is_watch()
     }
 
     /// Returns whether the request counts as a transaction, as far as that can be known without
@@ -240,6 +215,7 @@ impl LocatedRequest {
 
         let earlier_writes = transaction.writes();
         let mut tx = Tx::new(transaction, &environment);
+        tx.is_attempt = self.is_attempt;
         let result = self.run_commands(&mut tx, &environment);
         let mut report = tx.report;
 

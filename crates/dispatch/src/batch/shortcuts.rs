@@ -204,7 +204,7 @@ impl RequestBatch {
         let reserved = requester.reservation.bytes();
         let submission = Arc::new(Submission::concurrent_reads_of(&self.submission));
         let batch = RequestBatch::new(submission, self.topology.clone(), copies);
-        let (mut versions, _) = Box::pin(batch.run_all(requester)).await;
+        let mut versions = Box::pin(batch.run_all(requester)).await.finished;
         requester.reservation.resize(reserved);
 
         versions.sort_unstable_by_key(|finished| finished.place);
@@ -240,7 +240,7 @@ fn plain_call(request: &LocatedRequest) -> Option<&Call> {
         Generic => call.command.has(Flag::Fast) || call.only_deletes(),
         _ => false,
     };
-    is_plain.then_some(call)
+    (is_plain && !request.is_attempt).then_some(call)
 }
 
 /// Returns whether the versions of the request's keys determine its reply. A stream's version does

@@ -273,7 +273,7 @@ impl<'a> Keyspace<'a> {
         let batch = RequestBatch::new(Arc::new(submission), topology, requests);
         let requester = Requester { reservation: &uncounted, client: self.client };
         // Box the future so that it does not inflate every future that loops over shards.
-        let (mut finished, _) = Box::pin(batch.run_all(requester)).await;
+        let mut finished = Box::pin(batch.run_all(requester)).await.finished;
 
         finished.sort_unstable_by_key(|finished| finished.place);
         finished.into_iter().map(|finished| finished.reply).collect()

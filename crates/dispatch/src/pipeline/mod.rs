@@ -2,14 +2,16 @@
 //! their replies in order.
 //!
 //! Requests that access keys are sent in [request batches](crate::batch). A
-//! [procedure](crate::procedure), such as a blocking pop or a loop over shards, consists of several
-//! steps that this node coordinates. A procedure is always the last request of its pipeline, and
-//! starts after all earlier requests have finished.
+//! [procedure](crate::procedure), such as a pop that waits or a loop over shards, consists of
+//! several steps that this node coordinates. A procedure is always the last request of its
+//! pipeline, and starts after all earlier requests have finished.
 
-mod keys;
+pub(crate) mod attempts;
+mod own_writes;
 mod reply;
 mod run;
 mod shards;
+mod watches;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -20,12 +22,15 @@ use flin_commands::{Call, Command, CommandCategory, Exec, Flag, Mode, Procedure}
 use flin_data::operation::PREPARE_BYTES_MAX;
 use flin_groups::routing::requests::{Requests, Topology};
 use flin_resp::{Protocol, Value};
+use flin_storage::ids::FeatureLevel;
 use futures::future::BoxFuture;
 
+use self::attempts::Window;
 pub use self::reply::PipelineReply;
 use crate::Services;
 use crate::batch::ClientReply;
 use crate::batch::request::{Content, LocatedRequest};
+use crate::batch::waiters::PushedKeys;
 use crate::own_writes::OwnWrites;
 use crate::usage::Bucket;
 
@@ -33,6 +38,13 @@ use crate::usage::Bucket;
 /// a different message.
 const TOO_LARGE: Value =
     static_error("ERR the transaction writes more than 64 MiB to one partition, use smaller ones");
+
+/// What a connection passes from each of its pipelines to the next one.
+#[derive(Default)]
+pub struct History {
+    pushed: PushedKeys,
+    window: Window,
+}
 
 /// Requests from one client that are executed together.
 pub struct Pipeline {
@@ -49,8 +61,13 @@ pub struct Pipeline {
     /// The request that closes the pipeline and produces its last reply, if there is one.
     last_request: Option<Box<LastRequest>>,
     reads: usize,
-    /// Whether any request may push a value without waiting for blocked clients to be served.
-    may_push_unawaited: bool,
+    /// The positions of the `WATCH` commands, each with its keys.
+    watches: Vec<(usize, Vec<Bytes>)>,
+    /// See [`Pipeline::first_attempt`].
+    first_attempt: Option<usize>,
+    /// See [`Pipeline::declined`].
+    declined: Option<usize>,
+    history: History,
     /// The usage buckets of the requests' keys, which are updated when the pipeline runs.
     used: Vec<Bucket>,
     /// The changes that the requests have made, if they are [recorded](Pipeline::record_writes).
@@ -59,6 +76,9 @@ pub struct Pipeline {
     failure: Option<usize>,
     /// Whether the requests for different Raft groups may run concurrently.
     pub is_unordered: bool,
+    /// Whether the connection can submit requests again after an attempt has been
+    /// [declined](Pipeline::declined).
+    pub makes_attempts: bool,
 }
 
 /// The last request of a pipeline, which starts after all earlier requests have finished.
@@ -72,8 +92,8 @@ enum LastRequest {
 }
 
 impl Pipeline {
-    /// Creates an empty pipeline.
-    pub fn new(mode: Mode, services: Arc<Services>) -> Self {
+    /// Creates an empty pipeline for a connection with this `history`.
+    pub fn new(mode: Mode, services: Arc<Services>, history: History) -> Self {
         Pipeline {
             mode,
             topology: services.router.topology(),
@@ -83,12 +103,21 @@ impl Pipeline {
             unplaced: VecDeque::new(),
             last_request: None,
             reads: 0,
-            may_push_unawaited: false,
+            watches: Vec::new(),
+            first_attempt: None,
+            declined: None,
+            history,
             used: Vec::new(),
             own_writes: None,
             failure: None,
             is_unordered: false,
+            makes_attempts: false,
         }
+    }
+
+    /// Returns the history for the connection's next pipeline.
+    pub fn into_history(self) -> History {
+        self.history
     }
 
     /// Reserves capacity for this many `requests`. Requests are large, so moving them on
@@ -121,7 +150,7 @@ impl Pipeline {
 
     /// Returns whether the pipeline is closed, which means that no more requests may be appended.
     pub fn is_closed(&self) -> bool {
-        self.last_request.is_some()
+        self.last_request.is_some() || self.is_window_full()
     }
 
     /// Returns the position of the request that has stopped the pipeline with `TRYAGAIN` or
@@ -231,9 +260,14 @@ impl Pipeline {
             _ => {}
         }
 
+        if request.is_watch() {
+            self.watches.push((request.place, request.content.keys()));
+        }
         if self.last_request.is_none() {
             self.reads += if request.only_reads { request.location.keys } else { 0 };
-            self.may_push_unawaited |= keys::may_push_unawaited(&request);
+            if request.is_attempt {
+                self.first_attempt.get_or_insert(request.place);
+            }
             self.requests.push_back(request);
         }
         Ok(())
@@ -244,6 +278,10 @@ impl Pipeline {
     fn fits_batch(&self, procedure: &Procedure, request: &LocatedRequest) -> bool {
         match procedure {
             Procedure::Operations(_) => !is_split(request),
+            Procedure::Wait(_) => self.allows_attempt(&request.location),
+            Procedure::Watch(_) => {
+                request.location.group.is_some() && self.topology.allows(FeatureLevel::SIXTH)
+            }
             // A queue that is known to have a single shard behaves like any other key.
             Procedure::Queue(key, action) if action.fits_one_shard() => {
                 self.services.shard_counts.shards(key) == Some(1)

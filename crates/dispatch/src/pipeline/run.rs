@@ -40,17 +40,25 @@ impl Pipeline {
             submission.own_writes = self.own_writes.clone();
             submission.order = self.order();
 
-            let batch = RequestBatch::new(Arc::new(submission), self.topology.clone(), requests);
-            let (finished, stopped_at) =
-                batch.run_all(Requester { reservation, client: Some(client) }).await;
+            let topology = self.topology.clone();
+            let mut batch = RequestBatch::new(Arc::new(submission), topology, requests);
+            batch.pushed = mem::take(&mut self.history.pushed);
+            let outcome = batch.run_all(Requester { reservation, client: Some(client) }).await;
+            self.history.pushed = outcome.pushed;
 
             // Requests behind the failure may have been in flight, so their replies take priority.
-            if let Some(place) = stopped_at {
+            if let Some(place) = outcome.failure {
                 self.stop_at(place);
+            } else if let Some(place) = outcome.declined {
+                self.end_before(place);
             }
-            for finished in finished {
+            for finished in outcome.finished {
                 self.replies[finished.place].content = finished.reply;
             }
+        }
+
+        if self.declined.is_none() && self.is_window_full() {
+            self.history.window.widen();
         }
 
         if let Some(last_request) = self.last_request.take() {
@@ -64,6 +72,7 @@ impl Pipeline {
             self.reply_at(last, value);
         }
 
+        self.finish_watches();
         mem::take(&mut self.replies).into_iter()
     }
 
@@ -95,13 +104,24 @@ impl Pipeline {
         }
 
         self.failure = Some(place);
+        self.drop_requests();
+    }
+
+    /// Removes the declined attempt at `place` and all requests behind it.
+    fn end_before(&mut self, place: usize) {
+        self.replies.truncate(place);
+        self.declined = Some(place);
+        self.history.window.close();
+        self.drop_requests();
+    }
+
+    fn drop_requests(&mut self) {
         self.requests.clear();
         self.unplaced.clear();
         self.last_request = None;
     }
 
     async fn run_last(&mut self, last_request: LastRequest, client: &dyn Client) -> Value {
-        let watched = &mut self.replies.last_mut().expect("each request has a reply").watched;
         let context = |command, stale_reads, mode| Context {
             command,
             keyspace: Keyspace { client: Some(client), ..Keyspace::new(&self.services) },
@@ -110,6 +130,7 @@ impl Pipeline {
             mode,
             stale_reads,
             topology: &self.topology,
+            found_at_once: false.into(),
         };
 
         match last_request {
@@ -119,7 +140,10 @@ impl Pipeline {
             }
             LastRequest::Procedure { call, procedure, stale_reads, mode } => {
                 let context = context(call.command, stale_reads, mode);
-                let reply = context.run(&call, procedure, watched).await;
+                let reply = context.run(&call, procedure).await;
+                if context.found_at_once.into_inner() {
+                    self.history.window.widen();
+                }
 
                 let mut lookups = Lookups::default();
                 lookups.count(call.command, &reply);

@@ -12,7 +12,8 @@ use flin_commands::{CommandCategory, Mode, Procedure};
 use flin_data::operation::{QueueWrite, queue_shard_key, shard_key, split_shard};
 
 use super::Pipeline;
-use crate::batch::request::{Content, LocatedRequest, Location};
+use crate::batch::location::Location;
+use crate::batch::request::{Content, LocatedRequest};
 use crate::keyspace::{Keyspace, Result};
 
 impl Pipeline {

@@ -95,6 +95,7 @@ impl Run<'_> {
 
         loop {
             if let found @ Some(_) = self.try_sources(wait).await? {
+                self.context.found_at_once.store(!self.is_blocked, Ordering::Relaxed);
                 return Ok(found);
             }
             if deadline.has_passed() {

@@ -11,6 +11,7 @@ mod split;
 pub(crate) mod statistics;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use bytes::Bytes;
 use flin_commands::procedure::QueueAction;
@@ -36,17 +37,13 @@ pub(crate) struct Context<'a> {
     /// Whether a follower may execute the reads.
     pub(crate) stale_reads: bool,
     pub(crate) topology: &'a Topology,
+    /// Whether the procedure is a blocking command that has found data without waiting.
+    pub(crate) found_at_once: AtomicBool,
 }
 
 impl Context<'_> {
-    /// Runs the `procedure` of `call` and returns its reply. `WATCH` appends the keys' versions to
-    /// `watched`.
-    pub(crate) async fn run(
-        &self,
-        call: &Call,
-        procedure: Procedure,
-        watched: &mut Vec<(Bytes, u64)>,
-    ) -> Value {
+    /// Runs the `procedure` of `call` and returns its reply.
+    pub(crate) async fn run(&self, call: &Call, procedure: Procedure) -> Value {
         let reply_to = |replies| call.reply_to(&self.topology.partitioner, replies);
         let failed = |error| self.error(None, &error);
 
@@ -69,9 +66,7 @@ impl Context<'_> {
             }
             Procedure::Watch(keys) => {
                 let versions = self.versions(&keys).await;
-                let versions =
-                    versions.map(|found| watched.extend(keys.iter().cloned().zip(found)));
-                versions.map_or_else(|error| self.error(keys.first(), &error), |()| Value::OK)
+                versions.map_or_else(|error| self.error(keys.first(), &error), reply_to)
             }
         }
     }
@@ -90,12 +85,11 @@ impl Context<'_> {
     }
 
     /// Reads the current version of each key, for `WATCH`.
-    async fn versions(&self, keys: &[Bytes]) -> Result<Vec<u64>> {
+    async fn versions(&self, keys: &[Bytes]) -> Result<Vec<Reply>> {
         let read = |key: &Bytes| Operations::Reads(vec![Read::Version { key: key.clone() }]);
         let results = self.redirecting().run_each(keys.iter().map(read).collect()).await;
-        let version = |replies: Vec<Reply>| {
-            Ok(replies.first().ok_or_else(unexpected)?.to_integer()?.cast_unsigned())
-        };
+        let version =
+            |mut replies: Vec<Reply>| Ok(replies.pop().ok_or_else(unexpected)?.accepted()?);
         results.into_iter().map(|replies| version(replies?)).collect()
     }
 

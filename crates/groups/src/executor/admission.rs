@@ -10,6 +10,7 @@ use flin_data::transaction::{Abort, Admission, Growth, TransactionWrite, WriteDe
 use flin_storage::ids::{GroupId, PartitionId};
 
 use super::Executor;
+use crate::batch::RequestBatch;
 use crate::eviction_policy::CACHE_IS_FULL;
 use crate::routing::requests::RequestError;
 
@@ -28,9 +29,12 @@ pub(super) struct BatchAdmission<'a> {
     is_cache_full: bool,
     /// The resources that the current request has used so far.
     request: RequestUsage,
-    /// The keys that earlier requests have pushed to and that have blocked clients. Pushes inside
-    /// transactions are not included (docs/internals/execution.md).
+    /// The keys that earlier requests have pushed to, and whose blocked clients must be served
+    /// before the batch replies.
     pushes: Vec<(PartitionId, Bytes)>,
+    /// The keys with blocked clients that earlier transactions have pushed to. The batch only waits
+    /// for these clients if it goes on to pop from such a key (docs/internals/execution.md).
+    unawaited: Vec<(PartitionId, Bytes)>,
 }
 
 #[derive(Default)]
@@ -40,6 +44,7 @@ struct RequestUsage {
     write_bytes: usize,
     removed_rows: u64,
     pushes: Vec<(PartitionId, Bytes)>,
+    unawaited: Vec<(PartitionId, Bytes)>,
     stop: Option<AdmissionStop>,
 }
 
@@ -52,14 +57,29 @@ pub(super) enum AdmissionStop {
 
 impl<'a> BatchAdmission<'a> {
     pub(super) fn new(executor: &'a Executor, group: GroupId, is_cache_full: bool) -> Self {
-        let (request, pushes) = Default::default();
-        BatchAdmission { executor, group, is_cache_full, request, pushes }
+        let (request, pushes, unawaited) = Default::default();
+        BatchAdmission { executor, group, is_cache_full, request, pushes, unawaited }
+    }
+
+    /// Returns whether the request at `position` may pop a value that an earlier transaction has
+    /// pushed for blocked clients. If so, the batch waits for these clients before it replies.
+    pub(super) fn yields_before(&mut self, batch: &dyn RequestBatch, position: usize) -> bool {
+        if self.unawaited.is_empty() || !batch.may_pop(position) {
+            return false;
+        }
+
+        let earlier = self.pushes.len();
+        batch.each_key(position, &mut |_, key| {
+            self.pushes.extend(self.unawaited.extract_if(.., |(_, pushed)| pushed == key));
+        });
+        self.pushes.len() > earlier
     }
 
     /// Finishes a request that ran successfully, and returns its number of writes.
     pub(super) fn accept(&mut self) -> u64 {
-        let RequestUsage { writes, pushes, .. } = std::mem::take(&mut self.request);
+        let RequestUsage { writes, pushes, unawaited, .. } = std::mem::take(&mut self.request);
         self.pushes.extend(pushes);
+        self.unawaited.extend(unawaited);
         writes
     }
 
@@ -129,11 +149,18 @@ impl Admission for BatchAdmission<'_> {
         self.check(write, demand).map_err(|error| self.stop(AdmissionStop::Refused(error)))?;
 
         let queues = &self.executor.worker.wait_queues;
-        if queues.is_used() && !is_sliced {
+        if queues.is_used() {
+            let (known, new) = match is_sliced {
+                true => (&self.unawaited, &mut self.request.unawaited),
+                false => (&self.pushes, &mut self.request.pushes),
+            };
             write.for_each_ready_key(&mut |key, _| {
                 let push = (partition, key.clone());
-                if !self.pushes.contains(&push) && queues.has_waiters(partition, key) {
-                    self.request.pushes.push(push);
+                if !known.contains(&push)
+                    && !new.contains(&push)
+                    && queues.has_waiters(partition, key)
+                {
+                    new.push(push);
                 }
             });
         }

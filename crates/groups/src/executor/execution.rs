@@ -279,6 +279,7 @@ impl Execution<'_> {
             && self.entry.has(batch.partition(done))
             && (done == 0 || (!self.entry.is_exhausted() && reply_bytes < batch::STEP_BYTES_MAX))
             && (done == 0 || !batch.ends_before(done))
+            && !admission.yields_before(batch, done)
         {
             // A panic must not stop the executor. The request is retried as an optimistic
             // transaction, where a panic fails only the requests that are committed together with

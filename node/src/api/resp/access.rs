@@ -46,11 +46,7 @@ impl Session {
         };
         let is_queued = self.transaction.is_open();
         let context = if is_queued { RequestContext::Multi } else { RequestContext::TopLevel };
-        login.authorize(command, request, context)?;
-        if !is_queued && command.has(Flag::Blocking) {
-            self.blocking_request = request.to_vec();
-        }
-        Ok(())
+        Ok(login.authorize(command, request, context)?)
     }
 
     /// Takes the queued requests for EXEC, provided that all of them are still allowed.

@@ -17,7 +17,7 @@ mod pause;
 mod pubsub;
 mod tracking;
 
-use std::collections::BTreeSet;
+use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +26,7 @@ use std::{io, mem};
 use bytes::{Bytes, BytesMut};
 use flin_commands::{Mode, errors};
 use flin_dispatch::client_memory::{MemoryReservation, progress_timeout};
-use flin_dispatch::pipeline::Pipeline;
+use flin_dispatch::pipeline::{History, Pipeline};
 use flin_groups::routing::requests::Requests;
 use flin_groups::snapshot::ProgressTimeout;
 use flin_proto::peer::Publication;
@@ -81,11 +81,13 @@ pub(super) async fn run(port: Arc<Port>, stream: Socket, close: CancellationToke
         decoder: RequestDecoder::new(port.options.limits),
         input: BytesMut::new(),
         output: BytesMut::new(),
-        postponed: None,
+        postponed: VecDeque::new(),
+        attempted: Vec::new(),
+        repeated: 0,
         sampler: Sampler::new(),
         muted: Vec::new(),
         may_block: false,
-        transaction_keys: BTreeSet::new(),
+        history: History::default(),
         publications: Vec::new(),
         has_changed_subscriptions: false,
         after_exec: Vec::new(),
@@ -116,23 +118,26 @@ struct Connection<'a> {
     reads_max: usize,
     last_pipeline_len: usize,
     sampler: Sampler,
-    /// A request that was received together with earlier requests but must wait for the next
+    /// The requests that were received together with earlier requests but must wait for the next
     /// pipeline.
-    postponed: Option<Vec<Bytes>>,
+    postponed: VecDeque<Vec<Bytes>>,
+    /// The pipeline's requests from its [first attempt](Pipeline::first_attempt) on.
+    attempted: Vec<Vec<Bytes>>,
+    /// The number of postponed requests that have already been in a pipeline.
+    repeated: usize,
     /// The messages to publish after the pipeline has run, each with the index of its reply.
     publications: Vec<(usize, Publication)>,
     has_changed_subscriptions: bool,
     /// The cluster-wide commands in the EXEC that ends the pipeline, each with its index in the
     /// EXEC reply.
     after_exec: Vec<(usize, DeferredReply)>,
-    /// Whether the postponed request is delayed by CLIENT PAUSE.
+    /// Whether the first postponed request is delayed by CLIENT PAUSE.
     is_paused: bool,
     /// The indexes of the replies that CLIENT REPLY suppresses, in ascending order.
     muted: Vec<usize>,
     /// Whether the pipeline begins with a blocking command.
     may_block: bool,
-    /// The hashes of the keys that the connection's recent transactions accessed.
-    transaction_keys: BTreeSet<u64>,
+    history: History,
     /// The memory reserved for the request that is being received or answered.
     reservation: MemoryReservation,
     /// The memory reserved for an input buffer that has grown to hold a long pipeline.
@@ -198,7 +203,7 @@ impl Connection<'_> {
             self.receive_backlog();
             self.send_messages().await?;
 
-            while !self.input.is_empty() || self.postponed.is_some() {
+            while self.has_requests() {
                 let began = Instant::now();
                 self.session.info.received(began);
                 let (mut pipeline, flow) = self.decode();
@@ -220,6 +225,7 @@ impl Connection<'_> {
                 // behind a blocking command that has stopped waiting before its time.
                 let has_failed =
                     pipeline.failure().is_some() || (may_block && close.is_cancelled());
+                self.history = pipeline.into_history();
                 let is_last = flow == Flow::Close || has_failed || self.is_closing();
                 if is_last {
                     // Cork the socket so that the last replies and the FIN go out in one packet. A
@@ -258,16 +264,21 @@ impl Connection<'_> {
     /// Returns whether to close the connection now. A stopping node first answers all requests that
     /// it has received.
     fn is_closing(&self) -> bool {
-        let has_answered_all = || self.input.is_empty() && self.postponed.is_none();
         self.session.info.close.is_cancelled()
-            && (!self.port.shutdown.is_cancelled() || has_answered_all())
+            && (!self.port.shutdown.is_cancelled() || !self.has_requests())
+    }
+
+    /// Returns whether the connection has received anything that it has not answered yet.
+    fn has_requests(&self) -> bool {
+        !self.input.is_empty() || !self.postponed.is_empty() || self.decoder.has_failed()
     }
 
     /// Decodes requests from the input until no complete request is left or a pipeline limit is
     /// reached.
     fn decode(&mut self) -> (Pipeline, Flow) {
         let options = &self.port.options;
-        let mut pipeline = Pipeline::new(options.mode, self.port.services.clone());
+        let history = mem::take(&mut self.history);
+        let mut pipeline = Pipeline::new(options.mode, self.port.services.clone(), history);
         if !self.session.renew(&options.auth, pipeline.topology()) {
             return (pipeline, Flow::Drop);
         }
@@ -282,7 +293,7 @@ impl Connection<'_> {
             && !self.session.tracking.as_ref().is_some_and(|tracking| tracking.is_starting)
         {
             self.decoder.set_limits(self.session.limits(options));
-            let next = match self.postponed.take() {
+            let next = match self.postponed.pop_front() {
                 Some(arguments) => Ok(Some(arguments)),
                 None => self.decoder.decode(&mut self.input),
             };
@@ -292,18 +303,25 @@ impl Connection<'_> {
                 Ok(Some(mut arguments)) => {
                     bytes += arguments.iter().map(Bytes::len).sum::<usize>();
                     let is_client_command = arguments[0].eq_ignore_ascii_case(b"client");
-                    match self.take(&mut pipeline, &mut arguments) {
+                    let flow = self.take(&mut pipeline, &mut arguments);
+                    if flow != Flow::Barrier {
+                        self.repeated = self.repeated.saturating_sub(1);
+                    }
+
+                    match flow {
                         Flow::Continue if self.end_request(is_client_command) => {
                             self.muted.push(pipeline.len() - 1)
                         }
                         Flow::Continue => {}
                         Flow::Barrier => {
-                            self.postponed = Some(arguments);
+                            self.postponed.push_front(arguments);
                             break;
                         }
                         flow => return (pipeline, flow),
                     }
                 }
+                // The decoder repeats its error once the attempt has been answered.
+                Err(_) if pipeline.first_attempt().is_some() => break,
                 Err(error) => {
                     options.stats.protocol_errors.inc();
                     tracing::info!(
@@ -341,6 +359,7 @@ impl Connection<'_> {
         let client =
             &ConnectedClient { port: self.port, stream: self.stream.tcp(), session: &self.session };
         let replies = pipeline.run(&reservation, client).await;
+        self.postpone_declined(pipeline);
 
         let may_block = mem::take(&mut self.may_block);
         let is_unblocked =

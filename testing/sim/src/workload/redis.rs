@@ -10,7 +10,7 @@ use flin_commands::acl::User;
 use flin_commands::{Call, Exec, Step};
 use flin_data::database::Database;
 use flin_dispatch::client_memory::ClientMemory;
-use flin_dispatch::pipeline::Pipeline;
+use flin_dispatch::pipeline::{History, Pipeline};
 use flin_dispatch::{Caller, Client};
 use flin_groups::routing::requests::RequestError;
 use flin_resp::{Protocol, ReplyDecoder, Value};
@@ -38,22 +38,32 @@ pub(super) async fn run(
     let client = DefaultUser(user);
     let memory = ClientMemory::new(u64::MAX).reservation();
 
-    let mut requests = requests.into_iter().peekable();
+    let mut history = History::default();
+    let mut answered = 0;
     let mut out = BytesMut::new();
-    while requests.peek().is_some() {
-        let mut pipeline = Pipeline::new(Mode::Proxy, endpoint.services.clone());
-        while !pipeline.is_closed()
-            && let Some(request) = requests.next()
-        {
+    while answered < requests.len() {
+        let mut pipeline = Pipeline::new(Mode::Proxy, endpoint.services.clone(), history);
+        pipeline.makes_attempts = true;
+        for request in &requests[answered..] {
+            if pipeline.is_closed() {
+                break;
+            }
             request.push(&mut pipeline);
         }
-        pipeline.run(&memory, &client).await.for_each(|reply| reply.encode(&mut out));
+
+        // The requests from a declined attempt on have no replies, and join the next pipeline.
+        for reply in pipeline.run(&memory, &client).await {
+            reply.encode(&mut out);
+            answered += 1;
+        }
 
         // The node closes the connection, so the remaining requests never arrive.
         if pipeline.failure().is_some() {
             let closed = Value::error("TRYAGAIN the connection is closed");
-            requests.by_ref().for_each(|_| closed.encode(Protocol::Resp2, &mut out));
+            requests[answered..].iter().for_each(|_| closed.encode(Protocol::Resp2, &mut out));
+            break;
         }
+        history = pipeline.into_history();
     }
 
     let next = || ReplyDecoder::default().decode(&mut out).expect("a node sends valid replies");
@@ -71,22 +81,23 @@ fn outcome(reply: Value) -> Result<Value, RequestError> {
 }
 
 impl RedisRequest {
-    fn push(self, pipeline: &mut Pipeline) {
+    fn push(&self, pipeline: &mut Pipeline) {
         match self {
             RedisRequest::Command(arguments) => {
                 pipeline.push_call(None, Protocol::Resp2, call(arguments), false);
             }
             RedisRequest::Multi(queued) => {
-                let steps = queued.into_iter().map(call).map(Step::Call).collect();
+                let steps =
+                    queued.iter().map(|arguments| call(arguments)).map(Step::Call).collect();
                 pipeline.push_exec(None, Protocol::Resp2, Exec { steps, watched: Vec::new() });
             }
         }
     }
 }
 
-fn call(arguments: Vec<Bytes>) -> Call {
+fn call(arguments: &[Bytes]) -> Call {
     let command = Command::find(&arguments[0]).expect("workloads send known commands");
-    Call::new(command, Database::DEFAULT, arguments)
+    Call::new(command, Database::DEFAULT, arguments.to_vec())
 }
 
 impl Client for DefaultUser {

@@ -5,7 +5,7 @@ use std::mem;
 
 use bytes::Bytes;
 use flin_commands::errors::{self, NOAUTH};
-use flin_commands::{Call, Command, Exec, Flag, Step};
+use flin_commands::{Call, Command, CommandCategory, Exec, Flag, Step};
 use flin_dispatch::client_memory::MemoryReservation;
 use flin_dispatch::pipeline::Pipeline;
 use flin_resp::Value;
@@ -15,7 +15,7 @@ use crate::api::resp::clients::Blocking;
 use crate::api::resp::commands::local::{self, Reply};
 use crate::api::resp::commands::{DeferredReply, server};
 use crate::api::resp::role::pubsub_rejection;
-use crate::api::resp::session::is_unordered;
+use crate::api::resp::session::{ReplyMode, is_unordered};
 use crate::api::resp::transaction::QueuedRequests;
 
 impl Connection<'_> {
@@ -46,17 +46,13 @@ impl Connection<'_> {
         let is_queued = self.session.transaction.is_open()
             && command.is_none_or(|command| !command.has(Flag::NoMulti));
 
-        // A blocking command starts a new pipeline so that it does not delay the replies to earlier
-        // requests.
-        if flags.contains(&Flag::Blocking) && !is_queued {
-            if !pipeline.is_empty() {
-                return Flow::Barrier;
-            }
-            self.may_block = true;
-            self.session.info.blocking.send_replace(Blocking::Waiting);
+        // The requests behind an attempt may be submitted again, so they must not affect the session.
+        let follows_attempt = pipeline.first_attempt().is_some();
+        if follows_attempt && !command.is_some_and(|known| only_uses_keys(known, arguments)) {
+            return Flow::Barrier;
         }
 
-        if !is_queued && command.is_some_and(|known| pipeline.would_overtake(known)) {
+        if !is_queued && command.is_some_and(|known| self.needs_versions(pipeline, known)) {
             return Flow::Barrier;
         }
 
@@ -93,6 +89,7 @@ impl Connection<'_> {
             .or_else(|| self.session.authorize(command?, arguments).err())
             .or_else(|| pubsub_rejection(self.port, command?));
         if let Some(rejection) = rejection {
+            self.attempted.extend(follows_attempt.then(|| arguments.clone()));
             self.session.transaction.abort();
             pipeline.push_reply(position, protocol, rejection);
             return Flow::Continue;
@@ -108,18 +105,76 @@ impl Connection<'_> {
             return Flow::Continue;
         }
 
-        let flow = self.handle_if_local(pipeline, position, command, arguments);
-        if flow != Some(Flow::Barrier) {
-            self.feed_monitors(command, arguments);
-        }
-        if let Some(flow) = flow {
+        if let Some(flow) = self.handle_if_local(pipeline, position, command, arguments) {
+            if flow != Flow::Barrier {
+                self.feed_monitors(command, arguments);
+            }
             return flow;
         }
+        self.add_call(pipeline, position, command, arguments)
+    }
 
-        let stale_reads = self.note_request(command, arguments, pipeline.topology());
-        let call = Call::new(command, self.session.database, mem::take(arguments));
-        pipeline.push_call(position, protocol, call, stale_reads);
+    /// Adds an authorized command on keys to the pipeline.
+    fn add_call(
+        &mut self,
+        pipeline: &mut Pipeline,
+        position: Option<usize>,
+        command: &'static Command,
+        arguments: &mut Vec<Bytes>,
+    ) -> Flow {
+        let session = &mut self.session;
+        let call = Call::new(command, session.database, mem::take(arguments));
+        pipeline.makes_attempts = session.tracking.is_none() && session.reply_mode == ReplyMode::On;
+
+        // A command that waits starts a new pipeline so that it does not delay the replies to
+        // earlier requests.
+        if pipeline.would_wait(&call) {
+            if !pipeline.is_empty() {
+                *arguments = call.arguments;
+                return Flow::Barrier;
+            }
+            self.may_block = true;
+            session.blocking_request = call.arguments.clone();
+            session.info.blocking.send_replace(Blocking::Waiting);
+        }
+
+        if self.repeated == 0 {
+            self.feed_monitors(command, &call.arguments);
+        }
+
+        let stale_reads = self.note_request(command, &call.arguments, pipeline.topology());
+        let may_repeat = pipeline.first_attempt().is_some() || command.has(Flag::Blocking);
+        let copy = may_repeat.then(|| call.arguments.clone());
+        pipeline.push_call(position, self.session.protocol, call, stale_reads);
+        if pipeline.first_attempt().is_some() {
+            self.attempted.extend(copy);
+        }
         Flow::Continue
+    }
+
+    /// Postpones the requests that `pipeline` has not run because an attempt was declined.
+    pub(super) fn postpone_declined(&mut self, pipeline: &Pipeline) {
+        let mut attempted = mem::take(&mut self.attempted);
+        let Some((first, declined)) = pipeline.first_attempt().zip(pipeline.declined()) else {
+            return;
+        };
+
+        for request in attempted.drain(declined - first..).rev() {
+            self.postponed.push_front(request);
+            self.repeated += 1;
+        }
+    }
+
+    /// Returns whether `command` has to wait for the versions that the pipeline's `WATCH` commands
+    /// read.
+    fn needs_versions(&self, pipeline: &mut Pipeline, command: &Command) -> bool {
+        pipeline.has_watches()
+            && match command.name {
+                "exec" if self.session.transaction.is_open() => {
+                    !pipeline.skip_watches_before_exec()
+                }
+                name => matches!(name, "discard" | "unwatch"),
+            }
     }
 
     /// Processes an authorized request if this node handles it locally, such as `PING` or `EXEC`.
@@ -202,6 +257,14 @@ impl Connection<'_> {
 
         pipeline.push_exec(position, self.session.protocol, Exec { steps, watched });
     }
+}
+
+/// Returns whether a request names keys, and has no effect on this node or on its connection.
+fn only_uses_keys(command: &Command, arguments: &[Bytes]) -> bool {
+    !matches!(command.category, CommandCategory::PubSub | CommandCategory::Transactions)
+        && command.accepts(arguments.len())
+        && command.subcommands.is_empty()
+        && command.keys(arguments).next().is_some()
 }
 
 /// Returns whether a request may change the user or the ordering, which apply to a whole pipeline.

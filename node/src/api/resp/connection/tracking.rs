@@ -45,7 +45,6 @@ impl Connection<'_> {
         if let Some(tracking) = &mut self.session.tracking {
             Box::pin(tracking.begin_pipeline(pipeline.record_writes())).await;
         }
-        pipeline.yield_to_waiters(&mut self.transaction_keys).await;
     }
 
     /// Performs the steps that must follow a pipeline's replies.

@@ -86,8 +86,8 @@ impl PipelineHistory {
         let sent = &mut self.0.borrow_mut()[round].sent[position];
         assert_eq!(results.len(), sent.pipeline.calls.len(), "each request has one result");
 
-        for ((_, response), result) in sent.pipeline.calls.iter_mut().zip(&results) {
-            *response = to_response(result);
+        for ((command, response), result) in sent.pipeline.calls.iter_mut().zip(&results) {
+            *response = to_response(command, result);
         }
         sent.pipeline.to_us = now_us;
         sent.has_responses = true;

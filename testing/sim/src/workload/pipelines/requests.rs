@@ -25,6 +25,14 @@ return replies";
 /// Returns the request for `command`, whose key numbers are positions in `keys`. An atomic command
 /// becomes either a script or a `MULTI` transaction, and each of its steps must use one key.
 pub(super) fn to_request(command: &Command, keys: &[Bytes], prefers_script: bool) -> RedisRequest {
+    // A pop of every other key blocks briefly, so that pipelines contain attempts.
+    if let Command::Pop(key) = command
+        && key % 2 == 0
+    {
+        let key = keys[usize::from(*key)].clone();
+        return RedisRequest::Command(vec!["blpop".into(), key, "0.001".into()]);
+    }
+
     let Command::Atomic(steps) = command else {
         return RedisRequest::Command(arguments(command, keys));
     };
@@ -65,8 +73,12 @@ fn arguments(command: &Command, keys: &[Bytes]) -> Vec<Bytes> {
     }
 }
 
-pub(super) fn to_response(result: &Result<Value, RequestError>) -> Response {
+pub(super) fn to_response(command: &Command, result: &Result<Value, RequestError>) -> Response {
     match result {
+        // `BLPOP` returns the key along with its value.
+        Ok(Value::Array(popped)) if matches!(command, Command::Pop(_)) && popped.len() == 2 => {
+            Response::Reply(to_reply(&popped[1]))
+        }
         Ok(value) => Response::Reply(to_reply(value)),
         Err(RequestError::Unknown(_)) => Response::Unknown,
         Err(RequestError::TryLater(words)) if words.starts_with("TRYAGAIN") => Response::TryAgain,
@@ -76,7 +88,7 @@ pub(super) fn to_response(result: &Result<Value, RequestError>) -> Response {
 
 fn to_reply(value: &Value) -> Reply {
     match value {
-        Value::Null => Reply::Nil,
+        Value::Null | Value::NullArray => Reply::Nil,
         Value::Integer(integer) if *integer >= 0 => Reply::Integer(*integer as usize),
         Value::Simple(text) => Reply::Text(text.to_string()),
         Value::Bulk(bytes) => Reply::Text(String::from_utf8_lossy(bytes).into_owned()),

@@ -1,0 +1,53 @@
+//! Finds the slot, partition and Raft group of a request's keys.
+
+use flin_commands::Call;
+use flin_data::partitioner::KeyLocation;
+use flin_groups::routing::requests::Topology;
+use flin_storage::ids::{GroupId, PartitionId};
+
+use super::request::Content;
+
+/// The location of a request's keys.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Location {
+    /// The hash slot of the first key.
+    pub(crate) slot: Option<u16>,
+    /// The partition of the first key.
+    pub(crate) partition: Option<PartitionId>,
+    /// The Raft group that owns all the keys, or `None` if there is no such group.
+    pub(crate) group: Option<GroupId>,
+    pub(crate) spans_slots: bool,
+    pub(crate) spans_partitions: bool,
+    /// Whether any of the keys belongs to a key family.
+    pub(crate) has_family: bool,
+    pub(crate) keys: usize,
+    /// The total size of the request's arguments.
+    pub(crate) bytes: usize,
+}
+
+impl Location {
+    pub(crate) fn of(content: &Content, topology: &Topology) -> Self {
+        let bytes = match content {
+            Content::Typed(typed) => typed.size_bytes(),
+            _ => content.calls().map(Call::size_bytes).sum(),
+        };
+        let mut location = Location { bytes, ..Location::default() };
+
+        content.each_key(&mut |key| {
+            let KeyLocation { slot, partition, has_family } = topology.partitioner.locate(key);
+            let group = topology.group_of(partition);
+
+            if location.keys == 0 {
+                (location.slot, location.partition) = (Some(slot), Some(partition));
+                location.group = group;
+            }
+
+            location.keys += 1;
+            location.has_family |= has_family;
+            location.spans_slots |= location.slot != Some(slot);
+            location.spans_partitions |= location.partition != Some(partition);
+            location.group.take_if(|first| Some(*first) != group);
+        });
+        location
+    }
+}
