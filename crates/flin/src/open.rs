@@ -122,7 +122,7 @@ fn open_files(path: &Path, options: &Options, clock: Clock) -> Result<Dependenci
     let row_cache =
         RowCache::with_flusher(engine, RowCacheOptions { dirty_bytes: DIRTY_BYTES, cache_bytes })
             .map_err(Error::try_later)?;
-    let row_cache = row_cache.with_key_filter(PARTITION, filter_bytes);
+    let row_cache = row_cache.with_blind_writes(PARTITION, filter_bytes);
     let cached_keys_max = (cache_bytes / CACHED_KEY_BYTES) as u64;
     Ok(Dependencies { row_cache, values, clock, cached_keys_max, directory: Some(directory) })
 }

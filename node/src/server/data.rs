@@ -38,6 +38,8 @@ use crate::settings::Settings;
 /// The rate limit for the data that the engine's flushes and compactions write and delete. A higher
 /// rate or a burst would delay the log, which every write waits for.
 const BACKGROUND_BYTES_PER_SECOND: u64 = 256 << 20;
+/// The maximum size of the key filter. It limits the scan at startup to 50 million keys.
+const KEY_FILTER_BYTES_MAX: u64 = 64 << 20;
 
 /// A reason why a node's data cannot be used. Restarting does not help, so the message explains how
 /// to fix the problem.
@@ -264,14 +266,16 @@ impl OpenData {
         lower_rocksdb_priority(&options);
         let engine = RocksEngine::open(directory.state_dir(), options)?;
 
+        let filter_bytes = (memory.hot_record_bytes / 16).min(KEY_FILTER_BYTES_MAX);
         let options = RowCacheOptions::from_rocksdb_budget(
             to_usize(memory.write_buffer_bytes),
-            to_usize(memory.hot_record_bytes),
+            to_usize(memory.hot_record_bytes - filter_bytes),
         );
         let row_cache =
             with_low_priority(|| RowCache::with_flusher(engine, options)).flatten().map_err(
                 |error| EngineError::new("start the thread that flushes the row cache", error),
             )?;
+        let row_cache = row_cache.with_key_filter(to_usize(filter_bytes));
         let engine: Arc<dyn Engine> = Arc::new(match memory.last_uses_bytes {
             0 => row_cache,
             bytes => row_cache.with_last_uses(to_usize(bytes)),

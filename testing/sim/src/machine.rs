@@ -43,6 +43,7 @@ pub const TIMING: Timing =
 /// The row cache limits. They are small, so that rows are flushed every few writes and records are
 /// evicted often.
 const ROW_CACHE: RowCacheOptions = RowCacheOptions { dirty_bytes: 2 << 10, cache_bytes: 32 << 10 };
+const KEY_FILTER_BYTES: usize = 16 << 10;
 
 /// The flow control limit. It is small, so that followers are throttled while they catch up.
 const FLOW_CONTROL_BYTES: u64 = 4 << 10;
@@ -301,7 +302,8 @@ impl Machine {
         };
         let log = SharedLog::open(self.disk.clone(), Path::new("/log"), options);
         let log: Arc<dyn Log> = Arc::new(log.map_err(StartError::Log)?);
-        let engine: Arc<dyn Engine> = Arc::new(RowCache::new(self.engine.clone(), ROW_CACHE));
+        let row_cache = RowCache::new(self.engine.clone(), ROW_CACHE);
+        let engine: Arc<dyn Engine> = Arc::new(row_cache.with_key_filter(KEY_FILTER_BYTES));
         create_meta_replica(&*engine, &*log, genesis, node)
             .map_err(|e| StartError::RaftStore(e.into()))?;
 

@@ -259,6 +259,7 @@ detected! {
     reply_before_the_row_cache_has_the_whole_batch: PublishPartOfBatch,
     row_cache_flushed_without_its_applied_index: FlushWithoutAppliedIndex,
     old_value_visible_after_a_flush: FlushOldValue,
+    installed_key_that_reads_as_absent: FilterOmitsInstalledKeys,
     read_without_a_quorum: ReadWithoutQuorum,
     read_under_an_expired_lease: ServeExpiredLease,
     read_confirmed_by_a_replica_in_a_later_term: ConfirmInAnyTerm,

@@ -79,7 +79,6 @@ use self::index::PREFETCHED_KEYS;
 use self::key_filter::KeyFilter;
 use self::last_uses::LastUses;
 pub use self::overcount::exact_state;
-use self::row::Row;
 use self::shared::Shared;
 use self::snapshot::Snapshot;
 
@@ -148,14 +147,19 @@ impl<E: Engine> RowCache<E> {
         self
     }
 
-    /// Enables a [filter](key_filter) that uses `bytes` of memory. Use this only on a new row cache
-    /// that has a single `partition` and never installs a stage.
-    pub fn with_key_filter(self, partition: PartitionId, bytes: usize) -> Self {
-        self.shared.key_filter.get_or_init(|| KeyFilter::new(partition, bytes));
-        match self.flusher() {
-            Some(flusher) => flusher.unpark(),
-            None => _ = self.shared.build_filter(),
-        }
+    /// Enables a [filter](key_filter) of the stored keys that uses `bytes` of memory. Use this only
+    /// on a new row cache whose engine has a hash index.
+    pub fn with_key_filter(self, bytes: usize) -> Self {
+        self.shared.key_filter.get_or_init(|| KeyFilter::new(None, bytes));
+        self.build_filter();
+        self
+    }
+
+    /// Works like [`RowCache::with_key_filter`] for an engine with a single `partition`, and also
+    /// allows [blind writes](Engine::allows_blind_write). The engine needs no hash index.
+    pub fn with_blind_writes(self, partition: PartitionId, bytes: usize) -> Self {
+        self.shared.key_filter.get_or_init(|| KeyFilter::new(Some(partition), bytes));
+        self.build_filter();
         self
     }
 
@@ -278,6 +282,14 @@ impl<E: Engine> RowCache<E> {
         self.flusher.as_ref().map(JoinHandle::thread)
     }
 
+    /// Has the flusher thread build the filter, or runs one step of that if there is no such thread.
+    fn build_filter(&self) {
+        match self.flusher() {
+            Some(flusher) => flusher.unpark(),
+            None => _ = self.shared.build_filter(),
+        }
+    }
+
     fn finish_flush(&self) -> Result<()> {
         self.shared.finish_flush(self.flusher())
     }
@@ -339,7 +351,10 @@ impl<E: Engine> Reader for RowCache<E> {
     fn peek(&self, key: &[u8]) -> Option<Option<Bytes>> {
         let hash = is_user_record(key).then(|| self.shared.index.hash(key))?;
         self.shared.note_use(hash, key);
-        self.shared.find(hash, key).filter(Row::is_small).map(Row::into_value)
+        match self.shared.find(hash, key) {
+            Some(row) => row.is_small().then(|| row.into_value()),
+            None => self.shared.is_absent(hash, key).then_some(None),
+        }
     }
 
     fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
@@ -390,19 +405,14 @@ impl<E: Engine> Engine for RowCache<E> {
         let Shared { index, .. } = &*self.shared;
         let hashed = keys.map(|key| (index.hash(key), key));
         let is_stored =
-            |(hash, key): &(_, &[u8])| !index.has(*hash, key) && !self.shared.lacks(*hash);
+            |(hash, key): &(_, &[u8])| is_user_record(key) && self.shared.is_on_disk(*hash, key);
         let missing: Vec<_> = hashed.filter(is_stored).collect();
         missing.chunks(PREFETCHED_KEYS).try_for_each(|keys| self.shared.preload(keys))
     }
 
     fn allows_blind_write(&self, key: &[u8]) -> bool {
-        let shared = &*self.shared;
-        let hash = self.shared.index.hash(key);
-        // Check the index first, because a row is added to the filter before it leaves the index.
-        !shared.index.has(hash, key) && !shared.lacks(hash) && {
-            let _no_reset = shared.dirty();
-            shared.key_filter.get().is_some_and(|filter| filter.is_plain_or_absent(hash))
-        }
+        self.shared.is_on_disk(self.shared.index.hash(key), key)
+            && self.has_plain_record_or_none(key)
     }
 
     fn last_use(&self, key: &[u8]) -> u64 {
@@ -468,7 +478,11 @@ impl<E: Engine> Engine for RowCache<E> {
         // The ranges receive no new dirty rows, so later flushes can run concurrently with the
         // install.
         self.flush_rows()?;
-        let result = shared.engine.install(name, ranges);
+        let install = || shared.engine.install(name, ranges);
+        let result = match shared.key_filter.get() {
+            Some(filter) => filter.during_install(ranges, install),
+            None => install(),
+        };
 
         // Count the install as an edit, so that earlier snapshots ignore rows that are cached after
         // it.
@@ -476,6 +490,8 @@ impl<E: Engine> Engine for RowCache<E> {
         shared.published.fetch_add(1, Ordering::AcqRel);
         drop(no_batch);
         shared.index.evict_where(|key| ranges.iter().any(|range| contains(range, key)));
+
+        self.build_filter();
         result
     }
 

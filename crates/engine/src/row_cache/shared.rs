@@ -171,7 +171,7 @@ impl<E: Engine> Shared<E> {
             return Ok(if is_hidden { None } else { version.row.into_value() });
         }
 
-        if is_user_record(key) && self.lacks(hash) {
+        if is_user_record(key) && self.lacks(hash, key) {
             return Ok(None);
         }
 
@@ -196,10 +196,29 @@ impl<E: Engine> Shared<E> {
         Ok(value)
     }
 
-    /// Returns whether the engine has no record with this `hash`. The result is only reliable while
-    /// `dirty` is locked.
-    pub(super) fn lacks(&self, hash: KeyHash) -> bool {
-        self.key_filter.get().is_some_and(|filter| filter.lacks(hash))
+    /// Returns whether the filter shows that the engine has no record at `key`. Look at the index
+    /// first, because a record enters the filter before it leaves the index.
+    pub(super) fn lacks(&self, hash: KeyHash, key: &[u8]) -> bool {
+        let Some(filter) = self.key_filter.get().filter(|filter| filter.lacks(hash)) else {
+            return false;
+        };
+
+        // The filter is asked again, because a flush may have added the record in the meantime.
+        debug_assert!(
+            !matches!(self.engine.get(key), Ok(Some(_))) || !filter.lacks(hash),
+            "the filter must contain every record in the engine"
+        );
+        true
+    }
+
+    /// Returns whether the record at `key` is known to be neither in the index nor in the engine.
+    pub(super) fn is_absent(&self, hash: KeyHash, key: &[u8]) -> bool {
+        self.key_filter.get().is_some() && !self.index.has(hash, key) && self.lacks(hash, key)
+    }
+
+    /// Returns whether a lookup of the record at `key` would have to ask the engine.
+    pub(super) fn is_on_disk(&self, hash: KeyHash, key: &[u8]) -> bool {
+        !self.index.has(hash, key) && !self.lacks(hash, key)
     }
 
     /// Runs one step of building the filter, if the filter needs building. Returns whether more
@@ -207,8 +226,7 @@ impl<E: Engine> Shared<E> {
     pub(super) fn build_filter(&self) -> bool {
         self.key_filter.get().is_some_and(|filter| {
             let _no_flush = self.begin_flush();
-            filter.reset_if_full(|| drop(self.dirty_mut()));
-            filter.scan(&self.engine, &self.index)
+            filter.build(&self.engine, &self.index)
         })
     }
 
@@ -325,7 +343,9 @@ impl<E: Engine> Shared<E> {
     fn write_rows(&self, sealed: &Content) -> Result<()> {
         let mut rows = FlushedRows::of(sealed);
         if let Some(filter) = self.key_filter.get() {
-            rows.count_blind_writes(&self.engine, filter.partition)?;
+            if let Some(partition) = filter.embedded {
+                rows.count_blind_writes(&self.engine, partition)?;
+            }
             sealed.records().for_each(|(hash, record)| filter.add(hash, record));
         }
         self.before_flush.get().map_or(Ok(()), |prepare| prepare())?;

@@ -44,7 +44,7 @@ impl Machine {
         let dependencies = Dependencies {
             values: open_log(self.disk.clone(), Path::new(LOG_DIR))?,
             row_cache: RowCache::new(self.engine.clone(), options)
-                .with_key_filter(PARTITION, 4 << 10),
+                .with_blind_writes(PARTITION, 4 << 10),
             clock: Clock::from(move || Timestamp(clock_ms.load(Ordering::Relaxed))),
             cached_keys_max: 2,
             directory: None,
