@@ -37,6 +37,8 @@ pub enum Bug {
     FlushWithoutAppliedIndex,
     /// The row cache flushes an old value of a key that has since been overwritten.
     FlushOldValue,
+    /// The row cache keeps the clean elements in a deleted range after the deletion is flushed.
+    CacheDeletedElements,
     /// The row cache's key filter is not told about the keys in an installed snapshot.
     FilterOmitsInstalledKeys,
     /// A leader serves reads without confirming that it is still the leader.

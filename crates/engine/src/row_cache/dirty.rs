@@ -208,6 +208,11 @@ impl Content {
         earlier.map(|(_, range)| range)
     }
 
+    /// Returns the sequence number of the last range tombstone, or 0 if there is none.
+    pub(super) fn last_range_tombstone(&self) -> Sequence {
+        self.range_tombstones.last().map_or(Sequence(0), |(since, _)| *since)
+    }
+
     /// Returns whether a range tombstone hides `key` in the layers below these rows.
     pub(super) fn hides(&self, key: &[u8], as_of: Sequence) -> bool {
         self.range_tombstones(as_of).any(|range| range.start[..] <= *key && *key < range.end[..])

@@ -1,16 +1,21 @@
 //! The row cache's hash index. It contains the newest version of every dirty row, plus as many
-//! clean records as fit in the cache.
+//! clean records and elements as fit in the cache.
+//!
+//! A hash table cannot find the elements in a deleted range. While the range's tombstone is dirty,
+//! it hides these elements. Once the tombstone has been flushed, **all clean elements that are
+//! older than the tombstone count as evicted.**
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard};
 use std::{array, hint, mem};
 
 use bytes::Bytes;
-use flin_data::keys::is_user_record;
+use flin_data::keys::{Space, is_user_record};
+use flin_storage::mutant::{Bug, is_active};
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
 
-use super::row::{POISONED, Row, Sequence, Version};
+use super::row::{POISONED, Row, SMALL_VALUE_BYTES_MAX, Sequence, Version};
 
 /// The number of shards in the index. Each shard has its own lock.
 pub(super) const SHARDS: usize = 64;
@@ -63,6 +68,8 @@ pub(super) struct Index {
     epoch: AtomicU64,
     /// The sequence number of the latest range tombstone.
     last_range_tombstone: AtomicU64,
+    /// The sequence number of the latest range tombstone that has been flushed.
+    flushed_range_tombstone: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -94,7 +101,14 @@ impl Slot {
 
     fn is_retained_when_clean(&self, available_bytes: usize) -> bool {
         let Slot { version: Version { row, .. }, was_read, is_released, .. } = self;
-        is_cacheable(row) && (*was_read || !is_released || row.size_bytes() <= available_bytes)
+        if is_user_record(row.key()) {
+            return row.is_small()
+                && (*was_read || !is_released || row.size_bytes() <= available_bytes);
+        }
+
+        // Most elements of streams and queues are never looked up, or only once before they are
+        // deleted.
+        row.is_small() && is_cacheable(row.key()) && *was_read && row.value().is_some()
     }
 
     fn matches_key(&self, hash: KeyHash, key: &[u8]) -> bool {
@@ -106,10 +120,9 @@ impl Slot {
     }
 }
 
-/// Returns whether a row may stay cached after it has been flushed. Only records qualify, because
-/// ranges of other rows are deleted often, and each deletion would empty the cache.
-fn is_cacheable(row: &Row) -> bool {
-    row.is_small() && is_user_record(row.key())
+/// Returns whether the index may contain a clean row for `key`.
+fn is_cacheable(key: &[u8]) -> bool {
+    is_user_record(key) || Space::Element.has(key)
 }
 
 impl Index {
@@ -164,10 +177,23 @@ impl Index {
 
     /// Returns the slot for `key` and marks it as read.
     pub(super) fn read(&self, hash: KeyHash, key: &[u8]) -> Option<Slot> {
-        let mut shard = self.shard(hash);
-        let slot = shard.slots.find_mut(hash.0, |slot| slot.matches_key(hash, key))?;
-        slot.was_read = true;
-        Some(slot.clone())
+        let Shard { slots, clean_bytes, .. } = &mut *self.shard(hash);
+        let mut entry = slots.find_entry(hash.0, |slot| slot.matches_key(hash, key)).ok()?;
+        if self.may_be_deleted(entry.get()) {
+            *clean_bytes -= entry.remove().0.clean_bytes();
+            return None;
+        }
+
+        entry.get_mut().was_read = true;
+        Some(entry.get().clone())
+    }
+
+    /// Returns whether `slot` is a clean element that a flushed range tombstone may have deleted.
+    fn may_be_deleted(&self, slot: &Slot) -> bool {
+        slot.position.is_none()
+            && slot.version.since.0 < self.flushed_range_tombstone.load(Ordering::Acquire)
+            && !is_user_record(slot.version.row.key())
+            && !is_active(Bug::CacheDeletedElements)
     }
 
     /// Loads the slots and rows for up to [`PREFETCHED_KEYS`] `hashes` into the CPU cache, and
@@ -217,6 +243,9 @@ impl Index {
             Entry::Occupied(entry) => {
                 let slot = entry.into_mut();
                 *clean_bytes -= slot.clean_bytes();
+                // An element that was looked up before it was written is worth keeping.
+                slot.was_read |= slot.position.is_none() && !is_user_record(version.row.key());
+
                 let position = place(Some(slot));
                 (slot.position, slot.version) = (Some(position), version);
                 position
@@ -239,15 +268,14 @@ impl Index {
         (since, epoch): (Sequence, Epoch),
         reuse: Reuse,
     ) {
-        if !is_user_record(key) {
+        if !is_cacheable(key) || value.is_some_and(|value| value.len() > SMALL_VALUE_BYTES_MAX) {
             return;
         }
 
         let version = Version { row: Row::new(key, value, &mut Vec::new()), since };
         let mut shard = self.shard(hash);
         let bytes = version.row.size_bytes();
-        let fits = version.row.is_small() && bytes <= self.shard_bytes_max;
-        if !fits || self.epoch() != epoch {
+        if bytes > self.shard_bytes_max || self.epoch() != epoch {
             return;
         }
 
@@ -260,9 +288,14 @@ impl Index {
         }
     }
 
-    /// Records that these versions have been written to the engine. Each version that is still its
-    /// key's newest either becomes clean or is removed from the index.
-    pub(super) fn mark_clean(&self, flushed: impl Iterator<Item = (KeyHash, Sequence)>) {
+    /// Records that these versions and range tombstones have been written to the engine. Each
+    /// version that is still its key's newest either becomes clean or is removed from the index.
+    pub(super) fn mark_clean(
+        &self,
+        flushed: impl Iterator<Item = (KeyHash, Sequence)>,
+        last_range_tombstone: Sequence,
+    ) {
+        self.flushed_range_tombstone.fetch_max(last_range_tombstone.0, Ordering::AcqRel);
         self.begin_epoch();
         let own_bytes = self.shard_own_bytes();
 

@@ -10,7 +10,7 @@
 //! ```text
 //!                  index: key -> newest version           get, peek
 //!                  /          |            \
-//!   write ->  active rows   sealed rows   clean records
+//!   write ->  active rows   sealed rows   clean rows
 //!                  \__ seal __/ \__ flush __/    \__ evict
 //!                                   |
 //!                                   v
@@ -20,8 +20,8 @@
 //! A row is *dirty* until it has been written to the engine. A write adds the row to the [index]
 //! and to the *active* [dirty rows](dirty), which share the row's memory. When the active rows are
 //! full they are *sealed*, and a thread [*flushes*](flush) them to the engine. After the flush,
-//! the records of user keys stay in the index as *clean* rows until they are evicted. All other
-//! rows are removed from the index.
+//! the records of user keys, and the elements that have been looked up, stay in the index as
+//! *clean* rows until they are evicted. All other rows are removed from the index.
 //!
 //! For example, consider a session that is created with a time to live, refreshed a hundred times,
 //! and then deleted. Each write replaces one row in memory. The session's rows in the `SCAN` and

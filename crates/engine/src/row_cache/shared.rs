@@ -320,7 +320,8 @@ impl<E: Engine> Shared<E> {
         let spare = Vec::with_capacity(sealed.read().histories().len());
         if written.is_ok() {
             // The rows stay sealed during this step, so that a range tombstone can still find them.
-            self.index.mark_clean(sealed.read().newest());
+            let rows = sealed.read();
+            self.index.mark_clean(rows.newest(), rows.last_range_tombstone());
         }
 
         // Clear the sealed rows while holding this lock. Otherwise a thread that is waiting for the

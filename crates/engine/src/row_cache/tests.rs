@@ -45,8 +45,8 @@ fn content(reader: &dyn Reader) -> Pairs {
 }
 
 fn any_key() -> impl Strategy<Value = Bytes> {
-    // Keys whose third byte is `D` are records, which are cached.
-    prop_oneof!["[ab]{1,5}", "a[ab]D[ab]{0,2}"].prop_map(Bytes::from)
+    // Keys whose third byte is `D` or `E` are records and elements, which are cached.
+    prop_oneof!["[ab]{1,5}", "a[ab]D[ab]{0,2}", "aaE[ab]{0,3}"].prop_map(Bytes::from)
 }
 
 fn any_edit() -> impl Strategy<Value = Edit> {
@@ -54,6 +54,8 @@ fn any_edit() -> impl Strategy<Value = Edit> {
         8 => (any_key(), ".{0,9}").prop_map(|(key, value)| Edit::Put { key, value: value.into() }),
         4 => any_key().prop_map(|key| Edit::Delete { key }),
         1 => (any_key(), any_key()).prop_map(|(from, to)| Edit::DeleteRange { from, to }),
+        1 => ("aaE[ab]{0,2}", "aaE[abc]{0,2}")
+            .prop_map(|(from, to)| Edit::DeleteRange { from: from.into(), to: to.into() }),
     ]
 }
 
