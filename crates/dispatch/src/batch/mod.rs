@@ -67,7 +67,7 @@ use flin_groups::{LeadershipProof, STEP_BYTES_MAX};
 use flin_resp::Protocol;
 use flin_storage::ids::{PartitionId, Timestamp};
 
-pub(crate) use self::dispatch::{Outcome, Requester};
+pub(crate) use self::dispatch::Requester;
 use self::location::Location;
 use self::receipt::EarlierReplies;
 pub(crate) use self::reply::ClientReply;

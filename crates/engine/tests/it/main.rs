@@ -9,3 +9,4 @@ mod log_reclaim;
 mod log_use;
 mod model;
 mod processes;
+mod row_cache;

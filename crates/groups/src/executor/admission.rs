@@ -148,8 +148,8 @@ impl Admission for BatchAdmission<'_> {
         self.request.removed_rows += removed_rows;
         self.check(write, demand).map_err(|error| self.stop(AdmissionStop::Refused(error)))?;
 
-        let queues = &self.executor.worker.wait_queues;
-        if queues.is_used() {
+        let groups = &self.executor.worker;
+        if groups.wait_queues.is_used() {
             let (known, new) = match is_sliced {
                 true => (&self.unawaited, &mut self.request.unawaited),
                 false => (&self.pushes, &mut self.request.pushes),
@@ -158,7 +158,7 @@ impl Admission for BatchAdmission<'_> {
                 let push = (partition, key.clone());
                 if !known.contains(&push)
                     && !new.contains(&push)
-                    && queues.has_waiters(partition, key)
+                    && groups.has_waiters(partition, key)
                 {
                     new.push(push);
                 }

@@ -13,6 +13,11 @@ use crate::mailbox::Groups;
 use crate::wait::queue::TURN_TIMEOUT_MS;
 
 impl Groups {
+    /// Returns whether a push to `key` has to wait for blocked clients.
+    pub fn has_waiters(&self, partition: PartitionId, key: &Bytes) -> bool {
+        self.wait_queues.has_waiters(partition, key)
+    }
+
     /// Waits for the waiters' turns that `pushes` triggered. Earlier turns are ignored, because the
     /// writer may itself be a waiter that is moving a value during its turn.
     pub(crate) async fn serve_blocked_clients(

@@ -22,6 +22,7 @@ mod scripts;
 mod server;
 mod session;
 mod shards;
+mod shared_commits;
 mod streams;
 mod topics;
 mod tracking;

@@ -102,6 +102,11 @@ impl TestNode {
         }
     }
 
+    /// Returns whether a client is in this leader's wait queue for `key`.
+    pub fn has_waiters(&self, key: &'static str) -> bool {
+        self.groups.has_waiters(super::partition(key), &key.into())
+    }
+
     /// Returns the number of transaction runs that this node has started, including retries.
     pub fn transaction_runs(&self) -> u64 {
         let mut registry = Registry::default();

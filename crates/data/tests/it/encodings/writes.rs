@@ -361,3 +361,9 @@ fn receipt_writes_keep_their_encoding() {
     pin_write(receipt(ReceiptWrite::Store(a())), "2c016bac0205010161");
     pin_write(receipt(ReceiptWrite::Settle), "2c016bac020502");
 }
+
+#[test]
+fn copied_record_keeps_its_encoding() {
+    let record = flin_data::keys::Record::string(None, a()).into();
+    pin_write(Write::PutRecord { key: k(), record }, "2d016b020161");
+}

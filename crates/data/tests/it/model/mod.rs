@@ -264,6 +264,7 @@ impl Model {
                 Reply::Bytes(value)
             }
             Write::Json { .. }
+            | Write::PutRecord { .. }
             | Write::Receipt { .. }
             | Write::Transaction { .. }
             | Write::Restore { .. }

@@ -49,6 +49,7 @@ fn recording_of_level_1_has_every_write_of_that_level() {
         "QueueWrite::Reject",
         "TopicGroupWrite::Drain",
         // Added in level 6.
+        "Write::PutRecord",
         "Write::Receipt",
         "TopicWrite::Delete",
     ]);
@@ -83,6 +84,7 @@ fn recording_of_level_2_has_every_write_of_that_level() {
         "RestoreWrite::InquireFormat5",
         "TopicGroupWrite::Drain",
         // Added in level 6.
+        "Write::PutRecord",
         "Write::Receipt",
         "RestoreWrite::InquireFormat6",
         "TopicWrite::Delete",
@@ -118,6 +120,7 @@ fn recordings_have_every_write_of_level_3() {
         "RestoreWrite::InquireFormat5",
         "TopicGroupWrite::Drain",
         // Added in level 6.
+        "Write::PutRecord",
         "Write::Receipt",
         "RestoreWrite::InquireFormat6",
         "TopicWrite::Delete",
@@ -172,7 +175,7 @@ impl Coverage {
     fn add_all(&mut self, writes: &[Write]) {
         for write in writes {
             note! { self, write, Write:
-                Set SetMany GetDel GetEx Delete Increment Append SetRange Expire Persist Rename
+                Set SetMany GetDel GetEx Delete Increment Append SetRange Expire Persist Rename PutRecord
                 Receipt
                 CompareAndSet Atomic IfUnchanged Ask String Members List SortedSet Json Queue
                 Stream Topic Transaction Restore Database Flush ExpireDue IndexTimers
