@@ -26,6 +26,7 @@ const TIMEOUT: Duration = Duration::from_secs(180);
 const WRITES_AND_READS: &str = "
     60000  1 SET k:# VALUE
     300000 16 SET k:# VALUE
+    100000 16 SET new:#:# VALUE
     60000  1 GET k:#
     200000 16 GET k:#";
 
@@ -43,13 +44,19 @@ const OTHER_COMMANDS: &str = r#"
     20000 8 SADD set1 #
     20000 8 SADD set2 #
     20000 8 ZADD sorted # m:#
+    20000 1 ZADD sorted # m:#
     10000 8 ZRANK sorted m:#
-    20000 8 RPUSH list VALUE
+    30000 8 RPUSH list VALUE
     10000 8 LPOP list
+    5000  8 BLPOP list 1
+    5000  8 LMOVE list moved LEFT RIGHT
+    5000  8 COPY k:# copied REPLACE
     5000  8 JSON.SET document $ {"id":1,"name":"a","tags":["a",2.5],"size":{"a":1}}
     10000 8 JSON.SET document $.size.a 2
     10000 8 JSON.GET document $.size.a
     20000 8 XADD stream * field #
+    1     1 EVAL redis.pcall('XGROUP','CREATE',KEYS[1],'group',0) 1 stream
+    5000  8 XREADGROUP GROUP group consumer COUNT 1 BLOCK 1000 STREAMS stream >
     40000 1 Q.PUSH queue VALUE
     10000 1 Q.POP queue
     20000 1 EVAL return~redis.call('Q.ACK',KEYS[1],redis.call('Q.TAKE',KEYS[1])[1][2]) 1 queue
