@@ -48,9 +48,7 @@ impl CrashTest {
                 Ok(())
             }
             _ => {
-                let found = Model::of(&self.log).expect("read everything");
-                assert_eq!(&found, self.now(), "what readers see");
-                Ok(())
+                Model::of(&self.log).map(|found| assert_eq!(&found, self.now(), "what readers see"))
             }
         };
         if let Err(error) = result {
