@@ -22,7 +22,7 @@ async fn slow_log_has_commands_and_keys_but_no_other_arguments() {
 }
 
 #[tokio::test]
-async fn slow_log_is_bounded_and_leaves_out_blocking_commands() {
+async fn slow_log_is_bounded_and_leaves_out_commands_that_wait() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     for _ in 0..130 {
@@ -34,7 +34,7 @@ async fn slow_log_is_bounded_and_leaves_out_blocking_commands() {
         "-ERR count should be greater than or equal to -1"
     );
     assert_eq!(wire.query("SLOWLOG RESET").await, "OK");
-    wire.query("BLPOP list 0").await;
+    wire.query("BLPOP empty 0.01").await;
     assert_eq!(wire.query("SLOWLOG LEN").await, ":1", "RESET itself is logged");
 }
 
