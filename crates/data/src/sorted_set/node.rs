@@ -5,9 +5,8 @@
 //! by the child's id and count.
 
 use std::ops::Range;
-use std::vec::Drain;
 
-use bytes::{BufMut, Bytes};
+use bytes::BufMut;
 
 use crate::sorted_set::layout::{Entry, MemberKey, SCORE_BYTES, corruption_error};
 use flin_storage::engine::Result;
@@ -21,14 +20,15 @@ const BYTES_MIN: usize = BYTES_MAX / 4;
 const NUMBER_BYTES: usize = 6;
 /// The spare capacity for one more slot, so that inserting into a decoded node does not reallocate.
 const SPARE_BYTES: usize = 160;
+/// The offset of the first slot, which follows the height.
+const FIRST_OFFSET: usize = 1;
 
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(super) struct Node {
-    /// The node's height in the tree, which is 0 for a leaf.
-    pub height: u8,
-    slots: Vec<u8>,
+    /// The node's persisted form.
+    bytes: Vec<u8>,
     /// The offset at which each slot starts.
-    offsets: Vec<usize>,
+    offsets: Vec<u16>,
     /// The number of entries in the leaves of this subtree.
     count: u64,
 }
@@ -42,49 +42,66 @@ pub(super) struct Child {
 
 impl Node {
     pub fn empty(height: u8) -> Node {
-        Node { height, ..Node::default() }
+        Node { bytes: vec![height], offsets: Vec::new(), count: 0 }
     }
 
-    pub fn decode(bytes: &[u8]) -> Result<Node> {
-        // Copy the bytes first, which brings them into the CPU cache. Otherwise the search for
-        // slots would stall on a memory access at each slot.
-        let (&height, stored) = bytes.split_first().ok_or_else(corruption_error)?;
-        let mut slots = Vec::with_capacity(stored.len() + SPARE_BYTES);
-        slots.extend_from_slice(stored);
-
-        let fixed_bytes = SCORE_BYTES + if height == 0 { 0 } else { 2 * NUMBER_BYTES };
-        let mut offsets = Vec::with_capacity(slots.len() / 16 + 1);
-        let mut offset = 0;
-        while let Some(first) = slots.get(offset + SCORE_BYTES) {
-            offsets.push(offset);
-            offset += fixed_bytes + MemberKey::size_bytes(*first);
-        }
-        if offset != slots.len() || offsets.is_empty() {
+    pub fn decode(stored: &[u8]) -> Result<Node> {
+        if stored.is_empty() || stored.len() > 2 * BYTES_MAX {
             return Err(corruption_error());
         }
-        Ok(Node::of_slots(height, slots, offsets))
+
+        // Copy the bytes first, which brings them into the CPU cache. Otherwise the search for
+        // slots would stall on a memory access at each slot.
+        let mut bytes = Vec::with_capacity(stored.len() + SPARE_BYTES);
+        bytes.extend_from_slice(stored);
+
+        let fixed_bytes = SCORE_BYTES + if bytes[0] == 0 { 0 } else { 2 * NUMBER_BYTES };
+        let mut offsets = Vec::with_capacity(bytes.len() / 16 + 1);
+        let mut offset = FIRST_OFFSET;
+        while let Some(&first) = bytes.get(offset + SCORE_BYTES) {
+            // Members often have the same length. While they do, the next offset does not depend on
+            // the byte that is being loaded, so the CPU can load many of them in parallel.
+            let length = fixed_bytes + MemberKey::size_bytes(first);
+            while bytes.get(offset + SCORE_BYTES) == Some(&first) {
+                offsets.push(offset as u16);
+                offset += length;
+            }
+        }
+        if offset != bytes.len() || offsets.is_empty() {
+            return Err(corruption_error());
+        }
+        Ok(Node::of_slots(bytes, offsets))
     }
 
-    fn of_slots(height: u8, slots: Vec<u8>, offsets: Vec<usize>) -> Node {
-        let node = Node { height, slots, offsets, count: 0 };
+    fn of_slots(bytes: Vec<u8>, offsets: Vec<u16>) -> Node {
+        let node = Node { bytes, offsets, count: 0 };
         Node { count: node.count_in(0..node.slot_count()), ..node }
     }
 
-    /// Encodes the node for storage, prefixed with `head`.
-    pub fn encode(&self, head: &[u8]) -> Bytes {
-        [head, &[self.height], &self.slots].concat().into()
+    /// Returns the node's persisted form.
+    pub fn into_bytes(self) -> Vec<u8> {
+        self.bytes
+    }
+
+    /// Returns the node's height in the tree, which is 0 for a leaf.
+    pub fn height(&self) -> u8 {
+        self.bytes[0]
     }
 
     pub fn is_leaf(&self) -> bool {
-        self.height == 0
+        self.height() == 0
     }
 
     pub fn is_overfull(&self) -> bool {
-        self.slots.len() > BYTES_MAX
+        self.slot_bytes() > BYTES_MAX
     }
 
     pub fn is_underfull(&self) -> bool {
-        self.slots.len() < BYTES_MIN
+        self.slot_bytes() < BYTES_MIN
+    }
+
+    fn slot_bytes(&self) -> usize {
+        self.bytes.len() - FIRST_OFFSET
     }
 
     pub fn slot_count(&self) -> usize {
@@ -92,7 +109,7 @@ impl Node {
     }
 
     pub fn entry(&self, slot: usize) -> Entry<'_> {
-        Entry::parse(&self.slots[self.offsets[slot]..]).expect("a slot begins with an entry")
+        Entry::parse(&self.bytes[self.offsets[slot].into()..]).expect("a slot begins with an entry")
     }
 
     pub fn child(&self, slot: usize) -> Child {
@@ -103,7 +120,7 @@ impl Node {
     /// Returns the number that ends at offset `end`. Reading a full eight bytes is safe because an
     /// entry always precedes the number.
     fn number_ending_at(&self, end: usize) -> u64 {
-        let bytes = self.slots[..end].last_chunk().expect("an entry has more than two bytes");
+        let bytes = self.bytes[..end].last_chunk().expect("an entry has more than two bytes");
         u64::from_be_bytes(*bytes) & ((1 << (8 * NUMBER_BYTES)) - 1)
     }
 
@@ -162,60 +179,82 @@ impl Node {
         Ok(slots.start)
     }
 
-    pub fn insert_child(&mut self, slot: usize, id: u64, child: &Node) {
+    /// Replaces `slots` with a reference to `child`.
+    pub fn put_child(&mut self, slots: Range<usize>, id: u64, child: &Node) {
         let mut numbers = [0; 2 * NUMBER_BYTES];
         let mut rest = &mut numbers[..];
         rest.put_uint(id, NUMBER_BYTES);
         rest.put_uint(child.count(), NUMBER_BYTES);
-        self.insert(slot, child.entry(0), &numbers);
+        self.put(slots, child.entry(0), &numbers);
     }
 
-    /// Inserts a slot containing `entry`. In a branch, `numbers` holds the child's encoded id and
-    /// count.
-    pub fn insert(&mut self, slot: usize, entry: Entry<'_>, numbers: &[u8]) {
+    /// Replaces `slots`, which may be empty, with one slot containing `entry`. In a branch,
+    /// `numbers` holds the child's encoded id and count.
+    pub fn put(&mut self, slots: Range<usize>, entry: Entry<'_>, numbers: &[u8]) {
+        let slot = slots.start;
         let start = self.offset(slot);
-        let end = self.slots.len();
-        let length = entry.size_bytes() + numbers.len();
-        self.slots.resize(end + length, 0);
-        self.slots.copy_within(start..end, start + length);
+        self.resize(slots.clone(), entry.size_bytes() + numbers.len());
+        if slots.len() != 1 {
+            self.offsets.splice(slots, [start as u16]);
+        }
 
-        let mut gap = &mut self.slots[start..];
+        let mut gap = &mut self.bytes[start..];
         entry.write(&mut gap);
         gap.put_slice(numbers);
-        self.offsets[slot..].iter_mut().for_each(|offset| *offset += length);
-        self.offsets.insert(slot, start);
         self.count += self.count_in(slot..slot + 1);
     }
 
-    /// Removes a slot. The slot's bytes remain readable until the result is dropped.
-    pub fn remove(&mut self, slot: usize) -> Drain<'_, u8> {
-        let range = self.offset(slot)..self.offset(slot + 1);
-        self.count -= self.count_in(slot..slot + 1);
+    pub fn remove(&mut self, slot: usize) {
+        self.resize(slot..slot + 1, 0);
         self.offsets.remove(slot);
-        self.offsets[slot..].iter_mut().for_each(|offset| *offset -= range.len());
-        self.slots.drain(range)
+    }
+
+    /// Discards the content of `slots`, and moves the later slots so that `length` bytes remain in
+    /// their place.
+    fn resize(&mut self, slots: Range<usize>, length: usize) {
+        self.count -= self.count_in(slots.clone());
+        let old_end = self.offset(slots.end);
+        let new_end = self.offset(slots.start) + length;
+        if new_end == old_end {
+            return;
+        }
+
+        let old_length = self.bytes.len();
+        let new_length = old_length + new_end - old_end;
+        self.bytes.resize(old_length.max(new_length), 0);
+        self.bytes.copy_within(old_end..old_length, new_end);
+        self.bytes.truncate(new_length);
+
+        let shift = (new_end as u16).wrapping_sub(old_end as u16);
+        for offset in &mut self.offsets[slots.end..] {
+            *offset = offset.wrapping_add(shift);
+        }
     }
 
     /// Moves the second half of the bytes to a new node.
     pub fn split(&mut self) -> Node {
-        let slot = self.offsets.partition_point(|offset| *offset < self.slots.len() / 2);
+        let middle = FIRST_OFFSET + self.slot_bytes() / 2;
+        let slot = self.offsets.partition_point(|offset| usize::from(*offset) < middle);
         let start = self.offset(slot);
-        let offsets = self.offsets.drain(slot..).map(|offset| offset - start).collect();
+        let shift = (start - FIRST_OFFSET) as u16;
+        let offsets = self.offsets.drain(slot..).map(|offset| offset - shift).collect();
 
-        let second = Node::of_slots(self.height, self.slots.split_off(start), offsets);
+        let second = Node::of_slots([&[self.height()], &self.bytes[start..]].concat(), offsets);
+        self.bytes.truncate(start);
         self.count -= second.count;
         second
     }
 
-    pub fn merge(mut self, next: Node) -> Node {
-        self.offsets.extend(next.offsets.iter().map(|offset| offset + self.slots.len()));
-        self.slots.extend(next.slots);
+    /// Appends the slots of the `next` sibling.
+    pub fn append(&mut self, next: &Node) {
+        let shift = self.slot_bytes() as u16;
+        self.offsets.extend(next.offsets.iter().map(|offset| offset + shift));
+        self.bytes.extend_from_slice(&next.bytes[FIRST_OFFSET..]);
         self.count += next.count;
-        self
     }
 
     fn offset(&self, slot: usize) -> usize {
-        self.offsets.get(slot).copied().unwrap_or(self.slots.len())
+        self.offsets.get(slot).map_or(self.bytes.len(), |offset| (*offset).into())
     }
 }
 
@@ -232,12 +271,12 @@ mod tests {
         for (slot, member) in [&b""[..], &[255; 128], &[b'x'; 129]].into_iter().enumerate() {
             let mut leaf = Node::empty(0);
             let key = MemberKey::encode(member);
-            leaf.insert(0, Entry { score: Score(-1), key: MemberKey(&key) }, &[]);
-            branch.insert_child(slot, ids[slot], &leaf);
-            ends.push(branch.encode(&[]).len());
+            leaf.put(0..0, Entry { score: Score(-1), key: MemberKey(&key) }, &[]);
+            branch.put_child(slot..slot, ids[slot], &leaf);
+            ends.push(branch.bytes.len());
         }
 
-        let bytes = branch.encode(&[]);
+        let bytes = branch.into_bytes();
         let decoded = Node::decode(&bytes).unwrap();
         let children = [0, 1, 2].map(|slot| (decoded.child(slot).id, decoded.child(slot).count));
         assert_eq!(children, ids.map(|id| (id, 1)));

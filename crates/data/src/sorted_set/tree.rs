@@ -5,6 +5,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::mem;
 use std::ops::{ControlFlow, Range};
 use std::rc::Rc;
 
@@ -42,7 +43,7 @@ type VisitEntry<'a> = &'a mut dyn FnMut(Entry<'_>) -> Result<ControlFlow<()>>;
 impl<E: Elements> Tree<E> {
     pub fn open(metadata: Bytes, elements: E) -> Result<Self> {
         let (last_id, root) = if metadata.is_empty() {
-            (0, Node::default())
+            (0, Node::empty(0))
         } else {
             let mut input = Decoder::new(metadata);
             (input.varint().map_err(|_| corruption_error())?, Node::decode(&input.rest())?)
@@ -111,12 +112,14 @@ impl<E: Elements> Tree<E> {
         let child = parent.child(slot);
         if let Some(cached) = self.cache.borrow().get(&child.id) {
             let node = cached.node.clone();
-            return node.filter(|node| node.height < parent.height).ok_or_else(corruption_error);
+            return node
+                .filter(|node| node.height() < parent.height())
+                .ok_or_else(corruption_error);
         }
 
         let bytes = self.elements.get(&node_element(child.id))?.ok_or_else(corruption_error)?;
         let node = Rc::new(Node::decode(&bytes)?);
-        if node.height != parent.height - 1 || node.count() != child.count {
+        if node.height() != parent.height() - 1 || node.count() != child.count {
             return Err(corruption_error());
         }
 
@@ -129,21 +132,24 @@ impl<E: Elements> Tree<E> {
 
 impl Tree<Collection<'_>> {
     pub fn insert(&mut self, rank: u64, entry: Entry<'_>) -> Result<()> {
-        self.edit(rank, |leaf, slot| leaf.insert(slot, entry, &[]))
+        self.edit(rank, |leaf, slot| leaf.put(slot..slot, entry, &[]))
     }
 
     /// Removes an entry and returns its encoded form.
     pub fn remove(&mut self, rank: u64) -> Result<Vec<u8>> {
-        self.edit(rank, |leaf, slot| {
-            (slot < leaf.slot_count()).then(|| leaf.remove(slot).collect())
-        })?
-        .ok_or_else(corruption_error)
+        let remove = |leaf: &mut Node, slot| {
+            let entry = (slot < leaf.slot_count()).then(|| leaf.entry(slot).encode())?;
+            leaf.remove(slot);
+            Some(entry)
+        };
+        self.edit(rank, remove)?.ok_or_else(corruption_error)
     }
 
     /// Removes all entries, along with all other elements of the collection.
     pub fn clear(&mut self) {
         self.elements.clear();
-        (self.root, self.last_id, self.cache) = Default::default();
+        self.root = Node::empty(0).into();
+        (self.last_id, self.cache) = Default::default();
         self.is_changed = true;
     }
 
@@ -152,35 +158,41 @@ impl Tree<Collection<'_>> {
         let Tree { mut elements, root, last_id, cache, is_changed: true } = self else { return };
         for (id, cached) in cache.into_inner().into_iter().filter(|(_, cached)| cached.is_dirty) {
             let element = node_element(id);
-            match (cached.stored_bytes, cached.node) {
-                (None, Some(node)) => elements.insert_new(element, node.encode(&[])),
-                (Some(old), Some(node)) => elements.replace(element, old, node.encode(&[])),
+            let bytes = cached.node.map(|node| Rc::unwrap_or_clone(node).into_bytes().into());
+            match (cached.stored_bytes, bytes) {
+                (None, Some(bytes)) => elements.insert_new(element, bytes),
+                (Some(old), Some(bytes)) => elements.replace(element, old, bytes),
                 (Some(old), None) => elements.remove_existing(element, old),
                 (None, None) => {}
             }
         }
 
-        let mut head = Vec::new();
-        put_varint(&mut head, last_id);
-        elements.metadata = if root.slot_count() > 0 { root.encode(&head) } else { Bytes::new() };
+        elements.metadata = Bytes::new();
+        if root.slot_count() > 0 {
+            let mut head = Vec::new();
+            put_varint(&mut head, last_id);
+            let mut bytes = Rc::unwrap_or_clone(root).into_bytes();
+            bytes.splice(..0, head);
+            elements.metadata = bytes.into();
+        }
         elements.touch();
     }
 
     /// Calls `edit` with the leaf and the slot of `rank`, then rebalances the tree.
     fn edit<T>(&mut self, rank: u64, edit: impl FnOnce(&mut Node, usize) -> T) -> Result<T> {
-        let mut root = Rc::unwrap_or_clone(std::mem::take(&mut self.root));
-        let result = self.edit_below(&mut root, rank, edit)?;
+        let mut root = mem::replace(&mut self.root, Node::empty(0).into());
+        let result = self.edit_below(Rc::make_mut(&mut root), rank, edit)?;
 
         // Add a level if the root is too large, or remove one if the root has a single child.
         if root.is_overfull() {
-            let mut parent = Node::empty(root.height + 1);
+            let mut parent = Node::empty(root.height() + 1);
             let id = self.new_id();
-            self.attach(&mut parent, 0, id, root);
-            root = parent;
+            self.attach(&mut parent, 0..0, id, root);
+            root = parent.into();
         } else if !root.is_leaf() && root.slot_count() == 1 {
-            root = self.detach(&mut root, 0)?;
+            root = self.take_child(&root, 0)?;
         }
-        (self.root, self.is_changed) = (root.into(), true);
+        (self.root, self.is_changed) = (root, true);
         Ok(result)
     }
 
@@ -194,44 +206,48 @@ impl Tree<Collection<'_>> {
             return Ok(edit(node, rank as usize));
         }
 
-        let (mut slot, rank) = node.locate(rank);
+        let (slot, rank) = node.locate(rank);
         let id = node.child(slot).id;
-        let mut child = self.detach(node, slot)?;
-        let result = self.edit_below(&mut child, rank, edit)?;
+        let mut child = self.take_child(node, slot)?;
+        let result = self.edit_below(Rc::make_mut(&mut child), rank, edit)?;
 
         // Merge an underfull child with its next sibling, or with its previous sibling if it is the
         // last child.
-        if child.is_underfull() && slot < node.slot_count() {
-            child = child.merge(self.detach(node, slot)?);
+        let mut slots = slot..slot + 1;
+        if child.is_underfull() && slots.end < node.slot_count() {
+            let next = self.take_child(node, slots.end)?;
+            Rc::make_mut(&mut child).append(&next);
+            slots.end += 1;
         } else if child.is_underfull() && slot > 0 {
-            slot -= 1;
-            child = self.detach(node, slot)?.merge(child);
+            slots.start -= 1;
+            let next = mem::replace(&mut child, self.take_child(node, slots.start)?);
+            Rc::make_mut(&mut child).append(&next);
         }
-        self.attach(node, slot, id, child);
+        self.attach(node, slots, id, child);
         Ok(result)
     }
 
-    /// Removes a child from the tree and returns it.
-    fn detach(&mut self, parent: &mut Node, slot: usize) -> Result<Node> {
+    /// Removes a child's node from the tree and returns it. The caller must replace its slot.
+    fn take_child(&mut self, parent: &Node, slot: usize) -> Result<Rc<Node>> {
         let child = self.child(parent, slot)?;
         self.set_node(parent.child(slot).id, None);
-        parent.remove(slot);
-        Ok(Rc::unwrap_or_clone(child))
+        Ok(child)
     }
 
-    /// Inserts a child into the tree, splitting it in two if it is too large.
-    fn attach(&mut self, parent: &mut Node, slot: usize, id: u64, mut child: Node) {
+    /// Puts a child in the place of `slots`, splitting it in two if it is too large.
+    fn attach(&mut self, parent: &mut Node, mut slots: Range<usize>, id: u64, mut child: Rc<Node>) {
         if child.is_overfull() {
             let second_id = self.new_id();
-            self.attach(parent, slot, second_id, child.split());
+            self.attach(parent, slots.clone(), second_id, Rc::make_mut(&mut child).split().into());
+            slots.end = slots.start;
         }
-        parent.insert_child(slot, id, &child);
+        parent.put_child(slots, id, &child);
         self.set_node(id, Some(child));
     }
 
-    fn set_node(&mut self, id: u64, node: Option<Node>) {
+    fn set_node(&mut self, id: u64, node: Option<Rc<Node>>) {
         let cached = self.cache.get_mut().entry(id).or_default();
-        (cached.node, cached.is_dirty) = (node.map(Rc::new), true);
+        (cached.node, cached.is_dirty) = (node, true);
     }
 
     fn new_id(&mut self) -> u64 {
