@@ -1,7 +1,9 @@
 //! Serves the requests that a peer [forwards](super::forward).
 
-use std::mem;
+use std::collections::VecDeque;
+use std::future::poll_fn;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use flin_dispatch::Services;
@@ -12,8 +14,8 @@ use flin_proto::peer::{ForwardBatch, ForwardRequest, ForwardResult, ForwardResul
 use futures::StreamExt;
 use futures::stream::{BoxStream, FuturesUnordered};
 use prost::Message as _;
-use tokio::sync::mpsc;
-use tokio::task::yield_now;
+use tokio::sync::{mpsc, watch};
+use tokio::task::{JoinSet, yield_now};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Response, Status, Streaming};
@@ -30,9 +32,11 @@ const FORWARDED_MAX: usize = 16_384;
 const RESULTS_MAX: usize = 256;
 /// The size at which a response is full.
 const RESULTS_BYTES: usize = 1 << 20;
-/// The time after which a response is full. Reads from memory never suspend, so they would
-/// otherwise occupy the event loop.
-const RESULTS_TIME: Duration = Duration::from_millis(2);
+/// The maximum number of requests that share a task.
+const TASK_REQUESTS_MAX: usize = 32;
+/// The time after which a task yields. Reads from memory never suspend, so they would otherwise
+/// occupy the event loop.
+const TASK_TIME: Duration = Duration::from_millis(2);
 /// The maximum number of responses queued for a call.
 const QUEUED_RESPONSES_MAX: usize = 8;
 
@@ -44,7 +48,7 @@ pub(super) fn start(
     requests: Streaming<ForwardBatch>,
 ) -> Response<BoxStream<'static, Result<ForwardResults, Status>>> {
     let ended = CancellationToken::new();
-    let server = Server { groups: peers.groups.clone(), services: services.clone() };
+    let server = Arc::new(Server { groups: peers.groups.clone(), services: services.clone() });
 
     let token = Token::random();
     let mut expected = peers.links.expect(Purpose::Forward, token);
@@ -72,43 +76,82 @@ async fn end_together(ended: CancellationToken, task: impl Future<Output = ()>) 
     ended.run_until_cancelled(task).await;
 }
 
-#[derive(Clone)]
 struct Server {
     groups: Groups,
     services: Arc<Services>,
 }
 
 impl Server {
-    /// Runs the requests concurrently, until the connection ends.
+    /// Runs the requests concurrently, until the connection ends. This task only reads and writes
+    /// the frames. The requests run in other tasks, which idle event loops can take over.
     async fn serve(
-        self,
+        self: Arc<Self>,
         mut requests: Receiver<ForwardBatch, Socket>,
         mut responses: Sender<ForwardResults, Socket>,
     ) {
-        let mut working = FuturesUnordered::new();
-        let mut response = OpenResponse::default();
+        let (finished, mut changes) = watch::channel(Finished::default());
+        let mut tasks = JoinSet::new();
+        let mut in_progress = 0;
+
         loop {
-            let has_results = !response.results.is_empty();
+            let has_results = !changes.borrow_and_update().results.is_empty();
             tokio::select! {
                 biased;
-                Some(result) = working.next(), if !response.is_full => response.add(result),
                 is_open = responses.ready(), if has_results || responses.needs_flush() => {
                     if !is_open {
                         return;
                     }
-
-                    let OpenResponse { results, is_full, .. } = mem::take(&mut response);
                     if has_results {
+                        let results = take_response(&finished);
+                        in_progress -= results.len();
                         responses.push(ForwardResults { results });
                     }
-                    if is_full {
-                        yield_now().await;
+                }
+                _ = changes.changed(), if !has_results => {}
+                Some(ended) = tasks.join_next() => if ended.is_err() {
+                    return;
+                },
+                batch = requests.next(), if in_progress < FORWARDED_MAX => {
+                    let Some(batch) = batch else { return };
+                    in_progress += batch.requests.len();
+
+                    let mut requests = batch.requests.into_iter();
+                    while requests.len() > 0 {
+                        let share = requests.by_ref().take(TASK_REQUESTS_MAX).collect();
+                        tasks.spawn(self.clone().run_all(share, finished.clone()));
                     }
                 }
-                batch = requests.next(), if working.len() < FORWARDED_MAX => {
-                    let Some(batch) = batch else { return };
-                    working.extend(batch.requests.into_iter().map(|request| self.run(request)));
+            }
+        }
+    }
+
+    /// Runs `requests` concurrently, and adds each result to `finished`.
+    async fn run_all(
+        self: Arc<Self>,
+        requests: Vec<ForwardRequest>,
+        finished: watch::Sender<Finished>,
+    ) {
+        let mut working: FuturesUnordered<_> =
+            requests.into_iter().map(|request| self.run(request)).collect();
+        let mut resumed = Instant::now();
+
+        while !working.is_empty() {
+            if resumed.elapsed() >= TASK_TIME {
+                yield_now().await;
+                resumed = Instant::now();
+            }
+
+            // A request may read a large value whenever it is polled, so the requests pause while
+            // a full response is waiting for the peer.
+            let next = poll_fn(|context| {
+                if finished.borrow().is_full() {
+                    return Poll::Ready(None);
                 }
+                working.poll_next_unpin(context)
+            });
+            match next.await {
+                Some(result) => _ = finished.send_if_modified(|finished| finished.add(result)),
+                None => _ = finished.subscribe().wait_for(|finished| !finished.is_full()).await,
             }
         }
     }
@@ -121,24 +164,37 @@ impl Server {
     }
 }
 
-/// The results that are being collected for the next response.
+/// The results that have not been sent yet.
 #[derive(Default)]
-struct OpenResponse {
-    results: Vec<ForwardResult>,
+struct Finished {
+    results: VecDeque<ForwardResult>,
     bytes: usize,
-    /// The time at which the first result was added.
-    started: Option<Instant>,
-    is_full: bool,
 }
 
-impl OpenResponse {
-    fn add(&mut self, result: ForwardResult) {
+impl Finished {
+    /// Adds a result, and returns whether it is the only one.
+    fn add(&mut self, result: ForwardResult) -> bool {
         self.bytes += result.encoded_len();
-        self.results.push(result);
-
-        let elapsed = self.started.get_or_insert_with(Instant::now).elapsed();
-        self.is_full = self.results.len() >= RESULTS_MAX
-            || self.bytes >= RESULTS_BYTES
-            || elapsed >= RESULTS_TIME;
+        self.results.push_back(result);
+        self.results.len() == 1
     }
+
+    /// Returns whether the results fill a response.
+    fn is_full(&self) -> bool {
+        self.results.len() >= RESULTS_MAX || self.bytes >= RESULTS_BYTES
+    }
+}
+
+/// Removes the results for one response, and wakes the tasks that have paused.
+fn take_response(finished: &watch::Sender<Finished>) -> Vec<ForwardResult> {
+    let mut response = Finished::default();
+    finished.send_modify(|finished| {
+        while !response.is_full()
+            && let Some(result) = finished.results.pop_front()
+        {
+            response.add(result);
+        }
+        finished.bytes -= response.bytes;
+    });
+    response.results.into()
 }
