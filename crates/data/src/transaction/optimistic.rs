@@ -1,6 +1,7 @@
 //! Runs an optimistic transaction on its coordinator, where its changes are invisible to other
 //! clients.
 
+mod commit;
 mod copies;
 
 use std::borrow::Cow;
@@ -9,6 +10,7 @@ use std::slice;
 
 use bytes::Bytes;
 
+pub use self::commit::Commit;
 use crate::apply::context::{ApplyContext, PartitionRun};
 use crate::apply::write_buffer::WriteBuffer;
 use crate::collection::Elements;
@@ -16,14 +18,14 @@ use crate::database::Database;
 use crate::event::EventLog;
 use crate::key_map::KeyMap;
 use crate::keys::{PartitionState, Record};
-use crate::limits::{PREPARE_BYTES_MAX, TRANSACTION_BYTES_MAX};
+use crate::limits::TRANSACTION_BYTES_MAX;
 use crate::operation::{Read, Write};
 use crate::partitioner::Partitioner;
 use crate::reply::Reply;
 use crate::transaction::all_keys;
 use crate::transaction::fetch::{Fetch, Rows};
-use crate::transaction::operation::{Growth, NEVER_REMOVED, Prepare};
-use crate::transaction::paged_copy::{PagedCopy, PagedResult, is_staged};
+use crate::transaction::operation::Growth;
+use crate::transaction::paged_copy::{PagedCopy, is_staged};
 use crate::transaction::remote::{Abort, ReadSet, RemoteReader, Source};
 use crate::transaction::scope::{Call, KeyAccess, Located, Scope, Transaction};
 use flin_storage::engine;
@@ -60,20 +62,6 @@ pub struct OptimisticTxn {
     has_written: bool,
     /// See [`OptimisticTxn::with_restart_for_lock`].
     restarts_for_lock: bool,
-}
-
-/// Everything that a coordinator needs to commit a transaction.
-pub struct Commit {
-    /// The `Prepare` for each participant.
-    pub prepares: BTreeMap<PartitionId, Prepare>,
-    /// The copy that must be staged before preparing.
-    pub copy: Option<PagedCopy>,
-    /// The large results that must be staged before preparing.
-    pub results: Vec<PagedResult>,
-    /// The partitions in which the transaction has read a queue, a stream or a topic. Until a
-    /// partition has seen its first transaction, keys of these types may change without getting a
-    /// new version.
-    pub with_messages: Vec<PartitionId>,
 }
 
 /// An optimistic transaction's state for one partition.
@@ -198,56 +186,6 @@ impl OptimisticTxn {
     /// Returns the keys that the transaction has used.
     pub fn keys(&self) -> impl Iterator<Item = &Bytes> {
         self.shares.values().flat_map(|share| share.buffered.names())
-    }
-
-    /// Ends the transaction and builds the requests that commit it.
-    ///
-    /// # Errors
-    /// Returns [`Abort::TooLarge`] if a `Prepare` does not fit in a log entry.
-    pub fn into_commit(mut self) -> Result<Commit, Abort> {
-        self.shares.retain(|_, share| share.buffered.names().next().is_some());
-        let has_messages = |share: &Share| {
-            let mut records = share.buffered.names().flat_map(|key| &share.read_set.records[key]);
-            records.any(|record| !record.kind.is_always_versioned())
-        };
-        let with_messages = self.shares.iter().filter(|(_, share)| has_messages(share));
-        let with_messages = with_messages.map(|(partition, _)| *partition).collect();
-
-        let copy = self.paged_copy;
-        let mut results = Vec::new();
-        let copied_to = copy.as_ref().map(|copy| self.partitioner.partition_of(&copy.to));
-        let participants: Vec<PartitionId> = self.shares.keys().copied().collect();
-        let prepare = |(partition, Share { read_set, buffered, watched, ids_given, growth })| {
-            let mark = |key: &Bytes| {
-                let mark = match (&read_set.records[key], read_set.omitted_marks.get(key)) {
-                    (_, Some(mark)) => *mark,
-                    (Some(record), None) => record.mark(),
-                    (None, None) => watched.get(key).map_or(0, |mark| NEVER_REMOVED.max(*mark)),
-                };
-                (key.clone(), mark)
-            };
-            let mut prepare = Prepare {
-                participants: participants.clone(),
-                read_index: read_set.indexes.0,
-                marks: buffered.names().map(mark).collect(),
-                changes: buffered.into_changes(),
-                growth,
-                ids_given: u32::try_from(ids_given).unwrap_or(u32::MAX),
-            };
-
-            // Each partition has only one staging key per transaction, and a paged copy takes
-            // precedence.
-            let may_stage = copied_to != Some(partition);
-            if let Some(page_elements) = self.page_elements.filter(|_| may_stage) {
-                results.extend(PagedResult::take(&mut prepare.changes, page_elements));
-            }
-
-            let fits = prepare.size_bytes() <= PREPARE_BYTES_MAX;
-            if fits { Ok((partition, prepare)) } else { Err(Abort::TooLarge) }
-        };
-
-        let prepares = self.shares.into_iter().map(prepare).collect::<Result<_, _>>()?;
-        Ok(Commit { prepares, copy, results, with_messages })
     }
 }
 

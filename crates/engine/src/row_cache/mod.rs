@@ -282,7 +282,7 @@ impl<E: Engine> RowCache<E> {
         self.flusher.as_ref().map(JoinHandle::thread)
     }
 
-    /// Has the flusher thread build the filter, or runs one step of that if there is no such thread.
+    /// Has the flusher thread build the filter. Without that thread, runs one step of the work.
     fn build_filter(&self) {
         match self.flusher() {
             Some(flusher) => flusher.unpark(),
@@ -402,8 +402,7 @@ impl<E: Engine> Engine for RowCache<E> {
     }
 
     fn preload(&self, keys: &mut dyn Iterator<Item = &[u8]>) -> Result<()> {
-        let Shared { index, .. } = &*self.shared;
-        let hashed = keys.map(|key| (index.hash(key), key));
+        let hashed = keys.map(|key| (self.shared.index.hash(key), key));
         let is_stored =
             |(hash, key): &(_, &[u8])| is_user_record(key) && self.shared.is_on_disk(*hash, key);
         let missing: Vec<_> = hashed.filter(is_stored).collect();

@@ -33,7 +33,7 @@ pub(super) struct BatchAdmission<'a> {
     /// before the batch replies.
     pushes: Vec<(PartitionId, Bytes)>,
     /// The keys with blocked clients that earlier transactions have pushed to. The batch only waits
-    /// for these clients if it goes on to pop from such a key (docs/internals/execution.md).
+    /// for these clients if it later pops from such a key (docs/internals/execution.md).
     unawaited: Vec<(PartitionId, Bytes)>,
 }
 

@@ -175,8 +175,8 @@ impl Coverage {
     fn add_all(&mut self, writes: &[Write]) {
         for write in writes {
             note! { self, write, Write:
-                Set SetMany GetDel GetEx Delete Increment Append SetRange Expire Persist Rename PutRecord
-                Receipt
+                Set SetMany GetDel GetEx Delete Increment Append SetRange Expire Persist Rename
+                PutRecord Receipt
                 CompareAndSet Atomic IfUnchanged Ask String Members List SortedSet Json Queue
                 Stream Topic Transaction Restore Database Flush ExpireDue IndexTimers
             }

@@ -46,7 +46,7 @@ impl Connection<'_> {
         let is_queued = self.session.transaction.is_open()
             && command.is_none_or(|command| !command.has(Flag::NoMulti));
 
-        // The requests behind an attempt may be submitted again, so they must not affect the session.
+        // A request behind an attempt may be submitted again, so it must not affect the session.
         let follows_attempt = pipeline.first_attempt().is_some();
         if follows_attempt && !command.is_some_and(|known| only_uses_keys(known, arguments)) {
             return Flow::Barrier;

@@ -21,7 +21,7 @@ impl Connection<'_> {
             && self.port.options.stats.pause.deadline(self.is_write_request(request)).is_some()
     }
 
-    /// Waits until the first postponed request may run. Returns false if the connection closes first.
+    /// Waits until the next request may run. Returns false if the connection closes first.
     pub(super) async fn wait_out_pause(&mut self) -> io::Result<bool> {
         let writes = self.postponed.front().is_some_and(|request| self.is_write_request(request));
         loop {
