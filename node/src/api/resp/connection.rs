@@ -373,7 +373,7 @@ impl Connection<'_> {
         self.session.stale_reads.note_replies();
 
         let elapsed = began.elapsed();
-        let duration = (!may_block).then_some(elapsed);
+        let duration = (!may_block && pipeline.declined() != Some(0)).then_some(elapsed);
         self.sampler.finish(&self.port.options, &self.session.info, duration);
         let latency = Latency::new(elapsed);
 
