@@ -251,6 +251,12 @@ pub trait Engine: Reader + Send + Sync + 'static {
         Poll::Ready(())
     }
 
+    /// Returns an error if an earlier write has failed in the background, after which the engine
+    /// accepts no more writes.
+    fn check(&self) -> Result<()> {
+        Ok(())
+    }
+
     /// Blocks until everything that was written before the call is on stable storage.
     fn flush(&self) -> Result<()>;
 

@@ -270,12 +270,16 @@ impl<E: Engine> RowCache<E> {
     fn wait_for_capacity(&self) -> Result<()> {
         let bytes = self.shared.dirty().active.read().size_bytes();
         while !self.seal_if_full() {
-            self.finish_flush()?;
+            self.shared.finish_flush(self.flusher())?;
         }
 
         // Flush an oversized batch right away, so that its large values are not in memory at the
         // same time as the next batch's.
-        if bytes >= self.dirty_bytes_max.saturating_mul(2) { self.finish_flush() } else { Ok(()) }
+        if bytes >= self.dirty_bytes_max.saturating_mul(2) {
+            self.shared.finish_flush(self.flusher())
+        } else {
+            Ok(())
+        }
     }
 
     fn flusher(&self) -> Option<&Thread> {
@@ -288,10 +292,6 @@ impl<E: Engine> RowCache<E> {
             Some(flusher) => flusher.unpark(),
             None => _ = self.shared.build_filter(),
         }
-    }
-
-    fn finish_flush(&self) -> Result<()> {
-        self.shared.finish_flush(self.flusher())
     }
 
     fn flush_rows(&self) -> Result<()> {
@@ -384,6 +384,10 @@ impl<E: Engine> Engine for RowCache<E> {
 
     fn poll_caught_up(&self, context: &mut Context<'_>) -> Poll<()> {
         self.shared.poll_caught_up(self.dirty_bytes_max, context)
+    }
+
+    fn check(&self) -> Result<()> {
+        self.shared.check()
     }
 
     fn flush(&self) -> Result<()> {

@@ -53,6 +53,10 @@ pub fn flush(
     log: &dyn Log,
     budget_bytes: u64,
 ) -> Result<Option<BTreeMap<GroupId, LogIndex>>, EngineError> {
+    // Do not leave a failure for the next write to find. A failed engine cannot produce snapshots,
+    // and a leader whose majority needs one would never commit, and so never write, again.
+    engine.check()?;
+
     let applied = |group| Ok(GroupState::load(engine, group)?.map(|state| state.applied));
     let persisted = |group| match is_active(Bug::TruncateUnflushed) {
         true => applied(group),

@@ -4,6 +4,7 @@ mod catch_up;
 mod confirmed_reads;
 mod defects;
 mod disk_reads;
+mod engine_failure;
 mod event_loop;
 mod eviction;
 mod executor;
