@@ -21,12 +21,14 @@ use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicU64, AtomicUsize, fence};
 
 use flin_data::keys::{RecordHeader, Space, indexes, partition_range, space_range};
-use flin_storage::engine::{KeyRange, Reader, Result};
+use flin_storage::engine::{Engine, KeyRange, Reader, Result};
 use flin_storage::ids::{PARTITIONS_MAX, PartitionId};
 use flin_storage::mutant::{Bug, is_active};
 use flin_storage::mutex::lock;
 
+use super::RowCache;
 use super::index::{Index, KeyHash};
+use super::shared::Shared;
 
 /// The maximum number of keys per word. At this load the false positive rate is 10%, or higher if
 /// keys have an expiry. A scan gives up at half of this load.
@@ -60,6 +62,39 @@ struct Scan {
     count: usize,
     is_installing: bool,
     has_given_up: bool,
+}
+
+impl<E: Engine> RowCache<E> {
+    /// Enables a filter of the stored keys that uses `bytes` of memory. Use this only
+    /// on a new row cache whose engine has a hash index.
+    pub fn with_key_filter(self, bytes: usize) -> Self {
+        self.shared.key_filter.get_or_init(|| KeyFilter::new(None, bytes));
+        self.build_filter();
+        self
+    }
+
+    /// Works like [`RowCache::with_key_filter`] for an engine with a single `partition`, and also
+    /// allows [blind writes](Engine::allows_blind_write). The engine needs no hash index.
+    pub fn with_blind_writes(self, partition: PartitionId, bytes: usize) -> Self {
+        self.shared.key_filter.get_or_init(|| KeyFilter::new(Some(partition), bytes));
+        self.build_filter();
+        self
+    }
+
+    /// Returns whether the filter shows that the engine has neither an expiry nor elements for
+    /// `key`. The result is only a hint, because a flush can make it stale.
+    pub fn has_plain_record_or_none(&self, key: &[u8]) -> bool {
+        let Shared { key_filter, index, .. } = &*self.shared;
+        key_filter.get().is_some_and(|filter| filter.is_plain_or_absent(index.hash(key)))
+    }
+
+    /// Has the flusher thread build the filter. Without that thread, runs one step of the work.
+    pub(super) fn build_filter(&self) {
+        match self.flusher() {
+            Some(flusher) => flusher.unpark(),
+            None => _ = self.shared.build_filter(),
+        }
+    }
 }
 
 impl KeyFilter {
@@ -224,11 +259,10 @@ mod tests {
     use bytes::Bytes;
     use flin_data::keys::EngineKey;
     use flin_fakes::MemoryEngine;
-    use flin_storage::engine::{Edit, Engine, WriteBatch};
+    use flin_storage::engine::{Edit, WriteBatch};
 
     use super::*;
-    use crate::row_cache::shared::Shared;
-    use crate::row_cache::{RowCache, RowCacheOptions};
+    use crate::row_cache::RowCacheOptions;
 
     fn key(number: u32) -> Bytes {
         EngineKey::Data(&number.to_be_bytes()).to_bytes(PartitionId(0))

@@ -76,7 +76,6 @@ use flin_storage::ids::PartitionId;
 use flin_storage::mutant::{Bug, is_active};
 
 use self::index::PREFETCHED_KEYS;
-use self::key_filter::KeyFilter;
 use self::last_uses::LastUses;
 pub use self::overcount::exact_state;
 use self::shared::Shared;
@@ -147,22 +146,6 @@ impl<E: Engine> RowCache<E> {
         self
     }
 
-    /// Enables a [filter](key_filter) of the stored keys that uses `bytes` of memory. Use this only
-    /// on a new row cache whose engine has a hash index.
-    pub fn with_key_filter(self, bytes: usize) -> Self {
-        self.shared.key_filter.get_or_init(|| KeyFilter::new(None, bytes));
-        self.build_filter();
-        self
-    }
-
-    /// Works like [`RowCache::with_key_filter`] for an engine with a single `partition`, and also
-    /// allows [blind writes](Engine::allows_blind_write). The engine needs no hash index.
-    pub fn with_blind_writes(self, partition: PartitionId, bytes: usize) -> Self {
-        self.shared.key_filter.get_or_init(|| KeyFilter::new(Some(partition), bytes));
-        self.build_filter();
-        self
-    }
-
     /// Enables tracking of each record's [last use](Engine::last_use), using `bytes` of memory at
     /// eight bytes per record.
     pub fn with_last_uses(self, bytes: usize) -> Self {
@@ -178,13 +161,6 @@ impl<E: Engine> RowCache<E> {
     ) -> Self {
         self.shared.before_flush.get_or_init(|| Box::new(prepare));
         self
-    }
-
-    /// Returns whether the filter shows that the engine has neither an expiry nor elements for
-    /// `key`. The result is only a hint, because a flush can make it stale.
-    pub fn has_plain_record_or_none(&self, key: &[u8]) -> bool {
-        let Shared { key_filter, index, .. } = &*self.shared;
-        key_filter.get().is_some_and(|filter| filter.is_plain_or_absent(index.hash(key)))
     }
 
     /// Signals that `key` was just written, but not on behalf of a user, so its record should not
@@ -270,28 +246,20 @@ impl<E: Engine> RowCache<E> {
     fn wait_for_capacity(&self) -> Result<()> {
         let bytes = self.shared.dirty().active.read().size_bytes();
         while !self.seal_if_full() {
-            self.shared.finish_flush(self.flusher())?;
+            self.finish_flush()?;
         }
 
         // Flush an oversized batch right away, so that its large values are not in memory at the
         // same time as the next batch's.
-        if bytes >= self.dirty_bytes_max.saturating_mul(2) {
-            self.shared.finish_flush(self.flusher())
-        } else {
-            Ok(())
-        }
+        if bytes >= self.dirty_bytes_max.saturating_mul(2) { self.finish_flush() } else { Ok(()) }
     }
 
     fn flusher(&self) -> Option<&Thread> {
         self.flusher.as_ref().map(JoinHandle::thread)
     }
 
-    /// Has the flusher thread build the filter. Without that thread, runs one step of the work.
-    fn build_filter(&self) {
-        match self.flusher() {
-            Some(flusher) => flusher.unpark(),
-            None => _ = self.shared.build_filter(),
-        }
+    fn finish_flush(&self) -> Result<()> {
+        self.shared.finish_flush(self.flusher())
     }
 
     fn flush_rows(&self) -> Result<()> {
