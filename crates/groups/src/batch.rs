@@ -4,6 +4,7 @@
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use flin_data::operation::WaiterId;
 use flin_data::partitioner::Partitioner;
 use flin_data::receipt::{Ticket, Verdict};
 use flin_data::transaction::{Abort, Slice, Transaction};
@@ -71,6 +72,11 @@ pub trait RequestBatch: Send {
     /// overtake the clients that are blocked on its keys.
     fn may_pop(&self, _position: usize) -> bool {
         false
+    }
+
+    /// Returns the key and the id of the blocked client whose pop is the first request.
+    fn waiter(&self) -> Option<(Bytes, WaiterId)> {
+        None
     }
 
     /// Returns the ticket under which the batch's writes run, and the partition of its

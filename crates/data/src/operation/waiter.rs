@@ -1,6 +1,8 @@
 //! Defines what blocking commands wait for, and the requests that a blocked client's node sends to
 //! the key's leader. None of this is persisted (docs/internals/execution.md).
 
+use std::cmp::Ordering;
+
 use bytes::Bytes;
 
 use crate::codec::{Decoder, Encoder, Malformed, Wire, wire};
@@ -77,27 +79,41 @@ impl Wire for WaitFor {
 
 /// The id of a blocked client. The client that has waited longest has the smallest id.
 #[wire]
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WaiterId {
     /// The time at which the client started waiting, according to its node's clock.
     pub since: Timestamp,
     /// The node that the client is connected to.
     pub node: NodeId,
     /// The waiter's sequence number on that node. The highest bit stores
-    /// [`WaiterId::takes_several`], because leaders running 0.3.0 do not accept an additional
-    /// field.
+    /// [`WaiterId::is_exclusive`].
     pub sequence: u64,
 }
 
 impl WaiterId {
     /// Creates the id of the waiter with sequence number `number` on `node`.
-    pub fn new(since: Timestamp, node: NodeId, number: u64, takes_several: bool) -> Self {
-        WaiterId { since, node, sequence: number | u64::from(takes_several) << 63 }
+    pub fn new(since: Timestamp, node: NodeId, number: u64, is_exclusive: bool) -> Self {
+        WaiterId { since, node, sequence: number | u64::from(is_exclusive) << 63 }
     }
 
-    /// Returns whether the waiter may take several items in one turn.
-    pub fn takes_several(self) -> bool {
+    /// Returns whether the waiter needs its turn alone, because it may take several items, or takes
+    /// its item in a transaction across Raft groups.
+    pub fn is_exclusive(self) -> bool {
         self.sequence >> 63 == 1
+    }
+}
+
+impl Ord for WaiterId {
+    fn cmp(&self, other: &Self) -> Ordering {
+        // The rotation makes the flag less significant than the sequence number.
+        let rank = |id: &WaiterId| (id.since, id.node, id.sequence.rotate_left(1));
+        rank(self).cmp(&rank(other))
+    }
+}
+
+impl PartialOrd for WaiterId {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
     }
 }
 

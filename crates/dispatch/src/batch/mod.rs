@@ -58,6 +58,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use flin_commands::{Mode, RunReport, Scheduling};
+use flin_data::operation::WaiterId;
 use flin_data::partitioner::Partitioner;
 use flin_data::receipt::{Ticket, Verdict};
 use flin_data::transaction::{Abort, Slice, Transaction};
@@ -74,6 +75,7 @@ pub(crate) use self::reply::ClientReply;
 use self::request::{Content, LocatedRequest};
 use self::scheduling::Bulk;
 pub use self::serve::serve_batch;
+use self::typed::TypedRequest;
 use self::waiters::PushedKeys;
 use crate::errors;
 use crate::transaction::optimistic::Interrupt;
@@ -381,6 +383,12 @@ impl flin_groups::RequestBatch for RequestBatch {
 
     fn may_pop(&self, position: usize) -> bool {
         waiters::may_pop(&self.requests[position])
+    }
+
+    fn waiter(&self) -> Option<(Bytes, WaiterId)> {
+        let content = &self.requests[0].content;
+        let Content::Typed(TypedRequest { waiter: Some(id), .. }) = content else { return None };
+        Some((content.keys().swap_remove(0), *id))
     }
 
     fn ticket(&self) -> Option<(PartitionId, &Ticket)> {

@@ -3,11 +3,12 @@
 
 use bytes::Bytes;
 use flin_commands::{HandlerStop, Tx};
-use flin_data::operation::{Read, Refusal, Reply, Write};
+use flin_data::operation::{Read, Refusal, Reply, WaiterId, Write};
 use flin_groups::routing::requests::Operations;
 use flin_proto::peer;
 use flin_proto::peer::typed_request::Operations as Encoded;
 use flin_resp::Value;
+use flin_storage::ids::{NodeId, Timestamp};
 
 /// Operations on arbitrary keys that run atomically. If one operation is rejected, the other
 /// operations are not rolled back.
@@ -16,11 +17,14 @@ pub(crate) struct TypedRequest {
     /// Reads with their expected replies. The operations only run if all the replies match.
     pub(crate) conditions: Vec<(Read, Reply)>,
     pub(crate) operations: Operations,
+    /// The blocked client that pops from the first key. The leader runs such pops in the order of
+    /// the key's wait queue.
+    pub(crate) waiter: Option<WaiterId>,
 }
 
 impl From<Operations> for TypedRequest {
     fn from(operations: Operations) -> Self {
-        TypedRequest { conditions: Vec::new(), operations }
+        TypedRequest { conditions: Vec::new(), operations, waiter: None }
     }
 }
 
@@ -95,6 +99,11 @@ impl TypedRequest {
             operations: Some(operations),
             conditions: Read::encode_all(&conditions),
             expected: Reply::encode_all(&expected),
+            waiter: self.waiter.map(|WaiterId { since, node, sequence }| peer::Waiter {
+                since_ms: since.0,
+                node: node.0,
+                sequence,
+            }),
         }
     }
 
@@ -106,6 +115,11 @@ impl TypedRequest {
             Encoded::Reads(bytes) => Operations::Reads(Read::decode_all(bytes).ok()?),
         };
         let conditions = conditions.into_iter().zip(expected).collect();
-        Some(TypedRequest { conditions, operations })
+        let waiter = message.waiter.map(|peer::Waiter { since_ms, node, sequence }| WaiterId {
+            since: Timestamp(since_ms),
+            node: NodeId(node),
+            sequence,
+        });
+        Some(TypedRequest { conditions, operations, waiter })
     }
 }

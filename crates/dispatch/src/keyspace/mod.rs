@@ -123,6 +123,15 @@ impl<'a> Keyspace<'a> {
         single_reply(self.run(Operations::Writes(vec![write])).await?)
     }
 
+    /// Executes the pop of a blocked client, after the pops of the clients that are ahead of
+    /// `waiter` in the key's wait queue.
+    pub(crate) async fn pop(&self, write: Write, waiter: WaiterId) -> Result<Reply> {
+        write.check()?;
+        let request =
+            TypedRequest { waiter: Some(waiter), ..Operations::Writes(vec![write]).into() };
+        single_reply(checked(self.run_typed(vec![request]).await?.remove(0), 1, true)?)
+    }
+
     /// Executes a single read and returns its reply.
     pub async fn read(&self, read: Read) -> Result<Reply> {
         read.check()?;
@@ -183,7 +192,7 @@ impl<'a> Keyspace<'a> {
     ) -> Result<Option<Vec<Reply>>> {
         let count = writes.len();
         let has_conditions = !conditions.is_empty();
-        let request = TypedRequest { conditions, operations: Operations::Writes(writes) };
+        let request = TypedRequest { conditions, ..Operations::Writes(writes).into() };
         let mut result = self.run_typed(vec![request]).await?.remove(0);
 
         // If the conditions hold, the replies end with an extra marker. Otherwise there are no

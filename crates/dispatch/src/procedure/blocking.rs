@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use flin_commands::procedure::{LAST_ENTRY, Source, Wait};
 use flin_commands::{Mode, Operation};
+use flin_data::keys::Kind;
 use flin_data::operation::{
     ConsumerGroupWrite, EntryId, ListWrite, Read, Refusal, Reply, SortedSetWrite, StreamRead,
     StreamWrite, WaitFor, WaiterId, WaiterRequest, WaiterStep, Write,
@@ -123,9 +124,20 @@ impl Run<'_> {
         let is_taker = sources.iter().any(consumes_data);
         let since = self.clock().now();
         let node = self.context.topology.node;
-        let several = sources.iter().any(takes_several);
-        is_taker
-            .then(|| WaiterId::new(since, node, SEQUENCE.fetch_add(1, Ordering::Relaxed), several))
+        let is_exclusive =
+            sources.iter().any(|source| takes_several(source) || self.spans_groups(source));
+        is_taker.then(|| {
+            WaiterId::new(since, node, SEQUENCE.fetch_add(1, Ordering::Relaxed), is_exclusive)
+        })
+    }
+
+    /// Returns whether the source's operation moves a value to another Raft group. This node
+    /// coordinates such a move, so the leader cannot order it among the other waiters' pops.
+    fn spans_groups(&self, source: &Source) -> bool {
+        let Operation::Write(write) = &source.operation else { return false };
+        let topology = self.context.topology;
+        let group_of = |key: &Bytes| topology.group_of(topology.partitioner.partition_of(key));
+        write.keys().iter().any(|key| group_of(key) != group_of(&source.key))
     }
 
     /// Leaves the wait queues. If a leader misses this request, it removes the waiter later on its
@@ -290,7 +302,13 @@ impl Run<'_> {
 
     async fn execute(&self, source: &Source) -> Result<Reply> {
         match source.operation.clone() {
-            Operation::Write(write) => self.keyspace.write(write).await,
+            Operation::Write(write) => match self.waiter {
+                // Consumer groups do not compete with each other, and each has one turn at a time.
+                Some(waiter) if source.awaited.kind() != Kind::Stream => {
+                    self.keyspace.pop(write, waiter).await
+                }
+                _ => self.keyspace.write(write).await,
+            },
             Operation::Read(read) if source.ends_on_deletion => {
                 self.seen.read(&self.keyspace, &source.key, read).await
             }

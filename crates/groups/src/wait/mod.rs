@@ -2,5 +2,6 @@
 //! they are woken.
 
 mod blocked_clients;
+mod pop_order;
 pub(crate) mod queue;
 mod waiter;

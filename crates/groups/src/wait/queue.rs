@@ -19,6 +19,8 @@ use flin_storage::ids::{NodeId, PartitionId, Timestamp};
 use flin_storage::mutex::lock;
 use tokio::sync::Notify;
 
+use crate::wait::pop_order::Pop;
+
 /// How long a waiter's node has to use a turn or to renew its request.
 pub(super) const TURN_TIMEOUT_MS: u64 = 500;
 /// The interval between sweeps for waiters whose nodes have failed.
@@ -47,7 +49,7 @@ pub(crate) struct AddedItems {
 /// The clients that are waiting on one key.
 #[derive(Debug, Default)]
 pub(crate) struct WaitQueue {
-    waiters: BTreeMap<WaiterId, Waiter>,
+    pub(super) waiters: BTreeMap<WaiterId, Waiter>,
     /// The sequence number of the last push.
     pub(crate) last_push: Option<u64>,
     /// Notified whenever a turn ends.
@@ -55,19 +57,20 @@ pub(crate) struct WaitQueue {
 }
 
 #[derive(Debug)]
-struct Waiter {
+pub(super) struct Waiter {
     what: WaitFor,
     is_watcher: bool,
     /// The time at which the waiter is removed unless its node renews the request.
     expires_ms: u64,
-    turn: Option<Turn>,
+    pub(super) turn: Option<Turn>,
+    pub(super) pop: Pop,
     /// Whether the awaited stream has been deleted since the waiter's last request arrived.
     is_deleted: bool,
-    wake: Arc<Notify>,
+    pub(super) wake: Arc<Notify>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Turn {
+pub(super) struct Turn {
     /// The sequence number of the push that granted the turn.
     push: u64,
     /// The latest push that relies on this turn being passed on, instead of granting a turn of its
@@ -207,6 +210,7 @@ impl WaitQueue {
             is_watcher,
             expires_ms,
             turn,
+            pop: Pop::Outstanding,
             is_deleted: false,
             wake: wake.clone(),
         };
@@ -232,7 +236,7 @@ impl WaitQueue {
         }
     }
 
-    fn pushed(&mut self, push: u64, count: usize) {
+    pub(super) fn pushed(&mut self, push: u64, count: usize) {
         self.last_push = Some(push);
         let turn =
             Turn { push, last_push: push, is_for_one: count != usize::MAX, is_accepted: false };
@@ -255,8 +259,8 @@ impl WaitQueue {
 
     /// Grants `turn` to the first `count` idle waiters that are waiting for `what`.
     ///
-    /// A waiter that takes several items could take the items meant for the waiters ahead of it, so
-    /// it always has its turn alone. Turns that cannot be granted yet are granted later, as the
+    /// An [exclusive](WaiterId::is_exclusive) waiter could take the items meant for other waiters,
+    /// so it always has its turn alone. Turns that cannot be granted yet are granted later, as the
     /// current ones are passed on.
     fn grant_turns(&mut self, turn: Turn, what: &WaitFor, mut count: usize) {
         let mut before: Option<&mut Waiter> = None;
@@ -264,7 +268,7 @@ impl WaitQueue {
             if count == 0 {
                 return;
             }
-            if id.takes_several() {
+            if id.is_exclusive() {
                 let is_first = before.is_none();
                 let holder = before.unwrap_or(waiter);
                 holder.begin(turn);
@@ -302,6 +306,7 @@ impl WaitQueue {
         }
         waiter.turn = None;
         self.turn_ended.notify_waiters();
+        self.release_next_pop();
         true
     }
 
@@ -321,6 +326,9 @@ impl WaitQueue {
                 self.grant_turns(turn, &waiter.what, 1);
             }
             self.turn_ended.notify_waiters();
+        }
+        if !waiter.is_watcher {
+            self.release_next_pop();
         }
     }
 
@@ -405,6 +413,18 @@ mod tests {
             queue.accept(last);
             queue.leave(last, true);
         }
+    }
+
+    #[test]
+    fn exclusive_waiter_keeps_its_place_within_a_millisecond() {
+        let first = WaiterId::new(Timestamp(11), NodeId(1), 0, true);
+        let second = WaiterId::new(Timestamp(11), NodeId(1), 1, false);
+        let mut queue = WaitQueue::default();
+        for id in [second, first] {
+            queue.join(id, &WaitFor::Value, false, 100);
+        }
+        queue.pushed(0, 1);
+        assert_eq!(queue.in_turn(&(0..1)), [first]);
     }
 
     #[test]

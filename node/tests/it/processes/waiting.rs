@@ -131,6 +131,30 @@ async fn longest_waiter_is_served_before_a_pop_that_follows_the_push() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
+async fn values_that_are_pushed_together_go_to_the_waiters_in_order() {
+    assert_holds(async |cluster, key| {
+        // Whichever node leads, one of its clients waits behind clients whose pops take longer to
+        // reach it.
+        let pop = format!("BLPOP {key} 0");
+        let moving = format!("BLMOVE {key} busy LEFT LEFT 0");
+        let mut waiters = Vec::new();
+        for (place, request) in [&pop, &moving, &pop, &pop, &pop, &moving].into_iter().enumerate() {
+            waiters.push(blocked(cluster, place % 3, request).await);
+        }
+        connect(cluster, 0).await.query(&format!("RPUSH {key} v0 v1 v2 v3 v4 v5")).await;
+
+        for (place, waiter) in waiters.iter_mut().enumerate() {
+            if !next_reply(waiter).await.contains(&format!("v{place}")) {
+                return false;
+            }
+        }
+        true
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn blocked_move_to_another_partition_completes_before_the_push_returns() {
     assert_holds(async |cluster, key| {
         let mut is_gone = true;

@@ -45,12 +45,18 @@ impl Router {
     }
 
     async fn try_execute_batch(&self, batch: &SharedBatch) -> Result<BatchProgress, RequestError> {
-        let (partition, request_bytes) = {
+        let (partition, request_bytes, waiter) = {
             let batch = lock(batch);
-            (batch.partition(0), batch.request_bytes())
+            (batch.partition(0), batch.request_bytes(), batch.waiter())
         };
 
         let queues = &self.groups.wait_queues;
+        let mut pop_permit = None;
+        if let Some((key, id)) = waiter {
+            let earlier_pops = queues.wait_for_earlier_pops(&*self.clock, partition, key, id);
+            pop_permit = Some(Box::pin(earlier_pops).await);
+        }
+
         let mut fetched = Vec::new();
         while fetched.len() <= FETCHES_MAX {
             let first_push = queues.next_push();
@@ -60,6 +66,7 @@ impl Router {
             let submitted =
                 SubmittedBatch { batch, partition, request_bytes, fetched: known, answer };
             self.groups.execute(Request::Batch(submitted));
+            drop(pop_permit.take());
 
             let BatchOutcome { progress, needed, awaited } =
                 match with_timeout(&*self.clock, OUTCOME_TIMEOUT, outcome).await {
