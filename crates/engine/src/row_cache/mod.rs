@@ -319,10 +319,7 @@ impl<E: Engine> Reader for RowCache<E> {
     fn peek(&self, key: &[u8]) -> Option<Option<Bytes>> {
         let hash = is_user_record(key).then(|| self.shared.index.hash(key))?;
         self.shared.note_use(hash, key);
-        match self.shared.find(hash, key) {
-            Some(row) => row.is_small().then(|| row.into_value()),
-            None => self.shared.is_absent(hash, key).then_some(None),
-        }
+        self.shared.peek(hash, key)
     }
 
     fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {

@@ -21,7 +21,7 @@ use super::generations::Generations;
 use super::index::{Index, KeyHash, Reuse, Slot};
 use super::key_filter::KeyFilter;
 use super::last_uses::LastUses;
-use super::row::{POISONED, Row, SMALL_VALUE_BYTES_MAX, Sequence};
+use super::row::{POISONED, Row, SMALL_VALUE_BYTES_MAX, Sequence, Version};
 
 /// How often the flusher checks for deletions that slow down reads.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -147,7 +147,11 @@ impl<E: Engine> Shared<E> {
         // published between the two reads.
         let published = self.published();
         let version = self.index.read(hash, key)?.version;
-        (version.since <= published && !self.index.may_be_hidden(&version)).then_some(version.row)
+        self.is_visible(&version, published).then_some(version.row)
+    }
+
+    fn is_visible(&self, version: &Version, published: Sequence) -> bool {
+        version.since <= published && !self.index.may_be_hidden(version)
     }
 
     /// Records the lookup of a record, if the row cache [tracks
@@ -211,9 +215,14 @@ impl<E: Engine> Shared<E> {
         true
     }
 
-    /// Returns whether the record at `key` is known to be neither in the index nor in the engine.
-    pub(super) fn is_absent(&self, hash: KeyHash, key: &[u8]) -> bool {
-        self.key_filter.get().is_some() && !self.index.has(hash, key) && self.lacks(hash, key)
+    /// See [`Reader::peek`](flin_storage::engine::Reader::peek).
+    pub(super) fn peek(&self, hash: KeyHash, key: &[u8]) -> Option<Option<Bytes>> {
+        let published = self.published();
+        let Some(Slot { version, .. }) = self.index.read(hash, key) else {
+            return self.lacks(hash, key).then_some(None);
+        };
+        let is_known = self.is_visible(&version, published) && version.row.is_small();
+        is_known.then(|| version.row.into_value())
     }
 
     /// Returns whether a lookup of the record at `key` would have to ask the engine.
