@@ -62,6 +62,24 @@ pub trait Clock: Send + Sync + 'static {
     fn sleep(&self, duration: Duration) -> Sleep;
 }
 
+/// A clock that never advances, for work that needs no time. For example, replayed entries carry
+/// the time at which they were proposed.
+pub struct StoppedClock;
+
+impl Clock for StoppedClock {
+    fn now(&self) -> Timestamp {
+        Timestamp(0)
+    }
+
+    fn monotonic_us(&self) -> u64 {
+        0
+    }
+
+    fn sleep(&self, _duration: Duration) -> Sleep {
+        Box::pin(std::future::pending())
+    }
+}
+
 /// Runs `work` with a timeout. Returns `None` if it takes longer than `limit`.
 pub async fn with_timeout<T>(
     clock: &dyn Clock,

@@ -3,16 +3,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use flin_data::keys::GroupState;
 use flin_meta::ClusterState;
 use flin_storage::blocking::Blocking;
 use flin_storage::engine::Engine;
-use flin_storage::ids::{GroupId, LogIndex, NodeId, Timestamp};
+use flin_storage::ids::{GroupId, LogIndex, NodeId};
 use flin_storage::log::{Entry, Log};
 
-use crate::clock::{Clock, Sleep};
+use crate::clock::StoppedClock;
 use crate::error::Result;
 use crate::executor::Executor;
 use crate::executor::apply::{Commits, is_handover_step};
@@ -147,22 +146,4 @@ fn offline_executor(
         .into_iter()
         .try_for_each(|(group, state)| executor.add_group(group, state, Arc::default()))?;
     Ok(executor)
-}
-
-/// A clock that never advances. Replay needs no real clock, because entries carry the time at which
-/// they were proposed.
-struct StoppedClock;
-
-impl Clock for StoppedClock {
-    fn now(&self) -> Timestamp {
-        Timestamp(0)
-    }
-
-    fn monotonic_us(&self) -> u64 {
-        0
-    }
-
-    fn sleep(&self, _duration: Duration) -> Sleep {
-        Box::pin(std::future::pending())
-    }
 }

@@ -331,32 +331,16 @@ mod tests {
 
     use flin_data::command::{Committed, Content};
     use flin_data::keys::GroupState;
-    use flin_groups::clock::Sleep;
+    use flin_groups::clock::StoppedClock;
     use flin_meta::{PlannedHandover, apply_cluster};
     use flin_storage::engine::WriteBatch;
-    use flin_storage::ids::{LogIndex, Timestamp};
+    use flin_storage::ids::LogIndex;
     use flin_storage::membership::Configuration;
 
     use super::*;
     use crate::test_network::{genesis_at, run_ready_future};
 
     const SURVIVOR: NodeId = NodeId(1);
-
-    struct StoppedClock;
-
-    impl Clock for StoppedClock {
-        fn now(&self) -> Timestamp {
-            Timestamp(0)
-        }
-
-        fn monotonic_us(&self) -> u64 {
-            0
-        }
-
-        fn sleep(&self, _: Duration) -> Sleep {
-            Box::pin(std::future::pending())
-        }
-    }
 
     /// The only surviving node of three. It is already the only voter of the groups that it hosts.
     struct Survivor {
