@@ -1,5 +1,6 @@
 //! Finds the slot, partition and Raft group of a request's keys.
 
+use bytes::Bytes;
 use flin_commands::Call;
 use flin_data::partitioner::KeyLocation;
 use flin_groups::routing::requests::Topology;
@@ -31,9 +32,16 @@ impl Location {
             Content::Typed(typed) => typed.size_bytes(),
             _ => content.calls().map(Call::size_bytes).sum(),
         };
-        let mut location = Location { bytes, ..Location::default() };
+        Location { bytes, ..Location::of_keys(topology, |visit| content.each_key(visit)) }
+    }
 
-        content.each_key(&mut |key| {
+    /// Returns the location of the keys that `each_key` visits. Its size is zero.
+    pub(crate) fn of_keys(
+        topology: &Topology,
+        each_key: impl FnOnce(&mut dyn FnMut(&Bytes)),
+    ) -> Self {
+        let mut location = Location::default();
+        each_key(&mut |key| {
             let KeyLocation { slot, partition, has_family } = topology.partitioner.locate(key);
             let group = topology.group_of(partition);
 

@@ -20,12 +20,11 @@
 //! connection therefore makes no more attempts until a procedure finds data without waiting.
 
 use flin_commands::procedure::QueueAction;
-use flin_commands::{Call, Flag, Procedure};
+use flin_commands::{Call, CommandCategory, Flag, Procedure};
 use flin_storage::ids::FeatureLevel;
 
 use super::Pipeline;
 use crate::batch::location::Location;
-use crate::batch::request::Content;
 
 /// The bounds on the number of requests from a pipeline's first attempt to its end. All these
 /// requests may have to be submitted again, so the limit only grows while the attempts succeed.
@@ -62,10 +61,14 @@ impl Pipeline {
             return false;
         }
 
+        // Commands on queues make no attempts.
+        let location = Location::of_keys(&self.topology, |visit| call.each_key(visit));
+        if call.command.category != CommandCategory::Queue && self.allows_attempt(&location) {
+            return false;
+        }
+
         match call.procedure(&self.topology.partitioner) {
-            Ok(Some(Procedure::Wait(_))) => {
-                !self.allows_attempt(&Location::of(&Content::Call(call.clone()), &self.topology))
-            }
+            Ok(Some(Procedure::Wait(_))) => true,
             Ok(Some(Procedure::Queue(_, QueueAction::Take(_, wait)))) => !wait.is_zero(),
             _ => false,
         }

@@ -14,10 +14,10 @@ mod input;
 mod monitor;
 mod output;
 mod pause;
+mod postponed;
 mod pubsub;
 mod tracking;
 
-use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,6 +37,7 @@ use tokio::task::coop;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use self::postponed::{Postponed, Request};
 use super::bursts;
 use super::client::ConnectedClient;
 use super::clients::{Blocking, ConnectionInfo, connection_id};
@@ -81,9 +82,7 @@ pub(super) async fn run(port: Arc<Port>, stream: Socket, close: CancellationToke
         decoder: RequestDecoder::new(port.options.limits),
         input: BytesMut::new(),
         output: BytesMut::new(),
-        postponed: VecDeque::new(),
-        attempted: Vec::new(),
-        repeated: 0,
+        postponed: Postponed::default(),
         sampler: Sampler::new(),
         muted: Vec::new(),
         may_block: false,
@@ -118,13 +117,7 @@ struct Connection<'a> {
     reads_max: usize,
     last_pipeline_len: usize,
     sampler: Sampler,
-    /// The requests that were received together with earlier requests but must wait for the next
-    /// pipeline.
-    postponed: VecDeque<Vec<Bytes>>,
-    /// The pipeline's requests from its [first attempt](Pipeline::first_attempt) on.
-    attempted: Vec<Vec<Bytes>>,
-    /// The number of postponed requests that have already been in a pipeline.
-    repeated: usize,
+    postponed: Postponed,
     /// The messages to publish after the pipeline has run, each with the index of its reply.
     publications: Vec<(usize, Publication)>,
     has_changed_subscriptions: bool,
@@ -270,7 +263,7 @@ impl Connection<'_> {
 
     /// Returns whether the connection has received anything that it has not answered yet.
     fn has_requests(&self) -> bool {
-        !self.input.is_empty() || !self.postponed.is_empty() || self.decoder.has_failed()
+        !self.input.is_empty() || self.postponed.first().is_some() || self.decoder.has_failed()
     }
 
     /// Decodes requests from the input until no complete request is left or a pipeline limit is
@@ -293,28 +286,23 @@ impl Connection<'_> {
             && !self.session.tracking.as_ref().is_some_and(|tracking| tracking.is_starting)
         {
             self.decoder.set_limits(self.session.limits(options));
-            let next = match self.postponed.pop_front() {
-                Some(arguments) => Ok(Some(arguments)),
-                None => self.decoder.decode(&mut self.input),
+            let next = match self.postponed.pop() {
+                Some(request) => Ok(Some(request)),
+                None => self.decoder.decode(&mut self.input).map(|next| next.map(Request::new)),
             };
 
             match next {
                 Ok(None) => break,
-                Ok(Some(mut arguments)) => {
-                    bytes += arguments.iter().map(Bytes::len).sum::<usize>();
-                    let is_client_command = arguments[0].eq_ignore_ascii_case(b"client");
-                    let flow = self.take(&mut pipeline, &mut arguments);
-                    if flow != Flow::Barrier {
-                        self.repeated = self.repeated.saturating_sub(1);
-                    }
-
-                    match flow {
+                Ok(Some(mut request)) => {
+                    bytes += request.arguments.iter().map(Bytes::len).sum::<usize>();
+                    let is_client_command = request.arguments[0].eq_ignore_ascii_case(b"client");
+                    match self.take(&mut pipeline, &mut request) {
                         Flow::Continue if self.end_request(is_client_command) => {
                             self.muted.push(pipeline.len() - 1)
                         }
                         Flow::Continue => {}
                         Flow::Barrier => {
-                            self.postponed.push_front(arguments);
+                            self.postponed.put_back(request);
                             break;
                         }
                         flow => return (pipeline, flow),
@@ -359,7 +347,7 @@ impl Connection<'_> {
         let client =
             &ConnectedClient { port: self.port, stream: self.stream.tcp(), session: &self.session };
         let replies = pipeline.run(&reservation, client).await;
-        self.postpone_declined(pipeline);
+        self.postponed.put_back_declined(pipeline);
 
         let may_block = mem::take(&mut self.may_block);
         let is_unblocked =
@@ -373,7 +361,10 @@ impl Connection<'_> {
         self.session.stale_reads.note_replies();
 
         let elapsed = began.elapsed();
-        let duration = (!may_block && pipeline.declined() != Some(0)).then_some(elapsed);
+        let duration = (!may_block).then_some(elapsed);
+        if let Some(declined) = pipeline.declined() {
+            self.sampler.forget_from(declined);
+        }
         self.sampler.finish(&self.port.options, &self.session.info, duration);
         let latency = Latency::new(elapsed);
 

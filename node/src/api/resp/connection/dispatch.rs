@@ -10,6 +10,7 @@ use flin_dispatch::client_memory::MemoryReservation;
 use flin_dispatch::pipeline::Pipeline;
 use flin_resp::Value;
 
+use super::postponed::Request;
 use super::{Connection, Flow};
 use crate::api::resp::clients::Blocking;
 use crate::api::resp::commands::local::{self, Reply};
@@ -19,9 +20,10 @@ use crate::api::resp::session::{ReplyMode, is_unordered};
 use crate::api::resp::transaction::QueuedRequests;
 
 impl Connection<'_> {
-    /// Adds one request to the pipeline, or answers it immediately. `arguments` is left unchanged
-    /// if the request has to be processed [alone](Flow::Barrier).
-    pub(super) fn take(&mut self, pipeline: &mut Pipeline, arguments: &mut Vec<Bytes>) -> Flow {
+    /// Adds one request to the pipeline, or answers it immediately. `request` is left unchanged if
+    /// it has to be processed [alone](Flow::Barrier).
+    pub(super) fn take(&mut self, pipeline: &mut Pipeline, request: &mut Request) -> Flow {
+        let arguments = &mut request.arguments;
         let name = &arguments[0];
         // Drop HTTP requests. Otherwise a browser that is tricked into posting to this port would
         // execute the commands in the request body.
@@ -89,14 +91,19 @@ impl Connection<'_> {
             .or_else(|| self.session.authorize(command?, arguments).err())
             .or_else(|| pubsub_rejection(self.port, command?));
         if let Some(rejection) = rejection {
-            self.attempted.extend(follows_attempt.then(|| arguments.clone()));
+            if follows_attempt {
+                self.postponed.keep_attempted(mem::take(arguments));
+            }
             self.session.transaction.abort();
             pipeline.push_reply(position, protocol, rejection);
             return Flow::Continue;
         }
 
         let command = command.expect("unknown commands were rejected above");
-        self.sampler.request(&self.port.options, self.session.database, command, arguments);
+        self.sampler.request(pipeline.len(), command, arguments);
+        if !request.is_repeated {
+            self.sampler.sample_keys(&self.port.options, self.session.database, command, arguments);
+        }
 
         if is_queued {
             let reply = self.session.transaction.queue(arguments);
@@ -111,7 +118,7 @@ impl Connection<'_> {
             }
             return flow;
         }
-        self.add_call(pipeline, position, command, arguments)
+        self.add_call(pipeline, position, command, request)
     }
 
     /// Adds an authorized command on keys to the pipeline.
@@ -120,17 +127,18 @@ impl Connection<'_> {
         pipeline: &mut Pipeline,
         position: Option<usize>,
         command: &'static Command,
-        arguments: &mut Vec<Bytes>,
+        request: &mut Request,
     ) -> Flow {
         let session = &mut self.session;
-        let call = Call::new(command, session.database, mem::take(arguments));
+        let call = Call::new(command, session.database, mem::take(&mut request.arguments));
         pipeline.makes_attempts = session.tracking.is_none() && session.reply_mode == ReplyMode::On;
 
         // A command that waits starts a new pipeline so that it does not delay the replies to
         // earlier requests.
-        if pipeline.would_wait(&call) {
+        let would_wait = pipeline.would_wait(&call);
+        if would_wait {
             if !pipeline.is_empty() {
-                *arguments = call.arguments;
+                request.arguments = call.arguments;
                 return Flow::Barrier;
             }
             self.may_block = true;
@@ -138,31 +146,21 @@ impl Connection<'_> {
             session.info.blocking.send_replace(Blocking::Waiting);
         }
 
-        if self.repeated == 0 {
+        if !request.is_repeated {
             self.feed_monitors(command, &call.arguments);
         }
 
         let stale_reads = self.note_request(command, &call.arguments, pipeline.topology());
-        let may_repeat = pipeline.first_attempt().is_some() || command.has(Flag::Blocking);
+        let may_be_attempt = command.has(Flag::Blocking) && !would_wait;
+        let may_repeat = may_be_attempt || pipeline.first_attempt().is_some();
         let copy = may_repeat.then(|| call.arguments.clone());
         pipeline.push_call(position, self.session.protocol, call, stale_reads);
-        if pipeline.first_attempt().is_some() {
-            self.attempted.extend(copy);
+        if let Some(arguments) = copy
+            && pipeline.first_attempt().is_some()
+        {
+            self.postponed.keep_attempted(arguments);
         }
         Flow::Continue
-    }
-
-    /// Postpones the requests that `pipeline` has not run because an attempt was declined.
-    pub(super) fn postpone_declined(&mut self, pipeline: &Pipeline) {
-        let mut attempted = mem::take(&mut self.attempted);
-        let Some((first, declined)) = pipeline.first_attempt().zip(pipeline.declined()) else {
-            return;
-        };
-
-        for request in attempted.drain(declined - first..).rev() {
-            self.postponed.push_front(request);
-            self.repeated += 1;
-        }
     }
 
     /// Returns whether `command` has to wait for the versions that the pipeline's `WATCH` commands

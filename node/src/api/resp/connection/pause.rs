@@ -23,7 +23,8 @@ impl Connection<'_> {
 
     /// Waits until the next request may run. Returns false if the connection closes first.
     pub(super) async fn wait_out_pause(&mut self) -> io::Result<bool> {
-        let writes = self.postponed.front().is_some_and(|request| self.is_write_request(request));
+        let writes =
+            self.postponed.first().is_some_and(|request| self.is_write_request(&request.arguments));
         loop {
             tokio::select! {
                 biased;

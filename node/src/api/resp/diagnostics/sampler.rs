@@ -28,35 +28,50 @@ pub(in crate::api::resp) struct Sampler {
     command: &'static str,
     key: Vec<u8>,
     other_arguments: usize,
+    /// The position of that request in the pipeline.
+    position: usize,
 }
 
 impl Sampler {
     pub(in crate::api::resp) fn new() -> Self {
         let random = SmallRng::from_rng(&mut rand::rng());
-        Sampler { random, requests: 0, command: "", key: Vec::new(), other_arguments: 0 }
+        let key = Vec::new();
+        Sampler { random, requests: 0, command: "", key, other_arguments: 0, position: 0 }
     }
 
-    /// Records a request in the current pipeline.
+    /// Records the request at `position` in the current pipeline.
     pub(in crate::api::resp) fn request(
+        &mut self,
+        position: usize,
+        command: &'static Command,
+        arguments: &[Bytes],
+    ) {
+        self.requests += 1;
+        if self.key.is_empty() {
+            let key = keys(command, arguments).next();
+            self.command = command.name;
+            self.key.extend_from_slice(key.map_or(&[], |key| truncate_key(key)));
+            self.other_arguments = arguments.len() - 1 - usize::from(!self.key.is_empty());
+            self.position = position;
+        }
+    }
+
+    /// Forgets the requests from `position` on, because they move to a later pipeline.
+    pub(in crate::api::resp) fn forget_from(&mut self, position: usize) {
+        self.requests = if self.position < position { self.requests.min(position) } else { 0 };
+    }
+
+    /// Counts the keys of a request, if it is sampled.
+    pub(in crate::api::resp) fn sample_keys(
         &mut self,
         options: &RespOptions,
         database: Database,
         command: &'static Command,
         arguments: &[Bytes],
     ) {
-        // The command table lists shard channels as keys so that they can be routed. Ignore them.
-        let keys =
-            || command.keys(arguments).filter(|_| command.category != CommandCategory::PubSub);
-        self.requests += 1;
-        if self.key.is_empty() {
-            self.command = command.name;
-            self.key.extend_from_slice(keys().next().map_or(&[], |key| truncate_key(key)));
-            self.other_arguments = arguments.len() - 1 - usize::from(!self.key.is_empty());
-        }
-
         if self.random.next_u32().is_multiple_of(SAMPLE_RATE) {
             let now_ms = options.clock.monotonic_ms();
-            for key in keys().take(KEYS_MAX) {
+            for key in keys(command, arguments).take(KEYS_MAX) {
                 options
                     .stats
                     .hot_keys
@@ -95,6 +110,12 @@ impl Sampler {
         ];
         words.into_iter().flatten().collect()
     }
+}
+
+/// Returns the keys of a request. The command table lists shard channels as keys so that they can
+/// be routed, but they are left out here.
+fn keys<'a>(command: &'static Command, arguments: &'a [Bytes]) -> impl Iterator<Item = &'a Bytes> {
+    command.keys(arguments).filter(|_| command.category != CommandCategory::PubSub)
 }
 
 fn truncate_key(key: &[u8]) -> &[u8] {
