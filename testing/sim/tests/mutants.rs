@@ -71,7 +71,14 @@ fn plan(bug: Bug, seed: u64) -> Plan {
         Bug::IgnoreFeatureLevel => plan.with_upgrade(FeatureLevel::FOURTH),
         Bug::StoreFieldEarly => plan.with_upgrade(LAST_RELEASE),
         Bug::ServeExpiredLease => Plan { lease_reads: true, hides_pauses: false, ..plan },
-        Bug::ConfirmInAnyTerm => Plan { lease_reads: false, ..plan },
+        // A leader must serve reads while its Raft thread has not learned that it is deposed.
+        Bug::ConfirmInAnyTerm => {
+            let stalls = [Fault::SlowDisk(4_000), Fault::Suspend(3_000)];
+            for (planned, stall) in plan.faults.iter_mut().zip(stalls.into_iter().cycle()) {
+                (planned.fault, planned.role) = (stall, Role::Leader);
+            }
+            Plan { lease_reads: false, ..plan }
+        }
         // Most reads use a read index only with leases, or below feature level 6.
         Bug::ReadWithoutQuorum => Plan { lease_reads: true, hides_pauses: false, ..plan },
         Bug::KeepOldTransfers => Plan { snapshot_step_us: 2_000_000, ..plan },
