@@ -71,6 +71,10 @@ impl PartitionView<'_> {
 
     /// Returns the number of keys that have not expired.
     pub(super) fn key_count(&self, database: Database) -> ReadResult<u64> {
+        if !self.has_due_keys()? {
+            return Ok(self.state.keys_in(database));
+        }
+
         self.ensure_none_newly_due()?;
         let due = self.due(self.state.due_from, self.state.last_time, DUE_COUNTED_MAX)?;
         let due = due.into_iter().filter(|other| *other == database).count();
@@ -113,9 +117,7 @@ impl PartitionView<'_> {
             return Ok(Reply::Keys(KeyPage::default()));
         };
 
-        // One scan of the expiry index usually shows that no key has expired by either clock.
-        let first = self.state.due_from.min(self.state.last_time);
-        let has_due_keys = !self.due(first, self.now, 1)?.is_empty();
+        let has_due_keys = self.has_due_keys()?;
         if has_due_keys {
             self.ensure_none_newly_due()?;
         }
@@ -229,6 +231,13 @@ impl PartitionView<'_> {
             }
         }
         Ok(existing)
+    }
+
+    /// Returns whether any key has expired by either clock. This takes a single scan of the expiry
+    /// index, and usually shows that a read need not look at expiries again.
+    fn has_due_keys(&self) -> Result<bool> {
+        let first = self.state.due_from.min(self.state.last_time);
+        Ok(!self.due(first, self.now, 1)?.is_empty())
     }
 
     /// Aborts a read of all keys if any key has expired according to the reader's clock but not

@@ -160,7 +160,7 @@ impl BitRange {
         bitmap.visit(bytes_of(&positions), &mut |offset, part| {
             let outside =
                 (offset * 8..positions.start).chain(positions.end..(offset + part.len()) * 8);
-            ones += part.iter().map(|byte| byte.count_ones() as usize).sum::<usize>();
+            ones += count_ones(part);
             ones -= outside.filter(|at| is_set(part, at - offset * 8)).count();
             ControlFlow::Continue(())
         })?;
@@ -183,8 +183,10 @@ impl BitRange {
             if !bit && offset * 8 > next {
                 return ControlFlow::Break(());
             }
-            found = (offset..)
-                .zip(part)
+            let words = part.as_chunks::<8>().0.iter();
+            let start = 8 * words.take_while(|word| **word == [skipped; 8]).count();
+            found = (offset + start..)
+                .zip(&part[start..])
                 .filter(|(_, byte)| **byte != skipped)
                 .flat_map(|(byte, _)| byte * 8..byte * 8 + 8)
                 .find(|at| positions.contains(at) && is_set(part, at - offset * 8) == bit);
@@ -202,6 +204,12 @@ impl BitRange {
         let end = (from_front(self.end.unwrap_or(-1)) + 1).min(length);
         from_front(self.start) as usize * unit..end as usize * unit
     }
+}
+
+fn count_ones(bytes: &[u8]) -> usize {
+    let (words, rest) = bytes.as_chunks();
+    let in_words = words.iter().map(|word| u64::from_ne_bytes(*word).count_ones() as usize);
+    in_words.sum::<usize>() + rest.iter().map(|byte| byte.count_ones() as usize).sum::<usize>()
 }
 
 fn bytes_of(positions: &Range<usize>) -> Range<usize> {

@@ -8,6 +8,8 @@
 //!         1vvvvvnn is a value
 //! ```
 
+use std::array;
+
 use bytes::Bytes;
 
 use crate::refusal::Refusal;
@@ -100,14 +102,33 @@ impl HyperLogLog {
     /// Estimates the number of elements, using algorithm 6 from Ertl, "New cardinality estimation
     /// algorithms for HyperLogLog sketches" (2017).
     pub fn estimate(&self) -> i64 {
-        let mut histogram = [0.0; 64];
-        self.registers.iter().for_each(|register| histogram[usize::from(*register)] += 1.0);
+        let histogram = self.histogram();
         let m = REGISTERS as f64;
         let saturated = m * tau(1.0 - histogram[RANK_BITS + 1] / m);
         let sum =
             histogram[1..=RANK_BITS].iter().rfold(saturated, |sum, count| (sum + count) / 2.0);
         let alpha = 0.5 / std::f64::consts::LN_2;
         (alpha * m * m / (sum + m * sigma(histogram[0] / m))).round() as i64
+    }
+
+    /// Returns the number of registers with each value.
+    fn histogram(&self) -> [f64; 64] {
+        // Neighbouring registers use separate counters, so that an increment does not have to wait
+        // for the previous one.
+        let mut counters = [[0_u32; 64]; 8];
+        for word in self.registers.as_chunks::<8>().0 {
+            if *word == [0; 8] {
+                continue;
+            }
+            for (counts, register) in counters.iter_mut().zip(word) {
+                counts[usize::from(register % 64)] += 1;
+            }
+        }
+
+        let mut histogram: [f64; 64] =
+            array::from_fn(|value| counters.iter().map(|counts| f64::from(counts[value])).sum());
+        histogram[0] = REGISTERS as f64 - histogram[1..].iter().sum::<f64>();
+        histogram
     }
 }
 
@@ -120,6 +141,9 @@ fn sigma(x: f64) -> f64 {
 /// Computes the correction for saturated registers, which make up the fraction `1 - x` of all
 /// registers.
 fn tau(x: f64) -> f64 {
+    if x == 1.0 {
+        return 0.0;
+    }
     let roots = std::iter::successors(Some(x.sqrt()), |root| Some(root.sqrt()));
     let terms = (1..64).zip(roots).map(|(k, root)| (1.0 - root).powi(2) / 2_f64.powi(k));
     (1.0 - x - terms.sum::<f64>()) / 3.0
@@ -156,7 +180,10 @@ fn decode_sparse(body: &[u8]) -> Option<Vec<u8>> {
 /// Encodes the registers in the sparse format. Returns `None` if they require the dense format.
 fn encode_sparse(registers: &[u8]) -> Option<Vec<u8>> {
     let mut body = Vec::new();
-    for run in registers.chunk_by(u8::eq) {
+    let mut rest = registers;
+    while !rest.is_empty() {
+        let run;
+        (run, rest) = rest.split_at(run_length(rest));
         match run[0] {
             0 if run.len() <= 64 => body.push(run.len() as u8 - 1),
             0 => body.extend((0x4000 | (run.len() as u16 - 1)).to_be_bytes()),
@@ -168,4 +195,12 @@ fn encode_sparse(registers: &[u8]) -> Option<Vec<u8>> {
         }
     }
     (body.len() <= SPARSE_BYTES_MAX).then_some(body)
+}
+
+/// Returns the number of leading `registers` that equal the first one.
+fn run_length(registers: &[u8]) -> usize {
+    let first = registers[0];
+    let words = registers.as_chunks::<8>().0.iter();
+    let length = 8 * words.take_while(|word| **word == [first; 8]).count();
+    length + registers[length..].iter().take_while(|register| **register == first).count()
 }

@@ -33,8 +33,9 @@ impl<'a> ReadOperations<'a> {
                     Read::Await { ms: 0, .. }
                         | Read::Transaction(_)
                         | Read::Changes(_)
+                        | Read::Count
                         | Read::ScanByHash { .. }
-                        | Read::Database(DatabaseRead::Scan { .. })
+                        | Read::Database(DatabaseRead::Count(_) | DatabaseRead::Scan { .. })
                 )
         };
         let keys: usize = reads.iter().map(|read| read.keys().len()).sum();
