@@ -21,6 +21,8 @@ pub(crate) fn apply(
     key: &Bytes,
     write: SortedSetWrite,
 ) -> WriteResult {
+    // An optimistic transaction would have to stage the rebuilt set, which a full disk rejects.
+    let may_rebuild = context.allows_format_6() && !context.buffer.ledger.is_optimistic;
     let collection = context.collection(key, Kind::SortedSet)?.ok_or(Refusal::WrongType)?;
     let mut set = SortedSet::open(collection.metadata.clone(), collection)?;
     let reply = match write {
@@ -31,7 +33,9 @@ pub(crate) fn apply(
         SortedSetWrite::Remove { members } => remove(&mut set, &members)?,
         SortedSetWrite::RemoveRange { range } => {
             let ranks = set.ranks(&range)?;
-            set.remove(ranks.clone())?;
+            if !(may_rebuild && set.rebuild_without(&ranks)?) {
+                set.remove(ranks.clone())?;
+            }
             Reply::from_count(ranks.end - ranks.start)
         }
         SortedSetWrite::Pop { count, direction } => pop(&mut set, count, direction)?,

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use crate::apply::collection::Collection;
 use crate::arena::Arena;
-use crate::collection::Elements;
+use crate::collection::{Elements, continue_if};
 use crate::sorted_set::layout::{Entry, MemberKey, SCORE_BYTES, corruption_error, parse_score};
 use crate::sorted_set::operation::{Boundary, SortedRange};
 use crate::sorted_set::score::Score;
@@ -19,6 +19,11 @@ use flin_storage::merge::Direction;
 /// The minimum set size at which removing all members clears the set in a single step. Clearing
 /// scans the engine, which is too expensive for a small set that is used as a queue.
 const CLEAR_THRESHOLD: u64 = 1024;
+
+/// A set is rebuilt if it loses at least this many members for each member that it keeps, and the
+/// kept members are small enough to be held in memory.
+const REBUILD_RATIO: u64 = 2;
+const REBUILT_BYTES_MAX: usize = 16 << 20;
 
 pub(super) struct SortedSet<E> {
     pub tree: Tree<E>,
@@ -164,6 +169,38 @@ impl SortedSet<Collection<'_>> {
             }
         }
         Ok(())
+    }
+
+    /// Removes the members at `ranks` by clearing the set and adding the other members again.
+    /// Returns false without changing anything, unless that is cheaper than removing each member.
+    pub fn rebuild_without(&mut self, ranks: &Range<u64>) -> Result<bool> {
+        let count = self.tree.count();
+        let removed = ranks.end - ranks.start;
+        if removed < CLEAR_THRESHOLD || removed < REBUILD_RATIO * (count - removed) {
+            return Ok(false);
+        }
+
+        let mut kept = Vec::new();
+        let mut arena = Arena::default();
+        let mut bytes = 0;
+        for others in [0..ranks.start, ranks.end..count] {
+            self.tree.visit(others, Direction::Ascending, &mut |entry| {
+                bytes += entry.key.member_bytes();
+                if bytes <= REBUILT_BYTES_MAX {
+                    kept.push((self.member(entry.key, &mut arena)?, entry.score));
+                }
+                Ok(continue_if(bytes <= REBUILT_BYTES_MAX))
+            })?;
+        }
+        if bytes > REBUILT_BYTES_MAX {
+            return Ok(false);
+        }
+
+        self.tree.clear();
+        for (member, score) in &kept {
+            self.put(&Member::new(member), None, *score)?;
+        }
+        Ok(true)
     }
 
     fn build_index(&mut self) -> Result<()> {
