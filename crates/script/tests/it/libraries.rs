@@ -188,3 +188,14 @@ fn own_errors_can_be_caught_whatever_their_text() {
         assert_fails(&format!("error('{text}', 0)"), &format!("ERR {text}"));
     }
 }
+
+#[test]
+fn pairs_visits_long_keys_in_the_same_order_as_in_redis() {
+    // The keys differ only in a byte that Lua's own hash skips. The order is from Redis 8.8.
+    let source = "
+        local numbers, order = {}, {}
+        for i = 1, 9 do numbers[string.rep('k', 40) .. i .. string.rep('k', 59)] = i end
+        for _, i in pairs(numbers) do order[#order + 1] = i end
+        return table.concat(order)";
+    assert_eq!(run(source), Ok(Value::bulk("398546271")));
+}
