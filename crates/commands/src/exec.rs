@@ -53,7 +53,11 @@ impl Exec {
 
         let run = |step: &Step| match step {
             Step::Known(reply) => Ok(reply.clone()),
-            Step::Call(call) => call.run(tx),
+            Step::Call(call) => {
+                let reply = tx.transiently(|tx| call.run(tx))?;
+                tx.hold(reply.approximate_bytes())?;
+                Ok(reply)
+            }
         };
         self.steps.iter().map(run).collect::<Result<_>>().map(Value::Array)
     }

@@ -91,6 +91,17 @@ impl Reply {
         }
     }
 
+    /// Returns the approximate amount of memory that the reply occupies.
+    pub fn memory_bytes(&self) -> usize {
+        let content = match self {
+            Reply::Array(replies) => replies.iter().map(Reply::memory_bytes).sum(),
+            Reply::Keys(page) => page.keys.len() * size_of::<Bytes>() + self.value_bytes(),
+            Reply::Pairs(page) => page.pairs.len() * 2 * size_of::<Bytes>() + self.value_bytes(),
+            _ => self.value_bytes(),
+        };
+        size_of::<Reply>() + content
+    }
+
     /// Creates an integer reply from a count.
     pub fn from_count(count: u64) -> Reply {
         Reply::Int(i64::try_from(count).unwrap_or(i64::MAX))

@@ -75,6 +75,27 @@ impl ClientMemory {
         (in_use <= self.bytes_max / 4).then_some(reservation)
     }
 
+    /// Reserves memory for the reply to a request that can still be rolled back. Returns `None` for
+    /// a small reply, which is always accepted.
+    ///
+    /// # Errors
+    /// Returns [`Exhausted`] if the limit has already been exceeded.
+    pub(crate) fn reserve_reply(
+        self: &Arc<Self>,
+        bytes: u64,
+    ) -> Result<Option<MemoryReservation>, Exhausted> {
+        if bytes <= SMALL_BYTES {
+            return Ok(None);
+        }
+
+        let reservation = self.reservation();
+        if self.reserved_bytes() > self.bytes_max {
+            return Err(reservation.record_rejection());
+        }
+        reservation.resize(bytes);
+        Ok(Some(reservation))
+    }
+
     /// Reserves memory for the lifetime of a connection. Returns `None` if connections would then
     /// use more than half of the limit. Requests in progress never prevent a client from
     /// connecting.

@@ -24,6 +24,7 @@ pub mod repeats;
 mod tickets;
 pub mod transaction;
 mod usage;
+mod working_memory;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -42,6 +43,7 @@ use crate::tickets::Tickets;
 use crate::transaction::backoff::Backoff;
 use crate::transaction::{TransactionMetrics, Transactions};
 use crate::usage::{KeyUsage, now_s};
+use crate::working_memory::WorkingMemory;
 
 /// The node components that commands depend on.
 pub struct Dependencies {
@@ -51,7 +53,7 @@ pub struct Dependencies {
     pub clock: Arc<dyn Clock>,
     /// The sink for pub/sub messages, keyspace events and `MONITOR` output.
     pub messages: Arc<dyn Messages>,
-    /// The memory budget that replies to forwarded requests are charged to.
+    /// The memory budget that replies are charged to. The pool of working memory has the same size.
     pub memory: Arc<ClientMemory>,
     /// The transaction counters.
     pub metrics: TransactionMetrics,
@@ -68,6 +70,7 @@ pub struct Services {
     clock: Arc<dyn Clock>,
     messages: Arc<dyn Messages>,
     memory: Arc<ClientMemory>,
+    working_memory: WorkingMemory,
     metrics: TransactionMetrics,
     transactions: Transactions,
     /// The backoff for kinds of transactions that this node's executors have declined.
@@ -90,6 +93,7 @@ impl Services {
         let monotonic = clock.clone();
         Arc::new(Services {
             usage: KeyUsage::new(now_s(&*clock)),
+            working_memory: WorkingMemory::new(memory.bytes_max()),
             router,
             clock,
             messages,

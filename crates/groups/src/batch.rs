@@ -7,7 +7,7 @@ use bytes::Bytes;
 use flin_data::operation::WaiterId;
 use flin_data::partitioner::Partitioner;
 use flin_data::receipt::{Ticket, Verdict};
-use flin_data::transaction::{Abort, Slice, Transaction};
+use flin_data::transaction::{Abort, MemoryBudget, Slice, Transaction};
 use flin_storage::ids::PartitionId;
 
 use crate::read::confirmation::LeadershipProof;
@@ -57,6 +57,12 @@ pub trait RequestBatch: Send {
         transaction: &mut Transaction<'_>,
     ) -> Result<usize, Abort> {
         self.run(position, transaction)
+    }
+
+    /// Returns the budget for reads that have left the event loop. If the budget refuses a read,
+    /// the step ends before that read.
+    fn memory_budget(&mut self) -> Option<Arc<dyn MemoryBudget>> {
+        None
     }
 
     /// Fails the request with `error`. The request has no effect.

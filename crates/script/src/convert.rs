@@ -12,6 +12,9 @@ use crate::lua::{self, Lua, Table, Value};
 /// recursively.
 const DEPTH_MAX: usize = 128;
 
+/// The [work](Meter::work) of converting one item of a reply.
+const ITEM_STEPS: usize = 16;
+
 /// Converts `reply` to the Lua value that a script sees, and pushes it.
 pub(crate) fn push_reply(lua: &Lua, reply: &Reply, protocol: Protocol) -> Result<()> {
     let resp3 = protocol == Protocol::Resp3;
@@ -70,8 +73,10 @@ pub(crate) fn push_array<T>(
     items: impl IntoIterator<Item = T>,
     push: impl Fn(T) -> Result<()>,
 ) -> Result<()> {
+    let mut meter = Meter::new(lua.limits());
     lua.push_table(len, 0)?;
     for (index, item) in (1..).zip(items) {
+        meter.work(ITEM_STEPS)?;
         push(item)?;
         lua.set_item(index)?;
     }

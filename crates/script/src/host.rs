@@ -20,10 +20,19 @@ pub trait Host {
 
     /// Returns the callback that decides whether this run should stop.
     fn stop_check(&self) -> StopCheck;
+
+    /// Returns the callback that grants memory to this run, if the host limits its memory.
+    fn memory_check(&self) -> Option<MemoryCheck> {
+        None
+    }
 }
 
 /// A callback that returns whether a script should stop. It is called every few microseconds.
 pub type StopCheck = Box<dyn Fn() -> bool>;
+
+/// A callback that returns whether a script may use the given number of bytes. If not, the script
+/// is stopped. It is called whenever the script's memory has grown by a megabyte.
+pub type MemoryCheck = Box<dyn Fn(usize) -> bool>;
 
 /// The error with which a host stops a script. The host keeps track of the reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

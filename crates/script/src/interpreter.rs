@@ -82,7 +82,7 @@ impl Interpreter {
             let register =
                 || registration::collect(lua, SandboxSlot::Compiled.table(lua), index, load);
             let failed = |text: &str| format!("ERR Error registering functions: {text}");
-            match lua.limits().watch(is_late, register) {
+            match lua.limits().watch(is_late, None, register) {
                 Ok(Ok(functions)) if functions.is_empty() => {
                     Err("ERR No functions registered".into())
                 }
@@ -146,9 +146,10 @@ impl Interpreter {
         body: impl FnOnce(&Lua) -> Result<Reply>,
     ) -> Result<Reply, Stopped> {
         let should_stop = host.stop_check();
+        let may_use = host.memory_check();
         let reply = self.state.enter(|lua| {
             let connected = || calls::with_host(host, &mut self.request, || body(lua));
-            lua.limits().watch(should_stop, connected)
+            lua.limits().watch(should_stop, may_use, connected)
         })?;
         Ok(reply.unwrap_or_else(|error| Reply::error(format!("ERR {error}"))))
     }

@@ -16,7 +16,7 @@ mod run;
 mod shebang;
 mod stdlib;
 
-pub use host::{Aborted, Host, StopCheck};
+pub use host::{Aborted, Host, MemoryCheck, StopCheck};
 pub use limits::{MEMORY_BYTES_MAX, Stopped};
 pub use program::{Digest, Function, Library, Script};
 pub use run::{compile_library, compile_script, run_function, run_script};

@@ -7,7 +7,7 @@
 use std::cell::{Cell, RefCell};
 
 use crate::errors::{Error, Result};
-use crate::host::StopCheck;
+use crate::host::{MemoryCheck, StopCheck};
 
 /// The maximum memory of one interpreter, including garbage.
 pub const MEMORY_BYTES_MAX: usize = 128 << 20;
@@ -15,6 +15,8 @@ pub const MEMORY_BYTES_MAX: usize = 128 << 20;
 /// The number of Lua instructions between checks. It is small because a single instruction can copy
 /// megabytes.
 pub(crate) const INSTRUCTIONS_PER_CHECK: i32 = 200;
+/// The growth of an interpreter's memory after which its host is asked again.
+const BYTES_PER_MEMORY_CHECK: usize = 1 << 20;
 const STEPS_PER_CHECK: usize = 4_096;
 /// Reading a string of at least this length triggers a check. With shorter strings, all the calls
 /// that run between two of the hook's checks finish within a few milliseconds.
@@ -38,6 +40,11 @@ pub enum Stopped {
 #[derive(Default)]
 pub(crate) struct Limits {
     should_stop: RefCell<Option<StopCheck>>,
+    may_use: RefCell<Option<MemoryCheck>>,
+    /// The number of bytes that the running script found allocated, which it is not charged for.
+    inherited_bytes: Cell<usize>,
+    /// The number of bytes up to which the interpreter may grow without another check.
+    checked_bytes: Cell<usize>,
     stopped: Cell<Option<Stopped>>,
     /// The number of bytes that Lua has allocated.
     pub(crate) lua_bytes: Cell<usize>,
@@ -58,16 +65,22 @@ pub(crate) struct Limits {
 }
 
 impl Limits {
-    /// Calls `run` with `should_stop` installed. If the script was stopped, discards the result and
-    /// returns the reason.
+    /// Calls `run` with the host's checks installed. If the script was stopped, discards the result
+    /// and returns the reason.
     pub(crate) fn watch<T>(
         &self,
         should_stop: StopCheck,
+        may_use: Option<MemoryCheck>,
         run: impl FnOnce() -> T,
     ) -> Result<T, Stopped> {
         self.should_stop.replace(Some(should_stop));
+        self.may_use.replace(may_use);
+        self.inherited_bytes.set(self.lua_bytes.get());
+        self.checked_bytes.set(0);
+
         let result = run();
         self.should_stop.take();
+        self.may_use.take();
         self.stopped.get().map_or(Ok(result), Err)
     }
 
@@ -107,9 +120,22 @@ impl Limits {
 
     /// Stops the script if `bytes` more bytes would exceed the memory limit.
     pub(crate) fn ensure_memory_available(&self, bytes: usize) -> Result<()> {
-        if bytes.saturating_add(self.lua_bytes.get()) > MEMORY_BYTES_MAX {
+        let total = bytes.saturating_add(self.lua_bytes.get());
+        if total <= self.checked_bytes.get() { Ok(()) } else { self.check_memory(total) }
+    }
+
+    #[cold]
+    fn check_memory(&self, total: usize) -> Result<()> {
+        if total > MEMORY_BYTES_MAX {
             return Err(self.stop(Stopped::OutOfMemory));
         }
+        if let Some(may_use) = &*self.may_use.borrow()
+            && !may_use(total.saturating_sub(self.inherited_bytes.get()))
+        {
+            return Err(self.stop(Stopped::ByHost));
+        }
+
+        self.checked_bytes.set(MEMORY_BYTES_MAX.min(total + BYTES_PER_MEMORY_CHECK));
         Ok(())
     }
 

@@ -3,6 +3,7 @@
 pub mod arguments;
 pub(crate) mod environment;
 mod large_pops;
+mod memory;
 pub mod procedure;
 pub(crate) mod row;
 pub(crate) mod syntax;

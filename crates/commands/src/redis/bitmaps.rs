@@ -116,7 +116,7 @@ fn bitop(tx: &mut Tx, args: &mut Args) -> Result {
     let destination = args.parse::<Bytes>()?;
     let keys = args.rest();
 
-    let operator: fn(u8, OtherBits) -> u8 = match name.as_str() {
+    let operator = match name.as_str() {
         "NOT" if keys.len() != 1 => {
             return Ok(static_error("ERR BITOP NOT must be called with a single source key."));
         }
@@ -124,14 +124,14 @@ fn bitop(tx: &mut Tx, args: &mut Args) -> Result {
             let error = format!("ERR BITOP {name} must be called with at least two source keys.");
             return Ok(Value::error(error));
         }
-        "AND" => |first, others| first & others.all,
-        "OR" => |first, others| first | others.any,
-        "XOR" => |first, others| first ^ others.odd,
-        "NOT" => |first, _| !first,
-        "DIFF" => |first, others| first & !others.any,
-        "DIFF1" => |first, others| !first & others.any,
-        "ANDOR" => |first, others| first & others.any,
-        "ONE" => |first, others| (first ^ others.any) & !others.several,
+        "AND" => Operator::And,
+        "OR" => Operator::Or,
+        "XOR" => Operator::Xor,
+        "NOT" => Operator::Not,
+        "DIFF" => Operator::OnlyFirst,
+        "DIFF1" => Operator::OnlyOthers,
+        "ANDOR" => Operator::FirstAndOthers,
+        "ONE" => Operator::ExactlyOne,
         _ => return Ok(SYNTAX),
     };
 
@@ -149,14 +149,17 @@ fn bitop(tx: &mut Tx, args: &mut Args) -> Result {
     Ok(Value::Integer(length as i64))
 }
 
-/// Bit masks for one byte position. They hold the bits that are set in all, in any, in more than
-/// one, and in an odd number of the operands, excluding the first operand.
+/// The condition under which `BITOP` sets a bit of its result.
 #[derive(Clone, Copy)]
-struct OtherBits {
-    all: u8,
-    any: u8,
-    several: u8,
-    odd: u8,
+enum Operator {
+    And,
+    Or,
+    Xor,
+    Not,
+    OnlyFirst,
+    OnlyOthers,
+    FirstAndOthers,
+    ExactlyOne,
 }
 
 /// Applies `operator` to a `range` of the values at `keys`. Values that are too short are padded
@@ -165,25 +168,50 @@ fn combine(
     tx: &mut Tx,
     keys: &[Bytes],
     range: &Range<usize>,
-    operator: fn(u8, OtherBits) -> u8,
+    operator: Operator,
 ) -> Result<Vec<u8>> {
     let mut padded = |key| {
-        let mut part = Vec::from(tx.string_part(key, range)?);
+        let mut part = Vec::from(tx.transiently(|tx| tx.string_part(key, range))?);
         part.resize(range.len(), 0);
         Ok::<_, HandlerStop>(part)
     };
 
+    // Some operators need a second mask: the bits that are set in any of the other values, or the
+    // bits that are set in several values.
     let mut result = padded(&keys[0])?;
-    let mut others = vec![OtherBits { all: u8::MAX, any: 0, several: 0, odd: 0 }; range.len()];
+    let mut mask = vec![0; range.len()];
     for key in &keys[1..] {
-        for (OtherBits { all, any, several, odd }, byte) in others.iter_mut().zip(padded(key)?) {
-            (*all, *any, *several, *odd) =
-                (*all & byte, *any | byte, *several | (*any & byte), *odd ^ byte);
+        let mut other = padded(key)?;
+        match operator {
+            Operator::And => merge(&mut result, &other, |result, other| result & other),
+            Operator::Or => merge(&mut result, &other, |result, other| result | other),
+            Operator::Xor => merge(&mut result, &other, |result, other| result ^ other),
+            Operator::ExactlyOne => {
+                merge(&mut result, &other, |result, other| result ^ other);
+                merge(&mut other, &result, |other, odd| other & !odd);
+                merge(&mut mask, &other, |several, again| several | again);
+            }
+            _ => merge(&mut mask, &other, |any, other| any | other),
         }
     }
 
-    result.iter_mut().zip(others).for_each(|(byte, others)| *byte = operator(*byte, others));
+    match operator {
+        Operator::And | Operator::Or | Operator::Xor => {}
+        Operator::Not => merge(&mut result, &mask, |first, _| !first),
+        Operator::OnlyFirst => merge(&mut result, &mask, |first, any| first & !any),
+        Operator::OnlyOthers => merge(&mut result, &mask, |first, any| !first & any),
+        Operator::FirstAndOthers => merge(&mut result, &mask, |first, any| first & any),
+        Operator::ExactlyOne => merge(&mut result, &mask, |odd, several| odd & !several),
+    }
     Ok(result)
+}
+
+/// Combines each byte of `target` with the same byte of `other`. The compiler vectorizes the loop
+/// for each `operation`.
+fn merge(target: &mut [u8], other: &[u8], operation: impl Fn(u8, u8) -> u8) {
+    for (byte, other) in target.iter_mut().zip(other) {
+        *byte = operation(*byte, *other);
+    }
 }
 
 /// Parses an offset that is given in units of `bits` bits, and returns it in bits.

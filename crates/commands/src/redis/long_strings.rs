@@ -16,7 +16,7 @@ use crate::{Result, Tx};
 /// The number of bytes that are read at a time.
 const WINDOW_BYTES: usize = 1 << 20;
 /// The number of string bytes that take about as much work as one element of a collection.
-const ELEMENT_BYTES: usize = 256;
+pub(super) const ELEMENT_BYTES: usize = 256;
 
 impl Tx<'_, '_> {
     /// Returns the length of the string at `key`, or 0 if the key does not exist.
@@ -43,7 +43,10 @@ impl Tx<'_, '_> {
 
         let mut string = SparseString::default();
         for start in (0..length).step_by(WINDOW_BYTES) {
-            string.push(part(self, start..length.min(start + WINDOW_BYTES))?.as_ref());
+            let stored_bytes = string.stored_bytes();
+            let range = start..length.min(start + WINDOW_BYTES);
+            string.push(self.transiently(|tx| part(tx, range))?.as_ref());
+            self.hold(string.stored_bytes() - stored_bytes)?;
             if string.stored_bytes() > TRANSACTION_BYTES_MAX {
                 return Err(Abort::TooLarge.into());
             }
@@ -51,9 +54,10 @@ impl Tx<'_, '_> {
         Ok(string)
     }
 
-    /// Stores `string` at `key`, replacing any existing value.
+    /// Stores `string` at `key`, replacing any existing value, and releases its memory.
     pub(super) fn store_string(&mut self, key: &Bytes, string: SparseString) -> Result<()> {
         if string.length() <= VALUE_BYTES_MAX {
+            self.release(string.stored_bytes())?;
             return self.write(Write::set(key.clone(), string.into_bytes())).map(drop);
         }
 
@@ -70,6 +74,7 @@ impl Tx<'_, '_> {
         self.write_or_roll_back(Write::String { key: key.clone(), write })?;
 
         for (offset, value) in string.into_parts() {
+            self.release(value.len())?;
             let offset = offset as i64;
             self.write_or_roll_back(Write::SetRange { key: key.clone(), offset, value })?;
         }

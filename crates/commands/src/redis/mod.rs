@@ -12,6 +12,7 @@ mod hyperloglog;
 pub mod json;
 mod lists;
 mod long_strings;
+mod pages;
 mod pops;
 pub mod pubsub;
 pub mod queues;

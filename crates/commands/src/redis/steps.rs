@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use flin_data::operation::{Condition, Expiry, Kind, Read, Reply, Write};
-use flin_resp::Value;
 
 use crate::{Result, Tx};
 
@@ -31,15 +30,6 @@ pub(super) fn call(
     let request: Vec<Bytes> = [name.into(), key.clone()].into_iter().chain(arguments).collect();
     let reply = tx.call_by_name(&request)?;
     if reply.is_error() { Err(reply.into()) } else { Ok(reply) }
-}
-
-/// Returns the strings in an array or set reply, in order.
-pub(super) fn strings(reply: Value) -> Vec<Bytes> {
-    match reply {
-        Value::Bulk(string) => vec![string],
-        Value::Array(values) | Value::Set(values) => values.into_iter().flat_map(strings).collect(),
-        _ => Vec::new(),
-    }
 }
 
 /// Runs `steps`. If they produce any keyspace events, these are replaced with `events`.

@@ -20,6 +20,7 @@ pub(crate) mod fetch;
 mod flush;
 mod in_entry;
 pub(crate) mod intents;
+mod memory;
 mod on_snapshot;
 pub(crate) mod operation;
 mod optimistic;
@@ -34,6 +35,7 @@ pub use all_keys::ALL_KEYS;
 pub use change::KeyChange;
 pub use fetch::{Fetch, Rows};
 pub use in_entry::{Admission, WriteDemand};
+pub use memory::MemoryBudget;
 pub use on_snapshot::run_on_snapshot;
 pub use operation::{
     Growth, Page, Prepare, PrepareFlush, Status, TransactionRead, TransactionWrite, Vote,

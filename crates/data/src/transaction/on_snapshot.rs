@@ -1,6 +1,7 @@
 //! Runs a read-only transaction on a point-in-time snapshot.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use flin_storage::engine::{self, EngineError, Reader};
@@ -14,6 +15,7 @@ use crate::partitioner::Partitioner;
 use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::transaction::fetch::{Fetch, Rows};
+use crate::transaction::memory::{MemoryBudget, ReservingReader, only_searches};
 use crate::transaction::operation::TransactionRead;
 use crate::transaction::remote::{Abort, Source};
 use crate::transaction::scope::{Call, OPERATION_STEPS, Scope, Slice, Transaction};
@@ -28,6 +30,7 @@ struct OnSnapshot<'a, 'r> {
     read: &'a mut ReadRows<'r>,
     partitioner: &'a Partitioner,
     slice: Slice,
+    budget: Option<&'a dyn MemoryBudget>,
     read_bytes: usize,
     failure: Option<EngineError>,
 }
@@ -43,13 +46,25 @@ pub fn run_on_snapshot(
     partitioner: &Partitioner,
     now: Timestamp,
     slice: Slice,
+    budget: Option<&Arc<dyn MemoryBudget>>,
     read: &mut ReadRows<'_>,
     body: impl FnOnce(&mut Transaction<'_>) -> Result<(), Abort>,
 ) -> engine::Result<Result<(), Abort>> {
-    let reader = MeteredReader::new(snapshot);
-    let mut scope = OnSnapshot { reader, read, partitioner, slice, read_bytes: 0, failure: None };
-    let partitioner = Cow::Borrowed(partitioner);
-    let result = body(&mut Transaction::new(&mut scope, &NoSource, partitioner, now));
+    let mut scope = OnSnapshot {
+        reader: MeteredReader::new(snapshot),
+        read,
+        partitioner,
+        slice,
+        budget: budget.map(Arc::as_ref),
+        read_bytes: 0,
+        failure: None,
+    };
+    let result = {
+        let mut transaction =
+            Transaction::new(&mut scope, &NoSource, Cow::Borrowed(partitioner), now);
+        transaction.budget = budget.cloned();
+        body(&mut transaction)
+    };
     scope.failure.map_or(Ok(result), Err)
 }
 
@@ -74,15 +89,16 @@ impl Scope for OnSnapshot<'_, '_> {
         read: Read,
         _: Call<'_>,
     ) -> Result<Reply, Abort> {
-        if self.read_bytes > COMMAND_BYTES_MAX {
-            // An optimistic transaction does not limit the total size of intermediate results.
-            return match self.slice {
-                Slice::Short => Ok(Refusal::ReplyTooLarge.into()),
-                Slice::Forwarded | Slice::Bulk => Err(Abort::Declined),
-            };
-        }
-
-        let result = (self.read)(&self.reader, partition, &read);
+        let result = match self.budget {
+            Some(budget) if !only_searches(&read) => {
+                let reader = ReservingReader::new(&self.reader, budget);
+                let result = (self.read)(&reader, partition, &read);
+                budget.reserve(0)?;
+                result
+            }
+            None if self.read_bytes > COMMAND_BYTES_MAX => return Ok(Refusal::ReplyTooLarge.into()),
+            _ => (self.read)(&self.reader, partition, &read),
+        };
         self.spend(OPERATION_STEPS)?;
 
         let reply = match result {

@@ -7,6 +7,7 @@ mod copies;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -24,11 +25,12 @@ use crate::partitioner::Partitioner;
 use crate::reply::Reply;
 use crate::transaction::all_keys;
 use crate::transaction::fetch::{Fetch, Rows};
+use crate::transaction::memory::{MemoryBudget, ReservingReader, reserve_with_copy};
 use crate::transaction::operation::Growth;
 use crate::transaction::paged_copy::{PagedCopy, is_staged};
 use crate::transaction::remote::{Abort, ReadSet, RemoteReader, Source};
 use crate::transaction::scope::{Call, KeyAccess, Located, Scope, Transaction};
-use flin_storage::engine;
+use flin_storage::engine::{self, Reader};
 use flin_storage::ids::{FeatureLevel, PartitionId, Timestamp};
 
 /// The maximum number of keys that are fetched in one request.
@@ -46,6 +48,7 @@ pub struct OptimisticTxn {
     shares: BTreeMap<PartitionId, Share>,
     /// The total memory usage of the transaction's state for all partitions.
     bytes: usize,
+    budget: Option<Arc<dyn MemoryBudget>>,
     fetched_keys: usize,
     /// See [`Transaction::expect`].
     expected: KeyMap<()>,
@@ -86,6 +89,7 @@ impl OptimisticTxn {
             level: FeatureLevel::OLDEST_SERVED,
             shares: BTreeMap::new(),
             bytes: 0,
+            budget: None,
             fetched_keys: 0,
             expected: KeyMap::default(),
             page_elements: None,
@@ -102,6 +106,12 @@ impl OptimisticTxn {
     #[must_use]
     pub fn with_page_elements(self, elements: u32) -> Self {
         OptimisticTxn { page_elements: Some(elements), ..self }
+    }
+
+    /// Reserves the transaction's memory from `budget`.
+    #[must_use]
+    pub fn with_budget(self, budget: Option<Arc<dyn MemoryBudget>>) -> Self {
+        OptimisticTxn { budget, ..self }
     }
 
     /// Executes the transaction at feature level `level`, which must not exceed the level of the
@@ -173,14 +183,20 @@ impl OptimisticTxn {
     }
 
     fn check_size(&self) -> Result<(), Abort> {
-        if self.bytes > TRANSACTION_BYTES_MAX { Err(Abort::TooLarge) } else { Ok(()) }
+        if self.bytes > TRANSACTION_BYTES_MAX {
+            return Err(Abort::TooLarge);
+        }
+        self.budget.as_deref().map_or(Ok(()), |budget| reserve_with_copy(budget, self.bytes))
     }
 
     /// Returns the handle through which the transaction executes its operations.
     pub fn transaction<'a>(&'a mut self, source: &'a dyn Source) -> Transaction<'a> {
         let partitioner = Cow::Owned(self.partitioner.clone());
         let now = self.now;
-        Transaction::new(self, source, partitioner, now)
+        let budget = self.budget.clone();
+        let mut transaction = Transaction::new(self, source, partitioner, now);
+        transaction.budget = budget;
+        transaction
     }
 
     /// Returns the keys that the transaction has used.
@@ -276,6 +292,10 @@ impl Scope for OptimisticTxn {
 
     fn fetched_keys(&self) -> usize {
         self.fetched_keys
+    }
+
+    fn memory_bytes(&self) -> usize {
+        self.bytes
     }
 
     fn has_expiring_fields(&mut self, key: &Bytes, call: Call<'_>) -> Result<bool, Abort> {
@@ -397,9 +417,12 @@ impl OptimisticTxn {
         let mut state = PartitionState::blank();
         state.restore.index_offset = share.read_set.index_offset;
         let reader = RemoteReader::new(source, &mut share.read_set);
+        let reserving = self.budget.as_deref().map(|budget| ReservingReader::new(&reader, budget));
+        let rows: &dyn Reader = reserving.as_ref().map_or(&reader, |reserving| reserving);
+
         let mut run = PartitionRun::new(partition, state);
         let mut events = EventLog::default();
-        let mut context = run.context(&reader, &mut share.buffered, &mut events);
+        let mut context = run.context(rows, &mut share.buffered, &mut events);
         context.begin_command(self.level, index, time);
         context.command.ids_given = share.ids_given;
         context.buffer.ledger.is_optimistic = true;

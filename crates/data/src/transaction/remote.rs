@@ -44,6 +44,9 @@ pub enum Abort {
     /// The transaction needs too much memory or too large a log entry.
     #[error("the transaction reads or changes too much data, use smaller ones")]
     TooLarge,
+    /// Other requests are using the node's [working memory](super::MemoryBudget).
+    #[error("this node's working memory is in use, try later")]
+    NeedsMemory,
     /// The transaction wants to start over in order to skip something that it has already done.
     #[error("the transaction begins again")]
     Restart,

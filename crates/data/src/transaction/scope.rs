@@ -2,6 +2,7 @@
 //! on a snapshot, or as an optimistic transaction.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use flin_storage::ids::{PartitionId, Timestamp};
@@ -11,6 +12,7 @@ use crate::operation::{ListRead, Read, SortedSetRead, Write};
 use crate::partitioner::Partitioner;
 use crate::refusal::Refusal;
 use crate::reply::Reply;
+use crate::transaction::memory::MemoryBudget;
 use crate::transaction::remote::{Abort, Source};
 
 /// The length of a time slice in [steps](crate::apply::MeteredReader). It amounts to a few
@@ -51,10 +53,14 @@ impl Slice {
 /// A transaction that executes operations on arbitrary keys. Each operation sees the effects of the
 /// preceding ones.
 pub struct Transaction<'a> {
-    scope: &'a mut dyn Scope,
+    pub(super) scope: &'a mut dyn Scope,
     source: &'a dyn Source,
     partitioner: Cow<'a, Partitioner>,
     now: Timestamp,
+    /// See [`Transaction::budget`].
+    pub(super) budget: Option<Arc<dyn MemoryBudget>>,
+    /// See [`Transaction::held_bytes`].
+    pub(super) held_bytes: usize,
     /// The partitions used so far, or `None` until the time slice begins. See
     /// [`Transaction::used_partitions`].
     used_partitions: Option<Vec<PartitionId>>,
@@ -112,6 +118,10 @@ pub(super) trait Scope {
     fn fetched_keys(&self) -> usize {
         0
     }
+    /// Returns the memory of the rows that the scope has fetched or changed.
+    fn memory_bytes(&self) -> usize {
+        0
+    }
     /// Checks for expiring fields. A leader's entry does not support this, because it is only used
     /// by `DUMP`, which reads a whole key and may take a long time.
     fn has_expiring_fields(&mut self, _key: &Bytes, _: Call<'_>) -> Result<bool, Abort> {
@@ -162,6 +172,8 @@ impl<'a> Transaction<'a> {
             source,
             partitioner,
             now,
+            budget: None,
+            held_bytes: 0,
             used_partitions: None,
             writes: 0,
             items_read_from: None,
@@ -194,6 +206,7 @@ impl<'a> Transaction<'a> {
             Err(refusal) => return Ok(refusal.into()),
         };
 
+        self.check_memory()?;
         self.record_use(partition);
         self.writes += 1;
         let completes_pop =
@@ -218,6 +231,7 @@ impl<'a> Transaction<'a> {
             Err(refusal) => return Ok(refusal.into()),
         };
 
+        self.check_memory()?;
         self.record_use(partition);
         self.record_reads(keys);
         if let Read::List { key, read: ListRead::Get { .. } | ListRead::Range { .. } }
@@ -227,16 +241,17 @@ impl<'a> Transaction<'a> {
         }
 
         let (scope, call) = self.call();
-        scope.read(partition, read, call)
+        scope.read(partition, read, call).map(|reply| self.count_reply(reply))
     }
 
     /// Executes a read, such as a scan, outside of the transaction. The read is not validated and
     /// may not see the transaction's changes. If it names no key, a transaction that also writes
     /// has to lock [all keys](super::ALL_KEYS).
     pub fn read_committed(&mut self, partition: PartitionId, read: Read) -> Result<Reply, Abort> {
+        self.check_memory()?;
         self.record_reads(read.keys());
         let (scope, call) = self.call();
-        scope.read_committed(partition, read, call)
+        scope.read_committed(partition, read, call).map(|reply| self.count_reply(reply))
     }
 
     /// Begins the time slice. From this point on, the transaction is [declined](Abort::Declined) if

@@ -74,8 +74,26 @@ impl RequestBatch {
     ) -> Result<BatchProgress, StepError> {
         let services = self.submission.services.clone();
         let topology = self.topology.clone();
-        let attempt = services.router.read_here(&topology, self, count, route).await;
-        StepError::of(attempt, count).inspect(|progress| self.finish_first(progress.done))
+        loop {
+            let attempt = services.router.read_here(&topology, self, count, route).await;
+            let allowance = self.allowance.take();
+            let progress = StepError::of(attempt, count)?;
+            self.finish_first(progress.done);
+
+            let Some(allowance) = allowance.filter(|allowance| allowance.was_refused()) else {
+                return Ok(progress);
+            };
+            if progress.done > 0 {
+                return Ok(BatchProgress { done: progress.done, is_declined: false });
+            }
+
+            let waited = Box::pin(self.submission.wait_for_memory(&allowance)).await;
+            waited.map_err(|error| StepError::Failed { count: 1, error })?;
+            if self.submission.is_returned_to_origin() {
+                return Ok(BatchProgress::default());
+            }
+            self.allowance = Some(allowance);
+        }
     }
 
     /// Runs some of the first `count` requests in this node's executor.
@@ -146,7 +164,8 @@ impl RequestBatch {
         }
 
         let submitted = Arc::new(Mutex::new(self.split_front(count)));
-        let result = self.submission.services.transactions.run(lane, keys, submitted.clone()).await;
+        let transactions = &self.submission.services.transactions;
+        let result = transactions.run(lane, keys, self.submission.clone(), submitted.clone()).await;
 
         self.take_back(&submitted, matches!(result, Err(RequestError::Unknown(_))));
         result
@@ -207,9 +226,7 @@ impl RequestBatch {
         self.earlier.restart_step();
 
         for position in 0..count {
-            // The replies to a forwarded batch must all fit into one message.
-            let is_full = submission.is_forwarded() && reply_bytes >= STEP_BYTES_MAX;
-            if position > 0 && (is_full || self.ends_before(position)) {
+            if position > 0 && (reply_bytes >= STEP_BYTES_MAX || self.ends_before(position)) {
                 return Ok(position);
             }
 

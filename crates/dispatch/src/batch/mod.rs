@@ -61,7 +61,7 @@ use flin_commands::{Mode, RunReport, Scheduling};
 use flin_data::operation::WaiterId;
 use flin_data::partitioner::Partitioner;
 use flin_data::receipt::{Ticket, Verdict};
-use flin_data::transaction::{Abort, Slice, Transaction};
+use flin_data::transaction::{Abort, MemoryBudget, Slice, Transaction};
 use flin_groups::routing::requests::{RequestError, Topology};
 use flin_groups::routing::router::Attempt;
 use flin_groups::{LeadershipProof, STEP_BYTES_MAX};
@@ -80,6 +80,7 @@ use self::waiters::PushedKeys;
 use crate::errors;
 use crate::transaction::optimistic::Interrupt;
 use crate::transaction::submission::Submission;
+use crate::working_memory::Allowance;
 
 /// The maximum number of requests from one batch in an optimistic transaction. The limit bounds how
 /// long other clients wait.
@@ -109,6 +110,8 @@ pub(crate) struct RequestBatch {
     /// The earliest time at which the next ticket may be issued. It is only set if a partition's
     /// time is far ahead of this node's clock.
     issued_min: Timestamp,
+    /// The working memory of the current step's reads, once they have left the event loop.
+    allowance: Option<Arc<Allowance>>,
 }
 
 /// A finished request and its reply.
@@ -162,6 +165,7 @@ impl RequestBatch {
             pushed: PushedKeys::default(),
             earlier: EarlierReplies::default(),
             issued_min: Timestamp(0),
+            allowance: None,
         }
     }
 
@@ -368,6 +372,11 @@ impl flin_groups::RequestBatch for RequestBatch {
         transaction: &mut Transaction<'_>,
     ) -> Result<usize, Abort> {
         self.run_request(position, transaction, Scheduling::DedicatedThread)
+    }
+
+    fn memory_budget(&mut self) -> Option<Arc<dyn MemoryBudget>> {
+        let pool = &self.submission.services.working_memory;
+        Some(self.allowance.get_or_insert_with(|| pool.allowance()).clone())
     }
 
     fn refuse(&mut self, position: usize, error: RequestError) {

@@ -19,6 +19,8 @@ use super::location::Location;
 use super::reply::ClientReply;
 use super::scheduling::{Bulk, Obstacle, next_place};
 use super::typed::TypedRequest;
+use crate::client_memory::MemoryReservation;
+use crate::errors;
 use crate::own_writes::OwnWrite;
 use crate::transaction::optimistic::Interrupt;
 use crate::transaction::submission::Submission;
@@ -64,6 +66,8 @@ pub(super) struct RunOutput {
     /// Whether the reply is a [failure](Value::is_failure).
     pub(super) is_failure: bool,
     joint_work: JointWork,
+    /// The memory of a large reply, until the reply is charged to its client.
+    _memory: Option<Box<MemoryReservation>>,
 }
 
 impl Content {
@@ -213,10 +217,14 @@ impl LocatedRequest {
         let own_writes = submission.own_writes.as_ref().filter(|_| counts_writes);
         transaction.accesses = own_writes.map(|_| Vec::new());
 
+        // Free the reply of an earlier run before the next one is built.
+        self.output = None;
+
         let earlier_writes = transaction.writes();
+        let held_bytes = transaction.held_bytes();
         let mut tx = Tx::new(transaction, &environment);
         tx.is_attempt = self.is_attempt;
-        let result = self.run_commands(&mut tx, &environment);
+        let mut result = self.run_commands(&mut tx, &environment);
         let mut report = tx.report;
 
         if let Some((own_writes, accesses)) = own_writes.cloned().zip(transaction.accesses.take()) {
@@ -238,19 +246,37 @@ impl LocatedRequest {
             submission.services.failed_bulk.record(kind(), result.is_err());
         }
 
+        // A reply is sent regardless of the memory limit once its request has committed, so it must
+        // get its memory now.
+        let bytes = result.as_ref().map_or(0, ClientReply::size_bytes);
+        let mut memory = None;
+        if !self.only_reads || scheduling == Scheduling::SharedCommit {
+            match submission.services.memory.reserve_reply(bytes as u64) {
+                Ok(reserved) => memory = reserved.map(Box::new),
+                Err(exhausted) => result = Err(HandlerStop::Rollback(errors::exhausted(exhausted))),
+            }
+        }
+        transaction.set_held_bytes(held_bytes + bytes);
+
         let obstacle = match result {
             Ok(reply) if !submission.is_forwarded() || fits_into_message(&reply, self.protocol) => {
                 let joint_work = match report.is_transaction {
                     true => self.joint_work(transaction, scheduling),
                     false => JointWork::default(),
                 };
-                let bytes = reply.size_bytes();
                 let has_written =
                     transaction.writes() > earlier_writes || !report.publications.is_empty();
                 // A script can return any error, including one that looks like a failure.
                 let is_failure = reply.is_failure() && !self.content.has_script();
-                self.output =
-                    Some(RunOutput { reply, bytes, report, has_written, is_failure, joint_work });
+                self.output = Some(RunOutput {
+                    reply,
+                    bytes,
+                    report,
+                    has_written,
+                    is_failure,
+                    joint_work,
+                    _memory: memory,
+                });
                 return Ok(bytes);
             }
             Ok(_) | Err(HandlerStop::NeedsOrigin) => Obstacle::NeedsOrigin,
@@ -367,6 +393,7 @@ impl LocatedRequest {
             has_written: false,
             is_failure: reply.is_failure(),
             joint_work: JointWork::default(),
+            _memory: None,
             reply,
             report,
         };

@@ -1,5 +1,6 @@
 //! Provides operations on whole partitions, restricted to the keys that a user may see.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use bytes::Bytes;
@@ -8,11 +9,13 @@ use flin_commands::procedure::Filter;
 use flin_commands::redis::databases::{Partitions, names};
 use flin_data::database::Database;
 use flin_data::operation::{DatabaseWrite, KeyPage, Kind, Reply, Write};
+use flin_data::transaction::MemoryBudget as _;
 use flin_groups::routing::requests::Topology;
 use flin_storage::ids::PartitionId;
 
 use super::reply::unexpected;
 use super::{Keyspace, OperationError, Result};
+use crate::working_memory::{Allowance, WAIT_TIMEOUT};
 
 /// How long a scan may occupy its event loop before it starts another page.
 const YIELD_INTERVAL_US: u64 = 500;
@@ -26,6 +29,8 @@ pub(crate) struct VisiblePartitions<'a> {
     only_led: Option<&'a Topology>,
     /// The time on the monotonic clock at which a scan next yields to other tasks.
     next_yield_us: AtomicU64,
+    /// The working memory for the names that a listing has collected.
+    allowance: Arc<Allowance>,
 }
 
 impl<'a> VisiblePartitions<'a> {
@@ -35,7 +40,8 @@ impl<'a> VisiblePartitions<'a> {
         only_led: Option<&'a Topology>,
     ) -> Self {
         let next_yield_us = (keyspace.services.clock.monotonic_us() + YIELD_INTERVAL_US).into();
-        VisiblePartitions { keyspace, user, only_led, next_yield_us }
+        let allowance = keyspace.services.working_memory.allowance();
+        VisiblePartitions { keyspace, user, only_led, next_yield_us, allowance }
     }
 
     /// Lets the event loop serve its other clients if the scan has run for a while. Reads from this
@@ -92,6 +98,15 @@ impl Partitions for VisiblePartitions<'_> {
             Reply::Keys(page) => Ok(page),
             _ => Err(unexpected()),
         }
+    }
+
+    fn reserve(&self, bytes: usize) -> bool {
+        self.allowance.reserve(bytes).is_ok()
+    }
+
+    async fn wait_for_memory(&self) -> Result<()> {
+        let waited = self.allowance.wait_at_most(&*self.keyspace.services.clock, WAIT_TIMEOUT);
+        waited.await.map_err(|error| OperationError::Failed { error, is_write: false })
     }
 
     async fn remove(&self, keys: Vec<Bytes>) -> Result<()> {

@@ -63,12 +63,18 @@ impl Pipeline {
 
         if let Some(last_request) = self.last_request.take() {
             let last = self.len() - 1;
+            let only_reads =
+                matches!(&*last_request, LastRequest::Procedure { call, .. } if call.only_reads());
             // Box the future so that ordinary pipelines do not pay for its size.
-            let value = Box::pin(self.run_last(*last_request, client)).await;
+            let mut value = Box::pin(self.run_last(*last_request, client)).await;
 
-            // The request has already taken effect, so its reply is sent regardless of the memory
-            // limit.
-            reservation.resize(reservation.bytes() + value.approximate_bytes() as u64);
+            // A write has already taken effect, so its reply is sent regardless of the limit.
+            let bytes = reservation.bytes() + value.approximate_bytes() as u64;
+            if !only_reads {
+                reservation.resize(bytes);
+            } else if let Err(exhausted) = reservation.try_resize(bytes) {
+                value = errors::exhausted(exhausted);
+            }
             self.reply_at(last, value);
         }
 

@@ -32,11 +32,16 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
 
+use super::submission::Submission;
+use crate::working_memory::{Allowance, WorkingMemory};
+
 /// The maximum number of transactions that can wait for a shared commit.
 const WAITING_MAX: usize = 4_096;
 
 /// The maximum number of transactions in one shared commit.
 const SHARED_COMMIT_TXNS_MAX: usize = 256;
+/// The size of the replies at which a shared commit takes no further transactions.
+const SHARED_COMMIT_REPLY_BYTES_MAX: usize = 8 << 20;
 /// The maximum number of concurrent shared commits in each lane. The same limit applies separately
 /// to dedicated threads.
 const THREADS_MAX: usize = 16;
@@ -106,6 +111,7 @@ pub(crate) enum Interrupt {
 /// One client's transaction, as submitted to the runner.
 struct QueuedTxn {
     keys: Vec<NamedKey>,
+    submission: Arc<Submission>,
     requests: Arc<Mutex<dyn OptimisticBatch>>,
     /// The number of requests that the latest run completed.
     done: usize,
@@ -122,9 +128,13 @@ impl QueuedTxn {
         let _ = self.sender.send(outcome.map(|()| self.done));
     }
 
-    /// Returns a shortcut to its caller without committing any of its requests.
+    /// Returns the transaction to its caller without committing any of its requests.
     fn give_back(self) {
         let _ = self.sender.send(Ok(0));
+    }
+
+    fn working_memory(&self) -> &WorkingMemory {
+        &self.submission.services.working_memory
     }
 }
 
@@ -209,11 +219,12 @@ impl Transactions {
         &self,
         lane: Lane,
         keys: Vec<NamedKey>,
+        submission: Arc<Submission>,
         requests: Arc<Mutex<dyn OptimisticBatch>>,
     ) -> Result<usize, RequestError> {
         let queue = if lane == Lane::Atomic { &self.atomic } else { &self.shortcuts };
         let (sender, outcome) = oneshot::channel();
-        if queue.send(QueuedTxn { keys, requests, done: 0, sender }).await.is_err() {
+        if queue.send(QueuedTxn { keys, submission, requests, done: 0, sender }).await.is_err() {
             return Err(RequestError::TryLater("the node is stopping".into()));
         }
 
@@ -267,51 +278,82 @@ impl<R: Requests> Runner<R> {
         while waiting.recv_many(&mut queued, SHARED_COMMIT_TXNS_MAX).await > 0 {
             self.run_shared(lane, mem::take(&mut queued), |txn| alone.push(txn)).await;
             for txn in alone.drain(..) {
-                self.run_alone(txn).await;
+                let allowance = txn.working_memory().allowance();
+                let refused = self.run_alone(txn, &allowance).await;
+                assert!(refused.is_none(), "a runner without threads needs unlimited memory");
             }
         }
     }
 
-    /// Runs `txns` in one shared commit. An atomic transaction that cannot share the commit is
-    /// passed to `run_dedicated`.
+    /// Runs `txns` in one shared commit, or in several if their replies are large. An atomic
+    /// transaction that cannot share a commit is passed to `run_dedicated`.
     async fn run_shared(
         &self,
         lane: Lane,
-        txns: Vec<QueuedTxn>,
+        mut txns: Vec<QueuedTxn>,
         mut run_dedicated: impl FnMut(QueuedTxn),
     ) {
-        let leave = |txn: QueuedTxn| match lane {
+        let mut leave = |txn: QueuedTxn| match lane {
             Lane::Atomic => run_dedicated(txn),
             Lane::Shortcut => txn.give_back(),
         };
-        self.run(lane, txns, Scheduling::SharedCommit, leave).await;
+        while let Some(first) = txns.first() {
+            let allowance = first.working_memory().shared_allowance();
+            txns = self.run(lane, txns, Scheduling::SharedCommit, &allowance, &mut leave).await;
+        }
     }
 
-    async fn run_alone(&self, txn: QueuedTxn) {
-        self.run(Lane::Atomic, vec![txn], Scheduling::DedicatedThread, drop).await;
+    /// Runs `txn` with its own commit. Returns it if it has been refused memory.
+    async fn run_alone(&self, txn: QueuedTxn, allowance: &Arc<Allowance>) -> Option<QueuedTxn> {
+        let mut refused = None;
+        let leave = |txn| refused = Some(txn);
+        self.run(Lane::Atomic, vec![txn], Scheduling::DedicatedThread, allowance, leave).await;
+        refused
     }
 
-    /// Runs `txn` on a dedicated thread, with its own commit.
-    fn run_on_dedicated_thread(self: &Arc<Self>, txn: QueuedTxn) {
+    /// Runs `txn` on a dedicated thread, with its own commit. It gives up the thread while it waits
+    /// for memory.
+    fn run_on_dedicated_thread(self: &Arc<Self>, mut txn: QueuedTxn) {
         let runner = self.clone();
         self.tasks.spawn(async move {
-            let _permit = runner.dedicated_threads.acquire().await;
-            let runner = runner.clone();
-            let _ = spawn_blocking(move || pollster::block_on(runner.run_alone(txn))).await;
+            let allowance = txn.working_memory().allowance();
+            loop {
+                let permit = runner.dedicated_threads.acquire().await;
+                let on_thread = runner.clone();
+                let budget = allowance.clone();
+                let run = move || pollster::block_on(on_thread.run_alone(txn, &budget));
+                let Ok(Some(refused)) = spawn_blocking(run).await else { return };
+                drop(permit);
+
+                match refused.submission.wait_for_memory(&allowance).await {
+                    Err(error) => return refused.reply(Err(error)),
+                    Ok(()) if refused.submission.is_returned_to_origin() => {
+                        return refused.give_back();
+                    }
+                    Ok(()) => txn = refused,
+                }
+            }
         });
     }
 
-    /// Runs `txns` and commits them together. A transaction that cannot share the commit is passed
-    /// to `leave`.
+    /// Runs `txns` and commits them together. A transaction that cannot share the commit, or that
+    /// has to wait for memory, is passed to `leave`. Returns the transactions that were left for
+    /// the next commit.
     async fn run(
         &self,
         lane: Lane,
         mut txns: Vec<QueuedTxn>,
         scheduling: Scheduling,
+        allowance: &Arc<Allowance>,
         mut leave: impl FnMut(QueuedTxn),
-    ) {
+    ) -> Vec<QueuedTxn> {
         let is_shortcut = lane == Lane::Shortcut;
-        let plan = Plan { yields_to_conflicts: is_shortcut, ..plan_of(&txns) };
+        let plan = Plan {
+            yields_to_conflicts: is_shortcut,
+            budget: Some(allowance.clone()),
+            ..plan_of(&txns)
+        };
+        let mut later = Vec::new();
         let body = |transaction: &mut Transaction<'_>| {
             transaction.is_shared = txns.len() > 1;
             let deadline_us = self.clock.monotonic_us() + SHORTCUTS_TIME_US;
@@ -319,6 +361,10 @@ impl<R: Requests> Runner<R> {
             for position in 0..txns.len() {
                 if is_shortcut && self.clock.monotonic_us() > deadline_us {
                     txns.drain(position..).for_each(QueuedTxn::give_back);
+                    break;
+                }
+                if transaction.held_bytes() >= SHARED_COMMIT_REPLY_BYTES_MAX {
+                    later.splice(..0, txns.drain(position..));
                     break;
                 }
 
@@ -343,12 +389,16 @@ impl<R: Requests> Runner<R> {
                 txns.into_iter().for_each(|txn| txn.reply(Ok(())));
                 self.coordinator.release(committed).await;
             }
+            Err(RequestError::TryLater(_)) if allowance.was_refused() => {
+                txns.into_iter().for_each(leave);
+            }
             Err(error) if txns.len() == 1 || matches!(error, RequestError::Unknown(_)) => {
                 txns.into_iter().for_each(|txn| txn.reply(Err(error.clone())));
             }
             // Nothing was committed, and only one transaction may be at fault, so retry each alone.
             Err(_) => txns.into_iter().for_each(leave),
         }
+        later
     }
 }
 

@@ -3,21 +3,28 @@
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use flin_commands::Mode;
 use flin_commands::acl::User;
 use flin_data::receipt::{Ticket, Verdict};
 use flin_groups::LeadershipProof;
+use flin_groups::routing::requests::RequestError;
 use flin_storage::ids::PartitionId;
 use flin_storage::mutant::{Bug, is_active};
 
 use crate::own_writes::OwnWrites;
+use crate::working_memory::{Allowance, WAIT_TIMEOUT};
 use crate::{Caller, Services};
 
 /// The time limit for running a forwarded request, after which the request is rolled back. The
 /// sender's timeout is longer, which leaves time to commit before the client would be told that the
 /// outcome is unknown.
 const FORWARDED_TIMEOUT_US: u64 = 8_000_000;
+
+/// How long a forwarded request waits for working memory. Its sender would give up after a long
+/// wait, so the sender gets the request back and uses its own memory.
+const FORWARDED_MEMORY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The state that all requests of one pipeline share.
 pub(crate) struct Submission {
@@ -148,6 +155,20 @@ impl Submission {
     pub(crate) fn is_overdue(&self) -> bool {
         self.is_forwarded()
             && self.services.clock.monotonic_us() > self.received_us + FORWARDED_TIMEOUT_US
+    }
+
+    /// Waits until a request whose `allowance` was refused can run again, or has been [returned to
+    /// its origin](Submission::is_returned_to_origin).
+    pub(crate) async fn wait_for_memory(&self, allowance: &Allowance) -> Result<(), RequestError> {
+        let clock = &*self.services.clock;
+        if !self.is_forwarded() {
+            return allowance.wait_at_most(clock, WAIT_TIMEOUT).await;
+        }
+
+        if allowance.wait_at_most(clock, FORWARDED_MEMORY_TIMEOUT).await.is_err() {
+            self.return_to_origin();
+        }
+        Ok(())
     }
 
     pub(crate) fn is_returned_to_origin(&self) -> bool {

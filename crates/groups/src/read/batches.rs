@@ -17,11 +17,12 @@
 
 use std::cell::Cell;
 use std::slice;
+use std::sync::Arc;
 
 use flin_data::keys::PartitionState;
 use flin_data::operation::{Read, Reply};
 use flin_data::read::{ReadOutcome, read_partition};
-use flin_data::transaction::{Abort, Slice, is_locked, run_on_snapshot};
+use flin_data::transaction::{Abort, MemoryBudget, Slice, Transaction, is_locked, run_on_snapshot};
 use flin_storage::engine::{Reader, Result as EngineResult};
 use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
 use flin_storage::mutant::{Bug, is_active};
@@ -75,7 +76,7 @@ pub(crate) enum ReadStepOutcome {
     Paused(usize),
     /// No request was answered because the first one would block the event loop.
     Slow,
-    /// The next request ran into a lock or an expired key, or lost its access.
+    /// The next request ran into a lock or an expired key, lacks memory, or lost its access.
     Stopped(usize),
     /// The next request takes too long.
     Declined(usize),
@@ -91,7 +92,7 @@ enum UnansweredReason {
 
 impl From<Abort> for UnansweredReason {
     fn from(abort: Abort) -> Self {
-        if abort == Abort::Declined {
+        if matches!(abort, Abort::Declined | Abort::TooLarge) {
             UnansweredReason::Declined
         } else {
             UnansweredReason::NeedsExecutor
@@ -108,6 +109,7 @@ struct Step<'p> {
     reader: &'p LocalReader,
     access: &'p ReadAccess,
     thread: Thread,
+    budget: Option<Arc<dyn MemoryBudget>>,
     now: Timestamp,
     boot_us: u64,
     /// A partition record that is blank except for the time of the partition being read.
@@ -197,7 +199,8 @@ impl Partitions {
         let now = reader.clock.now();
         let boot_us = reader.clock.boot_us();
         let unlocked = PartitionState::blank();
-        let step = &mut Step { reader, access, thread, now, boot_us, unlocked };
+        let budget = if thread == Thread::EventLoop { None } else { batch.memory_budget() };
+        let step = &mut Step { reader, access, thread, budget, now, boot_us, unlocked };
 
         let mut done = 0;
         let mut reply_bytes = 0;
@@ -382,7 +385,7 @@ impl RunningRead<'_, '_> {
     /// Runs the request on `view`, which is consistent for at most `reads_max` reads.
     fn run(&mut self, view: &dyn Reader, reads_max: usize) -> EngineResult<Result<usize, Abort>> {
         let RunningRead { position, open, .. } = *self;
-        let Step { reader, thread, now, ref mut unlocked, .. } = *self.step;
+        let Step { reader, thread, ref budget, now, ref mut unlocked, .. } = *self.step;
         let mut reads = 0;
         let mut refusal = None::<RequestError>;
         let mut bytes = 0;
@@ -429,13 +432,15 @@ impl RunningRead<'_, '_> {
         let partitioner = self.batch.partitioner();
         let is_dedicated = matches!(thread, Thread::Dedicated(_));
         let slice = if let Thread::Dedicated(slice) = thread { slice } else { Slice::Short };
-        let result = run_on_snapshot(view, &partitioner, now, slice, &mut read, |transaction| {
+        let body = |transaction: &mut Transaction<'_>| {
             bytes = match is_dedicated {
                 true => self.batch.run_on_own_thread(position, transaction)?,
                 false => self.batch.run(position, transaction)?,
             };
             Ok(())
-        })?;
+        };
+        let budget = budget.as_ref();
+        let result = run_on_snapshot(view, &partitioner, now, slice, budget, &mut read, body)?;
 
         Ok(match refusal {
             // The request's own intermediate results may have used up the memory for replies.

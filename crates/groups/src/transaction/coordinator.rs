@@ -14,8 +14,8 @@ use bytes::Bytes;
 use flin_data::operation::KEY_BYTES_MAX;
 use flin_data::partitioner::Partitioner;
 use flin_data::transaction::{
-    ALL_KEYS, Abort, Commit, OptimisticTxn, Prepare, Status, Transaction, TransactionId,
-    TransactionWrite,
+    ALL_KEYS, Abort, Commit, MemoryBudget, OptimisticTxn, Prepare, Status, Transaction,
+    TransactionId, TransactionWrite,
 };
 use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Timestamp};
 
@@ -54,6 +54,8 @@ pub struct Plan {
     pub overwritten: BTreeSet<Bytes>,
     /// Whether the transaction fails at its first conflict instead of being retried.
     pub yields_to_conflicts: bool,
+    /// The budget for the transaction's working memory.
+    pub budget: Option<Arc<dyn MemoryBudget>>,
 }
 
 impl FromIterator<Bytes> for Plan {
@@ -242,7 +244,12 @@ impl<R: Requests> Coordinator<R> {
             if !locks_first && (commit.copy.is_some() || !commit.with_messages.is_empty()) {
                 return Err(Failure::Aborted(Abort::Restart));
             }
-            self.stage(attempt, &plan.keys, &mut commit).await?;
+
+            // Locks are exclusive, so stores with a common source could not run concurrently if
+            // they locked it. The keys that are only read get locked after a conflict.
+            let changed = commit.changed_keys();
+            self.stage(attempt, if locks_first { &plan.keys } else { &changed }, &mut commit)
+                .await?;
         }
 
         commit.require_all_keys_locked(&all_keys_indexes);
@@ -323,6 +330,7 @@ impl<R: Requests> Coordinator<R> {
         let mut txn =
             OptimisticTxn::new(attempt.partitioner.clone(), self.participants.clock.now())
                 .with_page_elements(self.page_elements)
+                .with_budget(plan.budget.clone())
                 .with_feature_level(level)
                 .with_restart_for_lock(restarts_for_lock);
 

@@ -4,18 +4,24 @@ use std::cell::Cell;
 
 use bytes::Bytes;
 use flin_resp::Value;
-use flin_script::{Aborted, Host, StopCheck, Stopped};
+use flin_script::{Aborted, Host, MemoryCheck, StopCheck, Stopped};
 
 pub struct FakeHost {
     pub requests: Vec<Vec<Bytes>>,
     pub reply: Result<Value, Aborted>,
     /// The index of the only stop check that returns true.
     pub stops_at_check: u64,
+    pub memory_bytes_max: Option<usize>,
 }
 
 impl Default for FakeHost {
     fn default() -> Self {
-        FakeHost { requests: Vec::new(), reply: Ok(Value::OK), stops_at_check: u64::MAX }
+        FakeHost {
+            requests: Vec::new(),
+            reply: Ok(Value::OK),
+            stops_at_check: u64::MAX,
+            memory_bytes_max: None,
+        }
     }
 }
 
@@ -31,6 +37,11 @@ impl Host for FakeHost {
 
     fn allows(&self, _: &[Bytes]) -> bool {
         true
+    }
+
+    fn memory_check(&self) -> Option<MemoryCheck> {
+        let bytes_max = self.memory_bytes_max?;
+        Some(Box::new(move |bytes| bytes <= bytes_max))
     }
 
     fn stop_check(&self) -> StopCheck {

@@ -182,3 +182,23 @@ fn an_endless_library_is_rejected() {
     let error = flin_script::compile_library(b"#!lua name=l\nwhile true do end").unwrap_err();
     assert_eq!(error, Value::error("ERR Error registering functions: ERR FUNCTION LOAD timeout"));
 }
+
+#[test]
+fn script_is_stopped_when_its_host_refuses_memory_and_cannot_catch_that() {
+    let mut host = FakeHost { memory_bytes_max: Some(8 << 20), ..FakeHost::default() };
+    for source in [
+        "pcall(string.rep, 'x', 2e7) return 1",
+        "local s = 'x' pcall(function() for i = 1, 24 do s = s .. s end end) return 1",
+        "local t = {} for i = 1, 2e6 do t[i] = i end return 1",
+    ] {
+        assert_eq!(host.run(source), Err(Stopped::ByHost), "{source}");
+        assert_eq!(host.run("return #string.rep('x', 1e6)"), Ok(Value::Integer(1_000_000)));
+    }
+}
+
+#[test]
+fn conversion_of_a_long_reply_can_be_stopped() {
+    let reply = Ok(Value::Array(vec![Value::Integer(1); 100_000]));
+    let mut host = FakeHost { reply, stops_at_check: 10, ..FakeHost::default() };
+    assert_eq!(host.run("return #redis.call('GET', 'k')"), Err(Stopped::ByHost));
+}

@@ -55,6 +55,7 @@ mod upgrade;
 mod users;
 pub mod version;
 mod waiting;
+mod working_memory;
 mod zones;
 
 use std::collections::BTreeMap;

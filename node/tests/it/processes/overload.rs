@@ -22,14 +22,14 @@ const LARGE: usize = 16 * MIB;
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// Starts nodes that may each use `memory`, and returns the cluster and the first node's address.
-async fn start(nodes: usize, memory: &'static str) -> (Cluster, SocketAddr) {
+pub(super) async fn start(nodes: usize, memory: &'static str) -> (Cluster, SocketAddr) {
     let cluster = Cluster::start(nodes, 4, &[("memory-bytes", memory)]).await;
     let address = cluster.resp_address(0).parse().expect("an address");
     (cluster, address)
 }
 
 /// Asserts that every node's peak memory usage is below `mebibytes`.
-async fn assert_peak(cluster: &Cluster, nodes: usize, mebibytes: f64) {
+pub(super) async fn assert_peak(cluster: &Cluster, nodes: usize, mebibytes: f64) {
     for node in 0..nodes {
         let peak = cluster.metric(node, "flin_process_resident_peak_bytes").await / MIB as f64;
         eprintln!("node {node}: at most {peak:.0} of {mebibytes} MiB");
@@ -49,7 +49,7 @@ fn value(number: usize, bytes: usize) -> Vec<u8> {
 
 /// Retries a request until it succeeds. Returns the reply and the number of `TRYAGAIN` errors. Any
 /// error other than `TRYAGAIN` or `UNKNOWNOUTCOME` fails the test.
-async fn retry_request(wire: &mut Wire, request: &[u8]) -> (Value, usize) {
+pub(super) async fn retry_request(wire: &mut Wire, request: &[u8]) -> (Value, usize) {
     let deadline = Instant::now() + 2 * TIMEOUT;
     let mut rejections = 0;
     let address = wire.stream.peer_addr().unwrap();
@@ -68,7 +68,7 @@ async fn retry_request(wire: &mut Wire, request: &[u8]) -> (Value, usize) {
 }
 
 /// A client that sends a light load while other clients overload the node.
-struct Bystander {
+pub(super) struct Bystander {
     stop: Arc<AtomicBool>,
     served: Arc<AtomicUsize>,
     work: JoinHandle<usize>,
@@ -76,7 +76,7 @@ struct Bystander {
 
 impl Bystander {
     /// Starts a client that repeatedly writes one small key and reads it back.
-    async fn start(address: SocketAddr) -> Self {
+    pub(super) async fn start(address: SocketAddr) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let served = Arc::new(AtomicUsize::new(0));
         let mut wire = Wire::connect(address).await;
@@ -111,7 +111,7 @@ impl Bystander {
     }
 
     /// Stops the client and checks that its last acknowledged write can be read from `address`.
-    async fn check(self, address: SocketAddr) {
+    pub(super) async fn check(self, address: SocketAddr) {
         self.stop.store(true, Ordering::Relaxed);
         let number = self.work.await.expect("the bystander was served throughout");
         let mut wire = Wire::connect(address).await;

@@ -66,6 +66,91 @@ async fn set_operations_combine_large_and_small_sets_in_one_or_many_groups() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn sorted_set_operations_read_their_inputs_in_several_pages() {
+    let (_cluster, port) = follower(Layout::MANY_GROUPS).await;
+    let mut wire = Wire::connect(port.address).await;
+    add_members(&mut wire, "a", 0..9_000).await;
+    add_members(&mut wire, "b", 8_000..13_000).await;
+
+    let pipeline = "
+        ZUNIONSTORE z 2 a b WEIGHTS 1 2 => :13000
+        ZCOUNT z 3 3 => :1000
+        ZINTERCARD 2 z b => :5000
+        ZINTERCARD 2 a b LIMIT 999 => :999
+        ZINTERCARD 2 a b LIMIT 1001 => :1000
+        SINTERCARD 2 a b LIMIT 999 => :999
+        SINTERCARD 2 a b LIMIT 1001 => :1000
+        ZDIFFSTORE rest 2 z a => :4000
+        ZINTERSTORE z 2 z a => :9000
+        ZRANGESTORE part z +inf -inf BYSCORE REV LIMIT 500 5000 => :5000
+        ZCOUNT part 4 4 => :500";
+    wire.check_pipeline(pipeline).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sort_returns_the_same_window_as_a_complete_sort() {
+    let (_cluster, port) = proxy().await;
+    let mut wire = Wire::connect(port.address).await;
+    let values: Vec<u32> = (0..9_000).map(|number| number * 7_919 % 5_003).collect();
+    let words = ["RPUSH".to_owned(), "list".to_owned()].into_iter();
+    wire.send(encode(&words.chain(values.iter().map(u32::to_string)).collect::<Vec<_>>())).await;
+    assert_eq!(wire.reply().await, Some(Value::Integer(9_000)));
+
+    let mut by_number = values.clone();
+    by_number.sort_unstable();
+    let mut by_text = values.clone();
+    by_text.sort_by_key(u32::to_string);
+
+    for (options, ascending) in [("", by_number), ("ALPHA", by_text), ("BY nosort", values)] {
+        let descending: Vec<_> = ascending.iter().rev().copied().collect();
+        for (order, all) in [("ASC", &ascending), ("DESC", &descending)] {
+            for (offset, count) in [(0, 0), (0, 1), (7, 30), (4_000, 4_500), (8_990, 20)] {
+                let request = format!("SORT list {options} {order} LIMIT {offset} {count}");
+                let window = all.iter().skip(offset).take(count);
+                let expected = window.map(|value| Value::bulk(value.to_string())).collect();
+                assert!(wire.query(&request).await == shown(&Value::Array(expected)), "{request}");
+            }
+        }
+    }
+
+    assert_eq!(wire.query("SORT list STORE sorted").await, ":9000");
+    assert_eq!(wire.query("LINDEX sorted -1").await, r#""5002""#);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sorted_set_that_loses_most_of_its_members_keeps_the_others() {
+    let (_cluster, port) = follower(Layout::ONE_GROUP).await;
+    let mut wire = Wire::connect(port.address).await;
+    let long = "x".repeat(1_000);
+
+    // The kept members fit in the record, or need a tree. The second kind of request runs as an
+    // optimistic transaction.
+    for (kept, is_slow) in [(2, false), (600, false), (2, true), (600, true)] {
+        let members = (0..9_000).flat_map(|number| [number.to_string(), format!("m{number}")]);
+        let words = ["ZADD", "z", "-1", &long].map(str::to_owned).into_iter().chain(members);
+        wire.send(encode(&words.collect::<Vec<_>>())).await;
+        assert_eq!(wire.reply().await, Some(Value::Integer(9_001)));
+
+        let remove = format!("redis.call('ZREMRANGEBYSCORE', KEYS[1], {kept}, 8998)");
+        let before = if is_slow { "redis.call('DBSIZE')" } else { "" };
+        let removed = eval(&mut wire, &format!("{before} return {remove}"), &["1", "z"]).await;
+        assert_eq!(removed, format!(":{}", 8_999 - kept));
+
+        let pipeline = format!(
+            "ZCARD z => :{}
+            ZRANK z {long} => :0
+            ZRANK z m8999 => :{}
+            ZRANK z m{kept} => nil
+            ZADD z 5000 m5000 1 m1 => :1
+            DEL z => :1",
+            kept + 2,
+            kept + 1
+        );
+        wire.check_pipeline(&pipeline).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn slow_read_sees_the_earlier_writes_of_its_pipeline_and_none_of_the_later_ones() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;

@@ -141,6 +141,15 @@ impl<P: Partitions> Listing<'_, P> {
 
     /// Returns all matching keys.
     pub(super) async fn keys(&self) -> Result<Vec<Bytes>, P::Error> {
+        loop {
+            if let Some(keys) = self.keys_if_memory_allows().await? {
+                return Ok(keys);
+            }
+            self.partitions.wait_for_memory().await?;
+        }
+    }
+
+    async fn keys_if_memory_allows(&self) -> Result<Option<Vec<Bytes>>, P::Error> {
         let mut keys = Vec::new();
         let mut bytes = 0;
         for partition in self.partitions.included() {
@@ -149,11 +158,16 @@ impl<P: Partitions> Listing<'_, P> {
                 let page = self.page(partition, position, SCAN_COUNT_MAX).await?;
                 bytes += page.keys.iter().map(|key| size_of::<Value>() + key.len()).sum::<usize>();
                 check_size(bytes)?;
+                // The names are copied when the reply is encoded.
+                if !self.partitions.reserve(2 * bytes) {
+                    return Ok(None);
+                }
+
                 keys.extend(page.keys);
                 next = page.next;
             }
         }
-        Ok(keys)
+        Ok(Some(keys))
     }
 
     /// Returns a uniformly random key.

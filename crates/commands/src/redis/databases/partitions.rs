@@ -7,6 +7,7 @@ use flin_data::database::Database;
 use flin_data::keys::hash_of;
 use flin_data::operation::{DatabaseRead, DatabaseWrite, KeyPage, Read, Refusal, Reply, Write};
 use flin_data::read::matches;
+use flin_data::transaction::Abort;
 use flin_storage::ids::PartitionId;
 
 use crate::procedure::Filter;
@@ -65,6 +66,13 @@ pub trait Partitions {
         position: u64,
         count: u32,
     ) -> Result<KeyPage, Self::Error>;
+
+    /// Reserves a total of `bytes` for the names that a listing has collected. If that fails, the
+    /// listing must drop its names and [wait](Partitions::wait_for_memory).
+    fn reserve(&self, bytes: usize) -> bool;
+
+    /// Waits until a listing that was refused memory can start again.
+    async fn wait_for_memory(&self) -> Result<(), Self::Error>;
 
     /// Removes one or more keys, which must be in the same partition.
     async fn remove(&self, keys: Vec<Bytes>) -> Result<(), Self::Error>;
@@ -157,6 +165,15 @@ impl Partitions for InTransaction<'_, '_, '_> {
             }
         }
         Ok(page)
+    }
+
+    /// The transaction already counts the pages that it has read.
+    fn reserve(&self, _: usize) -> bool {
+        true
+    }
+
+    async fn wait_for_memory(&self) -> Result<(), HandlerStop> {
+        Err(Abort::NeedsMemory.into())
     }
 
     async fn remove(&self, keys: Vec<Bytes>) -> Result<(), HandlerStop> {

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use flin_data::database::Database;
 use flin_data::operation::{DatabaseRead, Kind, REPLY_BYTES_MAX, Read, Refusal, VALUE_BYTES_MAX};
 use flin_rdb::commands::{Request, ValueReader, ValueSource, ValueWriter};
-use flin_rdb::{Element, Error, ValueEncoder, read_payload, read_string_payload};
+use flin_rdb::{Element, Error, SparseString, ValueEncoder, read_payload, read_string_payload};
 use flin_resp::{PAYLOAD_BYTES_MAX, Value};
 
 use crate::arguments::integer;
@@ -79,12 +79,13 @@ impl ValueSource for Dump<'_, '_, '_> {
     type Error = HandlerStop;
 
     fn call(&mut self, request: Request) -> Result {
-        self.tx.call_by_name(&request)
+        self.tx.transiently(|tx| tx.call_by_name(&request))
     }
 
     fn emit(&mut self, element: Element) -> Result<()> {
         self.bytes += element.bytes();
         check_size(self.bytes)?;
+        self.tx.hold(element.bytes())?;
         self.encoder.push(element);
         Ok(())
     }
@@ -133,6 +134,8 @@ pub(super) fn restore(tx: &mut Tx, args: &mut Args) -> Result {
         Some(_) => Vec::new(),
         None => read_payload(payload, REPLY_BYTES_MAX).map_err(unreadable)?,
     };
+
+    tx.hold(string.as_ref().map_or(payload.len(), SparseString::stored_bytes))?;
 
     let name = Database::split(key).1;
     let stored = rename_events(tx, &[(key, "restore")], |tx| {

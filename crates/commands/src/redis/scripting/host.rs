@@ -7,8 +7,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use flin_data::transaction::MemoryBudget;
 use flin_resp::Value;
-use flin_script::{Aborted, Flags, Host, MEMORY_BYTES_MAX, StopCheck, Stopped};
+use flin_script::{Aborted, Flags, Host, MEMORY_BYTES_MAX, MemoryCheck, StopCheck, Stopped};
 use rustix::time::{ClockId, clock_gettime};
 
 use super::running::{Run, SLOW_THRESHOLD};
@@ -88,6 +89,7 @@ pub(super) fn run(
         matches!(environment.scheduling(), Scheduling::DedicatedThread | Scheduling::Bulk)
             .then(|| environment.scripting().running.begin(request));
     let mut host = TransactionHost {
+        budget: tx.transaction()?.budget().cloned(),
         tx,
         environment,
         messages: environment.messages(),
@@ -105,6 +107,8 @@ pub(super) fn run(
     host.tx.transaction()?.may_exceed_cache_limit = false;
     if reply.is_ok() {
         host.tx.transaction()?.spend(host.checks.get() * STEPS_PER_CHECK)?;
+    } else {
+        host.tx.transaction()?.check_memory()?;
     }
 
     reply.map_err(|stopped| match (host.stop, stopped, host.long_run) {
@@ -146,6 +150,7 @@ struct TransactionHost<'h, 'a, 't> {
     tx: &'h mut Tx<'a, 't>,
     environment: &'a dyn Environment,
     messages: &'a Arc<dyn Messages>,
+    budget: Option<Arc<dyn MemoryBudget>>,
     is_read_only: bool,
     flags: Option<Flags>,
     has_written: bool,
@@ -176,6 +181,12 @@ impl Host for TransactionHost<'_, '_, '_> {
 
     fn allows(&self, request: &[Bytes]) -> bool {
         self.environment.allows(request)
+    }
+
+    fn memory_check(&self) -> Option<MemoryCheck> {
+        let budget = self.budget.clone()?;
+        // The transaction reserves twice its own memory too, so the larger amount covers the sum.
+        Some(Box::new(move |bytes| budget.reserve(2 * bytes).is_ok()))
     }
 
     fn stop_check(&self) -> StopCheck {
@@ -238,7 +249,7 @@ impl TransactionHost<'_, '_, '_> {
                 for key in command.keys(request) {
                     self.environment.touch(command, &self.tx.database.key(key));
                 }
-                let reply = self.tx.call(command, request);
+                let reply = self.tx.transiently(|tx| tx.call(command, request));
                 reply.inspect(|reply| self.tx.report.lookups.count(command, reply))
             }
         }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use flin_data::operation::{Kind, MemberPart, MembersRead, MembersWrite, Read, Reply, Write};
 use flin_resp::Value;
 
-use self::combine::{Members, difference, intersection, union};
+use self::combine::{Members, Purpose, difference, intersection, union};
 use super::hashes::{count, has, random, remove, scan};
 use crate::arguments::{integer, parse_count};
 use crate::errors::{SYNTAX, static_error};
@@ -117,7 +117,7 @@ pub(super) const COMMANDS: &[Command] = {
 };
 
 /// A function that computes the difference, intersection or union of the sets at the given keys.
-type Operator = fn(&mut Tx, &[Bytes]) -> Result<Members>;
+type Operator = fn(&mut Tx, &[Bytes], Purpose) -> Result<Members>;
 
 fn sadd(tx: &mut Tx, args: &mut Args) -> Result {
     tx.add_to_set(args.value()?, args.rest().iter().cloned()).map(to_resp)
@@ -161,17 +161,21 @@ fn smove(tx: &mut Tx, args: &mut Args) -> Result {
 
 fn combine(tx: &mut Tx, args: &mut Args, operator: Operator) -> Result {
     tx.begin()?;
-    Ok(Value::Set(operator(tx, args.rest())?.into_result().map(Value::Bulk).collect()))
+    let members = operator(tx, args.rest(), Purpose::Reply)?;
+    Ok(Value::Set(members.into_pages().flatten().map(Value::Bulk).collect()))
 }
 
 fn store(tx: &mut Tx, args: &mut Args, operator: Operator) -> Result {
     let destination = args.value()?;
 
     tx.begin()?;
-    let members = operator(tx, args.rest())?;
+    let members = operator(tx, args.rest(), Purpose::Store)?;
     let count = members.len() as i64;
     tx.write(Write::Delete { keys: vec![destination.clone()] })?;
-    tx.add_to_set(destination, members.into_result())?;
+    for page in members.into_pages() {
+        tx.release(page.iter().map(|member| size_of::<Bytes>() + member.len()).sum())?;
+        tx.add_to_set(destination, page).map_err(|stop| stop.rollback_if_changed(true))?;
+    }
     Ok(Value::Integer(count))
 }
 
@@ -185,7 +189,8 @@ fn sintercard(tx: &mut Tx, args: &mut Args) -> Result {
     let limit = count_limit(args)?;
 
     tx.begin()?;
-    Ok(Value::Integer(limit.min(intersection(tx, keys)?.len() as i64)))
+    let members = intersection(tx, keys, Purpose::Count(limit))?;
+    Ok(Value::Integer(limit.min(members.len()) as i64))
 }
 
 impl Tx<'_, '_> {
@@ -210,12 +215,6 @@ impl Tx<'_, '_> {
         Ok(self.read_set(key, MembersRead::Count)?.to_integer().unwrap_or(0) as usize)
     }
 
-    pub(super) fn set_members(&mut self, key: &Bytes) -> Result<impl Iterator<Item = Bytes>> {
-        let reply = self.read_set(key, MembersRead::All { part: MemberPart::Member })?;
-        let member = |reply| if let Reply::Bytes(member) = reply { member } else { Bytes::new() };
-        Ok(reply.into_array()?.into_iter().map(member))
-    }
-
     /// Returns, for each of `members`, whether the set contains it.
     pub(super) fn set_has(&mut self, key: &Bytes, members: Vec<Bytes>) -> Result<Vec<bool>> {
         let replies = self.read_set(key, MembersRead::Has { members })?.into_array();
@@ -224,12 +223,12 @@ impl Tx<'_, '_> {
 }
 
 /// Parses the `[LIMIT limit]` option of `SINTERCARD` and `ZINTERCARD`, for which 0 means no limit.
-pub(super) fn count_limit(args: &mut Args) -> Result<i64, Value> {
-    let mut limit = i64::MAX;
+pub(super) fn count_limit(args: &mut Args) -> Result<usize, Value> {
+    let mut limit = usize::MAX;
     while let Some(name) = args.option() {
         limit = match (name.as_str(), integer(args.value()?)) {
-            ("LIMIT", Ok(0)) => i64::MAX,
-            ("LIMIT", Ok(limit @ 1..)) => limit,
+            ("LIMIT", Ok(0)) => usize::MAX,
+            ("LIMIT", Ok(limit @ 1..)) => limit as usize,
             ("LIMIT", _) => return Err(static_error("ERR LIMIT can't be negative")),
             _ => return Err(SYNTAX),
         };

@@ -6,6 +6,7 @@ use flin_data::operation::{
 };
 use flin_resp::Value;
 
+use crate::redis::pages::{PAGE_ELEMENTS_MAX, memory_bytes};
 use crate::{Result, Tx};
 
 impl Tx<'_, '_> {
@@ -36,14 +37,21 @@ impl Tx<'_, '_> {
             .map(|reply| Score::from_reply(&reply)))
     }
 
-    /// Replaces the value at `key` with a sorted set of `members`, which must be distinct. Returns
-    /// the number of members.
+    /// Replaces the value at `key` with a sorted set of `members`, which must be distinct, and
+    /// releases their memory. Returns the number of members.
     pub(crate) fn store_sorted_set(&mut self, key: &Bytes, members: Vec<(Bytes, Score)>) -> Result {
         self.expect_elements(members.len())?;
         let count = members.len() as i64;
         let condition = AddCondition::default();
         self.write(Write::Delete { keys: vec![key.clone()] })?;
-        self.write_sorted_set(key, SortedSetWrite::Add { members, condition })?;
+
+        let mut rest = members.into_iter();
+        while rest.len() > 0 {
+            let members: Vec<_> = rest.by_ref().take(PAGE_ELEMENTS_MAX).collect();
+            self.release(memory_bytes(&members))?;
+            let write = SortedSetWrite::Add { members, condition };
+            self.write_or_roll_back(Write::SortedSet { key: key.clone(), write })?;
+        }
         Ok(Value::Integer(count))
     }
 }

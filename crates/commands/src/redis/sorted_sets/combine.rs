@@ -2,14 +2,15 @@
 //! inputs, and their members have a score of 1.
 
 use std::collections::HashMap;
-use std::collections::hash_map::Entry;
 
 use bytes::Bytes;
-use flin_data::operation::{Kind, Score, SortedSetRead, scored_members};
+use flin_data::operation::{Kind, Score, SortedRange};
 use flin_resp::Value;
+use flin_storage::merge::Direction;
 
 use super::scores::{list, parse_score};
 use crate::errors::{self, SYNTAX};
+use crate::redis::pages::{Element, Pages};
 use crate::redis::sets::count_limit;
 use crate::redis::steps::kind_of;
 use crate::reply::check_size;
@@ -17,6 +18,12 @@ use crate::{Args, Result, Tx};
 
 /// The approximate number of members that can be read sequentially for the cost of one lookup.
 const LOOKUP_COST: usize = 32;
+
+/// The maximum number of members for which a result allocates memory before it holds that memory.
+const RESERVED_MEMBERS_MAX: usize = 64 << 10;
+
+/// The factor by which `ZINTERCARD` widens its search when it has not reached its limit yet.
+const SEARCH_GROWTH: usize = 8;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Operator {
@@ -55,7 +62,9 @@ pub(super) fn combine(tx: &mut Tx, args: &mut Args, operator: Operator) -> Resul
     }
 
     tx.begin()?;
-    Ok(list(sorted(combination.run(tx)?), with_scores))
+    let scores = combination.run(tx)?;
+    check_size(scores.keys().map(|member| member.len() + size_of::<Score>()).sum())?;
+    Ok(list(sorted(scores), with_scores))
 }
 
 pub(super) fn store(tx: &mut Tx, args: &mut Args, operator: Operator) -> Result {
@@ -75,7 +84,7 @@ pub(super) fn zintercard(tx: &mut Tx, args: &mut Args) -> Result {
     let limit = count_limit(args)?;
 
     tx.begin()?;
-    Ok(Value::Integer(limit.min(combination.run(tx)?.len() as i64)))
+    Ok(Value::Integer(combination.count(tx, limit)? as i64))
 }
 
 impl<'a> Combination<'a> {
@@ -116,7 +125,8 @@ impl<'a> Combination<'a> {
         Ok(())
     }
 
-    fn run(&self, tx: &mut Tx) -> Result<Scores> {
+    /// Returns the inputs in the order in which they are combined.
+    fn inputs(&self, tx: &mut Tx) -> Result<Vec<Input<'a>>> {
         let inputs =
             self.keys.iter().zip(&self.weights).map(|(key, weight)| Input::open(tx, key, *weight));
         let mut inputs = inputs.collect::<Result<Vec<_>>>()?;
@@ -125,54 +135,98 @@ impl<'a> Combination<'a> {
             // rounded.
             inputs.sort_by_key(|input| input.size);
         }
+        Ok(inputs)
+    }
 
+    fn run(&self, tx: &mut Tx) -> Result<Scores> {
         // A union reads all inputs. The other operators read the first input and filter it with the
         // rest.
+        let inputs = self.inputs(tx)?;
         let (sources, filters) =
             inputs.split_at(if self.operator == Operator::Union { inputs.len() } else { 1 });
-        let mut result = self.union(tx, sources)?;
-        for input in filters {
-            let found = input.look_up(tx, &result)?;
-            if self.operator == Operator::Difference {
-                found.iter().for_each(|(member, _)| _ = result.remove(member));
+        tx.expect_elements(sources.iter().map(|input| input.size).sum())?;
+
+        let mut result = Scores::default();
+        for input in sources {
+            result.reserve(input.size.saturating_sub(result.len()).min(RESERVED_MEMBERS_MAX));
+            let mut pages = input.pages();
+            while let Some(page) = pages.next(tx)? {
+                self.add(tx, &mut result, page, input)?;
+            }
+        }
+        self.filter(tx, result, filters)
+    }
+
+    /// Returns the size of the intersection, or `limit` as soon as that is reached.
+    fn count(&self, tx: &mut Tx, limit: usize) -> Result<usize> {
+        let inputs = self.inputs(tx)?;
+        let (first, filters) = inputs.split_first().expect("a combination has an input");
+        tx.expect_elements(first.size.min(limit))?;
+
+        let mut pages = first.pages().starting_with(limit);
+        let mut wanted = limit;
+        let mut count = 0;
+        while count < limit {
+            let mut candidates = Scores::default();
+            while candidates.len() < wanted
+                && let Some(page) = pages.next(tx)?
+            {
+                self.add(tx, &mut candidates, page, first)?;
+            }
+            if candidates.is_empty() {
+                break;
+            }
+
+            count += self.filter(tx, candidates, filters)?.len();
+            wanted = wanted.saturating_mul(SEARCH_GROWTH);
+        }
+        Ok(count.min(limit))
+    }
+
+    /// Adds a `page` of `input` to the union in `result`.
+    fn add(
+        &self,
+        tx: &mut Tx,
+        result: &mut Scores,
+        page: Vec<Element>,
+        input: &Input,
+    ) -> Result<()> {
+        let mut bytes = 0;
+        for (member, score) in page {
+            let score = zero_if_nan(self.weighted(score, input));
+            if let Some(total) = result.get_mut(&member) {
+                *total = (self.aggregate)(*total, score);
                 continue;
             }
 
-            let in_both = |(member, score)| {
-                let total = (self.aggregate)(*result.get(&member)?, self.weighted(score, input));
-                Some((member, total))
-            };
-            result = found.into_iter().filter_map(in_both).collect();
+            // Copy the member, because it would keep the other members of its page.
+            bytes += size_of::<Element>() + member.len();
+            result.insert(Bytes::copy_from_slice(&member), score);
         }
-        Ok(result)
+        tx.hold(bytes)
     }
 
-    fn weighted(&self, score: f64, input: &Input<'_>) -> f64 {
-        if self.counts { input.weight } else { score * input.weight }
-    }
-
-    fn union(&self, tx: &mut Tx, inputs: &[Input<'_>]) -> Result<Scores> {
-        let mut result = Scores::default();
-        let mut bytes = 0;
-        for input in inputs {
-            let members = input.all(tx)?;
-            result.reserve(members.len().saturating_sub(result.len()));
-
-            for (member, score) in members {
-                let score = zero_if_nan(self.weighted(score, input));
-                match result.entry(member) {
-                    Entry::Occupied(mut total) => {
-                        total.insert((self.aggregate)(*total.get(), score));
-                    }
-                    Entry::Vacant(new) => {
-                        bytes += new.key().len() + size_of::<Score>();
-                        new.insert(score);
-                    }
+    /// Intersects `result` with each of `filters`, or subtracts them.
+    fn filter(&self, tx: &mut Tx, mut result: Scores, filters: &[Input]) -> Result<Scores> {
+        for input in filters {
+            let mut in_both = Scores::default();
+            input.search(tx, &mut result, |result, (member, score)| {
+                if let Some((member, total)) = result.remove_entry(&member)
+                    && self.operator == Operator::Intersection
+                {
+                    in_both.insert(member, (self.aggregate)(total, self.weighted(score, input)));
                 }
+            })?;
+
+            if self.operator == Operator::Intersection {
+                result = in_both;
             }
-            check_size(bytes)?;
         }
         Ok(result)
+    }
+
+    fn weighted(&self, score: Score, input: &Input) -> f64 {
+        if self.counts { input.weight } else { score.get() * input.weight }
     }
 }
 
@@ -183,31 +237,44 @@ impl<'a> Input<'a> {
         Ok(Input { key, weight, is_sorted, size })
     }
 
-    fn all(&self, tx: &mut Tx) -> Result<Vec<(Bytes, f64)>> {
-        tx.expect_elements(self.size)?;
-        if self.is_sorted {
-            let members = scored_members(tx.read_sorted_set(self.key, SortedSetRead::ALL)?);
-            return Ok(members.into_iter().map(|(member, score)| (member, score.get())).collect());
+    fn pages(&self) -> Pages<'a> {
+        if !self.is_sorted {
+            return Pages::of_set(self.key);
         }
-        Ok(tx.set_members(self.key)?.map(|member| (member, 1.0)).collect())
+        Pages::of_sorted_set(self.key, SortedRange::ALL, Direction::Ascending, 0..self.size as u64)
     }
 
-    /// Returns this input's scores for the members in `wanted`. The result may contain other
-    /// members too.
-    fn look_up(&self, tx: &mut Tx, wanted: &Scores) -> Result<Vec<(Bytes, f64)>> {
+    /// Calls `visit` with this input's elements for the members in `wanted`. It may be called with
+    /// other elements too.
+    fn search(
+        &self,
+        tx: &mut Tx,
+        wanted: &mut Scores,
+        mut visit: impl FnMut(&mut Scores, Element),
+    ) -> Result<()> {
         if self.size <= wanted.len() * LOOKUP_COST {
-            return self.all(tx);
+            tx.expect_elements(self.size)?;
+            let mut pages = self.pages();
+            while let Some(page) = pages.next(tx)? {
+                page.into_iter().for_each(|element| visit(wanted, element));
+            }
+            return Ok(());
         }
 
         let members: Vec<Bytes> = wanted.keys().cloned().collect();
         let scores: Vec<_> = if self.is_sorted {
-            tx.scores(self.key, members)?.collect()
+            tx.scores(self.key, members.clone())?.collect()
         } else {
-            let found = tx.set_has(self.key, members)?;
+            let found = tx.set_has(self.key, members.clone())?;
             found.into_iter().map(|has| Score::new(1.0).filter(|_| has)).collect()
         };
-        let scores = wanted.keys().zip(scores);
-        Ok(scores.filter_map(|(member, score)| Some((member.clone(), score?.get()))).collect())
+
+        for (member, score) in members.into_iter().zip(scores) {
+            if let Some(score) = score {
+                visit(wanted, (member, score));
+            }
+        }
+        Ok(())
     }
 }
 

@@ -9,6 +9,7 @@ use flin_storage::merge::Direction;
 use super::scores::{lenient_score, list};
 use crate::arguments::integer;
 use crate::errors::{self, SYNTAX};
+use crate::redis::pages::Pages;
 use crate::reply::to_resp;
 use crate::{Args, Result, Tx};
 
@@ -57,14 +58,17 @@ pub(super) fn zrange(tx: &mut Tx, args: &mut Args, implied: Implied) -> Result {
 pub(super) fn zrangestore(tx: &mut Tx, args: &mut Args) -> Result {
     let destination = args.value()?;
     let source = args.value()?;
-    let (read, _) = parse(args, None, false)?;
+    let (SortedSetRead::Range { range, direction, offset, limit }, _) = parse(args, None, false)?
+    else {
+        unreachable!("the arguments describe a range")
+    };
 
     tx.begin()?;
-    if let SortedSetRead::Range { range, limit, .. } = &read {
-        let count = tx.read_sorted_set(source, SortedSetRead::Count { range: range.clone() })?;
-        tx.expect_elements(count.to_integer().unwrap_or(0).unsigned_abs().min(*limit) as usize)?;
-    }
-    let members = scored_members(tx.read_sorted_set(source, read)?);
+    let count = tx.read_sorted_set(source, SortedSetRead::Count { range: range.clone() })?;
+    tx.expect_elements(count.to_integer().unwrap_or(0).unsigned_abs().min(limit) as usize)?;
+
+    let offsets = offset..offset.saturating_add(limit);
+    let members = Pages::of_sorted_set(source, range, direction, offsets).collect(tx)?;
     tx.store_sorted_set(destination, members)
 }
 

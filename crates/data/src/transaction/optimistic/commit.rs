@@ -1,6 +1,6 @@
 //! Turns a finished optimistic transaction into the requests that commit it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use flin_storage::ids::PartitionId;
@@ -23,6 +23,14 @@ pub struct Commit {
     /// partition has seen its first transaction, keys of these types may change without getting a
     /// new version.
     pub with_messages: Vec<PartitionId>,
+}
+
+impl Commit {
+    /// Returns the keys that the transaction changes.
+    pub fn changed_keys(&self) -> BTreeSet<Bytes> {
+        let changes = self.prepares.values().flat_map(|prepare| &prepare.changes);
+        changes.map(|change| change.key.clone()).collect()
+    }
 }
 
 impl OptimisticTxn {

@@ -1,0 +1,144 @@
+//! Reports a transaction's working memory to the node, which limits the sum over all requests.
+//!
+//! Every reply to a read counts as held until its handler [releases](Transaction::release) it. A
+//! handler that knows nothing about memory is therefore overestimated, and never overlooked.
+
+use std::cell::Cell;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use flin_storage::engine::{self, EngineError, Reader, Visit};
+use flin_storage::merge::Direction;
+
+use crate::operation::{ListRead, Read};
+use crate::reply::Reply;
+use crate::transaction::remote::Abort;
+use crate::transaction::scope::Transaction;
+
+/// The estimated size of a reply, as a multiple of the size of the rows that it is built from.
+const REPLY_BYTES_PER_ROW_BYTE: usize = 4;
+
+/// The share of a node's memory that one transaction works with.
+pub trait MemoryBudget: Send + Sync {
+    /// Ensures that at least `bytes` are reserved.
+    ///
+    /// # Errors
+    /// Returns [`Abort::NeedsMemory`] if other requests are using the memory. From then on, every
+    /// call fails.
+    fn reserve(&self, bytes: usize) -> Result<(), Abort>;
+
+    /// Returns the most memory that the transaction may hold, even if it runs alone.
+    fn bytes_max(&self) -> usize;
+}
+
+impl Transaction<'_> {
+    /// Returns the transaction's budget. A transaction has none if its time slice already bounds
+    /// its memory.
+    pub fn budget(&self) -> Option<&Arc<dyn MemoryBudget>> {
+        self.budget.as_ref()
+    }
+
+    /// Returns the memory of the replies and intermediate results that are held.
+    pub fn held_bytes(&self) -> usize {
+        self.held_bytes
+    }
+
+    /// Declares that the caller keeps `bytes` more in memory.
+    pub fn hold(&mut self, bytes: usize) -> Result<(), Abort> {
+        self.held_bytes += bytes;
+        self.check_memory()
+    }
+
+    /// Declares that the caller has freed `bytes`.
+    pub fn release(&mut self, bytes: usize) {
+        self.held_bytes = self.held_bytes.saturating_sub(bytes);
+    }
+
+    /// Declares that only `bytes` are still held.
+    pub fn set_held_bytes(&mut self, bytes: usize) {
+        self.held_bytes = bytes;
+    }
+
+    /// Fails if the transaction cannot have the memory that it is using.
+    pub fn check_memory(&self) -> Result<(), Abort> {
+        let Some(budget) = &self.budget else { return Ok(()) };
+        reserve_with_copy(&**budget, self.held_bytes + self.scope.memory_bytes())
+    }
+
+    /// Counts the `reply` to a read as held.
+    pub(super) fn count_reply(&mut self, reply: Reply) -> Reply {
+        if self.budget.is_some() {
+            self.held_bytes += reply.memory_bytes();
+        }
+        reply
+    }
+}
+
+/// Reserves `bytes` that a transaction is using, and as much again. Results and changes are copied
+/// when they are turned into a reply or a commit.
+pub(super) fn reserve_with_copy(budget: &dyn MemoryBudget, bytes: usize) -> Result<(), Abort> {
+    if bytes > budget.bytes_max() {
+        return Err(Abort::TooLarge);
+    }
+    budget.reserve(2 * bytes)
+}
+
+/// Returns whether the reply to `read` is small however many rows the read visits.
+pub(super) fn only_searches(read: &Read) -> bool {
+    matches!(read, Read::Bitmap { .. } | Read::List { read: ListRead::Find { count: 1, .. }, .. })
+}
+
+/// A reader that reserves memory for the reply to one operation while that reply is being built.
+/// Reads fail once the budget has refused.
+pub(super) struct ReservingReader<'a> {
+    reader: &'a dyn Reader,
+    budget: &'a dyn MemoryBudget,
+    bytes: Cell<usize>,
+}
+
+impl<'a> ReservingReader<'a> {
+    pub fn new(reader: &'a dyn Reader, budget: &'a dyn MemoryBudget) -> Self {
+        ReservingReader { reader, budget, bytes: Cell::new(0) }
+    }
+
+    fn reserve(&self, row_bytes: usize) -> Result<(), Abort> {
+        self.bytes.set(self.bytes.get() + REPLY_BYTES_PER_ROW_BYTE * row_bytes);
+        self.budget.reserve(self.bytes.get())
+    }
+
+    fn check(&self, row_bytes: usize) -> engine::Result<()> {
+        self.reserve(row_bytes).map_err(|abort| EngineError::new("read rows", abort))
+    }
+
+    fn visit(
+        &self,
+        direction: Direction,
+        (from, to): (&[u8], &[u8]),
+        visit: Visit<'_>,
+    ) -> engine::Result<()> {
+        direction.scan(self.reader, from, to, &mut |key, value| {
+            if self.reserve(key.len() + value.len()).is_err() {
+                return ControlFlow::Break(());
+            }
+            visit(key, value)
+        })?;
+        self.check(0)
+    }
+}
+
+impl Reader for ReservingReader<'_> {
+    fn get(&self, key: &[u8]) -> engine::Result<Option<Bytes>> {
+        let value = self.reader.get(key)?;
+        self.check(value.as_ref().map_or(0, Bytes::len))?;
+        Ok(value)
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> engine::Result<()> {
+        self.visit(Direction::Ascending, (from, to), visit)
+    }
+
+    fn scan_back(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> engine::Result<()> {
+        self.visit(Direction::Descending, (from, to), visit)
+    }
+}

@@ -1,0 +1,215 @@
+//! Limits the memory with which a node's slow requests work.
+//!
+//! Redis runs one command at a time, so it needs the working memory of one. Flin runs slow requests
+//! on many threads, and nobody knows in advance how much memory a request needs. Each run therefore
+//! has an [`Allowance`], which grows as the run reads and computes:
+//!
+//! ```text
+//! run --> needs more --> is it free? --yes--> continue
+//!  ^                          | no
+//!  |                 roll back, and free everything
+//!  +---- wait in line for four times the amount that was needed
+//! ```
+//!
+//! **A run never waits while it holds memory, a thread or a lock,** so runs cannot deadlock. The
+//! amount grows with each wait, until the request gets the whole pool and runs alone.
+
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use flin_data::transaction::{Abort, MemoryBudget};
+use flin_groups::clock::{Clock, with_timeout};
+use flin_groups::routing::requests::RequestError;
+use flin_storage::mutex::lock;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// How long a request waits for working memory.
+pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The number of equal units into which the pool is divided.
+const UNITS: usize = 256;
+/// The number of units that every run may use without reserving them. Small requests therefore
+/// never wait behind large ones. The number of threads bounds the sum.
+const FREE_UNITS: usize = 8;
+/// The same number for a shared commit, which consists of many small requests. There is rarely more
+/// than one shared commit at a time.
+const SHARED_FREE_UNITS: usize = 32;
+/// The factor by which a request's demand grows when it has to start again.
+const RETRY_GROWTH: usize = 4;
+
+/// A node's pool of working memory. Clones share the pool.
+#[derive(Clone)]
+pub(crate) struct WorkingMemory {
+    units: Arc<Semaphore>,
+    unit_bytes: usize,
+}
+
+/// The part of the pool that one request may use. It is returned on drop.
+pub(crate) struct Allowance {
+    pool: WorkingMemory,
+    permit: Mutex<Option<OwnedSemaphorePermit>>,
+    /// The number of bytes that the request may use.
+    granted_bytes: AtomicUsize,
+    /// The number of units that the request was refused, or 0.
+    refused_units: AtomicUsize,
+}
+
+impl WorkingMemory {
+    pub(crate) fn new(bytes: u64) -> Self {
+        let unit_bytes = (bytes.min(u64::MAX / 2) as usize).div_ceil(UNITS);
+        WorkingMemory { units: Arc::new(Semaphore::new(UNITS)), unit_bytes }
+    }
+
+    /// Returns an allowance that has reserved nothing yet.
+    pub(crate) fn allowance(&self) -> Arc<Allowance> {
+        self.allowance_with(FREE_UNITS)
+    }
+
+    /// Works like [`WorkingMemory::allowance`], but for a shared commit.
+    pub(crate) fn shared_allowance(&self) -> Arc<Allowance> {
+        self.allowance_with(SHARED_FREE_UNITS)
+    }
+
+    fn allowance_with(&self, free_units: usize) -> Arc<Allowance> {
+        Arc::new(Allowance {
+            pool: self.clone(),
+            permit: Mutex::default(),
+            granted_bytes: (free_units * self.unit_bytes).into(),
+            refused_units: 0.into(),
+        })
+    }
+}
+
+impl Allowance {
+    /// Returns whether the latest run has been refused memory.
+    pub(crate) fn was_refused(&self) -> bool {
+        self.refused_units.load(Relaxed) > 0
+    }
+
+    /// Frees the memory of a run that was refused more, and waits until the next run can have it.
+    pub(crate) async fn wait_at_most(
+        &self,
+        clock: &dyn Clock,
+        limit: Duration,
+    ) -> Result<(), RequestError> {
+        let waited = with_timeout(clock, limit, self.wait()).await;
+        waited.ok_or_else(|| RequestError::TryLater(Abort::NeedsMemory.to_string()))
+    }
+
+    async fn wait(&self) {
+        lock(&self.permit).take();
+
+        let units = UNITS.min(RETRY_GROWTH * self.refused_units.load(Relaxed));
+        let permit = self.pool.units.clone().acquire_many_owned(units as u32).await;
+        self.add(permit.expect("the pool is never closed"));
+        self.refused_units.store(0, Relaxed);
+    }
+
+    fn add(&self, mut permit: OwnedSemaphorePermit) {
+        let mut held = lock(&self.permit);
+        if let Some(earlier) = held.take() {
+            permit.merge(earlier);
+        }
+
+        // A request that has the whole pool is only subject to the limit for a single request.
+        let bytes = match permit.num_permits() {
+            UNITS => usize::MAX,
+            units => units * self.pool.unit_bytes,
+        };
+        self.granted_bytes.store(bytes, Relaxed);
+        *held = Some(permit);
+    }
+}
+
+impl MemoryBudget for Allowance {
+    fn reserve(&self, bytes: usize) -> Result<(), Abort> {
+        if self.was_refused() {
+            return Err(Abort::NeedsMemory);
+        }
+        if bytes <= self.granted_bytes.load(Relaxed) {
+            return Ok(());
+        }
+
+        let units = UNITS.min(bytes.div_ceil(self.pool.unit_bytes));
+        let held = lock(&self.permit).as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
+        let Ok(permit) = self.pool.units.clone().try_acquire_many_owned((units - held) as u32)
+        else {
+            self.refused_units.store(units, Relaxed);
+            return Err(Abort::NeedsMemory);
+        };
+        self.add(permit);
+        Ok(())
+    }
+
+    fn bytes_max(&self) -> usize {
+        self.pool.unit_bytes * (UNITS + UNITS / 2)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    fn pool() -> WorkingMemory {
+        WorkingMemory::new(256 * MIB as u64)
+    }
+
+    #[test]
+    fn refused_run_frees_its_memory_while_it_waits_for_more() {
+        let pool = pool();
+        let first = pool.allowance();
+        let second = pool.allowance();
+        first.reserve(200 * MIB).unwrap();
+        second.reserve(50 * MIB).unwrap();
+        assert_eq!(second.reserve(60 * MIB), Err(Abort::NeedsMemory));
+        assert_eq!(second.reserve(0), Err(Abort::NeedsMemory));
+
+        let mut waiting = pin!(second.wait());
+        assert!(waiting.as_mut().now_or_never().is_none());
+        drop(first);
+        assert!(waiting.now_or_never().is_some());
+
+        assert_eq!(pool.units.available_permits(), 256 - 240);
+        second.reserve(250 * MIB).unwrap();
+    }
+
+    #[test]
+    fn two_runs_that_both_need_the_whole_pool_take_turns() {
+        let pool = pool();
+        let first = pool.allowance();
+        let second = pool.allowance();
+        first.reserve(128 * MIB).unwrap();
+        second.reserve(128 * MIB).unwrap();
+        assert!(first.reserve(300 * MIB).is_err() && second.reserve(300 * MIB).is_err());
+
+        let mut second_waits = pin!(second.wait());
+        {
+            let mut first_waits = pin!(first.wait());
+            assert!(first_waits.as_mut().now_or_never().is_none());
+            assert!(second_waits.as_mut().now_or_never().is_none());
+            assert!(first_waits.now_or_never().is_some());
+        }
+        first.reserve(300 * MIB).unwrap();
+
+        drop(first);
+        assert!(second_waits.now_or_never().is_some());
+    }
+
+    #[test]
+    fn small_run_needs_no_reservation() {
+        let pool = pool();
+        let large = pool.allowance();
+        large.reserve(256 * MIB).unwrap();
+
+        let small = pool.allowance();
+        small.reserve(8 * MIB).unwrap();
+        assert!(small.reserve(8 * MIB + 1).is_err());
+    }
+}

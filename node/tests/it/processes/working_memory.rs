@@ -1,0 +1,123 @@
+//! Tests that concurrent commands on large keys take turns instead of exhausting a node's memory.
+
+use std::net::SocketAddr;
+
+use flin_resp::Value;
+use futures::future::join_all;
+
+use super::overload::{Bystander, assert_peak, retry_request, start};
+use crate::resp::wire::{Wire, encode, shown};
+
+const MEMORY: &str = "512MiB";
+const MEMORY_MIB: f64 = 512.0;
+
+/// Sends a request from each of this many `clients` at once, and returns the replies.
+async fn from_clients(
+    address: SocketAddr,
+    clients: usize,
+    request: impl Fn(usize) -> String,
+) -> Vec<String> {
+    let request = &request;
+    let send = |client| async move {
+        let mut wire = Wire::connect(address).await;
+        wire.query(&request(client)).await
+    };
+    join_all((0..clients).map(send)).await
+}
+
+/// Adds `count` elements of `bytes` each to `key`, in descending order.
+async fn fill(wire: &mut Wire, command: &str, key: &str, count: usize, bytes: usize) {
+    let numbers: Vec<_> = (0..count).rev().collect();
+    for numbers in numbers.chunks((4 << 20) / (bytes + 32)) {
+        let mut words = vec![command.to_owned(), key.to_owned()];
+        words.extend(numbers.iter().map(|number| format!("{number:0bytes$}")));
+        retry_request(wire, &encode(&words)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn concurrent_scripts_that_each_hold_100_mb_all_finish() {
+    const HOLD: &str = "local t = {} for i = 1, 100 do t[i] = string.rep('x', 1e6) .. i end";
+
+    let (cluster, address) = start(1, MEMORY).await;
+    let bystander = Bystander::start(address).await;
+    let replies = from_clients(address, 12, |_| format!("EVAL \"{HOLD} return #t\" 0")).await;
+
+    assert_eq!(replies, [":100"; 12]);
+    bystander.check(address).await;
+    assert_peak(&cluster, 1, MEMORY_MIB).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn concurrent_stores_from_one_source_all_finish() {
+    let (cluster, address) = start(1, MEMORY).await;
+    let mut wire = Wire::connect(address).await;
+    fill(&mut wire, "SADD", "source", 30_000, 1_000).await;
+
+    let replies = from_clients(address, 8, |client| format!("SUNIONSTORE {client} source")).await;
+    assert_eq!(replies, [":30000"; 8]);
+    assert_peak(&cluster, 1, MEMORY_MIB).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn inputs_may_be_larger_than_a_reply() {
+    let (cluster, address) = start(1, MEMORY).await;
+    let mut wire = Wire::connect(address).await;
+    fill(&mut wire, "RPUSH", "list", 7_000, 10_000).await;
+    fill(&mut wire, "SADD", "set", 7_000, 10_000).await;
+
+    let second = format!("[\"{:010000}\"]", 1);
+    let replies = from_clients(address, 16, |_| "SORT list ALPHA LIMIT 1 1".into()).await;
+    assert!(replies.iter().all(|reply| *reply == second));
+
+    assert!(wire.query("SORT list BY nosort DESC LIMIT 1 1").await == second);
+    assert_eq!(wire.query("SINTERCARD 2 set set").await, ":7000");
+    assert_eq!(wire.query("SDIFF set set").await, "[]");
+    assert_eq!(wire.query("ZINTERCARD 2 set set LIMIT 1").await, ":1");
+    assert_eq!(wire.query("SUNIONSTORE copy set").await, ":7000");
+    assert!(wire.query("SUNION set").await.starts_with("-ERR reply exceeds"));
+    assert_peak(&cluster, 1, MEMORY_MIB).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn pipeline_of_scripts_with_large_replies_stops_at_the_memory_limit() {
+    let (cluster, address) = start(1, MEMORY).await;
+    let mut wire = Wire::connect(address).await;
+    retry_request(&mut wire, &encode(&["SET", "page", &"x".repeat(3 << 20)])).await;
+
+    wire.send("EVAL \"return redis.call('GET', KEYS[1])\" 1 page\r\n".repeat(250)).await;
+    for _ in 0..250 {
+        match wire.reply().await.expect("a reply") {
+            Value::Bulk(page) => assert_eq!(page.len(), 3 << 20),
+            error => {
+                assert!(shown(&error).starts_with("-TRYAGAIN "), "{error:?}");
+                break;
+            }
+        }
+    }
+    assert_peak(&cluster, 1, MEMORY_MIB).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn concurrent_listings_of_all_keys_stay_within_the_memory() {
+    let (cluster, address) = start(1, MEMORY).await;
+    let mut wire = Wire::connect(address).await;
+    for batch in 0..10 {
+        let pairs = (0..1_000).flat_map(|number| [format!("{batch}:{number:03000}"), "1".into()]);
+        let words: Vec<String> = ["MSET".into()].into_iter().chain(pairs).collect();
+        retry_request(&mut wire, &encode(&words)).await;
+    }
+
+    let list = |_| async move {
+        let mut wire = Wire::connect(address).await;
+        let (keys, _) = retry_request(&mut wire, b"KEYS *\r\n").await;
+        assert!(matches!(keys, Value::Array(keys) if keys.len() == 10_000));
+    };
+    join_all((0..24).map(list)).await;
+    assert_peak(&cluster, 1, MEMORY_MIB).await;
+}
