@@ -8,7 +8,7 @@
 //! run --> needs more --> is it free? --yes--> continue
 //!  ^                          | no
 //!  |                 roll back, and free everything
-//!  +---- wait in line for four times the amount that was needed
+//!  +---- wait in line for eight times the amount that was needed
 //! ```
 //!
 //! **A run never waits while it holds memory, a thread or a lock,** so runs cannot deadlock. The
@@ -36,7 +36,7 @@ const FREE_UNITS: usize = 8;
 /// than one shared commit at a time.
 const SHARED_FREE_UNITS: usize = 32;
 /// The factor by which a request's demand grows when it has to start again.
-const RETRY_GROWTH: usize = 4;
+const RETRY_GROWTH: usize = 8;
 
 /// A node's pool of working memory. Clones share the pool.
 #[derive(Clone)]
@@ -166,9 +166,9 @@ mod tests {
         let pool = pool();
         let first = pool.allowance();
         let second = pool.allowance();
-        first.reserve(200 * MIB).unwrap();
-        second.reserve(50 * MIB).unwrap();
-        assert_eq!(second.reserve(60 * MIB), Err(Abort::NeedsMemory));
+        first.reserve(230 * MIB).unwrap();
+        second.reserve(20 * MIB).unwrap();
+        assert_eq!(second.reserve(30 * MIB), Err(Abort::NeedsMemory));
         assert_eq!(second.reserve(0), Err(Abort::NeedsMemory));
 
         let mut waiting = pin!(second.wait());

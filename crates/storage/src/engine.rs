@@ -62,6 +62,12 @@ pub trait Reader {
         None
     }
 
+    /// Returns the index entry of the record at `key`, if the record is so long that a caller who
+    /// does not need its value should avoid it. A reader may always return `None`.
+    fn entry_if_long(&self, _key: &[u8]) -> Result<Option<Bytes>> {
+        Ok(None)
+    }
+
     /// Visits the key/value pairs with `from <= key < to` in ascending order.
     fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()>;
 

@@ -67,6 +67,10 @@ impl Reader for MeteredReader<'_> {
         self.reader.peek(key)
     }
 
+    fn entry_if_long(&self, key: &[u8]) -> Result<Option<Bytes>> {
+        self.reader.entry_if_long(key)
+    }
+
     fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
         self.visit(Direction::Ascending, from, to, visit)
     }

@@ -16,7 +16,7 @@ pub use crate::glob::{matches, matches_all_under};
 use crate::apply::write_buffer::PartitionBuffer;
 use crate::database::Database;
 use crate::event::Changes;
-use crate::keys::{Kind, PartitionState, Record};
+use crate::keys::{Kind, PartitionState};
 use crate::limits::RUN_REPLY_BYTES;
 use crate::operation::{Read, TtlUnit, WaitFor};
 use crate::read::view::{PartitionView, ReadError, ReadResult};
@@ -140,19 +140,21 @@ fn serve(view: &PartitionView<'_>, read: &Read) -> ReadResult {
         Read::Exists { keys } => {
             let mut existing = 0;
             for key in keys {
-                existing += usize::from(view.record(key)?.is_some());
+                existing += usize::from(view.record_without_value(key)?.is_some());
             }
             Reply::from_size(existing)
         }
-        Read::Ttl { key, unit, absolute } => {
-            Reply::Int(match view.record(key)?.as_ref().map(Record::key_expiry) {
+        Read::Ttl { key, unit, absolute } => Reply::Int(
+            match view.record_without_value(key)?.map(|(record, _)| record.key_expiry()) {
                 None => -2,
                 Some(None) => -1,
                 Some(Some(at)) if *absolute => in_unit(at.0.try_into().unwrap_or(i64::MAX), *unit),
                 Some(Some(at)) => in_unit(view.ttl_ms(at), *unit),
-            })
+            },
+        ),
+        Read::Type { key } => {
+            Reply::Type(view.record_without_value(key)?.map(|(record, _)| record.kind))
         }
-        Read::Type { key } => Reply::Type(view.record(key)?.map(|record| record.kind)),
         Read::Version { key } => Reply::Int(view.mark(key)?.cast_signed()),
         Read::Count => Reply::from_count(view.key_count(Database::DEFAULT)?),
         Read::Database(read) => view.read_databases(read)?,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::apply::write_buffer::PartitionBuffer;
 use crate::keys::removals::absent_mark;
-use crate::keys::{EngineKey, Kind, PartitionState, Record};
+use crate::keys::{EngineKey, Kind, PartitionState, Record, indexes};
 use crate::refusal::Refusal;
 use crate::reply::Reply;
 use flin_storage::engine::{EngineError, Reader};
@@ -51,6 +51,19 @@ impl<'a> PartitionView<'a> {
             Some(record) if self.has_expired(record.expires)? => Ok(None),
             record => Ok(record),
         }
+    }
+
+    /// Works like [`PartitionView::record`], but may omit a long value. The value's length is then
+    /// returned along with the record.
+    pub fn record_without_value(&self, key: &[u8]) -> ReadResult<Option<(Record, Option<usize>)>> {
+        let mut entry = None;
+        if self.buffer.is_none() {
+            entry = self.reader.entry_if_long(&EngineKey::Data(key).to_bytes(self.partition))?;
+        }
+        let Some(entry) = entry else { return Ok(self.record(key)?.map(|record| (record, None))) };
+
+        let record = Record::read(&entry, self.partition)?.without_value();
+        Ok((!self.has_expired(record.expires)?).then(|| (record, indexes::record_bytes(&entry))))
     }
 
     /// Returns a key's version. See [`Read::Version`](crate::operation::Read::Version).

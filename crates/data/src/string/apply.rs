@@ -10,7 +10,7 @@ use crate::limits::{REPLY_BYTES_MAX, STRING_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::operation::Write;
 use crate::refusal::Refusal;
 use crate::reply::Reply;
-use crate::string::chunks::{change_in_place, length_of, whole_value};
+use crate::string::chunks::{change_in_place, length_of, split_for_new_expiry, whole_value};
 use crate::string::content::StringWrite;
 use crate::string::operation::{Condition, Expiry};
 use flin_storage::ids::Timestamp;
@@ -99,11 +99,16 @@ pub(crate) fn get_del(context: &mut ApplyContext<'_>, key: &Bytes) -> WriteResul
 pub(crate) fn get_ex(context: &mut ApplyContext<'_>, key: &Bytes, expiry: Expiry) -> WriteResult {
     let now = context.now();
     let value = whole_value(context, key)?.unwrap_or_default();
-    let mut entry = context.entry(key)?;
-    let Some(record) = entry.record().cloned() else { return Ok(Reply::Nil) };
+    let Some(record) = context.entry(key)?.record().cloned() else { return Ok(Reply::Nil) };
     let expires = resolve_expiry(expiry, record.expires, now)?;
+    if let Some(expires) = expires
+        && split_for_new_expiry(context, key, &record, expires)?
+    {
+        return get_ex(context, key, expiry);
+    }
+
     if expires != record.expires {
-        entry.set_unless_expired(Record { expires, ..record }, now);
+        context.entry(key)?.set_unless_expired(Record { expires, ..record }, now);
     }
     Ok(Reply::Bytes(value))
 }

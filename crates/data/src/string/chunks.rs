@@ -5,7 +5,8 @@
 //! missing bytes are zeros. A bitmap therefore only uses space where bits have been set.
 //!
 //! A string that is set as a whole is stored as a single row, because most strings are only read
-//! and replaced. It is split into chunks the first time it is modified in place.
+//! and replaced. It is split into chunks the first time it is modified in place, or when its expiry
+//! is changed and it is very long.
 
 use std::ops::{ControlFlow, Range};
 
@@ -16,11 +17,15 @@ use crate::apply::context::ApplyContext;
 use crate::collection::Elements;
 use crate::keys::{Extent, Kind, Layout, Record};
 use flin_storage::engine::{EngineError, Result};
+use flin_storage::ids::Timestamp;
 
 pub(super) const CHUNK_BYTES: usize = 4_096;
 /// The maximum length of a string that is never split into chunks. It is large enough for a
 /// HyperLogLog.
 const INLINE_BYTES_MAX: usize = 4 * CHUNK_BYTES;
+
+/// The minimum length of a string that is split so that its expiry can be changed cheaply.
+const SLIDING_BYTES_MIN: usize = 1 << 20;
 
 /// A callback that receives the offset and bytes of each part of a string, until it breaks.
 pub(super) type VisitPart<'a> = &'a mut dyn FnMut(usize, &[u8]) -> ControlFlow<()>;
@@ -167,6 +172,26 @@ pub(super) fn change_in_place<T>(
     chunks.finish();
     context.count_replaced_part(key, written_bytes, stored_bytes);
     Ok(Some(result))
+}
+
+/// Splits the string that `record` describes if changing its expiry to `expires` would rewrite a
+/// long value, and returns whether it has done so. An expiry that is changed once is likely to be
+/// changed on every read.
+pub(crate) fn split_for_new_expiry(
+    context: &mut ApplyContext<'_>,
+    key: &Bytes,
+    record: &Record,
+    expires: Timestamp,
+) -> Result<bool> {
+    let is_long = (record.kind, record.layout) == (Kind::String, Layout::Plain)
+        && record.value.len() >= SLIDING_BYTES_MIN;
+    let slides = expires > context.now() && record.expires.is_some_and(|old| old != expires);
+
+    // An optimistic transaction would have to stage the chunks, which a full disk rejects.
+    if !is_long || !slides || !context.allows_format_6() || context.buffer.ledger.is_optimistic {
+        return Ok(false);
+    }
+    Ok(change_in_place(context, key, 0, |_| Ok(()))?.is_some())
 }
 
 /// Returns the entire string at `key`. The key must not hold another data type.

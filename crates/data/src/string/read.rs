@@ -38,7 +38,12 @@ pub(crate) fn get_many(view: &PartitionView<'_>, keys: &[Bytes]) -> ReadResult {
 }
 
 pub(crate) fn length(view: &PartitionView<'_>, key: &[u8]) -> ReadResult {
-    Ok(Reply::from_size(string(view, key)?.as_ref().map_or(Ok(0), length_of)?))
+    Ok(Reply::from_size(match view.record_without_value(key)? {
+        None => 0,
+        Some((record, _)) if record.kind != Kind::String => return Err(Refusal::WrongType.into()),
+        Some((_, Some(length))) => length,
+        Some((record, None)) => length_of(&record)?,
+    }))
 }
 
 pub(crate) fn get_range(view: &PartitionView<'_>, key: &[u8], start: i64, end: i64) -> ReadResult {

@@ -9,9 +9,9 @@ use flin_data::apply::Apply;
 use flin_data::command::{Command, Committed, Content};
 use flin_data::keys::PartitionState;
 use flin_data::operation::{
-    AddCondition, BitField, BitFieldAction, BitRange, BitmapRead, End, ListRead, ListWrite,
-    MemberPart, MembersRead, MembersWrite, Message, Overflow, QueueRead, QueueWrite, Read, Refusal,
-    Reply, Score, SortedSetRead, SortedSetWrite, StringWrite, Write,
+    AddCondition, BitField, BitFieldAction, BitRange, BitmapRead, End, ExpireCondition, ExpireTime,
+    ListRead, ListWrite, MemberPart, MembersRead, MembersWrite, Message, Overflow, QueueRead,
+    QueueWrite, Read, Refusal, Reply, Score, SortedSetRead, SortedSetWrite, StringWrite, Write,
 };
 use flin_data::partitioner::Partitioner;
 use flin_data::transaction::{self, Abort, Fetch, OptimisticTxn, Rows};
@@ -286,4 +286,29 @@ fn length_of_an_idle_queue_does_not_iterate_over_all_expired_messages() {
     }
     engine.elapsed_ms = 100;
     engine.assert_at_most(10_010, Write::Ask(Read::Queue { key: key(), read: QueueRead::Lengths }));
+}
+
+#[test]
+fn long_string_leaves_its_record_when_its_expiry_is_changed_again() {
+    let key = Bytes::from("page");
+    let value = Bytes::from(vec![7; 2 << 20]);
+    let expire = |ms| Write::Expire {
+        key: key.clone(),
+        at: ExpireTime::In(ms),
+        condition: ExpireCondition::Always,
+    };
+
+    for (mut partition, is_split) in
+        [(Partition::at_level_5(), false), (Partition::at_level_6(), true)]
+    {
+        partition.write(1, Write::set(key.clone(), value.clone()));
+        assert_eq!(partition.write(1, expire(1_000)), Reply::Int(1));
+        assert_eq!(partition.records()[&key[..]].value.len(), value.len());
+
+        assert_eq!(partition.write(1, expire(2_000)), Reply::Int(1));
+        let record = &partition.records()[&key[..]];
+        assert_eq!(record.value.len() < ROW_BYTES, is_split);
+        assert_eq!(record.expires, Some(Timestamp(2_001)));
+        assert!(partition.read(2, &Read::Get { key: key.clone() }) == Reply::Bytes(value.clone()));
+    }
 }

@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_data::keys::is_user_record;
+use flin_data::keys::{indexes, is_user_record};
 use flin_storage::engine::{Engine, EngineError, Reader, Result, Visit};
 use flin_storage::merge::Direction;
 use prometheus_client::metrics::counter::Counter;
@@ -14,7 +14,7 @@ use prometheus_client::metrics::counter::Counter;
 use crate::clock::Clock;
 use crate::read::disk::Disk;
 use crate::routing::cluster_view::ClusterView;
-use crate::routing::in_flight::InFlightBytes;
+use crate::routing::in_flight::{InFlightBytes, LARGE_BYTES};
 
 /// The maximum number of keys in a read on an event loop. A larger read would block the loop for
 /// too long.
@@ -61,6 +61,18 @@ impl Reader for RecordReader<'_> {
             }
             None => Err(view_insufficient_error()),
         }
+    }
+
+    fn entry_if_long(&self, key: &[u8]) -> Result<Option<Bytes>> {
+        let LocalReader { engine, disk, .. } = self.0;
+        if engine.peek(key).is_some() || !disk.is_fast() || !engine.has_large_values() {
+            return Ok(None);
+        }
+
+        let mut index_key = Vec::new();
+        indexes::write_key(key, None, &mut index_key);
+        let entry = disk.timed(&Cell::new(1), || engine.get(&index_key))?;
+        Ok(entry.filter(|entry| indexes::record_bytes(entry) >= Some(LARGE_BYTES)))
     }
 
     fn scan(&self, _from: &[u8], _to: &[u8], _: Visit<'_>) -> Result<()> {

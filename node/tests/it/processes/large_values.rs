@@ -124,3 +124,33 @@ async fn string_that_bitfield_has_made_too_long_is_not_combined() {
     assert!(error.unwrap_err().to_string().contains("string exceeds maximum allowed size"));
     assert_eq!(query::<u64>(redis, "EXISTS", "result").await, 0);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn long_string_on_disk_keeps_its_value_while_its_expiry_is_read_and_changed() {
+    let cluster = Cluster::start(3, 8, &[]).await;
+    let redis = &mut cluster.redis(0).await;
+
+    // These values are large enough to be flushed, after which only the index is read.
+    let value: Vec<u8> = (0..6_000_000_u32).map(|position| (position % 251) as u8).collect();
+    for key in ["a", "b", "c", "d"] {
+        let () = query(redis, &format!("SETEX {key} 1000"), &value).await;
+    }
+
+    for (key, extend) in [("a", "EXPIRE a"), ("b", "GETEX b EX")] {
+        let mut seconds = 1_000;
+        for _ in 0..3 {
+            assert!((seconds - 900..=seconds).contains(&query::<u64>(redis, "TTL", key).await));
+            assert_eq!(query::<usize>(redis, "STRLEN", key).await, value.len());
+            assert_eq!(query::<String>(redis, "TYPE", key).await, "string");
+            assert_eq!(query::<u64>(redis, "EXISTS", key).await, 1);
+
+            seconds += 1_000;
+            let () = query(redis, extend, seconds).await;
+            assert!(query::<Vec<u8>>(redis, "GET", key).await == value);
+        }
+
+        let () = query(redis, &format!("EXPIRE {key}"), 0).await;
+        assert_eq!(query::<u64>(redis, "EXISTS", key).await, 0);
+    }
+}
