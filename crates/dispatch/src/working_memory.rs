@@ -1,7 +1,7 @@
 //! Limits the memory with which a node's slow requests work.
 //!
 //! Redis runs one command at a time, so it needs the working memory of one. Flin runs slow requests
-//! on many threads, and nobody knows in advance how much memory a request needs. Each run therefore
+//! on many threads, and the memory that a request needs is not known in advance. Each run therefore
 //! has an [`Allowance`], which grows as the run reads and computes:
 //!
 //! ```text

@@ -1,6 +1,6 @@
 //! Submits the pops of blocked clients to the executor in the order of their wait queue.
 //!
-//! `RPUSH k a b` gives turns to two waiters at once, and their pops can reach the leader in either
+//! `RPUSH k a b` gives turns to two waiters together, and their pops can reach the leader in either
 //! order. The first waiter must get `a`, so the leader holds each pop until the waiters ahead of it
 //! have submitted theirs. It does not wait for those pops to commit, so they can all share one log
 //! entry.

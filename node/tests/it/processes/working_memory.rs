@@ -11,7 +11,7 @@ use crate::resp::wire::{Wire, encode, shown};
 const MEMORY: &str = "512MiB";
 const MEMORY_MIB: f64 = 512.0;
 
-/// Sends a request from each of this many `clients` at once, and returns the replies.
+/// Sends concurrent requests from this many `clients`, and returns the replies.
 async fn from_clients(
     address: SocketAddr,
     clients: usize,
