@@ -26,7 +26,7 @@ use crate::read::confirmation::LeadershipProof;
 use crate::read::partitions::Partitions;
 use crate::routing::requests::{BatchResult, Operations, ReplySender, RequestError};
 use crate::snapshot::{SnapshotContent, TransferId};
-use crate::wait::queue::WaitQueues;
+use crate::wait::table::WaitQueues;
 
 /// The maximum number of inputs that may wait for the worker. Beyond this limit, requests are
 /// rejected and Raft messages are dropped.

@@ -172,6 +172,12 @@ impl ApplyContext<'_> {
         self.buffer.ledger.level >= FeatureLevel::SIXTH
     }
 
+    /// Returns whether a write may store a value's elements anew in order to save work. An
+    /// optimistic transaction would have to stage those elements, which a full disk rejects.
+    pub(crate) fn may_rebuild_values(&self) -> bool {
+        self.allows_format_6() && !self.buffer.ledger.is_optimistic
+    }
+
     /// Returns the digest of the last command.
     pub fn digest(&self) -> Digest {
         let changed = self.buffer.changed_by_entry();

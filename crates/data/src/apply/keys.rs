@@ -9,7 +9,7 @@ use crate::database::operation::DatabaseWrite;
 use crate::keys::{Kind, Layout, Record};
 use crate::refusal::Refusal;
 use crate::reply::Reply;
-use crate::string::chunks::split_for_new_expiry;
+use crate::string::chunks;
 use crate::string::operation::{ExpireCondition, ExpireTime};
 use crate::transaction::change::KeyChange;
 use flin_storage::ids::Timestamp;
@@ -118,7 +118,9 @@ impl ApplyContext<'_> {
     ) -> WriteResult {
         let now = self.now();
         let expires = resolve(at, now)?;
-        let Some(record) = self.entry(key)?.record().cloned() else { return Ok(Reply::Int(0)) };
+        let may_split = self.may_rebuild_values();
+        let mut entry = self.entry(key)?;
+        let Some(mut record) = entry.record().cloned() else { return Ok(Reply::Int(0)) };
 
         // A hash whose fields all expire can be evicted in the same way as a key that expires.
         let is_eviction = (at, condition) == (ExpireTime::At(0), ExpireCondition::XxLt);
@@ -126,11 +128,13 @@ impl ApplyContext<'_> {
         if !holds(condition, old, expires) {
             return Ok(Reply::Int(0));
         }
+
         if matches!(record.kind, Kind::Queue | Kind::Topic) {
             self.check_removable(key)?;
-        }
-        if split_for_new_expiry(self, key, &record, expires)? {
-            return self.expire(key, at, condition);
+            entry = self.entry(key)?;
+        } else if may_split && chunks::is_worth_splitting(&record, expires, now) {
+            record = chunks::split(self, key)?;
+            entry = self.entry(key)?;
         }
 
         if expires > now && record.field_expiries().is_some() {
@@ -139,7 +143,7 @@ impl ApplyContext<'_> {
 
         let bytes = counted_bytes(&record);
         if record.expires != Some(expires) {
-            self.entry(key)?.set_unless_expired(Record { expires: Some(expires), ..record }, now);
+            entry.set_unless_expired(Record { expires: Some(expires), ..record }, now);
         }
         self.count_value_bytes(bytes);
         Ok(Reply::Int(1))

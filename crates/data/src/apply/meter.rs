@@ -9,21 +9,34 @@ use bytes::Bytes;
 use flin_storage::engine::{EngineError, Reader, Result, Visit};
 use flin_storage::merge::Direction;
 
+use crate::transaction::memory::{MemoryBudget, ReplyMemory};
+
 /// The number of value bytes that count as one step.
 pub(crate) const STEP_BYTES: usize = 256;
 
 /// A reader that counts one *step* per row, which is about half a microsecond of work. Reads fail
-/// once the limit is exceeded.
+/// once the limit is exceeded, or once a memory budget has refused.
 pub struct MeteredReader<'a> {
     reader: &'a dyn Reader,
     steps: Cell<usize>,
     steps_max: Cell<usize>,
+    memory: Option<ReplyMemory<'a>>,
 }
 
 impl<'a> MeteredReader<'a> {
     /// Wraps `reader`, initially without a limit.
     pub fn new(reader: &'a dyn Reader) -> Self {
-        MeteredReader { reader, steps: Cell::new(0), steps_max: Cell::new(usize::MAX) }
+        MeteredReader {
+            reader,
+            steps: Cell::new(0),
+            steps_max: Cell::new(usize::MAX),
+            memory: None,
+        }
+    }
+
+    /// Wraps `reader` for one operation, whose reply takes its memory from `budget`.
+    pub(crate) fn reserving(reader: &'a dyn Reader, budget: &'a dyn MemoryBudget) -> Self {
+        MeteredReader { memory: Some(ReplyMemory::new(budget)), ..MeteredReader::new(reader) }
     }
 
     pub(crate) fn steps(&self) -> usize {
@@ -47,12 +60,22 @@ impl<'a> MeteredReader<'a> {
         if self.is_exceeded() { Err(EngineError::new("read rows", "over limit")) } else { Ok(()) }
     }
 
+    fn reserve(&self, row_bytes: usize) -> Result<()> {
+        let Some(memory) = &self.memory else { return Ok(()) };
+        memory.reserve(row_bytes).map_err(|abort| EngineError::new("read rows", abort))
+    }
+
     fn visit(&self, direction: Direction, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
         direction.scan(self.reader, from, to, &mut |key, value| {
             self.count(1 + value.len() / STEP_BYTES);
-            if self.is_exceeded() { ControlFlow::Break(()) } else { visit(key, value) }
+            if self.is_exceeded() || self.reserve(key.len() + value.len()).is_err() {
+                return ControlFlow::Break(());
+            }
+            visit(key, value)
         })?;
-        self.check()
+
+        self.check()?;
+        self.reserve(0)
     }
 }
 
@@ -60,7 +83,10 @@ impl Reader for MeteredReader<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
         self.count(1);
         self.check()?;
-        self.reader.get(key)
+
+        let value = self.reader.get(key)?;
+        self.reserve(value.as_ref().map_or(0, Bytes::len))?;
+        Ok(value)
     }
 
     fn peek(&self, key: &[u8]) -> Option<Option<Bytes>> {

@@ -47,7 +47,11 @@ impl<'a> PartitionView<'a> {
 
     /// Returns a key's record, or `None` if the key is absent or has expired.
     pub fn record(&self, key: &[u8]) -> ReadResult<Option<Record>> {
-        match self.stored_record(key)? {
+        self.unless_expired(self.stored_record(key)?)
+    }
+
+    fn unless_expired(&self, record: Option<Record>) -> ReadResult<Option<Record>> {
+        match record {
             Some(record) if self.has_expired(record.expires)? => Ok(None),
             record => Ok(record),
         }
@@ -56,11 +60,15 @@ impl<'a> PartitionView<'a> {
     /// Works like [`PartitionView::record`], but may omit a long value. The value's length is then
     /// returned along with the record.
     pub fn record_without_value(&self, key: &[u8]) -> ReadResult<Option<(Record, Option<usize>)>> {
-        let mut entry = None;
-        if self.buffer.is_none() {
-            entry = self.reader.entry_if_long(&EngineKey::Data(key).to_bytes(self.partition))?;
+        let with_value = |record: Record| (record, None);
+        if self.buffer.is_some() {
+            return Ok(self.record(key)?.map(with_value));
         }
-        let Some(entry) = entry else { return Ok(self.record(key)?.map(|record| (record, None))) };
+
+        let row_key = EngineKey::Data(key).to_bytes(self.partition);
+        let Some(entry) = self.reader.entry_if_long(&row_key)? else {
+            return Ok(self.unless_expired(self.record_at(&row_key)?)?.map(with_value));
+        };
 
         let record = Record::read(&entry, self.partition)?.without_value();
         Ok((!self.has_expired(record.expires)?).then(|| (record, indexes::record_bytes(&entry))))
@@ -82,7 +90,11 @@ impl<'a> PartitionView<'a> {
         if let Some(buffer) = self.buffer {
             return buffer.record(key);
         }
-        let row = self.reader.get(&EngineKey::Data(key).to_bytes(self.partition))?;
+        self.record_at(&EngineKey::Data(key).to_bytes(self.partition))
+    }
+
+    fn record_at(&self, row_key: &[u8]) -> Result<Option<Record>, EngineError> {
+        let row = self.reader.get(row_key)?;
         row.map(|row| Record::read(&row, self.partition)).transpose()
     }
 

@@ -21,8 +21,7 @@ pub(crate) fn apply(
     key: &Bytes,
     write: SortedSetWrite,
 ) -> WriteResult {
-    // An optimistic transaction would have to stage the rebuilt set, which a full disk rejects.
-    let may_rebuild = context.allows_format_6() && !context.buffer.ledger.is_optimistic;
+    let may_rebuild = context.may_rebuild_values();
     let collection = context.collection(key, Kind::SortedSet)?.ok_or(Refusal::WrongType)?;
     let mut set = SortedSet::open(collection.metadata.clone(), collection)?;
     let reply = match write {

@@ -98,9 +98,6 @@ impl SortedSetWrite {
 }
 
 impl SortedSetRead {
-    /// A read that returns all scored members in ascending order.
-    pub const ALL: Self = Self::ascending(SortedRange::ALL);
-
     /// Creates a read that returns the scored members in `range` in ascending order.
     pub const fn ascending(range: SortedRange) -> Self {
         Self::Range { range, direction: Direction::Ascending, offset: 0, limit: u64::MAX }

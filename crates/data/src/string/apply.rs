@@ -10,7 +10,7 @@ use crate::limits::{REPLY_BYTES_MAX, STRING_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::operation::Write;
 use crate::refusal::Refusal;
 use crate::reply::Reply;
-use crate::string::chunks::{change_in_place, length_of, split_for_new_expiry, whole_value};
+use crate::string::chunks::{change_in_place, is_worth_splitting, length_of, split, whole_value};
 use crate::string::content::StringWrite;
 use crate::string::operation::{Condition, Expiry};
 use flin_storage::ids::Timestamp;
@@ -99,16 +99,18 @@ pub(crate) fn get_del(context: &mut ApplyContext<'_>, key: &Bytes) -> WriteResul
 pub(crate) fn get_ex(context: &mut ApplyContext<'_>, key: &Bytes, expiry: Expiry) -> WriteResult {
     let now = context.now();
     let value = whole_value(context, key)?.unwrap_or_default();
-    let Some(record) = context.entry(key)?.record().cloned() else { return Ok(Reply::Nil) };
+    let may_split = context.may_rebuild_values();
+    let mut entry = context.entry(key)?;
+    let Some(mut record) = entry.record().cloned() else { return Ok(Reply::Nil) };
+
     let expires = resolve_expiry(expiry, record.expires, now)?;
-    if let Some(expires) = expires
-        && split_for_new_expiry(context, key, &record, expires)?
-    {
-        return get_ex(context, key, expiry);
+    if may_split && expires.is_some_and(|expires| is_worth_splitting(&record, expires, now)) {
+        record = split(context, key)?;
+        entry = context.entry(key)?;
     }
 
     if expires != record.expires {
-        context.entry(key)?.set_unless_expired(Record { expires, ..record }, now);
+        entry.set_unless_expired(Record { expires, ..record }, now);
     }
     Ok(Reply::Bytes(value))
 }

@@ -8,6 +8,13 @@ use crate::collection::continue_if;
 use crate::string::chunks::StringValue;
 use flin_storage::engine;
 
+/// Returns the number of leading `bytes` that equal `value`.
+pub(super) fn run_length(bytes: &[u8], value: u8) -> usize {
+    let words = bytes.as_chunks::<8>().0.iter();
+    let length = 8 * words.take_while(|word| **word == [value; 8]).count();
+    length + bytes[length..].iter().take_while(|byte| **byte == value).count()
+}
+
 /// An integer in a bitmap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BitField {
@@ -183,8 +190,7 @@ impl BitRange {
             if !bit && offset * 8 > next {
                 return ControlFlow::Break(());
             }
-            let words = part.as_chunks::<8>().0.iter();
-            let start = 8 * words.take_while(|word| **word == [skipped; 8]).count();
+            let start = run_length(part, skipped);
             found = (offset + start..)
                 .zip(&part[start..])
                 .filter(|(_, byte)| **byte != skipped)

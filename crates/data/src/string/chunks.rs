@@ -174,24 +174,20 @@ pub(super) fn change_in_place<T>(
     Ok(Some(result))
 }
 
-/// Splits the string that `record` describes if changing its expiry to `expires` would rewrite a
-/// long value, and returns whether it has done so. An expiry that is changed once is likely to be
-/// changed on every read.
-pub(crate) fn split_for_new_expiry(
-    context: &mut ApplyContext<'_>,
-    key: &Bytes,
-    record: &Record,
-    expires: Timestamp,
-) -> Result<bool> {
+/// Returns whether the string in `record` should be [split] before its expiry becomes `expires`. An
+/// expiry that is changed once is likely to be changed on every read, and each change would rewrite
+/// a long value.
+pub(crate) fn is_worth_splitting(record: &Record, expires: Timestamp, now: Timestamp) -> bool {
     let is_long = (record.kind, record.layout) == (Kind::String, Layout::Plain)
         && record.value.len() >= SLIDING_BYTES_MIN;
-    let slides = expires > context.now() && record.expires.is_some_and(|old| old != expires);
+    let slides = expires > now && record.expires.is_some_and(|old| old != expires);
+    is_long && slides
+}
 
-    // An optimistic transaction would have to stage the chunks, which a full disk rejects.
-    if !is_long || !slides || !context.allows_format_6() || context.buffer.ledger.is_optimistic {
-        return Ok(false);
-    }
-    Ok(change_in_place(context, key, 0, |_| Ok(()))?.is_some())
+/// Splits the long string at `key` into chunks, and returns its new record.
+pub(crate) fn split(context: &mut ApplyContext<'_>, key: &Bytes) -> Result<Record> {
+    change_in_place(context, key, 0, |_| Ok(()))?;
+    Ok(context.entry(key)?.record().cloned().expect("splitting a string does not remove it"))
 }
 
 /// Returns the entire string at `key`. The key must not hold another data type.

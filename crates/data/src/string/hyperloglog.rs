@@ -13,6 +13,7 @@ use std::array;
 use bytes::Bytes;
 
 use crate::refusal::Refusal;
+use crate::string::bitmap::run_length;
 
 const INDEX_BITS: usize = 14;
 const REGISTERS: usize = 1 << INDEX_BITS;
@@ -183,7 +184,7 @@ fn encode_sparse(registers: &[u8]) -> Option<Vec<u8>> {
     let mut rest = registers;
     while !rest.is_empty() {
         let run;
-        (run, rest) = rest.split_at(run_length(rest));
+        (run, rest) = rest.split_at(run_length(rest, rest[0]));
         match run[0] {
             0 if run.len() <= 64 => body.push(run.len() as u8 - 1),
             0 => body.extend((0x4000 | (run.len() as u16 - 1)).to_be_bytes()),
@@ -195,12 +196,4 @@ fn encode_sparse(registers: &[u8]) -> Option<Vec<u8>> {
         }
     }
     (body.len() <= SPARSE_BYTES_MAX).then_some(body)
-}
-
-/// Returns the number of leading `registers` that equal the first one.
-fn run_length(registers: &[u8]) -> usize {
-    let first = registers[0];
-    let words = registers.as_chunks::<8>().0.iter();
-    let length = 8 * words.take_while(|word| **word == [first; 8]).count();
-    length + registers[length..].iter().take_while(|register| **register == first).count()
 }

@@ -4,12 +4,7 @@
 //! handler that knows nothing about memory is therefore overestimated, and never overlooked.
 
 use std::cell::Cell;
-use std::ops::ControlFlow;
 use std::sync::Arc;
-
-use bytes::Bytes;
-use flin_storage::engine::{self, EngineError, Reader, Visit};
-use flin_storage::merge::Direction;
 
 use crate::operation::{ListRead, Read};
 use crate::reply::Reply;
@@ -27,6 +22,15 @@ pub trait MemoryBudget: Send + Sync {
     /// Returns [`Abort::NeedsMemory`] if other requests are using the memory. From then on, every
     /// call fails.
     fn reserve(&self, bytes: usize) -> Result<(), Abort>;
+
+    /// Reserves `bytes` and as much again. Results and changes are copied when they are turned into
+    /// a reply or a commit.
+    ///
+    /// # Errors
+    /// Returns the same errors as [`MemoryBudget::reserve`].
+    fn reserve_with_copy(&self, bytes: usize) -> Result<(), Abort> {
+        self.reserve(2 * bytes)
+    }
 
     /// Returns the most memory that the transaction may hold, even if it runs alone.
     fn bytes_max(&self) -> usize;
@@ -63,7 +67,7 @@ impl Transaction<'_> {
     /// Fails if the transaction cannot have the memory that it is using.
     pub fn check_memory(&self) -> Result<(), Abort> {
         let Some(budget) = &self.budget else { return Ok(()) };
-        reserve_with_copy(&**budget, self.held_bytes + self.scope.memory_bytes())
+        reserve_within_limit(&**budget, self.held_bytes + self.scope.memory_bytes())
     }
 
     /// Counts the `reply` to a read as held.
@@ -75,13 +79,12 @@ impl Transaction<'_> {
     }
 }
 
-/// Reserves `bytes` that a transaction is using, and as much again. Results and changes are copied
-/// when they are turned into a reply or a commit.
-pub(super) fn reserve_with_copy(budget: &dyn MemoryBudget, bytes: usize) -> Result<(), Abort> {
+/// Reserves the `bytes` that a transaction is using, unless they exceed its limit.
+pub(super) fn reserve_within_limit(budget: &dyn MemoryBudget, bytes: usize) -> Result<(), Abort> {
     if bytes > budget.bytes_max() {
         return Err(Abort::TooLarge);
     }
-    budget.reserve(2 * bytes)
+    budget.reserve_with_copy(bytes)
 }
 
 /// Returns whether the reply to `read` is small however many rows the read visits.
@@ -89,56 +92,20 @@ pub(super) fn only_searches(read: &Read) -> bool {
     matches!(read, Read::Bitmap { .. } | Read::List { read: ListRead::Find { count: 1, .. }, .. })
 }
 
-/// A reader that reserves memory for the reply to one operation while that reply is being built.
-/// Reads fail once the budget has refused.
-pub(super) struct ReservingReader<'a> {
-    reader: &'a dyn Reader,
+/// The memory for the reply to one operation, which is reserved while that reply is being built.
+pub(crate) struct ReplyMemory<'a> {
     budget: &'a dyn MemoryBudget,
     bytes: Cell<usize>,
 }
 
-impl<'a> ReservingReader<'a> {
-    pub fn new(reader: &'a dyn Reader, budget: &'a dyn MemoryBudget) -> Self {
-        ReservingReader { reader, budget, bytes: Cell::new(0) }
+impl<'a> ReplyMemory<'a> {
+    pub fn new(budget: &'a dyn MemoryBudget) -> Self {
+        ReplyMemory { budget, bytes: Cell::new(0) }
     }
 
-    fn reserve(&self, row_bytes: usize) -> Result<(), Abort> {
+    /// Reserves the memory that another `row_bytes` of rows add to the reply.
+    pub fn reserve(&self, row_bytes: usize) -> Result<(), Abort> {
         self.bytes.set(self.bytes.get() + REPLY_BYTES_PER_ROW_BYTE * row_bytes);
         self.budget.reserve(self.bytes.get())
-    }
-
-    fn check(&self, row_bytes: usize) -> engine::Result<()> {
-        self.reserve(row_bytes).map_err(|abort| EngineError::new("read rows", abort))
-    }
-
-    fn visit(
-        &self,
-        direction: Direction,
-        (from, to): (&[u8], &[u8]),
-        visit: Visit<'_>,
-    ) -> engine::Result<()> {
-        direction.scan(self.reader, from, to, &mut |key, value| {
-            if self.reserve(key.len() + value.len()).is_err() {
-                return ControlFlow::Break(());
-            }
-            visit(key, value)
-        })?;
-        self.check(0)
-    }
-}
-
-impl Reader for ReservingReader<'_> {
-    fn get(&self, key: &[u8]) -> engine::Result<Option<Bytes>> {
-        let value = self.reader.get(key)?;
-        self.check(value.as_ref().map_or(0, Bytes::len))?;
-        Ok(value)
-    }
-
-    fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> engine::Result<()> {
-        self.visit(Direction::Ascending, (from, to), visit)
-    }
-
-    fn scan_back(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> engine::Result<()> {
-        self.visit(Direction::Descending, (from, to), visit)
     }
 }

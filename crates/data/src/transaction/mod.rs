@@ -20,7 +20,7 @@ pub(crate) mod fetch;
 mod flush;
 mod in_entry;
 pub(crate) mod intents;
-mod memory;
+pub(crate) mod memory;
 mod on_snapshot;
 pub(crate) mod operation;
 mod optimistic;

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 pub use self::commit::Commit;
+use crate::apply::MeteredReader;
 use crate::apply::context::{ApplyContext, PartitionRun};
 use crate::apply::write_buffer::WriteBuffer;
 use crate::collection::Elements;
@@ -25,7 +26,7 @@ use crate::partitioner::Partitioner;
 use crate::reply::Reply;
 use crate::transaction::all_keys;
 use crate::transaction::fetch::{Fetch, Rows};
-use crate::transaction::memory::{MemoryBudget, ReservingReader, reserve_with_copy};
+use crate::transaction::memory::{MemoryBudget, reserve_within_limit};
 use crate::transaction::operation::Growth;
 use crate::transaction::paged_copy::{PagedCopy, is_staged};
 use crate::transaction::remote::{Abort, ReadSet, RemoteReader, Source};
@@ -186,7 +187,7 @@ impl OptimisticTxn {
         if self.bytes > TRANSACTION_BYTES_MAX {
             return Err(Abort::TooLarge);
         }
-        self.budget.as_deref().map_or(Ok(()), |budget| reserve_with_copy(budget, self.bytes))
+        self.budget.as_deref().map_or(Ok(()), |budget| reserve_within_limit(budget, self.bytes))
     }
 
     /// Returns the handle through which the transaction executes its operations.
@@ -417,7 +418,8 @@ impl OptimisticTxn {
         let mut state = PartitionState::blank();
         state.restore.index_offset = share.read_set.index_offset;
         let reader = RemoteReader::new(source, &mut share.read_set);
-        let reserving = self.budget.as_deref().map(|budget| ReservingReader::new(&reader, budget));
+        let reserving =
+            self.budget.as_deref().map(|budget| MeteredReader::reserving(&reader, budget));
         let rows: &dyn Reader = reserving.as_ref().map_or(&reader, |reserving| reserving);
 
         let mut run = PartitionRun::new(partition, state);

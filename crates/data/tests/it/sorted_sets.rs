@@ -19,6 +19,7 @@ use proptest::prelude::*;
 use crate::partition::{PARTITION, Partition, Store};
 
 const KEY: Bytes = Bytes::from_static(b"z");
+const ALL_MEMBERS: SortedSetRead = SortedSetRead::ascending(SortedRange::ALL);
 
 type Members = Vec<(Bytes, Score)>;
 
@@ -96,7 +97,7 @@ fn scan(partition: &mut Partition) -> Members {
 
 fn assert_holds(partition: &mut Partition, expected: &Members) {
     assert_eq!(partition.records().is_empty(), expected.is_empty());
-    assert_eq!(&scored_members(read(partition, SortedSetRead::ALL)), expected);
+    assert_eq!(&scored_members(read(partition, ALL_MEMBERS)), expected);
     assert_eq!(&scan(partition), expected);
     let random = read(partition, SortedSetRead::Random { count: 20, seed: expected.len() as u64 });
     let random: BTreeSet<_> = scored_members(random).into_iter().collect();
@@ -175,7 +176,7 @@ fn members_can_be_as_large_as_values_and_replies_are_bounded() {
     );
     write(&mut partition, add(of_size(VALUE_BYTES_MAX)));
     assert!(partition.store.0.keys().all(|key| key.len() < 200));
-    assert!(scored_members(read(&mut partition, SortedSetRead::ALL)) == of_size(VALUE_BYTES_MAX));
+    assert!(scored_members(read(&mut partition, ALL_MEMBERS)) == of_size(VALUE_BYTES_MAX));
     let five_times = read(&mut partition, SortedSetRead::Random { count: -5, seed: 0 });
     assert_eq!(five_times.accepted().err(), Some(Refusal::ReplyTooLarge));
 }

@@ -101,7 +101,7 @@ impl Partitions for VisiblePartitions<'_> {
     }
 
     fn reserve(&self, bytes: usize) -> bool {
-        self.allowance.reserve(bytes).is_ok()
+        self.allowance.reserve_with_copy(bytes).is_ok()
     }
 
     async fn wait_for_memory(&self) -> Result<()> {

@@ -15,7 +15,7 @@ use super::leader::ExecutedRequest;
 use super::task::ChangeSender;
 use crate::error::Result;
 use crate::routing::requests::RequestError;
-use crate::wait::queue::AddedItems;
+use crate::wait::table::AddedItems;
 
 /// The effects of a sequence of entries. The fields are in the order in which the effects are
 /// carried out.

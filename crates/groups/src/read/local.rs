@@ -65,7 +65,7 @@ impl Reader for RecordReader<'_> {
 
     fn entry_if_long(&self, key: &[u8]) -> Result<Option<Bytes>> {
         let LocalReader { engine, disk, .. } = self.0;
-        if engine.peek(key).is_some() || !disk.is_fast() || !engine.has_large_values() {
+        if !engine.has_large_values() || !disk.is_fast() || engine.peek(key).is_some() {
             return Ok(None);
         }
 

@@ -247,9 +247,8 @@ impl<R: Requests> Coordinator<R> {
 
             // Locks are exclusive, so stores with a common source could not run concurrently if
             // they locked it. The keys that are only read get locked after a conflict.
-            let changed = commit.changed_keys();
-            self.stage(attempt, if locks_first { &plan.keys } else { &changed }, &mut commit)
-                .await?;
+            let keys = if locks_first { &plan.keys } else { &commit.changed_keys() };
+            self.stage(attempt, keys, &mut commit).await?;
         }
 
         commit.require_all_keys_locked(&all_keys_indexes);

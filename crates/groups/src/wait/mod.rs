@@ -3,5 +3,6 @@
 
 mod blocked_clients;
 mod pop_order;
-pub(crate) mod queue;
+mod queue;
+pub(crate) mod table;
 mod waiter;

@@ -17,7 +17,8 @@ use flin_storage::ids::PartitionId;
 use tokio::sync::Notify;
 
 use crate::clock::{Clock, with_timeout};
-use crate::wait::queue::{TURN_TIMEOUT_MS, WaitQueue, WaitQueues, Waiter};
+use crate::wait::queue::{TURN_TIMEOUT_MS, WaitQueue, Waiter};
+use crate::wait::table::WaitQueues;
 
 /// How long a pop waits for an earlier one. It leaves the pop time to run before the push gives up.
 const HOLD_TIMEOUT: Duration = Duration::from_millis(TURN_TIMEOUT_MS / 2);

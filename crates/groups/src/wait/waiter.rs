@@ -10,7 +10,8 @@ use flin_storage::ids::PartitionId;
 use crate::clock::with_timeout;
 use crate::mailbox::Groups;
 use crate::routing::requests::{BatchResult, Operations, read_barrier};
-use crate::wait::queue::{TURN_TIMEOUT_MS, WaitQueue, WaitQueues};
+use crate::wait::queue::{TURN_TIMEOUT_MS, WaitQueue};
+use crate::wait::table::WaitQueues;
 
 /// A client's place in the wait queue of a key.
 struct Place<'a> {

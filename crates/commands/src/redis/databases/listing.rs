@@ -158,8 +158,7 @@ impl<P: Partitions> Listing<'_, P> {
                 let page = self.page(partition, position, SCAN_COUNT_MAX).await?;
                 bytes += page.keys.iter().map(|key| size_of::<Value>() + key.len()).sum::<usize>();
                 check_size(bytes)?;
-                // The names are copied when the reply is encoded.
-                if !self.partitions.reserve(2 * bytes) {
+                if !self.partitions.reserve(bytes) {
                     return Ok(None);
                 }
 

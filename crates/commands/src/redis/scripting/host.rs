@@ -186,7 +186,7 @@ impl Host for TransactionHost<'_, '_, '_> {
     fn memory_check(&self) -> Option<MemoryCheck> {
         let budget = self.budget.clone()?;
         // The transaction reserves twice its own memory too, so the larger amount covers the sum.
-        Some(Box::new(move |bytes| budget.reserve(2 * bytes).is_ok()))
+        Some(Box::new(move |bytes| budget.reserve_with_copy(bytes).is_ok()))
     }
 
     fn stop_check(&self) -> StopCheck {

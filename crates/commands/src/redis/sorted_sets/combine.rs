@@ -177,7 +177,9 @@ impl<'a> Combination<'a> {
                 break;
             }
 
+            let bytes = candidates.keys().map(member_bytes).sum();
             count += self.filter(tx, candidates, filters)?.len();
+            tx.release(bytes)?;
             wanted = wanted.saturating_mul(SEARCH_GROWTH);
         }
         Ok(count.min(limit))
@@ -200,7 +202,7 @@ impl<'a> Combination<'a> {
             }
 
             // Copy the member, because it would keep the other members of its page.
-            bytes += size_of::<Element>() + member.len();
+            bytes += member_bytes(&member);
             result.insert(Bytes::copy_from_slice(&member), score);
         }
         tx.hold(bytes)
@@ -291,4 +293,9 @@ fn sum(one: f64, other: f64) -> f64 {
 
 fn zero_if_nan(number: f64) -> f64 {
     if number.is_nan() { 0.0 } else { number }
+}
+
+/// Returns the memory of a `member` in a result.
+fn member_bytes(member: &Bytes) -> usize {
+    size_of::<Element>() + member.len()
 }
