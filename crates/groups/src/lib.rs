@@ -34,6 +34,7 @@
 pub mod agreed_clock;
 mod batch;
 pub mod clock;
+mod deliveries;
 mod dependencies;
 pub mod disk_usage;
 mod error;
@@ -54,6 +55,7 @@ pub mod transaction;
 mod wait;
 
 pub use batch::{BatchProgress, RequestBatch, STEP_BYTES_MAX, SharedBatch};
+pub use deliveries::Delivery;
 pub use dependencies::{Dependencies, Outbox, Timing};
 pub use error::{Fatal, HostError};
 pub use executor::event_loop::ExecutorLoop;

@@ -146,7 +146,12 @@ impl Groups {
         if writes.iter().any(is_page) {
             Box::pin(self.await_engine()).await;
         }
-        self.run(partition, Operations::Writes(writes)).await
+        let result = self.run(partition, Operations::Writes(writes)).await;
+
+        if let Some(delivery) = self.partitions.of(partition).delivery.pending() {
+            delivery.await;
+        }
+        result
     }
 
     /// Waits while the engine is behind. The staged pages of a large value arrive faster than the

@@ -67,7 +67,7 @@ impl Messages for Published {
         }
     }
 
-    fn delivered(&self) -> futures::future::BoxFuture<'_, ()> {
+    fn delivered(&self) -> futures::future::BoxFuture<'static, ()> {
         Box::pin(async {})
     }
 

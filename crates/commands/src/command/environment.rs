@@ -117,7 +117,7 @@ pub trait Messages: Send + Sync {
 
     /// Resolves once every responsive node has received all messages that were published before
     /// this call.
-    fn delivered(&self) -> BoxFuture<'_, ()>;
+    fn delivered(&self) -> BoxFuture<'static, ()>;
 
     /// Returns whether keyspace events should be recorded.
     fn wants_events(&self) -> bool;

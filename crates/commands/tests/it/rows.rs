@@ -146,7 +146,7 @@ impl Messages for Empty {
 
     fn publish(&self, _: Publication) {}
 
-    fn delivered(&self) -> BoxFuture<'_, ()> {
+    fn delivered(&self) -> BoxFuture<'static, ()> {
         Box::pin(async {})
     }
 

@@ -59,7 +59,8 @@ pub(super) const NEVER_REMOVED: u64 = 1;
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Prepare {
-    /// All partitions that participate in the transaction.
+    /// All partitions that participate in the transaction. A sole participant is listed twice if it
+    /// must not commit immediately.
     pub participants: Vec<PartitionId>,
     /// The lowest applied index at which the transaction read this partition.
     pub read_index: LogIndex,

@@ -74,6 +74,9 @@ pub struct Transaction<'a> {
     pub accesses: Option<Vec<KeyAccess>>,
     /// Whether the requests of several clients run in this transaction.
     pub is_shared: bool,
+    /// Whether messages are published after the commit. An optimistic transaction then keeps its
+    /// keys locked until its coordinator releases them.
+    pub has_messages: bool,
     /// Whether a full cache accepts the following writes even if they add data.
     pub may_exceed_cache_limit: bool,
 }
@@ -180,6 +183,7 @@ impl<'a> Transaction<'a> {
             event_log: EventLog::default(),
             accesses: None,
             is_shared: false,
+            has_messages: false,
             may_exceed_cache_limit: false,
         }
     }

@@ -34,6 +34,11 @@ impl JointWork {
         if partitions.len() > 1 { JointWork { partitions, is_bulk } } else { JointWork::default() }
     }
 
+    /// Returns the partitions, or the request's `only` partition if it has done no joint work.
+    pub(super) fn partitions_or<'a>(&'a self, only: &'a Option<PartitionId>) -> &'a [PartitionId] {
+        if self.partitions.is_empty() { only.as_slice() } else { &self.partitions }
+    }
+
     /// Returns whether the partitions belong to more than one Raft group.
     pub(super) fn spans_groups(&self, topology: &Topology) -> bool {
         let groups =

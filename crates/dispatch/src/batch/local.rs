@@ -237,6 +237,7 @@ impl RequestBatch {
             let bytes = request.run(transaction, scheduling, &submission, partitioner)?;
             reply_bytes += bytes;
             self.earlier.note(request, bytes);
+            transaction.has_messages |= !request.output().report.publications.is_empty();
 
             // Staging the elements of a large copy is slow, and has no time limit.
             if transaction.has_paged_copy() {

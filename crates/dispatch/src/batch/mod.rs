@@ -64,7 +64,7 @@ use flin_data::receipt::{Ticket, Verdict};
 use flin_data::transaction::{Abort, MemoryBudget, Slice, Transaction};
 use flin_groups::routing::requests::{RequestError, Topology};
 use flin_groups::routing::router::Attempt;
-use flin_groups::{LeadershipProof, STEP_BYTES_MAX};
+use flin_groups::{Delivery, LeadershipProof, STEP_BYTES_MAX};
 use flin_resp::Protocol;
 use flin_storage::ids::{PartitionId, Timestamp};
 
@@ -94,9 +94,9 @@ pub(crate) struct RequestBatch {
     /// The requests that have not finished yet, in pipeline order.
     requests: VecDeque<LocatedRequest>,
     finished: Vec<FinishedRequest>,
-    /// Whether finished requests have published messages that may not have reached the other nodes
-    /// yet.
-    has_published: bool,
+    /// The deliveries that the replies wait for: of the messages that the finished requests have
+    /// published, and of the messages that preceded their writes.
+    deliveries: Vec<Delivery>,
     /// Whether a finished request has written or published.
     has_written: bool,
     /// The place of the failure behind which no request may run.
@@ -158,7 +158,7 @@ impl RequestBatch {
             topology,
             requests,
             finished: Vec::new(),
-            has_published: false,
+            deliveries: Vec::new(),
             has_written: false,
             stopped_at: None,
             has_to_wait: false,
@@ -248,8 +248,10 @@ impl RequestBatch {
         self.finished.reserve(count);
         let mut failure = None;
         for mut request in self.requests.drain(..count) {
-            let output = request.take_output();
-            self.has_published |= !output.report.publications.is_empty();
+            let mut output = request.take_output();
+            if !request.only_reads {
+                request.add_deliveries(&mut output, &self.submission, &mut self.deliveries);
+            }
             self.has_written |= output.has_written;
             if output.is_failure {
                 failure.get_or_insert(request.place);
@@ -263,11 +265,11 @@ impl RequestBatch {
         }
     }
 
-    /// Waits until the other nodes have received the messages that this batch published. The
-    /// client's next message may be published on any node, and must not overtake them.
+    /// Waits until the other nodes have received the messages that precede this batch's replies.
+    /// The client's next message may be published on any node, and must not overtake them.
     async fn deliver_messages(&mut self) {
-        if mem::take(&mut self.has_published) {
-            self.submission.services.messages.delivered().await;
+        for delivery in mem::take(&mut self.deliveries) {
+            delivery.await;
         }
     }
 

@@ -13,6 +13,7 @@ use flin_groups::RequestBatch as _;
 use flin_groups::routing::requests::RequestError;
 use flin_proto::peer;
 use flin_storage::mutant::{Bug, is_active};
+use futures::FutureExt as _;
 use prost::Message as _;
 
 use super::request::LocatedRequest;
@@ -140,9 +141,11 @@ impl RequestBatch {
         }
 
         // The leader may have failed before all nodes had its messages.
-        for publication in receipt.publications {
-            services.messages.publish(publication);
-            self.has_published = true;
+        if !receipt.publications.is_empty() {
+            for publication in receipt.publications {
+                services.messages.publish(publication);
+            }
+            self.deliveries.push(services.messages.delivered().shared());
         }
 
         if is_active(Bug::OmitEarlierReads) {

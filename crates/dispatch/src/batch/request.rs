@@ -10,8 +10,10 @@ use flin_commands::{
 use flin_data::operation::REPLY_BYTES_MAX;
 use flin_data::partitioner::Partitioner;
 use flin_data::transaction::{Abort, Transaction};
+use flin_groups::Delivery;
 use flin_groups::routing::requests::{RequestError, Topology};
 use flin_resp::{Protocol, Value};
+use futures::FutureExt as _;
 
 use super::environment::RunEnvironment;
 use super::joint::JointWork;
@@ -66,6 +68,8 @@ pub(super) struct RunOutput {
     /// Whether the reply is a [failure](Value::is_failure).
     pub(super) is_failure: bool,
     joint_work: JointWork,
+    /// The delivery of the run's messages, once it has committed.
+    delivery: Option<Delivery>,
     /// The memory of a large reply, until the reply is charged to its client.
     _memory: Option<Box<MemoryReservation>>,
 }
@@ -275,6 +279,7 @@ impl LocatedRequest {
                     has_written,
                     is_failure,
                     joint_work,
+                    delivery: None,
                     _memory: memory,
                 });
                 return Ok(bytes);
@@ -393,6 +398,7 @@ impl LocatedRequest {
             has_written: false,
             is_failure: reply.is_failure(),
             joint_work: JointWork::default(),
+            delivery: None,
             _memory: None,
             reply,
             report,
@@ -408,7 +414,7 @@ impl LocatedRequest {
     /// Applies the effects of the request's latest run, which has committed.
     pub(super) fn committed(&mut self, submission: &Submission) {
         let services = &submission.services;
-        let RunOutput { report, joint_work, .. } =
+        let RunOutput { report, joint_work, delivery, .. } =
             self.output.as_mut().expect("a committed request has run");
 
         services.usage.add(report.lookups);
@@ -418,6 +424,31 @@ impl LocatedRequest {
         }
 
         mem::take(&mut report.effects).into_iter().for_each(|effect| effect());
+
+        if !report.publications.is_empty() {
+            let delivery = delivery.insert(services.messages.delivered().shared());
+            for partition in joint_work.partitions_or(&self.location.partition) {
+                services.router.set_delivery(*partition, delivery.clone());
+            }
+        }
+    }
+
+    /// Adds the deliveries that must end before the client gets the reply in `output`.
+    pub(super) fn add_deliveries(
+        &self,
+        output: &mut RunOutput,
+        submission: &Submission,
+        deliveries: &mut Vec<Delivery>,
+    ) {
+        // The request's own messages arrive after this node's earlier ones.
+        if let Some(own) = output.delivery.take() {
+            *deliveries = vec![own];
+            return;
+        }
+
+        for partition in output.joint_work.partitions_or(&self.location.partition) {
+            deliveries.extend(submission.services.router.pending_delivery(*partition));
+        }
     }
 
     /// Takes the output of the request's latest run.

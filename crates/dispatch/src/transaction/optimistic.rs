@@ -381,12 +381,18 @@ impl<R: Requests> Runner<R> {
                     }
                 }
             }
-            Ok(())
+            Ok(transaction.has_messages)
         };
 
         match self.coordinator.run(plan, body).await {
-            Ok(((), committed)) => {
+            Ok((has_messages, committed)) => {
+                let services = txns.first().map(|txn| txn.submission.services.clone());
                 txns.into_iter().for_each(|txn| txn.reply(Ok(())));
+
+                // The next user of the keys may publish on another node.
+                if has_messages && let Some(services) = services {
+                    services.messages.delivered().await;
+                }
                 self.coordinator.release(committed).await;
             }
             Err(RequestError::TryLater(_)) if allowance.was_refused() => {

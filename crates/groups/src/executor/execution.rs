@@ -256,7 +256,7 @@ impl Execution<'_> {
         batch: &mut dyn RequestBatch,
         submitted: &SubmittedBatch,
     ) -> Result<Option<ExecutedBatch>> {
-        if self.uses_locked_key(batch) {
+        if self.uses_locked_key(batch) || self.follows_parked_pop(batch) {
             return Ok(None);
         }
 
@@ -346,6 +346,21 @@ impl Execution<'_> {
             is_locked |= self.entry.has_locked_key(partition, slice::from_ref(key));
         });
         is_locked
+    }
+
+    /// Returns whether `batch` is the pop of a blocked client, and an earlier client's pop from the
+    /// same key is parked. That happens to a move whose destination is locked.
+    fn follows_parked_pop(&self, batch: &dyn RequestBatch) -> bool {
+        if self.parked.is_empty() {
+            return false;
+        }
+        let Some((key, id)) = batch.waiter() else { return false };
+
+        self.parked.iter().any(|parked| {
+            let Request::Batch(submitted) = &parked.request else { return false };
+            let waiter = lock(&submitted.batch).waiter();
+            waiter.is_some_and(|(other_key, other)| other_key == key && other < id)
+        })
     }
 
     /// Reserves `bytes` of memory for requests. Large requests get their memory in arrival order.

@@ -10,6 +10,7 @@ use flin_storage::ids::{GroupId, PARTITIONS_MAX, PartitionId, Timestamp};
 use flin_storage::mutex::lock;
 
 use crate::clock::Clock;
+use crate::deliveries::LatestDelivery;
 use crate::raft::traffic::Traffic;
 use crate::read::lease::{Lease, Role};
 use crate::read::local::LocalReader;
@@ -57,6 +58,8 @@ pub(crate) struct LocalPartition {
     has_new_role: Arc<AtomicBool>,
     /// The traffic that the partition serves while this node is its leader.
     pub(crate) traffic: Traffic,
+    /// The messages that the replies to the partition's writes wait for.
+    pub(crate) delivery: LatestDelivery,
 }
 
 impl LocalPartition {

@@ -234,7 +234,14 @@ impl<R: Requests> Coordinator<R> {
         } else if locks_first {
             self.lock(attempt, &plan.keys).await?;
         }
-        let (output, mut commit) = self.execute(attempt, plan, body).await?;
+
+        let mut keeps_locks = false;
+        let mut run = |transaction: &mut Transaction<'_>| {
+            let output = body(transaction);
+            keeps_locks = transaction.has_messages;
+            output
+        };
+        let (output, mut commit) = self.execute(attempt, plan, &mut run).await?;
 
         if commit.copy.is_some() || !commit.results.is_empty() {
             attempt.has_paged_copy = true;
@@ -252,6 +259,9 @@ impl<R: Requests> Coordinator<R> {
         }
 
         commit.require_all_keys_locked(&all_keys_indexes);
+        if keeps_locks {
+            commit.keep_locks();
+        }
         Ok((output, self.commit(attempt, commit.prepares).await?))
     }
 
@@ -369,7 +379,7 @@ impl<R: Requests> Coordinator<R> {
     ) -> Result<Committed> {
         let is_read_only = prepares.values().all(|prepare| prepare.changes.is_empty());
         if is_read_only
-            && prepares.len() == 1
+            && prepares.values().all(|prepare| prepare.participants.len() == 1)
             && let Some((partition, prepare)) = prepares.pop_first()
         {
             self.validate(partition, &prepare).await?;

@@ -11,7 +11,7 @@ use flin_proto::peer::{
     Publication,
 };
 use flin_storage::ids::NodeId;
-use futures::future::join_all;
+use futures::future::{FutureExt as _, join_all};
 use prometheus_client::metrics::counter::Counter;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
@@ -226,6 +226,12 @@ impl Broker {
         self.send(&BrokerRequest { publications, ..BrokerRequest::default() });
     }
 
+    /// Resolves once all responsive nodes have received the messages that were published before this
+    /// call.
+    pub(super) fn confirmation(&self) -> impl Future<Output = ()> + use<> {
+        join_all(self.open_links().into_iter().map(Link::confirmation)).map(drop)
+    }
+
     /// Sends a line to the monitors on all nodes. Busy links are skipped so that monitor lines do
     /// not crowd out messages.
     pub(crate) fn feed_monitors(&self, line: Bytes) {
@@ -250,6 +256,7 @@ const POISON: &str = "no thread panics while it holds a part of the broker";
 #[cfg(test)]
 mod tests {
     use std::future::ready;
+    use std::pin::pin;
 
     use flin_dispatch::client_memory::ClientMemory;
     use flin_proto::peer::SubscriptionKind;
@@ -331,6 +338,27 @@ mod tests {
         pair.sender = Sender::new(&pair.publisher, NodeId(2), Duration::from_secs(1));
         pair.publish("after".into());
         assert_eq!(pair.deliver().await, [true; 3]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn confirmation_waits_until_the_message_has_arrived_or_is_lost() {
+        let mut pair = Pair::new();
+        pair.deliver().await;
+        assert!(pair.publisher.confirmation().now_or_never().is_some());
+
+        for is_lost in [false, true] {
+            pair.publish("message".into());
+            let mut confirmation = pin!(pair.publisher.confirmation());
+            assert!(confirmation.as_mut().now_or_never().is_none());
+
+            if is_lost {
+                pair.sender.mark_unreachable();
+            } else {
+                let call = |batch| ready(Ok::<_, Status>(pair.receiver.receive(NodeId(1), &batch)));
+                assert!(pair.sender.send_batches(call).now_or_never().is_none());
+            }
+            assert!(confirmation.now_or_never().is_some());
+        }
     }
 
     #[test]

@@ -8,7 +8,7 @@ use flin_proto::peer::{BrokerRequest, BrokerResponse};
 use flin_storage::ids::NodeId;
 use flin_storage::mutex::lock;
 use prost::Message;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio::time::timeout;
 
 /// The limits of the queue for one node. Requests beyond these limits are dropped.
@@ -26,6 +26,8 @@ pub(super) struct Link {
     is_responsive: AtomicBool,
     /// The number of publications so far, whether they were queued or dropped.
     publications: Mutex<u64>,
+    /// The number of those publications that have reached the node or never will.
+    settled: watch::Sender<u64>,
     /// Whether the node may have missed requests without having been told.
     has_unreported_loss: AtomicBool,
 }
@@ -41,8 +43,9 @@ impl Link {
     pub(super) fn new(node: NodeId) -> (Arc<Self>, mpsc::Receiver<QueuedRequest>) {
         let (queue, requests) = mpsc::channel(QUEUE_REQUESTS_MAX);
         let room = Arc::new(Semaphore::new(QUEUE_BYTES_MAX));
-        let (is_responsive, publications, has_unreported_loss) = Default::default();
-        let link = Link { node, queue, room, is_responsive, publications, has_unreported_loss };
+        let (is_responsive, publications, settled, has_unreported_loss) = Default::default();
+        let link =
+            Link { node, queue, room, is_responsive, publications, settled, has_unreported_loss };
         (Arc::new(link), requests)
     }
 
@@ -75,6 +78,29 @@ impl Link {
     pub(super) fn report_loss(&self) {
         if self.has_unreported_loss.swap(false, Relaxed) {
             self.send(&BrokerRequest::default());
+        }
+    }
+
+    /// Records that the first `publications` have reached the node or never will.
+    pub(super) fn settle(&self, publications: u64) {
+        self.settled.send_modify(|settled| *settled = publications.max(*settled));
+    }
+
+    /// Records that nobody need wait for the publications so far.
+    pub(super) fn settle_all(&self) {
+        self.settle(*lock(&self.publications));
+    }
+
+    /// Resolves once the node has received the publications so far, unless it is down or slow.
+    pub(super) fn confirmation(self: Arc<Self>) -> impl Future<Output = ()> {
+        let publications = *lock(&self.publications);
+        let mut settled = self.settled.subscribe();
+
+        async move {
+            let has_arrived = settled.wait_for(|settled| *settled >= publications);
+            if self.is_responsive() && timeout(RESPONSE_TIMEOUT, has_arrived).await.is_err() {
+                self.set_responsive(false);
+            }
         }
     }
 

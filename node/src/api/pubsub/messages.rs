@@ -5,7 +5,7 @@ use flin_commands::{Command, Messages};
 use flin_data::database::Database;
 use flin_data::event::KeyEvent;
 use flin_groups::EventSink;
-use flin_proto::peer::{BrokerRequest, Publication};
+use flin_proto::peer::Publication;
 use futures::future::BoxFuture;
 
 use super::{Broker, events};
@@ -20,9 +20,8 @@ impl Messages for Broker {
         Broker::publish(self, vec![publication]);
     }
 
-    fn delivered(&self) -> BoxFuture<'_, ()> {
-        // Every node executes this node's requests in order, so an empty request acts as a barrier.
-        Box::pin(async { drop(self.broadcast(BrokerRequest::default()).await) })
+    fn delivered(&self) -> BoxFuture<'static, ()> {
+        Box::pin(self.confirmation())
     }
 
     fn wants_events(&self) -> bool {

@@ -46,8 +46,11 @@ impl Sender {
         let mut batch: Vec<QueuedRequest> = Vec::new();
         let mut resets_subscribers = false;
         loop {
-            let (requests, waiters): (_, Vec<_>) =
+            let (requests, waiters): (Vec<_>, Vec<_>) =
                 batch.into_iter().map(|queued| (queued.request, queued.response)).unzip();
+            let publications = requests
+                .last()
+                .map_or(0, |last| last.earlier_publications + last.publications.len() as u64);
             self.sequence += 1;
             let began = Instant::now();
             let numbered = BrokerBatch {
@@ -63,6 +66,7 @@ impl Sender {
                 Err(status) => return status,
             };
 
+            self.link.settle(publications);
             for (waiter, response) in waiters.into_iter().zip(responses) {
                 let _ = waiter.send(response);
             }
@@ -96,6 +100,7 @@ impl Sender {
         // received the last batch.
         self.sequence += 1;
         (0..self.queue.len()).for_each(|_| drop(self.queue.try_recv()));
+        self.link.settle_all();
     }
 
     /// Returns the next batch of queued requests. If the link stays idle, returns an empty batch as

@@ -13,6 +13,7 @@ mod json;
 mod keys;
 mod memory_limit;
 mod one_server;
+mod order;
 mod pipeline;
 pub mod ports;
 mod pubsub;

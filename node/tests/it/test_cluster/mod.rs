@@ -10,6 +10,7 @@
 
 mod clock;
 mod layout;
+mod messages;
 mod network;
 mod node;
 

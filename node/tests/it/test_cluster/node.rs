@@ -28,6 +28,7 @@ use tokio::runtime::Builder;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use super::messages::HeldMessages;
 use super::network::{Network, NetworkOutbox};
 
 /// The Raft timing. The tick is the same as in production, because several timeouts are measured in
@@ -43,6 +44,7 @@ pub struct TestNode {
     pub cluster_view: Arc<ClusterView>,
     pub services: Arc<Services>,
     pub broker: Arc<Broker>,
+    pub messages: Arc<HeldMessages>,
     pub memory: Arc<ClientMemory>,
     pub metrics: RaftMetrics,
     transaction_metrics: TransactionMetrics,
@@ -61,6 +63,7 @@ impl TestNode {
         let groups = mailbox.groups.clone();
         let broker = Arc::<Broker>::default();
         groups.set_event_sink(broker.clone());
+        let messages = Arc::new(HeldMessages::new(broker.clone()));
 
         let deps = dependencies(cluster_view.clone(), clock.clone(), network.clone());
         let metrics = deps.metrics.clone();
@@ -79,7 +82,7 @@ impl TestNode {
             incarnation: rand::random(),
             router: router.clone(),
             clock: clock.clone(),
-            messages: broker.clone(),
+            messages: messages.clone(),
             memory: memory.clone(),
             metrics: transaction_metrics.clone(),
             transactions: Transactions::start(router.clone(), clock.clone()),
@@ -93,6 +96,7 @@ impl TestNode {
             cluster_view,
             services,
             broker,
+            messages,
             memory,
             metrics,
             transaction_metrics,

@@ -31,6 +31,15 @@ impl Commit {
         let changes = self.prepares.values().flat_map(|prepare| &prepare.changes);
         changes.map(|change| change.key.clone()).collect()
     }
+
+    /// Makes the keys stay locked until `Finish`, even if there is only one participant.
+    pub fn keep_locks(&mut self) {
+        for prepare in self.prepares.values_mut() {
+            if let [only] = prepare.participants[..] {
+                prepare.participants.push(only);
+            }
+        }
+    }
 }
 
 impl OptimisticTxn {

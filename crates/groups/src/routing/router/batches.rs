@@ -22,6 +22,7 @@ use super::{
 };
 use crate::batch::{BatchProgress, SharedBatch};
 use crate::clock::with_timeout;
+use crate::deliveries::Delivery;
 use crate::executor::batch::{BatchOutcome, SubmittedBatch};
 use crate::executor::task::Request;
 use crate::mailbox::dropped_request_error;
@@ -128,6 +129,16 @@ impl Router {
             }
             self.clock.sleep(SETTLE_PAUSE).await;
         }
+    }
+
+    /// Makes the later writes to `partition` wait for the `delivery` of a transaction's messages.
+    pub fn set_delivery(&self, partition: PartitionId, delivery: Delivery) {
+        self.groups.partitions.of(partition).delivery.set(delivery);
+    }
+
+    /// Returns the delivery that the reply to a write to `partition` must wait for.
+    pub fn pending_delivery(&self, partition: PartitionId) -> Option<Delivery> {
+        self.groups.partitions.of(partition).delivery.pending()
     }
 
     /// Records that this many `requests` each used all of `partitions` together
