@@ -57,6 +57,12 @@ pub fn main() -> ExitCode {
         }
     };
 
+    #[cfg(target_arch = "x86_64")]
+    if !is_x86_feature_detected!("sse4.2") {
+        eprintln!("flin-node: this CPU lacks SSE 4.2: give the machine an x86-64-v2 or newer CPU");
+        return EXIT_USAGE.into();
+    }
+
     // Only the owner may read the data, logs and keys that this process and its children write.
     let private = Mode::RWXG | Mode::RWXO;
     umask(umask(private) | private);

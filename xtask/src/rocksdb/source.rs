@@ -31,8 +31,18 @@ pub(super) fn dir(workspace: &Workspace, architecture: Architecture) -> Result<P
             .arg("--version")
             .output()?;
     let compiler = compiler.lines().next().unwrap_or_default();
-    let key = Key::default().add(version).add(features).add(compiler).short();
+    let key = Key::default().add(version).add(features).add(compiler);
+    let key = key.add(cpu_flags(architecture)).short();
     Ok(workspace.cache.join("rocksdb").join(key))
+}
+
+/// Returns the flags that let RocksDB compute the checksums of large values in hardware. Its build
+/// script passes them on to the C++ compiler.
+fn cpu_flags(architecture: Architecture) -> &'static str {
+    match architecture {
+        Architecture::Amd64 => "-Ctarget-feature=+sse4.2",
+        Architecture::Arm64 => "",
+    }
 }
 
 pub(super) fn is_compiled(workspace: &Workspace, architecture: Architecture) -> Result<bool> {
@@ -71,6 +81,7 @@ pub(crate) fn ensure(workspace: &Workspace, step: &Step, architecture: Architect
         // Without this, a library configured in the user's environment would be used, and nothing
         // would be compiled.
         .env("ROCKSDB_COMPILE", "1")
+        .env("RUSTFLAGS", cpu_flags(architecture))
         .args(["build", "--release", "--features", &features(workspace)?.join(",")]);
     architecture.select(cargo).logged(step.log())?;
 
