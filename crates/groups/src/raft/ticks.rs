@@ -38,6 +38,9 @@ const APPLY_LAG_THRESHOLD: Duration = Duration::from_millis(100);
 /// How long a request may run before its executor counts as stuck. By then, the client has given
 /// up.
 const EXECUTION_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long an executor may wait for its engine if no other node can take over. The waiting
+/// requests are then refused, before their senders would report an unknown outcome.
+const SOLE_REPLICA_TIMEOUT: Duration = Duration::from_secs(8);
 
 impl Worker {
     /// Advances all groups by one Raft tick, and runs the periodic work that is due.
@@ -165,6 +168,7 @@ impl Worker {
     /// the requests waiting here are rerouted to the next leader.
     fn check_executors(&mut self) {
         let mut is_stuck = false;
+        let is_irreplaceable = self.is_irreplaceable();
         let queues = self.shared.executors.queues();
         for (queue, watch) in queues.iter().zip(&mut self.executor_watches) {
             let is_needed =
@@ -178,9 +182,12 @@ impl Worker {
             };
 
             // Allow more time for a long-running request, which would be just as slow on the next
-            // leader.
+            // leader, and if there is no other leader.
+            let ticks = |time: Duration| time.div_duration_f64(self.deps.timing.tick).ceil() as u32;
             let ticks_max = if queue.is_executing() {
-                EXECUTION_TIMEOUT.div_duration_f64(self.deps.timing.tick).ceil() as u32
+                ticks(EXECUTION_TIMEOUT)
+            } else if is_irreplaceable {
+                ticks(SOLE_REPLICA_TIMEOUT)
             } else {
                 2 * self.deps.timing.election_ticks
             };
@@ -200,6 +207,11 @@ impl Worker {
         if is_stuck {
             self.transfer_all_leaders();
         }
+    }
+
+    /// Returns whether this node is the only voter of all its groups.
+    fn is_irreplaceable(&self) -> bool {
+        self.groups.values().all(|hosted| hosted.configuration.voters.len() == 1)
     }
 
     /// Returns the length of this node's leases. It never exceeds the length that any node's

@@ -130,10 +130,10 @@ struct FlushStaller(TempDir);
 impl FlushStaller {
     /// Configures nodes that have not been started yet. They flush their row cache after about 1.5
     /// MiB of writes.
-    fn of(cluster: &mut Cluster) -> FlushStaller {
+    fn of(cluster: &mut Cluster, nodes: usize) -> FlushStaller {
         let staller = FlushStaller(tempfile::tempdir().expect("a directory"));
         let library = compile_library(staller.0.path(), STALLED_FLUSHES);
-        for node in 0..NODES {
+        for node in 0..nodes {
             cluster.set(node, "write-buffer-bytes", "1MiB".to_owned());
             cluster.set_variable(node, "LD_PRELOAD", library.clone());
             cluster.set_variable(node, "STALL_FILE", staller.stall_file(node));
@@ -182,7 +182,7 @@ fn is_unknown(reply: &str) -> bool {
 #[ignore = "needs running nodes"]
 async fn stalled_flush_causes_no_election_and_fails_no_probe() {
     let mut cluster = new_cluster();
-    let staller = FlushStaller::of(&mut cluster);
+    let staller = FlushStaller::of(&mut cluster, NODES);
     let leader = form(&mut cluster).await;
     let mut writer = connect(&cluster, leader).await;
     assert_eq!(writer.query("SET cached here").await, "OK");
@@ -213,7 +213,7 @@ async fn stalled_flush_causes_no_election_and_fails_no_probe() {
 #[ignore = "needs running nodes"]
 async fn write_behind_a_stalled_flush_moves_the_leadership_and_fails_no_probe() {
     let mut cluster = new_cluster();
-    let staller = FlushStaller::of(&mut cluster);
+    let staller = FlushStaller::of(&mut cluster, NODES);
     let leader = form(&mut cluster).await;
     let mut writer = connect(&cluster, leader).await;
     let redis = cluster.redis(leader).await;
@@ -228,6 +228,26 @@ async fn write_behind_a_stalled_flush_moves_the_leadership_and_fails_no_probe() 
 
     cluster.wait_for_log(leader, "the engine is not accepting writes").await;
     assert!(latest_term(&cluster).await > term);
+}
+
+/// No other node could take over, so the write stays queued instead of looking for a new leader.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn write_behind_a_stalled_flush_waits_on_a_single_node() {
+    let mut cluster = Cluster::new(Version::Current, vec![Place::default()], 4, &[]);
+    let staller = FlushStaller::of(&mut cluster, 1);
+    cluster.form().await;
+    let mut writer = connect(&cluster, 0).await;
+    let mut behind = connect(&cluster, 0).await;
+
+    staller.stall(0);
+    write_until_stalled(&mut writer).await;
+    behind.send("SET behind 1\r\n").await;
+    assert!(timeout(Duration::from_secs(3), behind.reply()).await.is_err());
+
+    staller.resume(0);
+    assert_eq!(shown(&behind.reply().await.expect("the connection stays")), "OK");
+    assert!(!cluster.log(0).contains("the engine is not accepting writes"));
 }
 
 /// An `EXEC` of plain commands on a single key has no time slice. Unlike a bulk script, it is not
