@@ -1,6 +1,6 @@
 //! Modifies a collection in the write buffer.
 
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
 
@@ -9,7 +9,9 @@ use crate::apply::element_changes::MergedElements;
 use crate::apply::write_buffer::PartitionBuffer;
 use crate::codec::put_varint;
 use crate::collection::{Elements, ReversibleElements};
-use crate::keys::{Extent, FieldExpiries, Kind, Layout, Record, successor, unreadable_record};
+use crate::keys::{
+    Extent, FieldExpiries, Kind, Layout, Record, prefix_end, successor, unreadable_record,
+};
 use crate::limits::TRANSACTION_BYTES_MAX;
 use flin_storage::engine::{Reader, Result, Visit};
 use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
@@ -195,13 +197,32 @@ impl Collection<'_> {
         self.entry.ledger.is_optimistic && *self.entry.memory_bytes > TRANSACTION_BYTES_MAX
     }
 
-    /// Removes the `count` elements in `range`, which total `bytes` including their values. All
-    /// ranges removed from one key must have the same start.
+    /// Removes the `count` elements in `range`, which total `bytes` including their values.
     pub fn remove_range(&mut self, range: Range<Bytes>, count: u64, bytes: usize) {
         self.entry.key.element_changes.remove_range(range);
         self.extent.count = self.extent.count.saturating_sub(count);
         self.subtract_bytes(bytes);
         self.is_changed = true;
+    }
+
+    /// Removes the elements that start with `prefix`, of which there are about `expected`.
+    pub fn remove_prefix(&mut self, prefix: Bytes, expected: u64) -> Result<()> {
+        let Some(end) = prefix_end(&prefix).filter(|_| self.can_remove_as_range(expected)) else {
+            for (element, value) in self.with_prefix(&prefix)? {
+                self.remove_existing(element, value.len());
+            }
+            return Ok(());
+        };
+
+        let mut count = 0;
+        let mut bytes = 0;
+        self.visit_prefix(&prefix, &prefix, &mut |element, value| {
+            count += 1;
+            bytes += element.len() + value.len();
+            ControlFlow::Continue(())
+        })?;
+        self.remove_range(prefix..end.into(), count, bytes);
+        Ok(())
     }
 
     /// Removes every element.

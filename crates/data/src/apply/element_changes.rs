@@ -28,8 +28,8 @@ pub(crate) struct ElementChanges {
     left: Vec<ElementChanges>,
     /// Whether all elements in the engine are removed.
     cleared: bool,
-    /// The range of elements in the engine that is removed with a range deletion.
-    removed: Option<Range<Bytes>>,
+    /// The ranges of elements in the engine that are removed with range deletions.
+    removed: Vec<Range<Bytes>>,
     /// Elements that the run has put (`Some`) or removed (`None`).
     changed: ElementMap,
 }
@@ -75,7 +75,7 @@ impl ElementChanges {
     ) -> MergedElements<'a> {
         let namespace = self.namespace.as_deref().unwrap_or(key);
         let has_stored = self.has_stored();
-        let removed = self.removed.as_ref();
+        let removed = &self.removed;
         let changed = &self.changed;
         MergedElements { reader, partition, namespace, has_stored, removed, changed }
     }
@@ -106,16 +106,18 @@ impl ElementChanges {
         self.changed.insert(element, value).flatten().map_or(0, |old| old.len())
     }
 
-    /// Removes the elements in `range`, which must have the same start in every call.
+    /// Removes the elements in `range`. Ranges with the same start become one range deletion.
     pub fn remove_range(&mut self, range: Range<Bytes>) {
         self.changed.remove_range(&range);
-        let end = self.removed.take().map(|earlier| earlier.end).unwrap_or_default().max(range.end);
-        self.removed = Some(range.start..end);
+        match self.removed.iter_mut().find(|earlier| earlier.start == range.start) {
+            Some(earlier) => earlier.end = range.end.max(earlier.end.clone()),
+            None => self.removed.push(range),
+        }
     }
 
     /// Returns the elements that an optimistic transaction has put or removed.
     pub fn into_changed(self) -> Vec<(Bytes, Option<Bytes>)> {
-        assert!(self.removed.is_none(), "an optimistic transaction never removes a range");
+        assert!(self.removed.is_empty(), "an optimistic transaction never removes a range");
         self.changed.into_sorted().collect()
     }
 
@@ -139,10 +141,12 @@ impl ElementChanges {
                 out.edits.push(Edit::Delete { key: Bytes::copy_from_slice(engine_key) });
                 ControlFlow::Continue(())
             })?;
-        } else if let Some(range) = self.removed.filter(|_| has_stored) {
-            let [from, to] = [range.start, range.end]
-                .map(|element| EngineKey::Element(namespace, &element).to_bytes(partition));
-            out.edits.push(Edit::DeleteRange { from, to });
+        } else if has_stored {
+            for range in self.removed {
+                let [from, to] = [range.start, range.end]
+                    .map(|element| EngineKey::Element(namespace, &element).to_bytes(partition));
+                out.edits.push(Edit::DeleteRange { from, to });
+            }
         }
 
         // Skip deletions if the engine has no elements left to delete.
@@ -162,7 +166,7 @@ pub(crate) struct MergedElements<'a> {
     namespace: &'a [u8],
     /// Whether the engine has elements in the namespace that have not been cleared.
     has_stored: bool,
-    removed: Option<&'a Range<Bytes>>,
+    removed: &'a [Range<Bytes>],
     changed: &'a ElementMap,
 }
 
@@ -177,11 +181,11 @@ impl<'a> MergedElements<'a> {
     ) -> Self {
         static NONE: ElementMap = ElementMap::new();
         let has_stored = count > 0;
-        MergedElements { reader, partition, namespace, has_stored, removed: None, changed: &NONE }
+        MergedElements { reader, partition, namespace, has_stored, removed: &[], changed: &NONE }
     }
 
     fn is_removed(&self, element: &[u8]) -> bool {
-        self.removed.is_some_and(|range| range.start[..] <= *element && *element < range.end[..])
+        self.removed.iter().any(|range| range.start[..] <= *element && *element < range.end[..])
     }
 
     fn engine_key(&self, element: &[u8]) -> Bytes {

@@ -145,18 +145,20 @@ fn pop_rows(collection: &mut Collection<'_>, draws: Sampler) -> WriteResult {
         return Ok(all);
     }
 
-    let elements = match collection.allows_format_3() {
-        true => draws.draw_from_rows(collection)?,
-        false => legacy::random::distinct_members(collection, draws.count, draws.seed)?
-            .into_iter()
-            .collect::<Vec<_>>(),
-    };
+    let mut rows = Vec::new();
+    if collection.allows_format_3() {
+        rows = draws.draw_for_pop(collection)?;
+    } else {
+        for element in legacy::random::distinct_members(collection, draws.count, draws.seed)? {
+            let stored = collection.get(&element)?.unwrap_or_default();
+            rows.push((element, stored));
+        }
+    }
 
     let mut chosen = Vec::new();
     let mut popped = Vec::new();
     let mut long_bytes = 0;
-    for element in elements {
-        let stored = collection.get(&element)?.unwrap_or_default();
+    for (element, stored) in rows {
         let member = decode(&element, &stored).0.into_owned();
         // Short members do not count towards the limit, because version 0.1.0 has no limit here.
         long_bytes += member.len().saturating_sub(KEY_BYTES_MAX);

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use crate::collection::{Elements, map_range};
+use crate::collection::{Elements, continue_if, map_range};
 use crate::keys::HASH_BITS;
 use crate::members::layout::{hash_of_element, start_of_hash};
 use flin_storage::engine::Result;
@@ -21,6 +21,8 @@ use flin_storage::engine::Result;
 /// The average number of members in a range, and the number of slots in a range.
 const RANGE_MEMBERS: u64 = 8;
 const RANGE_SLOTS: u64 = 24;
+/// The number of rows that one long scan reads in the time of the short scans for one member.
+const DRAW_COST_ROWS: u64 = 128;
 /// After this many consecutive misses, sampling gives up and lists all members instead.
 const MISSES_MAX: u32 = 256;
 
@@ -59,13 +61,43 @@ impl Sampler {
 
     /// Returns the elements of randomly drawn members.
     pub fn draw_from_rows(self, members: &dyn Elements) -> Result<Vec<Bytes>> {
-        // A draw reads about as many rows as a range has slots.
-        if self.count < members.extent().count / RANGE_SLOTS
+        if self.count < members.extent().count / DRAW_COST_ROWS
             && let Some(chosen) = self.sample(members)?
         {
             return Ok(chosen);
         }
         Ok(self.among(elements(members, 0, 1 << HASH_BITS)?))
+    }
+
+    /// Returns the elements and values of the members that a pop removes from a set. The choice is
+    /// part of the log's format.
+    pub fn draw_for_pop(self, members: &dyn Elements) -> Result<Vec<(Bytes, Bytes)>> {
+        let size = members.extent().count;
+        if self.count < size / RANGE_SLOTS
+            && let Some(chosen) = self.sample(members)?
+        {
+            let with_value = |element: Bytes| {
+                let value = members.get(&element)?.unwrap_or_default();
+                Ok((element, value))
+            };
+            return chosen.into_iter().map(with_value).collect();
+        }
+
+        // Draw positions, so that the scan only has to copy the chosen rows.
+        let mut wanted: Vec<_> = self.among((0..size).collect()).into_iter().zip(0..).collect();
+        wanted.sort_unstable_by(|a, b| b.cmp(a));
+        let mut chosen = vec![Default::default(); wanted.len()];
+        let mut position = 0;
+        members.visit(&[], &mut |element, value| {
+            if let Some((_, place)) = wanted.pop_if(|(next, _)| *next == position) {
+                chosen[place] = (Bytes::copy_from_slice(element), Bytes::copy_from_slice(value));
+            }
+            position += 1;
+            continue_if(!wanted.is_empty())
+        })?;
+
+        debug_assert!(wanted.is_empty(), "a set must have as many rows as its record says");
+        Ok(chosen)
     }
 
     fn sample(self, members: &dyn Elements) -> Result<Option<Vec<Bytes>>> {

@@ -279,6 +279,11 @@ pub(super) fn consumer_pending_element(group: &[u8], consumer: &[u8], id: EntryI
     ElementBuilder::new(b'Q').name(group).name(consumer).id(id)
 }
 
+/// Returns the prefixes of a consumer group's pending entries, and of their index by consumer.
+pub(super) fn pending_prefixes(group: &[u8]) -> [Bytes; 2] {
+    [b'P', b'Q'].map(|tag| ElementBuilder::new(tag).name(group).finish())
+}
+
 /// Returns the entry id at the end of an element.
 pub(super) fn id_of(element: &[u8]) -> EntryId {
     let half = |bytes: &[u8]| bytes.last_chunk::<8>().map_or(0, |half| u64::from_be_bytes(*half));

@@ -212,3 +212,40 @@ async fn consumer_makes_progress_through_a_backlog_beyond_the_reply_limit() {
     )
     .await;
 }
+
+#[tokio::test]
+async fn destroying_a_large_group_removes_only_its_own_pending_entries() {
+    let (_cluster, port) = proxy().await;
+    let mut wire = Wire::connect(port.address).await;
+    for key in ["{a}1", "{a}2"] {
+        let add = (1..=6_000).map(|id| format!("XADD {key} {id}-0 f v => \"{id}-0\"\n"));
+        wire.check_pipeline(&add.collect::<String>()).await;
+        for group in ["g", "gg"].into_iter().skip(usize::from(key == "{a}2")) {
+            assert_eq!(wire.query(&format!("XGROUP CREATE {key} {group} 0")).await, "OK");
+            for consumer in ["one", "two"] {
+                let read =
+                    format!("XREADGROUP GROUP {group} {consumer} COUNT 3000 STREAMS {key} >");
+                assert!(wire.query(&read).await.starts_with("[["));
+            }
+        }
+    }
+
+    // One entry removes three ranges of the first stream, and writes into two of them again.
+    let script = r#"
+        MULTI => OK
+        XTRIM {a}1 MAXLEN 2 => QUEUED
+        XGROUP DESTROY {a}1 g => QUEUED
+        XGROUP CREATE {a}1 g 0 => QUEUED
+        XREADGROUP GROUP g one COUNT 1 STREAMS {a}1 > => QUEUED
+        EXEC => [:5998 :1 OK [["{a}1" [["5999-0" ["f" "v"]]]]]]
+        XPENDING {a}1 g => [:1 "5999-0" "5999-0" [["one" "1"]]]
+        XPENDING {a}1 g - + 10 two => []
+        XPENDING {a}1 gg => [:6000 "1-0" "6000-0" [["one" "3000"] ["two" "3000"]]]
+        XGROUP DESTROY {a}1 g => :1
+        XTRIM {a}2 MAXLEN 2 => :5998
+    "#;
+    wire.check_pipeline(script).await;
+
+    // The second stream has never had the destroyed group.
+    assert_eq!(wire.query("MEMORY USAGE {a}1").await, wire.query("MEMORY USAGE {a}2").await);
+}

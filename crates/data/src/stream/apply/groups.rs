@@ -5,15 +5,13 @@ use bytes::Bytes;
 use super::Stream;
 use super::consumer_group::ConsumerGroup;
 use crate::apply::context::WriteResult;
-use crate::collection::{Elements, Stored, load};
+use crate::collection::{Elements, Stored};
 use crate::limits::{REPLY_BYTES_MAX, RUN_REPLY_BYTES};
 use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::stream::claimable::longest_idle;
 use crate::stream::entries::{ReadLimit, added_until, entries, entries_reply};
-use crate::stream::layout::{
-    ConsumerGroupState, Pending, consumer_pending_element, consumers, group, pending,
-};
+use crate::stream::layout::{ConsumerGroupState, Pending, consumers, group, pending_prefixes};
 use crate::stream::operation::{Claim, ConsumerGroupWrite, ENTRIES_MAX, EntryId, StartPosition};
 use crate::stream::results::entry_reply;
 use flin_storage::engine::Result;
@@ -94,14 +92,9 @@ impl Stream<'_> {
 impl ConsumerGroup<'_, '_> {
     /// Removes the consumer group along with its consumers and pending entries.
     fn delete(self) -> Result<()> {
-        let ids = self.pending_ids(None, EntryId::default(), usize::MAX)?;
         let elements = &mut self.stream.elements;
-        for id in ids {
-            if let Some(old) = load::<Pending>(elements, &pending(&self.name, id))? {
-                elements.remove_existing(pending(&self.name, id), old.encode().len());
-                elements
-                    .remove_existing(consumer_pending_element(&self.name, &old.consumer, id), 0);
-            }
+        for prefix in pending_prefixes(&self.name) {
+            elements.remove_prefix(prefix, self.group.pending)?;
         }
 
         for (element, value) in elements.with_prefix(&consumers(&self.name))? {
