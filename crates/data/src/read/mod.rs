@@ -9,7 +9,7 @@ pub(crate) mod collection;
 mod scan;
 pub(crate) mod view;
 
-pub use scan::has_due_work;
+pub use scan::{first_expiry, has_due_timers, has_due_work};
 
 pub use crate::glob::{matches, matches_all_under};
 

@@ -42,8 +42,43 @@ pub fn has_due_work(
     from: Timestamp,
     now: Timestamp,
 ) -> Result<bool> {
-    let has_any = |(from, to): (Vec<u8>, Vec<u8>)| reader.has_any(&from, &to);
-    Ok(has_any(expiry_range(partition, from, now))? || has_any(timer_range(partition, from, now))?)
+    Ok(first_expiry(reader, partition, from, now)?.is_some()
+        || has_due_timers(reader, partition, from, now)?)
+}
+
+/// Returns the first time between `from` and `until` at which a key in `partition` expires.
+///
+/// # Errors
+/// Returns storage engine errors.
+pub fn first_expiry(
+    reader: &dyn Reader,
+    partition: PartitionId,
+    from: Timestamp,
+    until: Timestamp,
+) -> Result<Option<Timestamp>> {
+    let (from, to) = expiry_range(partition, from, until);
+    let mut first = None;
+    reader.scan(&from, &to, &mut |engine_key, _| {
+        if let Some((_, EngineKey::Expiry(expires, _))) = EngineKey::parse(engine_key) {
+            first = Some(expires);
+        }
+        continue_if(first.is_none())
+    })?;
+    Ok(first)
+}
+
+/// Returns whether any key in `partition` has a timer between `from` and `now`.
+///
+/// # Errors
+/// Returns storage engine errors.
+pub fn has_due_timers(
+    reader: &dyn Reader,
+    partition: PartitionId,
+    from: Timestamp,
+    now: Timestamp,
+) -> Result<bool> {
+    let (from, to) = timer_range(partition, from, now);
+    reader.has_any(&from, &to)
 }
 
 impl PartitionView<'_> {

@@ -12,6 +12,7 @@ use flin_data::operation::{DatabaseWrite, KeyPage, Kind, Reply, Write};
 use flin_data::transaction::MemoryBudget as _;
 use flin_groups::routing::requests::Topology;
 use flin_storage::ids::PartitionId;
+use futures::future::{TryFutureExt as _, try_join_all};
 
 use super::reply::unexpected;
 use super::{Keyspace, OperationError, Result};
@@ -81,9 +82,20 @@ impl Partitions for VisiblePartitions<'_> {
             .collect()
     }
 
-    async fn count(&self, partition: PartitionId, database: Database) -> Result<i64> {
-        let reply = self.keyspace.read_partition(partition, Filter::count(database)).await?;
-        reply.to_integer().map_err(|_| unexpected())
+    async fn counts(&self, partitions: &[PartitionId], database: Database) -> Result<Vec<i64>> {
+        let known = self.keyspace.services.router.known_key_counts(partitions, database).await;
+        let mut counts: Vec<_> =
+            known.iter().map(|count| count.unwrap_or(0).cast_signed()).collect();
+
+        let mut reads = Vec::new();
+        for (position, _) in known.iter().enumerate().filter(|(_, count)| count.is_none()) {
+            let read = self.keyspace.read_partition(partitions[position], Filter::count(database));
+            reads.push(read.map_ok(move |reply| (position, reply)));
+        }
+        for (position, reply) in try_join_all(reads).await? {
+            counts[position] = reply.to_integer().map_err(|_| unexpected())?;
+        }
+        Ok(counts)
     }
 
     async fn page(

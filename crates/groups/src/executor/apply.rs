@@ -11,7 +11,7 @@ use flin_data::keys::GroupState;
 use flin_data::operation::Write;
 use flin_meta::{Change, ClusterState, apply_cluster};
 use flin_storage::engine::WriteBatch;
-use flin_storage::ids::{GroupId, LogIndex, PartitionId};
+use flin_storage::ids::{GroupId, LogIndex, PartitionId, Timestamp};
 use flin_storage::log::{Entry, EntryKind};
 use flin_storage::membership::Configuration;
 use flin_storage::mutant::{Bug, is_active};
@@ -19,7 +19,7 @@ use tracing::error;
 
 use super::change_feed::ChangeFeeds;
 use super::decoding::EntryDecoder;
-use super::effects::{Effects, FeedRecord, write_rows};
+use super::effects::{Effects, FeedRecord, first_expiry, write_rows};
 use super::follower::Follower;
 use super::progress::GroupProgress;
 use super::task::ChangeSender;
@@ -112,10 +112,11 @@ impl Executor {
         for (partition, state) in &changed {
             self.worker.partitions.of(*partition).announce(state);
         }
+        let first_expiry = if has_published { first_expiry(&batch) } else { Timestamp(0) };
         self.write(batch)?;
 
         for (partition, state) in changed {
-            self.worker.partitions.of(partition).publish(state);
+            self.worker.partitions.of(partition).publish(state, first_expiry);
             if let Some(feed) = self.worker.change_feeds.get(partition, &*self.clock) {
                 feed.applied.send_replace(state.applied);
             }

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use flin_data::apply::{CommandEffects, DeletedStreams};
-use flin_data::keys::{PartitionState, partition_of_row};
+use flin_data::keys::{PartitionState, RecordHeader, partition_of_row};
 use flin_storage::blocking::Blocking;
 use flin_storage::engine::{Edit, Engine, WriteBatch};
-use flin_storage::ids::{GroupId, LogIndex, PartitionId};
+use flin_storage::ids::{GroupId, LogIndex, PartitionId, Timestamp};
 
 use super::change_feed::ChangeFeed;
 use super::leader::ExecutedRequest;
@@ -73,6 +73,20 @@ impl Effects {
             self.added.push(AddedItems { partition, key, count });
         }
     }
+}
+
+/// Returns the earliest expiry time of the records in `batch`.
+pub(super) fn first_expiry(batch: &WriteBatch) -> Timestamp {
+    let mut first = Timestamp(u64::MAX);
+    for edit in &batch.edits {
+        if let Edit::Record { value: Some(record), .. } = edit
+            && let Some(expires) =
+                RecordHeader::parse(record).and_then(|(header, _)| header.expires)
+        {
+            first = first.min(expires);
+        }
+    }
+    first
 }
 
 /// Writes the rows of committed entries to the engine.

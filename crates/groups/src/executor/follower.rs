@@ -13,7 +13,7 @@ use flin_data::keys::{GroupState, PartitionState};
 use flin_data::operation::Write;
 use flin_storage::blocking::Blocking;
 use flin_storage::engine::{Engine, WriteBatch};
-use flin_storage::ids::{FeatureLevel, GroupId, LogIndex, PartitionId};
+use flin_storage::ids::{FeatureLevel, GroupId, LogIndex, PartitionId, Timestamp};
 use flin_storage::log::Entry;
 use flin_storage::membership::Configuration;
 
@@ -74,6 +74,8 @@ impl Follower<'_> {
             if writes_now {
                 self.readers.of(partition).announce(&state);
             }
+            // Only a leader's sweep finds out again when the next key expires.
+            self.readers.of(partition).key_counts().first_expiry = Timestamp(0);
             self.effects.changed.push((self.group, partition));
             self.partitions.insert(partition, state);
         })?;

@@ -8,8 +8,8 @@
 use std::collections::BTreeSet;
 
 use flin_data::operation::{DatabaseWrite, Write};
-use flin_data::read::has_due_work;
-use flin_storage::ids::{GroupId, PartitionId};
+use flin_data::read::{first_expiry, has_due_timers};
+use flin_storage::ids::{GroupId, PartitionId, Timestamp};
 
 use crate::error::Result;
 use crate::executor::Executor;
@@ -21,6 +21,8 @@ pub(super) const EXPIRED_PER_COMMAND: u32 = 1_000;
 /// One sweep estimates the size and advances the count of at most this many partitions with
 /// uncounted keys.
 const ESTIMATES_PER_SWEEP: usize = 16;
+/// How far a sweep looks ahead for the next expiry. The next sweep is due in half of that time.
+const LOOKAHEAD_MS: u64 = 1_000;
 
 impl Executor {
     /// Sweeps the partitions of `groups`, which this node leads.
@@ -32,7 +34,11 @@ impl Executor {
         let mut due = BTreeSet::new();
         for &(partition, state) in &led {
             let now = self.clock.now().max(state.last_time);
-            if state.is_writable() && has_due_work(&*self.engine, partition, state.due_from, now)? {
+            let first_expiry = self.find_first_expiry((partition, state), now)?;
+            if state.is_writable()
+                && (first_expiry <= now
+                    || has_due_timers(&*self.engine, partition, state.due_from, now)?)
+            {
                 due.insert(partition);
             }
         }
@@ -47,6 +53,22 @@ impl Executor {
             self.plan_eviction(*group)?;
         }
         Ok(())
+    }
+
+    /// Returns a lower bound on the expiry times in a partition, and tells it to readers. The bound
+    /// is exact unless it lies well after `now`.
+    fn find_first_expiry(&self, led: LedPartition<'_>, now: Timestamp) -> Result<Timestamp> {
+        let (partition, state) = led;
+        let horizon = Timestamp(now.0.saturating_add(LOOKAHEAD_MS));
+        let found = first_expiry(&*self.engine, partition, state.due_from, horizon)?;
+
+        let mut counts = self.worker.partitions.of(partition).key_counts();
+        debug_assert!(
+            found.is_none_or(|expires| expires >= counts.first_expiry),
+            "no key may expire before the time that readers rely on"
+        );
+        counts.first_expiry = found.unwrap_or(horizon);
+        Ok(counts.first_expiry)
     }
 
     /// Continues indexing the timers of queues and streams from before feature level 4, in a

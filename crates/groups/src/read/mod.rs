@@ -6,6 +6,7 @@ pub(crate) mod confirmation;
 pub(crate) mod disk;
 pub(crate) mod follower;
 pub(crate) mod freshness;
+mod key_counts;
 pub(crate) mod lease;
 pub(crate) mod local;
 pub(crate) mod operations;

@@ -2,7 +2,8 @@
 //! as any other read.
 
 use bytes::Bytes;
-use flin_data::operation::{DatabaseRead, RUN_REPLY_BYTES, Read, Refusal};
+use flin_data::database::Database;
+use flin_data::operation::{DatabaseRead, RUN_REPLY_BYTES, Read, Refusal, Reply};
 use flin_data::partitioner::Partitioner;
 use flin_data::transaction::{Abort, Transaction};
 use flin_storage::ids::PartitionId;
@@ -99,6 +100,17 @@ impl Partitions {
     ) -> Option<BatchResult> {
         let batch = ReadOperations::new(partition, reads)?;
         let access = self.leader_access(partition, proof).await?;
+
+        let counted = match reads {
+            [Read::Count] => Some(Database::DEFAULT),
+            [Read::Database(DatabaseRead::Count(database))] => Some(*database),
+            _ => None,
+        };
+        if let Some(database) = counted
+            && let Some(count) = self.known_key_count(partition, database, &access)
+        {
+            return Some(Ok(vec![Reply::from_count(count)]));
+        }
         self.read_on_loop(batch, &access)
     }
 

@@ -2,7 +2,7 @@
 //! partition, and whether that replica may answer reads.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockReadGuard, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, Weak};
 
 use flin_data::keys::PartitionState;
 use flin_data::transaction::TransactionTable;
@@ -12,6 +12,7 @@ use flin_storage::mutex::lock;
 use crate::clock::Clock;
 use crate::deliveries::LatestDelivery;
 use crate::raft::traffic::Traffic;
+use crate::read::key_counts::KeyCounts;
 use crate::read::lease::{Lease, Role};
 use crate::read::local::LocalReader;
 use crate::read::position::Position;
@@ -43,6 +44,7 @@ pub(crate) struct LocalPartition {
     releases: AtomicU64,
     /// The partition's position in the engine, or `None` while it is changing.
     position: Mutex<Option<Position>>,
+    key_counts: Mutex<KeyCounts>,
     /// See [`PartitionState::last_time`].
     last_time: AtomicU64,
     /// Whether transactions have locked any keys. If so, readers need the full partition record.
@@ -72,7 +74,7 @@ impl LocalPartition {
             "only one replica on a node may serve a partition"
         );
 
-        self.publish(state);
+        self.publish(state, Timestamp(0));
         *self.replica.write().unwrap_or_else(PoisonError::into_inner) =
             Some((group, lease.clone()));
     }
@@ -85,12 +87,14 @@ impl LocalPartition {
     }
 
     /// Publishes `state` to readers. Must be called before sending any reply that depends on that
-    /// state.
-    pub(crate) fn publish(&self, state: &PartitionState) {
+    /// state. None of the keys that have been written since the last call expires before
+    /// `first_expiry`.
+    pub(crate) fn publish(&self, state: &PartitionState, first_expiry: Timestamp) {
         self.last_time.store(state.last_time.0, Ordering::Release);
         self.has_locks.store(readers_need_record(state), Ordering::Release);
         self.has_transactions.store(!state.transactions.entries.is_empty(), Ordering::Release);
         *lock(&self.position) = Some(Position::of(state));
+        self.key_counts().publish(state, first_expiry);
 
         let role = ClusterRole::of_partition(state);
         if std::mem::replace(&mut *lock(&self.cluster_role), role) != role {
@@ -107,6 +111,7 @@ impl LocalPartition {
     /// releases remain in effect for readers.
     pub(crate) fn announce(&self, state: &PartitionState) {
         *lock(&self.position) = None;
+        self.key_counts().announce();
         // A reader that is still using the partition time from before a reset would treat keys
         // written after the reset as expired.
         let is_reset = self.last_time.swap(state.last_time.0, Ordering::AcqRel) > state.last_time.0;
@@ -120,6 +125,10 @@ impl LocalPartition {
     /// Returns the partition's position in the engine, or `None` while it is changing.
     pub(super) fn current_position(&self) -> Option<Position> {
         *lock(&self.position)
+    }
+
+    pub(crate) fn key_counts(&self) -> MutexGuard<'_, KeyCounts> {
+        lock(&self.key_counts)
     }
 
     /// Returns counters that change whenever running reads are invalidated.

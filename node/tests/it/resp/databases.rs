@@ -1,10 +1,11 @@
 //! Tests the aspects of numbered databases that have no equivalent in Redis.
 
+use flin_commands::Mode;
 use flin_data::database::Database;
 
-use super::ports::{cluster_ports, follower, proxy};
+use super::ports::{cluster_ports, follower, open, proxy};
 use super::wire::{Wire, converse, shown};
-use crate::test_cluster::{Layout, all_partitions, partition};
+use crate::test_cluster::{Layout, all_partitions, partition, wait_until};
 
 #[tokio::test]
 async fn the_prefix_of_a_database_cannot_be_forged() {
@@ -108,4 +109,28 @@ async fn info_in_a_script_says_that_it_has_no_key_counts() {
     let script = r#"EVAL "return redis.call('INFO', 'keyspace')" 0"#;
     let info = Wire::connect(port.address).await.query(script).await;
     assert!(info.contains("keyspace_unavailable:1"), "{info}");
+}
+
+#[tokio::test]
+async fn count_drops_as_soon_as_a_key_expires() {
+    let (cluster, follower) = follower(Layout::ONE_GROUP).await;
+    let leader = open(&cluster, 1, Mode::Proxy).await;
+    let expired = &cluster.node(1).metrics.keys_expired;
+    assert_ne!(partition("a"), partition("b"));
+
+    for (port, database) in [(&leader, 0), (&follower, 0), (&leader, 3), (&follower, 3)] {
+        let mut wire = Wire::connect(port.address).await;
+        wire.check_pipeline(&format!("FLUSHALL => OK\nSELECT {database} => OK")).await;
+
+        // Wait for a sweep, after which the leader answers from memory for all other partitions.
+        let before = expired.get();
+        assert_eq!(wire.query("SET a v PX 1").await, "OK");
+        cluster.clock.advance_ms(2);
+        wait_until(async || expired.get() > before).await;
+
+        wire.check_pipeline("DBSIZE => :0\nSET b v PX 10 => OK\nDBSIZE => :1").await;
+        cluster.clock.advance_ms(11);
+        wire.check_pipeline("DBSIZE => :0\nSET c v => OK\nDBSIZE => :1").await;
+        wire.check_pipeline("SELECT 1 => OK\nDBSIZE => :0").await;
+    }
 }

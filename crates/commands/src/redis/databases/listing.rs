@@ -175,10 +175,8 @@ impl<P: Partitions> Listing<'_, P> {
     /// range and an index, until the range has a key at that index.
     pub(super) async fn random_key(&self) -> Result<Value, P::Error> {
         let included = self.partitions.included();
-        let count =
-            |partition: &PartitionId| self.partitions.count(*partition, self.filter.database);
-        let counts: Vec<_> = included.iter().map(count).collect();
-        let counts: Vec<_> = included.into_iter().zip(try_join_all(counts).await?).collect();
+        let counts = self.partitions.counts(&included, self.filter.database).await?;
+        let counts: Vec<_> = included.into_iter().zip(counts).collect();
         let Ok(&(partition, keys)) =
             counts.choose_weighted(&mut rand::rng(), |(_, keys)| *keys.max(&0))
         else {
@@ -189,11 +187,13 @@ impl<P: Partitions> Listing<'_, P> {
         let width = (1_u64 << HASH_BITS).div_ceil(ranges);
         for _ in 0..DRAWS_MAX {
             let start = width * rand::random_range(0..ranges);
-            let mut page = self.page(partition, start, CANDIDATES).await?;
-            page.keys.retain(|name| hash_of(&self.filter.database.key(name)) < start + width);
-            let index = rand::random_range(0..keys.min(CANDIDATES.into()) as usize);
-            if let Some(key) = page.keys.get(index) {
-                return Ok(Value::Bulk(key.clone()));
+            let index = rand::random_range(0..keys.min(CANDIDATES.into()) as u32);
+            let page = self.partitions.page(partition, self.filter, start, index + 1).await?;
+            if let Some(name) = page.keys.get(index as usize)
+                && hash_of(&self.filter.database.key(name)) < start + width
+                && self.partitions.sees_key(name)
+            {
+                return Ok(Value::Bulk(name.clone()));
             }
         }
 

@@ -8,7 +8,6 @@ use bytes::Bytes;
 use flin_data::database::Database;
 use flin_data::operation::Kind;
 use flin_resp::Value;
-use futures::future::try_join_all;
 
 use self::listing::Listing;
 pub use self::listing::names;
@@ -151,8 +150,7 @@ impl DatabaseAction {
         let listing = |filter| Listing { partitions, filter };
         match self {
             Self::Count(database) => {
-                let count = |partition| partitions.count(partition, *database);
-                let counts = try_join_all(partitions.included().into_iter().map(count)).await?;
+                let counts = partitions.counts(&partitions.included(), *database).await?;
                 Ok(Value::Integer(counts.into_iter().sum()))
             }
             Self::Export { .. } => {

@@ -54,8 +54,12 @@ pub trait Partitions {
     /// Returns the partitions that the command should read, in ascending order.
     fn included(&self) -> Vec<PartitionId>;
 
-    /// Returns the number of keys that `database` has in `partition`.
-    async fn count(&self, partition: PartitionId, database: Database) -> Result<i64, Self::Error>;
+    /// Returns the number of keys that `database` has in each of `partitions`.
+    async fn counts(
+        &self,
+        partitions: &[PartitionId],
+        database: Database,
+    ) -> Result<Vec<i64>, Self::Error>;
 
     /// Scans about `count` keys, starting at the hash `position`, and returns the names that match
     /// `filter`.
@@ -97,6 +101,20 @@ impl<'r, 'a, 't> InTransaction<'r, 'a, 't> {
         Ok(keys)
     }
 
+    fn count(&self, partition: PartitionId, database: Database) -> Result<i64> {
+        let number = |reply: Reply| reply.to_integer().map_err(|_| unexpected_reply_error());
+        let mut count = number(self.committed(partition, Filter::count(database))?)?;
+
+        // For the keys that the transaction has used, count its own view instead of the committed
+        // state.
+        let keys = self.used_keys(partition, database)?;
+        if !keys.is_empty() {
+            count -= number(self.committed(partition, Read::Exists { keys: keys.clone() })?)?;
+            count += number(self.tx.borrow_mut().read(Read::Exists { keys })?)?;
+        }
+        Ok(count)
+    }
+
     fn committed(&self, partition: PartitionId, read: Read) -> Result<Reply> {
         Ok(self.tx.borrow_mut().transaction()?.read_committed(partition, read)?.accepted()?)
     }
@@ -121,18 +139,8 @@ impl Partitions for InTransaction<'_, '_, '_> {
         (0..self.total()).map(PartitionId).collect()
     }
 
-    async fn count(&self, partition: PartitionId, database: Database) -> Result<i64, HandlerStop> {
-        let number = |reply: Reply| reply.to_integer().map_err(|_| unexpected_reply_error());
-        let mut count = number(self.committed(partition, Filter::count(database))?)?;
-
-        // For the keys that the transaction has used, count its own view instead of the committed
-        // state.
-        let keys = self.used_keys(partition, database)?;
-        if !keys.is_empty() {
-            count -= number(self.committed(partition, Read::Exists { keys: keys.clone() })?)?;
-            count += number(self.tx.borrow_mut().read(Read::Exists { keys })?)?;
-        }
-        Ok(count)
+    async fn counts(&self, partitions: &[PartitionId], database: Database) -> Result<Vec<i64>> {
+        partitions.iter().map(|partition| self.count(*partition, database)).collect()
     }
 
     async fn page(

@@ -7,6 +7,7 @@
 //! | follower | stale reads: while [fresh](crate::read::freshness), or once it has caught up |
 //! | follower | other reads: while at its leader's [position](super::follower_reads) |
 
+use flin_data::database::Database;
 use flin_data::operation::Read;
 use flin_storage::ids::PartitionId;
 
@@ -50,6 +51,19 @@ impl Router {
             progress = Box::pin(self.read_at_positions(leader, batch, count)).await;
         }
         Attempt::Done(Ok(progress))
+    }
+
+    /// Returns the number of keys that `database` has in each of `partitions`, as far as this node
+    /// leads them and has the numbers in memory.
+    pub async fn known_key_counts(
+        &self,
+        partitions: &[PartitionId],
+        database: Database,
+    ) -> Vec<Option<u64>> {
+        if self.cluster_view.topology().serving.is_err() {
+            return vec![None; partitions.len()];
+        }
+        self.groups.partitions.known_key_counts(partitions, database).await
     }
 
     /// Reads with the given `access`. If the replica does not have that access, Raft first confirms
