@@ -2,15 +2,31 @@
 //!
 //! All ports reserve memory from one [`ClientMemory`], whose limit is a share of the `memory_bytes`
 //! setting. A request counts against the limit until it is answered, and a reply counts until the
-//! client has received it. A request that does not fit is rejected before it runs, so the client
-//! can safely retry it. A client that stalls while it holds memory is eventually disconnected
+//! client has received it. A client that stalls while it holds memory is eventually disconnected
 //! ([`progress_timeout`]), because a few stalled clients could otherwise exhaust the limit.
+//!
+//! A request or reply that does not fit waits in a [`Line`]. Requests arrive piece by piece, so the
+//! memory can be full of incomplete requests that all wait for more. The first in each line
+//! therefore has the *turn*, which lets it exceed the limit until it has freed its memory. Only a
+//! reservation of at most a quarter of the limit may wait, which bounds that excess.
 
-use std::sync::Arc;
+use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use flin_groups::clock::{Clock, with_timeout};
 use flin_groups::snapshot::ProgressTimeout;
+use flin_storage::mutex::lock;
+use tokio::sync::{Mutex as FairMutex, OwnedMutexGuard};
+
+/// How long a request or reply waits for memory.
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The pause after which a waiting reservation checks again for free memory. It doubles each time,
+/// up to the maximum.
+const PAUSE_MIN: Duration = Duration::from_millis(2);
+const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// The maximum size of a small request or reply. The last 25% of the limit is reserved for small
 /// ones, so that they are still served while other clients transfer large values.
@@ -39,6 +55,18 @@ pub struct ClientMemory {
     connections: AtomicU64,
     refusals: AtomicU64,
     slow_clients: AtomicU64,
+    /// The turn of each [`Line`].
+    turns: [Arc<FairMutex<()>>; 2],
+}
+
+/// A line of reservations that wait for memory. Replies have their own line, because a request that
+/// has the turn can still need memory for its reply.
+#[derive(Clone, Copy, Debug)]
+pub enum Line {
+    /// Requests that are being received, or are queued in a `MULTI` block.
+    Requests,
+    /// Requests that run again once there is memory for their replies.
+    Replies,
 }
 
 /// The error for a request that was rejected, without being executed, because the memory limit was
@@ -63,7 +91,8 @@ impl ClientMemory {
     /// Returns an empty reservation that only counts against the limit once it exceeds
     /// `free_bytes`, the allowance that every connection gets.
     pub fn reservation_above(self: &Arc<Self>, free_bytes: u64) -> MemoryReservation {
-        MemoryReservation { memory: self.clone(), free_bytes, bytes: AtomicU64::new(0) }
+        let memory = self.clone();
+        MemoryReservation { memory, free_bytes, bytes: AtomicU64::new(0), turn: Mutex::default() }
     }
 
     /// Reserves optional memory that only serves to speed up a client. Returns `None` if requests
@@ -87,13 +116,17 @@ impl ClientMemory {
         if bytes <= SMALL_BYTES {
             return Ok(None);
         }
+        if self.is_exceeded() {
+            return Err(Exhausted { bytes_max: self.bytes_max });
+        }
 
         let reservation = self.reservation();
-        if self.reserved_bytes() > self.bytes_max {
-            return Err(reservation.record_rejection());
-        }
         reservation.resize(bytes);
         Ok(Some(reservation))
+    }
+
+    fn is_exceeded(&self) -> bool {
+        self.reserved_bytes() > self.bytes_max
     }
 
     /// Reserves memory for the lifetime of a connection. Returns `None` if connections would then
@@ -151,17 +184,14 @@ pub struct MemoryReservation {
     free_bytes: u64,
     /// The number of bytes in use, whether or not they count against the limit.
     bytes: AtomicU64,
+    /// The turn of a line, while the reservation has it.
+    turn: Mutex<Option<OwnedMutexGuard<()>>>,
 }
 
 impl MemoryReservation {
     /// Returns the current size of the reservation.
     pub fn bytes(&self) -> u64 {
         self.bytes.load(Relaxed)
-    }
-
-    /// Returns whether the reservation currently counts against the limit.
-    pub fn is_open(&self) -> bool {
-        self.charged_bytes(self.bytes()) > 0
     }
 
     /// Returns how much a reservation of `bytes` counts against the limit.
@@ -177,12 +207,17 @@ impl MemoryReservation {
     /// # Errors
     /// Returns [`Exhausted`] if the limit would be exceeded. The reservation then keeps its size.
     pub fn try_resize(&self, bytes: u64) -> Result<(), Exhausted> {
+        if self.resize_if_free(bytes) { Ok(()) } else { Err(self.record_rejection()) }
+    }
+
+    /// Works like [`MemoryReservation::try_resize`] for a caller that can wait instead of failing.
+    pub fn resize_if_free(&self, bytes: u64) -> bool {
         let ClientMemory { bytes_max, reserved, connections, .. } = &*self.memory;
         let before = self.charged_bytes(self.bytes());
         let after = self.charged_bytes(bytes);
         if after <= before {
             self.resize(bytes);
-            return Ok(());
+            return true;
         }
 
         // Large reservations must leave the last 25% of the limit to small ones.
@@ -192,24 +227,64 @@ impl MemoryReservation {
             (next <= limit || total <= before + connections.load(Relaxed)).then_some(next)
         };
 
-        reserved.fetch_update(Relaxed, Relaxed, grown).map_err(|_| self.record_rejection())?;
-        self.bytes.store(bytes, Relaxed);
+        let is_free = reserved.fetch_update(Relaxed, Relaxed, grown).is_ok();
+        if is_free {
+            self.bytes.store(bytes, Relaxed);
+        }
+        is_free
+    }
+
+    /// Adds `bytes` to the reservation as soon as they are free or it has the turn in `line`.
+    ///
+    /// # Errors
+    /// Returns [`Exhausted`] if that takes longer than `limit`, or if the reservation is too large
+    /// to wait.
+    pub async fn grow_in_turn(
+        &self,
+        line: Line,
+        bytes: u64,
+        clock: &dyn Clock,
+        limit: Duration,
+    ) -> Result<(), Exhausted> {
+        if self.bytes() > self.memory.bytes_max / 4 {
+            return Err(self.record_rejection());
+        }
+
+        let deadline_ms = clock.monotonic_ms() + limit.as_millis() as u64;
+        let mut next_turn = pin!(self.memory.turns[line as usize].clone().lock_owned());
+        let mut turn = None;
+        let mut pause = PAUSE_MIN;
+
+        // A reservation that fits passes on a new turn at once.
+        while !self.resize_if_free(self.bytes() + bytes) {
+            if turn.is_none() && clock.monotonic_ms() >= deadline_ms {
+                return Err(self.record_rejection());
+            }
+            if self.keep_turn(turn.take()) {
+                self.resize(self.bytes() + bytes);
+                break;
+            }
+
+            turn = with_timeout(clock, pause, next_turn.as_mut()).await;
+            pause = PAUSE_MAX.min(2 * pause);
+        }
         Ok(())
     }
 
-    /// Checks whether the client may run more requests. The reply to a write cannot be rejected
-    /// once the write has run, so a pipeline has to stop when it holds a lot of reply data and the
-    /// client memory is exhausted.
-    ///
-    /// # Errors
-    /// Returns [`Exhausted`] if the pipeline has to stop.
-    pub fn check_memory_available(&self) -> Result<(), Exhausted> {
-        let is_full = || self.memory.reserved_bytes() > self.memory.bytes_max;
-        if self.bytes() > WRITE_REPLY_ALLOWANCE_BYTES && is_full() {
-            Err(self.record_rejection())
-        } else {
-            Ok(())
+    /// Stores a `new` turn, and returns whether the reservation has a turn.
+    fn keep_turn(&self, new: Option<OwnedMutexGuard<()>>) -> bool {
+        let mut turn = lock(&self.turn);
+        if new.is_some() {
+            *turn = new;
         }
+        turn.is_some()
+    }
+
+    /// Returns whether the client may run more requests without reserving memory first. The reply to
+    /// a write cannot be rejected once the write has run, so a pipeline has to wait when it holds a
+    /// lot of reply data and the client memory is exhausted.
+    pub(crate) fn allows_more_requests(&self) -> bool {
+        self.bytes() <= WRITE_REPLY_ALLOWANCE_BYTES || !self.memory.is_exceeded()
     }
 
     fn record_rejection(&self) -> Exhausted {
@@ -227,6 +302,9 @@ impl MemoryReservation {
             // right amount.
             self.memory.reserved.fetch_add(after.wrapping_sub(before), Relaxed);
         }
+        if after == 0 && before > 0 {
+            *lock(&self.turn) = None;
+        }
     }
 }
 
@@ -238,9 +316,91 @@ impl Drop for MemoryReservation {
 
 #[cfg(test)]
 mod tests {
+    use flin_groups::clock::Sleep;
+    use flin_storage::ids::Timestamp;
+    use futures::FutureExt as _;
+    use tokio::time::Instant;
+
     use super::*;
 
     const MIB: u64 = 1 << 20;
+
+    /// Tokio's clock, which the tests pause.
+    struct TokioClock(Instant);
+
+    impl Clock for TokioClock {
+        fn now(&self) -> Timestamp {
+            Timestamp(0)
+        }
+
+        fn monotonic_us(&self) -> u64 {
+            self.0.elapsed().as_micros() as u64
+        }
+
+        fn boot_us(&self) -> u64 {
+            self.monotonic_us()
+        }
+
+        fn sleep(&self, duration: Duration) -> Sleep {
+            Box::pin(tokio::time::sleep(duration))
+        }
+    }
+
+    async fn grow(reservation: &MemoryReservation, bytes: u64) -> Result<(), Exhausted> {
+        let clock = TokioClock(Instant::now());
+        reservation.grow_in_turn(Line::Requests, bytes, &clock, WAIT_TIMEOUT).await
+    }
+
+    /// Returns a memory of 16 MiB, and incomplete requests that leave no room for large ones.
+    fn full_of_requests() -> (Arc<ClientMemory>, [MemoryReservation; 4]) {
+        let memory = ClientMemory::new(16 * MIB);
+        let requests = [(); 4].map(|()| memory.reservation());
+        requests.iter().for_each(|request| request.try_resize(3 * MIB).unwrap());
+        (memory, requests)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn requests_that_all_need_more_exceed_the_limit_one_at_a_time() {
+        let (memory, [first, second, third, _idle]) = full_of_requests();
+        grow(&first, MIB).await.unwrap();
+        grow(&first, 8 * MIB).await.unwrap();
+
+        let mut second_waits = Box::pin(grow(&second, 8 * MIB));
+        let mut third_waits = Box::pin(grow(&third, 8 * MIB));
+        assert!(second_waits.as_mut().now_or_never().is_none());
+        assert!(third_waits.as_mut().now_or_never().is_none());
+
+        drop(first);
+        assert!(third_waits.as_mut().now_or_never().is_none());
+        assert_eq!(second_waits.now_or_never(), Some(Ok(())));
+        assert_eq!((memory.reserved_bytes(), memory.refusals()), (17 * MIB, 0));
+
+        second.resize(0);
+        assert_eq!(third_waits.now_or_never(), Some(Ok(())));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn request_takes_free_memory_while_another_one_keeps_the_turn() {
+        let (_memory, [slow, waiting, first, second]) = full_of_requests();
+        grow(&slow, MIB).await.unwrap();
+
+        let mut waits = pin!(grow(&waiting, MIB));
+        assert!(waits.as_mut().now_or_never().is_none());
+        drop((first, second));
+        assert_eq!(waits.await, Ok(()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn request_fails_if_it_waits_too_long_or_is_too_large_to_wait() {
+        let (memory, [large, waiting, _third, _fourth]) = full_of_requests();
+        grow(&large, 2 * MIB).await.unwrap();
+        assert!(grow(&large, MIB).now_or_never().unwrap().is_err());
+
+        let began = Instant::now();
+        assert!(grow(&waiting, MIB).await.is_err());
+        assert!(began.elapsed() >= WAIT_TIMEOUT);
+        assert_eq!((waiting.bytes(), memory.refusals()), (3 * MIB, 2));
+    }
 
     #[test]
     fn reservation_is_rejected_until_enough_is_released() {
@@ -284,9 +444,9 @@ mod tests {
         let memory = ClientMemory::new(MIB);
         let reservation = memory.reservation_above(100);
         reservation.try_resize(100).unwrap();
-        assert_eq!((memory.reserved_bytes(), reservation.is_open()), (0, false));
+        assert_eq!(memory.reserved_bytes(), 0);
         reservation.try_resize(101).unwrap();
-        assert_eq!((memory.reserved_bytes(), reservation.is_open()), (101, true));
+        assert_eq!(memory.reserved_bytes(), 101);
         reservation.try_resize(1).unwrap();
         assert_eq!(memory.reserved_bytes(), 0);
     }

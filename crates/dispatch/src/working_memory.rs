@@ -24,9 +24,6 @@ use flin_groups::routing::requests::RequestError;
 use flin_storage::mutex::lock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// How long a request waits for working memory.
-pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
-
 /// The number of equal units into which the pool is divided.
 const UNITS: usize = 256;
 /// The number of units that every run may use without reserving them. Small requests therefore

@@ -65,6 +65,12 @@ pub trait RequestBatch: Send {
         None
     }
 
+    /// Returns whether the caller limits the memory of the request's reply. Otherwise, a read is
+    /// refused while too many large values are on their way to clients.
+    fn is_charged(&self, _position: usize) -> bool {
+        false
+    }
+
     /// Fails the request with `error`. The request has no effect.
     fn refuse(&mut self, position: usize, error: RequestError);
 

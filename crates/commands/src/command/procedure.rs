@@ -130,6 +130,7 @@ pub struct GroupMember {
 /// An action on whole databases. `Flush(None)` empties all databases. `Names` is like `Keys`, but
 /// sorts the keys and omits queue shards.
 #[expect(missing_docs, reason = "the table describes the commands")]
+#[derive(Clone)]
 pub enum DatabaseAction {
     Count(Database),
     Export { database: Database, cursor: Bytes },
@@ -141,7 +142,7 @@ pub enum DatabaseAction {
 }
 
 /// A filter that selects keys.
-#[derive(PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Filter {
     /// The database to search.
     pub database: Database,

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use flin_groups::STEP_BYTES_MAX;
 use flin_groups::clock::yield_now;
 use flin_groups::routing::requests::{RequestError, Requests, Route};
 use flin_groups::routing::router::LeaderSearch;
@@ -15,10 +16,10 @@ use futures::future::join_all;
 use super::request::Content;
 use super::shortcuts::Shortcuts;
 use super::waiters::PushedKeys;
-use super::{ClientReply, FinishedRequest, RequestBatch, StepError};
-use crate::client_memory::{Exhausted, MemoryReservation};
+use super::{FinishedRequest, RequestBatch, StepError};
+use crate::Client;
+use crate::client_memory::{MemoryReservation, WAIT_TIMEOUT};
 use crate::transaction::submission::Order;
-use crate::{Client, errors};
 
 /// The time for which a request looks for a leader even if its client has closed the connection. It
 /// outlasts a leadership transfer or a split, so a client that sends a write and does not wait for
@@ -122,13 +123,16 @@ impl RequestBatch {
     async fn run_first(&mut self, count: usize, requester: Requester<'_>) {
         let later = self.requests.len() - count;
         while self.requests.len() > later && !self.is_stopped() {
-            if let Err(exhausted) = requester.reservation.check_memory_available() {
-                let is_typed = matches!(self.requests[0].content, Content::Typed(_));
-                self.fail_first(out_of_memory_answer(is_typed, exhausted));
-                continue;
+            // Earlier replies may have exhausted the memory, and the next ones may be to writes.
+            let reservation = requester.reservation;
+            let mut lacking = Some(STEP_BYTES_MAX as u64);
+            if reservation.allows_more_requests() || self.has_reply_credit() {
+                self.advance(requester).await;
+                lacking = self.charge_replies(reservation);
             }
-
-            self.advance(requester).await;
+            if let Some(bytes) = lacking {
+                Box::pin(self.reserve_replies(bytes, reservation, WAIT_TIMEOUT)).await;
+            }
 
             // Reads from memory never suspend. Yield, or they would occupy the event loop until the
             // whole pipeline is done.
@@ -193,7 +197,6 @@ impl RequestBatch {
         );
 
         self.deliver_messages().await;
-        self.charge_replies(earlier, requester.reservation);
     }
 
     /// Fails if the client has stopped waiting. It has probably sent the request again on another
@@ -292,41 +295,5 @@ impl RequestBatch {
         for _ in 0..count {
             self.fail_first(self.error_reply(&self.requests[0], &error));
         }
-    }
-
-    /// Charges the replies from position `first` on to the client's memory reservation. The replies
-    /// to the reads at the end are replaced with errors if they do not fit. A write has already
-    /// taken effect, so the replies up to it are sent regardless of the limit, and the following
-    /// requests are rejected instead.
-    pub(super) fn charge_replies(&mut self, first: usize, reservation: &MemoryReservation) {
-        let finished = &mut self.finished[first..];
-        let last_write = finished.iter().rposition(|request| !request.only_reads);
-        let (kept, reads) = finished.split_at_mut(last_write.map_or(0, |position| position + 1));
-        let with = |replies: &[FinishedRequest]| {
-            reservation.bytes() + replies.iter().map(|reply| reply.bytes as u64).sum::<u64>()
-        };
-
-        if !kept.is_empty() {
-            reservation.resize(with(kept));
-        }
-        if !reads.is_empty()
-            && let Err(exhausted) = reservation.try_resize(with(reads))
-        {
-            for read in reads.iter_mut() {
-                read.bytes = 0;
-                read.reply =
-                    out_of_memory_answer(matches!(read.reply, ClientReply::Typed(_)), exhausted);
-            }
-            let place = reads[0].place;
-            self.stop_at(place);
-        }
-    }
-}
-
-/// Returns the error reply for a request that is rejected because there is no memory for its reply.
-fn out_of_memory_answer(is_typed: bool, exhausted: Exhausted) -> ClientReply {
-    match is_typed {
-        true => ClientReply::Typed(Err(RequestError::TryLater(exhausted.to_string()))),
-        false => ClientReply::Value(errors::exhausted(exhausted)),
     }
 }

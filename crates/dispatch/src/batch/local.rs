@@ -44,7 +44,10 @@ impl RequestBatch {
 
     /// Returns whether this node may run the remaining requests.
     pub(super) fn may_continue(&self) -> bool {
-        !self.is_stopped() && !self.submission.is_given_up() && self.ticket_allows_step()
+        !self.is_stopped()
+            && !self.must_repeat()
+            && !self.submission.is_given_up()
+            && self.ticket_allows_step()
     }
 
     /// Runs the first request after this node's executor has declined it.

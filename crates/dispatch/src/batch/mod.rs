@@ -42,6 +42,7 @@ mod forward;
 mod joint;
 mod local;
 pub(crate) mod location;
+mod memory;
 mod ordered;
 mod receipt;
 mod reply;
@@ -70,6 +71,7 @@ use flin_storage::ids::{PartitionId, Timestamp};
 
 pub(crate) use self::dispatch::Requester;
 use self::location::Location;
+use self::memory::UnchargedReplies;
 use self::receipt::EarlierReplies;
 pub(crate) use self::reply::ClientReply;
 use self::request::{Content, LocatedRequest};
@@ -94,6 +96,7 @@ pub(crate) struct RequestBatch {
     /// The requests that have not finished yet, in pipeline order.
     requests: VecDeque<LocatedRequest>,
     finished: Vec<FinishedRequest>,
+    uncharged: UnchargedReplies,
     /// The deliveries that the replies wait for: of the messages that the finished requests have
     /// published, and of the messages that preceded their writes.
     deliveries: Vec<Delivery>,
@@ -121,7 +124,6 @@ pub(crate) struct FinishedRequest {
     pub(crate) reply: ClientReply,
     /// The approximate size of the reply.
     bytes: usize,
-    only_reads: bool,
     protocol: Protocol,
 }
 
@@ -158,6 +160,7 @@ impl RequestBatch {
             topology,
             requests,
             finished: Vec::new(),
+            uncharged: UnchargedReplies::default(),
             deliveries: Vec::new(),
             has_written: false,
             stopped_at: None,
@@ -205,6 +208,11 @@ impl RequestBatch {
         self.submission.mode == Mode::Proxy || request.location.has_family
     }
 
+    /// Returns whether a finished request has to run again before any later one.
+    fn must_repeat(&self) -> bool {
+        self.uncharged.must_repeat
+    }
+
     /// Returns whether a failure or a declined attempt prevents the remaining requests from
     /// running.
     fn is_stopped(&self) -> bool {
@@ -247,17 +255,17 @@ impl RequestBatch {
     fn finish_first(&mut self, count: usize) {
         self.finished.reserve(count);
         let mut failure = None;
-        for mut request in self.requests.drain(..count) {
+        for _ in 0..count {
+            let mut request = self.requests.pop_front().expect("each output has a request");
             let mut output = request.take_output();
             if !request.only_reads {
                 request.add_deliveries(&mut output, &self.submission, &mut self.deliveries);
             }
             self.has_written |= output.has_written;
-            if output.is_failure {
+            if output.is_failure && request.refused_reply_bytes.is_none() {
                 failure.get_or_insert(request.place);
             }
-            self.pushed.remember(&request, &self.submission);
-            self.finished.push(FinishedRequest::of(&request, output.reply, output.bytes));
+            self.finish(request, output.reply, output.bytes);
         }
 
         if let Some(place) = failure {
@@ -275,10 +283,10 @@ impl RequestBatch {
 
     /// Finishes the first request with `reply`.
     fn reply_to_first(&mut self, reply: ClientReply) {
-        let request = self.requests.pop_front().expect("each reply has a request");
+        let mut request = self.requests.pop_front().expect("each reply has a request");
+        request.refused_reply_bytes = None;
         let bytes = reply.size_bytes();
-        self.pushed.remember(&request, &self.submission);
-        self.finished.push(FinishedRequest::of(&request, reply, bytes));
+        self.finish(request, reply, bytes);
     }
 
     /// Finishes the first request with an error, and stops the batch if that is a failure.
@@ -323,8 +331,8 @@ impl RequestBatch {
 
 impl FinishedRequest {
     fn of(request: &LocatedRequest, reply: ClientReply, bytes: usize) -> Self {
-        let LocatedRequest { place, only_reads, protocol, .. } = *request;
-        FinishedRequest { place, reply, bytes, only_reads, protocol }
+        let LocatedRequest { place, protocol, .. } = *request;
+        FinishedRequest { place, reply, bytes, protocol }
     }
 }
 
@@ -381,14 +389,19 @@ impl flin_groups::RequestBatch for RequestBatch {
         Some(self.allowance.get_or_insert_with(|| pool.allowance()).clone())
     }
 
+    fn is_charged(&self, position: usize) -> bool {
+        self.requests[position].content.is_charged()
+    }
+
     fn refuse(&mut self, position: usize, error: RequestError) {
         let reply = self.error_reply(&self.requests[position], &error);
         self.requests[position].set_output(reply, RunReport::default());
     }
 
     fn ends_before(&self, position: usize) -> bool {
-        let has_failed = self.requests[position - 1].output().is_failure;
-        (has_failed && self.submission.stops_at_failure())
+        let previous = &self.requests[position - 1];
+        (previous.output().is_failure && self.submission.stops_at_failure())
+            || previous.refused_reply_bytes.is_some()
             || (!self.requests[position].only_reads && self.has_long_reads())
     }
 

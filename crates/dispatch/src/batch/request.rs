@@ -46,6 +46,9 @@ pub(crate) struct LocatedRequest {
     pub(super) bulk: Bulk,
     /// The final reply, if the request was rolled back and must not run again.
     rolled_back: Option<Box<Value>>,
+    /// The size of the reply for which the request was rolled back, if it runs again once there is
+    /// memory.
+    pub(super) refused_reply_bytes: Option<usize>,
     output: Option<RunOutput>,
 }
 
@@ -75,6 +78,12 @@ pub(super) struct RunOutput {
 }
 
 impl Content {
+    /// Returns whether the batch charges the reply to its client. The callers of typed operations
+    /// build their own replies.
+    pub(super) fn is_charged(&self) -> bool {
+        !matches!(self, Content::Typed(_))
+    }
+
     pub(crate) fn calls(&self) -> impl Iterator<Item = &Call> {
         let (call, exec) = match self {
             Content::Call(call) => (slice::from_ref(call), None),
@@ -151,13 +160,21 @@ impl LocatedRequest {
             protocol,
             bulk: Bulk::No,
             rolled_back: None,
+            refused_reply_bytes: None,
             output: None,
         }
     }
 
     /// Returns a copy of the request that has not run yet.
     pub(super) fn duplicate(&self) -> Self {
-        LocatedRequest { content: self.content.clone(), rolled_back: None, output: None, ..*self }
+        let content = self.content.clone();
+        LocatedRequest {
+            content,
+            rolled_back: None,
+            refused_reply_bytes: None,
+            output: None,
+            ..*self
+        }
     }
 
     /// Returns whether the request can run in the same step as `first`.
@@ -254,10 +271,15 @@ impl LocatedRequest {
         // get its memory now.
         let bytes = result.as_ref().map_or(0, ClientReply::size_bytes);
         let mut memory = None;
-        if !self.only_reads || scheduling == Scheduling::SharedCommit {
+        if (!self.only_reads || scheduling == Scheduling::SharedCommit)
+            && !submission.has_reply_memory()
+        {
             match submission.services.memory.reserve_reply(bytes as u64) {
                 Ok(reserved) => memory = reserved.map(Box::new),
-                Err(exhausted) => result = Err(HandlerStop::Rollback(errors::exhausted(exhausted))),
+                Err(exhausted) => {
+                    self.refused_reply_bytes = self.content.is_charged().then_some(bytes);
+                    result = Err(HandlerStop::Rollback(errors::exhausted(exhausted)));
+                }
             }
         }
         transaction.set_held_bytes(held_bytes + bytes);

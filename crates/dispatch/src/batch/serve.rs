@@ -12,6 +12,7 @@
 use std::collections::VecDeque;
 use std::mem;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use flin_commands::acl::User;
@@ -28,6 +29,7 @@ use flin_storage::guarded_bytes::attach_guard;
 use flin_storage::ids::{FeatureLevel, Timestamp};
 use prost::Message as _;
 
+use super::memory::FREE_REPLY_BYTES;
 use super::request::{Content, LocatedRequest};
 use super::typed::TypedRequest;
 use super::{FinishedRequest, RequestBatch, StepError};
@@ -40,8 +42,8 @@ use crate::transaction::submission::{Order, Origin, ReceivedTicket, Submission};
 /// be a slow script, which would need all the time that is left until the sender times out.
 const SERVE_TIME_BUDGET_US: u64 = 500_000;
 
-/// The number of reply bytes that are always returned, even when memory is exhausted.
-const FREE_REPLY_BYTES: u64 = 16 << 10;
+/// How long a forwarded batch waits for the memory for its replies. Its sender waits twice as long.
+const MEMORY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A marker after a leader's replies, which tells the client's node how to continue. Without a
 /// marker, that node sends the remaining requests again.
@@ -95,16 +97,27 @@ pub async fn serve_batch(
         return Ok(vec![Ending::ReturnedToOrigin.into_reply()]);
     };
 
-    // If this node loses the leadership midway, it still returns the replies that it has.
-    let served = batch.serve().await;
-    match served {
-        Err(RequestError::NotLeader { .. }) if !batch.finished.is_empty() => {}
-        served => served?,
-    }
-    batch.deliver_messages().await;
+    let reservation = services.memory.reservation_above(FREE_REPLY_BYTES as u64);
+    loop {
+        // If this node loses the leadership midway, it still returns the replies that it has.
+        let served = batch.serve().await;
+        match served {
+            Err(RequestError::NotLeader { .. }) if !batch.finished.is_empty() => {}
+            served => served?,
+        }
+        batch.deliver_messages().await;
 
-    let reservation = services.memory.reservation_above(FREE_REPLY_BYTES);
-    batch.charge_replies(0, &reservation);
+        // If some replies fit, the sender resends the remaining requests.
+        let lacking = batch.charge_replies(&reservation);
+        let Some(bytes) = lacking.filter(|_| batch.finished.is_empty()) else { break };
+
+        let waited_us = services.clock.monotonic_us() - batch.submission.received_us;
+        let limit = MEMORY_TIMEOUT.saturating_sub(Duration::from_micros(waited_us));
+        Box::pin(batch.reserve_replies(bytes, &reservation, limit)).await;
+        if !batch.finished.is_empty() {
+            break;
+        }
+    }
 
     let RequestBatch { submission, mut finished, stopped_at, .. } = batch;
     let ending = match (stopped_at, submission.rejection()) {

@@ -57,7 +57,7 @@ impl Shortcuts {
         batch.locate(batch.submission.services.router.topology());
         if batch.requests[0].place < self.first_place
             || batch.topology.serving.is_err()
-            || requester.reservation.check_memory_available().is_err()
+            || !requester.reservation.allows_more_requests()
         {
             return false;
         }
@@ -83,7 +83,8 @@ impl Shortcuts {
             return false;
         }
 
-        batch.charge_replies(earlier, requester.reservation);
+        // The requests whose replies do not fit go run by run, and wait for memory there.
+        batch.charge_replies(requester.reservation);
         let has_finished = batch.finished.len() > earlier;
         if !has_finished {
             self.first_place = last_place + 1;

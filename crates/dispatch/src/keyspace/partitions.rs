@@ -16,7 +16,8 @@ use futures::future::{TryFutureExt as _, try_join_all};
 
 use super::reply::unexpected;
 use super::{Keyspace, OperationError, Result};
-use crate::working_memory::{Allowance, WAIT_TIMEOUT};
+use crate::client_memory::WAIT_TIMEOUT;
+use crate::working_memory::Allowance;
 
 /// How long a scan may occupy its event loop before it starts another page.
 const YIELD_INTERVAL_US: u64 = 500;

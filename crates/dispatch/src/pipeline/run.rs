@@ -4,12 +4,12 @@ use std::mem;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use flin_commands::{Lookups, Mode};
+use flin_commands::{Lookups, Mode, Procedure};
 use flin_resp::Value;
 
 use super::{LastRequest, Pipeline, PipelineReply};
 use crate::batch::{ClientReply, RequestBatch, Requester};
-use crate::client_memory::MemoryReservation;
+use crate::client_memory::{Line, MemoryReservation, WAIT_TIMEOUT};
 use crate::keyspace::Keyspace;
 use crate::procedure::{Context, statistics};
 use crate::transaction::submission::{Order, Origin, Submission};
@@ -63,18 +63,8 @@ impl Pipeline {
 
         if let Some(last_request) = self.last_request.take() {
             let last = self.len() - 1;
-            let only_reads =
-                matches!(&*last_request, LastRequest::Procedure { call, .. } if call.only_reads());
             // Box the future so that ordinary pipelines do not pay for its size.
-            let mut value = Box::pin(self.run_last(*last_request, client)).await;
-
-            // A write has already taken effect, so its reply is sent regardless of the limit.
-            let bytes = reservation.bytes() + value.approximate_bytes() as u64;
-            if !only_reads {
-                reservation.resize(bytes);
-            } else if let Err(exhausted) = reservation.try_resize(bytes) {
-                value = errors::exhausted(exhausted);
-            }
+            let value = Box::pin(self.finish_last(*last_request, reservation, client)).await;
             self.reply_at(last, value);
         }
 
@@ -125,6 +115,59 @@ impl Pipeline {
         self.requests.clear();
         self.unplaced.clear();
         self.last_request = None;
+    }
+
+    /// Runs the last request, and charges its reply to `reservation`.
+    async fn finish_last(
+        &mut self,
+        request: LastRequest,
+        reservation: &MemoryReservation,
+        client: &dyn Client,
+    ) -> Value {
+        let only_reads =
+            matches!(&request, LastRequest::Procedure { call, .. } if call.only_reads());
+        let again = self.repeat_listing(&request);
+        let mut value = self.run_last(request, client).await;
+
+        // A write has already taken effect, so its reply is sent regardless of the limit.
+        let earlier = reservation.bytes();
+        let bytes = value.approximate_bytes() as u64;
+        if !only_reads {
+            reservation.resize(earlier + bytes);
+        } else if let Some(again) = again {
+            if !reservation.resize_if_free(earlier + bytes) {
+                drop(value);
+                let clock = self.services.clock.clone();
+                let waited = reservation.grow_in_turn(Line::Replies, bytes, &*clock, WAIT_TIMEOUT);
+                if let Err(exhausted) = waited.await {
+                    return errors::exhausted(exhausted);
+                }
+
+                value = self.run_last(again, client).await;
+                reservation.resize(earlier + value.approximate_bytes() as u64);
+            }
+        } else if let Err(exhausted) = reservation.try_resize(earlier + bytes) {
+            return errors::exhausted(exhausted);
+        }
+        value
+    }
+
+    /// Returns a copy of `request` if it lists keys. Other procedures may depend on when they began,
+    /// as `XREAD` from `$` does, so they cannot run again.
+    fn repeat_listing(&self, request: &LastRequest) -> Option<LastRequest> {
+        let LastRequest::Procedure {
+            call,
+            procedure: Procedure::Database(action),
+            stale_reads,
+            mode,
+        } = request
+        else {
+            return None;
+        };
+
+        let procedure = Procedure::Database(action.clone());
+        let call = call.clone();
+        Some(LastRequest::Procedure { call, procedure, stale_reads: *stale_reads, mode: *mode })
     }
 
     async fn run_last(&mut self, last_request: LastRequest, client: &dyn Client) -> Value {

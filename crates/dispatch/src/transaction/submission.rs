@@ -13,8 +13,9 @@ use flin_groups::routing::requests::RequestError;
 use flin_storage::ids::PartitionId;
 use flin_storage::mutant::{Bug, is_active};
 
+use crate::client_memory::WAIT_TIMEOUT;
 use crate::own_writes::OwnWrites;
-use crate::working_memory::{Allowance, WAIT_TIMEOUT};
+use crate::working_memory::Allowance;
 use crate::{Caller, Services};
 
 /// The time limit for running a forwarded request, after which the request is rolled back. The
@@ -36,6 +37,8 @@ pub(crate) struct Submission {
     pub(crate) received_us: u64,
     /// The changes that the requests have made, if the client caches keys.
     pub(crate) own_writes: Option<OwnWrites>,
+    /// Whether memory has been reserved for the replies of the next step.
+    has_reply_memory: AtomicBool,
 }
 
 /// The order in which the requests of a pipeline take effect.
@@ -92,7 +95,24 @@ impl Submission {
     pub(crate) fn new(services: Arc<Services>, origin: Origin, mode: Mode) -> Self {
         let received_us = services.clock.monotonic_us();
         let order = Order::WithinGroups;
-        Submission { services, origin, mode, order, received_us, own_writes: None }
+        let has_reply_memory = AtomicBool::new(false);
+        Submission {
+            services,
+            origin,
+            mode,
+            order,
+            received_us,
+            own_writes: None,
+            has_reply_memory,
+        }
+    }
+
+    pub(crate) fn has_reply_memory(&self) -> bool {
+        self.has_reply_memory.load(Relaxed)
+    }
+
+    pub(crate) fn set_has_reply_memory(&self, has_reply_memory: bool) {
+        self.has_reply_memory.store(has_reply_memory, Relaxed);
     }
 
     /// Returns a submission in which the reads of a client's `pipeline` run concurrently.

@@ -390,6 +390,7 @@ impl RunningRead<'_, '_> {
         let mut refusal = None::<RequestError>;
         let mut bytes = 0;
         let mut stored = None;
+        let is_charged = self.batch.is_charged(position);
 
         let mut read = |rows: &dyn Reader, partition: PartitionId, read: &Read| {
             let Some(open) = open.iter().find(|opened| opened.partition == partition) else {
@@ -418,7 +419,7 @@ impl RunningRead<'_, '_> {
                 None => None,
             };
             Ok(match reply {
-                Some(reply) if reply.value_bytes() >= LARGE_BYTES => {
+                Some(reply) if !is_charged && reply.value_bytes() >= LARGE_BYTES => {
                     let tracked = reader.unsent_replies.track_replies(vec![reply]);
                     tracked
                         .map_err(|error| refusal = Some(error))

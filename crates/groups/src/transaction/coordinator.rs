@@ -245,15 +245,14 @@ impl<R: Requests> Coordinator<R> {
 
         if commit.copy.is_some() || !commit.results.is_empty() {
             attempt.has_paged_copy = true;
-            // Planning a copy is cheap, and a write to either of its two keys before they are
-            // locked would invalidate it. Messages also have no reliable versions until they are
-            // locked. In both cases, restart and lock first.
-            if !locks_first && (commit.copy.is_some() || !commit.with_messages.is_empty()) {
+            // Messages have no reliable versions until they are locked, so restart and lock first.
+            if !locks_first && !commit.with_messages.is_empty() {
                 return Err(Failure::Aborted(Abort::Restart));
             }
 
-            // Locks are exclusive, so stores with a common source could not run concurrently if
-            // they locked it. The keys that are only read get locked after a conflict.
+            // Locks are exclusive, so stores and copies with a common source could not run
+            // concurrently if they locked it. The keys that are only read get locked after a
+            // conflict.
             let keys = if locks_first { &plan.keys } else { &commit.changed_keys() };
             self.stage(attempt, keys, &mut commit).await?;
         }

@@ -5,9 +5,9 @@
 //! and a pipeline by the constants below. No further requests are executed until the client has
 //! accepted the pipeline's replies, and requests are only read ahead while memory is available. The
 //! total for all connections is limited by
-//! [`ClientMemory`](flin_dispatch::client_memory::ClientMemory). A request that does not fit is
-//! rejected immediately. Port 6380 then closes the connection, as it does after every `TRYAGAIN`,
-//! and port 6384 discards the rest of the request as it arrives.
+//! [`ClientMemory`](flin_dispatch::client_memory::ClientMemory). A request that does not fit waits
+//! for memory. If it is rejected, port 6380 closes the connection, as it does after every
+//! `TRYAGAIN`, and port 6384 discards the rest of the request as it arrives.
 
 mod dispatch;
 mod input;
@@ -94,6 +94,7 @@ pub(super) async fn run(port: Arc<Port>, stream: Socket, close: CancellationToke
         reads_max: READS_MIN,
         last_pipeline_len: 0,
         reservation: port.options.memory.reservation_above(INPUT_BYTES_MIN as u64),
+        has_large_request: false,
         backlog: None,
         progress_timeout: progress_timeout(port.options.stall),
         stream,
@@ -131,8 +132,11 @@ struct Connection<'a> {
     /// Whether the pipeline begins with a blocking command.
     may_block: bool,
     history: History,
-    /// The memory reserved for the request that is being received or answered.
+    /// The memory reserved for the request that is being received or answered, and for the queued
+    /// transaction.
     reservation: MemoryReservation,
+    /// Whether an incomplete request holds memory.
+    has_large_request: bool,
     /// The memory reserved for an input buffer that has grown to hold a long pipeline.
     backlog: Option<MemoryReservation>,
     /// The time left for the rest of a request to arrive.
@@ -166,7 +170,7 @@ impl Connection<'_> {
         loop {
             // Wait for input or pub/sub messages. The progress timeout only applies while a partial
             // request holds memory.
-            let waiting_since = self.reservation.is_open().then(Instant::now);
+            let waiting_since = self.has_large_request.then(Instant::now);
             let progress_timeout = self.progress_timeout.left();
             tokio::select! {
                 biased;

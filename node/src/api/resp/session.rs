@@ -9,6 +9,7 @@ use flin_commands::errors::{self, WRONGPASS};
 use flin_data::database::Database;
 use flin_resp::{Limits, Protocol, Value};
 
+use super::RespOptions;
 use super::clients::{ConnectionInfo, Labels};
 use super::commands::server::modules;
 use super::monitor::Monitor;
@@ -16,7 +17,6 @@ use super::stale_reads::StaleReads;
 use super::subscriber::Subscriber;
 use super::tracking::registration::Registration;
 use super::transaction::Transaction;
-use super::{INPUT_BYTES_MIN, RespOptions};
 use crate::api::auth::{Client, DEFAULT_USER, Login, LoginError};
 use crate::api::pubsub::inbox::{Inbox, PermissionCheck, Subject};
 
@@ -73,14 +73,12 @@ impl ReplyMode {
 
 impl Session {
     pub(super) fn new(info: Arc<ConnectionInfo>, options: &RespOptions) -> Self {
-        let transaction =
-            Transaction::new(options.memory.reservation_above(INPUT_BYTES_MIN as u64));
         let mut session = Session {
             protocol: Protocol::Resp2,
             database: Database::DEFAULT,
             info,
             stale_reads: StaleReads::default(),
-            transaction,
+            transaction: Transaction::default(),
             subscriber: None,
             monitor: None,
             tracking: None,

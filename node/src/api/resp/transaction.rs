@@ -3,11 +3,11 @@
 
 use bytes::{Bytes, BytesMut};
 use flin_commands::errors;
-use flin_dispatch::client_memory::MemoryReservation;
-use flin_dispatch::errors::exhausted;
 use flin_resp::Value;
 
 const QUEUED: Value = Value::Simple(std::borrow::Cow::Borrowed("QUEUED"));
+const ABORTED: Value =
+    errors::static_error("EXECABORT Transaction discarded because of previous errors.");
 
 /// The maximum memory for one transaction's queued requests, which matches the memory that the
 /// transaction may use when it runs. The client memory budget does not bound these requests,
@@ -15,15 +15,16 @@ const QUEUED: Value = Value::Simple(std::borrow::Cow::Borrowed("QUEUED"));
 const QUEUED_BYTES_MAX: u64 = 256 << 20;
 
 /// The requests queued since MULTI, and the watched keys.
+#[derive(Default)]
 pub(super) struct Transaction {
     /// The queued requests, or `None` outside of MULTI.
     requests: Option<Vec<Vec<Bytes>>>,
-    /// Whether a request was rejected, in which case EXEC executes nothing.
-    is_aborted: bool,
+    /// The reply to EXEC, if the transaction has been aborted.
+    error: Option<Value>,
     /// The watched keys, each with its version at the time it was first watched.
     watched: Vec<(Bytes, u64)>,
-    /// The memory reserved for the queued requests.
-    reservation: MemoryReservation,
+    /// The memory of the queued requests, which the connection reserves.
+    queued_bytes: u64,
 }
 
 /// The requests and watched keys that are passed to EXEC.
@@ -34,8 +35,8 @@ pub(super) struct QueuedRequests {
 }
 
 impl Transaction {
-    pub(super) fn new(reservation: MemoryReservation) -> Self {
-        Transaction { requests: None, is_aborted: false, watched: Vec::new(), reservation }
+    pub(super) fn queued_bytes(&self) -> u64 {
+        self.queued_bytes
     }
 
     /// Returns whether the connection is inside MULTI.
@@ -78,8 +79,8 @@ impl Transaction {
 
     /// Ends the transaction and returns its queued requests and watched keys.
     pub(super) fn end(&mut self) -> QueuedRequests {
-        self.is_aborted = false;
-        self.reservation.resize(0);
+        self.error = None;
+        self.queued_bytes = 0;
         let requests = self.requests.take().unwrap_or_default();
         QueuedRequests { requests, watched: std::mem::take(&mut self.watched) }
     }
@@ -87,34 +88,35 @@ impl Transaction {
     /// Aborts the transaction after a request was rejected. EXEC will execute nothing, so the
     /// queued requests are freed immediately.
     pub(super) fn abort(&mut self) {
+        self.abort_with(ABORTED);
+    }
+
+    /// Works like [`Transaction::abort`], but makes EXEC reply with `error`.
+    pub(super) fn abort_with(&mut self, error: Value) {
         if let Some(requests) = &mut self.requests {
             *requests = Vec::new();
-            self.reservation.resize(0);
-            self.is_aborted = true;
+            self.queued_bytes = 0;
+            self.error = Some(error);
         }
     }
 
     /// Queues a request. As in Redis, an aborted transaction replies `QUEUED` but discards the
     /// request.
     pub(super) fn queue(&mut self, arguments: &[Bytes]) -> Value {
-        if self.is_aborted {
+        if self.error.is_some() {
             return QUEUED;
         }
 
         let bytes =
             arguments.iter().map(|argument| argument.len() + size_of::<Bytes>()).sum::<usize>();
-        let queued_bytes = self.reservation.bytes() + bytes as u64;
-        if queued_bytes > QUEUED_BYTES_MAX {
+        self.queued_bytes += bytes as u64;
+        if self.queued_bytes > QUEUED_BYTES_MAX {
             self.abort();
             return Value::error(format!(
                 "ERR the transaction is too large: its commands exceed {} MiB, use smaller \
                  transactions",
                 QUEUED_BYTES_MAX >> 20
             ));
-        }
-        if let Err(error) = self.reservation.try_resize(queued_bytes) {
-            self.abort();
-            return exhausted(error);
         }
 
         self.requests.get_or_insert_default().push(copy_arguments(arguments));
@@ -139,14 +141,9 @@ impl Transaction {
         if !self.is_open() {
             return Err(errors::static_error("ERR EXEC without MULTI"));
         }
-        let is_aborted = self.is_aborted;
+        let error = self.error.take();
         let queued = self.end();
-        if is_aborted {
-            return Err(errors::static_error(
-                "EXECABORT Transaction discarded because of previous errors.",
-            ));
-        }
-        Ok(queued)
+        error.map_or(Ok(queued), Err)
     }
 }
 

@@ -58,6 +58,9 @@ async fn concurrent_stores_from_one_source_all_finish() {
 
     let replies = from_clients(address, 8, |client| format!("SUNIONSTORE {client} source")).await;
     assert_eq!(replies, [":30000"; 8]);
+
+    let replies = from_clients(address, 8, |client| format!("COPY source {client} REPLACE")).await;
+    assert_eq!(replies, [":1"; 8]);
     assert_peak(&cluster, 1, MEMORY_MIB).await;
 }
 
@@ -115,8 +118,8 @@ async fn concurrent_listings_of_all_keys_stay_within_the_memory() {
 
     let list = |_| async move {
         let mut wire = Wire::connect(address).await;
-        let (keys, _) = retry_request(&mut wire, b"KEYS *\r\n").await;
-        assert!(matches!(keys, Value::Array(keys) if keys.len() == 10_000));
+        wire.send("KEYS *\r\n").await;
+        assert!(matches!(wire.reply().await, Some(Value::Array(keys)) if keys.len() == 10_000));
     };
     join_all((0..24).map(list)).await;
     assert_peak(&cluster, 1, MEMORY_MIB).await;

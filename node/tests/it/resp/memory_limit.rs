@@ -1,12 +1,16 @@
 //! Tests how a port limits the memory of clients that are slow or send too much at a time.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use flin_dispatch::client_memory::ClientMemory;
+use flin_commands::Mode;
+use flin_dispatch::client_memory::{ClientMemory, Line, MemoryReservation};
 use flin_resp::Value;
+use futures::FutureExt as _;
 
-use super::ports::{proxy_with, proxy_with_stall_timeout};
-use super::wire::{Wire, shown};
+use super::ports::{Port, follower, open, proxy_with, proxy_with_stall_timeout};
+use super::wire::{Wire, encode, shown};
+use crate::test_cluster::{Layout, TestCluster};
 
 const MEMORY_BYTES: u64 = 4 << 20;
 
@@ -21,12 +25,76 @@ async fn wait_for_reserved(memory: &ClientMemory, bytes: u64) {
     }
 }
 
+/// Takes all of `memory` and the turns of both lines, as clients that have stalled would.
+async fn exhaust(cluster: &TestCluster, memory: &Arc<ClientMemory>) -> [MemoryReservation; 3] {
+    let [all, request, reply] = [(); 3].map(|()| memory.reservation());
+    all.resize(memory.bytes_max());
+    for (reservation, line) in [(&request, Line::Requests), (&reply, Line::Replies)] {
+        reservation.grow_in_turn(line, 1, &*cluster.clock, Duration::from_secs(60)).await.unwrap();
+    }
+    [all, request, reply]
+}
+
+/// Opens a port whose requests wait only briefly for memory.
+async fn impatient_port(memory: &Arc<ClientMemory>) -> (Arc<TestCluster>, Port) {
+    proxy_with(|options| {
+        options.memory = memory.clone();
+        options.stall = Duration::from_millis(100);
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn requests_and_replies_wait_until_memory_is_free() {
+    let (cluster, follower) = follower(Layout::ONE_GROUP).await;
+    let leader = open(&cluster, 1, Mode::Proxy).await;
+    let value = "x".repeat(1 << 20);
+    let bulk = format!("\"{value}\"");
+    let name = "n".repeat(30_000);
+    let script = r#"EVAL "redis.call('INCR', 'n') return redis.call('GET', 'a')" 2 a n"#;
+    let cases = [
+        (encode(&["SET", "b", &value]), "OK".to_owned(), 0),
+        (b"GET a\r\n".into(), bulk.clone(), 0),
+        (b"GETDEL a\r\n".into(), bulk.clone(), 0),
+        (format!("{script}\r\n").into(), bulk, 1),
+        (b"KEYS nn*\r\n".into(), format!("[\"{name}\"]"), 0),
+    ];
+
+    // The memory runs out on the leader, which serves its own clients or a follower's.
+    let memory = &cluster.node(1).memory;
+    let mut bystander = Wire::connect(leader.address).await;
+    for (port, cases) in [(&leader, &cases[..]), (&follower, &cases[2..4])] {
+        for (request, expected, increments) in cases {
+            bystander.send(encode(&["MSET", "a", &value, "n", "0", &name, "1"])).await;
+            assert_eq!(bystander.reply().await, Some(Value::OK));
+            let others = exhaust(&cluster, memory).await;
+
+            let mut wire = Wire::connect(port.address).await;
+            let request = [request, &b"INCR n\r\n"[..]].concat();
+            let mut replies = tokio::spawn(async move {
+                wire.send(request).await;
+                [wire.reply().await, wire.reply().await].map(|reply| shown(&reply.unwrap()))
+            });
+            for _ in 0..20 {
+                bystander.check_pipeline("SET small 1 => OK\nGET n => \"0\"").await;
+            }
+            assert!((&mut replies).now_or_never().is_none());
+
+            drop(others);
+            let [reply, counter] = replies.await.unwrap();
+            assert!(reply == *expected, "{reply:.100}");
+            assert_eq!(counter, format!(":{}", increments + 1));
+        }
+    }
+    assert_eq!(memory.refusals(), 0);
+    wait_for_reserved(memory, 0).await;
+}
+
 #[tokio::test]
-async fn request_fails_with_try_later_when_memory_is_exhausted() {
+async fn request_fails_with_try_later_when_it_has_waited_too_long() {
     let memory = ClientMemory::new(MEMORY_BYTES);
-    let (_cluster, port) = proxy_with(|options| options.memory = memory.clone()).await;
-    let others = memory.reservation();
-    others.try_resize(MEMORY_BYTES).expect("no other client holds any memory");
+    let (cluster, port) = impatient_port(&memory).await;
+    let others = exhaust(&cluster, &memory).await;
 
     let request = format!("{LARGE_SET_PREFIX}{}\r\n", "x".repeat(1 << 20));
     let mut wire = Wire::connect(port.address).await;
@@ -40,18 +108,14 @@ async fn request_fails_with_try_later_when_memory_is_exhausted() {
     assert_eq!(wire.query("EXISTS a").await, ":0");
 
     drop(others);
-    wire.send(request).await;
-    assert_eq!(shown(&wire.reply().await.unwrap()), "OK");
-    assert_eq!(wire.query("STRLEN a").await, ":1048576");
     wait_for_reserved(&memory, 0).await;
 }
 
 #[tokio::test]
 async fn request_aborts_its_transaction_when_memory_is_exhausted() {
     let memory = ClientMemory::new(MEMORY_BYTES);
-    let (_cluster, port) = proxy_with(|options| options.memory = memory.clone()).await;
-    let others = memory.reservation();
-    others.try_resize(MEMORY_BYTES).expect("no other client holds any memory");
+    let (cluster, port) = impatient_port(&memory).await;
+    let others = exhaust(&cluster, &memory).await;
     let mut wire = Wire::connect(port.address).await;
     assert_eq!(wire.query("MULTI").await, "OK");
     assert_eq!(wire.query("SET b 1").await, "QUEUED");
@@ -65,6 +129,21 @@ async fn request_aborts_its_transaction_when_memory_is_exhausted() {
 
     let mut wire = Wire::connect(port.address).await;
     assert_eq!(wire.query("EXISTS b").await, ":0");
+}
+
+#[tokio::test]
+async fn transaction_of_small_requests_is_aborted_when_memory_is_exhausted() {
+    let memory = ClientMemory::new(MEMORY_BYTES);
+    let (cluster, port) = impatient_port(&memory).await;
+    let _others = exhaust(&cluster, &memory).await;
+
+    let mut wire = Wire::connect(port.address).await;
+    assert_eq!(wire.query("MULTI").await, "OK");
+    for _ in 0..100 {
+        assert_eq!(wire.query(&format!("SET b {}", "x".repeat(500))).await, "QUEUED");
+    }
+    assert!(wire.query("EXEC").await.starts_with("-TRYAGAIN "));
+    assert_eq!(Wire::connect(port.address).await.query("EXISTS b").await, ":0");
 }
 
 #[tokio::test]

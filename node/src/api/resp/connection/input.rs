@@ -3,7 +3,7 @@
 use std::io;
 
 use bytes::BytesMut;
-use flin_dispatch::client_memory::progress_timeout;
+use flin_dispatch::client_memory::{Line, progress_timeout};
 use flin_resp::RequestDecoder;
 use futures::FutureExt as _;
 use rustix::io::ioctl_fionread;
@@ -68,29 +68,49 @@ impl Connection<'_> {
         }
     }
 
-    /// Reserves memory for the request that is being received. If no memory is available, replies
-    /// that the request was not executed and skips the rest of it. Returns whether the request was
-    /// accepted.
+    /// Reserves memory for the request that is being received and for the queued transaction, and
+    /// waits if none is free. If that fails, replies that the request was not executed and skips the
+    /// rest of it. Returns whether the request was accepted.
     pub(super) async fn reserve_request_memory(&mut self) -> io::Result<bool> {
-        let bytes = self.decoder.request_bytes().max(self.input.len());
-        if !self.reservation.is_open() {
+        let request_bytes = self.decoder.request_bytes().max(self.input.len()) as u64;
+        if !self.has_large_request {
             self.progress_timeout = progress_timeout(self.port.options.stall);
         }
+        self.has_large_request = request_bytes > INPUT_BYTES_MIN as u64;
 
-        if let Err(exhausted) = self.reservation.try_resize(bytes as u64)
-            && self.decoder.skip()
-        {
-            self.reservation.resize(0);
-            // EXEC must not commit the other requests of a transaction without this one.
-            self.session.transaction.abort();
-            // Discard the part that has already arrived. Any error in the data after it will recur
-            // with the next input.
-            let _ = self.decoder.decode(&mut self.input);
-            flin_dispatch::errors::exhausted(exhausted)
-                .encode(self.session.protocol, &mut self.output);
-            self.send_reading_ahead(0).await?;
-            return Ok(false);
+        let bytes = request_bytes + self.session.transaction.queued_bytes();
+        if self.reservation.resize_if_free(bytes) {
+            return Ok(true);
         }
-        Ok(true)
+        Box::pin(self.wait_for_request_memory(bytes)).await
+    }
+
+    async fn wait_for_request_memory(&mut self, bytes: u64) -> io::Result<bool> {
+        // A stalled client loses its memory within half of this time.
+        let limit = 2 * self.port.options.stall;
+        let lacking = bytes - self.reservation.bytes();
+        let clock = &**self.port.services.clock();
+        let grown = self.reservation.grow_in_turn(Line::Requests, lacking, clock, limit);
+        let exhausted = match self.session.info.close.run_until_cancelled(grown).await {
+            None => return Err(io::ErrorKind::ConnectionAborted.into()),
+            Some(Ok(())) => return Ok(true),
+            Some(Err(exhausted)) => flin_dispatch::errors::exhausted(exhausted),
+        };
+
+        self.reservation.resize(0);
+        self.has_large_request = false;
+        if !self.decoder.skip() {
+            self.session.transaction.abort_with(exhausted);
+            return Ok(true);
+        }
+
+        // EXEC must not commit the other requests of a transaction without this one.
+        self.session.transaction.abort();
+        // Discard the part that has already arrived. Any error in the data after it will recur with
+        // the next input.
+        let _ = self.decoder.decode(&mut self.input);
+        exhausted.encode(self.session.protocol, &mut self.output);
+        self.send_reading_ahead(0).await?;
+        Ok(false)
     }
 }
