@@ -30,8 +30,16 @@ const PADDING_BYTES: usize = 16 << 20;
 
 /// The sequence of commands for each data type. The first command works on the key `a`, and each
 /// later one on what the earlier ones left behind. The keys `a` and `b` are in different
-/// partitions. `all` stands for the number of elements, and `payload` for the last reply to `DUMP`.
-const SEQUENCES: [(&str, &str); 6] = [
+/// partitions. `all` stands for the number of elements, `tenth` for a tenth of that, and `payload`
+/// for the last reply to `DUMP`.
+const SEQUENCES: [(&str, &str); 9] = [
+    ("set", "SPOP a tenth"),
+    ("sorted set", "ZREMRANGEBYRANK a 1 tenth"),
+    (
+        "stream",
+        "XGROUP CREATE a readers 0; XREADGROUP GROUP readers one COUNT tenth STREAMS a >; XGROUP \
+         DESTROY a readers",
+    ),
     (
         "set",
         "COPY a b; DEL a; SUNIONSTORE a b; UNLINK b; SINTERSTORE b a a; SET a text; SDIFFSTORE a b \
@@ -174,6 +182,7 @@ fn measure(
         for word in words.split(' ') {
             match word {
                 "all" => command.arg(elements),
+                "tenth" => command.arg(elements / 10),
                 "payload" => command.arg(&payload),
                 word => command.arg(word),
             };
@@ -238,11 +247,13 @@ impl Results for Report {
             &["wait, fresh", "wait, flushed", "wait in Redis", "time in Flin", "time in Redis"],
         );
         for Row { kind, command, fresh, flushed, redis } in rows {
-            let name = command.split(' ').next().unwrap_or_default();
+            let words = if command.starts_with("XGROUP") { 2 } else { 1 };
+            let name = command.split(' ').take(words).collect::<Vec<_>>().join(" ");
+            let part = if command.contains("tenth") { " of a tenth" } else { "" };
             let flin_ms = fresh.command_ms.max(flushed.command_ms);
             let figures =
                 [fresh.wait_ms, flushed.wait_ms, redis.wait_ms, flin_ms, redis.command_ms];
-            table.row(&[kind, &format!("`{name}`")], figures.map(|ms| ms.to_string()));
+            table.row(&[kind, &format!("`{name}`{part}")], figures.map(|ms| ms.to_string()));
         }
 
         let mut section = Section::new(host.describe(&format!("Flin {flin}, Redis {redis}")));

@@ -163,6 +163,15 @@ impl Collection<'_> {
         self.change(element, None);
     }
 
+    /// Calls [`Collection::remove_existing`] with each element and length. The elements are sorted
+    /// first, because changes in ascending order need no search.
+    pub fn remove_all_existing(&mut self, mut elements: Vec<(Bytes, usize)>) {
+        elements.sort_by_cached_key(|(element, _)| element.first_chunk::<8>().copied());
+        for (element, value_bytes) in elements {
+            self.remove_existing(element, value_bytes);
+        }
+    }
+
     /// Removes the first elements, beginning at `start`, which must be the same in every call. Each
     /// item in `first` identifies an element and gives the combined size of the element and its
     /// value.

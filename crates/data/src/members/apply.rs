@@ -169,6 +169,6 @@ fn pop_rows(collection: &mut Collection<'_>, draws: Sampler) -> WriteResult {
         chosen.push((element, stored.len()));
     }
 
-    chosen.into_iter().for_each(|(element, bytes)| collection.remove_existing(element, bytes));
+    collection.remove_all_existing(chosen);
     Ok(Reply::Array(popped))
 }

@@ -158,16 +158,20 @@ impl SortedSet<Collection<'_>> {
             self.tree.clear();
             return Ok(());
         }
+
+        let mut elements = Vec::new();
         for rank in ranks.rev() {
             let entry = self.tree.remove(rank)?;
             let key = Entry::parse(&entry).ok_or_else(corruption_error)?.key;
             if self.has_index() {
-                self.tree.elements.remove_existing(key.index_element(), SCORE_BYTES);
+                elements.push((key.index_element(), SCORE_BYTES));
             }
             if key.is_long() {
-                self.tree.elements.remove_existing(key.long_member_element(), key.member_bytes());
+                elements.push((key.long_member_element(), key.member_bytes()));
             }
         }
+
+        self.tree.elements.remove_all_existing(elements);
         Ok(())
     }
 
