@@ -255,10 +255,17 @@ impl MemoryReservation {
         let mut turn = None;
         let mut pause = PAUSE_MIN;
 
+        // A reply is copied when it is encoded, so a large one has to wait until it really fits.
+        let may_exceed = matches!(line, Line::Requests) || bytes <= self.memory.bytes_max / 4;
+
         // A reservation that fits passes on a new turn at once.
         while !self.resize_if_free(self.bytes() + bytes) {
             if turn.is_none() && clock.monotonic_ms() >= deadline_ms {
                 return Err(self.record_rejection());
+            }
+            if !may_exceed {
+                clock.sleep(PAUSE_MAX).await;
+                continue;
             }
             if self.keep_turn(turn.take()) {
                 self.resize(self.bytes() + bytes);
@@ -387,6 +394,18 @@ mod tests {
         let mut waits = pin!(grow(&waiting, MIB));
         assert!(waits.as_mut().now_or_never().is_none());
         drop((first, second));
+        assert_eq!(waits.await, Ok(()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn large_reply_does_not_exceed_the_limit() {
+        let (memory, requests) = full_of_requests();
+        let clock = TokioClock(Instant::now());
+        let reply = memory.reservation();
+
+        let mut waits = pin!(reply.grow_in_turn(Line::Replies, 5 * MIB, &clock, WAIT_TIMEOUT));
+        assert!(waits.as_mut().now_or_never().is_none());
+        drop(requests);
         assert_eq!(waits.await, Ok(()));
     }
 

@@ -231,10 +231,9 @@ settings! {
     event_loops: usize = Some("0"), Kind::Number { min: 0, max: 256 }, in_spec;
 
     /// The node's total memory, which includes its caches and buffers. 25% of it is reserved for
-    /// client requests and replies. When that share is used up, clients receive an error that tells
-    /// them to retry later. Commands on large keys work with another 25%, and wait their turn for
-    /// it. Defaults to the memory limit of the node's control group, or to 1GiB if there is no
-    /// limit.
+    /// client requests and replies. Commands on large keys work with another 25%. When a share is
+    /// used up, commands wait their turn for it. Defaults to the memory limit of the node's control
+    /// group, or to 1GiB if there is no limit.
     memory_bytes: Option<u64> = Some(""), Kind::OptionalBytes { min: 128 * MIB, max: TIB };
     /// The memory for caching data blocks that were read from disk. Defaults to 1/16 of
     /// `memory_bytes`. If indexes and filters need more than this, they take the extra memory from

@@ -4,7 +4,7 @@
 //! A future is as large as the largest future that it awaits, and is copied at each level of
 //! nesting. To keep the futures small, everything except the local steps is boxed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use flin_groups::STEP_BYTES_MAX;
 use flin_groups::clock::yield_now;
@@ -13,7 +13,7 @@ use flin_groups::routing::router::LeaderSearch;
 use flin_storage::mutant::{Bug, is_active};
 use futures::future::join_all;
 
-use super::request::Content;
+use super::request::{Content, LocatedRequest};
 use super::shortcuts::Shortcuts;
 use super::waiters::PushedKeys;
 use super::{FinishedRequest, RequestBatch, StepError};
@@ -36,6 +36,8 @@ pub(crate) struct Requester<'a> {
     pub(crate) reservation: &'a MemoryReservation,
     /// The client's connection, or `None` if the batch's future is dropped when the client leaves.
     pub(crate) client: Option<&'a dyn Client>,
+    /// Whether the batch stops once its replies are large, so that they can be sent and freed.
+    pub(crate) may_pause: bool,
 }
 
 /// The result of running a batch. The requests without a reply have not run.
@@ -46,14 +48,18 @@ pub(crate) struct Outcome {
     pub(crate) failure: Option<usize>,
     /// The place of the declined attempt that has stopped the batch.
     pub(crate) declined: Option<usize>,
+    /// The remaining requests, if the batch has paused.
+    pub(crate) paused: VecDeque<LocatedRequest>,
     pub(crate) pushed: PushedKeys,
 }
 
 impl RequestBatch {
     /// Runs the requests of a pipeline, which may belong to any Raft groups.
     pub(crate) async fn run_all(mut self, requester: Requester<'_>) -> Outcome {
-        self.report_enqueues();
-        self.report_ordered_work();
+        if !self.is_resumed {
+            self.report_enqueues();
+            self.report_ordered_work();
+        }
         let replies_due = self.finished.len() + self.requests.len();
         let is_ordered =
             self.submission.order == Order::Total && !is_active(Bug::RunGroupsConcurrently);
@@ -61,6 +67,7 @@ impl RequestBatch {
 
         while let Some(first) = self.requests.front().map(|request| request.location.group)
             && !self.is_stopped()
+            && !self.should_pause(requester)
         {
             self.yield_to_waiters().await;
 
@@ -86,12 +93,23 @@ impl RequestBatch {
             }
         }
 
+        let declined = self.has_to_wait.then(|| self.requests[0].place);
+        let is_stopped = self.is_stopped();
+        let RequestBatch { finished, requests, stopped_at: failure, pushed, .. } = self;
+        let paused = if is_stopped { VecDeque::new() } else { requests };
         assert!(
-            self.finished.len() == replies_due || self.is_stopped(),
+            finished.len() + paused.len() == replies_due || is_stopped,
             "each request must get exactly one reply"
         );
-        let declined = self.has_to_wait.then(|| self.requests[0].place);
-        Outcome { finished: self.finished, failure: self.stopped_at, declined, pushed: self.pushed }
+        Outcome { finished, failure, declined, paused, pushed }
+    }
+
+    /// Returns whether the client should get its replies before the next request runs.
+    fn should_pause(&self, requester: Requester<'_>) -> bool {
+        requester.may_pause
+            && requester.reservation.bytes() >= STEP_BYTES_MAX as u64
+            && !self.finished.is_empty()
+            && !self.has_reply_credit()
     }
 
     /// Runs the first `count` requests, concurrently for different Raft groups.
@@ -106,6 +124,7 @@ impl RequestBatch {
             batch.requests.push_back(request);
         }
 
+        let requester = Requester { may_pause: false, ..requester };
         let batches = batches.into_values().map(|mut batch| async move {
             batch.run_first(batch.requests.len(), requester).await;
             batch
@@ -119,10 +138,10 @@ impl RequestBatch {
         }
     }
 
-    /// Finishes at least the first `count` requests, in order, unless the batch is stopped.
+    /// Finishes at least the first `count` requests, in order, unless the batch stops or pauses.
     async fn run_first(&mut self, count: usize, requester: Requester<'_>) {
         let later = self.requests.len() - count;
-        while self.requests.len() > later && !self.is_stopped() {
+        while self.requests.len() > later && !self.is_stopped() && !self.should_pause(requester) {
             // Earlier replies may have exhausted the memory, and the next ones may be to writes.
             let reservation = requester.reservation;
             let mut lacking = Some(STEP_BYTES_MAX as u64);

@@ -108,6 +108,8 @@ pub(crate) struct RequestBatch {
     has_to_wait: bool,
     /// The keys of the client's latest transactions.
     pub(crate) pushed: PushedKeys,
+    /// Whether the requests remain from a batch that has paused, and has reported them already.
+    pub(crate) is_resumed: bool,
     /// The replies that precede these requests in their receipt.
     earlier: EarlierReplies,
     /// The earliest time at which the next ticket may be issued. It is only set if a partition's
@@ -166,6 +168,7 @@ impl RequestBatch {
             stopped_at: None,
             has_to_wait: false,
             pushed: PushedKeys::default(),
+            is_resumed: false,
             earlier: EarlierReplies::default(),
             issued_min: Timestamp(0),
             allowance: None,

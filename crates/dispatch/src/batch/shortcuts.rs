@@ -205,6 +205,7 @@ impl RequestBatch {
         let reserved = requester.reservation.bytes();
         let submission = Arc::new(Submission::concurrent_reads_of(&self.submission));
         let batch = RequestBatch::new(submission, self.topology.clone(), copies);
+        let requester = Requester { may_pause: false, ..requester };
         let mut versions = Box::pin(batch.run_all(requester)).await.finished;
         requester.reservation.resize(reserved);
 

@@ -280,7 +280,8 @@ impl<'a> Keyspace<'a> {
         // Each caller charges the replies to its own client's memory, so do not count them here.
         let uncounted = self.services.memory.reservation_above(u64::MAX);
         let batch = RequestBatch::new(Arc::new(submission), topology, requests);
-        let requester = Requester { reservation: &uncounted, client: self.client };
+        let requester =
+            Requester { reservation: &uncounted, client: self.client, may_pause: false };
         // Box the future so that it does not inflate every future that loops over shards.
         let mut finished = Box::pin(batch.run_all(requester)).await.finished;
 

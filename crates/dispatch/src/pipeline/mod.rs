@@ -74,6 +74,10 @@ pub struct Pipeline {
     own_writes: Option<OwnWrites>,
     /// See [`Pipeline::failure`].
     failure: Option<usize>,
+    /// The number of replies that have been returned while the pipeline is paused.
+    returned: usize,
+    /// Whether the connection can send replies before the later requests have run.
+    pub may_pause: bool,
     /// Whether the requests for different Raft groups may run concurrently.
     pub is_unordered: bool,
     /// Whether the connection can submit requests again after an attempt has been
@@ -110,6 +114,8 @@ impl Pipeline {
             used: Vec::new(),
             own_writes: None,
             failure: None,
+            returned: 0,
+            may_pause: false,
             is_unordered: false,
             makes_attempts: false,
         }

@@ -1,5 +1,7 @@
 //! The reply to one request of a pipeline.
 
+use std::mem;
+
 use bytes::{Bytes, BytesMut};
 use flin_resp::{Protocol, Value};
 
@@ -31,6 +33,13 @@ impl PipelineReply {
             ClientReply::Value(Value::Error(text)) => Some(text.as_bytes()),
             _ => None,
         }
+    }
+
+    /// Moves the reply out, and leaves a placeholder.
+    pub(super) fn take(&mut self) -> PipelineReply {
+        let watched = mem::take(&mut self.watched);
+        let content = mem::replace(&mut self.content, ClientReply::Value(Value::Null));
+        PipelineReply { watched, content, ..*self }
     }
 
     /// Appends the reply to `out`, encoded in the request's protocol.

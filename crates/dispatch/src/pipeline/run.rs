@@ -19,17 +19,22 @@ use crate::{Client, errors};
 impl Pipeline {
     /// Executes all requests, removes their replies from the pipeline, and returns them in request
     /// order. `reservation` grows by the size of the replies.
+    ///
+    /// If the pipeline [may pause](Pipeline::may_pause), this returns early once the replies are
+    /// large. The caller then sends them, frees their memory, and calls it again for the rest.
     pub async fn run(
         &mut self,
         reservation: &MemoryReservation,
         client: &dyn Client,
     ) -> impl Iterator<Item = PipelineReply> + use<> {
         self.services.usage.touch(mem::take(&mut self.used), now_s(&*self.services.clock));
-        if self.mode == Mode::Redirect {
+        if self.mode == Mode::Redirect && !self.is_paused() {
             self.services.routed_requests.fetch_add(self.len() as u64, Relaxed);
         }
 
         while !self.requests.is_empty() {
+            // A request whose shard has been chosen could not return to the pipeline.
+            let may_pause = self.may_pause && self.unplaced.is_empty() && self.watches.is_empty();
             let (requests, mode) = match self.unplaced.is_empty() {
                 true => (mem::take(&mut self.requests), self.mode),
                 false => Box::pin(self.take_together()).await,
@@ -43,7 +48,9 @@ impl Pipeline {
             let topology = self.topology.clone();
             let mut batch = RequestBatch::new(Arc::new(submission), topology, requests);
             batch.pushed = mem::take(&mut self.history.pushed);
-            let outcome = batch.run_all(Requester { reservation, client: Some(client) }).await;
+            batch.is_resumed = self.is_paused();
+            let requester = Requester { reservation, client: Some(client), may_pause };
+            let outcome = batch.run_all(requester).await;
             self.history.pushed = outcome.pushed;
 
             // Requests behind the failure may have been in flight, so their replies take priority.
@@ -54,6 +61,14 @@ impl Pipeline {
             }
             for finished in outcome.finished {
                 self.replies[finished.place].content = finished.reply;
+            }
+
+            if let Some(next) = outcome.paused.front() {
+                let replies = self.replies[self.returned..next.place].iter_mut();
+                let replies: Vec<_> = replies.map(PipelineReply::take).collect();
+                self.returned = next.place;
+                self.requests = outcome.paused;
+                return replies.into_iter();
             }
         }
 
@@ -69,7 +84,13 @@ impl Pipeline {
         }
 
         self.finish_watches();
+        self.replies.drain(..mem::take(&mut self.returned));
         mem::take(&mut self.replies).into_iter()
+    }
+
+    /// Returns whether [`Pipeline::run`] has returned only some of the replies.
+    pub fn is_paused(&self) -> bool {
+        self.returned > 0
     }
 
     /// Returns whether each request has to take effect after all earlier ones.

@@ -105,6 +105,12 @@ impl Login {
         Ok(true)
     }
 
+    /// Returns whether the user has been changed or removed since the login was last renewed.
+    pub(crate) fn has_changed(&self) -> bool {
+        let mut current = self.clone();
+        current.renew().is_err() || current.user() != self.user()
+    }
+
     /// Waits until [`Login::renew`] has a change to pick up.
     pub(crate) async fn outdated(&self) {
         // The sender lives as long as `auth`.

@@ -9,6 +9,7 @@
 //! for memory. If it is rejected, port 6380 closes the connection, as it does after every
 //! `TRYAGAIN`, and port 6384 discards the rest of the request as it arrives.
 
+mod answer;
 mod dispatch;
 mod input;
 mod monitor;
@@ -30,7 +31,7 @@ use flin_dispatch::pipeline::{History, Pipeline};
 use flin_groups::routing::requests::Requests;
 use flin_groups::snapshot::ProgressTimeout;
 use flin_proto::peer::Publication;
-use flin_resp::{RequestDecoder, Value};
+use flin_resp::RequestDecoder;
 use rustix::net::sockopt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::coop;
@@ -39,12 +40,10 @@ use tokio_util::sync::CancellationToken;
 
 use self::postponed::{Postponed, Request};
 use super::bursts;
-use super::client::ConnectedClient;
-use super::clients::{Blocking, ConnectionInfo, connection_id};
+use super::clients::{ConnectionInfo, connection_id};
 use super::commands::DeferredReply;
 use super::diagnostics::sampler::Sampler;
 use super::session::Session;
-use super::stats::Latency;
 use super::{INPUT_BYTES_MIN, Port};
 use crate::api::listener::Socket;
 
@@ -58,8 +57,6 @@ const PIPELINE_BYTES_MAX: usize = 4 << 20;
 /// The initial limit on reads per pipeline. Value sizes are not known in advance, so the limit
 /// grows while replies are small and shrinks when they are large.
 const READS_MIN: usize = 8;
-/// If a pipeline's replies exceed this size, the number of reads per pipeline is halved.
-const REPLIES_BYTES_TARGET: usize = 1 << 20;
 /// Encoded replies are flushed when they reach this size, and at the end of the pipeline.
 const FLUSH_THRESHOLD_BYTES: usize = 256 << 10;
 /// How long a client that is being disconnected may keep sending.
@@ -335,84 +332,6 @@ impl Connection<'_> {
             }
         }
         (pipeline, Flow::Continue)
-    }
-
-    /// Runs a pipeline and encodes its replies. The output is flushed whenever the buffer fills up,
-    /// and the caller sends the remainder.
-    async fn answer(&mut self, pipeline: &mut Pipeline, began: Instant) -> io::Result<()> {
-        self.begin_pipeline(pipeline).await;
-        let stats = &self.port.options.stats;
-        let reads = pipeline.reads();
-        let requests = pipeline.len();
-        self.last_pipeline_len = requests;
-
-        // The reservation is held until the last reply is sent.
-        let reservation = self.port.options.memory.reservation_above(INPUT_BYTES_MIN as u64);
-        let client =
-            &ConnectedClient { port: self.port, stream: self.stream.tcp(), session: &self.session };
-        let replies = pipeline.run(&reservation, client).await;
-        self.postponed.put_back_declined(pipeline);
-
-        let may_block = mem::take(&mut self.may_block);
-        let is_unblocked =
-            may_block && self.session.info.blocking.send_replace(Blocking::No) == Blocking::Failed;
-        let blocking_request = mem::take(&mut self.session.blocking_request);
-        let muted = mem::take(&mut self.muted);
-        if let Some(failure) = pipeline.failure() {
-            self.publications.retain(|(index, _)| *index < failure);
-        }
-        let mut receivers = self.publish().await.into_iter().peekable();
-        self.session.stale_reads.note_replies();
-
-        let elapsed = began.elapsed();
-        let duration = (!may_block).then_some(elapsed);
-        if let Some(declined) = pipeline.declined() {
-            self.sampler.forget_from(declined);
-        }
-        self.sampler.finish(&self.port.options, &self.session.info, duration);
-        let latency = Latency::new(elapsed);
-
-        let mut sent = 0;
-        for (index, mut reply) in replies.enumerate() {
-            let after_exec =
-                if index + 1 == requests { mem::take(&mut self.after_exec) } else { Vec::new() };
-            if let Some(value) = reply.value() {
-                if let Some((_, count)) = receivers.next_if(|(published, _)| *published == index) {
-                    *value = Value::Integer(count.cast_signed());
-                }
-                if may_block && index == 0 {
-                    self.session.finish_blocking(&blocking_request, value);
-                }
-                if is_unblocked && index == 0 && matches!(value, Value::Null | Value::NullArray) {
-                    *value = errors::static_error("UNBLOCKED client unblocked via CLIENT UNBLOCK");
-                }
-                if !after_exec.is_empty() {
-                    Box::pin(dispatch::finish_exec(after_exec, value, &reservation)).await;
-                }
-            }
-
-            let is_error = reply.error().inspect(|text| stats.record_error_reply(text)).is_some();
-            if let Some(position) = reply.command {
-                stats.called(position, is_error, latency);
-            }
-            if muted.binary_search(&index).is_err() || matches!(reply.value(), Some(Value::Push(_)))
-            {
-                reply.encode(&mut self.output);
-            }
-            self.session.transaction.watch(reply.watched);
-            if self.output.len() >= FLUSH_THRESHOLD_BYTES {
-                sent += self.send().await?;
-            }
-        }
-        self.end_pipeline(pipeline).await;
-
-        // Adapt the next pipeline's read limit to the size of these replies.
-        if sent + self.output.len() > REPLIES_BYTES_TARGET {
-            self.reads_max = (reads / 2).max(1);
-        } else if reads >= self.reads_max {
-            self.reads_max = (self.reads_max * 2).min(PIPELINE_REQUESTS_MAX);
-        }
-        Ok(())
     }
 
     /// Closes the connection after the last reply. Further input is read and discarded for a short

@@ -6,7 +6,7 @@ use flin_resp::Value;
 use futures::future::join_all;
 
 use super::overload::{Bystander, assert_peak, retry_request, start};
-use crate::resp::wire::{Wire, encode, shown};
+use crate::resp::wire::{Wire, encode};
 
 const MEMORY: &str = "512MiB";
 const MEMORY_MIB: f64 = 512.0;
@@ -87,20 +87,14 @@ async fn inputs_may_be_larger_than_a_reply() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
-async fn pipeline_of_scripts_with_large_replies_stops_at_the_memory_limit() {
+async fn pipeline_of_scripts_with_large_replies_stays_within_the_memory() {
     let (cluster, address) = start(1, MEMORY).await;
     let mut wire = Wire::connect(address).await;
     retry_request(&mut wire, &encode(&["SET", "page", &"x".repeat(3 << 20)])).await;
 
     wire.send("EVAL \"return redis.call('GET', KEYS[1])\" 1 page\r\n".repeat(250)).await;
     for _ in 0..250 {
-        match wire.reply().await.expect("a reply") {
-            Value::Bulk(page) => assert_eq!(page.len(), 3 << 20),
-            error => {
-                assert!(shown(&error).starts_with("-TRYAGAIN "), "{error:?}");
-                break;
-            }
-        }
+        assert!(matches!(wire.reply().await, Some(Value::Bulk(page)) if page.len() == 3 << 20));
     }
     assert_peak(&cluster, 1, MEMORY_MIB).await;
 }

@@ -5,10 +5,11 @@ use std::time::{Duration, Instant};
 
 use flin_commands::Mode;
 use flin_dispatch::client_memory::{ClientMemory, Line, MemoryReservation};
+use flin_node::api::resp::RespOptions;
 use flin_resp::Value;
 use futures::FutureExt as _;
 
-use super::ports::{Port, follower, open, proxy_with, proxy_with_stall_timeout};
+use super::ports::{Port, follower, open, open_with, proxy_with, proxy_with_stall_timeout};
 use super::wire::{Wire, encode, shown};
 use crate::test_cluster::{Layout, TestCluster};
 
@@ -147,14 +148,42 @@ async fn transaction_of_small_requests_is_aborted_when_memory_is_exhausted() {
 }
 
 #[tokio::test]
-async fn pipeline_of_writes_stops_when_their_replies_have_taken_all_memory() {
+async fn replies_of_a_pipeline_may_add_up_to_more_than_the_memory() {
+    let memory = ClientMemory::new(MEMORY_BYTES);
+    let (cluster, _follower) = follower(Layout::ONE_GROUP).await;
+    let value = "x".repeat(1 << 20);
+
+    for node in [1, 2] {
+        let configure = |options: &mut RespOptions| options.memory = memory.clone();
+        let port = open_with(&cluster, node, Mode::Proxy, configure).await;
+        let mut wire = Wire::connect(port.address).await;
+        wire.send(encode(&["MSET", "a", &value, "n", "0"])).await;
+        assert_eq!(wire.reply().await, Some(Value::OK));
+
+        let round = "GETEX a PERSIST\r\nPING\r\nGET a\r\nCLIENT REPLY SKIP\r\nINCR n\r\nINCR n\r\n";
+        wire.send(round.repeat(10) + "DBSIZE\r\n").await;
+        for number in 1..=10 {
+            let mut next = async || wire.reply().await.unwrap();
+            assert!(next().await == Value::bulk(value.clone()));
+            assert_eq!(shown(&next().await), "PONG");
+            assert!(next().await == Value::bulk(value.clone()));
+            assert_eq!(next().await, Value::Integer(2 * number));
+        }
+        assert_eq!(wire.reply().await, Some(Value::Integer(2)));
+    }
+    assert_eq!(memory.refusals(), 0);
+}
+
+/// A pipeline with a `WATCH` cannot send any reply before it has run to its end.
+#[tokio::test]
+async fn pipeline_that_keeps_its_replies_stops_when_they_have_taken_all_memory() {
     let memory = ClientMemory::new(MEMORY_BYTES);
     let (_cluster, port) = proxy_with(|options| options.memory = memory.clone()).await;
     let mut wire = Wire::connect(port.address).await;
     wire.send(format!("{LARGE_SET_PREFIX}{}\r\n", "x".repeat(1 << 20))).await;
     assert_eq!(shown(&wire.reply().await.unwrap()), "OK");
 
-    wire.send("GETEX a PERSIST\r\n".repeat(20) + "SET b 1\r\n").await;
+    wire.send("GETEX a PERSIST\r\n".repeat(20) + "SET b 1\r\nWATCH b\r\n").await;
     let mut replies = Vec::new();
     while let Some(reply) = wire.reply().await {
         replies.push(reply);
