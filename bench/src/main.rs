@@ -19,6 +19,8 @@ enum Command {
     Redis(loopback::redis::Options),
     /// Compares the TypeScript package's worker with BullMQ on Redis.
     Workers(loopback::workers::Options),
+    /// Times the same operations through RESP, gRPC, the client packages and the embedded library.
+    Interfaces(loopback::interfaces::Options),
     /// Benchmarks single-element commands on small and large keys, compared with Redis.
     Elements(loopback::elements::Options),
     /// Measures how long commands on an entire large key block another client, compared with Redis.
@@ -62,6 +64,7 @@ async fn run(command: Command) -> Result<()> {
         Command::Local(options) => loopback::run(&options),
         Command::Redis(options) => loopback::redis::run(&options),
         Command::Workers(options) => loopback::workers::run(&options),
+        Command::Interfaces(options) => loopback::interfaces::run(options).await,
         Command::Elements(options) => loopback::elements::run(&options),
         Command::WholeKeys(options) => loopback::whole_keys::run(&options),
         Command::Json(options) => loopback::redis::json::run(&options),

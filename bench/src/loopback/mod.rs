@@ -12,6 +12,7 @@ mod elections;
 pub(crate) mod elements;
 pub(crate) mod embedded;
 pub(crate) mod floor;
+pub(crate) mod interfaces;
 pub(crate) mod larger_than_memory;
 mod messaging;
 mod nodes;

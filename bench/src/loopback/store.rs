@@ -110,6 +110,14 @@ impl Store {
         Ok(self.ports.client(self.leader()?))
     }
 
+    /// Returns the gRPC port of a Flin cluster's leader.
+    ///
+    /// # Errors
+    /// Fails if there is no leader.
+    pub(super) fn leader_grpc_port(&self) -> Result<u16> {
+        Ok(self.ports.grpc(self.leader()?))
+    }
+
     /// Returns the leader's process id.
     ///
     /// # Errors

@@ -143,6 +143,11 @@ impl Ports {
         self.client(node) + 1
     }
 
+    /// Returns a Flin node's gRPC port.
+    pub(super) const fn grpc(self, node: u16) -> u16 {
+        self.client(node) + 1
+    }
+
     /// Returns a Flin node's port for Redis Cluster clients.
     pub(super) const fn cluster(self, node: u16) -> u16 {
         self.client(node) + 4
