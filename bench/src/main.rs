@@ -19,6 +19,8 @@ enum Command {
     Redis(loopback::redis::Options),
     /// Compares the TypeScript package's worker with BullMQ on Redis.
     Workers(loopback::workers::Options),
+    /// Measures the CPU time of every command on keys of three sizes, compared with Redis.
+    Commands(loopback::commands::Options),
     /// Times the same operations through RESP, gRPC, the client packages and the embedded library.
     Interfaces(loopback::interfaces::Options),
     /// Benchmarks single-element commands on small and large keys, compared with Redis.
@@ -64,6 +66,7 @@ async fn run(command: Command) -> Result<()> {
         Command::Local(options) => loopback::run(&options),
         Command::Redis(options) => loopback::redis::run(&options),
         Command::Workers(options) => loopback::workers::run(&options),
+        Command::Commands(options) => loopback::commands::run(&options),
         Command::Interfaces(options) => loopback::interfaces::run(options).await,
         Command::Elements(options) => loopback::elements::run(&options),
         Command::WholeKeys(options) => loopback::whole_keys::run(&options),

@@ -7,6 +7,7 @@
 
 mod admin;
 pub(crate) mod cache;
+pub(crate) mod commands;
 mod disk;
 mod elections;
 pub(crate) mod elements;

@@ -5,6 +5,8 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use nix::time::ClockId;
+use nix::unistd::Pid;
 
 /// The unit in which the kernel reports CPU time to user space. It is 10 ms on every architecture.
 const TICK_US: u64 = 10_000;
@@ -63,6 +65,17 @@ fn cpu_time_us(process: u32) -> Result<u64> {
     let path = format!("/proc/{process}/stat");
     let stat = std::fs::read_to_string(&path).with_context(|| format!("read {path}"))?;
     Ok(ticks(&stat).with_context(|| format!("{path} has no CPU times"))? * TICK_US)
+}
+
+/// Returns the CPU time of all threads of a process, without its children. Unlike [`Usage`], it is
+/// not rounded to ticks, so it suits measurements that last only milliseconds.
+///
+/// # Errors
+/// Fails if the process no longer exists.
+pub(super) fn precise_cpu_time(process: u32) -> Result<Duration> {
+    let clock = ClockId::pid_cpu_clock_id(Pid::from_raw(process.try_into()?));
+    let time = clock.and_then(ClockId::now);
+    Ok(time.with_context(|| format!("read the CPU clock of process {process}"))?.into())
 }
 
 fn difference(now: Option<u64>, before: Option<u64>) -> Option<u64> {
