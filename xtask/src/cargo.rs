@@ -166,6 +166,13 @@ pub(crate) fn build_optimized_example(
         .logged(step.log())
 }
 
+/// Builds a tool that is not part of a release with the release profile.
+pub(crate) fn build_optimized_tool(workspace: &Workspace, step: &Step, name: &str) -> Result<()> {
+    with_static_rocksdb(workspace, Architecture::HOST)?
+        .args(["build", "--profile", OPTIMIZED, "--package", package_of(name)])
+        .logged(step.log())
+}
+
 fn with_static_rocksdb(workspace: &Workspace, architecture: Architecture) -> Result<Run> {
     let library = Library::for_release(workspace, architecture)?;
     Ok(library.link(cargo_without_rocksdb(workspace)))

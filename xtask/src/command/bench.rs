@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 
 use crate::cargo::{self, Profile};
@@ -30,15 +30,20 @@ const ETCD: &str = "go.etcd.io/etcd/server/v3";
 /// The binary that runs the benchmarks without Kubernetes.
 const RUNNER: &str = "flin-bench";
 
+/// The example with which `--interfaces` measures a client package or the embedded library.
+const OPERATIONS: &str = "operations";
+
 /// The default duration of a measurement. The benchmark or the user can override it.
 const SECONDS: u32 = 5;
 
 /// The benchmarks other than `--scaling`, none of which accept its options.
-const NON_SCALING_BENCHMARKS: [&str; 12] = [
+const NON_SCALING_BENCHMARKS: [&str; 14] = [
     "kind",
     "local",
     "redis",
     "workers",
+    "commands",
+    "interfaces",
     "elements",
     "whole_keys",
     "json",
@@ -68,6 +73,15 @@ pub(crate) struct Options {
     /// Benchmark the TypeScript package on three nodes, compared with BullMQ on Redis 8
     #[arg(long, conflicts_with_all = ["peers", "only"])]
     workers: bool,
+    /// Measure the CPU time of every command on keys of three sizes, compared with Redis 8
+    #[arg(long, conflicts_with_all = ["peers", "seconds"])]
+    commands: bool,
+    /// With --commands: the number of elements in each large key. Defaults to 100000
+    #[arg(long, value_name = "ELEMENTS")]
+    large: Option<u64>,
+    /// Time the same operations through RESP, gRPC, the client packages and the embedded library
+    #[arg(long, conflicts_with_all = ["peers", "seconds"])]
+    interfaces: bool,
     /// Benchmark single-element commands on small and large keys, compared with Redis 8
     #[arg(long, conflicts_with_all = ["peers", "seconds"])]
     elements: bool,
@@ -110,7 +124,8 @@ pub(crate) struct Options {
     peers: Vec<String>,
     /// Run only this subject (listed by `flin-e2e bench --help`) or workload. With --local: S1 to
     /// S3, C1 to C3, Q1, T1 or T2, as in local.json. With --redis or --scale-out: a name from the
-    /// JSON results, such as set-pipe. With --elements or --whole-keys: a data type. With
+    /// JSON results, such as set-pipe. With --commands: a word in the rows, such as HSET. With
+    /// --interfaces: an interface, such as grpc. With --elements or --whole-keys: a data type. With
     /// --scaling: values, keys or collections
     #[arg(long)]
     only: Option<String>,
@@ -130,6 +145,7 @@ pub(crate) struct Options {
 
 pub(crate) fn bench(workspace: &Workspace, options: Options) -> Result<()> {
     check_peer_names(&options.peers, options.local)?;
+    ensure!(options.commands || options.large.is_none(), "--large requires --commands");
     let progress = Progress::start(workspace);
     let bench = if options.kind {
         super::up::bring_up_for_tests(workspace, &progress, Profile::Shipped)?;
@@ -170,6 +186,7 @@ fn on_loopback(workspace: &Workspace, progress: &Progress, options: &Options) ->
     let purpose = match options {
         _ if options.has_messaging_peer() => Purpose::CompareMessaging,
         _ if options.scale_out => Purpose::Frameworks,
+        _ if options.interfaces => Purpose::Clients,
         _ if options.embedded || options.scaling || options.standby => Purpose::Build,
         _ => Purpose::Compare,
     };
@@ -192,6 +209,9 @@ fn on_loopback(workspace: &Workspace, progress: &Progress, options: &Options) ->
     if options.embedded {
         return Ok(program("embedded", SECONDS));
     }
+    if options.interfaces {
+        return with_examples(workspace, progress, program("interfaces", SECONDS));
+    }
     if options.scale_out {
         return scale_out(workspace, progress, program("scale-out", 3));
     }
@@ -213,6 +233,9 @@ fn on_loopback(workspace: &Workspace, progress: &Progress, options: &Options) ->
         bench.arg("--redis-benchmark").arg(redis.with_file_name("redis-benchmark"))
     } else if options.workers {
         with_worker_packages(workspace, progress, program("workers", SECONDS))?
+    } else if options.commands {
+        let large = options.large.map(|elements| format!("--large={elements}"));
+        program("commands", SECONDS).args(large)
     } else if options.elements {
         program("elements", SECONDS)
     } else if options.whole_keys {
@@ -231,16 +254,23 @@ fn on_loopback(workspace: &Workspace, progress: &Progress, options: &Options) ->
 }
 
 /// Builds the binaries under test with the profile of a release, and the benchmark runner with the
-/// profile of the tests.
+/// profile of the tests unless it is under test too.
 fn compile(workspace: &Workspace, step: &Step, options: &Options) -> Result<()> {
     if options.embedded {
         cargo::build_optimized_example(workspace, step, "throughput")?;
     } else {
         Profile::Shipped.build(workspace, step, &NODE.programs().collect::<Vec<_>>())?;
     }
+    if options.interfaces {
+        cargo::build_optimized_example(workspace, step, OPERATIONS)?;
+        // The runner contains three of the clients under test.
+        return cargo::build_optimized_tool(workspace, step, RUNNER);
+    }
     Profile::Tested.build(workspace, step, &[RUNNER])?;
 
+    // Do not write through the hard link that cargo leaves here when it builds the runner itself.
     let copy = options.runner(workspace);
+    fs::remove_file(&copy).ok();
     fs::copy(workspace.binary(RUNNER), &copy)
         .with_context(|| format!("write {}", copy.display()))?;
     Ok(())
@@ -315,6 +345,20 @@ fn with_worker_packages(workspace: &Workspace, progress: &Progress, bench: Run) 
     Ok(bench.env("NODE_PATH", std::env::join_paths([bullmq, flin])?))
 }
 
+/// Installs the client packages, and passes the locations of their examples to `bench`.
+fn with_examples(workspace: &Workspace, progress: &Progress, bench: Run) -> Result<Run> {
+    let install =
+        |title, language| progress.step(title, |step| Installed::new(workspace, step, language));
+    let go = install("Go package", workers::Language::Go)?;
+    let python = install("Python package", workers::Language::Python)?;
+    let typescript = install("TypeScript package", workers::Language::TypeScript)?;
+
+    let bench = bench.arg("--go").arg(go.program(OPERATIONS));
+    let bench = bench.arg("--python").arg(python.program(OPERATIONS));
+    let bench = bench.arg("--typescript").arg(typescript.program(OPERATIONS));
+    Ok(bench.env("PYTHONPATH", python.python_packages()))
+}
+
 /// Installs BullMQ, and returns the directory that contains it.
 fn install_bullmq(workspace: &Workspace, progress: &Progress) -> Result<PathBuf> {
     let bullmq = Programs::new(workspace, "frameworks", Language::Node)?;
@@ -370,6 +414,9 @@ impl Options {
             local: false,
             redis: false,
             workers: false,
+            commands: false,
+            large: None,
+            interfaces: false,
             elements: false,
             whole_keys: false,
             json: false,

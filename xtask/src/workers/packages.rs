@@ -114,6 +114,11 @@ impl Installed {
         self.programs.join("node_modules")
     }
 
+    /// Returns the directory that contains the Python package and redis-py.
+    pub(crate) fn python_packages(&self) -> PathBuf {
+        self.programs.join("packages")
+    }
+
     /// Runs the package's own tests against the node at `port`.
     pub(super) fn test(&self, workspace: &Workspace, port: u16, log: &Path) -> Result<()> {
         let command = match self.language {
@@ -126,15 +131,23 @@ impl Installed {
         command.dir(package).env("FLIN_URL", url(port)).timeout(TESTS_TIMEOUT).logged(log)
     }
 
+    /// Returns the binary or the script of an example.
+    pub(crate) fn program(&self, name: &str) -> PathBuf {
+        match self.language {
+            Language::Go => self.programs.join("bin").join(name),
+            Language::Python => self.programs.join(format!("{name}.py")),
+            Language::Rust => self.programs.join(name),
+            Language::TypeScript => self.programs.join(format!("{name}.mjs")),
+        }
+    }
+
     /// Prepares a command that runs an example.
     pub(super) fn command(&self, name: &str) -> Run {
+        let program = self.program(name);
         match self.language {
-            Language::Go => run(self.programs.join("bin").join(name)),
-            Language::Python => {
-                python(&self.programs).arg(self.programs.join(format!("{name}.py")))
-            }
-            Language::Rust => run(self.programs.join(name)),
-            Language::TypeScript => run("node").arg(self.programs.join(format!("{name}.mjs"))),
+            Language::Go | Language::Rust => run(program),
+            Language::Python => python(&self.programs).arg(program),
+            Language::TypeScript => run("node").arg(program),
         }
     }
 }
