@@ -8,7 +8,7 @@
 //! A request or reply that does not fit waits in a [`Line`]. Requests arrive piece by piece, so the
 //! memory can be full of incomplete requests that all wait for more. The first in each line
 //! therefore has the *turn*, which lets it exceed the limit until it has freed its memory. Only a
-//! reservation of at most a quarter of the limit may wait, which bounds that excess.
+//! reservation of at most 25% of the limit may wait, which bounds that excess.
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -258,7 +258,7 @@ impl MemoryReservation {
         // A reply is copied when it is encoded, so a large one has to wait until it really fits.
         let may_exceed = matches!(line, Line::Requests) || bytes <= self.memory.bytes_max / 4;
 
-        // A reservation that fits passes on a new turn at once.
+        // A reservation that fits passes on a new turn immediately.
         while !self.resize_if_free(self.bytes() + bytes) {
             if turn.is_none() && clock.monotonic_ms() >= deadline_ms {
                 return Err(self.record_rejection());
@@ -287,9 +287,9 @@ impl MemoryReservation {
         turn.is_some()
     }
 
-    /// Returns whether the client may run more requests without reserving memory first. The reply to
-    /// a write cannot be rejected once the write has run, so a pipeline has to wait when it holds a
-    /// lot of reply data and the client memory is exhausted.
+    /// Returns whether the client may run more requests without reserving memory first. The reply
+    /// to a write cannot be rejected once the write has run, so a pipeline has to wait when it
+    /// holds a lot of reply data and the client memory is exhausted.
     pub(crate) fn allows_more_requests(&self) -> bool {
         self.bytes() <= WRITE_REPLY_ALLOWANCE_BYTES || !self.memory.is_exceeded()
     }

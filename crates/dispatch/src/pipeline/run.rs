@@ -173,8 +173,8 @@ impl Pipeline {
         value
     }
 
-    /// Returns a copy of `request` if it lists keys. Other procedures may depend on when they began,
-    /// as `XREAD` from `$` does, so they cannot run again.
+    /// Returns a copy of `request` if it lists keys. Other procedures may depend on when they
+    /// began, as `XREAD` from `$` does, so they cannot run again.
     fn repeat_listing(&self, request: &LastRequest) -> Option<LastRequest> {
         let LastRequest::Procedure {
             call,

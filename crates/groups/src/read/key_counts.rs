@@ -79,7 +79,8 @@ impl Partitions {
         partitions.iter().zip(&groups).map(count).collect()
     }
 
-    /// Works like [`Partitions::known_key_counts`] for one partition that may be read with `access`.
+    /// Works like [`Partitions::known_key_counts`] for one partition that may be read with
+    /// `access`.
     pub(super) fn known_key_count(
         &self,
         partition: PartitionId,

@@ -226,8 +226,8 @@ impl Broker {
         self.send(&BrokerRequest { publications, ..BrokerRequest::default() });
     }
 
-    /// Resolves once all responsive nodes have received the messages that were published before this
-    /// call.
+    /// Resolves once all responsive nodes have received the messages that were published before
+    /// this call.
     pub(super) fn confirmation(&self) -> impl Future<Output = ()> + use<> {
         join_all(self.open_links().into_iter().map(Link::confirmation)).map(drop)
     }

@@ -86,7 +86,7 @@ impl Link {
         self.settled.send_modify(|settled| *settled = publications.max(*settled));
     }
 
-    /// Records that nobody need wait for the publications so far.
+    /// Ends all waits for the publications so far.
     pub(super) fn settle_all(&self) {
         self.settle(*lock(&self.publications));
     }

@@ -24,7 +24,7 @@ async fn write_waits_for_the_messages_of_an_earlier_transaction_on_its_key() {
     let cluster = TestCluster::start(Layout::TWO_GROUPS).await;
     let ports = [open(&cluster, 1, Mode::Proxy).await, open(&cluster, 2, Mode::Proxy).await];
     let messages = &cluster.node(1).messages;
-    let (lock, neighbor, remote) = (key_in(0), key_in(1), key_in(7));
+    let [lock, neighbor, remote] = [0, 1, 7].map(key_in);
 
     // Node 1 runs the release in its executor, as a slow script, or across both groups.
     let release = "redis.call('PUBLISH', 'news', 1) for _, key in ipairs(KEYS) do \
@@ -66,7 +66,7 @@ async fn write_waits_for_the_messages_of_an_earlier_transaction_on_its_key() {
 async fn blocked_move_gets_the_first_value_although_its_destination_is_locked() {
     let cluster = TestCluster::start(Layout::TWO_GROUPS).await;
     let port = open(&cluster, 1, Mode::Proxy).await;
-    let (source, destination, remote) = (key_in(0), key_in(1), key_in(7));
+    let [source, destination, remote] = [0, 1, 7].map(key_in);
     assert_ne!(partition(&destination), partition(&remote));
     let mut other = Wire::connect(port.address).await;
 

@@ -69,8 +69,8 @@ impl Connection<'_> {
     }
 
     /// Reserves memory for the request that is being received and for the queued transaction, and
-    /// waits if none is free. If that fails, replies that the request was not executed and skips the
-    /// rest of it. Returns whether the request was accepted.
+    /// waits if none is free. If that fails, replies that the request was not executed and skips
+    /// the rest of it. Returns whether the request was accepted.
     pub(super) async fn reserve_request_memory(&mut self) -> io::Result<bool> {
         let request_bytes = self.decoder.request_bytes().max(self.input.len()) as u64;
         if !self.has_large_request {
