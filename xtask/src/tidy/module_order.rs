@@ -40,9 +40,9 @@ const ORDERS: &[(&str, &str)] = &[
     ),
     (
         "groups",
-        "clock, agreed_clock, disk_usage, error, eviction_policy, metrics, batch + dependencies + \
-         executor + handover + installer + mailbox + membership + prefetch + raft + read + \
-         routing + snapshot + wait, transaction, raft_store",
+        "clock, agreed_clock, deliveries, disk_usage, error, eviction_policy, metrics, batch + \
+         dependencies + executor + handover + installer + mailbox + membership + prefetch + \
+         raft + read + routing + snapshot + wait, transaction, raft_store",
     ),
     (
         "node",
