@@ -44,7 +44,7 @@ impl Exec {
     /// changed.
     pub fn run(&self, tx: &mut Tx<'_, '_>) -> Result {
         for (key, version) in &self.watched {
-            match tx.read(Read::Version { key: key.clone() }) {
+            match tx.read(Read::VersionSince { key: key.clone(), version: *version }) {
                 Ok(found) if found == Reply::Int(version.cast_signed()) => {}
                 Ok(_) => return Ok(Value::NullArray),
                 Err(stop) => return stop.into_reply("exec"),

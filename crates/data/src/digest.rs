@@ -6,7 +6,8 @@
 //! - the reply to each write, in order. Reads in a batch change nothing and are excluded;
 //! - the final state of each record that the command changed, in any order. A collection's record
 //!   includes the number and total size of its elements;
-//! - the number of keys in the partition.
+//! - the number of keys in the partition;
+//! - the keys that the command appended to the removal log, in order.
 //!
 //! It excludes engine edits, which depend on run boundaries, and old values, which a replica reads
 //! only if they are cached.
@@ -55,6 +56,11 @@ impl Digest {
     pub(crate) fn with_rows(self, records: impl Iterator<Item = Digest>, keys: u64) -> Digest {
         let sum = records.map(|digest| digest.0).fold(0, u64::wrapping_add);
         self.with_number(6, sum).with_number(7, keys)
+    }
+
+    /// Mixes in the hashes that the command has appended to the removal log.
+    pub(crate) fn with_removals(self, hashes: &[u64]) -> Digest {
+        hashes.iter().fold(self, |digest, hash| digest.with_number(8, *hash))
     }
 
     fn with_number(self, tag: u8, number: u64) -> Digest {

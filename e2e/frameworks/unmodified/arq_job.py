@@ -25,7 +25,8 @@ class Worker:
 async def produce() -> None:
     pool = await create_pool(SERVER)
     for line in sys.stdin:
-        await pool.enqueue_job("record", int(line))
+        job = await pool.enqueue_job("record", int(line))
+        assert job is not None, "arq took the new job for a duplicate"
 
 
 if __name__ == "__main__":

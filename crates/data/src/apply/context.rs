@@ -11,7 +11,7 @@ use crate::apply::unique_ids::UniqueIds;
 use crate::apply::write_buffer::{PartitionBuffer, PartitionKeys, WriteBuffer};
 use crate::digest::Digest;
 use crate::event::{EventLog, KeyEvent};
-use crate::keys::removals::absent_mark;
+use crate::keys::removals::{Removals, Since};
 use crate::keys::{Kind, PartitionState, Record};
 use crate::queue::state::has_several_shards;
 use crate::refusal::Refusal;
@@ -129,10 +129,10 @@ impl PartitionRun {
 
     /// Adds the edits that do not belong to any key in the write buffer, except for the partition's
     /// own record.
-    pub fn finish(&mut self, out: &mut WriteBatch) {
+    pub fn finish(&mut self, reader: &dyn Reader, out: &mut WriteBatch) -> Result<()> {
         self.keys.finish(out);
-        self.ledger.finish(self.partition, out);
         self.intents.finish(out);
+        Removals { reader, partition: self.partition, pending: &self.ledger.removals }.store(out)
     }
 }
 
@@ -182,7 +182,8 @@ impl ApplyContext<'_> {
     pub fn digest(&self) -> Digest {
         let changed = self.buffer.changed_by_entry();
         let records = changed.map(|(key, record)| Digest::from_record(key, record));
-        self.command.replies.with_rows(records, self.buffer.key_count())
+        let digest = self.command.replies.with_rows(records, self.buffer.key_count());
+        digest.with_removals(self.buffer.ledger.logged_removals())
     }
 
     /// Resets the partition's time to the current command's timestamp if it is more than
@@ -201,9 +202,20 @@ impl ApplyContext<'_> {
     /// Returns the [version](crate::operation::Read::Version) of `key`.
     pub fn mark(&mut self, key: &Bytes) -> Result<u64> {
         let mark = self.entry(key)?.record().map(Record::mark);
-        let reader = self.buffer.reader;
-        let buffered = &self.buffer.ledger.removals;
-        mark.map_or_else(|| absent_mark(reader, buffered, self.partition, key, None), Ok)
+        mark.map_or_else(|| self.removals().absent_mark(key, None), Ok)
+    }
+
+    /// Returns whether `key` is known to be unchanged since it had the version `mark`.
+    pub fn is_unchanged(&mut self, key: &Bytes, mark: u64) -> Result<bool> {
+        match self.entry(key)?.record().map(Record::mark) {
+            Some(current) => Ok(current == mark),
+            None => Ok(self.removals().since(key, None, mark)? == Since::Unchanged),
+        }
+    }
+
+    fn removals(&self) -> Removals<'_> {
+        let pending = &self.buffer.ledger.removals;
+        Removals { reader: self.buffer.reader, partition: self.partition, pending }
     }
 
     /// Returns the partition's time, which is the latest timestamp of any command.

@@ -10,7 +10,7 @@ use crate::keys::{Kind, Record};
 use crate::stream::layout::StreamState;
 use crate::transaction::change::KeyChange;
 use flin_storage::engine::Result;
-use flin_storage::ids::Timestamp;
+use flin_storage::ids::{FeatureLevel, Timestamp};
 
 impl PartitionBuffer<'_> {
     /// Applies a change to a key that is still in the state in which the transaction read it.
@@ -29,6 +29,12 @@ impl PartitionBuffer<'_> {
             return Ok(());
         };
 
+        if entry.ledger.level >= FeatureLevel::SIXTH
+            && entry.record().is_some_and(|old| old.is_due(now))
+        {
+            // A client may have watched the key as expired, and expects that removal in the log.
+            entry.ledger.note_removal(&key, None);
+        }
         if clears && entry.record().is_some_and(|old| is_another_stream(old, &record)) {
             entry.note_deleted_stream();
         }

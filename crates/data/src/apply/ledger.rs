@@ -1,15 +1,12 @@
 //! The bookkeeping that accompanies every record change from feature level 3: the record's version
-//! and namespace, the partition's size, and the removal stamps.
-
-use std::collections::BTreeMap;
+//! and namespace, the partition's size, and its removals.
 
 use bytes::Bytes;
 
 use crate::database::Database;
-use crate::keys::removals::{ALL_KEYS, bucket_of, expiry_stamp};
-use crate::keys::{DataSize, EngineKey};
-use flin_storage::engine::{Edit, WriteBatch};
-use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Timestamp};
+use crate::keys::DataSize;
+use crate::keys::removals::PendingRemovals;
+use flin_storage::ids::{FeatureLevel, LogIndex, Timestamp};
 
 /// A version consists of the log entry's index followed by this many bits, which count the writes
 /// within the entry.
@@ -45,8 +42,10 @@ pub(crate) struct Ledger {
     namespaces: (LogIndex, u32),
     /// The partition's time.
     pub(super) now: Timestamp,
-    /// The removal stamps that the run has written, by bucket.
-    pub removals: BTreeMap<u16, u64>,
+    /// The removals of the run.
+    pub removals: PendingRemovals,
+    /// The number of removals that the run had logged when the current command began.
+    earlier_removals: usize,
     /// The streams that the current command has deleted. They are tracked at every level.
     pub deleted_streams: DeletedStreams,
 }
@@ -60,6 +59,7 @@ impl Ledger {
     pub fn begin_command(&mut self, level: FeatureLevel, index: LogIndex, keys: u64) {
         self.version = (level >= FeatureLevel::THIRD).then_some(index.0 << WRITE_BITS);
         (self.level, self.namespaces) = (level, (index, 0));
+        self.earlier_removals = self.removals.hashes().len();
         self.deleted_streams = DeletedStreams::default();
         if !self.tracks_size() {
             self.size = DataSize::default();
@@ -93,12 +93,11 @@ impl Ledger {
     }
 
     pub fn note_removal(&mut self, key: &[u8], expires: Option<Timestamp>) {
-        if let Some(version) = self.version
-            && !self.is_embedded
-        {
-            let expired = expires.filter(|at| *at <= self.now);
-            self.removals
-                .insert(bucket_of(key), expired.map_or(version, |at| expiry_stamp(key, at)));
+        let Some(version) = self.version.filter(|_| !self.is_embedded) else { return };
+        if self.level >= FeatureLevel::SIXTH {
+            self.removals.log(key);
+        } else {
+            self.removals.stamp_bucket(key, version, expires.filter(|at| *at <= self.now));
         }
     }
 
@@ -107,16 +106,18 @@ impl Ledger {
         if let Some(version) = self.version
             && !self.is_embedded
         {
-            self.removals.insert(ALL_KEYS, version);
+            self.removals.stamp_flush(version);
             self.size = DataSize::EMPTY;
         }
     }
 
-    /// Adds the edits that bring the engine up to date.
-    pub fn finish(&self, partition: PartitionId, out: &mut WriteBatch) {
-        for (bucket, stamp) in &self.removals {
-            let key = EngineKey::Removal(*bucket).to_bytes(partition);
-            out.edits.push(Edit::Put { key, value: Bytes::copy_from_slice(&stamp.to_be_bytes()) });
-        }
+    /// Discards the removals of the run.
+    pub fn forget_removals(&mut self) {
+        (self.removals, self.earlier_removals) = Default::default();
+    }
+
+    /// Returns the hashes that the current command has appended to the removal log.
+    pub fn logged_removals(&self) -> &[u64] {
+        &self.removals.hashes()[self.earlier_removals..]
     }
 }

@@ -156,7 +156,7 @@ impl<'a> Apply<'a> {
     /// Works like [`Apply::entry`] for an entry of an embedded database, which differs from a
     /// node's entry of the same level in two ways (docs/internals/embedded.md):
     ///
-    /// - It maintains neither the partition's size nor the removal stamps.
+    /// - It maintains neither the partition's size nor its removals.
     /// - Its queues keep the behaviour that the library documents for failed messages.
     ///
     /// Entries of the first level predate these rules.
@@ -230,7 +230,9 @@ impl<'a> Apply<'a> {
 
     /// Adds the run's rows to `out`, and returns the run's partitions.
     fn finish_rows(mut self, out: &mut WriteBatch) -> Result<Vec<Option<Box<PartitionRun>>>> {
-        self.partitions.iter_mut().flatten().for_each(|run| run.finish(out));
+        for run in self.partitions.iter_mut().flatten() {
+            run.finish(self.reader, out)?;
+        }
         self.buffer.finish(self.reader, out)?;
         Ok(self.partitions)
     }

@@ -11,7 +11,7 @@
 //!   M  the partition's own record -> PartitionState
 //!   P  intents:       transaction, number of the row -> a part of its changes, while it is
 //!                     prepared
-//!   R  removals:      bucket of keys (2 bytes, big endian) -> stamp of its last removal, for WATCH
+//!   R  removals:      row number (2 bytes, big endian) -> a stamp or a part of the removal log
 //!   S  standby:       nothing -> the cursor; offset (8 bytes, big endian) -> a piece of the
 //!                     staged log
 //!   T  expiry index:  expiry (8 bytes, big endian) user key -> nothing; for a collection as `H`

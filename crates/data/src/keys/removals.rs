@@ -1,65 +1,249 @@
 //! Lets `WATCH` detect that an absent key existed at some point in the meantime.
 //!
-//! An absent key has no record that could hold a version. Instead, a partition's keys are divided
-//! into buckets, and from feature level 3, each removal writes a new stamp to its bucket's row. The
-//! version of an absent key is derived from that stamp and the stamp of the last flush. The version
-//! therefore also changes when another key in the same bucket is removed. Each bucket holds one in
-//! 4,096 of the partition's keys.
+//! An absent key has no record that could hold a version, so a partition keeps track of removals.
+//!
+//! From feature level 6, each removal appends the key's hash to the partition's removal log, and
+//! the version of an absent key is a position in that log. The key is unchanged if the log does not
+//! contain its hash behind that position. The log keeps the last [`HISTORY`] hashes, in a ring of
+//! chunks. Its head row holds the log's length and the chunk that is not full yet.
+//!
+//! At feature levels 3 to 5, each removal writes a new stamp to one of 4,096 buckets instead, which
+//! changes the versions of all absent keys in that bucket. A flush writes a stamp at every level.
 
 use std::collections::BTreeMap;
 
-use xxhash_rust::xxh3::xxh3_64_with_seed;
+use bytes::Bytes;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use crate::database::Database;
 use crate::keys::{EngineKey, Record, hash_of, unreadable_record};
-use flin_storage::engine::{Reader, Result};
+use flin_storage::engine::{Edit, Reader, Result, WriteBatch};
 use flin_storage::ids::{PartitionId, Timestamp};
 
+/// The number of buckets, which are the first rows.
 const BUCKETS: u64 = 4096;
 
-/// The bucket to which a flush writes its stamp.
-pub(crate) const ALL_KEYS: u16 = u16::MAX;
+/// The first row of the ring.
+const RING_ROW: u16 = 0x8000;
 
-/// The bucket of all receipts, whose expiry must not abort the transactions of clients.
-const RECEIPTS: u16 = u16::MAX - 1;
+/// The log's head row.
+const HEAD_ROW: u16 = u16::MAX - 1;
 
-pub(crate) fn bucket_of(key: &[u8]) -> u16 {
-    if Database::is_receipt_key(key) {
-        return RECEIPTS;
+/// The row to which a flush writes its stamp.
+const FLUSH_ROW: u16 = u16::MAX;
+
+const CHUNK_HASHES: u64 = 32;
+const RING_CHUNKS: u64 = 2048;
+
+/// The number of removals in a partition across which an absent key can be watched.
+const HISTORY: u64 = CHUNK_HASHES * RING_CHUNKS;
+
+/// The version of an absent key adds its log position, shifted by this many bits, to its stamps.
+/// The lowest bit is unused, because a `Prepare` carries version 0 as 1.
+const POSITION_SHIFT: u32 = 2;
+
+/// The bit of a version that says that the key has expired, but its removal is not logged yet.
+const EXPIRED: u64 = 0b10;
+
+/// What has happened to a key since it had a given version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Since {
+    Unchanged,
+    Changed,
+    /// The key is absent, and the log no longer reaches back to the version.
+    Unknown,
+}
+
+/// The removals of a run, which are not in the engine yet.
+#[derive(Default)]
+pub(crate) struct PendingRemovals {
+    /// The new stamps, by row.
+    stamps: BTreeMap<u16, u64>,
+    /// The hashes to append to the log.
+    hashes: Vec<u64>,
+}
+
+impl PendingRemovals {
+    /// The pending removals of a reader that is not part of a run.
+    pub const NONE: &'static Self = &Self { stamps: BTreeMap::new(), hashes: Vec::new() };
+
+    /// Appends a removed key to the log.
+    pub fn log(&mut self, key: &[u8]) {
+        self.hashes.push(xxh3_64(key));
     }
+
+    /// Returns the hashes that the run has logged.
+    pub fn hashes(&self) -> &[u64] {
+        &self.hashes
+    }
+
+    /// Stamps the bucket of a key that the write with `version` removes, or that has `expired`.
+    pub fn stamp_bucket(&mut self, key: &[u8], version: u64, expired: Option<Timestamp>) {
+        self.stamps.insert(bucket_of(key), expired.map_or(version, |at| expiry_stamp(key, at)));
+    }
+
+    /// Records that the write with `version` has removed all keys.
+    pub fn stamp_flush(&mut self, version: u64) {
+        self.stamps.insert(FLUSH_ROW, version);
+    }
+}
+
+/// The removals of a partition: those in `reader`, followed by the `pending` ones.
+pub(crate) struct Removals<'a> {
+    pub reader: &'a dyn Reader,
+    pub partition: PartitionId,
+    pub pending: &'a PendingRemovals,
+}
+
+/// The content of the head row.
+#[derive(Default)]
+struct Head {
+    /// The number of hashes that were ever logged.
+    length: u64,
+    /// The hashes behind the last full chunk.
+    tail: Vec<u64>,
+}
+
+impl Removals<'_> {
+    /// Returns the version of a key that has no record or has an `expired` record. The version is 0
+    /// below feature level 3.
+    pub fn absent_mark(&self, key: &[u8], expired: Option<&Record>) -> Result<u64> {
+        let length = self.head()?.length + self.pending.hashes.len() as u64;
+        if length == 0
+            && let Some(Record { version: Some(_), expires: Some(at), .. }) = expired
+        {
+            return self.with_flush_stamp(expiry_stamp(key, *at));
+        }
+
+        let flag = if length > 0 && expired.is_some() { EXPIRED } else { 0 };
+        Ok(self.base(key)?.wrapping_add(length << POSITION_SHIFT | flag))
+    }
+
+    /// Returns what has happened since `mark` to a key that has no record or an `expired` record.
+    pub fn since(&self, key: &[u8], expired: Option<&Record>, mark: u64) -> Result<Since> {
+        if self.absent_mark(key, expired)?.max(1) == mark.max(1) {
+            return Ok(Since::Unchanged);
+        }
+
+        // The position is far behind the log's end if `mark` is the hash of a record, or if one of
+        // the key's stamps has changed.
+        let head = self.head()?;
+        let length = head.length + self.pending.hashes.len() as u64;
+        let offset = mark.wrapping_sub(self.base(key)?);
+        let position = offset >> POSITION_SHIFT;
+        if position > length {
+            return Ok(Since::Changed);
+        }
+        if length - position > HISTORY {
+            return Ok(Since::Unknown);
+        }
+
+        // An expired record counts as removed, so logging its removal later changes nothing.
+        let removals = self.count(&head, xxh3_64(key), position)? + usize::from(expired.is_some());
+        let expected = usize::from(offset & EXPIRED != 0);
+        Ok(if removals == expected { Since::Unchanged } else { Since::Changed })
+    }
+
+    /// Adds the edits that store the pending removals. The resulting rows do not depend on how the
+    /// removals were divided into runs.
+    pub fn store(&self, out: &mut WriteBatch) -> Result<()> {
+        let mut put = |row, numbers: &[u64]| {
+            let value: Vec<u8> = numbers.iter().flat_map(|number| number.to_be_bytes()).collect();
+            let key = EngineKey::Removal(row).to_bytes(self.partition);
+            out.edits.push(Edit::Put { key, value: Bytes::from(value) });
+        };
+
+        for (row, stamp) in &self.pending.stamps {
+            put(*row, &[*stamp]);
+        }
+        if self.pending.hashes.is_empty() {
+            return Ok(());
+        }
+
+        let Head { length, tail: mut hashes } = self.head()?;
+        hashes.extend(&self.pending.hashes);
+        let (chunks, tail) = hashes.as_chunks::<{ CHUNK_HASHES as usize }>();
+        let overwritten = chunks.len().saturating_sub(RING_CHUNKS as usize);
+        for (number, chunk) in (length / CHUNK_HASHES..).zip(chunks).skip(overwritten) {
+            put(ring_row(number), chunk);
+        }
+
+        put(HEAD_ROW, &[&[length + self.pending.hashes.len() as u64], tail].concat());
+        Ok(())
+    }
+
+    /// Returns how often the log contains `hash` from `position` on.
+    fn count(&self, head: &Head, hash: u64, position: u64) -> Result<usize> {
+        let count_in = |hashes: &[u64], first: u64| {
+            let later = hashes.iter().skip(position.saturating_sub(first) as usize);
+            later.filter(|logged| **logged == hash).count()
+        };
+
+        let full_chunks = head.length / CHUNK_HASHES;
+        let mut count = count_in(&head.tail, full_chunks * CHUNK_HASHES);
+        count += count_in(&self.pending.hashes, head.length);
+        for number in position / CHUNK_HASHES..full_chunks {
+            let chunk = self.row(ring_row(number))?;
+            if chunk.len() as u64 != CHUNK_HASHES {
+                return Err(unreadable_record(self.partition));
+            }
+            count += count_in(&chunk, number * CHUNK_HASHES);
+        }
+        Ok(count)
+    }
+
+    /// Returns the part of an absent key's version that comes from stamps.
+    fn base(&self, key: &[u8]) -> Result<u64> {
+        self.with_flush_stamp(self.stamp(bucket_of(key))?)
+    }
+
+    fn with_flush_stamp(&self, stamp: u64) -> Result<u64> {
+        Ok(match (stamp, self.stamp(FLUSH_ROW)?) {
+            (0, 0) => 0,
+            (stamp, flush) => xxh3_64_with_seed(&stamp.to_be_bytes(), flush),
+        })
+    }
+
+    fn stamp(&self, row: u16) -> Result<u64> {
+        if let Some(stamp) = self.pending.stamps.get(&row) {
+            return Ok(*stamp);
+        }
+        match self.row(row)?[..] {
+            [] => Ok(0),
+            [stamp] => Ok(stamp),
+            _ => Err(unreadable_record(self.partition)),
+        }
+    }
+
+    fn head(&self) -> Result<Head> {
+        match &self.row(HEAD_ROW)?[..] {
+            [] => Ok(Head::default()),
+            [length, tail @ ..] if tail.len() as u64 == length % CHUNK_HASHES => {
+                Ok(Head { length: *length, tail: tail.to_vec() })
+            }
+            _ => Err(unreadable_record(self.partition)),
+        }
+    }
+
+    /// Returns the numbers in a row, or none if the row does not exist.
+    fn row(&self, row: u16) -> Result<Vec<u64>> {
+        let bytes = self.reader.get(&EngineKey::Removal(row).to_bytes(self.partition))?;
+        match bytes.unwrap_or_default().as_chunks() {
+            (numbers, []) => Ok(numbers.iter().copied().map(u64::from_be_bytes).collect()),
+            _ => Err(unreadable_record(self.partition)),
+        }
+    }
+}
+
+fn ring_row(chunk: u64) -> u16 {
+    RING_ROW + (chunk % RING_CHUNKS) as u16
+}
+
+fn bucket_of(key: &[u8]) -> u16 {
     (hash_of(key) % BUCKETS) as u16
 }
 
-/// Returns the removal stamp for an expired key. The stamp is known before the record is removed,
-/// so the removal itself does not change the key's version.
-pub(crate) fn expiry_stamp(key: &[u8], expires: Timestamp) -> u64 {
+/// Returns the bucket stamp for an expired key. The stamp is known before the record is removed, so
+/// the removal itself does not change the key's version.
+fn expiry_stamp(key: &[u8], expires: Timestamp) -> u64 {
     xxh3_64_with_seed(key, expires.0)
-}
-
-/// Returns the version of a key that has no record or has an `expired` record. The version is 0
-/// below feature level 3. `buffered` contains the stamps that are not in `reader` yet.
-pub(crate) fn absent_mark(
-    reader: &dyn Reader,
-    buffered: &BTreeMap<u16, u64>,
-    partition: PartitionId,
-    key: &[u8],
-    expired: Option<&Record>,
-) -> Result<u64> {
-    let stamp = |bucket| -> Result<u64> {
-        if let Some(stamp) = buffered.get(&bucket) {
-            return Ok(*stamp);
-        }
-        let row = reader.get(&EngineKey::Removal(bucket).to_bytes(partition))?;
-        let Some(row) = row else { return Ok(0) };
-        row[..].try_into().map(u64::from_be_bytes).map_err(|_| unreadable_record(partition))
-    };
-
-    let own = match expired {
-        Some(Record { version: Some(_), expires: Some(at), .. }) => expiry_stamp(key, *at),
-        _ => stamp(bucket_of(key))?,
-    };
-    Ok(match (own, stamp(ALL_KEYS)?) {
-        (0, 0) => 0,
-        (own, flush) => xxh3_64_with_seed(&own.to_be_bytes(), flush),
-    })
 }

@@ -20,6 +20,7 @@ impl Read {
             | Read::Json { key }
             | Read::Type { key }
             | Read::Version { key }
+            | Read::VersionSince { key, .. }
             | Read::Members { key, .. }
             | Read::Queue { key, .. }
             | Read::Await { key, .. }

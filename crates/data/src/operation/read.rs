@@ -53,11 +53,13 @@ pub enum Read {
     Ttl { key: Bytes, unit: TtlUnit, absolute: bool } = 7,
     /// Returns `Type`: the key's data type.
     Type { key: Bytes } = 8,
-    /// Returns `Int`: the key's version, a hash of its record that
-    /// [`Write::IfUnchanged`](super::Write::IfUnchanged) uses to detect changes. Below feature
-    /// level 3, the version of an absent key is 0. At level 3 and above, it changes each time the
-    /// key is removed.
+    /// Returns `Int`: the key's version, which is a hash of its record. Below feature level 3, the
+    /// version of an absent key is 0. At level 3 and above, it changes each time the key is
+    /// removed, and also when other keys are.
     Version { key: Bytes } = 18,
+    /// Returns `Int`: `version` if the key has not changed since it had that version, and its
+    /// current version otherwise. Only nodes that support feature level 6 can decode this read.
+    VersionSince { key: Bytes, version: u64 } = 42,
     /// Returns `Int`: the number of keys in database 0.
     Count = 9,
     /// Returns `Keys`: the matching keys in database 0, starting at the hash `position`. Keys are

@@ -156,6 +156,9 @@ fn serve(view: &PartitionView<'_>, read: &Read) -> ReadResult {
             Reply::Type(view.record_without_value(key)?.map(|(record, _)| record.kind))
         }
         Read::Version { key } => Reply::Int(view.mark(key)?.cast_signed()),
+        Read::VersionSince { key, version } => {
+            Reply::Int(view.mark_since(key, *version)?.cast_signed())
+        }
         Read::Count => Reply::from_count(view.key_count(Database::DEFAULT)?),
         Read::Database(read) => view.read_databases(read)?,
         Read::ScanByHash { position, count, pattern, kind } => {

@@ -1,9 +1,7 @@
 //! The view of a partition that the reads of all data types share.
 
-use std::collections::BTreeMap;
-
 use crate::apply::write_buffer::PartitionBuffer;
-use crate::keys::removals::absent_mark;
+use crate::keys::removals::{PendingRemovals, Removals, Since};
 use crate::keys::{EngineKey, Kind, PartitionState, Record, indexes};
 use crate::refusal::Refusal;
 use crate::reply::Reply;
@@ -78,12 +76,27 @@ impl<'a> PartitionView<'a> {
     pub fn mark(&self, key: &[u8]) -> ReadResult<u64> {
         match self.stored_record(key)? {
             Some(record) if !self.has_expired(record.expires)? => Ok(record.mark()),
-            expired => {
-                let none = BTreeMap::new();
-                let buffered = self.buffer.map_or(&none, |buffer| &buffer.ledger.removals);
-                Ok(absent_mark(self.reader, buffered, self.partition, key, expired.as_ref())?)
-            }
+            expired => Ok(self.removals().absent_mark(key, expired.as_ref())?),
         }
+    }
+
+    /// Returns `mark` if the key is unchanged since it had that version, and its version otherwise.
+    pub fn mark_since(&self, key: &[u8], mark: u64) -> ReadResult<u64> {
+        let expired = match self.stored_record(key)? {
+            Some(record) if !self.has_expired(record.expires)? => return Ok(record.mark()),
+            expired => expired,
+        };
+
+        match self.removals().since(key, expired.as_ref(), mark)? {
+            Since::Unchanged => Ok(mark),
+            Since::Changed => Ok(self.removals().absent_mark(key, expired.as_ref())?),
+            Since::Unknown => Err(Refusal::WatchedTooLong.into()),
+        }
+    }
+
+    fn removals(&self) -> Removals<'_> {
+        let pending = self.buffer.map_or(PendingRemovals::NONE, |buffer| &buffer.ledger.removals);
+        Removals { reader: self.reader, partition: self.partition, pending }
     }
 
     fn stored_record(&self, key: &[u8]) -> Result<Option<Record>, EngineError> {

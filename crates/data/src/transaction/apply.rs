@@ -7,7 +7,7 @@ use crate::apply::context::ApplyContext;
 use crate::reply::Reply;
 use crate::transaction::all_keys::{self, ALL_KEYS};
 use crate::transaction::change::KeyChange;
-use crate::transaction::operation::{NEVER_REMOVED, Prepare, Status, TransactionWrite, Vote};
+use crate::transaction::operation::{Prepare, Status, TransactionWrite, Vote};
 use crate::transaction::table::{KeySet, Participation, Phase, TransactionId, TransactionTable};
 use crate::transaction::{flush, staging};
 use flin_storage::engine::Result;
@@ -180,7 +180,7 @@ fn is_unchanged(context: &mut ApplyContext<'_>, share: &Prepare) -> Result<bool>
             || entry.record().is_none_or(|record| record.kind.is_always_versioned());
         let is_same = match *mark {
             0 => entry.record().is_none(),
-            mark => context.mark(key)?.max(NEVER_REMOVED) == mark,
+            mark => context.is_unchanged(key, mark)?,
         };
         if !has_version || !is_same {
             return Ok(is_active(Bug::SkipValidation));

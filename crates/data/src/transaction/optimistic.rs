@@ -256,11 +256,14 @@ impl Scope for OptimisticTxn {
     }
 
     fn read(&mut self, partition: PartitionId, read: Read, call: Call<'_>) -> Result<Reply, Abort> {
-        if let Read::Version { key } = read {
-            return self.mark(key, call).map(|mark| Reply::Int(mark.cast_signed()));
+        match read {
+            Read::Version { key } => Ok(Reply::Int(self.mark(key, call)?.cast_signed())),
+            Read::VersionSince { key, version } => self.version_since(key, version, call),
+            read => {
+                let read = Write::Ask(read);
+                self.write(partition, &read.keys(), read, call)
+            }
         }
-        let read = Write::Ask(read);
-        self.write(partition, &read.keys(), read, call)
     }
 
     fn read_committed(
@@ -346,6 +349,33 @@ impl OptimisticTxn {
         let absent = share.read_set.absent_marks.get(&key).copied();
         share.watched.extend(absent.map(|mark| (key, mark)));
         Ok(existing.or(absent).unwrap_or(0))
+    }
+
+    /// Answers [`Read::VersionSince`].
+    fn version_since(
+        &mut self,
+        key: Bytes,
+        version: u64,
+        mut call: Call<'_>,
+    ) -> Result<Reply, Abort> {
+        let current = self.mark(key.clone(), call.reborrow())?;
+        let (is_absent, has_changed) =
+            self.run(slice::from_ref(&key), false, call.reborrow(), |context| {
+                Ok((context.buffer.is_absent(&key), context.buffer.has_changed(&key)))
+            })?;
+
+        if is_absent && has_changed {
+            // The transaction's own removal has no version yet.
+            return Ok(Reply::Int(!version.cast_signed()));
+        }
+        if current == version || !is_absent || self.level < FeatureLevel::SIXTH {
+            return Ok(Reply::Int(current.cast_signed()));
+        }
+
+        // The leader checks the time from `version` until now, because a replica may not have
+        // reached `version` yet. The commit checks the time from `current` on.
+        let partition = self.partitioner.partition_of(&key);
+        call.source.read(partition, Read::VersionSince { key, version })
     }
 
     fn has_record(&self, partition: PartitionId, key: &Bytes) -> bool {

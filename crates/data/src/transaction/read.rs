@@ -17,7 +17,7 @@ use crate::transaction::fetch::{Fetch, Rows};
 use crate::transaction::operation::{NEVER_REMOVED, Prepare, TransactionRead};
 use crate::transaction::table::{Participation, TransactionTable};
 use flin_storage::engine::Result;
-use flin_storage::ids::LogIndex;
+use flin_storage::ids::{FeatureLevel, LogIndex};
 
 /// The size up to which [`Fetch::Header`] returns a value anyway.
 const SHORT_VALUE_BYTES: usize = 64;
@@ -53,9 +53,12 @@ fn blocks(transaction: &Participation, read: &Read) -> bool {
 impl Prepare {
     /// Returns the reads that validate this `Prepare`, along with the replies that they produce if
     /// no key has changed since the transaction read it.
-    pub fn checks(&self) -> (Vec<Read>, Vec<Reply>) {
+    pub fn checks(&self, level: FeatureLevel) -> (Vec<Read>, Vec<Reply>) {
         let check = |(key, mark): (Bytes, u64)| match mark {
             0 => (Read::Exists { keys: vec![key] }, Reply::Int(0)),
+            version if level >= FeatureLevel::SIXTH => {
+                (Read::VersionSince { key, version }, Reply::Int(version.cast_signed()))
+            }
             NEVER_REMOVED => (Read::Version { key }, Reply::Int(0)),
             mark => (Read::Version { key }, Reply::Int(mark.cast_signed())),
         };

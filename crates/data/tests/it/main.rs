@@ -27,6 +27,7 @@ mod queue_life;
 mod queues;
 mod receipts;
 mod recorded_logs;
+mod removal_log;
 mod removed;
 mod replies;
 mod results;

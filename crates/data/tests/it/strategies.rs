@@ -378,6 +378,7 @@ pub fn any_read() -> impl Strategy<Value = Read> {
         1 => (key(), stream_read()).prop_map(|(key, read)| Read::Stream { key, read }),
         1 => (key(), topic_read()).prop_map(|(key, read)| Read::Topic { key, read }),
         1 => key().prop_map(|key| Read::Version { key }),
+        1 => (key(), 0..8u64).prop_map(|(key, version)| Read::VersionSince { key, version }),
         1 => (key(), any::<u32>(), any::<bool>()).prop_map(|(key, count, dead)| {
             let read = if dead { QueueRead::Dead { count } } else { QueueRead::Peek { count } };
             Read::Queue { key, read }

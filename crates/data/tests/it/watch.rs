@@ -101,7 +101,7 @@ fn key_created_and_deleted_in_a_transaction_fails_only_prepares_that_watch_it() 
         let reply = txn.transaction(&partition).read(read.clone());
         assert_eq!(reply, Ok(partition.read(NOW, read)));
         let (_, prepare) = txn.into_commit().unwrap().prepares.pop_first().unwrap();
-        let (reads, expected) = prepare.checks();
+        let (reads, expected) = prepare.checks(partition.level);
         assert_eq!(partition.read(NOW, &reads[0]), expected[0]);
 
         let (_, other) = run(&partition, vec![set(), delete("k")]);

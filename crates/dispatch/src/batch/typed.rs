@@ -40,7 +40,8 @@ impl TypedRequest {
     /// Returns whether the request does nothing but read the versions of keys.
     pub(super) fn only_reads_versions(&self) -> bool {
         let Operations::Reads(reads) = &self.operations else { return false };
-        self.conditions.is_empty() && reads.iter().all(|read| matches!(read, Read::Version { .. }))
+        let is_version = |read| matches!(read, &Read::Version { .. } | &Read::VersionSince { .. });
+        self.conditions.is_empty() && reads.iter().all(is_version)
     }
 
     pub(super) fn size_bytes(&self) -> usize {

@@ -18,6 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use flin_data::operation::{Read, Reply};
 use flin_groups::routing::requests::{BatchResult, Operations, Requests as _, Topology};
+use flin_storage::ids::FeatureLevel;
 use flin_storage::mutant::{Bug, is_active};
 
 use super::{Keyspace, OperationError, Result, single_reply};
@@ -45,11 +46,9 @@ impl VersionCheck {
 
     /// Returns the requests that must precede the reads in their batch.
     pub(crate) fn requests(&self) -> Vec<Operations> {
-        let read = |key: &Bytes| match is_active(Bug::IgnoreRemovalStamps) {
-            true => Read::Get { key: key.clone() },
-            false => Read::Version { key: key.clone() },
-        };
-        self.0.iter().map(|keys| Operations::Reads(keys.iter().map(read).collect())).collect()
+        let request =
+            |keys: &Vec<Bytes>| Operations::Reads(keys.iter().map(read_version).collect());
+        self.0.iter().map(request).collect()
     }
 
     /// Reads the versions again, and returns the keys that are known to be unchanged. `before` has
@@ -63,10 +62,24 @@ impl VersionCheck {
             return self.0.iter().flatten().cloned().collect();
         }
 
+        let before = self.0.iter().zip(before);
+        let before: Vec<_> = before.filter_map(|(keys, read)| Some((keys, read.ok()?))).collect();
+
+        let is_exact = keyspace.services.router.topology().allows(FeatureLevel::SIXTH);
+        let read_again = |(key, before): (&Bytes, &Reply)| match before {
+            Reply::Int(version) if is_exact => {
+                Read::VersionSince { key: key.clone(), version: version.cast_unsigned() }
+            }
+            _ => read_version(key),
+        };
+        let requests = before.iter().map(|(keys, versions)| {
+            Operations::Reads(keys.iter().zip(versions).map(read_again).collect())
+        });
+        let after = keyspace.run_each(requests.collect()).await;
+
         let mut unchanged = BTreeSet::new();
-        let after = keyspace.run_each(self.requests()).await;
-        for ((keys, before), after) in self.0.iter().zip(before).zip(after) {
-            let (Ok(before), Ok(after)) = (before, after) else { continue };
+        for ((keys, before), after) in before.into_iter().zip(after) {
+            let Ok(after) = after else { continue };
             for ((key, before), after) in keys.iter().zip(before).zip(after) {
                 if before == after && !matches!(before, Reply::Refused(_)) {
                     unchanged.insert(key.clone());
@@ -74,6 +87,13 @@ impl VersionCheck {
             }
         }
         unchanged
+    }
+}
+
+fn read_version(key: &Bytes) -> Read {
+    match is_active(Bug::IgnoreRemovalStamps) {
+        true => Read::Get { key: key.clone() },
+        false => Read::Version { key: key.clone() },
     }
 }
 

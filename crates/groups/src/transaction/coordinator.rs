@@ -406,7 +406,8 @@ impl<R: Requests> Coordinator<R> {
     /// partition needs no log entry, because it takes effect at an instant when all its keys still
     /// match what it read.
     async fn validate(&self, partition: PartitionId, prepare: &Prepare) -> Result<()> {
-        let (reads, expected) = prepare.checks();
+        let level = self.participants.requests.topology().entry_feature_level();
+        let (reads, expected) = prepare.checks(level);
         let found =
             self.participants.requests.read(partition, reads).await.map_err(definite_failure)?;
         if found == expected { Ok(()) } else { Err(Failure::Aborted(Abort::Conflict)) }

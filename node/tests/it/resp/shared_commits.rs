@@ -225,6 +225,7 @@ async fn watch_in_a_pipeline_sees_the_earlier_writes_and_guards_against_the_late
             format!("SET a 1 => OK\nWATCH a b => OK\nGET a => \"1\"\n{commits}"),
             format!("DEL a => :1\nWATCH a => OK\nGET a => nil\n{commits}"),
             format!("WATCH a => OK\nSET a 1 => OK\n{aborts}"),
+            format!("WATCH c => OK\nSET c 1 => OK\nDEL c => :1\n{aborts}"),
             format!("WATCH a => OK\nSET a 1 => OK\nWATCH b => OK\n{aborts}"),
             format!("WATCH a => OK\nUNWATCH => OK\nSET a 1 => OK\n{commits}"),
             format!("WATCH a => OK\nMULTI => OK\nDISCARD => OK\nSET a 1 => OK\n{commits}"),

@@ -123,6 +123,26 @@ async fn nothing_is_executed_if_a_watched_key_has_changed() {
     assert_eq!(one.query("EXEC").await, r#"["7"]"#);
 }
 
+/// arq takes a null reply to mean that its job exists already, and drops the job.
+#[tokio::test]
+async fn removal_of_other_keys_does_not_abort_the_watch_of_an_absent_key() {
+    let (_cluster, port) = proxy().await;
+    let [mut one, mut other] =
+        [Wire::connect(port.address).await, Wire::connect(port.address).await];
+    let keys: Vec<_> = (0..20_000).map(|number| format!("{{t}}{number}")).collect();
+
+    for (key, done) in [("{t}job", true), ("{t}12345", false)] {
+        assert_eq!(one.query(&format!("WATCH {key}")).await, "OK");
+        for keys in keys.chunks(2_000) {
+            assert_eq!(other.query(&format!("MSET {} 1", keys.join(" 1 "))).await, "OK");
+            assert_eq!(other.query(&format!("DEL {}", keys.join(" "))).await, ":2000");
+        }
+
+        let reply = if done { "[OK]" } else { "[nil]" };
+        one.check_pipeline(&format!("MULTI => OK\nSET {key} 1 => QUEUED\nEXEC => {reply}")).await;
+    }
+}
+
 #[tokio::test]
 async fn whole_transaction_can_be_pipelined() {
     let (_cluster, port) = proxy().await;

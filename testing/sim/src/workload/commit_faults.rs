@@ -188,7 +188,9 @@ impl FaultInjector {
 /// `Forget` has no step of its own, because it is sent along with other writes.
 fn step_and_fault_percent(operations: &Operations) -> (&'static str, u64) {
     match operations {
-        Operations::Reads(reads) if matches!(reads[..], [Read::Version { .. }, ..]) => {
+        Operations::Reads(reads)
+            if matches!(reads[..], [Read::Version { .. } | Read::VersionSince { .. }, ..]) =>
+        {
             ("validate", 50)
         }
         Operations::Reads(_) => ("fetch", 4),
