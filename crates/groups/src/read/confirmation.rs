@@ -39,15 +39,17 @@
 //!
 //! A read that cannot be confirmed in this way uses a read index, which also reports the errors.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use flin_proto::peer::{ReplicaTerm, TermQuestion};
 use flin_storage::feature_level::FeatureLevel;
-use flin_storage::ids::{NodeId, PartitionId};
+use flin_storage::ids::{GroupId, NodeId, PartitionId};
 use flin_storage::mutex::lock;
 use futures::StreamExt;
+use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use tokio::sync::oneshot;
 
@@ -110,6 +112,25 @@ impl Partitions {
         }
         let (standing, role) = self.lease(partition)?.standing()?;
         standing.has_majority(terms).then_some(LeadershipProof(role))
+    }
+
+    /// Returns the [access](Partitions::leader_access) to each group of `partitions` that this node
+    /// leads. Each group is confirmed once, with the help of the other replicas' `terms`.
+    pub(super) async fn leader_accesses(
+        &self,
+        partitions: &[(PartitionId, GroupId)],
+        terms: &[ReplicaTerm],
+    ) -> BTreeMap<GroupId, ReadAccess> {
+        let mut representatives = BTreeMap::new();
+        for &(partition, group) in partitions {
+            representatives.entry(group).or_insert(partition);
+        }
+
+        let confirm = async |(group, partition)| {
+            let proof = self.prove_leadership(partition, terms);
+            Some((group, self.leader_access(partition, proof).await?))
+        };
+        join_all(representatives.into_iter().map(confirm)).await.into_iter().flatten().collect()
     }
 
     /// Returns the access with which this node, as the leader of `partition`, may answer the reads

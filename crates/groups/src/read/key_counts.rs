@@ -8,12 +8,9 @@
 //! The invariant is that **no stored key expires before [`KeyCounts::first_expiry`].** Until then,
 //! the stored number is exact. A partition with expired keys or locks is read in the usual way.
 
-use std::collections::BTreeMap;
-
 use flin_data::database::Database;
 use flin_data::keys::PartitionState;
-use flin_storage::ids::{PartitionId, Timestamp};
-use futures::future::join_all;
+use flin_storage::ids::{GroupId, PartitionId, Timestamp};
 
 use crate::read::batches::ReadAccess;
 use crate::read::partitions::Partitions;
@@ -61,22 +58,17 @@ impl Partitions {
         partitions: &[PartitionId],
         database: Database,
     ) -> Vec<Option<u64>> {
-        // Confirm each group's leadership once.
-        let groups: Vec<_> = partitions.iter().map(|partition| self.group_of(*partition)).collect();
-        let mut representatives = BTreeMap::new();
-        for (partition, group) in partitions.iter().zip(&groups) {
-            representatives.entry(*group).or_insert(*partition);
-        }
-        let confirm =
-            async |(group, partition)| Some((group, self.leader_access(partition, None).await?));
-        let accesses = join_all(representatives.into_iter().map(confirm)).await;
-        let accesses: BTreeMap<_, _> = accesses.into_iter().flatten().collect();
+        let place = |partition: &PartitionId| Some((*partition, self.group_of(*partition)?));
+        let placed: Vec<_> = partitions.iter().map(place).collect();
+        let led: Vec<_> = placed.iter().flatten().copied().collect();
+        let accesses = self.leader_accesses(&led, &[]).await;
 
-        let Some(times) = self.read_times() else { return vec![None; partitions.len()] };
-        let count = |(partition, group): (&PartitionId, _)| {
-            self.count_at(*partition, database, accesses.get(group)?, times)
+        let times = self.read_times();
+        let count = |placed: Option<(PartitionId, GroupId)>| {
+            let (partition, group) = placed?;
+            self.count_at(partition, database, accesses.get(&group)?, times?)
         };
-        partitions.iter().zip(&groups).map(count).collect()
+        placed.into_iter().map(count).collect()
     }
 
     /// Works like [`Partitions::known_key_counts`] for one partition that may be read with

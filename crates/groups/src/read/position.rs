@@ -8,7 +8,6 @@ use flin_data::keys::PartitionState;
 use flin_data::operation::Reply;
 use flin_proto::peer::{PositionsQuestion, ReplicaTerm};
 use flin_storage::ids::{GroupId, PartitionId};
-use futures::future::join_all;
 
 use crate::read::partitions::Partitions;
 
@@ -56,24 +55,13 @@ impl Partitions {
         question: &PositionsQuestion,
         terms: &[ReplicaTerm],
     ) -> Vec<Reply> {
-        // Look up each partition's group once, and confirm each group once.
         let mut asked = Vec::with_capacity(question.partitions.len());
-        let mut groups = BTreeMap::new();
         for (partition, reads) in question.partitions.iter().zip(&question.reads) {
             let partition = u16::try_from(*partition).ok().map(PartitionId);
-            let placed = partition.and_then(|id| Some((id, self.group_of(id)?)));
-            if let Some((partition, group)) = placed {
-                groups.entry(group).or_insert(partition);
-            }
-            asked.push((placed, *reads));
+            asked.push((partition.and_then(|id| Some((id, self.group_of(id)?))), *reads));
         }
-
-        let confirm = async |(group, partition)| {
-            let proof = self.prove_leadership(partition, terms);
-            Some((group, self.leader_access(partition, proof).await?))
-        };
-        let accesses = join_all(groups.into_iter().map(confirm)).await;
-        let accesses: BTreeMap<_, _> = accesses.into_iter().flatten().collect();
+        let placed: Vec<_> = asked.iter().filter_map(|(placed, _)| *placed).collect();
+        let accesses = self.leader_accesses(&placed, terms).await;
 
         let boot_us = self.reader().map_or(u64::MAX, |reader| reader.clock.boot_us());
         let position = |placed: Option<(PartitionId, GroupId)>, reads: u32| {

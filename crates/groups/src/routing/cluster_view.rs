@@ -6,13 +6,15 @@
 //! higher term replaces one with a lower term. The information that requests need is published as
 //! an immutable [`Topology`], which readers can obtain without blocking each other.
 
+mod nodes;
+
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use flin_data::partitioner::Partitioner;
 use flin_meta::{ClusterState, History, MemberState};
-use flin_proto::peer::{Defects, GroupMember, LeaderReport, NodeLoad, PartitionLoad, WorkReport};
+use flin_proto::peer::{Defects, GroupMember, LeaderReport, PartitionLoad};
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{GroupId, HandoverId, NodeId, PartitionId, ReplicaId, Term};
 use tokio::sync::{Notify, watch};
@@ -21,7 +23,6 @@ use super::defects::{OwnDefects, is_unfit_to_lead};
 pub use super::observed::{DiskSpace, LIVENESS_TIMEOUT_MS, Leadership};
 use super::observed::{Observed, ReportedTransfers, set_member};
 use super::roles::{RoleStatus, Roles};
-use crate::membership::build::Build;
 use crate::membership::log_holds::{DOWNTIME_MS_MAX, LogHolds};
 use crate::routing::requests::Topology;
 
@@ -319,80 +320,6 @@ impl ClusterView {
     ) -> Option<Arc<[GroupMember]>> {
         let observed = self.observed();
         observed.members.get(&group).filter(|reported| reported.as_of.term >= term)?.settled(now_ms)
-    }
-
-    /// Returns the time since `node` last reported, or `None` if it has not reported since this
-    /// node started. Returns 0 for this node.
-    pub fn unresponsive_ms(&self, node: NodeId, now_ms: u64) -> Option<u64> {
-        if node == self.node {
-            return Some(0);
-        }
-        let observed = self.observed();
-        observed.reported_ms.get(&node).map(|at| now_ms.saturating_sub(*at))
-    }
-
-    /// Returns the shortest lease length that any node allows, according to the nodes' last
-    /// reports.
-    pub(crate) fn shortest_lease_us(&self) -> Option<u64> {
-        self.observed().lease_us.values().copied().min()
-    }
-
-    /// Returns the build that a node last reported, or `None` if it has not reported since this
-    /// node started.
-    pub fn build(&self, node: NodeId) -> Option<Build> {
-        self.observed().builds.get(&node).cloned()
-    }
-
-    /// Returns the client load that a node last reported.
-    pub fn load(&self, node: NodeId) -> Option<NodeLoad> {
-        self.observed().loads.get(&node).copied()
-    }
-
-    /// Sets the client load to include in this node's next report.
-    pub fn set_own_load(&self, load: NodeLoad) {
-        self.observed_mut().loads.insert(self.node, load);
-    }
-
-    /// Returns the cross-partition work and the dominant key names that a node last reported.
-    pub(crate) fn work(&self, node: NodeId) -> Option<Arc<WorkReport>> {
-        self.observed().work.get(&node).cloned()
-    }
-
-    /// Returns the revision of the cluster state that `node` has stored durably, or 0 if it is
-    /// unknown.
-    pub fn stored_revision(&self, node: NodeId) -> u64 {
-        self.observed().stored_revisions.get(&node).copied().unwrap_or(0)
-    }
-
-    /// Records that this node has stored the cluster state of `revision` durably.
-    pub fn set_stored_revision(&self, revision: u64) {
-        self.observed_mut().stored_revisions.insert(self.node, revision);
-    }
-
-    /// Returns the data volume space that a node last reported.
-    pub fn disk(&self, node: NodeId) -> DiskSpace {
-        self.observed().disks.get(&node).copied().unwrap_or_default()
-    }
-
-    /// Publishes the space on this node's data volume.
-    pub fn set_own_disk(&self, disk: DiskSpace) {
-        if self.observed_mut().set_disk(self.node, disk) {
-            self.refresh_topology();
-        }
-    }
-
-    /// Returns whether any node last reported a nearly full disk. This call is cheap.
-    pub fn is_any_disk_low(&self) -> bool {
-        self.space_is_short.load(Relaxed)
-    }
-
-    /// Returns the first of `nodes` that is alive and has a nearly full disk.
-    pub fn first_low_on_space(
-        &self,
-        mut nodes: impl Iterator<Item = NodeId>,
-        now_ms: u64,
-    ) -> Option<NodeId> {
-        nodes.find(|node| self.disk(*node).is_short && self.is_alive(*node, now_ms))
     }
 
     /// Returns the estimated size of a partition's live data. Uses the local replica's estimate if

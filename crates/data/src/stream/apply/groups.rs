@@ -97,9 +97,7 @@ impl ConsumerGroup<'_, '_> {
             elements.remove_prefix(prefix, self.group.pending)?;
         }
 
-        for (element, value) in elements.with_prefix(&consumers(&self.name))? {
-            elements.remove_existing(element, value.len());
-        }
+        elements.remove_prefix(consumers(&self.name), self.group.consumers)?;
         elements.remove_existing(group(&self.name), self.group.encode().len());
         if let Some(state) = &mut self.stream.state {
             state.groups = state.groups.saturating_sub(1);
