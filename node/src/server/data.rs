@@ -15,7 +15,7 @@ use flin_engine::data_dir::{
 };
 use flin_engine::disk::{RealDisk, if_exists, sync_dir};
 use flin_engine::log::{LogOptions, SharedLog};
-use flin_engine::priority::{lower_rocksdb_priority, with_low_priority};
+use flin_engine::priority::{Priority, lower_rocksdb_priority, with_priority};
 use flin_engine::rocks::{RocksEngine, RocksOptions};
 use flin_engine::row_cache::{RowCache, RowCacheOptions};
 use flin_groups::HostError;
@@ -271,10 +271,11 @@ impl OpenData {
             to_usize(memory.write_buffer_bytes),
             to_usize(memory.hot_record_bytes - filter_bytes),
         );
-        let row_cache =
-            with_low_priority(|| RowCache::with_flusher(engine, options)).flatten().map_err(
-                |error| EngineError::new("start the thread that flushes the row cache", error),
-            )?;
+        let row_cache = with_priority(Priority::Flush, || RowCache::with_flusher(engine, options))
+            .flatten()
+            .map_err(|error| {
+                EngineError::new("start the thread that flushes the row cache", error)
+            })?;
         let row_cache = row_cache.with_key_filter(to_usize(filter_bytes));
         let engine: Arc<dyn Engine> = Arc::new(match memory.last_uses_bytes {
             0 => row_cache,

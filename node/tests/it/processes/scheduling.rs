@@ -23,8 +23,8 @@ async fn only_flushes_and_compactions_have_a_lower_priority() {
     });
     let mut lowered: Vec<_> = threads.filter(|(_, nice)| *nice != normal).collect();
     lowered.sort();
-    let names = ["flin-flush", "rocksdb:high", "rocksdb:low", "rocksdb:low"];
-    assert_eq!(lowered, names.map(|name| (format!("{name}\n"), (normal + 10).min(19))));
+    let names = [("flin-flush", 3), ("rocksdb:high", 3), ("rocksdb:low", 10), ("rocksdb:low", 10)];
+    assert_eq!(lowered, names.map(|(name, nice)| (format!("{name}\n"), (normal + nice).min(19))));
 }
 
 #[tokio::test]

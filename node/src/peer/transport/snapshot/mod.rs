@@ -25,7 +25,7 @@ mod tests;
 use std::io;
 use std::time::Duration;
 
-use flin_engine::priority::with_low_priority;
+use flin_engine::priority::{Priority, with_priority};
 
 pub(crate) use receive::{ResponseStream, SnapshotReceiver};
 pub(crate) use send::SnapshotSender;
@@ -90,6 +90,6 @@ impl Default for Limits {
 fn spawn_low_priority<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> impl Future<Output = io::Result<T>> {
-    let done = tokio::task::spawn_blocking(|| with_low_priority(work));
+    let done = tokio::task::spawn_blocking(|| with_priority(Priority::Background, work));
     async { done.await? }
 }
