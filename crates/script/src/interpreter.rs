@@ -19,9 +19,11 @@ use crate::{convert, shebang};
 #[cfg(test)]
 mod tests;
 
-/// The memory size above which an interpreter is not reused. This bounds both its garbage and its
-/// compiled code.
+/// The memory size above which an interpreter is not reused. This bounds its compiled code.
 const REUSED_BYTES_MAX: usize = 16 << 20;
+/// The garbage that an idle interpreter may keep, beyond as much as it has in use. Each thread has
+/// an interpreter, whose memory no request accounts for.
+const IDLE_GARBAGE_BYTES: usize = 512 << 10;
 const LOAD_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub(crate) struct Interpreter {
@@ -32,6 +34,8 @@ pub(crate) struct Interpreter {
     /// keyed by their lowercase names.
     libraries: HashMap<Digest, usize>,
     request: Request,
+    /// The memory that was in use after the last full garbage collection.
+    live_bytes: usize,
 }
 
 impl Interpreter {
@@ -41,12 +45,23 @@ impl Interpreter {
             scripts: HashMap::new(),
             libraries: HashMap::new(),
             request: Request::default(),
+            live_bytes: 0,
         })
     }
 
-    pub(crate) fn is_reusable(&self) -> bool {
+    /// Prepares the interpreter to wait for the next script, unless it cannot be reused.
+    pub(crate) fn into_idle(mut self) -> Option<Self> {
         let limits = self.state.limits();
-        limits.lua_bytes.get() <= REUSED_BYTES_MAX && !limits.has_overflowed.get()
+        let bytes = limits.lua_bytes.get();
+        if bytes > REUSED_BYTES_MAX || limits.has_overflowed.get() {
+            return None;
+        }
+
+        if bytes > 2 * self.live_bytes + IDLE_GARBAGE_BYTES {
+            self.state.collect_garbage();
+            self.live_bytes = self.state.limits().lua_bytes.get();
+        }
+        Some(self)
     }
 
     /// Compiles `script` unless it is already compiled, and returns its index. On failure, returns

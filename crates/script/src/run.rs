@@ -76,6 +76,6 @@ fn with_interpreter<T>(work: impl FnOnce(&mut Interpreter) -> T) -> T {
         .take()
         .unwrap_or_else(|| Interpreter::new().expect("the sandbox is valid Lua"));
     let result = work(&mut interpreter);
-    CACHED_INTERPRETER.set(Some(interpreter).filter(Interpreter::is_reusable));
+    CACHED_INTERPRETER.set(interpreter.into_idle());
     result
 }

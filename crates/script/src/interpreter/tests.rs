@@ -188,3 +188,15 @@ fn a_failed_allocation_stops_the_script_and_leaves_nothing_behind() {
         assert!(allocations > 0, "{source}");
     }
 }
+
+#[test]
+fn idle_interpreter_keeps_little_garbage() {
+    let source = "local t = {} for i = 1, 80 do t[i] = ('x'):rep(100000) .. i end return #t";
+    let mut interpreter = Interpreter::new().unwrap();
+
+    for _ in 0..3 {
+        assert_eq!(run(&mut interpreter, source, &[]), Ok(Reply::Integer(80)));
+        interpreter = interpreter.into_idle().expect("it is below the limit for reuse");
+        assert!(interpreter.state.limits().lua_bytes.get() < 1 << 20);
+    }
+}

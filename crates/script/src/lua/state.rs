@@ -97,6 +97,13 @@ impl State {
         }
         result
     }
+
+    /// Frees all values that are unreachable.
+    pub(crate) fn collect_garbage(&mut self) {
+        let main = self.main;
+        // SAFETY: The collector runs no code (rule 2), and no allocation fails (rule 1).
+        self.enter(|_| unsafe { ffi::lua_gc(main, ffi::LUA_GCCOLLECT, 0) });
+    }
 }
 
 impl Drop for State {
