@@ -55,7 +55,7 @@ impl Exec {
             Step::Known(reply) => Ok(reply.clone()),
             Step::Call(call) => {
                 let reply = tx.transiently(|tx| call.run(tx))?;
-                tx.hold(reply.approximate_bytes())?;
+                tx.hold(reply.memory_bytes())?;
                 Ok(reply)
             }
         };

@@ -8,7 +8,8 @@
 //! A request or reply that does not fit waits in a [`Line`]. Requests arrive piece by piece, so the
 //! memory can be full of incomplete requests that all wait for more. The first in each line
 //! therefore has the *turn*, which lets it exceed the limit until it has freed its memory. Only a
-//! reservation of at most 25% of the limit may wait, which bounds that excess.
+//! reservation of at most 25% of the limit may wait, which bounds that excess. A larger reply uses
+//! its turn to claim the memory, and waits until enough of it has been freed.
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -105,24 +106,34 @@ impl ClientMemory {
     }
 
     /// Reserves memory for the reply to a request that can still be rolled back. Returns `None` for
-    /// a small reply, which is always accepted.
+    /// a small reply, which is always accepted. A failure counts as a refusal unless the request
+    /// `will_wait` and run again.
     ///
     /// # Errors
     /// Returns [`Exhausted`] if the limit has already been exceeded.
     pub(crate) fn reserve_reply(
         self: &Arc<Self>,
         bytes: u64,
+        will_wait: bool,
     ) -> Result<Option<MemoryReservation>, Exhausted> {
         if bytes <= SMALL_BYTES {
             return Ok(None);
         }
         if self.is_exceeded() {
+            self.refusals.fetch_add(u64::from(!will_wait), Relaxed);
             return Err(Exhausted { bytes_max: self.bytes_max });
         }
 
         let reservation = self.reservation();
         reservation.resize(bytes);
         Ok(Some(reservation))
+    }
+
+    /// Returns whether a reservation may have `bytes` if all reservations add up to `total`.
+    fn allows(&self, total: u64, bytes: u64) -> bool {
+        // Large reservations must leave the last 25% of the limit to small ones.
+        let for_small = if bytes <= SMALL_BYTES { 0 } else { self.bytes_max / 4 };
+        total <= self.bytes_max - for_small || total <= bytes + self.connections.load(Relaxed)
     }
 
     fn is_exceeded(&self) -> bool {
@@ -212,7 +223,6 @@ impl MemoryReservation {
 
     /// Works like [`MemoryReservation::try_resize`] for a caller that can wait instead of failing.
     pub fn resize_if_free(&self, bytes: u64) -> bool {
-        let ClientMemory { bytes_max, reserved, connections, .. } = &*self.memory;
         let before = self.charged_bytes(self.bytes());
         let after = self.charged_bytes(bytes);
         if after <= before {
@@ -220,14 +230,10 @@ impl MemoryReservation {
             return true;
         }
 
-        // Large reservations must leave the last 25% of the limit to small ones.
-        let limit = if bytes <= SMALL_BYTES { *bytes_max } else { bytes_max - bytes_max / 4 };
         let grown = |total: u64| {
-            let next = total + (after - before);
-            (next <= limit || total <= before + connections.load(Relaxed)).then_some(next)
+            Some(total + (after - before)).filter(|total| self.memory.allows(*total, after))
         };
-
-        let is_free = reserved.fetch_update(Relaxed, Relaxed, grown).is_ok();
+        let is_free = self.memory.reserved.fetch_update(Relaxed, Relaxed, grown).is_ok();
         if is_free {
             self.bytes.store(bytes, Relaxed);
         }
@@ -255,20 +261,18 @@ impl MemoryReservation {
         let mut turn = None;
         let mut pause = PAUSE_MIN;
 
-        // A reply is copied when it is encoded, so a large one has to wait until it really fits.
-        let may_exceed = matches!(line, Line::Requests) || bytes <= self.memory.bytes_max / 4;
-
         // A reservation that fits passes on a new turn immediately.
         while !self.resize_if_free(self.bytes() + bytes) {
             if turn.is_none() && clock.monotonic_ms() >= deadline_ms {
                 return Err(self.record_rejection());
             }
-            if !may_exceed {
-                clock.sleep(PAUSE_MAX).await;
-                continue;
-            }
             if self.keep_turn(turn.take()) {
                 self.resize(self.bytes() + bytes);
+
+                // A reply is copied when it is encoded, so a large one must really fit.
+                if matches!(line, Line::Replies) && bytes > self.memory.bytes_max / 4 {
+                    return self.wait_until_it_fits(bytes, clock, deadline_ms).await;
+                }
                 break;
             }
 
@@ -276,6 +280,30 @@ impl MemoryReservation {
             pause = PAUSE_MAX.min(2 * pause);
         }
         Ok(())
+    }
+
+    /// Waits until the limit allows for the last `bytes` of this reservation, which later large
+    /// reservations cannot take away. Gives up these bytes and the turn at the deadline.
+    async fn wait_until_it_fits(
+        &self,
+        bytes: u64,
+        clock: &dyn Clock,
+        deadline_ms: u64,
+    ) -> Result<(), Exhausted> {
+        while !self.memory.allows(self.memory.reserved_bytes(), self.bytes()) {
+            if clock.monotonic_ms() >= deadline_ms {
+                self.resize(self.bytes() - bytes);
+                *lock(&self.turn) = None;
+                return Err(self.record_rejection());
+            }
+            clock.sleep(PAUSE_MAX).await;
+        }
+        Ok(())
+    }
+
+    /// Returns whether the reservation has a turn, for which others may be waiting.
+    pub fn has_turn(&self) -> bool {
+        self.bytes() > self.free_bytes && lock(&self.turn).is_some()
     }
 
     /// Stores a `new` turn, and returns whether the reservation has a turn.
@@ -326,7 +354,7 @@ mod tests {
     use flin_groups::clock::Sleep;
     use flin_storage::ids::Timestamp;
     use futures::FutureExt as _;
-    use tokio::time::Instant;
+    use tokio::time::{Instant, timeout};
 
     use super::*;
 
@@ -407,6 +435,44 @@ mod tests {
         assert!(waits.as_mut().now_or_never().is_none());
         drop(requests);
         assert_eq!(waits.await, Ok(()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn large_reply_is_not_overtaken_by_smaller_ones() {
+        let (memory, [first, second, _third, _fourth]) = full_of_requests();
+        let clock = TokioClock(Instant::now());
+        let reply = memory.reservation();
+        let mut waits = pin!(reply.grow_in_turn(Line::Replies, 5 * MIB, &clock, WAIT_TIMEOUT));
+        assert!(timeout(Duration::from_secs(1), waits.as_mut()).await.is_err());
+
+        drop(first);
+        assert!(!memory.reservation().resize_if_free(MIB));
+        assert!(timeout(Duration::from_secs(1), waits.as_mut()).await.is_err());
+        drop(second);
+        assert_eq!(waits.await, Ok(()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn large_reply_that_waits_too_long_gives_up_its_claim_and_its_turn() {
+        let (memory, _requests) = full_of_requests();
+        let clock = TokioClock(Instant::now());
+        let [large, small] = [(); 2].map(|()| memory.reservation());
+
+        assert!(large.grow_in_turn(Line::Replies, 5 * MIB, &clock, WAIT_TIMEOUT).await.is_err());
+        assert_eq!(memory.reserved_bytes(), 12 * MIB);
+        assert_eq!(small.grow_in_turn(Line::Replies, MIB, &clock, WAIT_TIMEOUT).await, Ok(()));
+    }
+
+    #[test]
+    fn reply_that_does_not_fit_is_a_refusal_unless_its_request_waits() {
+        let memory = ClientMemory::new(MIB);
+        let all = memory.reservation();
+        all.resize(2 * MIB);
+
+        for (will_wait, refusals) in [(true, 0), (false, 1)] {
+            assert!(memory.reserve_reply(MIB, will_wait).is_err());
+            assert_eq!(memory.refusals(), refusals);
+        }
     }
 
     #[tokio::test(start_paused = true)]

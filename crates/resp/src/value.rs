@@ -6,6 +6,13 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::double::format_double;
 
+/// The estimated size of the type, the length and the line breaks of an encoded value.
+const HEADER_BYTES: usize = 16;
+
+/// The memory for one element of a reply, without its string. It allows for spare capacity, and
+/// exceeds the encoded size of any number.
+const ELEMENT_BYTES: usize = 64;
+
 /// The protocol version that a connection uses. A connection uses RESP2 until it sends `HELLO 3`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Protocol {
@@ -98,30 +105,36 @@ impl Value {
         text.starts_with("TRYAGAIN ") || text.starts_with("UNKNOWNOUTCOME ")
     }
 
-    /// Estimates the encoded size. The estimate is used to limit the size of the replies that are
-    /// waiting to be sent.
+    /// Estimates the encoded size.
     pub fn approximate_bytes(&self) -> usize {
-        const HEADER_BYTES: usize = 16;
-        HEADER_BYTES
-            + match self {
-                Value::Simple(text) | Value::Error(text) => text.len(),
-                Value::Bulk(bytes) | Value::Verbatim(bytes) => bytes.len(),
-                Value::Array(items) | Value::Set(items) | Value::Push(items) => {
-                    items.iter().map(Value::approximate_bytes).sum()
-                }
-                Value::Map(pairs) | Value::Pairs(pairs) | Value::Named(pairs) => pairs
-                    .iter()
-                    .map(|(name, value)| name.approximate_bytes() + value.approximate_bytes())
-                    .sum(),
-                Value::ByProtocol(forms) => {
-                    forms.0.approximate_bytes().max(forms.1.approximate_bytes())
-                }
-                Value::Integer(_)
-                | Value::Null
-                | Value::NullArray
-                | Value::Boolean(_)
-                | Value::Double(_) => 0,
+        HEADER_BYTES + self.content_bytes(HEADER_BYTES)
+    }
+
+    /// Estimates the memory that the reply occupies until it is encoded. For short elements, that
+    /// is several times their encoded size.
+    pub fn memory_bytes(&self) -> usize {
+        HEADER_BYTES + self.content_bytes(ELEMENT_BYTES)
+    }
+
+    /// Returns the length of all strings in the reply, plus `element_bytes` for each element.
+    fn content_bytes(&self, element_bytes: usize) -> usize {
+        let element = |value: &Value| element_bytes + value.content_bytes(element_bytes);
+        match self {
+            Value::Simple(text) | Value::Error(text) => text.len(),
+            Value::Bulk(bytes) | Value::Verbatim(bytes) => bytes.len(),
+            Value::Array(items) | Value::Set(items) | Value::Push(items) => {
+                items.iter().map(element).sum()
             }
+            Value::Map(pairs) | Value::Pairs(pairs) | Value::Named(pairs) => {
+                pairs.iter().map(|(name, value)| element(name) + element(value)).sum()
+            }
+            Value::ByProtocol(forms) => element(&forms.0).max(element(&forms.1)),
+            Value::Integer(_)
+            | Value::Null
+            | Value::NullArray
+            | Value::Boolean(_)
+            | Value::Double(_) => 0,
+        }
     }
 
     /// Appends this reply to `out`. Line breaks in simple strings and errors are replaced with
@@ -245,6 +258,19 @@ mod tests {
         ] {
             assert_eq!(encoded(&value, Protocol::Resp2), resp2);
             assert_eq!(encoded(&value, Protocol::Resp3), resp3);
+        }
+    }
+
+    #[test]
+    fn memory_covers_the_elements_and_their_encoding() {
+        let longest =
+            [Value::Integer(i64::MIN), Value::Double(-f64::MIN_POSITIVE), Value::text("")];
+        for element in longest {
+            let reply = Value::Pairs(vec![(element.clone(), element); 100]);
+            assert!(reply.memory_bytes() >= 200 * size_of::<Value>());
+            for protocol in [Protocol::Resp2, Protocol::Resp3] {
+                assert!(reply.memory_bytes() >= encoded(&reply, protocol).len());
+            }
         }
     }
 

@@ -19,8 +19,8 @@ const LOG_CACHE_BYTES_MAX: u64 = 32 << 20;
 /// single log entry may expire or delete.
 const LAST_USES_BYTES_MIN: u64 = 4 << 20;
 
-/// The sizes of caches and buffers. About a third of the memory is left for everything else, such
-/// as temporary copies during encoding, freed memory and the binary itself.
+/// The sizes of caches and buffers. About a third of the memory is left for the working memory of
+/// slow requests, copies during encoding, freed memory and the binary itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Memory {
     /// The memory for client requests and replies.

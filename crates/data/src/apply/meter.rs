@@ -9,7 +9,7 @@ use bytes::Bytes;
 use flin_storage::engine::{EngineError, Reader, Result, Visit};
 use flin_storage::merge::Direction;
 
-use crate::transaction::memory::{MemoryBudget, ReplyMemory};
+use crate::transaction::memory::ReplyMemory;
 
 /// The number of value bytes that count as one step.
 pub(crate) const STEP_BYTES: usize = 256;
@@ -34,9 +34,9 @@ impl<'a> MeteredReader<'a> {
         }
     }
 
-    /// Wraps `reader` for one operation, whose reply takes its memory from `budget`.
-    pub(crate) fn reserving(reader: &'a dyn Reader, budget: &'a dyn MemoryBudget) -> Self {
-        MeteredReader { memory: Some(ReplyMemory::new(budget)), ..MeteredReader::new(reader) }
+    /// Wraps `reader` for one operation, whose reply is counted in `memory`.
+    pub(crate) fn reserving(reader: &'a dyn Reader, memory: ReplyMemory<'a>) -> Self {
+        MeteredReader { memory: Some(memory), ..MeteredReader::new(reader) }
     }
 
     pub(crate) fn steps(&self) -> usize {

@@ -1,10 +1,11 @@
 //! Executes reads on lists.
 
+use crate::arena::Arena;
 use crate::collection::continue_if;
 use crate::keys::Layout;
 use crate::legacy::list::PositionalList;
 use crate::limits::REPLY_BYTES_MAX;
-use crate::list::operation::ListRead;
+use crate::list::operation::{End, ListRead};
 use crate::list::sequence::Sequence;
 use crate::list::tree::ListTree;
 use crate::read::collection::StoredCollection;
@@ -30,8 +31,18 @@ fn reply_to(list: &dyn Sequence, read: &ListRead) -> Result<Reply> {
             Reply::from_value(found.and_then(|mut values| values.pop()))
         }
         ListRead::Range { start, stop } => {
-            let values = list.values(list.index_range(*start, *stop), REPLY_BYTES_MAX)?;
-            values.map_or(Refusal::ReplyTooLarge.into(), Reply::of)
+            let mut arena = Arena::default();
+            let mut values = Vec::new();
+            let mut bytes = 0;
+            list.visit_from(list.index_range(*start, *stop), End::Front, &mut |_, value| {
+                bytes += value.len();
+                values.push(Reply::Bytes(arena.copy(value)));
+                continue_if(bytes <= REPLY_BYTES_MAX)
+            })?;
+            match bytes > REPLY_BYTES_MAX {
+                true => Refusal::ReplyTooLarge.into(),
+                false => Reply::Array(values),
+            }
         }
         ListRead::Find { value, from, skip, count, within } => {
             let wanted = *skip..skip.saturating_add(*count);

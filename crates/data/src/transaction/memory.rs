@@ -6,6 +6,7 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
+use crate::keys::Kind;
 use crate::operation::{ListRead, Read};
 use crate::reply::Reply;
 use crate::transaction::remote::Abort;
@@ -13,6 +14,14 @@ use crate::transaction::scope::Transaction;
 
 /// The estimated size of a reply, as a multiple of the size of the rows that it is built from.
 const REPLY_BYTES_PER_ROW_BYTE: usize = 4;
+
+/// The memory that each element of a reply needs in addition, on its way to the client's protocol.
+const ELEMENT_BYTES: usize = 128;
+
+/// A packed row is assumed to have one element per this many bytes, up to the size of a tree's
+/// leaf. A longer row has few, long elements.
+const PACKED_ELEMENT_BYTES: usize = 8;
+const PACKED_BYTES_MAX: usize = 2048;
 
 /// The share of a node's memory that one transaction works with.
 pub trait MemoryBudget: Send + Sync {
@@ -92,20 +101,51 @@ pub(super) fn only_searches(read: &Read) -> bool {
     matches!(read, Read::Bitmap { .. } | Read::List { read: ListRead::Find { count: 1, .. }, .. })
 }
 
+/// How many elements a data type stores in one row.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Packing {
+    #[default]
+    One,
+    Many,
+}
+
+impl Packing {
+    pub fn of_kind(kind: Kind) -> Self {
+        match kind {
+            Kind::List | Kind::SortedSet | Kind::Stream => Packing::Many,
+            _ => Packing::One,
+        }
+    }
+
+    pub fn of_read(read: &Read) -> Self {
+        match read {
+            Read::List { .. } | Read::SortedSet { .. } | Read::Stream { .. } => Packing::Many,
+            _ => Packing::One,
+        }
+    }
+}
+
 /// The memory for the reply to one operation, which is reserved while that reply is being built.
 pub(crate) struct ReplyMemory<'a> {
     budget: &'a dyn MemoryBudget,
+    packing: Packing,
     bytes: Cell<usize>,
 }
 
 impl<'a> ReplyMemory<'a> {
-    pub fn new(budget: &'a dyn MemoryBudget) -> Self {
-        ReplyMemory { budget, bytes: Cell::new(0) }
+    pub fn new(budget: &'a dyn MemoryBudget, packing: Packing) -> Self {
+        ReplyMemory { budget, packing, bytes: Cell::new(0) }
     }
 
-    /// Reserves the memory that another `row_bytes` of rows add to the reply.
+    /// Reserves the memory that another row of `row_bytes` adds to the reply.
     pub fn reserve(&self, row_bytes: usize) -> Result<(), Abort> {
-        self.bytes.set(self.bytes.get() + REPLY_BYTES_PER_ROW_BYTE * row_bytes);
+        let elements = match self.packing {
+            Packing::One => row_bytes.min(1),
+            Packing::Many => row_bytes.min(PACKED_BYTES_MAX).div_ceil(PACKED_ELEMENT_BYTES),
+        };
+        let added = REPLY_BYTES_PER_ROW_BYTE * row_bytes + ELEMENT_BYTES * elements;
+
+        self.bytes.set(self.bytes.get() + added);
         self.budget.reserve(self.bytes.get())
     }
 }

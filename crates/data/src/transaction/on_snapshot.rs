@@ -15,7 +15,7 @@ use crate::partitioner::Partitioner;
 use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::transaction::fetch::{Fetch, Rows};
-use crate::transaction::memory::{MemoryBudget, only_searches};
+use crate::transaction::memory::{MemoryBudget, Packing, ReplyMemory, only_searches};
 use crate::transaction::operation::TransactionRead;
 use crate::transaction::remote::{Abort, Source};
 use crate::transaction::scope::{Call, OPERATION_STEPS, Scope, Slice, Transaction};
@@ -91,7 +91,8 @@ impl Scope for OnSnapshot<'_, '_> {
     ) -> Result<Reply, Abort> {
         let result = match self.budget {
             Some(budget) if !only_searches(&read) => {
-                let reader = MeteredReader::reserving(&self.reader, budget);
+                let memory = ReplyMemory::new(budget, Packing::of_read(&read));
+                let reader = MeteredReader::reserving(&self.reader, memory);
                 let result = (self.read)(&reader, partition, &read);
                 budget.reserve(0)?;
                 result

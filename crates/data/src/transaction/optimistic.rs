@@ -26,7 +26,7 @@ use crate::partitioner::Partitioner;
 use crate::reply::Reply;
 use crate::transaction::all_keys;
 use crate::transaction::fetch::{Fetch, Rows};
-use crate::transaction::memory::{MemoryBudget, reserve_within_limit};
+use crate::transaction::memory::{MemoryBudget, Packing, ReplyMemory, reserve_within_limit};
 use crate::transaction::operation::Growth;
 use crate::transaction::paged_copy::{PagedCopy, is_staged};
 use crate::transaction::remote::{Abort, ReadSet, RemoteReader, Source};
@@ -447,9 +447,11 @@ impl OptimisticTxn {
         let time = share.read_set.time;
         let mut state = PartitionState::blank();
         state.restore.index_offset = share.read_set.index_offset;
+        let records = keys.iter().flat_map(|key| &share.read_set.records[key]);
+        let packing = records.map(|record| Packing::of_kind(record.kind)).max().unwrap_or_default();
+        let memory = self.budget.as_deref().map(|budget| ReplyMemory::new(budget, packing));
         let reader = RemoteReader::new(source, &mut share.read_set);
-        let reserving =
-            self.budget.as_deref().map(|budget| MeteredReader::reserving(&reader, budget));
+        let reserving = memory.map(|memory| MeteredReader::reserving(&reader, memory));
         let rows: &dyn Reader = reserving.as_ref().map_or(&reader, |reserving| reserving);
 
         let mut run = PartitionRun::new(partition, state);

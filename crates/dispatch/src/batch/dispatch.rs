@@ -96,7 +96,7 @@ impl RequestBatch {
         let declined = self.has_to_wait.then(|| self.requests[0].place);
         let is_stopped = self.is_stopped();
         let RequestBatch { finished, requests, stopped_at: failure, pushed, .. } = self;
-        let paused = if is_stopped { VecDeque::new() } else { requests };
+        let paused = if requester.may_pause && !is_stopped { requests } else { VecDeque::new() };
         assert!(
             finished.len() + paused.len() == replies_due || is_stopped,
             "each request must get exactly one reply"

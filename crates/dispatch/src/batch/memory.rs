@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use flin_groups::routing::requests::RequestError;
 
-use super::request::{Content, LocatedRequest};
+use super::request::LocatedRequest;
 use super::{ClientReply, FinishedRequest, RequestBatch};
-use crate::client_memory::{Exhausted, Line, MemoryReservation};
+use crate::client_memory::{Line, MemoryReservation};
 use crate::errors;
 
 /// The size up to which the replies of a step are accepted even if memory is exhausted.
@@ -24,10 +24,15 @@ pub(super) struct UnchargedReplies {
     /// The last finished requests, as far as they can run again, and the size of their replies.
     repeatable: Vec<LocatedRequest>,
     repeatable_bytes: usize,
-    /// Whether the last of these requests was rolled back, and therefore has to run again.
-    pub(super) must_repeat: bool,
     /// The memory that has been reserved for them in advance.
     credit_bytes: u64,
+}
+
+impl UnchargedReplies {
+    /// Returns whether the last finished request was rolled back, and therefore has to run again.
+    pub(super) fn must_repeat(&self) -> bool {
+        self.repeatable.last().is_some_and(|request| request.refused_reply_bytes.is_some())
+    }
 }
 
 impl RequestBatch {
@@ -39,9 +44,9 @@ impl RequestBatch {
         let uncharged = &mut self.uncharged;
         let bytes = request.refused_reply_bytes.unwrap_or(bytes);
         uncharged.bytes += bytes;
-        uncharged.must_repeat = request.refused_reply_bytes.is_some();
 
-        if uncharged.must_repeat || (request.only_reads && uncharged.bytes > FREE_REPLY_BYTES) {
+        let was_refused = request.refused_reply_bytes.is_some();
+        if was_refused || (request.only_reads && uncharged.bytes > FREE_REPLY_BYTES) {
             uncharged.repeatable.push(request);
             uncharged.repeatable_bytes += bytes;
         } else if !uncharged.repeatable.is_empty() {
@@ -55,7 +60,8 @@ impl RequestBatch {
     ///
     /// If requests have returned to the batch, this returns the memory that they need.
     pub(super) fn charge_replies(&mut self, reservation: &MemoryReservation) -> Option<u64> {
-        let UnchargedReplies { bytes, repeatable, repeatable_bytes, must_repeat, credit_bytes } =
+        let must_repeat = self.uncharged.must_repeat();
+        let UnchargedReplies { bytes, repeatable, repeatable_bytes, credit_bytes } =
             mem::take(&mut self.uncharged);
         if credit_bytes > 0 {
             self.submission.set_has_reply_memory(false);
@@ -95,8 +101,11 @@ impl RequestBatch {
                 self.submission.set_has_reply_memory(true);
             }
             Err(exhausted) => {
-                let is_typed = matches!(self.requests[0].content, Content::Typed(_));
-                self.fail_first(out_of_memory_reply(is_typed, exhausted));
+                let reply = match self.requests[0].content.is_charged() {
+                    true => ClientReply::Value(errors::exhausted(exhausted)),
+                    false => ClientReply::Typed(Err(RequestError::TryLater(exhausted.to_string()))),
+                };
+                self.fail_first(reply);
             }
         }
     }
@@ -104,13 +113,5 @@ impl RequestBatch {
     /// Returns whether memory has been reserved for the next replies.
     pub(super) fn has_reply_credit(&self) -> bool {
         self.uncharged.credit_bytes > 0
-    }
-}
-
-/// Returns the error reply for a request that is rejected because there is no memory for its reply.
-fn out_of_memory_reply(is_typed: bool, exhausted: Exhausted) -> ClientReply {
-    match is_typed {
-        true => ClientReply::Typed(Err(RequestError::TryLater(exhausted.to_string()))),
-        false => ClientReply::Value(errors::exhausted(exhausted)),
     }
 }

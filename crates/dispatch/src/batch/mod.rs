@@ -213,7 +213,7 @@ impl RequestBatch {
 
     /// Returns whether a finished request has to run again before any later one.
     fn must_repeat(&self) -> bool {
-        self.uncharged.must_repeat
+        self.uncharged.must_repeat()
     }
 
     /// Returns whether a failure or a declined attempt prevents the remaining requests from

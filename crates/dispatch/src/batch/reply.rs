@@ -44,12 +44,13 @@ impl ClientReply {
         encoded.freeze()
     }
 
-    /// Returns the approximate size of the reply in bytes.
+    /// Returns the approximate memory of the reply, which is no less than its encoded size unless
+    /// the reply is tiny.
     pub(super) fn size_bytes(&self) -> usize {
         match self {
-            ClientReply::Value(value) => value.approximate_bytes(),
+            ClientReply::Value(value) => value.memory_bytes(),
             ClientReply::Encoded(encoded) => encoded.len(),
-            ClientReply::Typed(result) => result.iter().flatten().map(Reply::value_bytes).sum(),
+            ClientReply::Typed(result) => result.iter().flatten().map(Reply::memory_bytes).sum(),
         }
     }
 

@@ -274,10 +274,11 @@ impl LocatedRequest {
         if (!self.only_reads || scheduling == Scheduling::SharedCommit)
             && !submission.has_reply_memory()
         {
-            match submission.services.memory.reserve_reply(bytes as u64) {
+            let will_wait = self.content.is_charged();
+            match submission.services.memory.reserve_reply(bytes as u64, will_wait) {
                 Ok(reserved) => memory = reserved.map(Box::new),
                 Err(exhausted) => {
-                    self.refused_reply_bytes = self.content.is_charged().then_some(bytes);
+                    self.refused_reply_bytes = will_wait.then_some(bytes);
                     result = Err(HandlerStop::Rollback(errors::exhausted(exhausted)));
                 }
             }
@@ -482,10 +483,7 @@ impl LocatedRequest {
 /// Returns whether `reply` is small enough to be sent to another node. This has to be known before
 /// the request commits.
 fn fits_into_message(reply: &ClientReply, protocol: Protocol) -> bool {
-    // Only encode the reply if its approximate size is anywhere near the limit.
-    if reply.size_bytes() <= REPLY_BYTES_MAX / 4 {
-        return true;
-    }
-
-    reply.to_bytes(protocol).len() <= REPLY_BYTES_MAX + (1 << 20)
+    // The reply is only encoded if its upper bound is not enough.
+    let bytes_max = REPLY_BYTES_MAX + (1 << 20);
+    reply.size_bytes() <= bytes_max || reply.to_bytes(protocol).len() <= bytes_max
 }

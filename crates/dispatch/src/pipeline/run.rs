@@ -152,7 +152,7 @@ impl Pipeline {
 
         // A write has already taken effect, so its reply is sent regardless of the limit.
         let earlier = reservation.bytes();
-        let bytes = value.approximate_bytes() as u64;
+        let bytes = value.memory_bytes() as u64;
         if !only_reads {
             reservation.resize(earlier + bytes);
         } else if let Some(again) = again {
@@ -165,7 +165,7 @@ impl Pipeline {
                 }
 
                 value = self.run_last(again, client).await;
-                reservation.resize(earlier + value.approximate_bytes() as u64);
+                reservation.resize(earlier + value.memory_bytes() as u64);
             }
         } else if let Err(exhausted) = reservation.try_resize(earlier + bytes) {
             return errors::exhausted(exhausted);

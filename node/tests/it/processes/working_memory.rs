@@ -118,3 +118,42 @@ async fn concurrent_listings_of_all_keys_stay_within_the_memory() {
     join_all((0..24).map(list)).await;
     assert_peak(&cluster, 1, MEMORY_MIB).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn concurrent_replies_with_a_million_tiny_elements_stay_within_the_memory() {
+    let (cluster, address) = start(1, MEMORY).await;
+    let mut wire = Wire::connect(address).await;
+    fill(&mut wire, "RPUSH", "list", 1_000_000, 1).await;
+
+    let list = |_| async move {
+        let wire = Wire::connect(address).await;
+        let reply = wire.send_and_read_to_end(b"LRANGE list 0 -1\r\nQUIT\r\n").await;
+        assert!(reply.starts_with(b"*1000000\r\n") && reply.ends_with(b"\r\n0\r\n+OK\r\n"));
+    };
+    join_all((0..24).map(list)).await;
+    assert_peak(&cluster, 1, MEMORY_MIB).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn paused_pipeline_does_not_continue_after_its_user_has_lost_a_right() {
+    let (_cluster, address) = start(1, MEMORY).await;
+    let [mut admin, mut app] = [Wire::connect(address).await, Wire::connect(address).await];
+    retry_request(&mut admin, &encode(&["SET", "page", &"x".repeat(3 << 20)])).await;
+    assert_eq!(admin.query("ACL SETUSER app on >a-long-password ~* +@all").await, "OK");
+    assert_eq!(app.query("AUTH app a-long-password").await, "OK");
+
+    // The replies exceed the socket's buffers, so the pipeline waits for its client.
+    app.send("GETEX page PERSIST\r\n".repeat(40) + "SET late 1\r\n").await;
+    assert!(matches!(app.reply().await, Some(Value::Bulk(_))));
+    assert_eq!(admin.query("ACL SETUSER app -set").await, "OK");
+
+    let mut pages = 1;
+    while let Ok(reply) = app.try_reply().await {
+        assert!(matches!(reply, Value::Bulk(_)), "the pipeline has continued");
+        pages += 1;
+    }
+    assert!(pages < 40);
+    assert_eq!(admin.query("EXISTS late").await, ":0");
+}

@@ -198,6 +198,23 @@ async fn pipeline_that_keeps_its_replies_stops_when_they_have_taken_all_memory()
 }
 
 #[tokio::test]
+async fn idle_transaction_that_has_the_turn_is_disconnected() {
+    let memory = ClientMemory::new(MEMORY_BYTES);
+    let (_cluster, port) = impatient_port(&memory).await;
+    let others = memory.reservation();
+    others.resize(memory.bytes_max());
+
+    let mut wire = Wire::connect(port.address).await;
+    let set = format!("SET b {}\r\n", "x".repeat(500));
+    wire.send(format!("MULTI\r\n{}", set.repeat(100))).await;
+    while let Some(reply) = wire.reply().await {
+        assert!(!reply.is_error(), "{reply:?}");
+    }
+    assert_eq!(memory.slow_clients(), 1);
+    wait_for_reserved(&memory, memory.bytes_max()).await;
+}
+
+#[tokio::test]
 async fn client_that_does_not_finish_its_request_is_disconnected() {
     let (port, memory) = proxy_with_stall_timeout().await;
     let mut wire = Wire::connect(port.address).await;

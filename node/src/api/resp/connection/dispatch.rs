@@ -298,7 +298,7 @@ pub(super) async fn finish_exec(
         let reply = command.await;
         let is_listing = matches!(reply, Value::Verbatim(_) | Value::Array(_));
         replies[index] =
-            match reservation.try_resize(reservation.bytes() + reply.approximate_bytes() as u64) {
+            match reservation.try_resize(reservation.bytes() + reply.memory_bytes() as u64) {
                 Err(error) if is_listing => flin_dispatch::errors::exhausted(error),
                 _ => reply,
             };
