@@ -130,9 +130,12 @@ impl PartitionRun {
     /// Adds the edits that do not belong to any key in the write buffer, except for the partition's
     /// own record.
     pub fn finish(&mut self, reader: &dyn Reader, out: &mut WriteBatch) -> Result<()> {
+        // The removals come first, because a standby may replace them with its source's rows.
+        let pending = &self.ledger.removals;
+        Removals { reader, partition: self.partition, pending }.store(out)?;
         self.keys.finish(out);
         self.intents.finish(out);
-        Removals { reader, partition: self.partition, pending: &self.ledger.removals }.store(out)
+        Ok(())
     }
 }
 
@@ -195,7 +198,7 @@ impl ApplyContext<'_> {
         }
         self.state.last_time = self.command.stamp;
         self.state.due_from = self.state.due_from.min(self.command.stamp);
-        self.buffer.ledger.now = self.command.stamp;
+        self.buffer.ledger.reset_time(self.command.stamp);
         ahead_ms
     }
 

@@ -65,6 +65,9 @@ impl Ledger {
             self.size = DataSize::default();
         } else if keys == 0 {
             self.size = DataSize::EMPTY;
+            if level >= FeatureLevel::SIXTH {
+                self.removals.start_log();
+            }
         }
     }
 
@@ -108,6 +111,17 @@ impl Ledger {
         {
             self.removals.stamp_flush(version);
             self.size = DataSize::EMPTY;
+        }
+    }
+
+    /// Moves the partition's time back to `now`, which can bring expired keys back to life.
+    pub fn reset_time(&mut self, now: Timestamp) {
+        self.now = now;
+        if let Some(version) = self.version
+            && self.level >= FeatureLevel::SIXTH
+            && !self.is_embedded
+        {
+            self.removals.stamp_flush(version);
         }
     }
 

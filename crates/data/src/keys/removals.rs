@@ -5,7 +5,8 @@
 //! From feature level 6, each removal appends the key's hash to the partition's removal log, and
 //! the version of an absent key is a position in that log. The key is unchanged if the log does not
 //! contain its hash behind that position. The log keeps the last [`HISTORY`] hashes, in a ring of
-//! chunks. Its head row holds the log's length and the chunk that is not full yet.
+//! chunks. Its head row holds the log's length and the chunk that is not full yet. The log
+//! starts with the first removal, or earlier with a command in an empty partition.
 //!
 //! At feature levels 3 to 5, each removal writes a new stamp to one of 4,096 buckets instead, which
 //! changes the versions of all absent keys in that bucket. A flush writes a stamp at every level.
@@ -60,14 +61,23 @@ pub(crate) struct PendingRemovals {
     stamps: BTreeMap<u16, u64>,
     /// The hashes to append to the log.
     hashes: Vec<u64>,
+    /// Whether the log exists from this run on, even if it is empty.
+    has_log: bool,
 }
 
 impl PendingRemovals {
     /// The pending removals of a reader that is not part of a run.
-    pub const NONE: &'static Self = &Self { stamps: BTreeMap::new(), hashes: Vec::new() };
+    pub const NONE: &'static Self =
+        &Self { stamps: BTreeMap::new(), hashes: Vec::new(), has_log: false };
+
+    /// Starts the log unless it exists.
+    pub fn start_log(&mut self) {
+        self.has_log = true;
+    }
 
     /// Appends a removed key to the log.
     pub fn log(&mut self, key: &[u8]) {
+        self.start_log();
         self.hashes.push(xxh3_64(key));
     }
 
@@ -81,7 +91,7 @@ impl PendingRemovals {
         self.stamps.insert(bucket_of(key), expired.map_or(version, |at| expiry_stamp(key, at)));
     }
 
-    /// Records that the write with `version` has removed all keys.
+    /// Changes the versions of all absent keys, for the write with `version`.
     pub fn stamp_flush(&mut self, version: u64) {
         self.stamps.insert(FLUSH_ROW, version);
     }
@@ -107,14 +117,18 @@ impl Removals<'_> {
     /// Returns the version of a key that has no record or has an `expired` record. The version is 0
     /// below feature level 3.
     pub fn absent_mark(&self, key: &[u8], expired: Option<&Record>) -> Result<u64> {
-        let length = self.head()?.length + self.pending.hashes.len() as u64;
-        if length == 0
-            && let Some(Record { version: Some(_), expires: Some(at), .. }) = expired
-        {
-            return self.with_flush_stamp(expiry_stamp(key, *at));
+        let head = self.head()?;
+        if head.is_none() && !self.pending.has_log {
+            return match expired {
+                Some(Record { version: Some(_), expires: Some(at), .. }) => {
+                    self.with_flush_stamp(expiry_stamp(key, *at))
+                }
+                _ => self.base(key),
+            };
         }
 
-        let flag = if length > 0 && expired.is_some() { EXPIRED } else { 0 };
+        let length = head.unwrap_or_default().length + self.pending.hashes.len() as u64;
+        let flag = if expired.is_some() { EXPIRED } else { 0 };
         Ok(self.base(key)?.wrapping_add(length << POSITION_SHIFT | flag))
     }
 
@@ -126,7 +140,7 @@ impl Removals<'_> {
 
         // The position is far behind the log's end if `mark` is the hash of a record, or if one of
         // the key's stamps has changed.
-        let head = self.head()?;
+        let head = self.head()?.unwrap_or_default();
         let length = head.length + self.pending.hashes.len() as u64;
         let offset = mark.wrapping_sub(self.base(key)?);
         let position = offset >> POSITION_SHIFT;
@@ -155,11 +169,15 @@ impl Removals<'_> {
         for (row, stamp) in &self.pending.stamps {
             put(*row, &[*stamp]);
         }
-        if self.pending.hashes.is_empty() {
+        if !self.pending.has_log {
+            return Ok(());
+        }
+        let head = self.head()?;
+        if head.is_some() && self.pending.hashes.is_empty() {
             return Ok(());
         }
 
-        let Head { length, tail: mut hashes } = self.head()?;
+        let Head { length, tail: mut hashes } = head.unwrap_or_default();
         hashes.extend(&self.pending.hashes);
         let (chunks, tail) = hashes.as_chunks::<{ CHUNK_HASHES as usize }>();
         let overwritten = chunks.len().saturating_sub(RING_CHUNKS as usize);
@@ -214,11 +232,12 @@ impl Removals<'_> {
         }
     }
 
-    fn head(&self) -> Result<Head> {
+    /// Returns the head row, or `None` if the log has not started.
+    fn head(&self) -> Result<Option<Head>> {
         match &self.row(HEAD_ROW)?[..] {
-            [] => Ok(Head::default()),
+            [] => Ok(None),
             [length, tail @ ..] if tail.len() as u64 == length % CHUNK_HASHES => {
-                Ok(Head { length: *length, tail: tail.to_vec() })
+                Ok(Some(Head { length: *length, tail: tail.to_vec() }))
             }
             _ => Err(unreadable_record(self.partition)),
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use flin_data::command::Command;
-use flin_data::operation::{Condition, Expiry, Read, Refusal, Reply, Write};
+use flin_data::operation::{Condition, DatabaseWrite, Expiry, Read, Refusal, Reply, Write};
 use flin_data::partitioner::Partitioner;
 use flin_data::transaction::{OptimisticTxn, Status, TransactionWrite};
 use flin_storage::ids::{FeatureLevel, Timestamp};
@@ -30,6 +30,11 @@ fn is_same(watch: &Read, reply: &Reply) -> bool {
 
 fn is_unchanged(partition: &mut Partition, now: u64, watch: &Read) -> bool {
     is_same(watch, &partition.read(now, watch))
+}
+
+fn set(key: &str, expiry: Expiry) -> Write {
+    let key = key.to_owned().into();
+    Write::Set { key, value: "1".into(), expiry, condition: Condition::Always, return_old: false }
 }
 
 fn create_and_remove(key: &str) -> [Write; 2] {
@@ -71,7 +76,6 @@ proptest! {
     #[test]
     fn watch_of_an_absent_key_is_exact(actions in vec(action(), 1..50)) {
         let mut partition = Partition::at_level_6();
-        remove_others(&mut partition, 1, 1);
         let mut lives_until = BTreeMap::new();
         // The watches of absent keys, each with whether its key has been set since.
         let mut watches = Vec::new();
@@ -82,13 +86,8 @@ proptest! {
 
             match action {
                 Action::Set { key, ttl_ms } => {
-                    partition.write(now, Write::Set {
-                        key: key.to_string().into(),
-                        value: "1".into(),
-                        expiry: ttl_ms.map_or(Expiry::None, |ms| Expiry::In(ms.into())),
-                        condition: Condition::Always,
-                        return_old: false,
-                    });
+                    let expiry = ttl_ms.map_or(Expiry::None, |ms| Expiry::In(ms.into()));
+                    partition.write(now, set(&key.to_string(), expiry));
                     lives_until.insert(key, ttl_ms.map_or(u64::MAX, |ms| now + u64::from(ms)));
                     for (watched, _, was_set) in &mut watches {
                         *was_set |= *watched == key;
@@ -146,6 +145,19 @@ fn rows_do_not_depend_on_how_entries_are_divided_into_runs() {
     together.run(commands());
     commands().for_each(|command| drop(apart.run([command])));
     assert!(together.store.0 == apart.store.0);
+}
+
+#[test]
+fn key_that_a_reset_of_the_time_has_revived_counts_as_changed() {
+    let mut partition = Partition::at_level_6();
+    let later = NOW + 1_000_000;
+    partition.write(NOW, set("k", Expiry::In(10)));
+    partition.write(later, Write::Delete { keys: vec!["absent".into()] });
+    let watch = watch(&mut partition, later, "k");
+
+    partition.write(NOW, Write::Database(DatabaseWrite::ResetTime { tolerance_ms: 5_000 }));
+    partition.write(NOW, Write::Atomic(create_and_remove("k").into()));
+    assert!(!is_unchanged(&mut partition, NOW, &watch));
 }
 
 #[test]

@@ -84,8 +84,6 @@ fn may_begin(role: &Role, id: u64, replaces: u64, is_empty: bool) -> bool {
 fn begin(context: &mut ApplyContext<'_>, id: u64) -> Role {
     context.buffer.flush_with_orphans();
     context.buffer.ledger.forget_removals();
-    // End the run, whose reader still contains the removal log.
-    context.buffer.note_restored();
     *context.intents = Intents::new(context.partition);
     context.state.transactions.entries.clear();
     for space in [Space::Intent, Space::Removal, Space::Standby] {
