@@ -8,8 +8,10 @@
 //! A request or reply that does not fit waits in a [`Line`]. Requests arrive piece by piece, so the
 //! memory can be full of incomplete requests that all wait for more. The first in each line
 //! therefore has the *turn*, which lets it exceed the limit until it has freed its memory. Only a
-//! reservation of at most 25% of the limit may wait, which bounds that excess. A larger reply uses
-//! its turn to claim the memory, and waits until enough of it has been freed.
+//! reservation of at most 25% of the limit may wait, which bounds that excess. A larger reply must
+//! really fit, because it is copied when it is encoded. It *claims* the memory while it waits, so
+//! that smaller reservations do not take it. They can still use their turns, which matters because
+//! their requests may hold the memory that the large reply waits for.
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -58,6 +60,10 @@ pub struct ClientMemory {
     slow_clients: AtomicU64,
     /// The turn of each [`Line`].
     turns: [Arc<FairMutex<()>>; 2],
+    /// The line of the replies that are too large to exceed the limit.
+    large_replies: FairMutex<()>,
+    /// The memory that the first in that line is waiting for.
+    claimed: AtomicU64,
 }
 
 /// A line of reservations that wait for memory. Replies have their own line, because a request that
@@ -129,13 +135,6 @@ impl ClientMemory {
         Ok(Some(reservation))
     }
 
-    /// Returns whether a reservation may have `bytes` if all reservations add up to `total`.
-    fn allows(&self, total: u64, bytes: u64) -> bool {
-        // Large reservations must leave the last 25% of the limit to small ones.
-        let for_small = if bytes <= SMALL_BYTES { 0 } else { self.bytes_max / 4 };
-        total <= self.bytes_max - for_small || total <= bytes + self.connections.load(Relaxed)
-    }
-
     fn is_exceeded(&self) -> bool {
         self.reserved_bytes() > self.bytes_max
     }
@@ -175,6 +174,23 @@ impl ClientMemory {
     /// Records that a client was disconnected for stalling.
     pub fn record_slow_client(&self) {
         self.slow_clients.fetch_add(1, Relaxed);
+    }
+}
+
+/// A large reply's claim, which ends on drop.
+struct Claim<'a>(&'a AtomicU64);
+
+impl<'a> Claim<'a> {
+    /// Claims `bytes`, but at most half of the limit, so that callers that cannot wait keep 25%.
+    fn new(memory: &'a ClientMemory, bytes: u64) -> Self {
+        memory.claimed.store(bytes.min(memory.bytes_max / 2), Relaxed);
+        Claim(&memory.claimed)
+    }
+}
+
+impl Drop for Claim<'_> {
+    fn drop(&mut self) {
+        self.0.store(0, Relaxed);
     }
 }
 
@@ -223,6 +239,12 @@ impl MemoryReservation {
 
     /// Works like [`MemoryReservation::try_resize`] for a caller that can wait instead of failing.
     pub fn resize_if_free(&self, bytes: u64) -> bool {
+        self.resize_leaving(bytes, self.memory.claimed.load(Relaxed))
+    }
+
+    /// Resizes the reservation if the limit allows it. A large one leaves `claimed_bytes` free.
+    fn resize_leaving(&self, bytes: u64, claimed_bytes: u64) -> bool {
+        let ClientMemory { bytes_max, reserved, connections, .. } = &*self.memory;
         let before = self.charged_bytes(self.bytes());
         let after = self.charged_bytes(bytes);
         if after <= before {
@@ -230,10 +252,15 @@ impl MemoryReservation {
             return true;
         }
 
+        // Large reservations must leave the last 25% of the limit to small ones.
+        let left = if bytes <= SMALL_BYTES { 0 } else { bytes_max / 4 + claimed_bytes };
+        let limit = bytes_max - left;
         let grown = |total: u64| {
-            Some(total + (after - before)).filter(|total| self.memory.allows(*total, after))
+            let next = total + (after - before);
+            (next <= limit || total <= before + connections.load(Relaxed)).then_some(next)
         };
-        let is_free = self.memory.reserved.fetch_update(Relaxed, Relaxed, grown).is_ok();
+
+        let is_free = reserved.fetch_update(Relaxed, Relaxed, grown).is_ok();
         if is_free {
             self.bytes.store(bytes, Relaxed);
         }
@@ -256,6 +283,11 @@ impl MemoryReservation {
             return Err(self.record_rejection());
         }
 
+        if matches!(line, Line::Replies) && bytes > self.memory.bytes_max / 4 {
+            let grown = with_timeout(clock, limit, self.grow_with_claim(bytes, clock)).await;
+            return grown.ok_or_else(|| self.record_rejection());
+        }
+
         let deadline_ms = clock.monotonic_ms() + limit.as_millis() as u64;
         let mut next_turn = pin!(self.memory.turns[line as usize].clone().lock_owned());
         let mut turn = None;
@@ -268,11 +300,6 @@ impl MemoryReservation {
             }
             if self.keep_turn(turn.take()) {
                 self.resize(self.bytes() + bytes);
-
-                // A reply is copied when it is encoded, so a large one must really fit.
-                if matches!(line, Line::Replies) && bytes > self.memory.bytes_max / 4 {
-                    return self.wait_until_it_fits(bytes, clock, deadline_ms).await;
-                }
                 break;
             }
 
@@ -282,23 +309,13 @@ impl MemoryReservation {
         Ok(())
     }
 
-    /// Waits until the limit allows for the last `bytes` of this reservation, which later large
-    /// reservations cannot take away. Gives up these bytes and the turn at the deadline.
-    async fn wait_until_it_fits(
-        &self,
-        bytes: u64,
-        clock: &dyn Clock,
-        deadline_ms: u64,
-    ) -> Result<(), Exhausted> {
-        while !self.memory.allows(self.memory.reserved_bytes(), self.bytes()) {
-            if clock.monotonic_ms() >= deadline_ms {
-                self.resize(self.bytes() - bytes);
-                *lock(&self.turn) = None;
-                return Err(self.record_rejection());
-            }
+    /// Adds `bytes` to the reservation as soon as they are free, and claims them until then.
+    async fn grow_with_claim(&self, bytes: u64, clock: &dyn Clock) {
+        let _first = self.memory.large_replies.lock().await;
+        let _claim = Claim::new(&self.memory, bytes);
+        while !self.resize_leaving(self.bytes() + bytes, 0) {
             clock.sleep(PAUSE_MAX).await;
         }
-        Ok(())
     }
 
     /// Returns whether the reservation has a turn, for which others may be waiting.
@@ -453,14 +470,32 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn large_reply_that_waits_too_long_gives_up_its_claim_and_its_turn() {
-        let (memory, _requests) = full_of_requests();
+    async fn large_reply_lets_the_requests_that_hold_its_memory_finish() {
+        let (memory, [first, second, _third, _fourth]) = full_of_requests();
         let clock = TokioClock(Instant::now());
-        let [large, small] = [(); 2].map(|()| memory.reservation());
+        let large = memory.reservation();
+        let mut waits = pin!(large.grow_in_turn(Line::Replies, 5 * MIB, &clock, WAIT_TIMEOUT));
+        assert!(waits.as_mut().now_or_never().is_none());
 
-        assert!(large.grow_in_turn(Line::Replies, 5 * MIB, &clock, WAIT_TIMEOUT).await.is_err());
-        assert_eq!(memory.reserved_bytes(), 12 * MIB);
-        assert_eq!(small.grow_in_turn(Line::Replies, MIB, &clock, WAIT_TIMEOUT).await, Ok(()));
+        for request in [first, second] {
+            let reply = memory.reservation();
+            let grown = reply.grow_in_turn(Line::Replies, MIB, &clock, WAIT_TIMEOUT);
+            assert_eq!(grown.now_or_never(), Some(Ok(())));
+            drop(request);
+        }
+        assert_eq!(waits.await, Ok(()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn large_reply_that_waits_too_long_gives_up_its_claim() {
+        let memory = ClientMemory::new(16 * MIB);
+        let request = memory.reservation();
+        request.resize(3 * MIB);
+        let clock = TokioClock(Instant::now());
+        let reply = memory.reservation();
+
+        assert!(reply.grow_in_turn(Line::Replies, 10 * MIB, &clock, WAIT_TIMEOUT).await.is_err());
+        assert!(reply.resize_if_free(9 * MIB));
     }
 
     #[test]

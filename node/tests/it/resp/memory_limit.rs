@@ -215,6 +215,20 @@ async fn idle_transaction_that_has_the_turn_is_disconnected() {
 }
 
 #[tokio::test]
+async fn idle_client_that_has_had_the_turn_stays_connected() {
+    let memory = ClientMemory::new(MEMORY_BYTES);
+    let (_cluster, port) = impatient_port(&memory).await;
+    let others = memory.reservation();
+    others.resize(memory.bytes_max());
+
+    let mut wire = Wire::connect(port.address).await;
+    wire.send(encode(&["SET", "a", &"x".repeat(50_000)])).await;
+    assert_eq!(wire.reply().await, Some(Value::OK));
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert_eq!(wire.query("PING").await, "PONG");
+}
+
+#[tokio::test]
 async fn client_that_does_not_finish_its_request_is_disconnected() {
     let (port, memory) = proxy_with_stall_timeout().await;
     let mut wire = Wire::connect(port.address).await;

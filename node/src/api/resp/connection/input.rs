@@ -76,15 +76,15 @@ impl Connection<'_> {
         if !self.has_large_request {
             self.progress_timeout = progress_timeout(self.port.options.stall);
         }
-        // Other clients wait for the turn, so an idle `MULTI` block must not keep it.
-        self.has_large_request =
-            request_bytes > INPUT_BYTES_MIN as u64 || self.reservation.has_turn();
+        self.has_large_request = request_bytes > INPUT_BYTES_MIN as u64;
 
         let bytes = request_bytes + self.session.transaction.queued_bytes();
-        if self.reservation.resize_if_free(bytes) {
-            return Ok(true);
-        }
-        Box::pin(self.wait_for_request_memory(bytes)).await
+        let is_accepted = self.reservation.resize_if_free(bytes)
+            || Box::pin(self.wait_for_request_memory(bytes)).await?;
+
+        // Other clients wait for the turn, so an idle `MULTI` block must not keep it.
+        self.has_large_request |= self.reservation.has_turn();
+        Ok(is_accepted)
     }
 
     async fn wait_for_request_memory(&mut self, bytes: u64) -> io::Result<bool> {
@@ -95,10 +95,7 @@ impl Connection<'_> {
         let grown = self.reservation.grow_in_turn(Line::Requests, lacking, clock, limit);
         let exhausted = match self.session.info.close.run_until_cancelled(grown).await {
             None => return Err(io::ErrorKind::ConnectionAborted.into()),
-            Some(Ok(())) => {
-                self.has_large_request |= self.reservation.has_turn();
-                return Ok(true);
-            }
+            Some(Ok(())) => return Ok(true),
             Some(Err(exhausted)) => flin_dispatch::errors::exhausted(exhausted),
         };
 
