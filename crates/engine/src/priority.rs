@@ -10,7 +10,7 @@ use rocksdb::Env;
 
 use crate::rocks::RocksOptions;
 
-/// A priority below that of the threads that serve clients. Its value is a nice value.
+/// The priority of a background thread, as a nice value.
 #[derive(Clone, Copy, Debug)]
 pub enum Priority {
     /// Half the CPU time of a normal thread. Writes wait for flushes, so the threads of slow reads

@@ -127,7 +127,8 @@ impl Ledger {
 
     /// Discards the removals of the run.
     pub fn forget_removals(&mut self) {
-        (self.removals, self.earlier_removals) = Default::default();
+        self.removals = PendingRemovals::default();
+        self.earlier_removals = 0;
     }
 
     /// Returns the hashes that the current command has appended to the removal log.

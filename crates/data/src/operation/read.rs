@@ -55,7 +55,7 @@ pub enum Read {
     Type { key: Bytes } = 8,
     /// Returns `Int`: the key's version, which is a hash of its record. Below feature level 3, the
     /// version of an absent key is 0. At level 3 and above, it changes each time the key is
-    /// removed, and also when other keys are.
+    /// removed. The removal of another key can change it too.
     Version { key: Bytes } = 18,
     /// Returns `Int`: `version` if the key has not changed since it had that version, and its
     /// current version otherwise. Only nodes that support feature level 6 can decode this read.

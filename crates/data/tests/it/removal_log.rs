@@ -20,7 +20,7 @@ const HISTORY: usize = 65_536;
 fn watch(partition: &mut Partition, now: u64, key: &str) -> Read {
     let key = Bytes::from(key.to_owned());
     let version = partition.read(now, &Read::Version { key: key.clone() });
-    Read::VersionSince { key, version: version.to_integer().unwrap().cast_unsigned() }
+    Read::VersionSince { key, version: version.to_integer().expect("a version").cast_unsigned() }
 }
 
 fn is_same(watch: &Read, reply: &Reply) -> bool {

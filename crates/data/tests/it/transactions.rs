@@ -93,7 +93,8 @@ proptest! {
         prop_assert_eq!(step(&mut transactional, 1, prepare), Status::Prepared);
         prop_assert_eq!(step(&mut transactional, 1, COMMIT), Status::Committed);
         prop_assert!(transactional.store.0.keys().eq(plain.store.0.keys()));
-        let is_version = |read: &_| matches!(read, Read::Version { .. } | Read::VersionSince { .. });
+        let is_version =
+            |read: &_| matches!(read, Read::Version { .. } | Read::VersionSince { .. });
         for read in reads.into_iter().filter(|read| !is_version(read)) {
             prop_assert_eq!(reply(&transactional, read.clone()), reply(&plain, read));
         }

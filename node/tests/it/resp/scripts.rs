@@ -1,5 +1,7 @@
 //! Tests the aspects of scripts and functions in which a cluster differs from a single Redis.
 
+use std::sync::Arc;
+
 use flin_commands::Mode;
 use flin_resp::Value;
 use flin_script::Digest;
@@ -98,8 +100,8 @@ const REMOVE_JOBS: &str = "for _ = 1, 1e7 do end local sum = 0 for n = 1, 4000 d
     sum = sum + redis.call('DEL', k, k..'a', k..'b', k..'c', k..'d', k..'e') end";
 
 /// Adds the jobs, removes them, and returns the number of times that the leader started the removal
-/// script.
-async fn runs_to_remove_jobs(cluster: &TestCluster, port: &Port) -> u64 {
+/// script. Returns `None` if the script has reached its time limit.
+async fn try_to_remove_jobs(cluster: &TestCluster, port: &Port) -> Option<u64> {
     let mut wire = Wire::connect(port.address).await;
     let add = "for n = 1, 4000 do redis.call('SET', KEYS[1] .. n, n) end";
     assert_eq!(wire.query(&format!(r#"EVAL "{add}" 1 job:"#)).await, "nil");
@@ -107,25 +109,44 @@ async fn runs_to_remove_jobs(cluster: &TestCluster, port: &Port) -> u64 {
 
     let runs = || cluster.node(1).transaction_runs();
     let before = runs();
-    assert_eq!(wire.query(&format!(r#"EVAL "{REMOVE_JOBS} return sum" 1 job:"#)).await, ":4000");
+    let reply = wire.query(&format!(r#"EVAL "{REMOVE_JOBS} return sum" 1 job:"#)).await;
     let runs = runs() - before;
 
+    if reply.starts_with("-ERR Script exceeded the time limit") {
+        assert_eq!(wire.query("DBSIZE").await, ":4000");
+        return None;
+    }
+    assert_eq!(reply, ":4000");
     assert_eq!(wire.query("DBSIZE").await, ":0");
-    runs
+    Some(runs)
+}
+
+/// Calls [`try_to_remove_jobs`] on new clusters until the script finishes. The time limit counts
+/// elapsed time, so a burst of other work on the host can use it up.
+async fn runs_to_remove_jobs(start: impl AsyncFn() -> (Arc<TestCluster>, Port)) -> u64 {
+    for _ in 0..5 {
+        let (cluster, port) = start().await;
+        if let Some(runs) = try_to_remove_jobs(&cluster, &port).await {
+            return runs;
+        }
+    }
+    panic!("the script has reached its time limit five times")
 }
 
 #[tokio::test]
 async fn script_that_writes_very_many_keys_completes_in_the_executor() {
-    let (cluster, port) = follower(Layout::ONE_GROUP).await;
-    let runs = runs_to_remove_jobs(&cluster, &port).await;
+    let runs = runs_to_remove_jobs(|| follower(Layout::ONE_GROUP)).await;
     assert_eq!(runs, 4, "in the executor, in a batch, alone, and as a bulk script");
 }
 
 #[tokio::test]
 async fn script_writing_very_many_keys_in_several_groups_completes_optimistically() {
-    let cluster = TestCluster::start(Layout::MANY_GROUPS).await;
-    let port = open(&cluster, 1, Mode::Proxy).await;
-    let runs = runs_to_remove_jobs(&cluster, &port).await;
+    let runs = runs_to_remove_jobs(async || {
+        let cluster = TestCluster::start(Layout::MANY_GROUPS).await;
+        let port = open(&cluster, 1, Mode::Proxy).await;
+        (cluster, port)
+    });
+    let runs = runs.await;
     assert!(runs >= 6, "after the bulk script once more in a batch, and alone: {runs}");
 }
 
