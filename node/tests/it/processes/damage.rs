@@ -63,11 +63,17 @@ enum Damage {
     Flipped,
 }
 
+/// Returns the newest file of a kind. It is only empty if all are, because a compaction that a
+/// shutdown interrupts leaves an empty table behind.
 fn last_file(data: &Path, (dir, part): FileKind) -> PathBuf {
     let entries = fs::read_dir(data.join(dir)).expect("a folder");
     let names = entries.map(|entry| entry.expect("an entry").file_name());
-    let last = names.filter(|name| name.to_string_lossy().contains(part)).max();
-    data.join(dir).join(last.unwrap_or_else(|| panic!("no {part} in {dir}")))
+    let paths = names.filter(|name| name.to_string_lossy().contains(part));
+    let paths = paths.map(|name| data.join(dir).join(name));
+
+    let has_bytes = |path: &Path| fs::metadata(path).expect("a file").len() > 0;
+    let last = paths.max_by_key(|path| (has_bytes(path), path.clone()));
+    last.unwrap_or_else(|| panic!("no {part} in {dir}"))
 }
 
 /// Corrupts a file in the directory `data`. `older` is an earlier copy of that directory.
