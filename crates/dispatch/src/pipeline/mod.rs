@@ -44,6 +44,8 @@ const TOO_LARGE: Value =
 pub struct History {
     pushed: PushedKeys,
     window: Window,
+    /// The position of the key at which the last blocking procedure found data without waiting.
+    source_with_data: Option<usize>,
 }
 
 /// Requests from one client that are executed together.

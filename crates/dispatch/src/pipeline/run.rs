@@ -1,8 +1,8 @@
 //! Runs a pipeline: first its request batches, and then its final procedure, if it has one.
 
 use std::mem;
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, OnceLock};
 
 use flin_commands::{Lookups, Mode, Procedure};
 use flin_resp::Value;
@@ -200,7 +200,8 @@ impl Pipeline {
             mode,
             stale_reads,
             topology: &self.topology,
-            found_at_once: false.into(),
+            found_at_once: OnceLock::new(),
+            expected_source: self.history.source_with_data,
         };
 
         match last_request {
@@ -210,9 +211,14 @@ impl Pipeline {
             }
             LastRequest::Procedure { call, procedure, stale_reads, mode } => {
                 let context = context(call.command, stale_reads, mode);
+                let is_blocking = matches!(procedure, Procedure::Wait(_));
                 let reply = context.run(&call, procedure).await;
-                if context.found_at_once.into_inner() {
+                let found_at_once = context.found_at_once.into_inner();
+                if found_at_once.is_some() {
                     self.history.window.widen();
+                }
+                if is_blocking {
+                    self.history.source_with_data = found_at_once;
                 }
 
                 let mut lookups = Lookups::default();

@@ -35,6 +35,8 @@ struct Run<'a> {
     is_blocked: bool,
     /// The command's identity in the wait queues of its keys.
     waiter: Option<WaiterId>,
+    /// The position of a source that probably has data, so that the next attempt need not check.
+    expected: Option<usize>,
     /// The key that provided the reply.
     served_by: Option<Bytes>,
     /// The streams whose deletion ends the command.
@@ -46,7 +48,15 @@ struct Run<'a> {
 pub(super) async fn run(context: &Context<'_>, mut wait: Wait) -> Result<Vec<Reply>, Value> {
     let keyspace = context.redirecting();
     let seen = SeenStreams::default();
-    let mut run = Run { keyspace, context, is_blocked: false, waiter: None, served_by: None, seen };
+    let mut run = Run {
+        keyspace,
+        context,
+        is_blocked: false,
+        waiter: None,
+        expected: context.expected_source,
+        served_by: None,
+        seen,
+    };
     let result = run.run(&mut wait).await;
 
     run.leave(&wait.sources).await;
@@ -95,9 +105,12 @@ impl Run<'_> {
         self.resolve_last_entries(&mut wait.sources).await?;
 
         loop {
-            if let found @ Some(_) = self.try_sources(wait).await? {
-                self.context.found_at_once.store(!self.is_blocked, Ordering::Relaxed);
-                return Ok(found);
+            if let Some(replies) = self.try_sources(wait).await? {
+                if !self.is_blocked {
+                    let position = replies.iter().position(|reply| *reply != Reply::Nil);
+                    self.context.found_at_once.get_or_init(|| position.unwrap_or(0));
+                }
+                return Ok(Some(replies));
             }
             if deadline.has_passed() {
                 return Ok(None);
@@ -105,11 +118,11 @@ impl Run<'_> {
 
             self.is_blocked = true;
             self.waiter = self.waiter.or_else(|| self.new_waiter(&wait.sources));
-            tokio::select! {
+            self.expected = tokio::select! {
                 biased;
                 () = self.context.client.gone() => return Ok(None),
                 waited = self.wait(&wait.sources, &deadline) => waited?,
-            }
+            };
         }
     }
 
@@ -156,8 +169,13 @@ impl Run<'_> {
         let _ = with_timeout(self.clock(), GRACE, join_all(requests)).await;
     }
 
-    /// Waits until it is worth trying the sources again. Fails if a deletion ends the command.
-    async fn wait(&self, sources: &[Source], deadline: &Deadline) -> Result<(), KeyError> {
+    /// Waits until it is worth trying the sources again, and returns the position of a source that
+    /// has data. Fails if a deletion ends the command.
+    async fn wait(
+        &self,
+        sources: &[Source],
+        deadline: &Deadline,
+    ) -> Result<Option<usize>, KeyError> {
         // `XREADGROUP CLAIM` also has to wake up when a pending entry has been idle for long
         // enough.
         let mut slice = deadline.next_slice();
@@ -170,14 +188,15 @@ impl Run<'_> {
         let awaited: Vec<_> =
             sources.iter().map(|source| (source.key.clone(), source.awaited.clone())).collect();
         match self.keyspace.wait_for_any(self.waiter, awaited, slice).await {
-            Ok(WaitOutcome::Available(_) | WaitOutcome::Nothing) => {}
+            Ok(WaitOutcome::Available(position)) => return Ok(Some(position)),
+            Ok(WaitOutcome::Nothing) => {}
             Ok(WaitOutcome::Deleted(position)) => {
                 let key = &sources[position].key;
                 self.seen.report_deleted(key).map_err(|error| (key.clone(), error))?;
             }
             Err(_) => self.clock().sleep(RETRY_PAUSE.min(deadline.next_slice())).await,
         }
-        Ok(())
+        Ok(None)
     }
 
     /// Tries every source once.
@@ -187,7 +206,12 @@ impl Run<'_> {
         }
 
         for (position, source) in wait.sources.iter().enumerate() {
-            if let Some(reply) = self.try_source(source).await? {
+            // A move to another group is a transaction, which costs too much to try in vain.
+            let reply = match self.expected == Some(position) && !self.spans_groups(source) {
+                true => self.take(source).await?,
+                false => self.try_source(source).await?,
+            };
+            if let Some(reply) = reply {
                 self.served_by = Some(source.key.clone());
                 let mut replies = vec![Reply::Nil; wait.sources.len()];
                 replies[position] = reply;
@@ -271,8 +295,12 @@ impl Run<'_> {
         if consumes_data(source) && !self.has_data(source).await? && !source.replies_always {
             return Ok(None);
         }
+        self.take(source).await
+    }
 
-        // The check can take seconds during a failover. If the client has disconnected in the
+    /// Works like [`Run::try_source`] for a source that probably has data.
+    async fn take(&self, source: &Source) -> Result<Option<Reply>, KeyError> {
+        // A check can take seconds during a failover. If the client has disconnected in the
         // meantime, anything taken for it would be lost.
         if self.is_blocked && self.context.client.gone().now_or_never().is_some() {
             return Ok(None);

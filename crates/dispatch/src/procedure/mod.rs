@@ -11,7 +11,7 @@ mod split;
 pub(crate) mod statistics;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::OnceLock;
 
 use bytes::Bytes;
 use flin_commands::procedure::QueueAction;
@@ -37,8 +37,10 @@ pub(crate) struct Context<'a> {
     /// Whether a follower may execute the reads.
     pub(crate) stale_reads: bool,
     pub(crate) topology: &'a Topology,
-    /// Whether the procedure is a blocking command that has found data without waiting.
-    pub(crate) found_at_once: AtomicBool,
+    /// The position of the key at which a blocking command has found data without waiting.
+    pub(crate) found_at_once: OnceLock<usize>,
+    /// That position in the connection's previous blocking command.
+    pub(crate) expected_source: Option<usize>,
 }
 
 impl Context<'_> {

@@ -293,3 +293,32 @@ async fn small_value_of_any_type_keeps_its_content_and_expiry_in_another_partiti
         wait_until(async || wire.query("DBSIZE").await == ":0").await;
     }
 }
+
+/// Celery's worker waits on one list per priority, and these are usually in several groups.
+#[tokio::test]
+async fn busy_worker_with_keys_in_several_groups_needs_one_request_per_job() {
+    let cluster = TestCluster::start(Layout::MANY_GROUPS).await;
+    let port = open(&cluster, 2, Mode::Proxy).await;
+    let mut wire = Wire::connect(port.address).await;
+    let [first, second] = [key_in(0), key_in(3)];
+    let pop = format!("BLPOP {first} {second} 0");
+    let popped = |key: &str, job: &str| format!(r#"["{key}" "{job}"]"#);
+
+    wire.query(&format!("RPUSH {first} {}", "a ".repeat(21))).await;
+    wire.query(&format!("RPUSH {second} b c")).await;
+    assert_eq!(wire.query(&pop).await, popped(&first, "a"));
+
+    let before = cluster.network.forwarded_requests();
+    for _ in 0..20 {
+        assert_eq!(wire.query(&pop).await, popped(&first, "a"));
+    }
+    let forwarded = cluster.network.forwarded_requests() - before;
+    assert!((20..30).contains(&forwarded), "{forwarded}");
+
+    // The first key keeps its priority when the second one is expected to have data.
+    assert_eq!(wire.query(&pop).await, popped(&second, "b"));
+    wire.query(&format!("RPUSH {first} d")).await;
+    assert_eq!(wire.query(&pop).await, popped(&first, "d"));
+    assert_eq!(wire.query(&pop).await, popped(&second, "c"));
+    assert_eq!(wire.query(&format!("BLPOP {first} {second} 0.01")).await, "[nil]");
+}
