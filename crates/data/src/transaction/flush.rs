@@ -27,6 +27,10 @@ use flin_storage::engine::Result;
 /// The maximum number of keys that one `Finish` removes individually.
 const STEP_KEYS: usize = 1_000;
 
+/// The same number for the first `Finish`, from feature level 6. All partitions take that step
+/// together, and the writes to other databases wait for all of them.
+const FIRST_STEP_KEYS: usize = 64;
+
 pub(super) fn prepare(
     context: &mut ApplyContext<'_>,
     id: TransactionId,
@@ -92,7 +96,8 @@ fn remove_keys(context: &mut ApplyContext<'_>, flush: &mut Flush) -> Result<bool
         return Ok(true);
     }
 
-    let mut remaining = STEP_KEYS;
+    let is_first = context.allows_format_6() && flush.next == Flush::new(flush.database).next;
+    let mut remaining = if is_first { FIRST_STEP_KEYS } else { STEP_KEYS };
     for database in context.buffer.flush_if_all_selected(&selected) {
         let position = match database.cmp(&flush.next.0) {
             Ordering::Less => continue,

@@ -137,6 +137,24 @@ fn flush_alongside_other_keys_takes_the_same_steps_regardless_of_run_boundaries(
 }
 
 #[test]
+fn first_step_of_a_flush_is_short_from_level_6() {
+    for (mut partition, expected) in
+        [(Partition::at_level_5(), [1_001, 1, 1]), (Partition::at_level_6(), [1_937, 937, 1])]
+    {
+        partition.write(NOW, fill(0, 1));
+        partition.write(NOW, fill(3, 2_000));
+        partition.write(NOW, flush_step(prepare(Some(3))));
+
+        let remaining = [(); 3].map(|()| {
+            partition.write(NOW, flush_step(COMMIT));
+            keys(&partition).len()
+        });
+        assert_eq!(remaining, expected);
+        assert!(!partition.state.transactions.has_locks());
+    }
+}
+
+#[test]
 fn only_a_flush_of_all_databases_abandons_a_restore() {
     let mut partition = Partition::default();
     partition.write(NOW, Write::Restore { id: 1, write: RestoreWrite::Begin { index_offset: 0 } });

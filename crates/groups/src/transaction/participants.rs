@@ -20,6 +20,10 @@ use crate::routing::requests::{Batch, Operations, RequestError, Requests, Route}
 const RETRY_TIMEOUT_MS: u64 = 8_000;
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
+/// The number of partitions in which a database flush continues at a time. The writes to other
+/// databases queue behind these steps.
+const FLUSHING_PARTITIONS_MAX: usize = 4;
+
 /// The step to send to each partition.
 pub(super) type Steps = BTreeMap<PartitionId, TransactionWrite>;
 
@@ -107,7 +111,14 @@ impl<R: Requests> Participants<R> {
         let mut deadline_ms = self.clock.monotonic_ms() + RETRY_TIMEOUT_MS;
         let mut statuses = Statuses::new();
         loop {
-            statuses.extend(self.send(id, steps.clone()).await);
+            let mut round = steps.clone();
+            let flushing =
+                steps.keys().filter(|id| statuses.get(id) == Some(&Ok(Status::Prepared)));
+            for partition in flushing.skip(FLUSHING_PARTITIONS_MAX) {
+                round.remove(partition);
+            }
+
+            statuses.extend(self.send(id, round).await);
             steps.retain(|partition, _| match &statuses[partition] {
                 Ok(status) => !is_final(*status),
                 Err(error) => !matches!(error, RequestError::NoSpace(_)),
