@@ -175,10 +175,21 @@ pub(super) fn first_ids(stream: &dyn Elements, from: EntryId) -> Result<Option<I
     Ok(found)
 }
 
+/// Finds the first element that contains ids after `id`, and returns those ids. A consumer group
+/// that has caught up needs no scan.
+pub(super) fn ids_after(
+    stream: &dyn Elements,
+    state: &StreamState,
+    id: EntryId,
+) -> Result<Option<IdRange>> {
+    let from = id.next().filter(|_| id < state.last);
+    from.map_or(Ok(None), |from| first_ids(stream, from.max(state.first)))
+}
+
 /// Returns the client-visible number of entries ever added up to and including `id`. The count
 /// includes entries that have since been deleted.
 pub(super) fn added_until(stream: &dyn Elements, state: &StreamState, id: EntryId) -> Result<u64> {
-    let next = id.next().map_or(Ok(None), |from| first_ids(stream, from.max(state.first)))?;
+    let next = ids_after(stream, state, id)?;
     Ok(next.map_or(state.added, |ids| ids.number - 1).saturating_add_signed(state.added_offset))
 }
 

@@ -4,6 +4,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
+use crate::arena::Arena;
 use crate::collection::{Elements, ReversibleElements, Stored, continue_if, load};
 use crate::keys::{Kind, successor};
 use crate::limits::REPLY_BYTES_MAX;
@@ -13,8 +14,8 @@ use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::stream::claimable::longest_idle;
 use crate::stream::entries::{
-    EntryCollector, IdRange, ReadLimit, added_until, batch_key_upper_bound, batches, entries,
-    entries_reply, first_ids, visit_ids,
+    EntryCollector, ReadLimit, added_until, batch_key_upper_bound, batches, entries, entries_reply,
+    ids_after, visit_ids,
 };
 use crate::stream::layout::{
     Consumer, ConsumerGroupState, Entry, GROUPS, Pending, StreamState, consumers, entry, group,
@@ -161,7 +162,7 @@ impl<'a> Stream<'a> {
     }
 
     pub fn has_entry_after(&self, id: EntryId) -> Result<bool> {
-        Ok(id < self.state.last && self.ids_after(id)?.is_some())
+        Ok(id < self.state.last && ids_after(&self.elements, &self.state, id)?.is_some())
     }
 
     /// Returns whether the stream has an entry that has not been delivered to `group` yet.
@@ -231,7 +232,7 @@ impl<'a> Stream<'a> {
 
     fn lag(&self, id: EntryId) -> Result<Lag> {
         let state = &self.state;
-        let Some(next) = self.ids_after(id)? else {
+        let Some(next) = ids_after(&self.elements, &self.state, id)? else {
             return Ok(Lag { entries: 0, is_exact: true, oldest_ms: 0 });
         };
         let entries = state.entries.min(state.added - (next.number - 1));
@@ -252,11 +253,6 @@ impl<'a> Stream<'a> {
 
         let is_exact = elements <= COUNTED_MAX;
         Ok(Lag { entries: if is_exact { entries } else { lag.entries }, is_exact, ..lag })
-    }
-
-    /// Finds the first element that contains ids after `id`, and returns those ids.
-    fn ids_after(&self, id: EntryId) -> Result<Option<IdRange>> {
-        id.next().map_or(Ok(None), |from| first_ids(&self.elements, from.max(self.state.first)))
     }
 
     fn groups(&self) -> Result<Reply> {
@@ -291,7 +287,12 @@ impl<'a> Stream<'a> {
             last = id_of(element);
             ControlFlow::Break(())
         })?;
-        let first = stored.pending_ids(&self.elements, (group, None), first_pending, 1)?.pop();
+
+        // The stored bound is usually exact, and a lookup costs much less than a scan.
+        let first = match self.elements.get(&from)? {
+            Some(_) => Some(first_pending),
+            None => stored.pending_ids(&self.elements, (group, None), first_pending, 1)?.pop(),
+        };
 
         let mut by_consumer = Vec::new();
         for (name, Consumer { pending, .. }) in self.named(&consumers(group))? {
@@ -314,6 +315,10 @@ impl<'a> Stream<'a> {
         matches: impl Fn(&Pending) -> bool,
         count: usize,
     ) -> Result<Vec<(EntryId, Pending)>> {
+        if consumer.is_none() {
+            return self.scan_pending(name, (from.max(group.first_pending), to), matches, count);
+        }
+
         let mut found = Vec::new();
         let mut page_size = 1;
         loop {
@@ -333,6 +338,37 @@ impl<'a> Stream<'a> {
                 None => return Ok(found),
             }
         }
+    }
+
+    /// Works like [`Stream::pending_range`] for all consumers, whose entries are adjacent.
+    fn scan_pending(
+        &self,
+        group: &[u8],
+        (from, to): (EntryId, EntryId),
+        matches: impl Fn(&Pending) -> bool,
+        count: usize,
+    ) -> Result<Vec<(EntryId, Pending)>> {
+        let mut found = Vec::new();
+        if count == 0 || from > to {
+            return Ok(found);
+        }
+
+        let mut arena = Arena::default();
+        let mut failure = None;
+        let end = successor(&pending(group, to));
+        self.elements.visit_range(&pending(group, from), Some(&end), &mut |element, value| {
+            match Pending::decode(arena.copy(value)) {
+                Ok(entry) if matches(&entry) => {
+                    // Copy the name, which would otherwise keep the skipped entries in memory.
+                    let consumer = Bytes::copy_from_slice(&entry.consumer);
+                    found.push((id_of(element), Pending { consumer, ..entry }));
+                }
+                Ok(_) => {}
+                Err(error) => failure = Some(error),
+            }
+            continue_if(failure.is_none() && found.len() < count)
+        })?;
+        failure.map_or(Ok(found), Err)
     }
 
     /// Returns the name and value of each element that starts with `prefix`. The name is the part
