@@ -27,8 +27,8 @@ use flin_proto::keys::batch_response::result::Result as Outcome;
 use flin_proto::keys::keys_client::KeysClient;
 use flin_proto::keys::set_request::Condition;
 use flin_proto::keys::{
-    BatchRequest, CompareAndSetRequest, Consistency, DeleteRequest, GetRequest, IncrementRequest,
-    ScanRequest, SetRequest,
+    BatchRequest, CompareAndSetRequest, Consistency, DeleteRequest, GetManyRequest, GetRequest,
+    IncrementRequest, ScanRequest, SetRequest,
 };
 use flin_storage::ids::ClusterId;
 use flin_tls::{Connector, grpc_endpoint};
@@ -168,6 +168,35 @@ async fn key_expires_after_its_ttl() {
     let gone = keys.get(get("k")).await.unwrap().into_inner();
     assert_eq!((gone.found, gone.ttl_ms), (false, None));
     server.close().await;
+}
+
+#[tokio::test]
+async fn many_keys_are_read_in_their_order_from_any_groups() {
+    for layout in [Layout::ONE_GROUP, Layout::MANY_GROUPS] {
+        let server = TestServer::on_follower(layout).await;
+        let mut keys = server.keys();
+        let names: Vec<_> = (0..60).map(|number| format!("k{}", number % 50)).collect();
+        for name in names.iter().step_by(2) {
+            keys.set(SetRequest { ttl_ms: Some(1_000), ..set(name, name) }).await.unwrap();
+        }
+
+        let request = |keys| GetManyRequest { keys, ..Default::default() };
+        let found = keys.get_many(request(names.iter().map(|name| bytes(name)).collect())).await;
+        let mut expected = Vec::new();
+        for name in &names {
+            expected.push(keys.get(get(name)).await.unwrap().into_inner());
+        }
+        assert_eq!(expected.iter().filter(|result| result.found).count(), 30);
+        assert_eq!(found.unwrap().into_inner().results, expected);
+
+        assert_eq!(keys.get_many(request(Vec::new())).await.unwrap().into_inner().results, []);
+        for wrong in [vec![bytes("k"); 10_001], vec![bytes(&"k".repeat(100_000))]] {
+            let status = keys.get_many(request(wrong)).await.unwrap_err();
+            assert_eq!(status.code(), Code::InvalidArgument);
+        }
+        drop(keys);
+        server.close().await;
+    }
 }
 
 #[tokio::test]

@@ -8,11 +8,10 @@ use flin_proto::keys::keys_client::KeysClient;
 use flin_proto::keys::queues_client::QueuesClient;
 use flin_proto::keys::streams_client::StreamsClient;
 use flin_proto::keys::{
-    AcknowledgeRequest, BatchRequest, CreateTopicRequest, FetchRequest, Field, GetRequest,
-    PublishRequest, PushRequest, SetRequest, TakeRequest, batch_request, publish_request,
-    push_request,
+    AcknowledgeRequest, BatchRequest, CreateTopicRequest, FetchRequest, Field, GetManyRequest,
+    GetRequest, PublishRequest, PushRequest, SetRequest, TakeRequest, batch_request,
+    publish_request, push_request,
 };
-use futures::future::try_join_all;
 use tonic::transport::Endpoint;
 
 use super::workload::{Operation, Workload};
@@ -55,15 +54,14 @@ pub(super) async fn time(
                 });
                 keys_client.batch(BatchRequest { writes: writes.collect() }).await?;
             }
-            // No call reads several keys, so the calls are concurrent.
+            Operation::Get if batch == 1 => {
+                let request = GetRequest { key: keys[0].clone(), ..Default::default() };
+                ensure!(keys_client.get(request).await?.get_ref().found, "the key is missing");
+            }
             Operation::Get => {
-                let calls = keys.iter().map(|key| {
-                    let mut client = keys_client.clone();
-                    let request = GetRequest { key: key.clone(), ..Default::default() };
-                    async move { client.get(request).await }
-                });
-                let replies = try_join_all(calls).await?;
-                ensure!(replies.iter().all(|reply| reply.get_ref().found), "a key is missing");
+                let request = GetManyRequest { keys: keys.to_vec(), ..Default::default() };
+                let results = keys_client.get_many(request).await?.into_inner().results;
+                ensure!(results.iter().all(|result| result.found), "a key is missing");
             }
             Operation::Push => {
                 let message =

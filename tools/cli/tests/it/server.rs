@@ -137,6 +137,10 @@ impl Keys for MemoryKeys {
         Err(Status::unimplemented("transaction"))
     }
 
+    async fn get_many(&self, _: Request<GetManyRequest>) -> RpcResult<GetManyResponse> {
+        Err(Status::unimplemented("get_many"))
+    }
+
     async fn batch(&self, _: Request<BatchRequest>) -> RpcResult<BatchResponse> {
         Err(Status::unimplemented("batch"))
     }

@@ -10,12 +10,13 @@ use flin_data::database::Database;
 use flin_data::operation::{Read, Reply, Write};
 use flin_dispatch::Services;
 use flin_dispatch::keyspace::Keyspace;
-use flin_groups::routing::requests::Requests;
+use flin_groups::routing::requests::{Operations, Requests};
 use flin_proto::keys::keys_server::Keys;
 use flin_proto::keys::{
     BatchRequest, BatchResponse, CompareAndSetRequest, CompareAndSetResponse, DeleteRequest,
-    DeleteResponse, GetRequest, GetResponse, IncrementRequest, IncrementResponse, ScanRequest,
-    ScanResponse, SetRequest, SetResponse, TransactionRequest, TransactionResponse,
+    DeleteResponse, GetManyRequest, GetManyResponse, GetRequest, GetResponse, IncrementRequest,
+    IncrementResponse, ScanRequest, ScanResponse, SetRequest, SetResponse, TransactionRequest,
+    TransactionResponse,
 };
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
@@ -25,7 +26,7 @@ use super::memory_limit::{reservation_of, reserve, respond};
 use crate::answer::GrpcResult;
 
 /// The maximum number of writes in a batch, where each deleted key counts as one write. It also
-/// limits the number of keys in a delete call.
+/// limits the number of keys in the other calls.
 const WRITES_MAX: usize = 10_000;
 
 /// The maximum number of concurrent scans on a node. Each scan holds a page from several partitions
@@ -63,6 +64,23 @@ impl Keys for KeysService {
         let keyspace = Keyspace { route, ..keyspace(&self.services)? };
         let reply = keyspace.read(Read::GetWithTtl { key }).await?;
         respond(reservation.as_deref(), convert::found(reply)?)
+    }
+
+    async fn get_many(&self, request: Request<GetManyRequest>) -> GrpcResult<GetManyResponse> {
+        let reservation = reservation_of(&request);
+        let mut caller = Caller::of(&request)?;
+        request.get_ref().keys.iter().try_for_each(|key| caller.check("get", key))?;
+
+        let GetManyRequest { keys, consistency } = request.into_inner();
+        let route = convert::route(consistency)?;
+        let keyspace = Keyspace { route, ..keyspace(&self.services)? };
+        let replies = match batch::reads(keys)? {
+            reads if reads.is_empty() => Vec::new(),
+            reads => keyspace.run(Operations::Reads(reads)).await?,
+        };
+
+        let results = replies.into_iter().map(convert::found).collect::<Result<_, _>>()?;
+        respond(reservation.as_deref(), GetManyResponse { results })
     }
 
     async fn set(&self, request: Request<SetRequest>) -> GrpcResult<SetResponse> {

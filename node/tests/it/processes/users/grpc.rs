@@ -72,7 +72,7 @@ async fn every_method_checks_its_caller() {
     assert_eq!(
         allowed_methods(&channel).await,
         "Admin/GetCluster Admin/GetNode Admin/ListPartitions Catalog/GetBacklog Keys/Batch \
-         Keys/Delete Keys/Scan Keys/Transaction Queues/List Streams/ListTopics"
+         Keys/Delete Keys/GetMany Keys/Scan Keys/Transaction Queues/List Streams/ListTopics"
     );
 
     set_user(&mut admin, "ada role:read allkeys -cluster -scan").await;
