@@ -104,13 +104,16 @@ impl Ledger {
         }
     }
 
-    pub fn note_flush(&mut self) {
+    /// Records the removal of all keys, which were in `databases`.
+    pub fn note_flush(&mut self, databases: &[Database]) {
         self.deleted_streams.all = true;
-        if let Some(version) = self.version
-            && !self.is_embedded
-        {
-            self.removals.stamp_flush(version);
-            self.size = DataSize::EMPTY;
+        let Some(version) = self.version.filter(|_| !self.is_embedded) else { return };
+
+        self.size = DataSize::EMPTY;
+        if self.level >= FeatureLevel::SIXTH {
+            databases.iter().for_each(|database| self.removals.stamp_database(*database, version));
+        } else {
+            self.removals.stamp_all_keys(version);
         }
     }
 
@@ -121,7 +124,7 @@ impl Ledger {
             && self.level >= FeatureLevel::SIXTH
             && !self.is_embedded
         {
-            self.removals.stamp_flush(version);
+            self.removals.stamp_all_keys(version);
         }
     }
 

@@ -245,7 +245,8 @@ impl PartitionBuffer<'_> {
     /// Removes every key.
     pub fn flush(&mut self) {
         if self.key_count() > 0 {
-            self.ledger.note_flush();
+            let databases: Vec<_> = self.key_counts().map(|(database, _)| database).collect();
+            self.ledger.note_flush(&databases);
             // A run that began at this point would assume that the engine has rows, so behave the
             // same way.
             self.own.has_stored_rows = true;

@@ -9,13 +9,15 @@
 //! starts with the first removal, or earlier with a command in an empty partition.
 //!
 //! At feature levels 3 to 5, each removal writes a new stamp to one of 4,096 buckets instead, which
-//! changes the versions of all absent keys in that bucket. A flush writes a stamp at every level.
+//! changes the versions of all absent keys in that bucket. A flush stamps the whole partition at
+//! these levels, and from level 6 only the databases that had keys.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
+use crate::database::Database;
 use crate::keys::{EngineKey, Record, hash_of, unreadable_record};
 use flin_storage::engine::{Edit, Reader, Result, WriteBatch};
 use flin_storage::ids::{PartitionId, Timestamp};
@@ -23,14 +25,17 @@ use flin_storage::ids::{PartitionId, Timestamp};
 /// The number of buckets, which are the first rows.
 const BUCKETS: u64 = 4096;
 
+/// The first of the rows to which a flush writes the stamps of databases.
+const DATABASE_ROW: u16 = 0x4000;
+
 /// The first row of the ring.
 const RING_ROW: u16 = 0x8000;
 
 /// The log's head row.
 const HEAD_ROW: u16 = u16::MAX - 1;
 
-/// The row to which a flush writes its stamp.
-const FLUSH_ROW: u16 = u16::MAX;
+/// The row of the stamp for all keys.
+const ALL_KEYS_ROW: u16 = u16::MAX;
 
 const CHUNK_HASHES: u64 = 32;
 const RING_CHUNKS: u64 = 2048;
@@ -91,9 +96,14 @@ impl PendingRemovals {
         self.stamps.insert(bucket_of(key), expired.map_or(version, |at| expiry_stamp(key, at)));
     }
 
+    /// Records that the write with `version` has removed all keys of `database`.
+    pub fn stamp_database(&mut self, database: Database, version: u64) {
+        self.stamps.insert(database_row(database), version);
+    }
+
     /// Changes the versions of all absent keys, for the write with `version`.
-    pub fn stamp_flush(&mut self, version: u64) {
-        self.stamps.insert(FLUSH_ROW, version);
+    pub fn stamp_all_keys(&mut self, version: u64) {
+        self.stamps.insert(ALL_KEYS_ROW, version);
     }
 }
 
@@ -121,7 +131,7 @@ impl Removals<'_> {
         if head.is_none() && !self.pending.has_log {
             return match expired {
                 Some(Record { version: Some(_), expires: Some(at), .. }) => {
-                    self.with_flush_stamp(expiry_stamp(key, *at))
+                    self.with_flush_stamps(key, expiry_stamp(key, *at))
                 }
                 _ => self.base(key),
             };
@@ -211,11 +221,12 @@ impl Removals<'_> {
 
     /// Returns the part of an absent key's version that comes from stamps.
     fn base(&self, key: &[u8]) -> Result<u64> {
-        self.with_flush_stamp(self.stamp(bucket_of(key))?)
+        self.with_flush_stamps(key, self.stamp(bucket_of(key))?)
     }
 
-    fn with_flush_stamp(&self, stamp: u64) -> Result<u64> {
-        Ok(match (stamp, self.stamp(FLUSH_ROW)?) {
+    fn with_flush_stamps(&self, key: &[u8], stamp: u64) -> Result<u64> {
+        let database = self.stamp(database_row(Database::of(key)))?;
+        Ok(match (stamp, self.stamp(ALL_KEYS_ROW)?.wrapping_add(database)) {
             (0, 0) => 0,
             (stamp, flush) => xxh3_64_with_seed(&stamp.to_be_bytes(), flush),
         })
@@ -251,6 +262,10 @@ impl Removals<'_> {
             _ => Err(unreadable_record(self.partition)),
         }
     }
+}
+
+fn database_row(database: Database) -> u16 {
+    DATABASE_ROW + u16::from(database.number())
 }
 
 fn ring_row(chunk: u64) -> u16 {

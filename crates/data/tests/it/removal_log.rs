@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use flin_data::command::Command;
+use flin_data::database::Database;
 use flin_data::operation::{Condition, DatabaseWrite, Expiry, Read, Refusal, Reply, Write};
 use flin_data::partitioner::Partitioner;
-use flin_data::transaction::{OptimisticTxn, Status, TransactionWrite};
-use flin_storage::ids::{FeatureLevel, Timestamp};
+use flin_data::transaction::{OptimisticTxn, PrepareFlush, Status, TransactionWrite};
+use flin_storage::ids::{FeatureLevel, PartitionId, Timestamp};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
@@ -158,6 +159,25 @@ fn key_that_a_reset_of_the_time_has_revived_counts_as_changed() {
     partition.write(NOW, Write::Database(DatabaseWrite::ResetTime { tolerance_ms: 5_000 }));
     partition.write(NOW, Write::Atomic(create_and_remove("k").into()));
     assert!(!is_unchanged(&mut partition, NOW, &watch));
+}
+
+#[test]
+fn flush_changes_only_the_absent_keys_of_databases_that_had_keys() {
+    let other = Database::new(7).expect("a database").key(&"k".into());
+    for (key, expected) in [(other, true), ("k".into(), false)] {
+        let mut partition = Partition::at_level_6();
+        let watch = watch(&mut partition, NOW, "k");
+
+        partition.write(NOW, Write::set(key, "1"));
+        let flush = PrepareFlush {
+            participants: vec![PartitionId(0)],
+            read_index: partition.state.applied,
+            database: None,
+        };
+        step(&mut partition, 1, TransactionWrite::PrepareFlush(flush.into()));
+        assert_eq!(step(&mut partition, 1, COMMIT), Status::Committed);
+        assert_eq!(is_unchanged(&mut partition, NOW, &watch), expected);
+    }
 }
 
 #[test]
