@@ -190,11 +190,18 @@ async fn many_keys_are_read_in_their_order_from_any_groups() {
         assert_eq!(found.unwrap().into_inner().results, expected);
 
         assert_eq!(keys.get_many(request(Vec::new())).await.unwrap().into_inner().results, []);
-        for wrong in [vec![bytes("k"); 10_001], vec![bytes(&"k".repeat(100_000))]] {
+        keys.set(set("large", &"x".repeat(512 << 10))).await.unwrap();
+        let large = |count| vec![bytes("large"); count];
+        let mut client = keys.clone().max_decoding_message_size(usize::MAX);
+        let at_limit = client.get_many(request(large(32))).await.unwrap().into_inner();
+        assert_eq!(at_limit.results.len(), 32);
+
+        let long_key = vec![bytes(&"k".repeat(100_000))];
+        for wrong in [vec![bytes("k"); 10_001], long_key, large(33), large(200)] {
             let status = keys.get_many(request(wrong)).await.unwrap_err();
             assert_eq!(status.code(), Code::InvalidArgument);
         }
-        drop(keys);
+        drop((keys, client));
         server.close().await;
     }
 }

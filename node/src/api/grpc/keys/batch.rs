@@ -1,5 +1,5 @@
-//! Calls with several keys: batches and deletions, which are atomic within each partition, and
-//! reads and transactions, which are atomic.
+//! Calls that contain several writes: batches and deletions, which are atomic within each
+//! partition, and transactions.
 
 use bytes::Bytes;
 use flin_data::operation::{Read, Reply, Write};
@@ -24,20 +24,11 @@ pub(super) fn authorize(mut caller: Caller, writes: &[WireWrite]) -> Result<(), 
     })
 }
 
-fn check_count(what: &str, count: usize) -> Result<(), Status> {
+pub(super) fn check_count(what: &str, count: usize) -> Result<(), Status> {
     if count <= WRITES_MAX {
         return Ok(());
     }
     Err(Status::invalid_argument(format!("{count} {what} in one call, at most {WRITES_MAX}")))
-}
-
-/// Converts `keys` to the reads of their values. Fails if a limit is exceeded.
-pub(super) fn reads(keys: Vec<Bytes>) -> Result<Vec<Read>, Status> {
-    check_count("keys", keys.len())?;
-
-    let reads: Vec<_> = keys.into_iter().map(|key| Read::GetWithTtl { key }).collect();
-    reads.iter().try_for_each(Read::check).map_err(convert::refusal)?;
-    Ok(reads)
 }
 
 /// Returns how many operations `write` counts as.

@@ -2,6 +2,7 @@
 
 mod batch;
 pub(super) mod convert;
+mod get_many;
 mod scan;
 
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use flin_data::database::Database;
 use flin_data::operation::{Read, Reply, Write};
 use flin_dispatch::Services;
 use flin_dispatch::keyspace::Keyspace;
-use flin_groups::routing::requests::{Operations, Requests};
+use flin_groups::routing::requests::Requests;
 use flin_proto::keys::keys_server::Keys;
 use flin_proto::keys::{
     BatchRequest, BatchResponse, CompareAndSetRequest, CompareAndSetResponse, DeleteRequest,
@@ -74,12 +75,7 @@ impl Keys for KeysService {
         let GetManyRequest { keys, consistency } = request.into_inner();
         let route = convert::route(consistency)?;
         let keyspace = Keyspace { route, ..keyspace(&self.services)? };
-        let replies = match batch::reads(keys)? {
-            reads if reads.is_empty() => Vec::new(),
-            reads => keyspace.run(Operations::Reads(reads)).await?,
-        };
-
-        let results = replies.into_iter().map(convert::found).collect::<Result<_, _>>()?;
+        let results = get_many::read(&keyspace, &keys).await?;
         respond(reservation.as_deref(), GetManyResponse { results })
     }
 
