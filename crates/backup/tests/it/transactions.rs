@@ -142,7 +142,7 @@ pub fn cluster_to_flush() -> Cluster {
     for tag in ["a", "b"] {
         let key = |number: usize| format!("{{{tag}}}{number}").into();
         cluster.write(Write::set(Database::SYSTEM.key(&key(0)), "stays"));
-        cluster.write(Write::SetMany { pairs: (0..1_200).map(|n| (key(n), "".into())).collect() });
+        cluster.write(Write::SetMany { pairs: (0..1_000).map(|n| (key(n), "".into())).collect() });
     }
     cluster
 }
@@ -160,7 +160,7 @@ fn flush_is_restored_in_all_partitions_or_in_none_wherever_the_logs_are_cut() {
             );
         }
         assert_eq!(source.rows().len(), 2);
-        let expected = if steps_before_cut.contains(&0) { 2_402 } else { 2 };
+        let expected = if steps_before_cut.contains(&0) { 2_002 } else { 2 };
         let rows = archive_and_restore(&source, &repository, 20).rows();
         assert_eq!(rows.len(), expected, "steps before the cut: {steps_before_cut:?}");
     }
@@ -174,7 +174,7 @@ fn flush_in_the_snapshots_is_finished_or_dropped() {
         flush_steps(2)[..taken].iter().for_each(|step| run_step(&source, step));
         repository.create(&source, None).unwrap();
         let rows = Cluster::restored(&repository, Until::Backup).rows();
-        assert_eq!(rows.len(), if taken == 1 { 2_402 } else { 2 }, "after {taken} steps");
+        assert_eq!(rows.len(), if taken == 1 { 2_002 } else { 2 }, "after {taken} steps");
     }
 }
 

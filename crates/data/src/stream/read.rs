@@ -316,7 +316,7 @@ impl<'a> Stream<'a> {
         count: usize,
     ) -> Result<Vec<(EntryId, Pending)>> {
         if consumer.is_none() {
-            return self.scan_pending(name, (from.max(group.first_pending), to), matches, count);
+            return self.scan_pending((name, group), (from, to), matches, count);
         }
 
         let mut found = Vec::new();
@@ -343,20 +343,23 @@ impl<'a> Stream<'a> {
     /// Works like [`Stream::pending_range`] for all consumers, whose entries are adjacent.
     fn scan_pending(
         &self,
-        group: &[u8],
+        (name, group): (&[u8], &ConsumerGroupState),
         (from, to): (EntryId, EntryId),
         matches: impl Fn(&Pending) -> bool,
         count: usize,
     ) -> Result<Vec<(EntryId, Pending)>> {
+        // Stop at the last pending entry, because acknowledged ones leave tombstones behind it.
+        let mut remaining = group.pending;
+        let from = from.max(group.first_pending);
         let mut found = Vec::new();
-        if count == 0 || from > to {
+        if count == 0 || remaining == 0 || from > to {
             return Ok(found);
         }
 
         let mut arena = Arena::default();
         let mut failure = None;
-        let end = successor(&pending(group, to));
-        self.elements.visit_range(&pending(group, from), Some(&end), &mut |element, value| {
+        let end = successor(&pending(name, to));
+        self.elements.visit_range(&pending(name, from), Some(&end), &mut |element, value| {
             match Pending::decode(arena.copy(value)) {
                 Ok(entry) if matches(&entry) => {
                     // Copy the name, which would otherwise keep the skipped entries in memory.
@@ -366,7 +369,9 @@ impl<'a> Stream<'a> {
                 Ok(_) => {}
                 Err(error) => failure = Some(error),
             }
-            continue_if(failure.is_none() && found.len() < count)
+
+            remaining -= 1;
+            continue_if(failure.is_none() && found.len() < count && remaining > 0)
         })?;
         failure.map_or(Ok(found), Err)
     }

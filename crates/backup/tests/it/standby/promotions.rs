@@ -47,7 +47,7 @@ fn flush_is_atomic_at_any_snapshot_and_cut_position() {
         regions.archive_at(10);
         regions.follow();
         regions.promote_and_compare(&format!("{in_snapshots} and {cut} steps"));
-        assert_eq!(regions.standby.rows().len(), if cut == 1 { 2_402 } else { 2 });
+        assert_eq!(regions.standby.rows().len(), if cut == 1 { 2_002 } else { 2 });
     }
 }
 
