@@ -78,8 +78,8 @@ async fn every_method_checks_its_caller() {
     set_user(&mut admin, "ada role:read allkeys -cluster -scan").await;
     assert_eq!(
         allowed_methods(&channel).await,
-        "Keys/Batch Keys/Delete Keys/Get Keys/Transaction Queues/Configure Queues/Find \
-         Queues/GetLengths Queues/List Queues/Peek Streams/Fetch Streams/GetTopic \
+        "Keys/Batch Keys/Delete Keys/Get Keys/GetMany Keys/Transaction Queues/Configure \
+         Queues/Find Queues/GetLengths Queues/List Queues/Peek Streams/Fetch Streams/GetTopic \
          Streams/ListGroups Streams/ListTopics"
     );
 }
