@@ -63,6 +63,12 @@ enum Damage {
     Flipped,
 }
 
+/// Returns whether the newest file of this kind may be the output of a compaction that a shutdown
+/// has interrupted. RocksDB deletes such a file without reading it.
+fn may_be_unused(kind: FileKind) -> bool {
+    kind == TABLE || kind == BLOBS
+}
+
 /// Returns the newest file of a kind. It is only empty if all are, because a compaction that a
 /// shutdown interrupts leaves an empty table behind.
 fn last_file(data: &Path, (dir, part): FileKind) -> PathBuf {
@@ -188,6 +194,7 @@ async fn survives(kind: FileKind, how: Damage, order: [usize; 3]) -> bool {
     assert_all(&cluster, DAMAGED, "new").await;
     cluster.kill(INTACT);
     cluster.terminate(DAMAGED).await;
+    let file = last_file(&data, kind);
     damage(&data, &older, kind, how);
 
     for node in order {
@@ -195,6 +202,7 @@ async fn survives(kind: FileKind, how: Damage, order: [usize; 3]) -> bool {
         sleep(ELECTION_TIME).await;
     }
     let is_repaired = until_repaired_or_scrubbed(&cluster, DAMAGED).await;
+    assert!(is_repaired || !may_be_unused(kind) || !file.exists(), "{file:?} is still in use");
     let is_new = |answer: &ClusterStatus| answer.members.iter().any(|member| member.node_id > 3);
     cluster
         .poll_status_within(REPAIR_TIMEOUT, INTACT, |answer| {
@@ -220,7 +228,9 @@ async fn run_trials(trials: Vec<(FileKind, Damage, [usize; 3])>) -> Vec<(FileKin
         // Stagger the starts, because clusters that form at the same time would starve each other.
         sleep(Duration::from_secs(if number < TRIAL_CONCURRENCY as u64 { 2 * number } else { 0 }))
             .await;
-        let outcome = tokio::spawn(survives(kind, how, order)).await;
+        let trial = move || survives(kind, how, order);
+        let repeated = async move { trial().await || (may_be_unused(kind) && trial().await) };
+        let outcome = tokio::spawn(repeated).await;
         let is_repaired = outcome.unwrap_or_else(|_| panic!("{kind:?} {how:?} {order:?} failed"));
         println!("{kind:?} {how:?} {order:?}: repaired: {is_repaired}");
         (!is_repaired).then_some((kind, how))
