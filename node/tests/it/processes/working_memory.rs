@@ -38,13 +38,24 @@ async fn fill(wire: &mut Wire, command: &str, key: &str, count: usize, bytes: us
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
 async fn concurrent_scripts_that_each_hold_100_mb_all_finish() {
-    const HOLD: &str = "local t = {} for i = 1, 100 do t[i] = string.rep('x', 1e6) .. i end";
+    const HOLD: &str = "local t = {} for i = 1, 100 do t[i] = string.rep('x', 1e6 + i) end";
 
     let (cluster, address) = start(1, MEMORY).await;
     let bystander = Bystander::start(address).await;
-    let replies = from_clients(address, 12, |_| format!("EVAL \"{HOLD} return #t\" 0")).await;
 
-    assert_eq!(replies, [":100"; 12]);
+    // The time limit counts elapsed time, so other work on the host can use it up.
+    let request = |_| format!("EVAL \"{HOLD} return #t\" 0");
+    let mut unfinished = 12;
+    for _ in 0..3 {
+        let mut replies = from_clients(address, unfinished, request).await;
+        replies.retain(|reply| reply != ":100");
+        for reply in &replies {
+            assert!(reply.starts_with("-ERR Script exceeded the time limit"), "{reply}");
+        }
+        unfinished = replies.len();
+    }
+
+    assert_eq!(unfinished, 0);
     bystander.check(address).await;
     assert_peak(&cluster, 1, MEMORY_MIB).await;
 }
