@@ -95,8 +95,13 @@ impl Ledger {
             .key(&[&b"\0"[..], &index.0.to_be_bytes()[2..], &number.to_be_bytes()].concat().into())
     }
 
+    /// Returns the version of the current write, or `None` if its removals are not tracked.
+    fn removal_version(&self) -> Option<u64> {
+        self.version.filter(|_| !self.is_embedded)
+    }
+
     pub fn note_removal(&mut self, key: &[u8], expires: Option<Timestamp>) {
-        let Some(version) = self.version.filter(|_| !self.is_embedded) else { return };
+        let Some(version) = self.removal_version() else { return };
         if self.level >= FeatureLevel::SIXTH {
             self.removals.log(key);
         } else {
@@ -107,7 +112,7 @@ impl Ledger {
     /// Records the removal of all keys, which were in `databases`.
     pub fn note_flush(&mut self, databases: &[Database]) {
         self.deleted_streams.all = true;
-        let Some(version) = self.version.filter(|_| !self.is_embedded) else { return };
+        let Some(version) = self.removal_version() else { return };
 
         self.size = DataSize::EMPTY;
         if self.level >= FeatureLevel::SIXTH {
@@ -120,9 +125,8 @@ impl Ledger {
     /// Moves the partition's time back to `now`, which can bring expired keys back to life.
     pub fn reset_time(&mut self, now: Timestamp) {
         self.now = now;
-        if let Some(version) = self.version
+        if let Some(version) = self.removal_version()
             && self.level >= FeatureLevel::SIXTH
-            && !self.is_embedded
         {
             self.removals.stamp_all_keys(version);
         }

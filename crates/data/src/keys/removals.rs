@@ -127,32 +127,44 @@ impl Removals<'_> {
     /// Returns the version of a key that has no record or has an `expired` record. The version is 0
     /// below feature level 3.
     pub fn absent_mark(&self, key: &[u8], expired: Option<&Record>) -> Result<u64> {
-        let head = self.head()?;
+        self.mark_at(self.head()?.as_ref(), self.base(key)?, key, expired)
+    }
+
+    /// Works like [`Removals::absent_mark`], given the log's `head` and the key's `base`.
+    fn mark_at(
+        &self,
+        head: Option<&Head>,
+        base: u64,
+        key: &[u8],
+        expired: Option<&Record>,
+    ) -> Result<u64> {
         if head.is_none() && !self.pending.has_log {
             return match expired {
                 Some(Record { version: Some(_), expires: Some(at), .. }) => {
                     self.with_flush_stamps(key, expiry_stamp(key, *at))
                 }
-                _ => self.base(key),
+                _ => Ok(base),
             };
         }
 
-        let length = head.unwrap_or_default().length + self.pending.hashes.len() as u64;
+        let length = head.map_or(0, |head| head.length) + self.pending.hashes.len() as u64;
         let flag = if expired.is_some() { EXPIRED } else { 0 };
-        Ok(self.base(key)?.wrapping_add(length << POSITION_SHIFT | flag))
+        Ok(base.wrapping_add(length << POSITION_SHIFT | flag))
     }
 
     /// Returns what has happened since `mark` to a key that has no record or an `expired` record.
     pub fn since(&self, key: &[u8], expired: Option<&Record>, mark: u64) -> Result<Since> {
-        if self.absent_mark(key, expired)?.max(1) == mark.max(1) {
+        let head = self.head()?;
+        let base = self.base(key)?;
+        if self.mark_at(head.as_ref(), base, key, expired)?.max(1) == mark.max(1) {
             return Ok(Since::Unchanged);
         }
 
         // The position is far behind the log's end if `mark` is the hash of a record, or if one of
         // the key's stamps has changed.
-        let head = self.head()?.unwrap_or_default();
+        let head = head.unwrap_or_default();
         let length = head.length + self.pending.hashes.len() as u64;
-        let offset = mark.wrapping_sub(self.base(key)?);
+        let offset = mark.wrapping_sub(base);
         let position = offset >> POSITION_SHIFT;
         if position > length {
             return Ok(Since::Changed);

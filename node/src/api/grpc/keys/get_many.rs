@@ -1,17 +1,13 @@
 //! Reads the values of several keys at one instant.
 
 use bytes::Bytes;
-use flin_data::operation::{Read, Reply};
+use flin_data::operation::{Read, Reply, VALUE_BYTES_MAX};
 use flin_dispatch::keyspace::Keyspace;
 use flin_groups::routing::requests::Operations;
 use flin_proto::keys::GetResponse;
 use tonic::Status;
 
 use super::{batch, convert};
-
-/// The maximum total size of the values. It equals the limit for one value, so the reply fits into
-/// every buffer on its way.
-const VALUE_BYTES_MAX: u64 = 16 << 20;
 
 /// Returns one result for each of `keys`.
 pub(super) async fn read(
@@ -44,8 +40,9 @@ async fn total_length(keyspace: &Keyspace<'_>, keys: &[Bytes]) -> Option<u64> {
     Some(lengths.iter().filter_map(|length| length.to_integer().ok()).map(i64::unsigned_abs).sum())
 }
 
+/// Applies the limit for one value to their total, so that the reply fits every buffer on its way.
 fn check_size(bytes: u64) -> Result<(), Status> {
-    if bytes <= VALUE_BYTES_MAX {
+    if bytes <= VALUE_BYTES_MAX as u64 {
         return Ok(());
     }
     Err(Status::invalid_argument(format!(
