@@ -260,12 +260,13 @@ pub enum Refusal {
     /// A job would have to be checked against more messages than one operation examines.
     #[error("more than 1000 messages have this ID: remove them with Q.CANCEL first")]
     TooManyWithId = 102,
-    /// The partition's removal log no longer reaches back to the `WATCH` of an absent key.
+    /// The partition's removal log cannot tell whether a watched, absent key has existed.
     #[error(
-        "Transaction discarded because more than 65536 keys were removed from the partition of a \
-         watched key that does not exist. Run WATCH and the transaction again"
+        "Transaction discarded because it is unknown whether a watched key has existed in the \
+         meantime: its database was flushed, the time was reset, or more than 65536 keys were \
+         removed from its partition. Run WATCH and the transaction again"
     )]
-    WatchedTooLong = 103,
+    WatchUnknown = 103,
 }
 
 impl Refusal {
@@ -278,7 +279,7 @@ impl Refusal {
             Refusal::WrongType | Refusal::NotAHyperLogLog => format!("WRONGTYPE {self}"),
             Refusal::Locked | Refusal::Standby | Refusal::Demoted => format!("TRYAGAIN {self}"),
             Refusal::Restoring => format!("LOADING {self}"),
-            Refusal::WatchedTooLong => format!("EXECABORT {self}"),
+            Refusal::WatchUnknown => format!("EXECABORT {self}"),
             Refusal::QueueFull => format!("QUEUEFULL {self}"),
             Refusal::NoGroup => format!("NOGROUP {self}"),
             Refusal::GroupExists => format!("BUSYGROUP {self}"),

@@ -116,7 +116,7 @@ impl Ledger {
 
         self.size = DataSize::EMPTY;
         if self.level >= FeatureLevel::SIXTH {
-            databases.iter().for_each(|database| self.removals.stamp_database(*database, version));
+            databases.iter().for_each(|database| self.removals.log_flush(*database));
         } else {
             self.removals.stamp_all_keys(version);
         }
@@ -125,10 +125,8 @@ impl Ledger {
     /// Moves the partition's time back to `now`, which can bring expired keys back to life.
     pub fn reset_time(&mut self, now: Timestamp) {
         self.now = now;
-        if let Some(version) = self.removal_version()
-            && self.level >= FeatureLevel::SIXTH
-        {
-            self.removals.stamp_all_keys(version);
+        if self.removal_version().is_some() && self.level >= FeatureLevel::SIXTH {
+            self.removals.log_time_reset();
         }
     }
 

@@ -8,9 +8,11 @@
 //! chunks. Its head row holds the log's length and the chunk that is not full yet. The log
 //! starts with the first removal, or earlier with a command in an empty partition.
 //!
+//! A flush removes keys without listing them, and a reset of the partition's time revives expired
+//! keys. Both append a marker instead of hashes, and the past of the affected keys is unknown.
+//!
 //! At feature levels 3 to 5, each removal writes a new stamp to one of 4,096 buckets instead, which
-//! changes the versions of all absent keys in that bucket. A flush stamps the whole partition at
-//! these levels, and from level 6 only the databases that had keys.
+//! changes the versions of all absent keys in that bucket, and a flush stamps the whole partition.
 
 use std::collections::BTreeMap;
 
@@ -25,9 +27,6 @@ use flin_storage::ids::{PartitionId, Timestamp};
 /// The number of buckets, which are the first rows.
 const BUCKETS: u64 = 4096;
 
-/// The first of the rows to which a flush writes the stamps of databases.
-const DATABASE_ROW: u16 = 0x4000;
-
 /// The first row of the ring.
 const RING_ROW: u16 = 0x8000;
 
@@ -36,6 +35,9 @@ const HEAD_ROW: u16 = u16::MAX - 1;
 
 /// The row of the stamp for all keys.
 const ALL_KEYS_ROW: u16 = u16::MAX;
+
+/// The marker of a reset of the partition's time.
+const TIME_RESET_MARKER: u64 = u64::MAX;
 
 const CHUNK_HASHES: u64 = 32;
 const RING_CHUNKS: u64 = 2048;
@@ -55,7 +57,7 @@ const EXPIRED: u64 = 0b10;
 pub(crate) enum Since {
     Unchanged,
     Changed,
-    /// The key is absent, and the log no longer reaches back to the version.
+    /// The key is absent, and the log has a marker behind the version or no longer reaches it.
     Unknown,
 }
 
@@ -82,8 +84,22 @@ impl PendingRemovals {
 
     /// Appends a removed key to the log.
     pub fn log(&mut self, key: &[u8]) {
+        self.append(xxh3_64(key));
+    }
+
+    /// Logs that all keys of `database` were removed.
+    pub fn log_flush(&mut self, database: Database) {
+        self.append(flush_marker(database));
+    }
+
+    /// Logs that the partition's time has moved back.
+    pub fn log_time_reset(&mut self) {
+        self.append(TIME_RESET_MARKER);
+    }
+
+    fn append(&mut self, hash: u64) {
         self.start_log();
-        self.hashes.push(xxh3_64(key));
+        self.hashes.push(hash);
     }
 
     /// Returns the hashes that the run has logged.
@@ -94,11 +110,6 @@ impl PendingRemovals {
     /// Stamps the bucket of a key that the write with `version` removes, or that has `expired`.
     pub fn stamp_bucket(&mut self, key: &[u8], version: u64, expired: Option<Timestamp>) {
         self.stamps.insert(bucket_of(key), expired.map_or(version, |at| expiry_stamp(key, at)));
-    }
-
-    /// Records that the write with `version` has removed all keys of `database`.
-    pub fn stamp_database(&mut self, database: Database, version: u64) {
-        self.stamps.insert(database_row(database), version);
     }
 
     /// Changes the versions of all absent keys, for the write with `version`.
@@ -141,7 +152,7 @@ impl Removals<'_> {
         if head.is_none() && !self.pending.has_log {
             return match expired {
                 Some(Record { version: Some(_), expires: Some(at), .. }) => {
-                    self.with_flush_stamps(key, expiry_stamp(key, *at))
+                    self.with_flush_stamp(expiry_stamp(key, *at))
                 }
                 _ => Ok(base),
             };
@@ -174,8 +185,21 @@ impl Removals<'_> {
         }
 
         // An expired record counts as removed, so logging its removal later changes nothing.
-        let removals = self.count(&head, xxh3_64(key), position)? + usize::from(expired.is_some());
+        let logged = self.logged_from(&head, position)?;
+        let hash = xxh3_64(key);
+        let logged_removals = logged.iter().filter(|logged| **logged == hash).count();
+        let removals = logged_removals + usize::from(expired.is_some());
         let expected = usize::from(offset & EXPIRED != 0);
+        if removals > expected {
+            return Ok(Since::Changed);
+        }
+
+        // A flush may have removed the key without logging it. A reset of the time may have revived
+        // the record that had expired at `mark`.
+        let was_flushed = logged.contains(&flush_marker(Database::of(key)));
+        if was_flushed || (expected > 0 && logged.contains(&TIME_RESET_MARKER)) {
+            return Ok(Since::Unknown);
+        }
         Ok(if removals == expected { Since::Unchanged } else { Since::Changed })
     }
 
@@ -211,34 +235,33 @@ impl Removals<'_> {
         Ok(())
     }
 
-    /// Returns how often the log contains `hash` from `position` on.
-    fn count(&self, head: &Head, hash: u64, position: u64) -> Result<usize> {
-        let count_in = |hashes: &[u64], first: u64| {
-            let later = hashes.iter().skip(position.saturating_sub(first) as usize);
-            later.filter(|logged| **logged == hash).count()
-        };
-
+    /// Returns the log from `position` on.
+    fn logged_from(&self, head: &Head, position: u64) -> Result<Vec<u64>> {
         let full_chunks = head.length / CHUNK_HASHES;
-        let mut count = count_in(&head.tail, full_chunks * CHUNK_HASHES);
-        count += count_in(&self.pending.hashes, head.length);
-        for number in position / CHUNK_HASHES..full_chunks {
+        let first_chunk = full_chunks.min(position / CHUNK_HASHES);
+
+        let mut logged = Vec::new();
+        for number in first_chunk..full_chunks {
             let chunk = self.row(ring_row(number))?;
             if chunk.len() as u64 != CHUNK_HASHES {
                 return Err(unreadable_record(self.partition));
             }
-            count += count_in(&chunk, number * CHUNK_HASHES);
+            logged.extend(chunk);
         }
-        Ok(count)
+        logged.extend(&head.tail);
+        logged.extend(&self.pending.hashes);
+
+        logged.drain(..(position - first_chunk * CHUNK_HASHES) as usize);
+        Ok(logged)
     }
 
     /// Returns the part of an absent key's version that comes from stamps.
     fn base(&self, key: &[u8]) -> Result<u64> {
-        self.with_flush_stamps(key, self.stamp(bucket_of(key))?)
+        self.with_flush_stamp(self.stamp(bucket_of(key))?)
     }
 
-    fn with_flush_stamps(&self, key: &[u8], stamp: u64) -> Result<u64> {
-        let database = self.stamp(database_row(Database::of(key)))?;
-        Ok(match (stamp, self.stamp(ALL_KEYS_ROW)?.wrapping_add(database)) {
+    fn with_flush_stamp(&self, stamp: u64) -> Result<u64> {
+        Ok(match (stamp, self.stamp(ALL_KEYS_ROW)?) {
             (0, 0) => 0,
             (stamp, flush) => xxh3_64_with_seed(&stamp.to_be_bytes(), flush),
         })
@@ -276,8 +299,8 @@ impl Removals<'_> {
     }
 }
 
-fn database_row(database: Database) -> u16 {
-    DATABASE_ROW + u16::from(database.number())
+fn flush_marker(database: Database) -> u64 {
+    u64::from(database.number())
 }
 
 fn ring_row(chunk: u64) -> u16 {

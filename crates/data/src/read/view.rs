@@ -90,7 +90,7 @@ impl<'a> PartitionView<'a> {
         match self.removals().since(key, expired.as_ref(), mark)? {
             Since::Unchanged => Ok(mark),
             Since::Changed => Ok(self.removals().absent_mark(key, expired.as_ref())?),
-            Since::Unknown => Err(Refusal::WatchedTooLong.into()),
+            Since::Unknown => Err(Refusal::WatchUnknown.into()),
         }
     }
 

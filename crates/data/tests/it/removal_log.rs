@@ -127,7 +127,7 @@ fn watch_reaches_back_over_the_whole_history_and_is_refused_beyond_it() {
 
         remove_others(&mut partition, 1, per_run);
         for watch in [untouched, touched] {
-            assert_eq!(partition.read(NOW, &watch), Refusal::WatchedTooLong.into());
+            assert_eq!(partition.read(NOW, &watch), Refusal::WatchUnknown.into());
         }
     }
 }
@@ -149,34 +149,51 @@ fn rows_do_not_depend_on_how_entries_are_divided_into_runs() {
 }
 
 #[test]
-fn key_that_a_reset_of_the_time_has_revived_counts_as_changed() {
+fn reset_of_the_time_only_affects_the_watches_of_expired_keys() {
     let mut partition = Partition::at_level_6();
     let later = NOW + 1_000_000;
     partition.write(NOW, set("k", Expiry::In(10)));
     partition.write(later, Write::Delete { keys: vec!["absent".into()] });
-    let watch = watch(&mut partition, later, "k");
+    let [expired, absent] = ["k", "absent"].map(|key| watch(&mut partition, later, key));
 
     partition.write(NOW, Write::Database(DatabaseWrite::ResetTime { tolerance_ms: 5_000 }));
     partition.write(NOW, Write::Atomic(create_and_remove("k").into()));
-    assert!(!is_unchanged(&mut partition, NOW, &watch));
+    assert_eq!(partition.read(NOW, &expired), Refusal::WatchUnknown.into());
+    assert!(is_unchanged(&mut partition, NOW, &absent));
 }
 
 #[test]
-fn flush_changes_only_the_absent_keys_of_databases_that_had_keys() {
-    let other = Database::new(7).expect("a database").key(&"k".into());
-    for (key, expected) in [(other, true), ("k".into(), false)] {
-        let mut partition = Partition::at_level_6();
-        let watch = watch(&mut partition, NOW, "k");
+fn flush_never_reports_a_key_as_changed_that_may_not_have_existed() {
+    let mut partition = Partition::at_level_6();
+    let in_database_7 = Database::new(7).expect("a database").key(&"k".into());
+    let version = partition.read(NOW, &Read::Version { key: in_database_7.clone() });
+    let version = version.to_integer().expect("a version").cast_unsigned();
+    let elsewhere = Read::VersionSince { key: in_database_7, version };
 
-        partition.write(NOW, Write::set(key, "1"));
-        let flush = PrepareFlush {
-            participants: vec![PartitionId(0)],
-            read_index: partition.state.applied,
-            database: None,
-        };
-        step(&mut partition, 1, TransactionWrite::PrepareFlush(flush.into()));
-        assert_eq!(step(&mut partition, 1, COMMIT), Status::Committed);
-        assert_eq!(is_unchanged(&mut partition, NOW, &watch), expected);
+    partition.write(NOW, Write::set("present", "1"));
+    let [present, removed, flushed, absent] =
+        ["present", "removed", "flushed", "absent"].map(|key| watch(&mut partition, NOW, key));
+    partition.write(NOW, Write::Atomic(create_and_remove("removed").into()));
+    partition.write(NOW, Write::set("flushed", "1"));
+
+    let flush = PrepareFlush {
+        participants: vec![PartitionId(0)],
+        read_index: partition.state.applied,
+        database: None,
+    };
+    step(&mut partition, 1, TransactionWrite::PrepareFlush(flush.into()));
+    assert_eq!(step(&mut partition, 1, COMMIT), Status::Committed);
+
+    for watch in [present, removed] {
+        assert!(!is_unchanged(&mut partition, NOW, &watch), "{watch:?}");
+    }
+    for watch in [flushed, absent] {
+        assert_eq!(partition.read(NOW, &watch), Refusal::WatchUnknown.into(), "{watch:?}");
+    }
+    let afterwards = watch(&mut partition, NOW, "flushed");
+    remove_others(&mut partition, 40, 25);
+    for watch in [elsewhere, afterwards] {
+        assert!(is_unchanged(&mut partition, NOW, &watch), "{watch:?}");
     }
 }
 
