@@ -29,7 +29,7 @@ mod working_memory;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use flin_commands::redis::scripting::Scripting;
+use flin_commands::redis::scripting::{Clocks, Scripting};
 use flin_commands::{Lookups, Messages};
 use flin_groups::clock::Clock;
 use flin_groups::routing::router::Router;
@@ -90,7 +90,14 @@ impl Services {
     pub fn new(dependencies: Dependencies) -> Arc<Self> {
         let Dependencies { router, clock, messages, memory, metrics, transactions, incarnation } =
             dependencies;
+
         let monotonic = clock.clone();
+        let boot = clock.clone();
+        let script_clocks = Clocks {
+            monotonic_us: Box::new(move || monotonic.monotonic_us()),
+            boot_us: Box::new(move || boot.boot_us()),
+        };
+
         Arc::new(Services {
             usage: KeyUsage::new(now_s(&*clock)),
             working_memory: WorkingMemory::new(memory.bytes_max()),
@@ -102,7 +109,7 @@ impl Services {
             transactions,
             declined: Backoff::default(),
             failed_bulk: Backoff::default(),
-            scripting: Arc::new(Scripting::new(Box::new(move || monotonic.monotonic_us()))),
+            scripting: Arc::new(Scripting::new(script_clocks)),
             shard_counts: ShardCounts::default(),
             tickets: Tickets::new(incarnation),
             routed_requests: AtomicU64::new(0),

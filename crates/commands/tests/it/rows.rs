@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_commands::redis::scripting::Scripting;
+use flin_commands::redis::scripting::{Clocks, Scripting};
 use flin_commands::{Command, Environment, Messages, Mode, Scheduling};
 use flin_data::database::Database;
 use flin_data::event::KeyEvent;
@@ -64,10 +64,8 @@ pub struct Standalone {
 
 impl Default for Standalone {
     fn default() -> Self {
-        Standalone {
-            scripting: Arc::new(Scripting::new(Box::new(|| 0))),
-            messages: Arc::new(Empty),
-        }
+        let clocks = Clocks { monotonic_us: Box::new(|| 0), boot_us: Box::new(|| 0) };
+        Standalone { scripting: Arc::new(Scripting::new(clocks)), messages: Arc::new(Empty) }
     }
 }
 

@@ -1,6 +1,6 @@
 //! Tests the aspects of scripts and functions in which a cluster differs from a single Redis.
 
-use std::sync::Arc;
+use std::time::Duration;
 
 use flin_commands::Mode;
 use flin_resp::Value;
@@ -100,53 +100,32 @@ const REMOVE_JOBS: &str = "for _ = 1, 1e7 do end local sum = 0 for n = 1, 4000 d
     sum = sum + redis.call('DEL', k, k..'a', k..'b', k..'c', k..'d', k..'e') end";
 
 /// Adds the jobs, removes them, and returns the number of times that the leader started the removal
-/// script. Returns `None` if the script has reached its time limit.
-async fn try_to_remove_jobs(cluster: &TestCluster, port: &Port) -> Option<u64> {
+/// script.
+async fn runs_to_remove_jobs(layout: Layout) -> u64 {
+    let cluster = TestCluster::start(layout).await;
+    let port = open(&cluster, 1, Mode::Proxy).await;
     let mut wire = Wire::connect(port.address).await;
     let add = "for n = 1, 4000 do redis.call('SET', KEYS[1] .. n, n) end";
     assert_eq!(wire.query(&format!(r#"EVAL "{add}" 1 job:"#)).await, "nil");
     cluster.node(1).services.transactions().idle().await;
 
-    let runs = || cluster.node(1).transaction_runs();
-    let before = runs();
-    let reply = wire.query(&format!(r#"EVAL "{REMOVE_JOBS} return sum" 1 job:"#)).await;
-    let runs = runs() - before;
+    let before = cluster.node(1).transaction_runs();
+    assert_eq!(wire.query(&format!(r#"EVAL "{REMOVE_JOBS} return sum" 1 job:"#)).await, ":4000");
+    let runs = cluster.node(1).transaction_runs() - before;
 
-    if reply.starts_with("-ERR Script exceeded the time limit") {
-        assert_eq!(wire.query("DBSIZE").await, ":4000");
-        return None;
-    }
-    assert_eq!(reply, ":4000");
     assert_eq!(wire.query("DBSIZE").await, ":0");
-    Some(runs)
-}
-
-/// Calls [`try_to_remove_jobs`] on new clusters until the script finishes. The time limit counts
-/// elapsed time, so a burst of other work on the host can use it up.
-async fn runs_to_remove_jobs(start: impl AsyncFn() -> (Arc<TestCluster>, Port)) -> u64 {
-    for _ in 0..5 {
-        let (cluster, port) = start().await;
-        if let Some(runs) = try_to_remove_jobs(&cluster, &port).await {
-            return runs;
-        }
-    }
-    panic!("the script has reached its time limit five times")
+    runs
 }
 
 #[tokio::test]
 async fn script_that_writes_very_many_keys_completes_in_the_executor() {
-    let runs = runs_to_remove_jobs(|| follower(Layout::ONE_GROUP)).await;
+    let runs = runs_to_remove_jobs(Layout::ONE_GROUP).await;
     assert_eq!(runs, 4, "in the executor, in a batch, alone, and as a bulk script");
 }
 
 #[tokio::test]
 async fn script_writing_very_many_keys_in_several_groups_completes_optimistically() {
-    let runs = runs_to_remove_jobs(async || {
-        let cluster = TestCluster::start(Layout::MANY_GROUPS).await;
-        let port = open(&cluster, 1, Mode::Proxy).await;
-        (cluster, port)
-    });
-    let runs = runs.await;
+    let runs = runs_to_remove_jobs(Layout::MANY_GROUPS).await;
     assert!(runs >= 6, "after the bulk script once more in a batch, and alone: {runs}");
 }
 
@@ -186,17 +165,39 @@ async fn new_scripts_evict_the_oldest_script_not_explicitly_loaded() {
 }
 
 #[tokio::test]
-async fn a_script_beyond_a_limit_writes_nothing() {
+async fn script_beyond_the_memory_limit_writes_nothing() {
     let (_cluster, port) = proxy().await;
     converse(
         port.address,
         r#"
         EVAL "redis.call('set', 'a', 1) pcall(string.rep, 'x', 1e10)" 0 => -ERR Script exceeded the memory limit of 128 MiB; nothing was written
-        EVAL "redis.call('set', 'b', 1) while true do end" 0 => -ERR Script exceeded the time limit of 5 seconds; nothing was written
-        EXISTS a b => :0
+        EXISTS a => :0
         "#,
     )
     .await;
+}
+
+#[tokio::test]
+async fn script_beyond_the_time_limit_writes_nothing() {
+    let (cluster, port) = proxy().await;
+    let mut busy = Wire::connect(port.address).await;
+    busy.query(&load_library("redis.call('set', 'a', 1) while true do end")).await;
+    busy.send("FCALL f 0\r\n").await;
+
+    let passing_time = async {
+        loop {
+            cluster.clock.suspend_for(Duration::from_secs(1));
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    let reply = tokio::select! {
+        reply = busy.reply() => reply,
+        never = passing_time => never,
+    };
+
+    let exceeded = "ERR Script exceeded the time limit of 5 seconds; nothing was written";
+    assert_eq!(reply, Some(Value::error(exceeded)));
+    assert_eq!(busy.query("EXISTS a").await, ":0");
 }
 
 #[tokio::test]

@@ -10,8 +10,8 @@ use flin_storage::ids::Timestamp;
 /// which drives ticks and timeouts, advances on its own.
 pub struct TestClock {
     now_ms: AtomicU64,
-    /// The clock that follower freshness is based on. It does not advance on its own, so that
-    /// the freshness cannot expire on a busy host.
+    /// The clock for follower freshness and the time limit of scripts. It does not advance on its
+    /// own, so that neither can expire on a busy host.
     boot_us: AtomicU64,
     started: Instant,
 }

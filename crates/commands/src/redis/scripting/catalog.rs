@@ -105,7 +105,7 @@ pub(super) fn read(tx: &mut Tx) -> Result<Arc<Catalog>> {
     // Do not record a read time in an executor, because it may read uncommitted rows or reuse a
     // reply that it received some time ago.
     let is_executor = matches!(environment.scheduling(), Scheduling::Executor | Scheduling::Bulk);
-    let read_at = (is_committed && !is_executor).then(&environment.scripting().monotonic_us);
+    let read_at = (is_committed && !is_executor).then(&environment.scripting().clocks.monotonic_us);
     let catalog = match LIBRARIES.read(tx, MembersRead::Get { member: VERSION.into() })? {
         Reply::Bytes(version) if version == cached.version => cached,
         Reply::Bytes(_) => Arc::new(fetch(tx, &cached)?),

@@ -190,10 +190,10 @@ impl Host for TransactionHost<'_, '_, '_> {
     }
 
     fn stop_check(&self) -> StopCheck {
-        let began = Instant::now();
         if let Some(run) = self.long_run.clone() {
-            let time_max = time_max(self.environment);
-            return Box::new(move || run.is_killed() || began.elapsed() > time_max);
+            let scripting = self.environment.scripting().clone();
+            let deadline = scripting.boot_time() + time_max(self.environment);
+            return Box::new(move || run.is_killed() || scripting.boot_time() > deadline);
         }
 
         let (checks_max, slice) = match self.environment.scheduling() {
@@ -205,6 +205,7 @@ impl Host for TransactionHost<'_, '_, '_> {
         // Otherwise the script would be moved out of its shared commit and then conflict with that
         // commit, which would make a busy node even busier. Reading the CPU time takes a system
         // call, so only start measuring halfway through the slice.
+        let began = Instant::now();
         let checks = self.checks.clone();
         let used = OnceCell::new();
         Box::new(move || {

@@ -99,20 +99,29 @@ pub(super) const COMMANDS: &[Command] = {
     ]
 };
 
+/// The node's clocks, in microseconds.
+pub struct Clocks {
+    /// The clock by which cache entries expire.
+    pub monotonic_us: Box<dyn Fn() -> u64 + Send + Sync>,
+    /// The clock for time limits. It also counts the time during which the host was suspended,
+    /// because the requests that wait for a script have waited through that time.
+    pub boot_us: Box<dyn Fn() -> u64 + Send + Sync>,
+}
+
 /// A node's state for scripts and functions: its caches, and the scripts that are currently
 /// running.
 pub struct Scripting {
     scripts: script_store::Cache,
     catalog: catalog::Cache,
     running: running::Running,
-    monotonic_us: Box<dyn Fn() -> u64 + Send + Sync>,
+    clocks: Clocks,
 }
 
 impl Scripting {
-    /// Creates empty caches, whose entries expire according to the clock `monotonic_us`.
-    pub fn new(monotonic_us: Box<dyn Fn() -> u64 + Send + Sync>) -> Self {
+    /// Creates empty caches.
+    pub fn new(clocks: Clocks) -> Self {
         let (scripts, catalog, running) = Default::default();
-        Scripting { scripts, catalog, running, monotonic_us }
+        Scripting { scripts, catalog, running, clocks }
     }
 
     /// Returns whether other nodes' caches may still contain scripts that have been flushed by a
@@ -133,7 +142,11 @@ impl Scripting {
     }
 
     pub(crate) fn monotonic_ms(&self) -> u64 {
-        (self.monotonic_us)() / 1_000
+        (self.clocks.monotonic_us)() / 1_000
+    }
+
+    fn boot_time(&self) -> Duration {
+        Duration::from_micros((self.clocks.boot_us)())
     }
 }
 
