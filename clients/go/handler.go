@@ -11,9 +11,6 @@ import (
 	"time"
 )
 
-// A job that came back immediately would keep the worker from the jobs behind it.
-const retryAfterMin = 100 * time.Millisecond
-
 // RetryAfter returns an error with which a handler postpones its job or entry. The handler receives
 // it again after the delay, and this delivery does not count as an attempt. A delay below 100 ms
 // counts as 100 ms. A job that would expire during the delay becomes a dead letter.
@@ -64,7 +61,7 @@ func newFailure(err error) *failure {
 		err = fmt.Errorf("the handler returned a nil %T, which is not a nil error", err)
 	}
 
-	f := &failure{err: err, reason: fmt.Sprintf("%.1000s", err.Error())}
+	f := &failure{err: err, reason: fmt.Sprintf("%.*s", reasonCharsMax, err.Error())}
 	if found, ok := errors.AsType[*verdict](err); ok {
 		f.retryAfter = found.retryAfter
 		f.permanent = found.permanent

@@ -5,13 +5,6 @@ import (
 	"time"
 )
 
-// How long a handler keeps its share of the concurrency after its time limit. Go cannot end a
-// goroutine, so the worker then continues without it.
-const abandonAfter = time.Second
-
-// How long a job waits after the shutdown timeout, so that its old handler has time to end.
-const shutdownDelay = time.Second
-
 // delivery is a job with its lease and its time limit.
 type delivery struct {
 	job   Job

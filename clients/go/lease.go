@@ -127,7 +127,7 @@ func (k *leaseKeeper) collectDue() (map[time.Duration][]*lease, time.Duration) {
 	// Leases that are halfway to being due are renewed early, so that they share a request.
 	due := map[time.Duration][]*lease{}
 	for l := range k.leases {
-		if now.Sub(l.start) >= l.duration/6 {
+		if now.Sub(l.start) >= l.duration/renewalsPerLease/2 {
 			due[l.duration] = append(due[l.duration], l)
 		}
 	}
@@ -184,7 +184,7 @@ func (k *leaseKeeper) renew(ctx context.Context, leases []*lease) {
 }
 
 func (l *lease) due() time.Time {
-	return l.start.Add(l.duration / 3)
+	return l.start.Add(l.duration / renewalsPerLease)
 }
 
 // confirm records that the server held the lease for its full duration at some time after start.

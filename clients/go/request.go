@@ -13,8 +13,6 @@ import (
 )
 
 const (
-	// How long a blocking command waits for work.
-	blockTime = time.Second
 	// How long an attempt waits for its reply, in addition to any blocking time.
 	replyTimeout = 3 * time.Second
 	// A write that cannot be retried waits longer, because a late reply is better than none.

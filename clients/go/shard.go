@@ -8,6 +8,8 @@ import (
 
 const (
 	entriesPerFetch = 100
+	// How long a fetch waits for new entries.
+	fetchWait = time.Second
 	// The longest interval between commits on a busy shard.
 	commitInterval  = time.Second
 	entryRetryDelay = time.Second
@@ -74,8 +76,8 @@ func (s *shardReader) revoke() {
 
 func (s *shardReader) read(ctx context.Context) error {
 	for ctx.Err() == nil {
-		r := newRequest(readOnly, "T.FETCH", s.stream, s.position, "COUNT", entriesPerFetch, "BLOCK", milliseconds(blockTime))
-		r.block = blockTime
+		r := newRequest(readOnly, "T.FETCH", s.stream, s.position, "COUNT", entriesPerFetch, "BLOCK", milliseconds(fetchWait))
+		r.block = fetchWait
 		reply, err := s.member.topic.client.doInBackground(ctx, r)
 		if err != nil {
 			return err

@@ -6,11 +6,7 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
-	"time"
 )
-
-// How long a request keeps trying once its worker or consumer has been asked to stop.
-const stopGrace = 4 * time.Second
 
 type stoppingKey struct{}
 

@@ -71,7 +71,7 @@ var (
 // [Stopping]. Its context is only canceled with [ErrLeaseLost], [ErrTimeLimit] or [ErrShutdown].
 func (q *Queue) Work(ctx context.Context, options WorkOptions, handle func(context.Context, Job) error) error {
 	switch {
-	case options.Concurrency < 0 || (options.Lease != 0 && options.Lease < time.Second):
+	case options.Concurrency < 0 || (options.Lease != 0 && options.Lease < leaseMin):
 		return errors.New("flin: Concurrency must be at least 1, and Lease at least a second")
 	case options.Timeout < 0 || options.ShutdownTimeout < 0:
 		return errors.New("flin: Timeout and ShutdownTimeout must not be negative")
@@ -177,9 +177,9 @@ func (w *worker) take(count int) ([]delivery, error) {
 	if w.options.Lease != 0 {
 		r.args = append(r.args, "VISIBLE", milliseconds(w.options.Lease))
 	}
-	r.args = append(r.args, "WAIT", milliseconds(blockTime), "ONCE", w.name, w.sequence)
+	r.args = append(r.args, "WAIT", milliseconds(takeWaitMax), "ONCE", w.name, w.sequence)
 	r.retryArgs = []any{"RETRY"}
-	r.block = blockTime
+	r.block = takeWaitMax
 	r.stop = w.stop.Done()
 
 	ctx, cancel := withGrace(w.stop)

@@ -21,9 +21,6 @@ const RETRY_PAUSE_MS = 100;
 const RECONNECT_PAUSE_MS_MIN = 25;
 const RECONNECT_PAUSE_MS_MAX = 400;
 
-/** How long one blocking command waits for work. */
-export const WAIT_MS = 1000;
-
 /** Determines when a request stops retrying. */
 export interface Limit {
   /** The time at which the request fails with a `TimeoutError`. The default is never. */

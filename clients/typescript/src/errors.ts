@@ -1,13 +1,11 @@
 /** The errors that the package throws, and the errors that handlers throw to steer retries. */
 
 import { inspect, types } from "node:util";
+import { RETRY_AFTER_MS_MIN } from "./constants.js";
 import { checkDelay, checkString } from "./validation.js";
 
 /** Receives the failures of handlers, and the problems that the client recovers from. */
 export type Report = (error: Error) => void;
-
-/** A job that came back immediately would keep the worker from the jobs behind it. */
-const RETRY_AFTER_MS_MIN = 100;
 
 /**
  * A handler throws or returns this to receive its job or entry again later, without using up an

@@ -6,9 +6,6 @@ import { Notice, type Report } from "./errors.js";
 import { checkBoolean, checkSignal } from "./validation.js";
 import { onAbort } from "./waiting.js";
 
-/** How long a worker or consumer tries to reach the cluster after its handlers have ended. */
-export const STOP_GRACE_MS = 4000;
-
 export interface StopOptions {
   /** Stops gracefully when it aborts. */
   signal?: AbortSignal;

@@ -7,11 +7,9 @@ from typing import Any
 from redis import exceptions
 
 from ._arguments import Duration, delay_milliseconds
+from ._constants import RETRY_AFTER_SECONDS_MIN
 
 log = logging.getLogger("flin")
-
-RETRY_AFTER_MS_MIN = 100
-"""A job that came back immediately would keep the worker from the jobs behind it."""
 
 
 class RetryAfter(Exception):
@@ -23,7 +21,7 @@ class RetryAfter(Exception):
 
     def __init__(self, delay: Duration) -> None:
         super().__init__(delay)
-        self.delay = max(delay_milliseconds(delay), RETRY_AFTER_MS_MIN) / 1000
+        self.delay = max(delay_milliseconds(delay) / 1000, RETRY_AFTER_SECONDS_MIN)
 
 
 class Permanent(Exception):

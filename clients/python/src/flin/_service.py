@@ -18,14 +18,13 @@ from typing import Any
 
 from ._arguments import Duration, flag, seconds, wrong_type
 from ._connection import TIMEOUT_SECONDS, Command, Connection, Reply
+from ._constants import STOP_GRACE_SECONDS
 from ._errors import log
 from ._runtime import Event, Limiter, Task
 from ._signals import Listener, listening, on_main_thread
 
 POLL_SECONDS = 0.1
 """How often the supervisor looks at the caller's `stop` event and at signals."""
-SETTLE_SECONDS = 4.0
-"""How long a stop waits for the cluster after the last handler has ended."""
 CONCURRENT_REPORTS_MAX = 16
 
 
@@ -124,7 +123,7 @@ class Service(ABC):
                 due = self._advance(now)
 
                 if self._stopping.is_set() and not self._is_handling():
-                    self._end_at = min(self._end_at, now + SETTLE_SECONDS)
+                    self._end_at = min(self._end_at, now + STOP_GRACE_SECONDS)
                     if self._is_settled():
                         return
                     if now >= self._end_at:

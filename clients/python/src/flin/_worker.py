@@ -19,19 +19,20 @@ from redis import RedisError
 
 from ._arguments import BATCH_ITEMS_MAX, Duration, Word, Words, integer, seconds
 from ._connection import Command, Reply, as_dict
+from ._constants import (
+    ABANDON_AFTER_SECONDS,
+    LEASE_SECONDS_MIN,
+    REASON_CHARS_MAX,
+    RENEWALS_PER_LEASE,
+    SHUTDOWN_DELAY_SECONDS,
+    TAKE_WAIT_SECONDS_MAX,
+)
 from ._errors import HandlerError, Permanent, RetryAfter, find_verdict, is_transient, log, outlasts_ttl
 from ._job import LostReason
 from ._queue import QueueCommands
 from ._service import POLL_SECONDS, Service, StopOptions
 
-WAIT_MS = 1000
-"""How long a take waits for messages. A stopping worker waits for the reply, to give them back."""
-ABANDON_SECONDS = 2.0
-"""How long a handler keeps its slot after its time limit has run out."""
-SHUTDOWN_DELAY_MS = 1000
-"""How long a job waits after the shutdown timeout, so that its old handler has time to end."""
 CATCH_UP_SECONDS = 0.01
-REASON_CHARS_MAX = 1000
 
 
 @dataclass(frozen=True)
@@ -61,7 +62,11 @@ DONE = Outcome("Q.ACK")
 NOT_STARTED = Outcome("Q.NACK", ("POSTPONE", 0), "the worker stopped before it started the job")
 TIMED_OUT = Outcome("Q.NACK", reason="the job exceeded its time limit")
 LEASE_REFUSED = Outcome("Q.NACK", reason="the job lost its lease")
-SHUT_DOWN = Outcome("Q.NACK", ("POSTPONE", SHUTDOWN_DELAY_MS), "the worker shut down before the job finished")
+SHUT_DOWN = Outcome(
+    "Q.NACK",
+    ("POSTPONE", round(SHUTDOWN_DELAY_SECONDS * 1000)),
+    "the worker shut down before the job finished",
+)
 
 
 @dataclass(eq=False)
@@ -87,6 +92,10 @@ class Lease:
     def expires_at(self) -> float:
         return self.renewed_at + self.duration
 
+    @property
+    def renewal_interval(self) -> float:
+        return self.duration / RENEWALS_PER_LEASE
+
     def is_stale(self) -> bool:
         """Returns whether too little of the lease is certain to be left to start a job."""
         return time.monotonic() - self.renewed_at > self.duration / 2
@@ -107,7 +116,7 @@ class Worker(Service):
         self._queue = queue
         self._job_class = job_class
         self._concurrency = integer("concurrency", concurrency, minimum=1)
-        self._lease_ms = None if lease is None else round(seconds("lease", lease, minimum=1) * 1000)
+        self._lease_ms = None if lease is None else round(seconds("lease", lease, LEASE_SECONDS_MIN) * 1000)
         self._timeout = math.inf if timeout is None else seconds("timeout", timeout) or math.inf
 
         self._leases: set[Lease] = set()
@@ -137,8 +146,8 @@ class Worker(Service):
         words: Words = ["COUNT", min(count, BATCH_ITEMS_MAX)]
         if self._lease_ms is not None:
             words += ["VISIBLE", self._lease_ms]
-        words += ["WAIT", WAIT_MS, "ONCE", name, sequence]
-        command = Command("Q.TAKE", self._queue.key, words, WAIT_MS / 1000, retry_arguments=["RETRY"])
+        words += ["WAIT", round(TAKE_WAIT_SECONDS_MAX * 1000), "ONCE", name, sequence]
+        command = Command("Q.TAKE", self._queue.key, words, TAKE_WAIT_SECONDS_MAX, retry_arguments=["RETRY"])
 
         try:
             return await self._connection.send(command, math.inf, self._should_stop)
@@ -258,7 +267,7 @@ class Worker(Service):
     def _advance(self, now: float) -> float:
         for lease in list(self._leases):
             self._check(lease, now)
-            if lease.running and now >= lease.deadline + ABANDON_SECONDS:
+            if lease.running and now >= lease.deadline + ABANDON_AFTER_SECONDS:
                 log.error(
                     "the handler of job %d of %s ignores its time limit, and is left running",
                     lease.job.id,
@@ -268,10 +277,10 @@ class Worker(Service):
                 self._free(lease)
 
         held = [lease for lease in self._leases if lease.held]
-        if not self._renewing and any(now - lease.renewed_at >= lease.duration / 3 for lease in held):
+        if not self._renewing and any(now - lease.renewed_at >= lease.renewal_interval for lease in held):
             # Renewing somewhat early brings the leases into step, so that they share a command.
             self._renewing = True
-            early = [lease for lease in held if now - lease.renewed_at >= lease.duration / 6]
+            early = [lease for lease in held if now - lease.renewed_at >= lease.renewal_interval / 2]
             self._spawn(self._renew_in_background(early))
         return min((min(lease.deadline, lease.expires_at) for lease in held), default=math.inf)
 

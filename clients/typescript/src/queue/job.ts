@@ -1,5 +1,6 @@
 /** A job as its handler sees it, and the lease that the worker keeps for it. */
 
+import { RENEWALS_PER_LEASE } from "../constants.js";
 import { toMap } from "../encoding.js";
 
 /** Why a job no longer belongs to its handler. */
@@ -90,7 +91,7 @@ export class Lease {
   }
 
   get renewalIntervalMs(): number {
-    return this.durationMs / 3;
+    return this.durationMs / RENEWALS_PER_LEASE;
   }
 
   /** A handler that blocks the event loop cannot be renewed, so it needs most of the lease. */

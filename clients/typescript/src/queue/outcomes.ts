@@ -2,11 +2,11 @@
 
 import type { Cluster } from "../cluster.js";
 import type { Connection } from "../connection.js";
+import { REASON_CHARS_MAX } from "../constants.js";
 import { type Argument, BATCH_LENGTH_MAX } from "../encoding.js";
 import { describeError, isReply, Notice, outlastsTtl } from "../errors.js";
 import type { Lease } from "./job.js";
 
-const REASON_CHARS_MAX = 1000;
 /** The number of jobs that a log line names. */
 const NAMED_JOBS_MAX = 10;
 /**

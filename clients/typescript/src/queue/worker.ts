@@ -12,21 +12,25 @@
 
 import { randomUUID } from "node:crypto";
 import type { Cluster } from "../cluster.js";
-import { Connection, WAIT_MS } from "../connection.js";
+import { Connection } from "../connection.js";
+import {
+  ABANDON_AFTER_MS,
+  LEASE_MS_MIN,
+  SHUTDOWN_DELAY_MS,
+  STOP_GRACE_MS,
+  TAKE_WAIT_MS_MAX,
+} from "../constants.js";
 import { BATCH_LENGTH_MAX } from "../encoding.js";
 import { describeError, findVerdict, Notice, Permanent, RetryAfter, throwIfError } from "../errors.js";
-import { STOP_GRACE_MS, type StopOptions } from "../signals.js";
+import type { StopOptions } from "../signals.js";
 import { checkDuration, checkInteger, checkOptions } from "../validation.js";
 import { Alarm, Condition, nextTurn, onAbort } from "../waiting.js";
 import { type Job, Lease, LeasedJob, LOST_MESSAGES, type LostReason, type Taken } from "./job.js";
 import { DONE, type Outcome, Outcomes } from "./outcomes.js";
 import { Renewals } from "./renewals.js";
 
-const LEASE_MS_MIN = 1000;
 /** How long handlers may keep the event loop before the worker lets it read sockets and signals. */
 const BURST_MS = 10;
-/** How long a handler keeps its slot after its time limit has run out. */
-const TIMEOUT_GRACE_MS = 1000;
 /** The node's deadline for a job precedes the worker's by the time that the take's reply took. */
 const TIMEOUT_SKEW_MS = 100;
 /**
@@ -36,8 +40,6 @@ const TIMEOUT_SKEW_MS = 100;
 const SHORT_WAIT_MS = 20;
 /** Takes pause while there are more unconfirmed outcomes than this per slot. */
 const PENDING_OUTCOMES_PER_SLOT = 2;
-/** How long a job waits after the shutdown timeout, so that its old handler has time to end. */
-const SHUTDOWN_DELAY_MS = 1000;
 
 const NOT_STARTED: Outcome = { kind: "returned", delayMs: 0, reason: "the worker was shutting down" };
 const SHUT_DOWN: Outcome = { kind: "returned", delayMs: SHUTDOWN_DELAY_MS, reason: LOST_MESSAGES.shutdown };
@@ -164,7 +166,7 @@ export class Worker {
       if (this.#isStopping) return;
 
       const count = Math.min(concurrency - this.#running.size, BATCH_LENGTH_MAX);
-      const blockMs = this.#outcomes.pending > 0 ? SHORT_WAIT_MS : WAIT_MS;
+      const blockMs = this.#outcomes.pending > 0 ? SHORT_WAIT_MS : TAKE_WAIT_MS_MAX;
       const args = [this.#queue, "COUNT", count, ...visible, "WAIT", blockMs, "ONCE", name, sequence];
       const options = { blockMs, retryArgs: [...args, "RETRY"] };
       const { value, sentAt } = await this.#takeConnection.send<Taken[]>("Q.TAKE", args, options);
@@ -329,7 +331,7 @@ export class Worker {
       else if (now >= this.#shutdownAt) this.#lose(lease, "shutdown");
 
       // Nothing can end a handler that ignores its signal, so it only loses its slot.
-      const evictAt = Math.min(lease.deadline + TIMEOUT_GRACE_MS, this.#shutdownAt);
+      const evictAt = Math.min(lease.deadline + ABANDON_AFTER_MS, this.#shutdownAt);
       if (now >= evictAt) this.#running.delete(lease);
       else
         next = Math.min(next, evictAt, lease.isHeld ? Math.min(lease.deadline, lease.expiresAt) : Infinity);

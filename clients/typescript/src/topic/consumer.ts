@@ -7,7 +7,8 @@
 
 import { randomUUID } from "node:crypto";
 import type { Cluster } from "../cluster.js";
-import { Connection, WAIT_MS } from "../connection.js";
+import { Connection } from "../connection.js";
+import { STOP_GRACE_MS } from "../constants.js";
 import { type Argument, toMap } from "../encoding.js";
 import {
   describeError,
@@ -19,11 +20,13 @@ import {
   RetryAfter,
   throwIfError,
 } from "../errors.js";
-import { STOP_GRACE_MS, type StopOptions } from "../signals.js";
+import type { StopOptions } from "../signals.js";
 import { checkDuration, checkOptions, wrongType } from "../validation.js";
 import { Condition, onAbort, pause } from "../waiting.js";
 
 const ENTRIES_PER_FETCH = 100;
+/** How long a fetch waits for new entries. */
+const FETCH_WAIT_MS = 1000;
 const SESSION_MS = 10_000;
 const SESSION_MS_MIN = 1000;
 const SESSION_MS_MAX = 3_600_000;
@@ -274,8 +277,8 @@ export class Consumer {
     const { stream, position } = assignment;
     const { signal } = assignment.ending;
     try {
-      const args = [stream, position, "COUNT", ENTRIES_PER_FETCH, "BLOCK", WAIT_MS];
-      const fetched = await connection.send<Fetched[]>("T.FETCH", args, { signal, blockMs: WAIT_MS });
+      const args = [stream, position, "COUNT", ENTRIES_PER_FETCH, "BLOCK", FETCH_WAIT_MS];
+      const fetched = await connection.send<Fetched[]>("T.FETCH", args, { signal, blockMs: FETCH_WAIT_MS });
       const retryMs = await this.#process(assignment, fetched.value);
 
       if (assignment.position !== position) {
