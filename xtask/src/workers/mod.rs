@@ -1,6 +1,7 @@
 //! Tests the client packages in `clients/` and the worker of `flin-client`, by linting them,
 //! installing them as a user would, and running them.
 
+mod constants;
 mod failover;
 mod git_install;
 mod history;
@@ -44,6 +45,11 @@ pub(crate) fn stage(workspace: &Workspace, step: &Step) -> Result<Tests> {
         let name = package.language.name();
         let run = move || package.test(workspace, port, step.branch(name).log());
         tests.push((format!("{name}: the package's own tests"), Box::new(run)));
+    }
+
+    for language in Language::ALL {
+        let check = move || constants::check(&workspace.root, language);
+        tests.push((format!("{}: the specified constants", language.name()), Box::new(check)));
     }
 
     // The examples of all languages share a queue, so they are a single test.

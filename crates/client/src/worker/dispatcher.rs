@@ -19,7 +19,7 @@ use crate::queue::Message;
 
 /// How long each request waits for messages. A stopping worker waits for the pending reply, so that
 /// it does not abandon any leases.
-const POLL_TIMEOUT: Duration = Duration::from_secs(1);
+const TAKE_WAIT_MAX: Duration = Duration::from_secs(1);
 
 struct Dispatcher {
     worker: Worker,
@@ -77,7 +77,7 @@ impl Dispatcher {
                 continue;
             }
 
-            let wait = if is_stopping { Duration::ZERO } else { POLL_TIMEOUT };
+            let wait = if is_stopping { Duration::ZERO } else { TAKE_WAIT_MAX };
             match self.taker.take(capacity, wait).await {
                 Ok(taken) => {
                     for (fields, lease) in taken {

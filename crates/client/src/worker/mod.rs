@@ -1,5 +1,5 @@
 //! A queue worker that takes messages, runs jobs concurrently, renews their leases and shuts down
-//! cleanly.
+//! cleanly. docs/internals/worker.md specifies its behaviour and its constants.
 //!
 //! Jobs run on the application's runtime. Everything that has a deadline runs on the worker's own
 //! thread, with its own connections. Otherwise, a few jobs that compute without yielding would
@@ -41,6 +41,8 @@ use crate::error::{Error, Result};
 use crate::queue::{MESSAGES_MAX, Message, Queue};
 use crate::request::DURATION_MAX;
 
+/// The lower limit of [`Worker::lease`].
+const LEASE_MIN: Duration = Duration::from_secs(1);
 /// The pause after a failed request.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// How long a stopping worker waits for the cluster to reply.
@@ -82,7 +84,7 @@ impl Worker {
     ///
     /// The default is the queue's setting.
     pub fn lease(self, lease: Duration) -> Worker {
-        Worker { lease: Some(lease.max(Duration::from_secs(1))), ..self }
+        Worker { lease: Some(lease.max(LEASE_MIN)), ..self }
     }
 
     /// Sets the time limit for jobs that get none from their message or their queue. A job that

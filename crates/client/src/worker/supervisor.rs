@@ -22,6 +22,9 @@ use crate::request::Effect;
 /// process has time to exit.
 const SHUTDOWN_DELAY: Duration = Duration::from_secs(1);
 
+/// How often a lease is renewed within its duration.
+const RENEWALS_PER_LEASE: u32 = 3;
+
 /// What the tasks that supervise a worker's jobs have in common.
 pub(super) struct Supervisor {
     pub(super) queue: Queue,
@@ -130,7 +133,7 @@ impl Supervisor {
     /// when it may have expired because no renewal was confirmed in time.
     async fn keep_lease(&self, message: &Message, duration: Duration, mut renewed_at: Instant) {
         loop {
-            sleep_until(renewed_at + duration / 3).await;
+            sleep_until(renewed_at + duration / RENEWALS_PER_LEASE).await;
             match timeout_at(renewed_at + duration, self.renew(message, duration)).await {
                 Ok(Some(time)) => renewed_at = time,
                 Ok(None) | Err(_) => return,
