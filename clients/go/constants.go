@@ -5,7 +5,9 @@ import "time"
 // The worker's constants are the same in all of Flin's client packages. They are specified in
 // docs/internals/worker.md in Flin's repository.
 const (
-	// How long a take waits for jobs. A stopping worker waits for the reply.
+	// How long a take waits after the previous take returned jobs. Each empty take doubles the wait.
+	takeWaitMin = 20 * time.Millisecond
+	// How long an idle worker's take waits for jobs. A stopping worker waits for the reply.
 	takeWaitMax = 1 * time.Second
 	// The lower limit of [WorkOptions.Lease].
 	leaseMin = 1 * time.Second

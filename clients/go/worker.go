@@ -144,6 +144,7 @@ func (w *worker) enforceShutdownTimeout(alive context.Context) {
 func (w *worker) takeUntilStopped() error {
 	free := cmp.Or(w.options.Concurrency, 1)
 	finished := make(chan struct{}, free)
+	wait := takeWaitMax
 	for w.stop.Err() == nil {
 		if free <= 0 || len(finished) > 0 {
 			select {
@@ -154,9 +155,16 @@ func (w *worker) takeUntilStopped() error {
 			continue
 		}
 
-		deliveries, err := w.take(min(free, chunkItemsMax))
+		deliveries, err := w.take(min(free, chunkItemsMax), wait)
 		if err != nil && !isTransient(err) {
 			return err
+		}
+
+		// A long wait on a busy sharded queue can miss a wake-up, so waits start short after a job.
+		if len(deliveries) > 0 {
+			wait = takeWaitMin
+		} else {
+			wait = min(2*wait, takeWaitMax)
 		}
 
 		free -= len(deliveries)
@@ -172,14 +180,14 @@ func (w *worker) takeUntilStopped() error {
 
 // take leases up to count messages. After a stop, it still waits for the reply, so that the messages
 // can be returned instead of waiting for their leases to expire.
-func (w *worker) take(count int) ([]delivery, error) {
+func (w *worker) take(count int, wait time.Duration) ([]delivery, error) {
 	r := newRequest(idempotent, "Q.TAKE", w.queue.name, "COUNT", count)
 	if w.options.Lease != 0 {
 		r.args = append(r.args, "VISIBLE", milliseconds(w.options.Lease))
 	}
-	r.args = append(r.args, "WAIT", milliseconds(takeWaitMax), "ONCE", w.name, w.sequence)
+	r.args = append(r.args, "WAIT", milliseconds(wait), "ONCE", w.name, w.sequence)
 	r.retryArgs = []any{"RETRY"}
-	r.block = takeWaitMax
+	r.block = wait
 	r.stop = w.stop.Done()
 
 	ctx, cancel := withGrace(w.stop)

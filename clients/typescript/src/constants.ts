@@ -3,7 +3,10 @@
  * in docs/internals/worker.md in Flin's repository.
  */
 
-/** How long a take waits for jobs. A stopping worker waits for the reply. */
+/** How long a take waits after the previous take returned jobs. Each empty take doubles it. */
+export const TAKE_WAIT_MS_MIN = 20;
+
+/** How long an idle worker's take waits for jobs. A stopping worker waits for the reply. */
 export const TAKE_WAIT_MS_MAX = 1000;
 
 /** The lower limit of the `leaseMs` option. */

@@ -3,8 +3,11 @@
 They are specified in docs/internals/worker.md in Flin's repository.
 """
 
+TAKE_WAIT_SECONDS_MIN = 0.02
+"""How long a take waits after the previous take returned jobs. Each empty take doubles the wait."""
+
 TAKE_WAIT_SECONDS_MAX = 1.0
-"""How long a take waits for jobs. A stopping worker waits for the reply."""
+"""How long an idle worker's take waits for jobs. A stopping worker waits for the reply."""
 
 LEASE_SECONDS_MIN = 1.0
 """The lower limit of the `lease` option."""

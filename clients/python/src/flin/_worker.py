@@ -26,6 +26,7 @@ from ._constants import (
     RENEWALS_PER_LEASE,
     SHUTDOWN_DELAY_SECONDS,
     TAKE_WAIT_SECONDS_MAX,
+    TAKE_WAIT_SECONDS_MIN,
 )
 from ._errors import HandlerError, Permanent, RetryAfter, find_verdict, is_transient, log, outlasts_ttl
 from ._job import LostReason
@@ -130,24 +131,33 @@ class Worker(Service):
     async def _main(self) -> None:
         name = uuid.uuid4().hex
         sequence = 1
+        wait = TAKE_WAIT_SECONDS_MAX
         try:
             while not self._should_stop():
                 self._slot_freed.clear()
                 free = self._concurrency - len(self._leases)
                 if free <= 0:
                     await self._runtime.wait(self._slot_freed, POLL_SECONDS)
-                elif (reply := await self._take(free, name, sequence)) and reply.value:
+                    continue
+
+                # A long wait on a busy sharded queue can miss a wake-up, so waits start short after
+                # a job.
+                reply = await self._take(free, wait, name, sequence)
+                if reply is not None and reply.value:
                     sequence += 1
+                    wait = TAKE_WAIT_SECONDS_MIN
                     await self._accept(reply)
+                else:
+                    wait = min(2 * wait, TAKE_WAIT_SECONDS_MAX)
         finally:
             self._taking = False
 
-    async def _take(self, count: int, name: str, sequence: int) -> Reply | None:
+    async def _take(self, count: int, wait: float, name: str, sequence: int) -> Reply | None:
         words: Words = ["COUNT", min(count, BATCH_ITEMS_MAX)]
         if self._lease_ms is not None:
             words += ["VISIBLE", self._lease_ms]
-        words += ["WAIT", round(TAKE_WAIT_SECONDS_MAX * 1000), "ONCE", name, sequence]
-        command = Command("Q.TAKE", self._queue.key, words, TAKE_WAIT_SECONDS_MAX, retry_arguments=["RETRY"])
+        words += ["WAIT", round(wait * 1000), "ONCE", name, sequence]
+        command = Command("Q.TAKE", self._queue.key, words, wait, retry_arguments=["RETRY"])
 
         try:
             return await self._connection.send(command, math.inf, self._should_stop)

@@ -19,6 +19,7 @@ import {
   SHUTDOWN_DELAY_MS,
   STOP_GRACE_MS,
   TAKE_WAIT_MS_MAX,
+  TAKE_WAIT_MS_MIN,
 } from "../constants.js";
 import { BATCH_LENGTH_MAX } from "../encoding.js";
 import { describeError, findVerdict, Notice, Permanent, RetryAfter, throwIfError } from "../errors.js";
@@ -33,11 +34,6 @@ import { Renewals } from "./renewals.js";
 const BURST_MS = 10;
 /** The node's deadline for a job precedes the worker's by the time that the take's reply took. */
 const TIMEOUT_SKEW_MS = 100;
-/**
- * How long a take waits while outcomes are on their way. They may unblock a FIFO group, which a
- * waiting take on a sharded queue would be slow to notice.
- */
-const SHORT_WAIT_MS = 20;
 /** Takes pause while there are more unconfirmed outcomes than this per slot. */
 const PENDING_OUTCOMES_PER_SLOT = 2;
 
@@ -158,6 +154,7 @@ export class Worker {
     const name = randomUUID();
     const visible = leaseMs === undefined ? [] : ["VISIBLE", leaseMs];
     let sequence = 1;
+    let blockMs = TAKE_WAIT_MS_MAX;
 
     while (true) {
       await this.#changed.until(() => this.#isStopping || this.#hasCapacity());
@@ -166,14 +163,17 @@ export class Worker {
       if (this.#isStopping) return;
 
       const count = Math.min(concurrency - this.#running.size, BATCH_LENGTH_MAX);
-      const blockMs = this.#outcomes.pending > 0 ? SHORT_WAIT_MS : TAKE_WAIT_MS_MAX;
       const args = [this.#queue, "COUNT", count, ...visible, "WAIT", blockMs, "ONCE", name, sequence];
       const options = { blockMs, retryArgs: [...args, "RETRY"] };
       const { value, sentAt } = await this.#takeConnection.send<Taken[]>("Q.TAKE", args, options);
 
+      // A long wait on a busy sharded queue can miss a wake-up, so waits start short after a job.
       if (value.length > 0) {
         sequence++;
+        blockMs = TAKE_WAIT_MS_MIN;
         this.#accept(value, sentAt);
+      } else {
+        blockMs = Math.min(2 * blockMs, TAKE_WAIT_MS_MAX);
       }
     }
   }
