@@ -5,9 +5,9 @@
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
+use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
@@ -43,6 +43,8 @@ struct State {
     is_triggered: AtomicBool,
     is_silent: AtomicBool,
     is_closed: AtomicBool,
+    /// Everything that clients have sent.
+    requests: Mutex<Vec<u8>>,
 }
 
 struct Connection {
@@ -74,6 +76,22 @@ impl Proxy {
         self.state.is_silent.store(is_silent, SeqCst);
     }
 
+    /// Returns the argument after each occurrence of `option` in the requests so far.
+    pub(super) fn values_of(&self, option: &str) -> Vec<String> {
+        let requests = self.state.requests.lock().expect("no thread panics with the lock");
+        let text = String::from_utf8_lossy(&requests);
+        let marker = format!("\r\n{option}\r\n");
+
+        // An argument's length is on the line before the argument.
+        let mut values = Vec::new();
+        for rest in text.split(marker.as_str()).skip(1) {
+            if let Some(value) = rest.lines().nth(1) {
+                values.push(value.to_owned());
+            }
+        }
+        values
+    }
+
     /// Fails unless the fault has occurred, because the test would otherwise prove nothing.
     pub(super) fn check_triggered(&self) -> Result<()> {
         ensure!(self.state.is_triggered.load(SeqCst), "{:?} never occurred", self.state.fault);
@@ -90,6 +108,10 @@ impl Drop for Proxy {
 }
 
 impl State {
+    fn record(&self, chunk: &[u8]) {
+        self.requests.lock().expect("no thread panics with the lock").extend_from_slice(chunk);
+    }
+
     /// Returns whether `chunk` is the first one that contains `text`.
     fn triggers(&self, chunk: &[u8], text: &str) -> bool {
         !self.is_triggered.load(SeqCst)
@@ -121,6 +143,7 @@ impl Connection {
         while let length @ 1.. = (&self.client).read(&mut buffer)? {
             let chunk = &mut buffer[..length];
             hide_topology(chunk);
+            state.record(chunk);
 
             match state.fault {
                 Some(Fault::LoseReplyTo(text)) if state.triggers(chunk, text) => {

@@ -17,8 +17,11 @@ use super::{RETRY_DELAY, STOP_GRACE, Worker};
 use crate::error::Result;
 use crate::queue::Message;
 
-/// How long each request waits for messages. A stopping worker waits for the pending reply, so that
-/// it does not abandon any leases.
+/// How long a take waits after the previous take returned messages. A long wait on a busy sharded
+/// queue can miss a wake-up, so the wait starts short, and doubles after each empty take.
+const TAKE_WAIT_MIN: Duration = Duration::from_millis(20);
+/// How long an idle worker's take waits for messages. A stopping worker waits for the pending
+/// reply, so that it does not abandon any leases.
 const TAKE_WAIT_MAX: Duration = Duration::from_secs(1);
 
 struct Dispatcher {
@@ -59,6 +62,7 @@ pub(super) async fn run(worker: Worker, stop: Stop, starts: mpsc::Sender<Start>)
 
 impl Dispatcher {
     async fn dispatch(&mut self) -> Result<()> {
+        let mut next_wait = TAKE_WAIT_MAX;
         loop {
             while self.running.try_join_next().is_some() {}
             let capacity = self.worker.concurrency.saturating_sub(self.running.len());
@@ -77,9 +81,11 @@ impl Dispatcher {
                 continue;
             }
 
-            let wait = if is_stopping { Duration::ZERO } else { TAKE_WAIT_MAX };
+            let wait = if is_stopping { Duration::ZERO } else { next_wait };
             match self.taker.take(capacity, wait).await {
+                Ok(taken) if taken.is_empty() => next_wait = (next_wait * 2).min(TAKE_WAIT_MAX),
                 Ok(taken) => {
+                    next_wait = TAKE_WAIT_MIN;
                     for (fields, lease) in taken {
                         // A message can outlive this thread, so it uses the application's client.
                         let job = Arc::new(JobState::new(self.stop.clone()));

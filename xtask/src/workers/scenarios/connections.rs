@@ -1,11 +1,11 @@
-//! Lost replies and silent nodes.
+//! Lost replies, silent nodes, and the requests that a worker sends.
 
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 
 use crate::workers::proxy::{Fault, Proxy};
-use crate::workers::trial::{Trial, stop, url, wait_for_success};
+use crate::workers::trial::{Trial, stop, until, url, wait_for_success};
 
 /// Far longer than the call timeout in the scenario, but shorter than the packages' default.
 const GIVE_UP_WITHIN: Duration = Duration::from_secs(28);
@@ -41,6 +41,26 @@ pub(super) fn take_with_a_lost_reply_does_not_stall_its_group(trial: &mut Trial)
 
     proxy.check_triggered()?;
     trial.check_count(1, "done first")
+}
+
+/// Long waits would slow down a sharded queue that has `max-leased`.
+pub(super) fn takes_wait_briefly_after_a_job(trial: &mut Trial) -> Result<()> {
+    let expected = ["1000", "20", "40", "80", "160", "320", "640", "1000"];
+    trial.push("job", "sleep 0", &[])?;
+    let proxy = interpose(trial, None)?;
+
+    let mut worker = trial.start("work", &[])?;
+    let mut waits = Vec::new();
+    until("the waits to shrink and grow again", || {
+        // A take that is retried repeats its wait.
+        waits = proxy.values_of("WAIT");
+        waits.dedup();
+        Ok(waits.len() >= expected.len())
+    })?;
+    stop(&mut worker)?;
+
+    ensure!(waits == expected, "the takes waited for {waits:?} ms instead of {expected:?}");
+    Ok(())
 }
 
 pub(super) fn push_with_a_lost_reply_is_added_once(trial: &mut Trial) -> Result<()> {

@@ -48,6 +48,7 @@ pub(super) fn all() -> impl Iterator<Item = Scenario> {
         connections::push_gives_up_at_a_silent_node,
         connections::push_with_a_lost_reply_is_added_once,
         connections::take_with_a_lost_reply_does_not_stall_its_group,
+        connections::takes_wait_briefly_after_a_job,
         connections::concurrent_publications_are_added_once_and_spread,
         shutdown::no_job_starts_after_sigterm,
         shutdown::second_signal_ends_a_hung_worker,
