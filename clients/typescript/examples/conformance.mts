@@ -32,8 +32,7 @@ async function run(job: Job): Promise<void> {
   const [action, argument] = splitAt(" ")(String(job.headers.get("do")));
   note("start", job.payload, job.id);
 
-  // An abandoned job must not keep the process alive after the worker has returned.
-  if (action === "sleep") await sleep(Number(argument), undefined, { ref: false });
+  if (action === "sleep") await sleep(Number(argument));
   if (action === "block") Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, Number(argument));
   if (action === "fail" && job.deliveries <= Number(argument)) throw new Error("not this time");
   if (action === "postpone" && job.deliveries <= Number(argument)) throw new RetryAfter(200);

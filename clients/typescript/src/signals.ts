@@ -2,6 +2,7 @@
 
 import { constants } from "node:os";
 import type { Cluster } from "./cluster.js";
+import { STOP_GRACE_MS } from "./constants.js";
 import { Notice, type Report } from "./errors.js";
 import { checkBoolean, checkSignal } from "./validation.js";
 import { onAbort } from "./waiting.js";
@@ -12,6 +13,9 @@ export interface StopOptions {
   /**
    * Whether SIGTERM and SIGINT cause a graceful stop, and a second signal ends the process. The
    * default is true unless `signal` is given.
+   *
+   * If a handler that ignores `job.lost` is still running five seconds after such a stop, the
+   * process exits too, unless the application has its own listener for the signal.
    */
   handleSignals?: boolean;
 }
@@ -19,6 +23,18 @@ export interface StopOptions {
 /** The workers and consumers that handle the process's signals. They share one listener. */
 const subscribers = new Map<AbortController, Report>();
 let wasSignalled = false;
+/** Whether the application also listened for the signal, and thus decides when to exit. */
+let wasSignalShared = false;
+/** The number of handlers that are still running, although their workers no longer wait. */
+let abandonedHandlers = 0;
+
+export function noteAbandonedHandler(): void {
+  abandonedHandlers++;
+}
+
+export function noteAbandonedHandlerEnded(): void {
+  abandonedHandlers--;
+}
 
 /** Calls `run` with a controller that aborts when there is any reason to stop. */
 export async function untilStopped(
@@ -43,7 +59,10 @@ export async function untilStopped(
 }
 
 function subscribe(stop: AbortController, report: Report): () => void {
-  if (subscribers.size === 0) process.on("SIGTERM", onSignal).on("SIGINT", onSignal);
+  // This listener runs first, so that it can count the listeners that were added with `once`.
+  if (subscribers.size === 0) {
+    process.prependListener("SIGTERM", onSignal).prependListener("SIGINT", onSignal);
+  }
   subscribers.set(stop, report);
   if (wasSignalled) stop.abort();
 
@@ -52,8 +71,23 @@ function subscribe(stop: AbortController, report: Report): () => void {
     if (subscribers.size > 0) return;
 
     process.off("SIGTERM", onSignal).off("SIGINT", onSignal);
+    if (wasSignalled && !wasSignalShared && abandonedHandlers > 0) scheduleExit(report);
     wasSignalled = false;
   };
+}
+
+/**
+ * Ends a process that was told to stop, but that an abandoned handler keeps alive with its timers
+ * or sockets. The delay lets the application clean up, and does not keep the process alive.
+ */
+function scheduleExit(report: Report): void {
+  const timer = setTimeout(() => {
+    if (abandonedHandlers === 0 || subscribers.size > 0) return;
+
+    report(new Notice("exiting, although a handler that ignores job.lost is still running"));
+    process.exit();
+  }, STOP_GRACE_MS);
+  timer.unref();
 }
 
 function onSignal(signal: NodeJS.Signals): void {
@@ -65,6 +99,7 @@ function onSignal(signal: NodeJS.Signals): void {
   }
 
   wasSignalled = true;
+  wasSignalShared = process.listenerCount(signal) > 1;
   report?.(new Notice(`received ${signal}, stopping after the running handlers; a second signal exits now`));
   for (const stop of subscribers.keys()) stop.abort();
 }

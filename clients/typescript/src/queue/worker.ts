@@ -23,7 +23,7 @@ import {
 } from "../constants.js";
 import { BATCH_LENGTH_MAX } from "../encoding.js";
 import { describeError, findVerdict, Notice, Permanent, RetryAfter, throwIfError } from "../errors.js";
-import type { StopOptions } from "../signals.js";
+import { noteAbandonedHandler, noteAbandonedHandlerEnded, type StopOptions } from "../signals.js";
 import { checkDuration, checkInteger, checkOptions } from "../validation.js";
 import { Alarm, Condition, nextTurn, onAbort } from "../waiting.js";
 import { type Job, Lease, LeasedJob, LOST_MESSAGES, type LostReason, type Taken } from "./job.js";
@@ -267,8 +267,10 @@ export class Worker {
     if (lease.isHeld && now >= lease.deadline) this.#lose(lease, "timeout");
     if (lease.isHeld) this.#outcomes.add(lease, outcome, now);
 
-    // A cancelled message blocks its FIFO group until it is returned or its lease ends.
     const hadSlot = this.#running.delete(lease);
+    if (!hadSlot) noteAbandonedHandlerEnded();
+
+    // A cancelled message blocks its FIFO group until it is returned or its lease ends.
     if (hadSlot && lease.lostReason === "lease") this.#outcomes.add(lease, LEASE_LOST, now);
 
     this.#renewDue(now);
@@ -331,10 +333,15 @@ export class Worker {
       else if (now >= this.#shutdownAt) this.#lose(lease, "shutdown");
 
       // Nothing can end a handler that ignores its signal, so it only loses its slot.
-      const evictAt = Math.min(lease.deadline + ABANDON_AFTER_MS, this.#shutdownAt);
-      if (now >= evictAt) this.#running.delete(lease);
-      else
-        next = Math.min(next, evictAt, lease.isHeld ? Math.min(lease.deadline, lease.expiresAt) : Infinity);
+      const abandonAt = Math.min(lease.deadline + ABANDON_AFTER_MS, this.#shutdownAt);
+      if (now >= abandonAt) {
+        this.#running.delete(lease);
+        noteAbandonedHandler();
+        continue;
+      }
+
+      next = Math.min(next, abandonAt);
+      if (lease.isHeld) next = Math.min(next, lease.deadline, lease.expiresAt);
     }
 
     this.#renewDue(now);
